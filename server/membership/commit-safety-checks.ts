@@ -186,12 +186,12 @@ function spreadDangers(before: Placement, after: Placement): string[] {
   const noun = new HostNames([...before.members, ...after.members]).isShared ? 'hosts' : 'nodes'
   return [...after.replication].flatMap(([region, copies]) => {
     const copiesBefore = before.replication.get(region) ?? 0
-    const [was, now] = [before, after].map(({ members }) => {
+    const spreadOf = ({ members }: Placement) => {
       const local = members.filter((member) => countedRegion(after.replication, member) === region)
       const count = (level: 'host' | 'zone') => new Set(local.map((member) => member[level])).size
       return { hosts: count('host'), zones: count('zone') }
-    })
-    if (was === undefined || now === undefined) return []
+    }
+    const [was, now] = [spreadOf(before), spreadOf(after)]
     const place = region === unnamedRegion ? '' : ` in region ${region}`
     if (copies - now.hosts > Math.max(0, copiesBefore - was.hosts)) {
       const effect =

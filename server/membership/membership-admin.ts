@@ -94,14 +94,12 @@ export class MembershipAdmin {
 
   /** Describes what the staged steps would move. Errors: `impossible_change` if they have become impossible. */
   async plan() {
-    await this.#prepare()
     const answers = await this.#askSizes()
     return describePlan(this.#parts, this.#proposeStaged(), answers)
   }
 
   /** Announces the planned layout. Errors: `impossible_change`, `plan_changed`, `plan_has_warnings`. */
   async commit({ digest, force = false }: { digest: string; force?: boolean }) {
-    await this.#prepare()
     const answers = await this.#askSizes()
     const proposal = this.#proposeStaged()
     const { warnings, ...plan } = describePlan(this.#parts, proposal, answers)
@@ -129,7 +127,6 @@ export class MembershipAdmin {
 
   /** Describes what `recover` would give up. */
   async planRecovery() {
-    await this.#prepare()
     return planRecovery(this.#parts, await this.#askSizes())
   }
 
@@ -203,10 +200,11 @@ export class MembershipAdmin {
   }
 
   /**
-   * Asks the nodes for the sizes of their data. It asks again if a running change enters its next ring epoch meanwhile,
-   * because some nodes would then seem to be down.
+   * Merges the metadata of the nodes, and asks them for the sizes of their data. It asks again if a running change enters
+   * its next ring epoch meanwhile, because some nodes would then seem to be down.
    */
   async #askSizes() {
+    await this.#prepare()
     for (let attempt = 1; ; attempt++) {
       const { ring } = this.#parts.cluster
       const reachable = reachableNodes(this.#parts)

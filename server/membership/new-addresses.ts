@@ -1,6 +1,6 @@
-import { AnnealError } from '../../core/errors.ts'
 import type { Member } from '../../ring/member.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
+import { refuseChange } from '../../ring/membership/region-steps.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import { formatAddress, parseAddress, portMax } from '../config/address.ts'
 
@@ -46,5 +46,5 @@ function followerAddress(record: Member, first: Member, address: string): string
 }
 
 function refuse(name: string, problem: string): never {
-  throw new AnnealError('impossible_change', `cannot move node ${name}: ${problem}`)
+  refuseChange(`cannot move node ${name}: ${problem}`)
 }

@@ -40,7 +40,7 @@ export function holdupsOf(facts: ChangeFacts): Holdups {
   const waiting = new Map([...answers].map(([id, progress]) => [id, new Set(progress.waiting)]))
   const excused = excusedNodes(facts)
   const holdups = new Map<string, number[]>()
-  for (let partition = 0; partition < ring.partitions; partition++) {
+  for (const partition of allPartitions(ring)) {
     const isDone = (id: string) => waiting.get(id)?.has(partition) === false && !ring.dead.has(id)
     for (const id of nodesAwaited(facts, partition, isDone, excused)) {
       getOrCreate(holdups, id, () => []).push(partition)

@@ -1,6 +1,7 @@
 import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
 import { mapById } from '../../core/lists.ts'
+import { sortedByKey } from '../../core/order.ts'
 import { sumOf } from '../../core/sum.ts'
 import { copiesOn } from '../../ring/layout.ts'
 import { firstFilledFor, sourcesFor } from '../../ring/membership/sources.ts'
@@ -105,12 +106,12 @@ function nodesOf(
   const current = ring.inForce.at(-1) ?? proposal
   const members = mapById([...current.members, ...proposal.members])
 
-  return [...members.keys()].sort().map((id) => {
+  return sortedByKey(members).map(([id, { host, zone }]) => {
     const [gained, lost] = [shifts.filter(gains(id)), shifts.filter(loses(id))]
     return {
       id,
-      host: members.get(id)?.host ?? id,
-      zone: members.get(id)?.zone ?? '',
+      host,
+      zone,
       partitionsBefore: copiesOn(id, current),
       partitionsAfter: copiesOn(id, proposal),
       rowsIn: total(gained, 'rows'),

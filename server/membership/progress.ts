@@ -1,9 +1,9 @@
 import { distinct } from '../../core/lists.ts'
-import { sumOf } from '../../core/sum.ts'
+import { sum, sumOf } from '../../core/sum.ts'
 import { allPartitions, type Ring, targetOf } from '../../ring/ring.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import { partitionRange } from '../../storage/rows/keys.ts'
-import { isLargeValue } from '../../storage/versions/object-codec.ts'
+import { isLargeValue, valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { processCount } from '../config/processes.ts'
 import type { Progress } from '../peers/codec/frames.ts'
 import { spread } from '../peers/spread-records.ts'
@@ -29,7 +29,7 @@ export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): 
   const lacksTable = phase === 'joint' && !fetchedIn.has(ring)
   if (lacksTable) void fetchTable(parts)
   const tableHoldups = lacksTable
-    ? [...ring.owners.keys()].filter((one) => ring.holds(one, selfId))
+    ? allPartitions(ring).filter((one) => ring.holds(one, selfId))
     : []
   const waiting = distinct([
     ...membershipCatchUps.waiting,
@@ -118,17 +118,15 @@ async function sampleRowBytes(
   rows: readonly number[]
 ): Promise<number> {
   const sampled = [...rows.keys()].filter((i) => rows[i] !== 0).slice(0, sampledPartitions)
-  let [count, bytes] = [0, 0]
+  const sizes: number[] = []
   for (const partition of sampled) {
     const slice = await store.scan(partitionRange(partition, rows.length), sampledRows)
     for (const { key, row } of slice.rows) {
       const large = row?.versions.filter(isLargeValue) ?? []
-      bytes += key.row.length + (row?.objectBytes.length ?? 0)
-      for (const { size } of large) bytes += size
-      count++
+      sizes.push(key.row.length + (row?.objectBytes.length ?? 0) + valueBytesOf(large))
     }
   }
-  return count === 0 ? 0 : bytes / count
+  return sum(sizes) / (sizes.length || 1)
 }
 
 /**
@@ -158,9 +156,9 @@ export function rowsIn(answers: ProgressAnswers, partition: number): number {
 
 /** Adds up what the nodes have received for the newest layout. */
 export function totalMoved(answers: ProgressAnswers): { rowsMoved: number; bytesMoved: number } {
-  const sum = (field: 'rowsMoved' | 'bytesMoved') => {
+  const add = (field: 'rowsMoved' | 'bytesMoved') => {
     const total = sumOf([...answers.values()], (progress) => progress[field])
     return Number.isSafeInteger(total) && total > 0 ? Math.min(total, 2 ** 52) : 0
   }
-  return { rowsMoved: sum('rowsMoved'), bytesMoved: sum('bytesMoved') }
+  return { rowsMoved: add('rowsMoved'), bytesMoved: add('bytesMoved') }
 }

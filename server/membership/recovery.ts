@@ -43,10 +43,7 @@ export function planRecovery(parts: MembershipParts, answers: ProgressAnswers) {
       ...withoutIntactMajority(parts, answers, dead),
       ...withoutWholeMajority(parts, answers)
     ]),
-    (one) =>
-      ring.inForce.every((layout) => isMetBy(layoutMajority(layout, one, dead), isUp))
-        ? 'partitions'
-        : 'unreachable'
+    (one) => (isVotingMajority({ ...ring, dead }, one, isUp) ? 'partitions' : 'unreachable')
   )
   const replicas = distinct(partitions.flatMap((one) => ring.replicas(one))).sort()
   const down = replicas.filter((id) => !isUp(id))

@@ -1,6 +1,13 @@
 import { Type } from 'typebox'
 import { membersMax, replicasMax } from '../../core/limits.ts'
-import { count, dateTime, nullable, optionalFields, text } from '../../core/schema-parts.ts'
+import {
+  count,
+  dateTime,
+  nullable,
+  optionalFields,
+  text,
+  yesOrNo
+} from '../../core/schema-parts.ts'
 import { address } from '../config/setting-kinds.ts'
 
 const characters = 'of the characters A-Z a-z 0-9 . _ -'
@@ -55,10 +62,9 @@ export const stageSchema = optionalFields({
       'an object such as {"n5":{"zone":"b","weight":2}}, with weights from 1 to 1000 and peer addresses as host:port'
   }),
   replicas,
-  force: Type.Boolean({
-    description:
-      'With remove: the commit goes ahead despite warnings. With the new peer address of the answering node: it forms a separate cluster'
-  })
+  force: yesOrNo(
+    'With remove: the commit goes ahead despite warnings. With the new peer address of the answering node: it forms a separate cluster'
+  )
 })
 
 const step = Type.Object({
@@ -74,6 +80,7 @@ const step = Type.Object({
 
 export const host = text('The machine. It is the id of a node that runs alone')
 const steps = Type.Array(step)
+const partitionList = (description: string) => Type.Array(Type.Integer(), { description })
 const share = Type.Number({ description: 'Its fraction of all copies, from 0 to 1' })
 
 export const stagedSchema = Type.Object({ staged: steps })
@@ -82,8 +89,8 @@ const member = Type.Object({
   id: Type.String(),
   host,
   state: Type.Enum(['joining', 'normal', 'leaving']),
-  waiting: Type.Boolean({ description: 'The node is in no layout and waits for a join' }),
-  up: Type.Boolean({ description: 'As this node sees it' }),
+  waiting: yesOrNo('The node is in no layout and waits for a join'),
+  up: yesOrNo('As this node sees it'),
   zone: Type.String(),
   region: Type.String(),
   weight: Type.Integer(),
@@ -97,7 +104,7 @@ const change = Type.Object({
   partitions: Type.Object({
     done: count('Partitions that have finished this phase'),
     total: count('Partitions whose replicas change'),
-    waiting: Type.Array(Type.Integer(), { description: 'The partitions that are not done' })
+    waiting: partitionList('The partitions that are not done')
   }),
   rowsMoved: Type.Integer(),
   bytesMoved: Type.Integer(),
@@ -198,12 +205,10 @@ export const announcedSchema = Type.Object({
 })
 
 export const recoverySchema = Type.Object({
-  partitions: Type.Array(Type.Integer(), {
-    description: 'The partitions that go on without a majority of intact disks'
-  }),
-  unreachable: Type.Array(Type.Integer(), {
-    description: 'The partitions that stay blocked, because most of their replicas are down'
-  }),
+  partitions: partitionList('The partitions that go on without a majority of intact disks'),
+  unreachable: partitionList(
+    'The partitions that stay blocked, because most of their replicas are down'
+  ),
   down: Type.Array(Type.String(), { description: 'The replicas that are no longer waited for' }),
   lost: Type.Array(Type.String(), { description: 'The replicas that have lost data' }),
   warnings: Type.Array(Type.String(), { description: 'What may be lost' })
