@@ -2,9 +2,7 @@ import { DecodeError } from './errors.ts'
 import { sumOf } from './sum.ts'
 
 /** Compares byte strings in the order in which the database sorts its keys. */
-export function compareBytes(a: Uint8Array, b: Uint8Array): number {
-  return Buffer.compare(a, b)
-}
+export const compareBytes = Buffer.compare
 
 export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   return Buffer.compare(a, b) === 0
@@ -53,10 +51,6 @@ export class ByteWriter {
   /** Returns a view of the bytes written. */
   finish(): Buffer {
     return this.#buffer.subarray(0, this.#length)
-  }
-
-  toText(encoding: BufferEncoding): string {
-    return this.#buffer.toString(encoding, 0, this.#length)
   }
 
   uint8(value: number): this {
@@ -129,12 +123,10 @@ export class ByteWriter {
 export class ByteReader {
   readonly #buffer: Buffer
   #offset: number
-  readonly #end: number
 
-  constructor(bytes: Uint8Array, offset = 0, end = bytes.length) {
+  constructor(bytes: Uint8Array, offset = 0) {
     this.#buffer = asBuffer(bytes)
     this.#offset = offset
-    this.#end = end
   }
 
   get offset(): number {
@@ -142,7 +134,7 @@ export class ByteReader {
   }
 
   get remaining(): number {
-    return this.#end - this.#offset
+    return this.#buffer.length - this.#offset
   }
 
   uint8(): number {
@@ -186,10 +178,6 @@ export class ByteReader {
     return this.#buffer.subarray(at, at + length)
   }
 
-  skip(length: number): void {
-    this.#take(length)
-  }
-
   lengthPrefixed(): Buffer {
     return this.bytes(this.varint())
   }
@@ -220,15 +208,13 @@ export class ByteReader {
 
   /** Checks that the whole input has been read. */
   finish(): void {
-    if (this.#offset !== this.#end) {
-      throw new DecodeError(`${this.#end - this.#offset} bytes too many`)
-    }
+    if (this.remaining !== 0) throw new DecodeError(`${this.remaining} bytes too many`)
   }
 
   #take(length: number): number {
     const at = this.#offset
-    if (length > this.#end - at) {
-      throw new DecodeError(`${length} bytes wanted, ${this.#end - at} left`)
+    if (length > this.remaining) {
+      throw new DecodeError(`${length} bytes wanted, ${this.remaining} left`)
     }
     this.#offset = at + length
     return at

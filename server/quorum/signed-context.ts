@@ -71,10 +71,13 @@ export function encodeContext(
   if (observed !== undefined) writer.lengthPrefixed(observed)
   const content = writer.finish()
   if (keys.previous === null) {
-    return writer.bytes(authenticate(keys.context, key, content)).toText('base64url')
+    return writer
+      .bytes(authenticate(keys.context, key, content))
+      .finish()
+      .toString('base64url')
   }
   const macs = Buffer.concat(acceptedKeys(keys).map((one) => shortMac(one.context, key, content)))
-  return writer.bytes(macs).bytes(checksumOf(macs)).toText('base64url')
+  return writer.bytes(macs).bytes(checksumOf(macs)).finish().toString('base64url')
 }
 
 /**

@@ -1,5 +1,12 @@
 import { assert } from '../../core/assert.ts'
-import { compareBytes, latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
+import {
+  ByteReader,
+  ByteWriter,
+  compareBytes,
+  latin1Bytes,
+  latin1Of,
+  noBytes
+} from '../../core/bytes.ts'
 import { checksum64 } from '../../core/hash.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import type { MerkleTrees, RowFollower } from '../merkle/merkle-trees.ts'
@@ -87,7 +94,7 @@ export class BucketCounts implements RowFollower {
     this.#loaded = store
     const head = await store.fetchSystemRow(countChangesRange.from)
     const hasHead = head?.length === numberBytes + partitionBytes * this.#stamps.length
-    if (hasHead) this.#readHead(head)
+    if (hasHead) this.#readHead(new ByteReader(head))
     this.#isHeadChanged = !hasHead
     let isComplete = hasHead || store.isNew
     this.#next = this.#first
@@ -99,7 +106,7 @@ export class BucketCounts implements RowFollower {
       isComplete &&= number === this.#next
       if (!isComplete && this.#next === this.#first) this.#first = number
       this.#next = number + 1
-      this.#pending.addTable(CountTable.decode(content), this.#stamps)
+      this.#pending.addBuckets(CountTable.decode(content).buckets, this.#stamps)
     }
     if (isComplete) return
     this.doubtAll()
@@ -135,7 +142,7 @@ export class BucketCounts implements RowFollower {
     if (scanned !== undefined) addCount(scanned, change)
     const recount = this.#recounts.get(partition)
     if (recount !== undefined && compareBytes(key.row, recount.cursor) < 0)
-      addToBucket(recount.buckets, bucket, change)
+      addToSums(recount.buckets, bucket, change)
   }
 
   /** Uses any scan that passes over a whole partition, such as the scrub. */
@@ -144,8 +151,7 @@ export class BucketCounts implements RowFollower {
     if (from.equals(whole.from)) this.#recounts.set(partition, { cursor: from, buckets: new Map() })
     const recount = this.#recounts.get(partition)
     if (!recount?.cursor.equals(from)) return
-    for (const { key, row } of rows)
-      addToBucket(recount.buckets, latin1Of(key.bucket), countOf(row))
+    for (const { key, row } of rows) addToSums(recount.buckets, latin1Of(key.bucket), countOf(row))
     recount.cursor = cursor
     if (!cursor.equals(whole.to)) return
     this.#recounts.delete(partition)
@@ -165,7 +171,7 @@ export class BucketCounts implements RowFollower {
     ]
     if (this.#isHeadChanged) changes.push(this.#head())
     this.#isHeadChanged = false
-    const { buckets, cellCount } = this.#pending.addTable(this.#open, this.#stamps)
+    const { buckets, cellCount } = this.#pending.addBuckets(this.#open.buckets, this.#stamps)
     this.#open = new CountTable()
     const isLarge = buckets.size > pendingMax.buckets || cellCount > pendingMax.cells
     if (isLarge || this.#next - this.#first > pendingMax.records) this.#queueFold()
@@ -177,7 +183,7 @@ export class BucketCounts implements RowFollower {
     return this.#inTurn(async () => {
       const sums = new Map<string, Count>()
       const next = await this.#visit(names, limit, (bucket, partition, count) => {
-        if (partitions.has(partition)) addToBucket(sums, bucket, count)
+        if (partitions.has(partition)) addToSums(sums, bucket, count)
       })
       const counts = [...sums]
         .filter(([, { keys }]) => keys !== 0)
@@ -190,13 +196,13 @@ export class BucketCounts implements RowFollower {
   /** Compares the stored counts of each partition with its last scan, and doubts it if they differ. */
   check(): Promise<void> {
     return this.#inTurn(async () => {
-      const totals = Array.from(this.#stamps, () => ({ ...noCount }))
+      const totals = new Map<number, Count>()
       const stamps = this.#stamps.slice()
       await this.#visit({ from: noBytes, to: null }, Infinity, (_, partition, count) =>
-        addCount(totals[partition] ?? { ...noCount }, count)
+        addToSums(totals, partition, count)
       )
       for (const [partition, scanned] of this.#scanned) {
-        const isEqual = isZeroCount(addCount({ ...scanned }, totals[partition] ?? noCount, -1))
+        const isEqual = isZeroCount(addCount({ ...scanned }, totals.get(partition) ?? noCount, -1))
         if (!isEqual && stamps[partition] === this.#stamps[partition]) this.doubt(partition)
       }
     })
@@ -281,9 +287,10 @@ export class BucketCounts implements RowFollower {
       for (let at = 0; at < names.length; at += sliceRowsMax) {
         const rows = names.slice(at, at + sliceRowsMax).map(async ([name, generations]) => {
           const key = countRowKey(latin1Bytes(name))
-          const table = new CountTable().addTable(await this.#fetch(key), this.#stamps)
-          for (const [bucket, cells] of generations) table.addCells(bucket, cells, this.#stamps)
-          const content = table.encode()
+          const { buckets } = await this.#fetch(key)
+          const content = new CountTable()
+            .addBuckets([...buckets, ...generations], this.#stamps)
+            .encode()
           changes.push(content.length === 0 ? { type: 'del', key } : { type: 'put', key, content })
         })
         await Promise.all(rows)
@@ -295,7 +302,7 @@ export class BucketCounts implements RowFollower {
       this.#first = end
       this.#isHeadChanged = true
     } catch (thrown) {
-      this.#pending.addTable(folded, this.#stamps)
+      this.#pending.addBuckets(folded.buckets, this.#stamps)
       throw thrown
     }
   }
@@ -310,21 +317,17 @@ export class BucketCounts implements RowFollower {
   }
 
   #head(): SystemRowChange {
-    const content = Buffer.alloc(numberBytes + partitionBytes * this.#stamps.length)
-    content.writeUIntBE(this.#first, 0, numberBytes)
-    for (const [partition, stamp] of this.#stamps.entries()) {
-      const end = content.writeUInt32BE(stamp, numberBytes + partition * partitionBytes)
-      content[end] = Number(this.#doubted.has(partition))
-    }
-    return { type: 'put', key: countChangesRange.from, content }
+    const writer = new ByteWriter().uint48(this.#first)
+    for (const [partition, stamp] of this.#stamps.entries())
+      writer.uint32(stamp).uint8(Number(this.#doubted.has(partition)))
+    return { type: 'put', key: countChangesRange.from, content: writer.finish() }
   }
 
-  #readHead(content: Buffer): void {
-    this.#first = content.readUIntBE(0, numberBytes)
+  #readHead(reader: ByteReader): void {
+    this.#first = reader.uint48()
     for (const partition of this.#stamps.keys()) {
-      const at = numberBytes + partition * partitionBytes
-      this.#stamps[partition] = content.readUInt32BE(at)
-      if (content[at + 4] === 1) this.#doubted.add(partition)
+      this.#stamps[partition] = reader.uint32()
+      if (reader.uint8() === 1) this.#doubted.add(partition)
     }
   }
 }
@@ -341,6 +344,6 @@ function nameOf(bucket: string): string {
   return latin1Of(nameBytesOf(latin1Bytes(bucket)))
 }
 
-function addToBucket(sums: Map<string, Count>, bucket: string, count: Count): void {
-  sums.set(bucket, addCount(sums.get(bucket) ?? { ...noCount }, count))
+function addToSums<Key>(sums: Map<Key, Count>, key: Key, count: Count): void {
+  sums.set(key, addCount(sums.get(key) ?? { ...noCount }, count))
 }

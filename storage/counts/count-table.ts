@@ -47,14 +47,12 @@ export class CountTable {
   }
 
   /** Adds the cells that are not void. `stamps` has the current stamp of each partition. */
-  addCells(bucket: string, cells: ReadonlyMap<number, Cell>, stamps: Uint32Array): void {
-    for (const [partition, cell] of cells) {
-      if (cell.stamp === stamps[partition]) this.add(bucket, partition, cell)
+  addBuckets(buckets: Iterable<[string, ReadonlyMap<number, Cell>]>, stamps: Uint32Array): this {
+    for (const [bucket, cells] of buckets) {
+      for (const [partition, cell] of cells) {
+        if (cell.stamp === stamps[partition]) this.add(bucket, partition, cell)
+      }
     }
-  }
-
-  addTable(other: CountTable, stamps: Uint32Array): this {
-    for (const [bucket, cells] of other.buckets) this.addCells(bucket, cells, stamps)
     return this
   }
 
@@ -82,7 +80,7 @@ export class CountTable {
     const reader = new ByteReader(content ?? noBytes)
     const figure = () => unzigzag(reader.varint())
     while (reader.remaining > 0) {
-      const bucket = latin1Of(reader.bytes(reader.varint()))
+      const bucket = latin1Of(reader.lengthPrefixed())
       for (let left = reader.varint(); left > 0; left--) {
         const [partition, stamp] = [reader.varint(), reader.uint32()]
         table.add(bucket, partition, { stamp, keys: figure(), expiring: figure(), bytes: figure() })

@@ -82,8 +82,7 @@ export function decodeDocument(bytes: Uint8Array, fieldsMax = Infinity): Documen
 }
 
 /** Decodes a state up to its fields. Errors: DecodeError. */
-export function decodeStateHead(state: Uint8Array | ByteReader) {
-  const reader = state instanceof ByteReader ? state : new ByteReader(state)
+export function decodeStateHead(reader: ByteReader) {
   reader.expectFormat('document', format)
   const kind = stateKinds[reader.uint8()]
   if (kind === undefined) throw new DecodeError('a state has an unknown kind')

@@ -1,7 +1,7 @@
 /** The JSON of documents: the canonical text of values, the type of a field, and the document as a client sees it. */
 import { AnnealError } from '../../core/errors.ts'
 import { documentDepthMax } from '../../core/limits.ts'
-import { compareByKey, sortedByKey } from '../../core/order.ts'
+import { compareByKey, compareText, sortedByKey } from '../../core/order.ts'
 import { valueOfCounter } from './counter.ts'
 import { type Field, factCodes } from './document.ts'
 
@@ -50,7 +50,7 @@ export function registerOf(field: Field): string {
   let json = 'null'
   for (const [fact, tags] of field.facts) {
     for (const tag of fact.startsWith(factCodes.register) ? tags : []) {
-      if ((tag.timeMs - winner.timeMs || compare(tag.writer, winner.writer)) <= 0) continue
+      if ((tag.timeMs - winner.timeMs || compareText(tag.writer, winner.writer)) <= 0) continue
       winner = tag
       json = fact.slice(1)
     }
@@ -78,13 +78,13 @@ const jsonOf: Readonly<Record<FieldType, (field: Field) => string>> = {
 /** Sorts numbers by value, then strings, then all other values by their JSON. */
 function sortedElements(field: Field): string[] {
   const keyed = elementsOf(field).map((json) => {
-    if (json.startsWith('"')) return { json, rank: 1, key: String(JSON.parse(json)) }
+    if (json.startsWith('"')) return { json, rank: 1, number: 0, text: String(JSON.parse(json)) }
     const number = Number(json)
-    return Number.isNaN(number) ? { json, rank: 2, key: json } : { json, rank: 0, key: number }
+    return Number.isNaN(number)
+      ? { json, rank: 2, number: 0, text: json }
+      : { json, rank: 0, number, text: '' }
   })
-  return keyed.sort((a, b) => a.rank - b.rank || compare(a.key, b.key)).map(({ json }) => json)
-}
-
-function compare<T extends string | number>(a: T, b: T): number {
-  return a < b ? -1 : a > b ? 1 : 0
+  return keyed
+    .sort((a, b) => a.rank - b.rank || a.number - b.number || compareText(a.text, b.text))
+    .map(({ json }) => json)
 }

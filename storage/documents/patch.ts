@@ -68,8 +68,9 @@ export function bytesOfPatch({ operations, imported }: Patch): number {
 /** Reads the `ops` of a request. Errors: `bad_body`. */
 export function parseOperations(ops: unknown): PatchOperation[] {
   if (!Array.isArray(ops) || ops.length === 0 || ops.length > patchOperationsMax) {
-    const message = `ops must be a list of 1 to ${patchOperationsMax} operations, such as {"op":"increment","path":"/visits","by":1}`
-    throw new AnnealError('bad_body', message)
+    throw refuse(
+      `ops must be a list of 1 to ${patchOperationsMax} operations, such as {"op":"increment","path":"/visits","by":1}`
+    )
   }
   return ops.map((one, index) => {
     try {

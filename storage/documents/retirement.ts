@@ -1,5 +1,6 @@
 /** Removes old writers and deleted counters from a state, so that a document does not grow. See docs/internals/documents.md. */
 
+import { ByteReader } from '../../core/bytes.ts'
 import { isState } from '../versions/lifetime.ts'
 import type { Versions } from '../versions/version.ts'
 import {
@@ -25,7 +26,7 @@ const untidyMax = 16
 export function dueRound(versions: Versions, isProven: IsProven): number | null {
   const [head] = versions
     .filter(isState)
-    .map((version) => decodeStateHead(stateBytesOf(version)))
+    .map((version) => decodeStateHead(new ByteReader(stateBytesOf(version))))
     .filter(({ kind }) => kind === 'full')
     .sort((a, b) => b.round - a.round)
   if (!head?.roundDot || !isProven(head.roundDot)) return null

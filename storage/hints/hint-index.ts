@@ -29,24 +29,20 @@ class Totals {
   readonly groups = new Map<number, number>()
 }
 
-type DotsOfPartition = Map<Incarnation, MinimumTracker>
-
 /** Running totals: the backlog per target, and the least counter per partition and incarnation. */
 export class HintIndex {
   readonly #targets = new Map<string, Totals>()
-  readonly #dots = new Map<number, DotsOfPartition>()
+  readonly #dots = new Map<number, Map<Incarnation, MinimumTracker>>()
 
   add(hint: IndexedHint): void {
     const totals = getOrCreate(this.#targets, hint.target, () => new Totals())
     totals.count++
     totals.bytes += hint.bytes
     totals.stored.add(hint.storedMs)
-    const group = groupOf(hint.partition)
-    increaseCount(totals.groups, group)
+    increaseCount(totals.groups, groupOf(hint.partition))
     const dots = getOrCreate(this.#dots, hint.partition, () => new Map())
     for (const { dot } of hint.versions) {
-      const incarnation = incarnationOf(dot.actor)
-      getOrCreate(dots, incarnation, () => new MinimumTracker()).add(dot.counter)
+      getOrCreate(dots, incarnationOf(dot.actor), () => new MinimumTracker()).add(dot.counter)
     }
   }
 

@@ -5,8 +5,9 @@ import {
   hintEntryPrefix,
   hintPrefix,
   kindRange,
-  makeObjectKey,
   type ObjectKey,
+  objectsRange,
+  parseObjectKey,
   type RowRange
 } from '../rows/keys.ts'
 import { decodeObject, encodeObject } from '../versions/object-codec.ts'
@@ -23,7 +24,7 @@ import { lacksValue, type Versions } from '../versions/version.ts'
  */
 
 const format = 1
-const positionLength = 8
+
 const storedMsMax = 2 ** 48 - 1
 
 export interface HintKey {
@@ -42,19 +43,15 @@ export function hintRowKey(target: string, key: ObjectKey): Buffer {
 }
 
 export function hintEntryKey(target: string, names: ObjectNames): Buffer {
-  const row = Buffer.concat([targetPrefix(target), indexRowKey(names).subarray(1)])
-  row[0] = hintEntryPrefix
-  return row
+  return Buffer.concat([targetPrefix(target, hintEntryPrefix), indexRowKey(names).subarray(1)])
 }
 
 export function parseHintRowKey(row: Uint8Array): HintKey {
   const reader = new ByteReader(row)
   if (reader.uint8() !== hintPrefix) throw new DecodeError('not the key of a hint')
   const target = reader.bytes(reader.uint8()).toString('utf8')
-  const ringPosition = reader.bytes(positionLength)
-  const bucket = reader.bytes(reader.uint8() * 256 + reader.uint8())
-  const key = reader.bytes(reader.remaining)
-  return { target, key: makeObjectKey(ringPosition, bucket, key) }
+  const objectRow = Buffer.concat([objectsRange.from, reader.bytes(reader.remaining)])
+  return { target, key: parseObjectKey(objectRow) }
 }
 
 export function isHintRowKey(row: Uint8Array): boolean {
@@ -106,10 +103,10 @@ export function decodeHint(bytes: Uint8Array): HintContent {
   return { storedMs, versions }
 }
 
-function targetPrefix(target: string): Buffer {
+function targetPrefix(target: string, kind = hintPrefix): Buffer {
   const id = Buffer.from(target)
   if (id.length === 0 || id.length > 255) {
     throw new DecodeError(`a target of ${id.length} bytes, expected 1 to 255`)
   }
-  return Buffer.concat([Buffer.of(hintPrefix, id.length), id])
+  return Buffer.concat([Buffer.of(kind, id.length), id])
 }

@@ -4,7 +4,7 @@ import { sliceRowsMax } from '../../core/limits.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { areFilesDamaged } from '../rows/damage.ts'
 import { type IndexSlice, type KeyRange, scanEntries } from '../rows/key-index.ts'
-import type { ObjectKey, RowRange } from '../rows/keys.ts'
+import { type ObjectKey, objectsRange, type RowRange } from '../rows/keys.ts'
 import type { Needs, WantedRow } from '../rows/row-loader.ts'
 import type { ScanRange, Slice } from '../rows/staged-rows.ts'
 import type { Store } from '../rows/store.ts'
@@ -193,8 +193,7 @@ export class HintStore {
   /** Returns null if the hint is missing or damaged. */
   get(target: string, key: ObjectKey): Hint | null {
     const row = hintRowKey(target, key)
-    const content = this.#options.store.readSystemRow(row)
-    return content === null ? null : this.#decode({ target, key }, row, content)
+    return this.#read({ key: row, content: this.#options.store.readSystemRow(row) })
   }
 
   /** Merges the key's hints for all targets. A fallback answers reads with this. */
@@ -252,7 +251,7 @@ export class HintStore {
       content === null ? [] : [parseHintRowKey(key).key]
     )
     const head = hintsOf(target).from.length
-    const nextRow = next && Buffer.concat([range.from.subarray(0, 1), next.subarray(head)])
+    const nextRow = next && Buffer.concat([objectsRange.from, next.subarray(head)])
     return { keys, next: nextRow }
   }
 
@@ -303,12 +302,10 @@ export class HintStore {
     return { ...hint, partition: this.#options.partitionOf(hint.key) }
   }
 
-  #read({ key, content }: SystemRow): Hint | null {
-    return content === null ? null : this.#decode(parseHintRowKey(key), key, content)
-  }
-
   /** Decodes a hint. If it is damaged, this drops it and returns null. */
-  #decode({ target, key }: HintKey, row: Buffer, content: Buffer): Hint | null {
+  #read({ key: row, content }: SystemRow): Hint | null {
+    if (content === null) return null
+    const { target, key } = parseHintRowKey(row)
     try {
       const { storedMs, versions } = decodeHint(content)
       const bytes = row.length + content.length

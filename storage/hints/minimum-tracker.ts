@@ -34,7 +34,7 @@ export class MinimumTracker {
     const left: number[] = []
     let at = 0
     for (const value of present) {
-      if (at < removed.length && removed[at] === value) at++
+      if (removed[at] === value) at++
       else left.push(value)
     }
     // A sorted array is a heap.
@@ -60,9 +60,7 @@ function pop(heap: number[]): void {
   const value = heap.pop()
   if (value === undefined || heap.length === 0) return
   let at = 0
-  for (;;) {
-    let child = 2 * at + 1
-    if (child >= heap.length) break
+  for (let child = 1; child < heap.length; child = 2 * at + 1) {
     if (child + 1 < heap.length && (heap[child + 1] ?? 0) < (heap[child] ?? 0)) child++
     const below = heap[child] ?? 0
     if (below >= value) break

@@ -1,4 +1,4 @@
-import type { Database, DatabaseOperation } from '../rows/database.ts'
+import type { Database } from '../rows/database.ts'
 import { isObjectRowKey } from '../rows/keys.ts'
 import { RowCache } from './row-cache.ts'
 import type { SpaceCounters } from './space-counters.ts'
@@ -37,18 +37,18 @@ export function stackDatabase(disk: Database, options: StackOptions): Database {
 export function withRowCache(database: Database, cacheBytes: number): Database {
   if (cacheBytes === 0) return database
   const cache = new RowCache(cacheBytes)
-  const note = (operation: DatabaseOperation) => {
-    if (!isObjectRowKey(operation.key)) return
-    if (operation.type === 'put') cache.setIfRoom(operation.key, operation.value)
-    else cache.delete(operation.key)
-  }
+
   return {
     ...database,
     rowCache: cache,
     batch: async (operations, options) => {
       try {
         const written = database.batch(operations, options)
-        for (const operation of operations) note(operation)
+        for (const operation of operations) {
+          if (!isObjectRowKey(operation.key)) continue
+          if (operation.type === 'put') cache.setIfRoom(operation.key, operation.value)
+          else cache.delete(operation.key)
+        }
         await written
       } catch (thrown) {
         cache.clear()

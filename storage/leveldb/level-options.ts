@@ -1,3 +1,5 @@
+import { mebi } from '../../core/limits.ts'
+
 /** The sizes that a LevelDB is opened with. */
 export interface LevelOptions {
   readonly cacheBytes: number
@@ -16,8 +18,6 @@ export interface LevelResources {
   readonly workingBytes: number
   readonly openFiles: number
 }
-
-const mebi = 1024 * 1024
 
 /** LevelDB stops writes when level 0 has this many tables. Each is one write buffer. */
 export const levelZeroTablesMax = 12

@@ -50,25 +50,18 @@ export class RowCache {
     const at = this.#entryAt(slot)
     this.#ring[at] = (this.#ring[at] ?? 0) | inUse
     const start = at + headBytes + this.#ring.readUInt16LE(at + 4)
-    const length = this.#ring.readUInt16LE(at + 6)
-    const bytes = Buffer.allocUnsafe(length)
-    this.#ring.copy(bytes, 0, start, start + length)
-    return bytes
-  }
-
-  set(rowKey: Buffer, bytes: Buffer): void {
-    this.#set(rowKey, bytes, this.#slotOf(rowKey))
+    return Buffer.from(this.#ring.subarray(start, start + this.#ring.readUInt16LE(at + 6)))
   }
 
   /** Like `set`, but evicts nothing for a row that is not cached yet. */
   setIfRoom(rowKey: Buffer, bytes: Buffer): void {
-    const known = this.#slotOf(rowKey)
     const end = this.#head + roomFor(rowKey, bytes)
     const hasRoom = this.#oldestEnd === alignment && end <= this.#ring.length
-    if (known >= 0 || hasRoom) this.#set(rowKey, bytes, known)
+    if (hasRoom || this.#slotOf(rowKey) >= 0) this.set(rowKey, bytes)
   }
 
-  #set(rowKey: Buffer, bytes: Buffer, known: number): void {
+  set(rowKey: Buffer, bytes: Buffer): void {
+    const known = this.#slotOf(rowKey)
     if (known >= 0) {
       const at = this.#entryAt(known)
       const needed = headBytes + rowKey.length + bytes.length
@@ -118,10 +111,8 @@ export class RowCache {
 
   #freeSlot(rowKey: Buffer): number {
     const first = this.#firstSlot(rowKey, 0)
-    for (let slot = first; slot < first + ways; slot++) {
-      if (this.#slots[slot] === free) return slot
-    }
-    return first + (Math.floor(hashOfRowKey(rowKey) / this.#sets) % ways)
+    const slot = this.#slotWith(first, free)
+    return slot >= 0 ? slot : first + (Math.floor(hashOfRowKey(rowKey) / this.#sets) % ways)
   }
 
   #isOf(at: number, rowKey: Buffer): boolean {
@@ -165,7 +156,7 @@ export class RowCache {
     const isInUse = ((this.#ring[at] ?? 0) & inUse) !== 0
     const length = this.#lengthAt(at)
     this.#oldest += length
-    const slot = this.#slotOfEntry(at)
+    const slot = this.#slotWith(this.#firstSlot(this.#ring, at + headBytes), at)
     if (slot < 0) return false
     if (!isInUse || !mayMove) {
       this.#slots[slot] = free
@@ -179,9 +170,8 @@ export class RowCache {
     return true
   }
 
-  /** Returns -1 if the entry is no longer indexed. */
-  #slotOfEntry(at: number): number {
-    const first = this.#firstSlot(this.#ring, at + headBytes)
+  /** Returns the slot that refers to an entry, in the set that begins at `first`, or -1. */
+  #slotWith(first: number, at: number): number {
     for (let slot = first; slot < first + ways; slot++) {
       if (this.#entryAt(slot) === at) return slot
     }

@@ -1,4 +1,3 @@
-import { sumOf } from '../../core/sum.ts'
 import type { DatabaseOperation } from '../rows/database.ts'
 import {
   hintEntryPrefix,
@@ -11,8 +10,9 @@ import {
   type RowRange,
   valuesOfRange
 } from '../rows/keys.ts'
-import type { Row } from '../rows/row-codec.ts'
+import { type Row, rowHeadBytes } from '../rows/row-codec.ts'
 import { largeOnlyIn } from '../rows/row-operations.ts'
+import { valueBytesOf } from '../versions/object-codec.ts'
 import { IndexDeletions } from './index-deletions.ts'
 
 /** The ring is divided into `2 ** pieceBits` equal pieces. */
@@ -32,8 +32,6 @@ const firstAreaOf = (prefix: number) => areas.findIndex(({ from }) => from[0] ==
 const [firstObjects = 0, firstValues = 0] = [...Buffer.from('ov')].map(firstAreaOf)
 const transientAreas = new Map(transientPrefixes.map((prefix) => [prefix, firstAreaOf(prefix)]))
 
-/** The checksum, flags, local actor and hash of a row. */
-const rowHeadBytes = 40
 const encodedBytes = 8 + 4 * areas.length
 
 /**
@@ -63,8 +61,8 @@ export class SpaceCounters {
   noteRow(key: ObjectKey, before: Row | null, after: Row | null): void {
     const piece = pieceOf(key.row, pieceBits)
     const deadRow = rowBytes(key, before)
-    const deadValues = largeBytesOnlyIn(before, after)
-    const newValues = largeBytesOnlyIn(after, before)
+    const deadValues = valueBytesOf(largeOnlyIn(before, after))
+    const newValues = valueBytesOf(largeOnlyIn(after, before))
     this.#add(firstObjects + piece, deadRow)
     this.#add(firstValues + piece, deadValues)
     const growth = rowBytes(key, after) + newValues - deadRow - deadValues
@@ -122,8 +120,4 @@ export class SpaceCounters {
 
 function rowBytes(key: ObjectKey, row: Row | null): number {
   return row === null ? 0 : key.row.length + rowHeadBytes + row.objectBytes.length
-}
-
-function largeBytesOnlyIn(row: Row | null, other: Row | null): number {
-  return sumOf(largeOnlyIn(row, other), ({ size }) => size)
 }

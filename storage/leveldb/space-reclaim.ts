@@ -1,5 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { messageOf } from '../../core/errors.ts'
+import { mebi } from '../../core/limits.ts'
 import type { Clock, Log, Timers } from '../../core/ports.ts'
 import { createSleeper, type Sleeper } from '../../core/sleeper.ts'
 import { sum } from '../../core/sum.ts'
@@ -39,7 +40,6 @@ export interface RequestedCompaction {
 /** `requested` and `sweep` compact all areas; `dead` only the areas that have their share of the dead bytes. */
 type ReclaimRound = 'requested' | 'sweep' | 'dead'
 
-const mebi = 1024 * 1024
 const pollMs = 2000
 /** A round starts at this many dead bytes and this share of the database, while more rows keep dying. */
 const whileGrowing = { bytes: 32 * mebi, share: 1 / 3 }
@@ -103,22 +103,22 @@ export class SpaceReclaim {
   }
 
   async #run(): Promise<void> {
-    await this.#attempt(() => this.#restore())
+    await this.#attempt(this.#restore())
     while (!this.#isStopped) {
       const round = this.#pollForRound()
-      if (round !== null) await this.#attempt(() => this.#round(round))
+      if (round !== null) await this.#attempt(this.#round(round))
       else if (this.#options.counters.indexDeletions.poll())
-        await this.#attempt(() => this.#compactIndex())
-      else if (this.#mayHaveObsoleteTables) await this.#attempt(() => this.#deleteObsoleteTables())
-      await this.#attempt(() => this.#save())
+        await this.#attempt(this.#compactIndex())
+      else if (this.#mayHaveObsoleteTables) await this.#attempt(this.#deleteObsoleteTables())
+      await this.#attempt(this.#save())
       if (this.#requested.state !== 'running') await this.#sleeper.sleep(pollMs)
     }
-    await this.#attempt(() => this.#save())
+    await this.#attempt(this.#save())
   }
 
-  async #attempt(work: () => Promise<void>): Promise<void> {
+  async #attempt(work: Promise<void>): Promise<void> {
     try {
-      await work()
+      await work
     } catch (thrown) {
       const reason = messageOf(thrown)
       this.#options.log.warn({ reason }, 'cannot compact dead rows')

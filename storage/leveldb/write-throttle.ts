@@ -1,3 +1,4 @@
+import { mebi } from '../../core/limits.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { createSleeper, type Sleeper } from '../../core/sleeper.ts'
 import { sumOf } from '../../core/sum.ts'
@@ -10,7 +11,6 @@ import {
 } from '../rows/database.ts'
 import { levelZeroTablesMax } from './level-options.ts'
 
-const mebi = 1024 * 1024
 const sampleEveryMs = 100
 /** The longest wait that the throttle imposes on a write. A write that would wait longer is refused. */
 const waitMsMax = 1000

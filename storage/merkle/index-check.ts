@@ -1,6 +1,7 @@
 import { compareBytes } from '../../core/bytes.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
+import { allPartitions } from '../../ring/ring.ts'
 import { unlessDamaged } from '../rows/damage.ts'
 import {
   indexAddition,
@@ -11,6 +12,7 @@ import {
 } from '../rows/key-index.ts'
 import { indexPrefix, type ObjectKey, type RowRange } from '../rows/keys.ts'
 import { keyOf } from '../rows/object-key.ts'
+import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Store } from '../rows/store.ts'
 import type { MerkleTrees, RowFollower } from './merkle-trees.ts'
 
@@ -41,8 +43,8 @@ export class IndexCheck implements RowFollower {
   /** The entries that were added or removed since the node started. */
   corrected = 0
   readonly #options: IndexCheckOptions
+  /** Null unless a pass is running. */
   #counts: EntryCounts | null = null
-  #isRunning = false
   #isIndexDamaged = false
   readonly #doubted = new Set<number>()
 
@@ -74,7 +76,7 @@ export class IndexCheck implements RowFollower {
 
   /** Schedules a pass, unless one is running: each pass meets the same unreadable blocks, so the passes would never end. */
   unreadable({ from }: RowRange): void {
-    if (from[0] === indexPrefix && !this.#isRunning) this.#isIndexDamaged = true
+    if (from[0] === indexPrefix && this.#counts === null) this.#isIndexDamaged = true
   }
 
   cameOrWent(key: ObjectKey, change: 1 | -1): void {
@@ -92,7 +94,6 @@ export class IndexCheck implements RowFollower {
     const hasStrays = new Set<number>()
     this.#isIndexDamaged = false
     this.#doubted.clear()
-    this.#isRunning = true
     this.#counts = counts
     try {
       for await (const { keys, damaged, cursor } of this.#slices()) {
@@ -102,7 +103,7 @@ export class IndexCheck implements RowFollower {
           if ((await this.#correct(key)) !== 'removed') this.#count(counts, key, 1)
         yield
       }
-      for (let partition = 0; partition < trees.partitions; partition++) {
+      for (const partition of allPartitions(trees)) {
         await ready(partition)
         const { leaves } = trees.of(partition)
         for (let leaf = 0; leaf < leavesPerPartition; leaf++) {
@@ -113,14 +114,12 @@ export class IndexCheck implements RowFollower {
         }
         if ((partition + 1) % partitionsPerStep === 0) yield
       }
-      this.#counts = null
       if (hasStrays.size > 0) yield* this.#removeStrays(hasStrays)
     } catch (thrown) {
       this.#isIndexDamaged = true
       throw thrown
     } finally {
       this.#counts = null
-      this.#isRunning = false
     }
     if (this.corrected > before)
       log.warn(
@@ -136,7 +135,8 @@ export class IndexCheck implements RowFollower {
         { ...indexRange, from },
         sliceRowsMax
       )
-      const [keys, damaged]: [ObjectKey[], ObjectKey[]] = [[], []]
+      const keys: ObjectKey[] = []
+      const damaged: ObjectKey[] = []
       for (const row of rows) {
         const { bucket, key } = parseIndexRowKey(row.key)
         const list = row.content === null ? damaged : keys
@@ -154,7 +154,7 @@ export class IndexCheck implements RowFollower {
       const { rows, next } = await store.scan({ ...range, from }, sliceRowsMax)
       // The key of a damaged row may be wrong. The write that heals the row adds its entry.
       const intact = rows.filter(({ row }) => row !== null)
-      const add = async ({ key }: (typeof rows)[number]) => {
+      const add = async ({ key }: ScannedRow) => {
         if ((await this.#correct(key)) === 'added') this.#count(counts, key, 1)
       }
       await Promise.all(intact.map(add))

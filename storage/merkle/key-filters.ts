@@ -22,21 +22,16 @@ const filtersPerBatch = 8
  * of a key is a hash already, so its two halves generate the probes.
  */
 class KeyFilter {
-  readonly #layers: Uint8Array[]
+  readonly #layers: Uint8Array[] = []
   /** The keys that the last layer can still take. */
-  #room: number
-
-  constructor(layers: Uint8Array[] = [], room = 0) {
-    this.#layers = layers
-    this.#room = room
-  }
+  #room = 0
 
   static decode(content: Uint8Array): KeyFilter {
     const reader = new ByteReader(content)
-    const room = reader.varint()
-    const layers: Uint8Array[] = []
-    while (reader.remaining > 0) layers.push(Uint8Array.from(reader.bytes(reader.varint())))
-    return new KeyFilter(layers, room)
+    const filter = new KeyFilter()
+    filter.#room = reader.varint()
+    while (reader.remaining > 0) filter.#layers.push(Uint8Array.from(reader.lengthPrefixed()))
+    return filter
   }
 
   get bytes(): number {
@@ -74,7 +69,7 @@ class KeyFilter {
 
   encode(writer: ByteWriter): ByteWriter {
     writer.varint(this.#room)
-    for (const layer of this.#layers) writer.varint(layer.length).bytes(layer)
+    for (const layer of this.#layers) writer.lengthPrefixed(layer)
     return writer
   }
 }
@@ -134,8 +129,8 @@ export class KeyFilters {
   noteNewKey(partition: number, rowKey: Buffer): void {
     const filter = this.#filters.get(partition)
     const build = this.#builds.get(partition)
-    if (filter !== undefined) this.#add(partition, filter, rowKey)
-    if (build !== undefined) this.#add(partition, build.filter, rowKey)
+    if (filter !== undefined) this.add(partition, filter, rowKey)
+    if (build !== undefined) this.add(partition, build.filter, rowKey)
   }
 
   /** Drops a partition's filter, because its rows are not what the writes have left. */
@@ -149,10 +144,6 @@ export class KeyFilters {
     if (leaf === 0) this.#builds.set(partition, { partition, filter: new KeyFilter(), nextLeaf: 0 })
     const build = this.#builds.get(partition)
     return build?.nextLeaf === leaf ? build : null
-  }
-
-  noteScannedKey({ partition, filter }: FilterBuild, rowKey: Buffer): void {
-    this.#add(partition, filter, rowKey)
   }
 
   /** Records that the scan has covered the leaves before `end`. After the last leaf, the build replaces the filter. */
@@ -206,7 +197,8 @@ export class KeyFilters {
     await durable
   }
 
-  #add(partition: number, filter: KeyFilter, rowKey: Buffer): void {
+  /** Adds a key to a filter of the partition, and grows that filter if it is full. */
+  add(partition: number, filter: KeyFilter, rowKey: Buffer): void {
     if (filter.isFull) {
       // The first layer takes the existing keys and a quarter more. Each further layer about triples the capacity.
       const keys = this.#keysIn(partition) * 1.25

@@ -68,7 +68,7 @@ export async function recountLeaves(
     for (const follower of trees.followers) follower.scanned?.(partition, cursor, slice, next ?? to)
     cursor = next ?? to
     for (const { key, row } of rows) {
-      if (build !== null) trees.filters.noteScannedKey(build, key.row)
+      if (build !== null) trees.filters.add(partition, build.filter, key.row)
       if (row === null) continue
       sums.change(trees.leafOf(key).leaf - first, null, trees.entryDigest(key.row, row.objectHash))
       result.rows++

@@ -16,9 +16,9 @@ class LeafSet {
     this.#members[leaf] = Number(isMember)
   }
 
-  setAll(isMember: boolean): void {
-    this.#members.fill(Number(isMember))
-    this.size = isMember ? leavesPerPartition : 0
+  clear(): void {
+    this.#members.fill(0)
+    this.size = 0
   }
 }
 

@@ -140,7 +140,7 @@ export class MerkleTrees implements RowWatcher {
 
   /** Records that the partition was found equal with all other replicas since the start. */
   confirm(partition: number): void {
-    this.of(partition).unconfirmed.setAll(false)
+    this.of(partition).unconfirmed.clear()
   }
 
   change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): void {

@@ -9,22 +9,24 @@ import type { Store } from '../rows/store.ts'
 import { lacksValue } from '../versions/version.ts'
 import { type Dot, sameDot } from '../versions/version-vector.ts'
 
+interface RowScrubOptions {
+  readonly store: Store
+  readonly clock: Clock
+  readonly timers: Timers
+}
+
 const tickMsMax = 2
 
 /** Extends a recount: verifies large values and restores missing entries of the due indexes. */
 export class RowScrub {
   /** The size of the visited rows and their large values. */
   bytes = 0
-  readonly #store: Store
-  readonly #clock: Clock
-  readonly #timers: Timers
+  readonly #options: RowScrubOptions
   readonly #entries: DueEntry[] = []
   readonly #values: { readonly key: ObjectKey; readonly dot: Dot }[] = []
 
-  constructor(store: Store, { clock, timers }: { readonly clock: Clock; readonly timers: Timers }) {
-    this.#store = store
-    this.#clock = clock
-    this.#timers = timers
+  constructor(options: RowScrubOptions) {
+    this.#options = options
   }
 
   visit(rows: readonly ScannedRow[]): void {
@@ -43,7 +45,7 @@ export class RowScrub {
   }
 
   async #restoreEntry(entry: DueEntry): Promise<void> {
-    const store = this.#store
+    const { store } = this.#options
     const { kind, timeMs, key } = entry
     const systemRows = () => [{ key: dueRowKey(entry), bytes: 0 }]
     const isMissing = () => store.readSystemRow(dueRowKey(entry)) === null
@@ -58,17 +60,18 @@ export class RowScrub {
 
   /** Checks the slice's index entries and reads its large values, yielding to the event loop every `tickMsMax`. */
   async afterSlice(): Promise<void> {
+    const { store, clock, timers } = this.#options
     await Promise.all(this.#entries.splice(0).map((entry) => this.#restoreEntry(entry)))
-    let beganMs = this.#clock.monotonic()
+    let beganMs = clock.monotonic()
     for (const { key, dot } of this.#values.splice(0)) {
       // The version may have been superseded since the slice.
       const select = (row: Row | null) => row?.versions.filter((one) => sameDot(one.dot, dot)) ?? []
-      await this.#store.withRows(key, { row: true, values: select, skipsCache: true }, () =>
-        unlessDamaged(() => this.#store.withValues(key, select(this.#store.read(key))))
+      await store.withRows(key, { row: true, values: select, skipsCache: true }, () =>
+        unlessDamaged(() => store.withValues(key, select(store.read(key))))
       )
-      if (this.#clock.monotonic() < beganMs + tickMsMax) continue
-      await pause(this.#timers, 0)
-      beganMs = this.#clock.monotonic()
+      if (clock.monotonic() < beganMs + tickMsMax) continue
+      await pause(timers, 0)
+      beganMs = clock.monotonic()
     }
   }
 }

@@ -2,6 +2,7 @@ import { assert } from '../../core/assert.ts'
 import { ByteWriter } from '../../core/bytes.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
+import { allPartitions } from '../../ring/ring.ts'
 import { checkpointRowKey, checkpointsRange, dirtyRange, dirtyRowKey } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
 import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
@@ -62,7 +63,7 @@ export class TreeCheckpoints {
       unusable.push(...checkpoints.keys().map(checkpointRowKey))
       checkpoints.clear()
     }
-    for (let partition = 0; partition < trees.partitions; partition++) {
+    for (const partition of allPartitions(trees)) {
       this.#restore(partition, checkpoints.get(partition))
     }
     // The journal omits these partitions from now on, so a checkpoint would be stale if it became usable again.
@@ -85,7 +86,7 @@ export class TreeCheckpoints {
   async #writeEach(isWanted: (tree: MerkleTree) => boolean) {
     const written: number[] = []
     let durable = Promise.resolve()
-    for (let partition = 0; partition < this.#trees.partitions; partition++) {
+    for (const partition of allPartitions(this.#trees)) {
       const tree = this.#trees.of(partition)
       const needsRecount = tree.hasCheckpoint ? tree.dirty.size > 0 : tree.keys > 0
       const endsRecount = needsRecount && this.#isBeyondDoubt(partition)
@@ -150,9 +151,8 @@ export class TreeCheckpoints {
       tree.distrusted.size === 0 || recountsDistrusted,
       'a start recounts every distrusted leaf'
     )
-    const nextRecord = Buffer.alloc(recordNumberBytes)
-    nextRecord.writeUIntBE(this.#trees.journal.next, 0, recordNumberBytes)
-    const content = Buffer.concat([this.#header, nextRecord, tree.leaves.toBytes()])
+    const head = new ByteWriter().bytes(this.#header).uint48(this.#trees.journal.next)
+    const content = head.bytes(tree.leaves.toBytes()).finish()
     const changes: SystemRowChange[] = [{ type: 'put', key: checkpointRowKey(partition), content }]
     if (deletesMarks) {
       for (const leaf of tree.dirty)

@@ -1,4 +1,5 @@
 import { assert } from '../../core/assert.ts'
+import { ByteWriter } from '../../core/bytes.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { journalHeadKey, journalRange, journalRowKey } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
@@ -132,7 +133,6 @@ export class TreeJournal {
 }
 
 function headAt(first: number): SystemRowChange {
-  const content = Buffer.alloc(recordNumberBytes)
-  content.writeUIntBE(first, 0, recordNumberBytes)
+  const content = new ByteWriter(recordNumberBytes).uint48(first).finish()
   return { type: 'put', key: journalHeadKey, content }
 }

@@ -188,7 +188,7 @@ export class TreeKeeper {
 
   async #scrub(range: LeafRange) {
     await this.ready(range.partition)
-    const scrub = new RowScrub(this.#store, this.#options)
+    const scrub = new RowScrub(this.#options)
     const { rows, faulty } = await recountLeaves(this.#context, range, scrub)
     return { rows, faulty, bytes: scrub.bytes }
   }

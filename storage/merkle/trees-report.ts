@@ -35,15 +35,14 @@ export async function treesReport(
   const reports: TreeReport[] = []
   for (const partition of partitionsHeld(source)) {
     await keeper.ready(partition)
-    const leaves = verify ? await keeper.verify(partition) : null
-    const report = {
+    const leaves = verify ? await keeper.verify(partition) : []
+    reports.push({
       partition,
       keys: trees.keysIn(partition),
-      root: toHex(trees.root(partition))
-    }
-    if (leaves === null) reports.push(report)
-    else if (leaves.length === 0) reports.push({ ...report, verified: true })
-    else reports.push({ ...report, verified: false, leaves })
+      root: toHex(trees.root(partition)),
+      ...(verify && { verified: leaves.length === 0 }),
+      ...(leaves.length > 0 && { leaves })
+    })
   }
   return reports
 }

@@ -17,12 +17,7 @@ export interface Database {
    */
   slice(from: Buffer, to: Buffer, limit: number, reverse?: boolean): Promise<[Buffer, Buffer][]>
   /** A slow `slice` that skips unreadable blocks. A row whose newest copy is lost has no bytes. */
-  sliceReadable(
-    from: Buffer,
-    to: Buffer,
-    limit: number,
-    reverse?: boolean
-  ): Promise<[Buffer, Buffer][]>
+  sliceReadable: Database['slice']
   /** Null if no rows are cached. */
   readonly rowCache: VerifiedRows | null
   /** Null if the database has no tables to compact, because it lies in memory. */

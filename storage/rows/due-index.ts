@@ -1,4 +1,4 @@
-import { noBytes } from '../../core/bytes.ts'
+import { ByteWriter, noBytes } from '../../core/bytes.ts'
 import { expiryOf, isState, sharedExpiries } from '../versions/lifetime.ts'
 import { deadSinceMs, latestTimeOf, type Versions } from '../versions/version.ts'
 import { type DueEntry, type DueKind, dueRowKey, metaRowKey, type ObjectKey } from './keys.ts'
@@ -89,8 +89,7 @@ export class DueIndex {
   closeBatch(): SystemRowChange | null {
     if (this.#tombstones === this.#recorded) return null
     this.#recorded = this.#tombstones
-    const content = Buffer.alloc(countBytes)
-    content.writeUIntBE(this.#tombstones, 0, countBytes)
+    const content = new ByteWriter(countBytes).uint48(this.#tombstones).finish()
     return { type: 'put', key: metaRowKey(tombstoneCountName), content }
   }
 }

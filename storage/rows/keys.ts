@@ -1,5 +1,6 @@
-import { asBuffer, ByteReader, compareBytes, latin1Of } from '../../core/bytes.ts'
+import { asBuffer, ByteReader, ByteWriter, compareBytes, latin1Of } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
+import { allPartitions } from '../../ring/ring.ts'
 import { type Dot, incarnationLength } from '../versions/version-vector.ts'
 
 /**
@@ -109,13 +110,8 @@ export function parseObjectKey(row: Uint8Array): ObjectKey {
 }
 
 export function valueRowKey(key: ObjectKey, dot: Dot): Buffer {
-  const length = key.row.length
-  const row = Buffer.allocUnsafe(length + dotLength)
-  key.row.copy(row)
-  row[0] = valuePrefix
-  row.write(dot.actor, length, 'latin1')
-  row.writeUIntBE(dot.counter, length + dotLength - 6, 6)
-  return row
+  const writer = new ByteWriter(key.row.length + dotLength).uint8(valuePrefix)
+  return writer.bytes(key.row.subarray(1)).latin1(dot.actor).uint48(dot.counter).finish()
 }
 
 /** Returns the object that a large value belongs to. */
@@ -136,7 +132,8 @@ export function valuesOfRange({ from, to }: RowRange): RowRange {
   return { from: shifted(from), to: shifted(to) }
 }
 
-export type DueKind = 'expiry' | 'tombstone'
+const duePrefixes = { expiry: expiryPrefix, tombstone: tombstonePrefix }
+export type DueKind = keyof typeof duePrefixes
 
 /** An entry of one of the two indexes that are ordered by time. */
 export interface DueEntry {
@@ -147,11 +144,8 @@ export interface DueEntry {
 }
 
 export function dueRowKey({ kind, timeMs, key }: DueEntry): Buffer {
-  const row = Buffer.allocUnsafe(timeLength + key.row.length)
-  key.row.copy(row, timeLength)
-  row[0] = kind === 'expiry' ? expiryPrefix : tombstonePrefix
-  row.writeUIntBE(timeMs, 1, timeLength)
-  return row
+  const writer = new ByteWriter(timeLength + key.row.length).uint8(duePrefixes[kind])
+  return writer.uint48(timeMs).bytes(key.row.subarray(1)).finish()
 }
 
 export function isDueRowKey(rowKey: Uint8Array): boolean {
@@ -169,7 +163,7 @@ export function parseDueRowKey(rowKey: Buffer): DueEntry {
 
 /** The entries of an index with a time in [fromMs, toMs). Without `toMs`, the range ends with the index. */
 export function dueRange(kind: DueKind, fromMs = 0, toMs?: number): RowRange {
-  const prefix = kind === 'expiry' ? expiryPrefix : tombstonePrefix
+  const prefix = duePrefixes[kind]
   const to = toMs === undefined ? Buffer.of(prefix + 1) : numberedRowKey(prefix, toMs)
   return { from: numberedRowKey(prefix, fromMs), to }
 }
@@ -195,10 +189,7 @@ export function countChangesKey(number: number): Buffer {
 }
 
 function numberedRowKey(prefix: number, number: number): Buffer {
-  const row = Buffer.allocUnsafe(7)
-  row[0] = prefix
-  row.writeUIntBE(number, 1, 6)
-  return row
+  return new ByteWriter(7).uint8(prefix).uint48(number).finish()
 }
 
 export function countRowKey(name: Uint8Array): Buffer {
@@ -207,10 +198,6 @@ export function countRowKey(name: Uint8Array): Buffer {
 
 export function metaRowKey(name: string): Buffer {
   return Buffer.concat([Buffer.of(metaPrefix), Buffer.from(name)])
-}
-
-export function isMetaRowKey(row: Uint8Array): boolean {
-  return row[0] === metaPrefix
 }
 
 export function tableRowKey(id: string): Buffer {
@@ -229,9 +216,9 @@ export function partitionRange(partition: number, partitionCount: number): RowRa
 }
 
 /** The partitions that overlap a range. */
-export function partitionsIn({ from, to }: RowRange, partitionCount: number): number[] {
-  return Array.from({ length: partitionCount }, (_, partition) => partition).filter((partition) => {
-    const own = partitionRange(partition, partitionCount)
+export function partitionsIn({ from, to }: RowRange, partitions: number): number[] {
+  return allPartitions({ partitions }).filter((partition) => {
+    const own = partitionRange(partition, partitions)
     return compareBytes(own.from, to) < 0 && compareBytes(from, own.to) < 0
   })
 }
@@ -280,10 +267,7 @@ export function kindRange(prefix: number): RowRange {
 
 function boundary(positionHigh: number): Buffer {
   if (positionHigh >= 0x1_0000_0000) return Buffer.of(objectPrefix + 1)
-  const row = Buffer.alloc(5)
-  row[0] = objectPrefix
-  row.writeUInt32BE(positionHigh, 1)
-  return row
+  return new ByteWriter(5).uint8(objectPrefix).uint32(positionHigh).finish()
 }
 
 /** Whether bit flips have made a key unparsable. */

@@ -3,7 +3,7 @@ import type { Log } from '../../core/ports.ts'
 import { decodeIdentity, type Identity } from '../versions/dot-generator.ts'
 import { isDamage, throwIfTransient } from './damage.ts'
 import { type Database, type DatabaseOperation, slicesOf } from './database.ts'
-import { isMetaRowKey, metaRange, metaRowKey } from './keys.ts'
+import { metaRange, metaRowKey } from './keys.ts'
 import { decodeSealed } from './row-codec.ts'
 
 export const identityKey = metaRowKey('identity')
@@ -59,7 +59,7 @@ export class MetaRows {
 
   noteWrites(operations: readonly DatabaseOperation[]): void {
     for (const operation of operations) {
-      if (!isMetaRowKey(operation.key)) continue
+      if (operation.key[0] !== metaRange.from[0]) continue
       const id = latin1Of(operation.key)
       if (operation.type === 'put') this.#rows.set(id, operation.value)
       else this.#rows.delete(id)

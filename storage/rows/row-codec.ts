@@ -26,12 +26,12 @@ export function lacksValues(row: Row | null): boolean {
 
 const format = 1
 const localActorFlag = 1
+/** The checksum, format, flags, local actor and hash of a row. */
+export const rowHeadBytes = 40
 
 /** checksum 8 | format | flags | [local actor 14] | object hash 16 | object */
 export function encodeRow(rowKey: Uint8Array, row: Row): Buffer {
-  const actorBytes = row.localActor?.length ?? 0
-  const headBytes = checksumBytes + 2 + actorBytes + row.objectHash.length
-  const writer = new ByteWriter(headBytes + row.objectBytes.length)
+  const writer = new ByteWriter(rowHeadBytes + row.objectBytes.length)
   writer.uint32(0).uint32(0)
   writer.uint8(format).uint8(row.localActor === null ? 0 : localActorFlag)
   if (row.localActor !== null) writer.latin1(row.localActor)
@@ -48,7 +48,7 @@ export function encodeRow(rowKey: Uint8Array, row: Row): Buffer {
  * Errors: DecodeError if the row is damaged. The checksum covers the key too.
  */
 export function decodeRow(rowKey: Uint8Array, bytes: Buffer): Row {
-  const row = new LazyRow(open(rowKey, bytes))
+  const row = new LazyRow(new ByteReader(decodeSealed(rowKey, bytes)))
   if (isPlainObject(row.objectBytes)) return row
   const { versions, localActor, objectHash, objectBytes } = row
   return { versions, localActor, objectHash, objectBytes }
@@ -90,14 +90,9 @@ export function encodeSealed(rowKey: Uint8Array, content: Uint8Array): Buffer {
 
 /** Verifies the checksum of a large value or a system row, and returns the content. Errors: DecodeError. */
 export function decodeSealed(rowKey: Uint8Array, bytes: Buffer): Buffer {
-  const reader = open(rowKey, bytes)
-  return reader.bytes(reader.remaining)
-}
-
-function open(rowKey: Uint8Array, bytes: Buffer): ByteReader {
   if (bytes.length < checksumBytes) throw new DecodeError('a row shorter than its checksum')
-  const checksum = checksum64(rowKey, bytes.subarray(checksumBytes))
-  const isIntact = bytes.subarray(0, checksumBytes).equals(checksum)
+  const content = bytes.subarray(checksumBytes)
+  const isIntact = bytes.subarray(0, checksumBytes).equals(checksum64(rowKey, content))
   if (!isIntact) throw new DecodeError('the checksum does not match')
-  return new ByteReader(bytes, checksumBytes)
+  return content
 }

@@ -50,7 +50,7 @@ export class RowReader {
       row = intactRowOf(key.row, loaded)
     }
     if (row === null || isPlainObject(row.objectBytes)) return []
-    if (!row.versions.some(isLargeValue)) return []
+
     // A change tries the damaged values again, and keeps the others.
     const versions = damage.get(key.id) === undefined ? needs.values?.(row) : row.versions
     return (versions ?? [])
@@ -153,20 +153,18 @@ export class RowReader {
     const known = damage.get(key.id)
     if (known === undefined || known === 'row') return []
     const suspects = row.versions.filter(({ dot }) => includesDot(known, dot))
-    const damaged = suspects.filter((version) => !this.#canBeRead(key, version))
+    const damaged = suspects.filter((version) => {
+      // A staged version may still have its value.
+      const value = lacksValue(version) ? this.#valueOf(key, version) : null
+      if (value instanceof Error) throwIfTransient(value)
+      return value instanceof Error
+    })
     if (damaged.length < known.length) {
       damage.healed(key.id)
       for (const { dot } of damaged) damage.addValue(key.id, dot)
       onReadable(key)
     }
     return damaged
-  }
-
-  #canBeRead(key: ObjectKey, version: Version): boolean {
-    // A staged version may still have its value.
-    const value = lacksValue(version) ? this.#valueOf(key, version) : null
-    if (value instanceof Error) throwIfTransient(value)
-    return !(value instanceof Error)
   }
 
   /** Runs `decode`, and records whether the row is damaged or readable again. */

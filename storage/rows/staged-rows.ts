@@ -170,19 +170,16 @@ function overlay(
   const cutAt = isCutShort(stored) ? stored.at(-1) : undefined
   const beyond = ([key]: FoundRow) => (reverse ? key : rowAfter(key))
   const cut = cutAt && beyond(cutAt)
-  const covered = reverse ? { from: cut ?? from, to } : { from, to: cut ?? to }
+  const [first, end] = reverse ? [cut ?? from, to] : [from, cut ?? to]
   let rows: FoundRow[] = stored
   if (changed.size > 0) {
     rows = stored.filter(([key]) => !changed.has(latin1Of(key)))
     for (const staged of changed.values()) {
-      if (contains(covered, staged.rowKey)) rows.push([staged.rowKey, staged])
+      const { rowKey } = staged
+      if (rowKey.compare(first) >= 0 && rowKey.compare(end) < 0) rows.push([rowKey, staged])
     }
     rows = rows.sort(([a], [b]) => (reverse ? -1 : 1) * compareBytes(a, b)).slice(0, limit)
   }
   const last = rows.length >= limit ? rows.at(-1) : cutAt
   return { rows, next: last === undefined ? null : beyond(last) }
-}
-
-function contains({ from, to }: RowRange, key: Buffer): boolean {
-  return compareBytes(key, from) >= 0 && compareBytes(key, to) < 0
 }

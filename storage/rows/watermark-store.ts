@@ -1,10 +1,11 @@
 import { latin1Bytes, latin1Of, toHex } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
-import type { RowRange } from './keys.ts'
+import { kindRange } from './keys.ts'
 import type { Store } from './store.ts'
 import type { SystemRowChange } from './system-rows.ts'
 
-export const watermarkRows: RowRange = { from: Buffer.from('k'), to: Buffer.from('l') }
+const prefix = 0x6b
+export const watermarkRows = kindRange(prefix)
 
 const tableKey = Buffer.from('kt')
 const nameBytes = 8
@@ -51,8 +52,14 @@ export class WatermarkStore {
     const archives: Buffer[] = []
     const contents = new Map<string, Buffer>()
     const entries: ListChange<Buffer>[] = []
+    const range = { from: watermarkRows.from, to: tableKey }
     // Contents sort before the lists that refer to them.
-    for await (const [key, row] of this.#rows()) {
+    for await (const { key, content: row } of this.#store.systemRowsIn(range)) {
+      if (row === null) {
+        // The next start must not find the damaged row again.
+        this.#write([{ type: 'del', key }])
+        continue
+      }
       const kind = key.toString('latin1', 0, 2)
       if (kind === 'ka') archives.push(row)
       if (kind === 'kc') contents.set(toHex(key.subarray(2)), row)
@@ -115,15 +122,6 @@ export class WatermarkStore {
   #write(rows: readonly SystemRowChange[]): void {
     const change = async () => this.#store.changeSystemRows(rows)
     change().catch(() => {})
-  }
-
-  /** Yields the readable rows, and deletes damaged ones so that the next start does not find them. */
-  async *#rows(): AsyncGenerator<readonly [Buffer, Buffer]> {
-    const range = { from: watermarkRows.from, to: tableKey }
-    for await (const { key, content } of this.#store.systemRowsIn(range)) {
-      if (content === null) this.#write([{ type: 'del', key }])
-      else yield [key, content]
-    }
   }
 }
 

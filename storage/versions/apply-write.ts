@@ -77,19 +77,15 @@ export interface Write {
   readonly group?: PatchGroup | undefined
 }
 
-export interface AppliedWrite {
-  readonly versions: Versions
-  readonly localActor: Actor | null
+/** The row after a write, and the client's next causal context, which includes that write. */
+export interface AppliedWrite extends Held, CausalContext {
   /** The new version. The versions of `Write.siblings` have higher counters of the same incarnation. */
   readonly version: Version
-  /** The client's next causal context, which includes this write. */
-  readonly context: VersionVector
-  /** See `CausalContext`. */
-  readonly headsOnly: boolean
+
   readonly contextTimeMs: number
 }
 
-/** The coordinator's row before the write. */
+/** The coordinator's row. */
 export interface Held {
   readonly versions: Versions
   readonly localActor: Actor | null

@@ -5,7 +5,7 @@ import type { RandomSource } from '../../core/ports.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 import type { Timed } from './merge.ts'
 import { RecentDots } from './recent-dots.ts'
-import type { ConflictMode, Version, Versions } from './version.ts'
+import { type ConflictMode, contextOf, type Version, type Versions } from './version.ts'
 import {
   type Actor,
   covers,
@@ -226,11 +226,7 @@ export class DotGenerator {
 
   /** Like `isAheadOfMe`, for the dots and causal contexts of incoming versions. */
   hasForgotten(versions: Versions): boolean {
-    for (const { dot, causalContext } of versions) {
-      if (dot.counter > this.#counter && isOfIncarnation(dot.actor, this.#incarnation)) return true
-      if (this.isAheadOfMe(causalContext)) return true
-    }
-    return false
+    return this.isAheadOfMe(contextOf(versions))
   }
 }
 

@@ -97,13 +97,15 @@ export function entriesCovering(
   dots: readonly Dot[],
   entriesMax: number
 ): VersionVector {
-  const covering = new Map<Actor, number>()
-  for (const [actor, last] of vector) {
-    const isCovered = (dot: Dot) =>
-      sameIncarnation(actor, dot.actor) && last >= dot.counter && epochOf(actor) <= dot.counter
-    if (covering.size < entriesMax && dots.some(isCovered)) covering.set(actor, last)
-  }
-  return covering
+  const covering = vector
+    .entries()
+    .filter(([actor, last]) =>
+      dots.some(
+        (dot) =>
+          sameIncarnation(actor, dot.actor) && last >= dot.counter && epochOf(actor) <= dot.counter
+      )
+    )
+  return new Map(covering.take(entriesMax))
 }
 
 function sameIncarnation(a: Actor, b: Actor): boolean {

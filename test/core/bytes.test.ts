@@ -118,7 +118,7 @@ describe('writer and reader', () => {
         const whole = writer.finish()
         for (let end = 0; end < whole.length; end++) {
           // The rest of the message is still there in memory, as it is when a field of a frame is read.
-          const reader = new ByteReader(whole, 0, end)
+          const reader = new ByteReader(whole.subarray(0, end))
           assert.throws(() => {
             for (const piece of written) read(reader, piece)
           }, DecodeError)

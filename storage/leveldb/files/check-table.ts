@@ -58,14 +58,14 @@ class TableReader {
     const { bytes, isCompressed } = await this.#block(handle)
     const block = isCompressed ? uncompress(bytes) : bytes
     const restartBytes = 4 * (1 + block.readUInt32LE(block.length - 4))
-    const entries = new ByteReader(block, 0, block.length - restartBytes)
+    const entries = new ByteReader(block.subarray(0, -restartBytes))
     const handles: BlockHandle[] = []
     while (entries.remaining > 0) {
       // shared key length | own key length | value length | own key | value
       entries.varint()
       const keyLength = entries.varint()
       entries.varint()
-      entries.skip(keyLength)
+      entries.bytes(keyLength)
       handles.push(readHandle(entries))
     }
     return handles

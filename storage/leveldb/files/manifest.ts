@@ -60,18 +60,18 @@ function applyField(manifest: LevelManifest, edit: ByteReader): void {
   const tag = edit.varint()
   // This is a length, a file number or a level.
   const first = edit.varint()
-  if (tag === tags.comparator) edit.skip(first)
-  else if (tag === tags.log) manifest.log = first === 0 ? null : fileName(first, 'log')
+  if (tag === tags.comparator) edit.bytes(first)
+  else if (tag === tags.log) manifest.log = first === 0 ? null : levelFileName(first, 'log')
   else if (tag === tags.compactPointer) edit.lengthPrefixed()
-  else if (tag === tags.deletedTable) manifest.tables.delete(fileName(edit.varint(), 'ldb'))
+  else if (tag === tags.deletedTable) manifest.tables.delete(levelFileName(edit.varint(), 'ldb'))
   else if (tag === tags.newTable) {
-    manifest.tables.set(fileName(edit.varint(), 'ldb'), edit.varint())
+    manifest.tables.set(levelFileName(edit.varint(), 'ldb'), edit.varint())
     // The smallest and the largest key follow.
     edit.lengthPrefixed()
     edit.lengthPrefixed()
   }
 }
 
-function fileName(number: number, extension: string): string {
+export function levelFileName(number: number, extension: string): string {
   return `${String(number).padStart(6, '0')}.${extension}`
 }

@@ -1,5 +1,6 @@
 import { randomInt } from 'node:crypto'
 import { join } from 'node:path'
+import { rotateBy } from '../../../ring/ring.ts'
 import { checkTable } from './check-table.ts'
 import { readLevelManifest } from './manifest.ts'
 
@@ -23,8 +24,7 @@ export class TableScrub {
       if (this.#queue.length === 0) {
         const tables = [...(await readLevelManifest(this.#directory)).tables]
         // With a fixed start, a node that restarts often would never reach some tables.
-        const start = randomInt(tables.length + 1)
-        this.#queue = [...tables.slice(start), ...tables.slice(0, start)]
+        this.#queue = rotateBy(tables, randomInt(tables.length + 1))
         this.#tablesInPass = tables.length
       }
       this.#owedPasses -= 1 / Math.max(1, this.#tablesInPass)

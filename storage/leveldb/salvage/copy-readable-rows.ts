@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { Level } from 'level'
 import { assert } from '../../../core/assert.ts'
 import { isDamage } from '../../rows/damage.ts'
-import { readLevelManifest } from '../files/manifest.ts'
+import { levelFileName, readLevelManifest } from '../files/manifest.ts'
 import { dataFiles, type LevelDb, newestOf, openFiles } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
 import { syncLogs } from '../sync-barrier.ts'
@@ -16,17 +16,25 @@ const blockedTableNames = 64
 /** `levels` trusts the manifest and is fast. `tables` reads every table in the directory. */
 export type SalvageWay = 'levels' | 'tables'
 
+export interface SalvageRequest {
+  readonly directory: string
+  readonly options: LevelOptions
+  readonly way: SalvageWay
+  readonly into: string
+  readonly leftOut: readonly string[]
+}
+
 /**
  * Copies the readable rows of a closed database into a new one, and returns their number. `tables` skips the files in
  * `leftOut`. LevelDB may abort, so run this in a child process.
  */
-export async function salvageLevel(
-  directory: string,
-  into: string,
-  options: LevelOptions,
-  way: SalvageWay,
-  leftOut: readonly string[] = []
-): Promise<number> {
+export async function salvageLevel({
+  directory,
+  into,
+  options,
+  way,
+  leftOut
+}: SalvageRequest): Promise<number> {
   const tables = `${into}.tables`
   await removeAll(into)
   await removeAll(tables)
@@ -81,7 +89,7 @@ async function preventCompactions(directory: string): Promise<void> {
   const numbers = names.map((name) => Number.parseInt(name.replace(/\D*/, ''), 10))
   const last = Math.max(0, ...numbers.filter(Number.isInteger))
   for (let number = last + 1; number <= last + blockedTableNames; number++) {
-    await mkdir(join(directory, `${String(number).padStart(6, '0')}.ldb`))
+    await mkdir(join(directory, levelFileName(number, 'ldb')))
   }
 }
 

@@ -12,8 +12,7 @@ import { openSyncedFile } from '../files/synced-file.ts'
 import { dataFiles, openLevel } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
 import type { SalvageWay } from './copy-readable-rows.ts'
-import { removeAll } from './copy-readable-rows.ts'
-import type { SalvageRequest } from './salvage-process.ts'
+import { removeAll, type SalvageRequest } from './copy-readable-rows.ts'
 
 /** A node's LevelDB directory, and the marker file beside it that lets a salvage resume after a crash. */
 export class DatabaseDirectory {

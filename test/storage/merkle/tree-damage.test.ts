@@ -207,7 +207,7 @@ describe('a scrub', () => {
         return { timer: setImmediate(callback) }
       }
       const timers = { set, clear() {}, atEndOfTick() {} }
-      const scrub = new RowScrub(world.store, { clock: { now: () => 0, monotonic }, timers })
+      const scrub = new RowScrub({ store: world.store, clock: { now: () => 0, monotonic }, timers })
       scrub.visit(rows)
       await scrub.afterSlice()
       assert.ok(looks > 60)

@@ -33,7 +33,7 @@ async function salvaged(
 ): Promise<Database> {
   const into = `${directory}.salvaged`
   t.after(() => rm(into, { recursive: true, force: true }))
-  const copied = await salvageLevel(directory, into, levelOptions, way)
+  const copied = await salvageLevel({ directory, into, options: levelOptions, way, leftOut: [] })
   const database = await openLevel(into, levelOptions)
   t.after(() => database.close())
   assert.equal((await database.slice(Buffer.of(0), Buffer.of(255), 100_000)).length, copied)
