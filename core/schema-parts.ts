@@ -6,6 +6,10 @@ export const count = (description: string) => Type.Integer({ description })
 export const yesOrNo = (description: string) => Type.Boolean({ description })
 export const dateTime = Type.String({ format: 'date-time' })
 
+/** For fields whose names need no description. */
+export const anyText = Type.String()
+export const wholeNumber = Type.Integer()
+
 export function nullable<Schema extends TSchema>(schema: Schema, options: TSchemaOptions = {}) {
   return Type.Union([schema, Type.Null()], options)
 }

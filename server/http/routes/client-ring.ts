@@ -1,20 +1,20 @@
 import { Type } from 'typebox'
-import { jsonResponse, operation, text } from '../../../core/schema-parts.ts'
+import { anyText, jsonResponse, operation, text, wholeNumber } from '../../../core/schema-parts.ts'
 import type { Node } from '../../node/node.ts'
 import { clientRingOf } from '../client-ring.ts'
 import type { App } from '../http-context.ts'
 
 const member = Type.Object({
-  id: Type.String(),
+  id: anyText,
   http: text('The advertised address, as host:port'),
   shared: Type.Optional(text('The address that the processes of its host share, if it is another')),
-  region: Type.String()
+  region: anyText
 })
 const ring = Type.Object({
   version: text('Send it as X-Ring-Version; a response has that header if the ring has changed'),
   cluster: text('The id of the cluster; empty while the node belongs to none'),
   members: Type.Array(member, { description: 'Includes waiting nodes and former members' }),
-  partitions: Type.Array(Type.Array(Type.Integer()), {
+  partitions: Type.Array(Type.Array(wholeNumber), {
     description: 'For each partition, its replicas as indexes into members'
   })
 })

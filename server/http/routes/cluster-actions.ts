@@ -2,16 +2,22 @@ import type { FastifySchema } from 'fastify'
 import { Type } from 'typebox'
 import { AnnealError } from '../../../core/errors.ts'
 import { idsOf } from '../../../core/lists.ts'
-import { jsonResponse, nullable, optionalFields, text } from '../../../core/schema-parts.ts'
+import {
+  anyText,
+  jsonResponse,
+  nullable,
+  optionalFields,
+  text
+} from '../../../core/schema-parts.ts'
 import { actOn, type MemberAction } from '../../node/member-actions.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../http-context.ts'
 import { adminRoute } from './admin-route.ts'
 
 const outcome = Type.Object({
-  node: Type.String(),
+  node: anyText,
   result: Type.Unknown({ description: 'What the member has answered; null after an error' }),
-  error: nullable(Type.Object({ code: Type.String(), detail: Type.String() }))
+  error: nullable(Type.Object({ code: anyText, detail: anyText }))
 })
 const outcomes = jsonResponse(
   'One entry for each member',

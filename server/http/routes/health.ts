@@ -1,12 +1,12 @@
 import { AggregatorRegistry } from 'prom-client'
 import { Type } from 'typebox'
-import { operation, text } from '../../../core/schema-parts.ts'
+import { anyText, operation, text } from '../../../core/schema-parts.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'
 import type { App, HttpContext } from '../http-context.ts'
 
 const plain = (description: string) => ({
   description,
-  content: { 'text/plain': { schema: Type.String() } }
+  content: { 'text/plain': { schema: anyText } }
 })
 /**
  * The query of the probes. It allows unknown parameters, because refusing a probe would get a healthy node restarted.

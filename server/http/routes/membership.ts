@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { jsonResponse, optionalFields, yesOrNo } from '../../../core/schema-parts.ts'
+import { anyText, jsonResponse, optionalFields, yesOrNo } from '../../../core/schema-parts.ts'
 import {
   announcedSchema,
   commitSchema,
@@ -19,7 +19,7 @@ const announced = jsonResponse('The layout is announced', announcedSchema, 202)
 
 const init = adminRoute(
   'Found a cluster from the empty nodes that have met',
-  jsonResponse('The cluster is founded', Type.Object({ members: Type.Array(Type.String()) }), 202),
+  jsonResponse('The cluster is founded', Type.Object({ members: Type.Array(anyText) }), 202),
   ['cluster_exists', ...errors]
 )
 const show = adminRoute(

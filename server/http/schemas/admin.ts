@@ -1,16 +1,24 @@
 import { Type } from 'typebox'
-import { count, dateTime, nullable, text, yesOrNo } from '../../../core/schema-parts.ts'
+import {
+  anyText,
+  count,
+  dateTime,
+  nullable,
+  text,
+  wholeNumber,
+  yesOrNo
+} from '../../../core/schema-parts.ts'
 import { overviewSchema } from '../../status/schemas.ts'
 
 const member = Type.Object({
-  id: Type.String(),
+  id: anyText,
   host: text('The machine. It is the id of a node that runs alone.'),
-  http: Type.String(),
-  peer: Type.String(),
-  zone: Type.String(),
-  region: Type.String(),
+  http: anyText,
+  peer: anyText,
+  zone: anyText,
+  region: anyText,
   weight: Type.Number(),
-  state: Type.String(),
+  state: anyText,
   waiting: yesOrNo('The node is in no layout and waits for a join'),
   up: yesOrNo('As this node sees it')
 })
@@ -26,22 +34,22 @@ const tls = Type.Object({
 
 export const statusSchema = Type.Object({
   node: Type.Object({
-    id: Type.String(),
-    version: Type.String(),
-    state: Type.String(),
+    id: anyText,
+    version: anyText,
+    state: anyText,
     reason: nullable(text('Why the node is not ready')),
-    uptimeSeconds: Type.Integer(),
+    uptimeSeconds: wholeNumber,
     behind: count('Partitions for which the node serves no reads until it has caught up'),
     diskFull: nullable(text('Why the node refuses values')),
     tls: Type.Array(tls, { description: 'The listeners that use TLS' })
   }),
   cluster: Type.Object({
-    name: Type.String(),
+    name: anyText,
     id: nullable(text('The random id of the cluster; null while the node belongs to none')),
     epoch: text('Identifies the ring; equal on nodes that know the same members'),
-    partitions: Type.Integer(),
+    partitions: wholeNumber,
     members: Type.Array(member),
-    refused: Type.Array(Type.Object({ address: Type.String(), detail: Type.String() }), {
+    refused: Type.Array(Type.Object({ address: anyText, detail: anyText }), {
       description: 'Peers whose settings are incompatible with this node'
     }),
     strangers: Type.Array(text('A node of another cluster that this node has met, with advice')),
@@ -49,49 +57,49 @@ export const statusSchema = Type.Object({
   }),
   hints: Type.Object({
     count: count('Hints stored on this node'),
-    bytes: Type.Integer(),
+    bytes: wholeNumber,
     oldestSeconds: nullable(Type.Number()),
-    targets: Type.Array(Type.Object({ target: Type.String(), count: Type.Integer() }))
+    targets: Type.Array(Type.Object({ target: anyText, count: wholeNumber }))
   }),
   repair: Type.Object({
-    state: Type.String(),
-    reason: nullable(Type.String()),
+    state: anyText,
+    reason: nullable(anyText),
     oldestEqualSeconds: nullable(count('null: some replicas were never verified')),
-    neverEqual: Type.Integer(),
-    sessionsInFlight: Type.Integer(),
-    partitions: Type.Record(Type.String(), Type.Integer())
+    neverEqual: wholeNumber,
+    sessionsInFlight: wholeNumber,
+    partitions: Type.Record(anyText, wholeNumber)
   }),
   overview: Type.Optional(overviewSchema)
 })
 
 const partition = Type.Object({
-  id: Type.Integer(),
-  replicas: Type.Array(Type.String(), { description: 'The owner first' }),
-  pending: Type.Array(Type.String())
+  id: wholeNumber,
+  replicas: Type.Array(anyText, { description: 'The owner first' }),
+  pending: Type.Array(anyText)
 })
 
-export const ringSchema = Type.Object({ epoch: Type.String(), partitions: Type.Array(partition) })
+export const ringSchema = Type.Object({ epoch: anyText, partitions: Type.Array(partition) })
 
 const version = Type.Object({
-  etag: Type.String(),
-  dot: Type.String(),
+  etag: anyText,
+  dot: anyText,
   ballot: Type.Optional(count('In a consistent bucket: the term that wrote this version')),
   revision: Type.Optional(text('In a consistent bucket: as X-Revision')),
   tombstone: Type.Boolean(),
   lastModified: dateTime,
   expires: nullable(dateTime),
-  bytes: Type.Integer()
+  bytes: wholeNumber
 })
 
 const replica = Type.Object({
-  node: Type.String(),
+  node: anyText,
   state: Type.Enum(['ok', 'missing', 'damaged', 'unreachable']),
-  digest: nullable(Type.String()),
+  digest: nullable(anyText),
   versions: Type.Array(version)
 })
 
 export const inspectionSchema = Type.Object({
-  partition: Type.Integer(),
-  leaf: Type.Integer(),
+  partition: wholeNumber,
+  leaf: wholeNumber,
   replicas: Type.Array(replica)
 })

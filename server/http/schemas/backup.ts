@@ -1,6 +1,7 @@
 import { Type } from 'typebox'
 import { keepWords } from '../../../backup/create/retention-rule.ts'
 import {
+  anyText,
   count,
   dateTime,
   nullable,
@@ -18,11 +19,11 @@ const access = {
   key: text('The encryption key. Default: backup.key, or no encryption'),
   s3: Type.Object(
     {
-      accessKeyId: Type.String(),
-      secretAccessKey: Type.String(),
-      sessionToken: Type.Optional(Type.String()),
-      region: Type.Optional(Type.String()),
-      endpoint: Type.Optional(Type.String()),
+      accessKeyId: anyText,
+      secretAccessKey: anyText,
+      sessionToken: Type.Optional(anyText),
+      region: Type.Optional(anyText),
+      endpoint: Type.Optional(anyText),
       caBundle: Type.Optional(
         text("The authorities to trust, as PEM text. Default: the node's AWS_CA_BUNDLE")
       )
@@ -73,11 +74,11 @@ export const restoreBody = optionalFields({
 })
 
 export const jobSchema = Type.Object({
-  id: Type.String(),
+  id: anyText,
   action: Type.Enum(['create', 'verify', 'restore']),
   state: Type.Enum(['running', 'done', 'failed', 'cancelled']),
   phase: Type.Enum(['waiting', 'copying', 'cleaning', 'checking', 'restoring']),
-  target: Type.String(),
+  target: anyText,
   backup: nullable(text('The id of the backup')),
   reason: nullable(text('Why the job waits or has failed')),
   startedAt: dateTime,
@@ -98,16 +99,16 @@ export const jobSchema = Type.Object({
 })
 
 export const listSchema = Type.Object({
-  target: Type.String(),
+  target: anyText,
   encrypted: Type.Boolean(),
   backups: Type.Array(
     Type.Object({
-      id: Type.String(),
+      id: anyText,
       startedAt: dateTime,
       finishedAt: dateTime,
       cluster: text('The name of the cluster'),
-      clusterId: Type.String(),
-      release: Type.String(),
+      clusterId: anyText,
+      release: anyText,
       rows: count('Includes tombstones'),
       bytes: count('The size of all its packs'),
       addedBytes: count('The size of the packs that were written for it'),

@@ -1,6 +1,7 @@
 import { type Static, Type } from 'typebox'
 import { batchOperationsMax, siblingsCeiling } from '../../../core/limits.ts'
 import {
+  anyText,
   count,
   jsonResponse,
   nullable,
@@ -16,8 +17,8 @@ const givenSibling = Type.Object(
   {
     value: text('base64'),
     ...optionalFields({
-      contentType: Type.String(),
-      meta: Type.Record(Type.String(), Type.String(), { 'x-takes': 'a JSON object of strings' }),
+      contentType: anyText,
+      meta: Type.Record(anyText, anyText, { 'x-takes': 'a JSON object of strings' }),
       expires: nullable(text("ISO 8601; null: never; absent: the bucket's ttl")),
       lastModified: text('ISO 8601; only selects the winner for an lww bucket'),
       etag: text('Ignored, so that the siblings of a read can be sent back unchanged'),
@@ -39,12 +40,12 @@ const etags = (header: string) =>
 const batchOperation = Type.Object(
   {
     op: Type.Enum(['get', 'put', 'patch', 'delete', 'set', 'increment', 'touch']),
-    bucket: Type.String(),
-    key: Type.String(),
+    bucket: anyText,
+    key: anyText,
     ...optionalFields({
       value: text('base64'),
       context: nullable(text('From an earlier result; null or empty: none')),
-      contentType: Type.String(),
+      contentType: anyText,
       ttl: nullable(ttlSchema),
       ifMatch: etags('If-Match'),
       ifNoneMatch: etags('If-None-Match'),

@@ -1,6 +1,7 @@
 import { Type } from 'typebox'
 import { documentDepthMax, patchOperationsMax } from '../../../core/limits.ts'
 import {
+  anyText,
   dateTime,
   empty,
   nullable,
@@ -58,11 +59,11 @@ const oneValue = {
 }
 const siblingSchema = Type.Object({
   value: text('base64'),
-  contentType: Type.String(),
+  contentType: anyText,
   lastModified: dateTime,
   expires: nullable(dateTime, { description: 'null: never' }),
-  meta: Type.Record(Type.String(), Type.String()),
-  etag: Type.String(),
+  meta: Type.Record(anyText, anyText),
+  etag: anyText,
   revision: Type.Optional(text('In a consistent bucket: as X-Revision'))
 })
 const siblingList = Type.Object({
@@ -160,7 +161,7 @@ const patchResponses = {
   200: {
     description: 'The document after the patch',
     headers: { ...valueHeaders, 'Last-Modified': text('When it was last patched') },
-    content: { 'application/json': { schema: Type.Record(Type.String(), Type.Unknown()) } }
+    content: { 'application/json': { schema: Type.Record(anyText, Type.Unknown()) } }
   },
   204: empty('Applied, but the node has no memory left to send the document', keyHeaders)
 }
@@ -194,7 +195,7 @@ export const deleteSchema = {
 const sum = {
   description: 'The new number',
   headers: valueHeaders,
-  content: { 'text/plain': { schema: Type.String() } }
+  content: { 'text/plain': { schema: anyText } }
 }
 const commandErrors = [
   ...quorumErrors,

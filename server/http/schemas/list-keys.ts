@@ -1,6 +1,7 @@
 import { Type } from 'typebox'
 import { listLimitMax } from '../../../core/limits.ts'
 import {
+  anyText,
   count,
   nullable,
   operation,
@@ -12,12 +13,12 @@ import { dataQuery, quorumErrors } from './data.ts'
 
 export const listLimitDefault = 1000
 
-const cursor = nullable(Type.String(), { description: 'null on the last page' })
+const cursor = nullable(anyText, { description: 'null on the last page' })
 const item = Type.Object(
   {
-    key: Type.String(),
+    key: anyText,
     status: count('200, or 300 for siblings'),
-    context: nullable(Type.String())
+    context: nullable(anyText)
   },
   {
     description:
@@ -30,7 +31,7 @@ const page = {
     'Keys in the order of their bytes. A page may be short, or empty, although it has a cursor',
   headers: { 'X-Cursor': text('The cursor; absent on the last page, or if it is very long') },
   content: {
-    'application/json': { schema: Type.Object({ keys: Type.Array(Type.String()), cursor, items }) },
+    'application/json': { schema: Type.Object({ keys: Type.Array(anyText), cursor, items }) },
     'application/x-ndjson': {
       schema: text('One {"key":…} or one item per line, then {"cursor":…} unless it is null')
     }

@@ -1,10 +1,12 @@
 import { Type } from 'typebox'
 import {
+  anyText,
   count,
   dateTime,
   nullable,
   optionalFields,
   text,
+  wholeNumber,
   yesOrNo
 } from '../../../core/schema-parts.ts'
 
@@ -12,20 +14,20 @@ const time = nullable(dateTime)
 const reason = nullable(text('A human-readable explanation of the state'))
 const traffic = {
   differences: count('Keys that differed'),
-  rowsSent: Type.Integer(),
-  rowsReceived: Type.Integer(),
+  rowsSent: wholeNumber,
+  rowsReceived: wholeNumber,
   bytesSent: count('Row bytes'),
   bytesReceived: count('Row bytes'),
-  roundTrips: Type.Integer()
+  roundTrips: wholeNumber
 }
 export const repairCountFields = {
   ...traffic,
-  keysCompared: Type.Integer(),
+  keysCompared: wholeNumber,
   rowsToShip: count('Rows that one side lacks and that have not been sent yet'),
   indexBytes: count('Bytes other than rows, in both directions'),
   dataBytes: count('Row bytes in both directions'),
-  quarantined: Type.Integer(),
-  refused: Type.Integer()
+  quarantined: wholeNumber,
+  refused: wholeNumber
 }
 
 /** The body of a request for a repair, on a ring with this many partitions. */
@@ -43,8 +45,8 @@ export function repairOptionsSchema(partitions: number) {
 }
 
 const runSummary = Type.Object({
-  id: Type.String(),
-  mode: Type.String(),
+  id: anyText,
+  mode: anyText,
   state: Type.Enum(['running', 'done', 'failed', 'cancelled']),
   startedAt: dateTime,
   finishedAt: time
@@ -54,7 +56,7 @@ export const runSchema = Type.Object({
   ...runSummary.properties,
   dryRun: Type.Boolean(),
   reason,
-  partitions: Type.Object({ done: Type.Integer(), total: count('Pairs of partition and peer') }),
+  partitions: Type.Object({ done: wholeNumber, total: count('Pairs of partition and peer') }),
   progress: Type.Number({ description: 'The estimated share of the work that is done, 0 to 1' }),
   underWay: count('Pairs that are being compared now'),
   skipped: Type.Array(text('An unreachable member')),
@@ -63,29 +65,29 @@ export const runSchema = Type.Object({
 })
 
 const pair = Type.Object({
-  partition: Type.Integer(),
-  peer: Type.String(),
+  partition: wholeNumber,
+  peer: anyText,
   state: Type.Enum(['equal', 'differs', 'running', 'waiting', 'never']),
   lastRepaired: time,
   ...traffic,
-  sessions: Type.Integer(),
+  sessions: wholeNumber,
   reason
 })
 
 export const backgroundSchema = Type.Object({
   state: Type.Enum(['running', 'slowed', 'paused']),
   reason,
-  bytesPerSecond: Type.Integer(),
-  bytesPerSecondMax: Type.Integer(),
+  bytesPerSecond: wholeNumber,
+  bytesPerSecondMax: wholeNumber,
   foregroundP99Ms: nullable(Type.Number()),
   eventLoopDelayMs: Type.Number(),
   intervalSeconds: Type.Number()
 })
 
 const sessionSchema = Type.Object({
-  peer: Type.String(),
-  run: nullable(Type.String()),
-  partitions: Type.Integer(),
+  peer: anyText,
+  run: nullable(anyText),
+  partitions: wholeNumber,
   startedAt: dateTime,
   ...repairCountFields
 })
@@ -98,9 +100,9 @@ const watermarksSchema = Type.Object({
   oldestSeconds: nullable(count('An upper bound on how long a watermark has lagged')),
   pairs: Type.Array(
     Type.Object({
-      nodes: Type.Array(Type.String(), { minItems: 2, maxItems: 2 }),
-      unproven: Type.Integer(),
-      lagging: Type.Integer()
+      nodes: Type.Array(anyText, { minItems: 2, maxItems: 2 }),
+      unproven: wholeNumber,
+      lagging: wholeNumber
     }),
     { description: 'The pairs of replicas that hold watermarks up, with their partition counts' }
   ),
@@ -111,9 +113,9 @@ const watermarksSchema = Type.Object({
 })
 
 const peer = Type.Object({
-  peer: Type.String(),
+  peer: anyText,
   up: Type.Boolean(),
-  partitions: Type.Integer(),
+  partitions: wholeNumber,
   priority: count('Partitions that are compared ahead of schedule'),
   reason
 })
@@ -122,8 +124,8 @@ export const repairSchema = Type.Object({
   background: backgroundSchema,
   summary: Type.Object({
     oldestEqualSeconds: nullable(Type.Number(), { description: 'null: some were never verified' }),
-    neverEqual: Type.Integer(),
-    partitions: Type.Record(Type.String(), Type.Integer(), { description: 'By state' })
+    neverEqual: wholeNumber,
+    partitions: Type.Record(anyText, wholeNumber, { description: 'By state' })
   }),
   peers: Type.Array(peer),
   sessions: Type.Array(sessionSchema),
@@ -134,31 +136,31 @@ export const repairSchema = Type.Object({
 
 export const hintsSchema = Type.Array(
   Type.Object({
-    target: Type.String(),
-    count: Type.Integer(),
-    bytes: Type.Integer(),
+    target: anyText,
+    count: wholeNumber,
+    bytes: wholeNumber,
     oldestSeconds: nullable(Type.Number())
   })
 )
 
 export const treeSchema = Type.Object({
-  partition: Type.Integer(),
-  keys: Type.Integer(),
+  partition: wholeNumber,
+  keys: wholeNumber,
   root: text('Hexadecimal'),
   verified: Type.Optional(Type.Boolean()),
   leaves: Type.Optional(Type.Array(count('A leaf that differed from its rows')))
 })
 
 export const quarantinedSchema = Type.Object({
-  id: Type.String(),
-  bucket: Type.String(),
-  key: Type.String(),
+  id: anyText,
+  bucket: anyText,
+  key: anyText,
   node: text('The node that quarantined the version'),
   from: text('The node that still had the version'),
   since: dateTime,
-  reason: Type.String(),
-  etag: Type.String(),
+  reason: anyText,
+  etag: anyText,
   tombstone: Type.Boolean(),
-  bytes: Type.Integer(),
+  bytes: wholeNumber,
   lastModified: dateTime
 })

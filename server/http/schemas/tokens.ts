@@ -1,5 +1,6 @@
 import { Type } from 'typebox'
 import {
+  anyText,
   dateTime,
   jsonResponse,
   nullable,
@@ -17,11 +18,11 @@ import {
 import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
 
 const role = Type.Enum([...roles])
-const buckets = Type.Array(Type.String(), { description: 'Patterns; `*` stands for any text' })
+const buckets = Type.Array(anyText, { description: 'Patterns; `*` stands for any text' })
 const expires = nullable(dateTime)
 const tokenFields = {
   id: text('The part of the token before the dot'),
-  name: Type.String(),
+  name: anyText,
   role,
   buckets,
   state: Type.Enum(['active', 'expired', 'revoked']),
@@ -31,7 +32,7 @@ const tokenFields = {
   revoked: nullable(dateTime)
 }
 const tokens = Type.Array(Type.Object(tokenFields))
-const unreached = Type.Array(Type.String(), {
+const unreached = Type.Array(anyText, {
   description: 'The nodes that learn of the change once they are back'
 })
 const errors = ['not_ready', 'quorum_unavailable', 'disk_full'] as const
