@@ -67,7 +67,7 @@ export class ConsistentKeys implements KeyService {
       request
     )
     checkApplied(reply.result)
-    if (!request.returnObject) return receiptOf(reply, null)
+    if (!request.returnObject) return receiptOf(reply)
     const { revision, expiresAtMs } = reply
     const timeMs = Number(textOfResult(reply.result))
     const written = versionOf({ value: { ...value, expiresAtMs }, revision, timeMs }, noDot, 1)
@@ -77,7 +77,7 @@ export class ConsistentKeys implements KeyService {
   async delete(_bucket: string, key: ObjectKey, request: WriteRequest): Promise<WriteReceipt> {
     const reply = await this.#write(key, deleteCommand(request.conditions), request)
     checkApplied(reply.result)
-    return receiptOf(reply, null)
+    return receiptOf(reply)
   }
 
   async increment(
@@ -88,7 +88,7 @@ export class ConsistentKeys implements KeyService {
     const command = incrementCommand(request.by, this.#ttlMs(bucket, request), request.conditions)
     const reply = await this.#write(key, command, request)
     checkApplied(reply.result)
-    return { ...receiptOf(reply, null), value: BigInt(textOfResult(reply.result)) }
+    return { ...receiptOf(reply), value: BigInt(textOfResult(reply.result)) }
   }
 
   async touch(bucket: string, key: ObjectKey, request: TouchRequest): Promise<WriteReceipt> {
@@ -101,7 +101,7 @@ export class ConsistentKeys implements KeyService {
     }
     const reply = await this.#write(key, touchCommand(ttlMs, request.conditions), request)
     checkApplied(reply.result)
-    return receiptOf(reply, null)
+    return receiptOf(reply)
   }
 
   /** The request has one sibling. A key cannot have a second one, so `add` keeps a present value. */
@@ -159,7 +159,7 @@ export class ConsistentKeys implements KeyService {
     const { config, clock } = this.#context
     const { timeoutMs = config.http.defaultTimeoutMs + transferMs(command.argument.length) } =
       request
-    const startedMs = clock.monotonic()
+    const deadlineMs = clock.monotonic() + timeoutMs
     try {
       await request.stillWanted?.()
     } catch (thrown) {
@@ -168,7 +168,7 @@ export class ConsistentKeys implements KeyService {
     return this.#commands.run(
       key,
       command,
-      Math.max(0, Math.ceil(timeoutMs - (clock.monotonic() - startedMs))),
+      Math.max(0, Math.ceil(deadlineMs - clock.monotonic())),
       request.trace
     )
   }
@@ -188,7 +188,7 @@ function viewOf({ revision, answered, asked }: CommandReply, versions: Versions)
   return { state, siblings, context: null, etag, revision, answered, asked, hinted: 0 }
 }
 
-function receiptOf(reply: CommandReply, view: KeyView | null): WriteReceipt {
+function receiptOf(reply: CommandReply, view: KeyView | null = null): WriteReceipt {
   const { revision, expiresAtMs, proposer: coordinator, answered, asked } = reply
   return {
     context: '',

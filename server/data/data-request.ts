@@ -49,12 +49,10 @@ export interface WriteRequest extends RequestOptions {
   readonly returnObject?: boolean | undefined
 }
 
-export interface PutRequest extends WriteRequest {
+export interface PutRequest extends TouchRequest {
   readonly value: Uint8Array
   readonly contentType: string
   readonly meta: Meta
-  /** 0 means never. Defaults to the bucket's TTL. */
-  readonly ttlSeconds?: number | undefined
 }
 
 export interface PatchRequest extends WriteRequest {

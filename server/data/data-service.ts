@@ -44,8 +44,8 @@ const generationsPerRequestMax = 4
 
 /** The entry point of the requests on one key. It checks names and limits, and passes each request to the service for its bucket's type. */
 export class DataService {
+  readonly quorum: QuorumAccess
   readonly #context: CoordinatorContext
-  readonly #quorum: QuorumAccess
   readonly #transitions: BucketTransitions
   readonly #services
 
@@ -57,7 +57,7 @@ export class DataService {
   ) {
     const plain = new PlainKeys(context, quorum)
     this.#context = context
-    this.#quorum = quorum
+    this.quorum = quorum
     this.#transitions = transitions
     this.#services = {
       siblings: plain,
@@ -69,7 +69,7 @@ export class DataService {
 
   /** Reads a key. Errors: `bad_key`, `bad_context`, and the errors of `ReadCoordinator.read` or `CommandRouter.run`. */
   get(bucket: string, name: string, request: RequestOptions): Promise<KeyView> {
-    return this.#acrossGenerations(bucket, 'read', request, () => {
+    return this.acrossGenerations(bucket, 'read', request, () => {
       const key = this.checkKey(bucket, name)
       return this.#serviceOf(key).get(bucket, key, request)
     })
@@ -139,7 +139,7 @@ export class DataService {
     name: string,
     request: SetRequest
   ): Promise<SetReceipt & { generation: number }> {
-    return this.#acrossGenerations(bucket, 'write', request, async () => {
+    return this.acrossGenerations(bucket, 'write', request, async () => {
       const { cluster, config, clock } = this.#context
       const { number: generation, type } = cluster.generationOf(bucket)
       if (type !== (request.type ?? type)) {
@@ -157,23 +157,9 @@ export class DataService {
     })
   }
 
-  /**
-   * Runs a write or a command. It starts again in a new generation only if it has certainly had no effect. Otherwise a client
-   * could read its value before a drop, and again afterwards. `attempt` must look up the generation itself.
-   *
-   * Errors: those of `attempt` and `BucketTransitions.passFence`; `bucket_dropped` if the generation keeps changing.
-   */
-  inCurrentGeneration<T>(bucket: string, attempt: () => Promise<T>): Promise<T> {
-    return this.#acrossGenerations(bucket, 'write', {}, attempt)
-  }
-
-  /** Like `inCurrentGeneration`, for a read. It starts again whenever this node learns of a new generation meanwhile. */
+  /** Runs a listing with `acrossGenerations`. */
   listInCurrentGeneration<T>(bucket: string, attempt: () => Promise<T>): Promise<T> {
-    return this.#acrossGenerations(bucket, 'read', {}, attempt)
-  }
-
-  readQuorum(bucket: string, request: RequestOptions): QuorumSpec {
-    return this.#quorum.readQuorum(bucket, request)
+    return this.acrossGenerations(bucket, 'read', {}, attempt)
   }
 
   /** Validates a bucket and a key, and returns their object key. Errors: as `checkName`. */
@@ -202,8 +188,14 @@ export class DataService {
     throw new AnnealError('bad_key', `the ${what} is not well-formed Unicode`)
   }
 
-  /** Waits at the bucket's fence, runs `attempt`, and repeats it if a new generation of the bucket has overtaken it. */
-  async #acrossGenerations<T>(
+  /**
+   * Waits at the bucket's fence, runs `attempt`, and repeats it if a new generation of the bucket has overtaken it. A write starts
+   * again only if it has certainly had no effect. Otherwise a client could read its value before a drop, and again afterwards.
+   * `attempt` must look up the generation itself.
+   *
+   * Errors: those of `attempt` and `BucketTransitions.passFence`; `bucket_dropped` if the generation keeps changing.
+   */
+  async acrossGenerations<T>(
     bucket: string,
     access: 'read' | 'write',
     request: RequestOptions,
@@ -254,7 +246,7 @@ export class DataService {
     request: WriteRequest,
     run: (key: ObjectKey) => Promise<T>
   ): Promise<T> {
-    return this.#acrossGenerations(bucket, 'write', request, () => {
+    return this.acrossGenerations(bucket, 'write', request, () => {
       const key = this.checkKey(bucket, name)
       const refuse = async (reason: string) => {
         // This node may not have heard of the bucket's type yet. A replica that has refuses the read, and the request starts again.

@@ -142,7 +142,13 @@ function conditional(
     apply(current, argument, { nowMs, modifiedMs }) {
       const reader = new ByteReader(argument)
       const found = current && { etag: String(current.revision), modifiedMs }
-      const unmet = unmetCondition(readConditions(reader), found)
+      const bits = reader.uint8()
+      const conditions = {
+        ifMatch: bits & 1 ? reader.string() : undefined,
+        ifNoneMatch: bits & 2 ? reader.string() : undefined,
+        unmodifiedSinceMs: bits & 4 ? Number(reader.string()) : undefined
+      }
+      const unmet = unmetCondition(conditions, found)
       return unmet === null
         ? change(current, reader, nowMs)
         : { result: resultOf('precondition_failed', unmet) }
@@ -158,13 +164,4 @@ function argumentOf({ ifMatch, ifNoneMatch, unmodifiedSinceMs }: Conditions = {}
   )
   for (const text of texts) if (text !== undefined) writer.string(text)
   return writer
-}
-
-function readConditions(reader: ByteReader): Conditions {
-  const bits = reader.uint8()
-  return {
-    ifMatch: bits & 1 ? reader.string() : undefined,
-    ifNoneMatch: bits & 2 ? reader.string() : undefined,
-    unmodifiedSinceMs: bits & 4 ? Number(reader.string()) : undefined
-  }
 }

@@ -82,7 +82,14 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     let write = given
     let deferred: Pick<KeyWrite, 'readQuorum' | 'readHere'> | undefined
     if (request.conditions !== undefined) {
-      write = await this.#checkPrecondition(bucket, key, given, request)
+      const found = await this.quorum.readBeforeWrite(bucket, key, request)
+      checkConditions(request, this.viewOf(key, found))
+      const replaces = replacesChecked(request.conditions)
+      if (request.context === undefined && (given.value === null || replaces)) {
+        // A delete that names a version must not remove versions that the check did not see.
+        const coversAllHeld = given.coversAllHeld && !replaces
+        write = { ...superseding(given, this.#seenByClient(found.versions)), coversAllHeld }
+      }
     } else if (given.coversAllHeld) {
       const readHere = async () =>
         superseding(given, await this.#readForDelete(bucket, key, request))
@@ -97,17 +104,6 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     const view = versions && this.viewOf(key, { versions, answered, asked, hinted })
     const etag = etagOf(result)
     return { context: token, etag, expiresAtMs, coordinator, answered, asked, hinted, view }
-  }
-
-  /** Returns the write to apply, or throws if the precondition fails. */
-  async #checkPrecondition(bucket: string, key: ObjectKey, write: Write, request: WriteRequest) {
-    const found = await this.quorum.readBeforeWrite(bucket, key, request)
-    checkConditions(request, this.viewOf(key, found))
-    const replaces = replacesChecked(request.conditions)
-    if (request.context !== undefined || (write.value !== null && !replaces)) return write
-    // A delete that names a version must not remove versions that the check did not see.
-    const coversAllHeld = write.coversAllHeld && !replaces
-    return { ...superseding(write, this.#seenByClient(found.versions)), coversAllHeld }
   }
 
   /**

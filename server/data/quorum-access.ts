@@ -54,9 +54,15 @@ export class QuorumAccess {
 
   read(bucket: string, key: ObjectKey, request: RequestOptions, atLeast: ClientContext | null) {
     const { http, replication } = this.#context.config
-    const { timeoutMs = http.defaultTimeoutMs, sloppy = replication.sloppy } = request
+    const {
+      timeoutMs = http.defaultTimeoutMs,
+      sloppy = replication.sloppy,
+      memory,
+      caller,
+      trace
+    } = request
     const r = this.readQuorum(bucket, request)
-    const { memory, caller, trace } = request
+
     const isDefaultTimeout = request.timeoutMs === undefined
     return this.#reads.read(key, {
       r,

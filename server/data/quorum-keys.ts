@@ -22,11 +22,7 @@ export abstract class QuorumKeys {
 
   async getStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<StableView> {
     const result = await this.quorum.readStable(key, r, sloppy)
-    return {
-      view: await this.viewOf(key, result, {}),
-      versions: result.versions,
-      isSloppy: result.isSloppy
-    }
+    return { ...result, view: await this.viewOf(key, result, {}) }
   }
 
   protected abstract viewOf(

@@ -1,6 +1,7 @@
 import { LRUCache } from 'lru-cache'
-import { latin1Of, noBytes } from '../../core/bytes.ts'
+import { latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { idsOf } from '../../core/lists.ts'
+import { maxBy } from '../../core/order.ts'
 import { sumOf } from '../../core/sum.ts'
 import { formatAddress, parseAddress } from '../config/address.ts'
 import type { Body } from '../peers/codec/frames.ts'
@@ -42,7 +43,7 @@ export class RedisState {
     this.#tables.set(table, (this.#tables.get(table) ?? newTable()).set(id, content))
     const all = [...this.#tables.values()]
     if (sumOf(all, (one) => one.calculatedSize) > allTablesBytesMax)
-      all.sort((a, b) => b.calculatedSize - a.calculatedSize)[0]?.clear()
+      maxBy(all, (one) => one.calculatedSize).clear()
   }
 
   /** Looks on this node, and then on its peers. Resolves with null if no reachable node has the entry. */
@@ -57,7 +58,7 @@ export class RedisState {
   /** Gives an entry to all reachable nodes, so that it outlives this one. */
   share(table: string, id: string, content: string): Promise<void> {
     this.remember(table, id, content)
-    return this.#askAll({ action: 'remember', table, id, content: Buffer.from(content, 'latin1') })
+    return this.#askAll({ action: 'remember', table, id, content: latin1Bytes(content) })
   }
 
   forgetAll(table: string): Promise<void> {
@@ -83,7 +84,7 @@ export class RedisState {
     return {
       kind: 'redisStateReply',
       isFound: found !== null,
-      content: Buffer.from(found ?? '', 'latin1')
+      content: latin1Bytes(found ?? '')
     }
   }
 

@@ -201,7 +201,7 @@ export class Ticket implements Trace {
     throw abandoned(id)
   }
 
-  /** Ends the request, and records its outcome as an HTTP status. A second call does nothing. */
+  /** Ends the request, records its outcome as an HTTP status, and logs it if it was slow. A second call does nothing. */
   finish(status: number): void {
     if (this.#isFinished) return
     this.#isFinished = true
@@ -215,15 +215,10 @@ export class Ticket implements Trace {
       'http.response.status_code': status,
       'anneal.waited_for': String(this.waitedFor)
     })
-    this.#logIfSlow(status, nowMs)
-  }
-
-  /** Logs a slow request. The time of the upload does not count, because the client chooses it. */
-  #logIfSlow(status: number, nowMs: number): void {
-    const { config, log } = this.#gateway.node
     const { isData, isWatch } = requestTreatments[this.#operation]
-    const { slowRequestMs } = config.log
+    const { slowRequestMs } = node.config.log
     if (!isData || isWatch || this.#startedMs === null || slowRequestMs === 0) return
+    // The time of the upload does not count, because the client chooses it.
     const durationMs = Math.round(nowMs - this.#startedMs)
     if (durationMs < slowRequestMs) return
     const fields = {
@@ -234,7 +229,7 @@ export class Ticket implements Trace {
       waitedFor: String(this.waitedFor) || undefined,
       traceId: parseTraceparent(this.span?.traceparent ?? this.#caller.traceparent)?.traceId
     }
-    log.info(fields, 'slow request')
+    node.log.info(fields, 'slow request')
   }
 }
 

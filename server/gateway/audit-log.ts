@@ -69,11 +69,17 @@ export class AuditLog {
     const source = tokenName === null ? `address ${address}` : `token ${tokenName}`
     const budgets: Record<string, Rate> =
       tokenName === null ? { [source]: perAddress, all: allAddresses } : { [source]: perToken }
-    const mayLog = this.#spend(Object.entries(budgets))
-    if (!mayLog) {
+    const nowMs = this.#clock.monotonic()
+    const debts = Object.entries(budgets).map(([name, { burst, perSecond }]) => {
+      const owedMs = Math.max(0, (this.#fullAtMs.get(name) ?? nowMs) - nowMs) + 1000 / perSecond
+      return { name, owedMs, fits: owedMs <= (burst * 1000) / perSecond }
+    })
+    // The line is taken from all of the budgets, or from none.
+    const mayLog = debts.every(({ fits }) => fits)
+    if (mayLog) for (const { name, owedMs } of debts) this.#fullAtMs.set(name, nowMs + owedMs)
+    else {
       const hasRoom = this.#leftOut.has(source) || this.#leftOut.size < summarySourcesMax
-      const counted = hasRoom ? source : 'others'
-      increaseCount(this.#leftOut, counted)
+      increaseCount(this.#leftOut, hasRoom ? source : 'others')
     }
     if (!this.#isSummaryDue) this.#timers.set(() => this.summarize(), summaryMs)
     this.#isSummaryDue = true
@@ -90,19 +96,6 @@ export class AuditLog {
     const leftOut = sumOf(sources, ({ count }) => count)
     this.#log.warn({ audit: 'summary', leftOut, sources }, 'too many refusals to log each')
     this.#leftOut.clear()
-  }
-
-  /** Takes one line from all of the budgets, or from none. */
-  #spend(budgets: readonly [string, Rate][]): boolean {
-    const nowMs = this.#clock.monotonic()
-    const spent: [string, number][] = []
-    for (const [source, { burst, perSecond }] of budgets) {
-      const owedMs = Math.max(0, (this.#fullAtMs.get(source) ?? nowMs) - nowMs) + 1000 / perSecond
-      if (owedMs > (burst * 1000) / perSecond) return false
-      spent.push([source, nowMs + owedMs])
-    }
-    for (const [source, atMs] of spent) this.#fullAtMs.set(source, atMs)
-    return true
   }
 }
 

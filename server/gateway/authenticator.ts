@@ -26,18 +26,13 @@ const rejection = (message: string, name: string | null = null): Rejection => ({
 })
 const missing = rejection('this needs a token: send the header Authorization: Bearer TOKEN')
 const wrong = rejection('the token is not valid: check it, or ask an administrator for a new one')
-const notYet: Rejection = {
-  code: 'not_ready',
-  message:
-    'this node has just started and has not compared its tokens with a peer; retry, use another node, or use the root token',
-  name: null
-}
-const refusedByPeers: Rejection = {
-  code: 'not_ready',
-  message:
-    'the other nodes refuse this node, so it does not learn of revoked tokens; use another node, or the root token',
-  name: null
-}
+const notReady = (message: string): Rejection => ({ code: 'not_ready', message, name: null })
+const notYet = notReady(
+  'this node has just started and has not compared its tokens with a peer; retry, use another node, or use the root token'
+)
+const refusedByPeers = notReady(
+  'the other nodes refuse this node, so it does not learn of revoked tokens; use another node, or the root token'
+)
 /** An unknown token is compared with this hash, so that it takes as long to refuse as a wrong secret. */
 const noHash = Buffer.alloc(32)
 
@@ -58,7 +53,7 @@ export class Authenticator {
   constructor(node: Node) {
     const { rootTokenFile } = node.config.http.auth
     this.#node = node
-    this.#root = rootTokenFile === null ? null : new RootTokens(rootTokenFile, node.clock, node.log)
+    this.#root = rootTokenFile === null ? null : new RootTokens(rootTokenFile, node)
     node.metrics.expose({
       anneal_root_token_reload_failed: [
         '1 if the root token file is unusable, so the previous root token is in force',
@@ -90,7 +85,7 @@ export class Authenticator {
   /** Why this node cannot tell whether a token is valid; null if it can. */
   get #doubt(): Rejection | null {
     const notice = this.formerMemberNotice
-    if (notice !== null) return { code: 'not_ready', message: notice, name: null }
+    if (notice !== null) return notReady(notice)
     if (this.#node.peers.isolationReason !== null) return refusedByPeers
     return this.#knowsTokens ? null : notYet
   }

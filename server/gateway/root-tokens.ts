@@ -1,8 +1,8 @@
 import { timingSafeEqual } from 'node:crypto'
 import { readFileSync, statSync } from 'node:fs'
 import { AnnealError, messageOf } from '../../core/errors.ts'
-import type { Clock, Log } from '../../core/ports.ts'
 import { registerSecret, shownSecretFile } from '../../core/redaction.ts'
+import type { Node } from '../node/node.ts'
 import { hashOfToken } from './credential.ts'
 
 const rereadMs = 250
@@ -15,18 +15,16 @@ const tokenPattern = /^[!-~]{16,}$/
  */
 export class RootTokens {
   readonly #path: string
-  readonly #clock: Clock
-  readonly #log: Log
+  readonly #node: Node
   #hashes: readonly Buffer[]
   #readMs: number
   #problem: string | null = null
 
   /** Errors: AnnealError if the file is unusable. */
-  constructor(path: string, clock: Clock, log: Log) {
+  constructor(path: string, node: Node) {
     this.#path = path
-    this.#clock = clock
-    this.#log = log
-    this.#readMs = clock.monotonic()
+    this.#node = node
+    this.#readMs = node.clock.monotonic()
     try {
       this.#hashes = readHashes(path)
     } catch (thrown) {
@@ -46,13 +44,14 @@ export class RootTokens {
   }
 
   #refresh(): void {
-    const nowMs = this.#clock.monotonic()
+    const { clock, log } = this.#node
+    const nowMs = clock.monotonic()
     if (nowMs - this.#readMs < rereadMs) return
     this.#readMs = nowMs
     try {
       const hashes = readHashes(this.#path)
       if (this.#problem !== null || !Buffer.concat(hashes).equals(Buffer.concat(this.#hashes))) {
-        this.#log.info({ file: this.#path, count: hashes.length }, 'read the root token again')
+        log.info({ file: this.#path, count: hashes.length }, 'read the root token again')
       }
       this.#hashes = hashes
       this.#problem = null
@@ -60,7 +59,7 @@ export class RootTokens {
       const reason = messageOf(thrown)
       if (reason === this.#problem) return
       this.#problem = reason
-      this.#log.error({ reason }, 'cannot read the root token: the previous one stays in force')
+      log.error({ reason }, 'cannot read the root token: the previous one stays in force')
     }
   }
 }

@@ -1,5 +1,3 @@
-/** Describes the ring to clients that send their requests to replicas (decision 0082). */
-import type { IncomingMessage } from 'node:http'
 import { toHex } from '../../core/bytes.ts'
 import { getOrCreate } from '../../core/get-or-create.ts'
 import { hash64 } from '../../core/hash.ts'
@@ -11,17 +9,6 @@ const described = new WeakMap<ClusterMetadata, ReturnType<typeof describe>>()
 /** Returns the body of `GET /ring`. Unlike the ring epoch, its `version` also changes with an address. */
 export function clientRingOf(cluster: ClusterState): ReturnType<typeof describe> {
   return getOrCreate(described, cluster.metadata, () => describe(cluster))
-}
-
-/** Returns this node's version of the ring if the request names another, and otherwise null. */
-export function otherRingVersion(
-  cluster: ClusterState,
-  { headers }: IncomingMessage
-): string | null {
-  const theirs = headers['x-ring-version']
-  if (theirs === undefined) return null
-  const { version } = clientRingOf(cluster)
-  return version === theirs ? null : version
 }
 
 function describe({ id: clusterId, members, ring }: ClusterState) {

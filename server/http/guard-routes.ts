@@ -88,7 +88,7 @@ export function refuseUnrouted(http: HttpContext, reply: FastifyReply, error: Er
   request.call = new HttpCall(http, request.id, reply.raw, 'other')
   // The path may be that of a consistent key.
   const saysApplied = request.url.startsWith('/kv/')
-  sendError(reply, refusalOf(request.call, 'read', noBucket) ?? error, { saysApplied })
+  sendError(reply, refusalOf(request.call, 'read', noBucket) ?? error, saysApplied)
 }
 
 function admit({ call }: FastifyRequest): Promise<void> {

@@ -7,7 +7,7 @@ import type { GatewayOperation } from '../gateway/request-treatments.ts'
 import { SlicedWriter } from '../gateway/sliced-writer.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { WatchClient } from '../watch/watch-client.ts'
-import { otherRingVersion } from './client-ring.ts'
+import { clientRingOf } from './client-ring.ts'
 import { connectionOf, type HttpConnection } from './connections/http-connection.ts'
 import { receiveBody } from './connections/request-body.ts'
 import type { HttpContext } from './http-context.ts'
@@ -133,8 +133,11 @@ export class HttpCall implements Caller, WatchClient {
   commonHeaders(): Record<string, string> {
     const { id, cluster } = this.http.node
     const headers: Record<string, string> = { 'request-id': this.id, 'x-coordinator': id }
-    const ringVersion = otherRingVersion(cluster, this.request)
-    if (ringVersion !== null) headers['x-ring-version'] = ringVersion
+    const theirs = this.request.headers['x-ring-version']
+    if (theirs !== undefined) {
+      const { version } = clientRingOf(cluster)
+      if (version !== theirs) headers['x-ring-version'] = version
+    }
     if (this.isLast) headers['connection'] = 'close'
     return headers
   }

@@ -59,7 +59,6 @@ export async function startHttpServer(
   const host = new HostProcesses(node, supervisor)
   const http: HttpContext = { node, gateway, host, checkHost: hostCheck(node) }
   const app = createApp(http)
-  addHooks(app, http)
   await registerRoutes(app, http)
   extraRoutes?.(app, http)
   await app.ready()
@@ -84,7 +83,7 @@ function createApp(http: HttpContext): App {
     clientErrorHandler: onClientError,
     frameworkErrors: (error, _request, reply) => refuseUnrouted(http, reply, error),
     return503OnClosing: false,
-    // `addHooks` sets our own compilers. Without factories, Fastify would still load two copies of Ajv.
+    // `registerRoutes` sets our own compilers. Without factories, Fastify would still load two copies of Ajv.
     schemaController: {
       compilersFactory: { buildValidator: noCompiler, buildSerializer: noCompiler }
     },
@@ -118,8 +117,8 @@ function createNodeServer({ node, gateway }: HttpContext, route: RequestListener
   return server
 }
 
-/** Registers the steps that every routed request passes, in order. */
-function addHooks(app: App, http: HttpContext): void {
+/** Registers the steps that every routed request passes, in order, and then the routes. */
+async function registerRoutes(app: App, http: HttpContext): Promise<void> {
   const { node, gateway } = http
   guardRoutes(app, http)
   app.addHook('preClose', async () => gateway.audit.summarize())
@@ -128,10 +127,6 @@ function addHooks(app: App, http: HttpContext): void {
   validateRequests(app, () => replicaCount(node.cluster.ring.replication))
   // Response schemas only document the API. They do not filter responses.
   app.setSerializerCompiler(() => (body) => JSON.stringify(body))
-}
-
-async function registerRoutes(app: App, http: HttpContext): Promise<void> {
-  const { node } = http
   await registerOpenApi(app, node)
   registerKeyRoutes(app, http)
   registerListRoutes(app)

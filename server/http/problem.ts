@@ -4,7 +4,6 @@ import { capitalized } from '../../core/wording.ts'
 import type { Config } from '../config/schema.ts'
 import { discardBody } from './connections/unread-body.ts'
 import type { HttpCall } from './http-call.ts'
-import type { HttpContext } from './http-context.ts'
 import type { ResponseHeaders } from './response.ts'
 
 export const problemType = 'application/problem+json'
@@ -58,17 +57,19 @@ export function problemResponse(
  * Answers a request with an error, whether or not its body has been read. It takes the reply over, so that the headers
  * of the failed response are not sent. `saysApplied` completes the error as `withApplied` does.
  */
-export function sendError(
-  reply: FastifyReply,
-  thrown: unknown,
-  { saysApplied = false } = {}
-): void {
+export function sendError(reply: FastifyReply, thrown: unknown, saysApplied = false): void {
   const { call } = reply.hijack().request
-  const plain = toFailure(thrown, call.http.node.config.limits)
+  const { node, gateway } = call.http
+  const plain = toFailure(thrown, node.config.limits)
   const failure = saysApplied ? withApplied(plain) : plain
+  const { code } = failure
   // The rest of the body may take long to arrive, and must not keep the request in flight.
-  call.finish(errorStatus[failure.code])
-  logFailure(call.http, call, failure, thrown)
+  call.finish(errorStatus[code])
+  if (code === 'unauthenticated' || code === 'forbidden')
+    gateway.audit.refusal(call, call.ticket.tokenName, failure)
+  else if (code === 'internal')
+    node.log.error({ ...call.describe(), error: thrown }, 'a request failed')
+  else node.log.debug({ requestId: call.id, code }, 'a request was refused')
   void discardBody(call.response, call.isLast).then(() => {
     if (call.response.headersSent) {
       call.response.destroy()
@@ -82,19 +83,6 @@ export function sendError(
     call.writeHead(status, { ...headers, 'content-length': json.length })
     call.response.end(json)
   })
-}
-
-function logFailure(
-  { node, gateway }: HttpContext,
-  call: HttpCall,
-  failure: RequestFailure,
-  error: unknown
-): void {
-  const { code } = failure
-  if (code === 'unauthenticated' || code === 'forbidden') {
-    gateway.audit.refusal(call, call.ticket.tokenName, failure)
-  } else if (code === 'internal') node.log.error({ ...call.describe(), error }, 'a request failed')
-  else node.log.debug({ requestId: call.id, code }, 'a request was refused')
 }
 
 function toFailure(thrown: unknown, { maxKeyBytes }: Config['limits']): RequestFailure {

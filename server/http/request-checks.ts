@@ -10,19 +10,15 @@ const probeUrl = /^\/(livez|readyz)(\?|$)/
 
 /** Returns the reason why the client may not make the request, or null. */
 export function refusalOf(
-  call: HttpCall,
+  { http, request, ticket }: HttpCall,
   role: Role | 'none',
   scope: Scope
 ): RequestFailure | null {
-  return certificateRefusal(call) ?? (role === 'none' ? null : call.ticket.refusal(role, scope))
-}
-
-/** Returns the refusal of a request that needs a client certificate and has none, and otherwise null. */
-function certificateRefusal({ http, request }: HttpCall): AnnealError | null {
   const problem = http.node.config.http.tls.clientAuth
     ? clientCertificateProblem(request.socket)
     : null
-  if (problem === null || probeUrl.test(request.url ?? '')) return null
+  if (problem === null || probeUrl.test(request.url ?? ''))
+    return role === 'none' ? null : ticket.refusal(role, scope)
   const advice = "send one from the cluster's CA (ANNEAL_CLIENT_CERT and ANNEAL_CLIENT_KEY)"
   return new AnnealError('unauthenticated', `${problem}: ${advice}`)
 }

@@ -41,7 +41,12 @@ export function validateRequests(app: FastifyInstance, replicas: () => number): 
     const isQuery = httpPart === 'querystring'
     // The schemas of paths, headers and the bodies of keys are only documentation.
     if (!isQuery && (httpPart !== 'body' || url === keyPath)) return () => true
-    return validatorOf(schema, isQuery, replicas)
+    const byReplicas: ReturnType<typeof compileValidator>[] = []
+    return (value) => {
+      const count = replicas()
+      byReplicas[count] ??= compileValidator(withReplicas(schema, count), isQuery)
+      return byReplicas[count](value)
+    }
   })
   // An administrative call with a mistyped parameter must not run as if it had none.
   app.addHook('onRoute', ({ url, schema }) => {
@@ -50,15 +55,6 @@ export function validateRequests(app: FastifyInstance, replicas: () => number): 
 }
 
 /** Returns the validator of a query or a body. It converts the numbers and flags of a query in place. */
-function validatorOf(schema: object, isQuery: boolean, replicas: () => number) {
-  const byReplicas: ReturnType<typeof compileValidator>[] = []
-  return (value: Record<string, unknown>) => {
-    const count = replicas()
-    byReplicas[count] ??= compileValidator(withReplicas(schema, count), isQuery)
-    return byReplicas[count](value)
-  }
-}
-
 function compileValidator(schema: Schema, isQuery: boolean) {
   const validator = Compile(schema as object)
   return (value: Record<string, unknown>): true | { error: AnnealError } => {
@@ -110,10 +106,11 @@ function findInFields(schema: Schema, value: object, prefix: string): Violation 
 }
 
 function parameterError({ path, value, schema, isUnknown }: Violation): AnnealError {
-  const error = (message: string) => badParameter(path, message)
-  if (isUnknown) return error(`${show(path)} is not a parameter of this call: ${takes(schema)}`)
-  if (Array.isArray(value)) return error(`${path} is given ${value.length} times: give it once`)
-  return error(`${path} is ${show(value)}: it must be ${allowed(schema)}`)
+  if (isUnknown)
+    return badParameter(path, `${show(path)} is not a parameter of this call: ${takes(schema)}`)
+  if (Array.isArray(value))
+    return badParameter(path, `${path} is given ${value.length} times: give it once`)
+  return badParameter(path, `${path} is ${show(value)}: it must be ${allowed(schema)}`)
 }
 
 function bodyError({ path, value, schema, isUnknown }: Violation): AnnealError {

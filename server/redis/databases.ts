@@ -1,5 +1,6 @@
 import { latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { pause } from '../../core/pause.ts'
 import type { Count } from '../../storage/counts/count-table.ts'
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
@@ -29,7 +30,7 @@ export function bucketOf(database: number): string {
 const escapedKey = /^\xff*$/
 
 export function storedKeyOf(key: string): Buffer {
-  return Buffer.from(escapedKey.test(key) ? `${key}\xff` : key, 'latin1')
+  return latin1Bytes(escapedKey.test(key) ? `${key}\xff` : key)
 }
 
 function keyOfStored(stored: Buffer): string {
@@ -60,7 +61,7 @@ export class Databases {
   run(client: Client, database: number, key: string, command: Command): Promise<CommandReply> {
     const { requests, config } = this.#node
     const timeoutMs = config.http.defaultTimeoutMs + transferMs(command.argument.length)
-    return this.#inBucket(client, database, 'inCurrentGeneration', (bucket) =>
+    return this.#inBucket(client, database, 'write', (bucket) =>
       bucket === null
         ? this.#readMissing(storedKeyOf(key), command)
         : requests.commands.run(keyOf(bucket, storedKeyOf(key)), command, timeoutMs)
@@ -79,25 +80,20 @@ export class Databases {
     limit: number
   ): Promise<KeysPage> {
     const { requests, config } = this.#node
-    const { entries, last } = await this.#inBucket(
-      client,
-      database,
-      'listInCurrentGeneration',
-      async (bucket) => {
-        if (bucket === null) return { entries: [], last: null }
-        const whole = keysWithPrefix(bucket, latin1Bytes(prefix))
-        const range =
-          after === null || after.compare(whole.start) < 0 ? whole : keysAfter(whole, after)
-        return requests.listings.page({
-          range,
-          limit,
-          withDead: false,
-          r: 'quorum',
-          sloppy: false,
-          timeoutMs: config.http.defaultTimeoutMs
-        })
-      }
-    )
+    const { entries, last } = await this.#inBucket(client, database, 'read', async (bucket) => {
+      if (bucket === null) return { entries: [], last: null }
+      const whole = keysWithPrefix(bucket, latin1Bytes(prefix))
+      const range =
+        after === null || after.compare(whole.start) < 0 ? whole : keysAfter(whole, after)
+      return requests.listings.page({
+        range,
+        limit,
+        withDead: false,
+        r: 'quorum',
+        sloppy: false,
+        timeoutMs: config.http.defaultTimeoutMs
+      })
+    })
     return { keys: entries.map(({ key }) => keyOfStored(key)), last }
   }
 
@@ -130,7 +126,7 @@ export class Databases {
   async #inBucket<T>(
     client: Client,
     database: number,
-    follow: 'inCurrentGeneration' | 'listInCurrentGeneration',
+    access: 'read' | 'write',
     work: (stored: Buffer | null) => Promise<T>
   ): Promise<T> {
     const { data, clock, config } = this.#node
@@ -142,7 +138,7 @@ export class Databases {
           if (client.mayWrite) await this.#create(bucket)
           else if (await this.#isMissing(bucket)) return await work(null)
         }
-        return await data[follow](bucket, () => {
+        return await data.acrossGenerations(bucket, access, {}, () => {
           if (!this.#exists(bucket)) throw notApplied(bucketDropped(bucket))
           return work(data.checkBucket(bucket))
         })
@@ -188,13 +184,12 @@ export class Databases {
   async #create(bucket: string): Promise<void> {
     const { type } = this.#node.cluster.propertiesOf(bucket)
     if (type !== 'siblings' && type !== 'consistent') throw wrongType(bucket, type)
-    if (type === 'siblings' && !this.#creations.has(bucket)) {
-      const creation = changeBucket(this.#node, bucket, { type: 'consistent' })
-      this.#creations.set(
-        bucket,
-        creation.finally(() => this.#creations.delete(bucket))
+    if (type === 'siblings')
+      void getOrCreate(this.#creations, bucket, () =>
+        changeBucket(this.#node, bucket, { type: 'consistent' }).finally(() =>
+          this.#creations.delete(bucket)
+        )
       )
-    }
     await this.#creations.get(bucket)?.catch((thrown: unknown) => {
       throw AnnealError.from(thrown).code === 'bucket_not_empty'
         ? wrongType(bucket, type)

@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { totalLength } from '../../../core/bytes.ts'
+import { getOrCreate } from '../../../core/get-or-create.ts'
 import type { FairShare, Hold } from '../../process/fair-share.ts'
 import { connectionOf } from './http-connection.ts'
 
@@ -36,7 +37,12 @@ export function afterEarlierRequests(
   const request = response.req
   const { socket, url = '', rawHeaders } = request
   if (socket.destroyed) return
-  const queue = queues.get(socket) ?? openQueue(socket, memory)
+  const queue = getOrCreate(queues, socket, () => {
+    const hold = memory.hold(connectionOf(socket).slot.party)
+    hold.waitForClient(() => socket.destroy())
+    socket.once('close', () => hold.release())
+    return { hold, entries: [], headerBytes: 0, bodyBytes: 0 }
+  })
   // The size of a buffered body is known when the next request begins.
   const previous = queue.entries.at(-1)
   if (previous !== undefined) {
@@ -72,15 +78,6 @@ function begin(response: ServerResponse, start: () => void): void {
     if (connection.response === response) connection.response = null
   })
   start()
-}
-
-function openQueue(socket: Socket, memory: FairShare): RequestQueue {
-  const hold = memory.hold(connectionOf(socket).slot.party)
-  hold.waitForClient(() => socket.destroy())
-  socket.once('close', () => hold.release())
-  const queue = { hold, entries: [], headerBytes: 0, bodyBytes: 0 }
-  queues.set(socket, queue)
-  return queue
 }
 
 function countedBytes({ entries, headerBytes, bodyBytes }: RequestQueue): number {

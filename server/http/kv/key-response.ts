@@ -1,7 +1,8 @@
 import { randomUUID } from 'node:crypto'
 import { AnnealError } from '../../../core/errors.ts'
-import { sumOf } from '../../../core/sum.ts'
+import { valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import type { Version } from '../../../storage/versions/version.ts'
+import { latestTimeOf } from '../../../storage/versions/version.ts'
 import { listsEtag } from '../../data/conditions.ts'
 import {
   etagOf,
@@ -13,7 +14,7 @@ import { prefersOverJson } from '../content-negotiation.ts'
 import type { HttpCall } from '../http-call.ts'
 import { problemResponse, type RequestFailure } from '../problem.ts'
 import type { HttpResponse, ResponseHeaders } from '../response.ts'
-import { metaHeaders } from './meta-headers.ts'
+
 import { requestedRangeOf } from './preconditions.ts'
 import { httpDate, siblingsAsJson, siblingsAsMultipart, valueBytes } from './value-formats.ts'
 
@@ -29,7 +30,11 @@ export function readResponse(
 ): HttpResponse {
   const headers = readHeaders(view)
   if (view.state !== 'found') return viewResponse(call, view, headers)
-  const selected = sibling === undefined ? view : selectSibling(view, sibling.replaceAll('"', ''))
+  const etag = sibling?.replaceAll('"', '')
+  const selected =
+    etag === undefined
+      ? view
+      : { ...view, etag, siblings: view.siblings.filter((version) => etagOf(version) === etag) }
   if (selected.siblings.length === 0) {
     const etags = view.siblings.map(etagOf).join(', ')
     const message = `the key has no sibling with this ETag; it has ${etags}`
@@ -95,10 +100,6 @@ function failureOf(
   return revision === undefined ? { code, message } : { code, message, details: { applied: false } }
 }
 
-function selectSibling(view: KeyView, etag: string): KeyView {
-  return { ...view, etag, siblings: view.siblings.filter((version) => etagOf(version) === etag) }
-}
-
 function viewResponse(call: HttpCall, view: KeyView, headers: ResponseHeaders): HttpResponse {
   const [version] = view.siblings
   if (version === undefined) {
@@ -118,18 +119,14 @@ function viewResponse(call: HttpCall, view: KeyView, headers: ResponseHeaders): 
   const value = valueBytes(version)
   const part = range === 'whole' ? value : value.subarray(range.start, range.end)
   call.holdResponse(part.length)
-  const body = [unshared(part)]
+  // A part of a larger buffer, such as a range, is copied. A slow client would keep all of that buffer in memory.
+  const body = [part.buffer.byteLength > part.length + sharedBytesMax ? Buffer.from(part) : part]
   headers['last-modified'] = httpDate(version.timeMs)
   headers['content-type'] = version.contentType
-  Object.assign(headers, metaHeaders(version.meta))
+  for (const [name, text] of version.meta) headers[`x-meta-${name}`] = text
   if (range === 'whole') return { status: 200, headers, body }
   headers['content-range'] = `bytes ${range.start}-${range.end - 1}/${size}`
   return { status: 206, headers, body }
-}
-
-/** Copies a body that is a part of a larger buffer, such as a range. A slow client would keep all of that buffer in memory. */
-function unshared(body: Buffer): Buffer {
-  return body.buffer.byteLength > body.length + sharedBytesMax ? Buffer.from(body) : body
 }
 
 function siblingsResponse(
@@ -138,10 +135,10 @@ function siblingsResponse(
   headers: ResponseHeaders
 ): HttpResponse {
   const isMultipart = prefersOverJson(call.request.headers.accept, 'multipart/mixed')
-  const bytes = sumOf(siblings, ({ size }) => size)
+  const bytes = valueBytesOf(siblings)
   // Reserve the memory before the body is built. Base64 adds a third.
   call.holdResponse(isMultipart ? bytes : Math.ceil((bytes * 4) / 3))
-  headers['last-modified'] = httpDate(Math.max(...siblings.map(({ timeMs }) => timeMs)))
+  headers['last-modified'] = httpDate(latestTimeOf(siblings))
   if (!isMultipart) {
     headers['content-type'] = 'application/json; charset=utf-8'
     return { status: 300, headers, body: siblingsAsJson(siblings) }

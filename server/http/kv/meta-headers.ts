@@ -5,7 +5,6 @@ import { compareByKey } from '../../../core/order.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
 import { headerValue } from '../../quorum/write/value-limits.ts'
 import { badParameter } from '../problem.ts'
-import type { ResponseHeaders } from '../response.ts'
 
 const prefix = 'x-meta-'
 
@@ -48,8 +47,4 @@ export function metaOf(headers: IncomingHttpHeaders): Meta {
     throw badParameter('X-Meta', 'an X-Meta- header has no name')
   }
   return meta.sort(compareByKey)
-}
-
-export function metaHeaders(meta: Meta): ResponseHeaders {
-  return Object.fromEntries(meta.map(([name, text]) => [prefix + name, text]))
 }

@@ -37,15 +37,15 @@ export function requestedRangeOf(
   // A date never matches, because a key can be written twice within one second.
   if (ifRange !== undefined && ifRange !== `"${etag}"`) return 'whole'
   const [, first = '', last = ''] = oneRange.exec(range) ?? []
-  if (first === '') return last === '' ? 'whole' : suffixOf(size, Number(last))
+  if (first === '') {
+    if (last !== '' && Number(last) === 0) return 'unsatisfiable'
+    // `Content-Range` cannot describe a part of an empty value.
+    return last === '' || size === 0
+      ? 'whole'
+      : { start: Math.max(0, size - Number(last)), end: size }
+  }
   const start = Number(first)
   if (last !== '' && Number(last) < start) return 'whole'
   if (start >= size) return 'unsatisfiable'
   return { start, end: last === '' ? size : Math.min(Number(last) + 1, size) }
-}
-
-function suffixOf(size: number, bytes: number): RequestedRange | 'whole' | 'unsatisfiable' {
-  if (bytes === 0) return 'unsatisfiable'
-  // `Content-Range` cannot describe a part of an empty value.
-  return size === 0 ? 'whole' : { start: Math.max(0, size - bytes), end: size }
 }

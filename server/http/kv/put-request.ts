@@ -1,4 +1,3 @@
-import type { IncomingHttpHeaders } from 'node:http'
 import type { PutRequest } from '../../data/data-request.ts'
 import type { HttpCall } from '../http-call.ts'
 import { badParameter } from '../problem.ts'
@@ -9,19 +8,8 @@ import { defaultContentType } from './value-formats.ts'
 /** Reads a put from the headers and the query of its request. Errors: `bad_parameter`. */
 export function putRequestOf(call: HttpCall, query: DataQuery, value: Uint8Array): PutRequest {
   const { headers } = call.request
-  checkWholeValue(headers)
-  return {
-    ...writeRequestOf(call, query),
-    value,
-    contentType: headers['content-type'] || defaultContentType,
-    meta: metaOf(headers),
-    returnObject: query.return === 'body'
-  }
-}
-
-/** Refuses a partial or encoded body, which readers would mistake for the value itself. */
-function checkWholeValue(headers: IncomingHttpHeaders): void {
   const { 'content-range': range, 'content-encoding': coding } = headers
+  // Readers would mistake a partial or encoded body for the value itself.
   if (range !== undefined) {
     const detail = 'a part of a value cannot be written: send all of it, without Content-Range'
     throw badParameter('Content-Range', detail)
@@ -29,5 +17,12 @@ function checkWholeValue(headers: IncomingHttpHeaders): void {
   if (coding !== undefined && coding.toLowerCase() !== 'identity') {
     const detail = `Content-Encoding is not stored, so readers would not decode ${coding}: send the value unencoded, or name the encoding in Content-Type or X-Meta-*`
     throw badParameter('Content-Encoding', detail)
+  }
+  return {
+    ...writeRequestOf(call, query),
+    value,
+    contentType: headers['content-type'] || defaultContentType,
+    meta: metaOf(headers),
+    returnObject: query.return === 'body'
   }
 }

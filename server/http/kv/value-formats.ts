@@ -25,17 +25,8 @@ export function valueBytes({ value }: Version): Buffer {
  */
 export function valueAsJson(version: Version, fields: object = {}): Buffer[] {
   const value = valueBytes(version)
-  const head = `${JSON.stringify({ ...fields, ...attributesAsJson(version) }).slice(0, -1)},"value":"`
-  if (value.length <= base64PartBytes) return [Buffer.from(`${head}${value.toString('base64')}"}`)]
-  const parts = [Buffer.from(head)]
-  for (let at = 0; at < value.length; at += base64PartBytes) {
-    parts.push(Buffer.from(value.toString('base64', at, at + base64PartBytes), 'latin1'))
-  }
-  return [...parts, Buffer.from('"}')]
-}
-
-function attributesAsJson(version: Version) {
-  return {
+  const attributes = {
+    ...fields,
     contentType: version.contentType,
     lastModified: isoTime(version.timeMs),
     expires: optionalIsoTime(version.expiresAtMs),
@@ -43,6 +34,13 @@ function attributesAsJson(version: Version) {
     etag: etagOf(version),
     revision: version.acceptance?.revision.toString()
   }
+  const head = `${JSON.stringify(attributes).slice(0, -1)},"value":"`
+  if (value.length <= base64PartBytes) return [Buffer.from(`${head}${value.toString('base64')}"}`)]
+  const parts = [Buffer.from(head)]
+  for (let at = 0; at < value.length; at += base64PartBytes) {
+    parts.push(latin1Bytes(value.toString('base64', at, at + base64PartBytes)))
+  }
+  return [...parts, Buffer.from('"}')]
 }
 
 /** Decodes a header as UTF-8. Node.js decodes headers as Latin-1, but clients usually mean UTF-8. */
@@ -82,7 +80,7 @@ export function siblingsAsMultipart(siblings: readonly Version[], boundary: stri
       ...(version.expiresAtMs === 0 ? [] : [`X-Expires: ${httpDate(version.expiresAtMs)}`]),
       ...version.meta.map(([name, text]) => `X-Meta-${name}: ${text}`)
     ]
-    return [Buffer.from(`${head.join('\r\n')}\r\n\r\n`, 'latin1'), valueBytes(version)]
+    return [latin1Bytes(`${head.join('\r\n')}\r\n\r\n`), valueBytes(version)]
   })
   // Parsers skip the text before the first part.
   return [Buffer.from(siblingsAdvice), ...parts, Buffer.from(`\r\n--${boundary}--\r\n`)]

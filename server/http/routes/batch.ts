@@ -29,7 +29,17 @@ export function registerBatchRoute(app: App, { node, gateway }: HttpContext): vo
   app.post('/kv/batch', route, async ({ query, body, call }, reply) => {
     const { ticket } = call
     const options = { ...optionsOf(call, query), stillWanted: () => ticket.checkStillWanted() }
-    const hold = resultHolder(call)
+    let noRoom: unknown = null
+    /** Counts the bytes of a result. Once a result did not fit, every call throws. */
+    const hold = (bytes: number) => {
+      if (noRoom !== null) throw noRoom
+      try {
+        call.growResponse(bytes)
+      } catch (thrown) {
+        noRoom = thrown
+        throw thrown
+      }
+    }
     let isAudited = false
     const runIfAllowed = (operation: BatchOperation) => {
       const refusal = ticket.refusal(operation.op === 'get' ? 'read' : 'write', operation.bucket)
@@ -64,20 +74,6 @@ function countParts(body: unknown, partsMax: number): number {
 
 function keyOf({ bucket, key }: BatchOperation): string {
   return JSON.stringify([bucket, key])
-}
-
-/** Returns a function that counts the bytes of each result. Once a result did not fit, every call throws. */
-function resultHolder(call: HttpCall): (bytes: number) => void {
-  let refusal: unknown = null
-  return (bytes) => {
-    if (refusal !== null) throw refusal
-    try {
-      call.growResponse(bytes)
-    } catch (thrown) {
-      refusal = thrown
-      throw thrown
-    }
-  }
 }
 
 /**

@@ -84,8 +84,7 @@ const keyRouteOptions = {
     request.headers = { 'content-type': undefined }
     done()
   },
-  errorHandler: (thrown, request, reply) =>
-    sendError(reply, thrown, { saysApplied: mayBeConsistent(request) })
+  errorHandler: (thrown, request, reply) => sendError(reply, thrown, mayBeConsistent(request))
 } satisfies RouteShorthandOptions
 
 /** Whether the error of a request must say if it was applied, as the errors of consistent keys do. */
@@ -96,31 +95,25 @@ function mayBeConsistent({ call, grant, method, params }: FastifyRequest): boole
   return method === 'POST' || call.http.node.cluster.generationOf(bucket).type === 'consistent'
 }
 
-async function readKey(request: KeyRequest): Promise<HttpResponse> {
-  const { call, params, query } = request
+/** A get with `wait` waits until the key has another ETag or no value; with `*`, until it has a value. */
+async function readKey({ call, params, query }: KeyRequest): Promise<HttpResponse> {
+  const { node } = call.http
   const ifNoneMatch = call.request.headers['if-none-match']
   const waits = query.wait !== undefined && ifNoneMatch !== undefined
   if (waits) call.ticket.expectWait()
   await call.start(0)
-  call.http.node.overview.hotKeys.observe(params.bucket, params.key, true)
-  if (waits) return waitForKey(request, ifNoneMatch)
-  const view = await call.http.node.data.get(params.bucket, params.key, optionsOf(call, query))
-  return readResponse(call, view, query.sibling, ifNoneMatch)
-}
-
-/** Serves a get with `wait`. It waits until the key has another ETag or no value; with `*`, until it has a value. */
-async function waitForKey(
-  { call, params, query }: KeyRequest,
-  ifNoneMatch: string
-): Promise<HttpResponse> {
+  node.overview.hotKeys.observe(params.bucket, params.key, true)
   const options = optionsOf(call, query)
+  if (!waits) {
+    const view = await node.data.get(params.bucket, params.key, options)
+    return readResponse(call, view, query.sibling, ifNoneMatch)
+  }
   const waitMs = (query.wait ?? 0) * 1000
   const awaitsValue = ifNoneMatch.trim() === '*'
   extendSocketTimeout(call.request, waitMs + (query.timeout ?? 0))
   call.becomeIdle()
-  const { view, hasTimedOut } = await call.http.node.watches.waitForKey({
-    bucket: params.bucket,
-    key: params.key,
+  const { view, hasTimedOut } = await node.watches.waitForKey({
+    ...params,
     options,
     waitMs,
     isAwaited: ({ state, etag }) =>

@@ -65,10 +65,10 @@ async function listKeys(bucket: string, query: ListQuery, reply: FastifyReply) {
     const after = query.cursor ? decodeListingCursor(node.keys, query.cursor, listing) : null
     const whole = rangeOf(keysWithPrefix(listing.bucket, prefix), query)
     const page = await node.requests.listings.page({
-      range: after === null ? whole : restOf(whole, after.last),
+      range: after === null || isBefore(whole, after.last) ? whole : keysAfter(whole, after.last),
       limit: query.limit ?? listLimitDefault,
       withDead: false,
-      r: node.data.readQuorum(bucket, options),
+      r: node.data.quorum.readQuorum(bucket, options),
       sloppy: options.sloppy ?? node.config.replication.sloppy,
       timeoutMs: options.timeoutMs ?? node.config.http.defaultTimeoutMs
     })
@@ -85,9 +85,17 @@ async function listKeys(bucket: string, query: ListQuery, reply: FastifyReply) {
   if (shown.items === null) call.holdResponse(totalLength(shown.keys))
   const cursor = shown.last === null ? null : encodeListingCursor(node.keys, shown.last, listing)
   if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)
-  if (prefersOverJson(raw.headers.accept, ndjson))
-    return reply.type(ndjson).send(asLines(shown, cursor))
-  return reply.type('application/json; charset=utf-8').send(asJson(shown, cursor))
+  const { keys, items } = shown
+  if (!prefersOverJson(raw.headers.accept, ndjson)) {
+    reply.type('application/json; charset=utf-8')
+    return items === null
+      ? { keys, cursor }
+      : Buffer.concat(jsonWithList({ keys, cursor }, 'items', items))
+  }
+  reply.type(ndjson)
+  const end = cursor === null ? '' : `${JSON.stringify({ cursor })}\n`
+  if (items === null) return keys.map((key) => `${JSON.stringify({ key })}\n`).join('') + end
+  return Buffer.concat([...items.flatMap((item) => [...item, newline]), Buffer.from(end)])
 }
 
 /** Narrows the keys of a prefix to `start` and `end`. An empty `end` counts as absent. */
@@ -102,12 +110,10 @@ function rangeOf(keys: KeyRange, query: ListQuery): KeyRange {
   }
 }
 
-/** The part of a range after the key of a cursor. That key is outside the range if the client has changed a bound. */
-function restOf(range: KeyRange, last: Buffer): KeyRange {
-  const isBeforeRange = !isInRange(range, last) && last.compare(range.start) < 0 !== range.reverse
-  return isBeforeRange ? range : keysAfter(range, last)
+/** Whether the key of a cursor comes before a range. It is outside the range if the client has changed a bound. */
+function isBefore(range: KeyRange, last: Buffer): boolean {
+  return !isInRange(range, last) && last.compare(range.start) < 0 !== range.reverse
 }
-
 /**
  * Reads the keys of a page, and leaves out those that were deleted meanwhile. The page ends early if its values are
  * large, if memory is short, or if a read fails. Errors: those of its first key.
@@ -157,15 +163,4 @@ async function readValues(
     }
   }
   return done < page.entries.length ? upToDone() : { keys, items, last: page.last }
-}
-
-function asJson({ keys, items }: ShownPage, cursor: string | null): string | Buffer {
-  if (items === null) return JSON.stringify({ keys, cursor })
-  return Buffer.concat(jsonWithList({ keys, cursor }, 'items', items))
-}
-
-function asLines({ keys, items }: ShownPage, cursor: string | null): string | Buffer {
-  const end = cursor === null ? '' : `${JSON.stringify({ cursor })}\n`
-  if (items === null) return keys.map((key) => `${JSON.stringify({ key })}\n`).join('') + end
-  return Buffer.concat([...items.flatMap((item) => [...item, newline]), Buffer.from(end)])
 }

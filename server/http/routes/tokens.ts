@@ -88,7 +88,7 @@ export function registerTokenRoutes(app: App, node: Node): void {
 
 /** Returns the earlier of two expiry times, where 0 means never. An access token must not outlive its creator. */
 function earlierExpiry(aMs: number, bMs: number): number {
-  return aMs === 0 || bMs === 0 ? aMs + bMs : Math.min(aMs, bMs)
+  return Math.min(aMs || bMs, bMs || aMs)
 }
 
 function checkNewToken(name: string, buckets: readonly string[]): void {

@@ -1,38 +1,31 @@
 import type { FastifyInstance } from 'fastify'
 import { AnnealError } from '../../../core/errors.ts'
-import { distinct } from '../../../core/lists.ts'
 
 const shownCharactersMax = 200
 
 /** Refuses a request that matches no route, before its body is read: 405 if the path exists, otherwise 404. */
 export function refuseUnknownRoutes(app: FastifyInstance): void {
-  const routes: { readonly method: string | string[]; readonly url: string }[] = []
-  app.addHook('onRoute', ({ method, url }) => {
-    routes.push({ method, url })
-  })
   app.addHook('onRequest', (request, reply, done) => {
     if (!request.is404) return done()
     const { method } = request
     const [path = ''] = request.url.split('?')
     const shown = path.length <= shownCharactersMax ? path : `${path.slice(0, shownCharactersMax)}…`
     // An exact match wins: `/admin/repair/pause` is not the repair with the id "pause".
-    const exact = routes.filter(({ url }) => url === path)
-    const found = exact.length > 0 ? exact : routes.filter(({ url }) => matches(url, path))
+    const routes = app.supportedMethods.flatMap((method) => {
+      const route = app.findRoute({ method, url: path })
+      return route === null ? [] : { method, isExact: Object.keys(route.params).length === 0 }
+    })
+    const exact = routes.filter(({ isExact }) => isExact)
+    const found = exact.length > 0 ? exact : routes
     if (found.length === 0) {
       const detail = `there is no ${method} ${shown}: GET /openapi.json lists the routes; write a slash in a bucket or key as %2F`
       return done(new AnnealError('no_such_route', detail))
     }
-    const allow = distinct(found.flatMap((route) => route.method))
+    const allow = found
+      .map((route) => route.method)
       .sort()
       .join(', ')
     reply.raw.setHeader('allow', allow)
     done(new AnnealError('method_not_allowed', `${shown} does not take ${method}: use ${allow}`))
   })
-}
-
-function matches(route: string, path: string): boolean {
-  const expected = route.split('/')
-  const given = path.split('/')
-  if (expected.length !== given.length) return false
-  return expected.every((segment, i) => segment.startsWith(':') || segment === given[i])
 }

@@ -1,3 +1,4 @@
+import type { FastifyReply } from 'fastify'
 import { AnnealError } from '../../../core/errors.ts'
 import { getOrCreate } from '../../../core/get-or-create.ts'
 import { operation, optionalFields, text, yesOrNo } from '../../../core/schema-parts.ts'
@@ -51,7 +52,7 @@ const encodedViews = new WeakMap<KeyView, Buffer[]>()
 export function registerWatchRoute(app: App, http: HttpContext): void {
   app.get('/watch/:bucket', { schema, exposeHeadRoute: false }, async (request, reply) => {
     const { params, query, call } = request
-    const client = new EventStream(call, query.values === true, () => reply.hijack())
+    const client = new EventStream(reply, query.values === true)
     // A browser repeats the first URL when it reconnects, so the header is newer than the query.
     const cursor = request.headers['last-event-id']?.toString() || query.since
     const withoutCursor = query.initial === false ? 'now' : 'present'
@@ -68,17 +69,18 @@ export function registerWatchRoute(app: App, http: HttpContext): void {
 /** Writes the events of one stream, and counts the bytes that its client has not taken yet. */
 class EventStream implements StreamClient {
   readonly memory: Hold
+  readonly #reply: FastifyReply
   readonly #call: HttpCall
   readonly #hasValues: boolean
-  readonly #takeOver: () => void
   readonly #unread: Hold
   readonly #writer: SlicedWriter
   #stalledMs = 0
 
-  constructor(call: HttpCall, hasValues: boolean, takeOver: () => void) {
+  constructor(reply: FastifyReply, hasValues: boolean) {
+    const { call } = reply.request
+    this.#reply = reply
     this.#call = call
     this.#hasValues = hasValues
-    this.#takeOver = takeOver
     this.memory = call.ticket.memory
     this.#unread = this.memory.part()
     this.#writer = new SlicedWriter(call.response, (bytes) => {
@@ -98,7 +100,7 @@ class EventStream implements StreamClient {
 
   begin(): void {
     const call = this.#call
-    this.#takeOver()
+    this.#reply.hijack()
     call.writeHead(200, {
       'content-type': 'text/event-stream',
       'cache-control': 'no-store',
@@ -146,8 +148,8 @@ class EventStream implements StreamClient {
 
   /** Ends the response with an `error` event. It has no id, so the client keeps its cursor. */
   end(error: AnnealError): void {
-    const { node } = this.#call.http
     const call = this.#call
+    const { node } = call.http
     if (error.code === 'internal') node.log.error({ ...call.describe(), error }, 'a watch failed')
     if (!call.isConnected) return
     node.metrics.countProblem(error.code)
