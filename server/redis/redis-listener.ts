@@ -84,31 +84,28 @@ export class RedisListener {
   }
 
   #accept(socket: Socket): void {
-    const { node, gateway } = this.#server
+    const { node, gateway, sessions, counters } = this.#server
     socket.on('error', () => {})
     const place = ConnectionSlot.take(socket, gateway.connections)
     if (place === null) return turnAway(socket, 'ERR max number of clients reached')
     this.#sockets.set(socket, null)
     socket.once('close', () => this.#sockets.delete(socket))
-    const serve = (ready: Socket) => this.#serve(socket, ready, place)
+    const serve = (ready: Socket) => {
+      if (socket.destroyed) return
+      const problem = node.config.http.tls.clientAuth ? clientCertificateProblem(ready) : null
+      if (problem !== null) {
+        const caller = { address: place.party.address, describe: () => ({ protocol: 'redis' }) }
+        gateway.audit.refusal(caller, null, { code: 'unauthenticated', message: problem })
+        return turnAway(ready, `NOAUTH ${problem}: send one from the cluster's CA`)
+      }
+      const connection = new RedisConnection(this.#server, ready, place, ++counters.connections)
+      this.#sockets.set(socket, connection)
+      sessions.add(connection.session)
+      socket.once('close', () => sessions.delete(connection.session))
+    }
     if (node.tls.http === null) return serve(socket)
     const plainReply = '-ERR this port takes only TLS: use a URL that starts with rediss://\r\n'
     node.tls.http.accept(socket, serve, plainReply, () => place.handshakeTurn())
-  }
-
-  #serve(tcp: Socket, ready: Socket, place: ConnectionSlot): void {
-    if (tcp.destroyed) return
-    const { node, gateway, sessions, counters } = this.#server
-    const problem = node.config.http.tls.clientAuth ? clientCertificateProblem(ready) : null
-    if (problem !== null) {
-      const caller = { address: place.party.address, describe: () => ({ protocol: 'redis' }) }
-      gateway.audit.refusal(caller, null, { code: 'unauthenticated', message: problem })
-      return turnAway(ready, `NOAUTH ${problem}: send one from the cluster's CA`)
-    }
-    const connection = new RedisConnection(this.#server, ready, place, ++counters.connections)
-    this.#sockets.set(tcp, connection)
-    sessions.add(connection.session)
-    tcp.once('close', () => sessions.delete(connection.session))
   }
 }
 

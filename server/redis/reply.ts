@@ -50,7 +50,18 @@ function encode(reply: Reply, protocol: Protocol): string {
   if (typeof reply !== 'object') return `:${reply}\r\n`
   if (reply === null) return protocol === 2 ? '$-1\r\n' : '_\r\n'
   if (Array.isArray(reply)) return aggregate(`*${reply.length}`, reply, protocol)
-  return protocol === 2 ? encodeResp2(reply) : encodeResp3(reply)
+  if (reply.kind === 'nullArray') return protocol === 2 ? '*-1\r\n' : '_\r\n'
+  if ('text' in reply) {
+    const { kind, text } = reply
+    if (kind === 'status' || kind === 'error') return line(kind === 'status' ? '+' : '-', text)
+    if (protocol === 2) return bulk(text)
+    return kind === 'verbatim' ? `=${text.length + 4}\r\ntxt:${text}\r\n` : line('(', text)
+  }
+  if (protocol === 2) return encode(flattened(reply), 2)
+  if (reply.kind === 'double') return `,${formatDouble(reply.value)}\r\n`
+  if (reply.kind === 'set') return aggregate(`~${reply.items.length}`, reply.items, 3)
+  if (reply.kind === 'pairs') return encode(reply.entries, 3)
+  return aggregate(`%${reply.entries.length}`, reply.entries.flat(), 3)
 }
 
 type Resp3Reply = Extract<Reply, { kind: 'double' | 'set' | 'map' | 'pairs' }>
@@ -59,45 +70,6 @@ type Resp3Reply = Extract<Reply, { kind: 'double' | 'set' | 'map' | 'pairs' }>
 export function flattened(reply: Resp3Reply): Reply {
   if (reply.kind === 'double') return formatDouble(reply.value)
   return reply.kind === 'set' ? reply.items : reply.entries.flat()
-}
-
-type TaggedReply = Extract<Reply, { kind: string }>
-
-function encodeResp2(reply: TaggedReply): string {
-  switch (reply.kind) {
-    case 'status':
-      return line('+', reply.text)
-    case 'error':
-      return line('-', reply.text)
-    case 'nullArray':
-      return '*-1\r\n'
-    case 'verbatim':
-    case 'bigNumber':
-      return bulk(reply.text)
-    default:
-      return encode(flattened(reply), 2)
-  }
-}
-
-function encodeResp3(reply: TaggedReply): string {
-  switch (reply.kind) {
-    case 'nullArray':
-      return '_\r\n'
-    case 'verbatim':
-      return `=${reply.text.length + 4}\r\ntxt:${reply.text}\r\n`
-    case 'bigNumber':
-      return line('(', reply.text)
-    case 'double':
-      return `,${formatDouble(reply.value)}\r\n`
-    case 'set':
-      return aggregate(`~${reply.items.length}`, reply.items, 3)
-    case 'map':
-      return aggregate(`%${reply.entries.length}`, reply.entries.flat(), 3)
-    case 'pairs':
-      return encode(reply.entries, 3)
-    default:
-      return encodeResp2(reply)
-  }
 }
 
 function bulk(text: string): string {

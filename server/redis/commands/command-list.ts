@@ -33,14 +33,8 @@ export interface CommandListOptions {
   readonly sender?: ScriptSender | null
 }
 
-/** What a list has used so far. `steps` are those of `OpenKey`. */
-interface ListCost {
-  readonly replyBytes: number
-  readonly steps: number
-  readonly scriptMs: number
-}
-
-const pipelineCostMax: ListCost = { replyBytes: 256 * 1024, steps: 2_500_000, scriptMs: 50 }
+/** What a list may use. `steps` are those of `OpenKey`. */
+const pipelineCostMax = { replyBytes: 256 * 1024, steps: 2_500_000, scriptMs: 50 }
 const transactionCostMax = { steps: 50_000_000, scriptMs: 5000 }
 /** The first byte of a result. The result is empty if the watched key has changed. */
 const resultKind = { replies: 1, repliesOfSlowScripts: 2, repliesTooLarge: 3 }
@@ -106,13 +100,20 @@ export function repliesOf(result: Uint8Array): Buffer[] | null {
 function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
   const apply: ChangeFunction['apply'] = async (current, argument, { nowMs, revision }) => {
     const reader = new ByteReader(argument)
-    const { protocol, valueBytesMax, replyBytesMax, isTransaction, watched, sender } =
-      readOptions(reader)
+    const protocol = reader.uint8() === 3 ? 3 : 2
+    const valueBytesMax = Math.min(reader.varint(), valueBytesCeiling)
+    const replyBytesMax = reader.varint()
+    const isTransaction = reader.uint8() === 1
+    const watched = reader.string()
+    const sender = { token: reader.string(), connection: reader.string() }
     if (watched !== '' && watched !== String(revision)) return {}
     while ((stepsInTick.get(sender.connection) ?? 0) > pipelineCostMax.steps) await setImmediate()
     countSteps(sender, (current?.bytes.length ?? 0) * valueByteSteps)
     const key = new OpenKey(current, nowMs, valueBytesMax)
     const replies = new ByteWriter().uint8(resultKind.replies)
+    const max = isTransaction
+      ? { ...transactionCostMax, replyBytes: key.replyBytesMax }
+      : pipelineCostMax
     let scriptMs = 0
     while (reader.remaining > 0) {
       const words = reader.list(() => reader.latin1(reader.varint()), redisWordsMax)
@@ -125,9 +126,12 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
         const startMs = performance.now()
         replies.lengthPrefixed(await runScript(key, words, protocol, sender))
         scriptMs += performance.now() - startMs
-      } else replies.lengthPrefixed(runCommand(key, words, protocol))
-      const cost = { replyBytes: replies.length, steps: key.steps, scriptMs }
-      if (!mayContinue(key, cost, isTransaction)) break
+      } else {
+        const command = keyCommands.get(words[0]?.toLowerCase() ?? '')
+        if (command === undefined) throw new DecodeError('a list has an unknown Redis command')
+        replies.lengthPrefixed(encodeReply(execute(command, key, words), protocol))
+      }
+      if (replies.length > max.replyBytes || key.steps > max.steps || scriptMs > max.scriptMs) break
     }
     countSteps(sender, key.steps)
     if (isTransaction && reader.remaining > 0)
@@ -153,23 +157,6 @@ function countSteps({ connection }: ScriptSender, steps: number): void {
   increaseCount(stepsInTick, connection, steps)
 }
 
-function readOptions(reader: ByteReader) {
-  return {
-    protocol: reader.uint8() === 3 ? 3 : 2,
-    valueBytesMax: Math.min(reader.varint(), valueBytesCeiling),
-    replyBytesMax: reader.varint(),
-    isTransaction: reader.uint8() === 1,
-    watched: reader.string(),
-    sender: { token: reader.string(), connection: reader.string() }
-  } as const
-}
-
-function runCommand(key: OpenKey, words: readonly string[], protocol: Protocol): Uint8Array {
-  const command = keyCommands.get(words[0]?.toLowerCase() ?? '')
-  if (command === undefined) throw new DecodeError('a list has an unknown Redis command')
-  return encodeReply(execute(command, key, words), protocol)
-}
-
 /** The script works on a copy of the value, so one that is stopped has changed nothing. */
 async function runScript(
   key: OpenKey,
@@ -188,13 +175,4 @@ async function runScript(
   })
   if (next !== undefined) key.setValue(next)
   return reply
-}
-
-function mayContinue(key: OpenKey, cost: ListCost, isTransaction: boolean): boolean {
-  const max = isTransaction
-    ? { ...transactionCostMax, replyBytes: key.replyBytesMax }
-    : pipelineCostMax
-  return (
-    cost.replyBytes <= max.replyBytes && cost.steps <= max.steps && cost.scriptMs <= max.scriptMs
-  )
 }

@@ -28,7 +28,9 @@ function grisu2(value: number): { digits: string; decimals: number } {
   const mantissa = (scratch.getBigUint64(0) % hiddenBit) + (biased > 0 ? hiddenBit : 0n)
   const shift = biased > 0 ? 11 : 64 - mantissa.toString(2).length
   const exponent = Math.max(biased, 1) - 1075 - shift
-  const power = powerOfTenFor(exponent)
+  // The least power that leaves at most 60 bits after the binary point.
+  const power = powersOfTen.find((candidate) => exponent + candidate.exponent + 64 >= -60)
+  assert(power !== undefined, 'the powers cover all doubles')
   const scaled = (quarters: bigint) =>
     (((4n * mantissa + quarters) << BigInt(shift - 2)) * power.mantissa + 2n ** 63n) >> 64n
   // Every number between these bounds reads back as the value.
@@ -54,10 +56,3 @@ const powersOfTen = Array.from({ length: 87 }, (_, i) => {
   const doubled = decimal < 0 ? (1n << shift) / size : size << shift
   return { decimal, exponent, mantissa: (doubled + 1n) / 2n }
 })
-
-/** Returns the least power that leaves at most 60 bits after the binary point. */
-function powerOfTenFor(exponent: number) {
-  const power = powersOfTen.find((candidate) => exponent + candidate.exponent + 64 >= -60)
-  assert(power !== undefined, 'the powers cover all doubles')
-  return power
-}

@@ -1,4 +1,4 @@
-import { map, ok, type Reply } from '../reply.ts'
+import { map, ok } from '../reply.ts'
 import { commandsOf, fail, failArity, inPairs, integerOf, type KeyCommand } from './key-command.ts'
 import { membersOf, randomMembers, randomNote, scan, scanNote } from './members.ts'
 import type { OpenKey } from './open-key.ts'
@@ -24,7 +24,16 @@ export const hashCommands: readonly KeyCommand[] = [
   reads('hexists', 3, (key, [field]) => Number(fieldOf(key, field) !== null)),
   reads('hstrlen', 3, (key, [field]) => fieldOf(key, field)?.length ?? 0),
   writes('hdel', -3, (key, fields) => key.remove('hash', fields)),
-  writes('hgetdel', -5, getAndDelete),
+  // Valkey does not check the keyword FIELDS.
+  writes('hgetdel', -5, (key, [, count, ...fields]) => {
+    if (Number(integerOf(count)) !== fields.length)
+      fail('numfields should be greater than 0 and match the provided number of fields')
+    return fields.map((field) => {
+      const value = fieldOf(key, field)
+      key.remove('hash', [field])
+      return value
+    })
+  }),
   writes('hincrby', 4, (key, [field = '', by]) => {
     const sum = integerSum(
       integerOf(by),
@@ -53,15 +62,4 @@ function fieldOf(key: OpenKey, field = ''): string | null {
 
 function setFields(name: string, key: OpenKey, args: readonly string[]): number {
   return args.length % 2 === 0 ? key.put('hash', inPairs(args)) : failArity(name)
-}
-
-/** Valkey does not check the keyword FIELDS. */
-function getAndDelete(key: OpenKey, [, count, ...fields]: readonly string[]): Reply {
-  if (Number(integerOf(count)) !== fields.length)
-    fail('numfields should be greater than 0 and match the provided number of fields')
-  return fields.map((field) => {
-    const value = fieldOf(key, field)
-    key.remove('hash', [field])
-    return value
-  })
 }

@@ -28,10 +28,10 @@ export const timeScales = {
 
 /** A command that takes several keys may only repeat the name of the open key. */
 export const genericCommands: readonly KeyCommand[] = [
-  writes('del', -2, (key) => Number(key.delete())),
-  writes('unlink', -2, (key) => Number(key.delete())),
-  reads('exists', -2, (key, more) => (key.exists ? 1 + more.length : 0)),
-  reads('touch', -2, (key, more) => (key.exists ? 1 + more.length : 0)),
+  ...['del', 'unlink'].map((name) => writes(name, -2, (key) => Number(key.delete()))),
+  ...['exists', 'touch'].map((name) =>
+    reads(name, -2, (key, more) => (key.exists ? 1 + more.length : 0))
+  ),
   writes('rename', 3, (key) => (key.exists ? ok : fail('no such key'))),
   reads('type', 2, (key) => status(key.type)),
   expire('expire', timeScales.ex),
@@ -62,7 +62,13 @@ export function failExpiry(name: string): never {
 
 function expire(name: string, scale: TimeScale): KeyCommand {
   return writes(name, -3, (key, [time, ...words]) => {
-    const options = expireOptions(words)
+    const unknown = words.find((word) => !/^(nx|xx|gt|lt)$/.test(optionOf(word)))
+    if (unknown !== undefined) fail(`Unsupported option ${beforeZeroByte(unknown)}`)
+    const options = new Set(words.map(optionOf))
+    if (options.has('nx') && options.size > 1)
+      fail('NX and XX, GT or LT options at the same time are not compatible')
+    if (options.has('gt') && options.has('lt'))
+      fail('GT and LT options at the same time are not compatible')
     const atMs = absoluteMs(integerOf(time), scale, key.nowMs) ?? failExpiry(name)
     const beforeMs = key.expiresAtMs
     const isRefused =
@@ -75,17 +81,6 @@ function expire(name: string, scale: TimeScale): KeyCommand {
     key.expireAt(atMs)
     return 1
   })
-}
-
-function expireOptions(words: readonly string[]): Set<string> {
-  const unknown = words.find((word) => !/^(nx|xx|gt|lt)$/.test(optionOf(word)))
-  if (unknown !== undefined) fail(`Unsupported option ${beforeZeroByte(unknown)}`)
-  const options = new Set(words.map(optionOf))
-  if (options.has('nx') && options.size > 1)
-    fail('NX and XX, GT or LT options at the same time are not compatible')
-  if (options.has('gt') && options.has('lt'))
-    fail('GT and LT options at the same time are not compatible')
-  return options
 }
 
 function timeToLive(name: string, { unitMs, isRelative }: TimeScale): KeyCommand {

@@ -15,7 +15,6 @@ import {
   type KeyCommand,
   optionOf
 } from './key-command.ts'
-import type { OpenKey } from './open-key.ts'
 
 export const scanNote = 'It returns all matches at once, as Valkey does for a small collection.'
 const int64Max = 2n ** 63n - 1n
@@ -75,8 +74,24 @@ export function scan(type: CollectionType): KeyCommand['run'] {
     if (!/^\s*(\+?\d{1,20}|-0)$/.test(cursor) || BigInt(cursor) >= 2n ** 64n) fail('invalid cursor')
     const entries = key.entries(type)
     if (entries.length === 0) return ['0', []]
-    const { pattern, hasPayloads } = scanOptions(type, words)
-    const found = pattern === '*' ? entries : matching(key, entries, pattern)
+    let [pattern, hasPayloads] = ['*', type !== 'set']
+    for (let i = 0; i < words.length; i++) {
+      const option = optionOf(words[i])
+      const owner = omittingOptions.get(option)
+      if (owner !== undefined) {
+        if (owner.type !== type)
+          fail(`${option.toUpperCase()} option can only be used in ${owner.command}`)
+        hasPayloads = false
+      } else if (option === 'match') pattern = words[++i] ?? failSyntax()
+      else if (option !== 'count' || integerOf(words[++i] ?? failSyntax()) < 1n) failSyntax()
+    }
+    const steps =
+      pattern === '*' ? 0 : sumOf(entries, ([member]) => (member.length + 1) * pattern.length)
+    if (steps > matchStepsMax)
+      fail('the pattern is too long for a collection of this size: use a shorter one')
+    key.steps += steps
+    const found =
+      pattern === '*' ? entries : entries.filter(([member]) => matchesGlob(pattern, member))
     if (!hasPayloads) return ['0', membersOf(found)]
     return [
       '0',
@@ -86,29 +101,6 @@ export function scan(type: CollectionType): KeyCommand['run'] {
       ])
     ]
   }
-}
-
-function matching(key: OpenKey, entries: readonly Entry<CollectionType>[], pattern: string) {
-  const steps = sumOf(entries, ([member]) => (member.length + 1) * pattern.length)
-  if (steps > matchStepsMax)
-    fail('the pattern is too long for a collection of this size: use a shorter one')
-  key.steps += steps
-  return entries.filter(([member]) => matchesGlob(pattern, member))
-}
-
-function scanOptions(type: CollectionType, words: readonly string[]) {
-  const options = { pattern: '*', hasPayloads: type !== 'set' }
-  for (let i = 0; i < words.length; i++) {
-    const option = optionOf(words[i])
-    const owner = omittingOptions.get(option)
-    if (owner !== undefined) {
-      if (owner.type !== type)
-        fail(`${option.toUpperCase()} option can only be used in ${owner.command}`)
-      options.hasPayloads = false
-    } else if (option === 'match') options.pattern = words[++i] ?? failSyntax()
-    else if (option !== 'count' || integerOf(words[++i] ?? failSyntax()) < 1n) failSyntax()
-  }
-  return options
 }
 
 const omittingOptions = new Map([

@@ -120,10 +120,7 @@ export class OpenKey {
   /** Returns whether the key existed. */
   delete(): boolean {
     if (!this.exists) return false
-    this.#stored = null
-    this.#content = null
-    this.#expiresAtMs = null
-    this.#isChanged = true
+    this.setValue(null)
     return true
   }
 
@@ -148,7 +145,7 @@ export class OpenKey {
     return this.#stored
   }
 
-  /** Replaces the value by the one that a script has left. */
+  /** Replaces the stored value, for example by the one that a script has left. */
   setValue(value: Value | null): void {
     this.#stored = value
     this.#content = null

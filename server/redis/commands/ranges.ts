@@ -52,24 +52,23 @@ function memberBound(text: string, side: number): (entry: Scored) => boolean {
   return () => (marker === '-') === side > 0
 }
 
-interface RangeOptions {
-  kind?: RangeKind
-  isReversed?: boolean
-  hasScores?: boolean
-  offset?: number
-  limit?: number
-}
-
 /** Defines ZRANGE, or one of its older forms, whose name fixes the kind and the direction. */
-export function readRange(fixed: RangeOptions): KeyCommand['run'] {
+export function readRange(fixedKind?: RangeKind, fixedIsReversed?: boolean): KeyCommand['run'] {
   return (key, [min, max, ...words]) => {
-    const {
-      kind = 'rank',
-      isReversed,
-      hasScores,
-      offset = 0,
-      limit = -1
-    } = rangeOptions(fixed, words)
+    let [kind, isReversed] = [fixedKind, fixedIsReversed]
+    let [hasScores, offset, limit] = [false, 0, -1]
+    for (let i = 0; i < words.length; i++) {
+      const option = optionOf(words[i])
+      if (option === 'withscores') hasScores = true
+      else if (option === 'limit' && i + 2 < words.length) {
+        offset = Number(integerOf(words[++i]))
+        limit = Number(integerOf(words[++i]))
+      } else if (option === 'rev' && isReversed === undefined) isReversed = true
+      else if (option === 'byscore' && kind === undefined) kind = 'score'
+      else if (option === 'bylex' && kind === undefined) kind = 'lex'
+      else failSyntax()
+    }
+    kind ??= 'rank'
     if (kind === 'rank' && limit !== -1)
       fail('syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX')
     if (kind === 'lex' && hasScores)
@@ -79,20 +78,4 @@ export function readRange(fixed: RangeOptions): KeyCommand['run'] {
     const found = kind === 'rank' ? inRange : page
     return hasScores ? pairsOf(found) : membersOf(found)
   }
-}
-
-function rangeOptions(fixed: RangeOptions, words: readonly string[]): RangeOptions {
-  const options = { ...fixed }
-  for (let i = 0; i < words.length; i++) {
-    const option = optionOf(words[i])
-    if (option === 'withscores') options.hasScores = true
-    else if (option === 'limit' && i + 2 < words.length) {
-      options.offset = Number(integerOf(words[++i]))
-      options.limit = Number(integerOf(words[++i]))
-    } else if (option === 'rev' && options.isReversed === undefined) options.isReversed = true
-    else if (option === 'byscore' && options.kind === undefined) options.kind = 'score'
-    else if (option === 'bylex' && options.kind === undefined) options.kind = 'lex'
-    else failSyntax()
-  }
-  return options
 }

@@ -19,7 +19,13 @@ export const setCommands: readonly KeyCommand[] = [
   reads('smismember', -3, (key, members) =>
     members.map((member) => Number(key.collection('set').has(member)))
   ),
-  reads('smembers', 2, (key) => set(inFamiliarOrder(membersOf(key.entries('set'))))),
+  reads('smembers', 2, (key) => {
+    const members = membersOf(key.entries('set'))
+    // A set has no order, but Valkey returns a small set of integers sorted, and applications come to rely on that.
+    if (members.length <= 512 && members.every((member) => parseInt64(member) !== null))
+      members.sort((a, b) => Number(BigInt(a) - BigInt(b)))
+    return set(members)
+  }),
   writes('spop', -2, (key, [countText, ...extra]) => {
     if (extra.length > 0) failSyntax()
     const count = countOf(countText ?? '1')
@@ -30,9 +36,3 @@ export const setCommands: readonly KeyCommand[] = [
   reads('srandmember', -2, randomMembers('set'), randomNote),
   reads('sscan', -3, scan('set'), scanNote)
 ]
-
-/** A set has no order, but Valkey returns a small set of integers sorted, and applications come to rely on that. */
-function inFamiliarOrder(members: string[]): string[] {
-  if (members.length > 512 || members.some((member) => parseInt64(member) === null)) return members
-  return members.sort((a, b) => Number(BigInt(a) - BigInt(b)))
-}

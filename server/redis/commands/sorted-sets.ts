@@ -34,12 +34,12 @@ export const sortedSetCommands: readonly KeyCommand[] = [
   rank('zrevrank', true),
   reads('zcount', 4, (key, args) => inRange('score', key, args).length),
   reads('zlexcount', 4, (key, args) => inRange('lex', key, args).length),
-  reads('zrange', -4, readRange({})),
-  reads('zrevrange', -4, readRange({ kind: 'rank', isReversed: true })),
-  reads('zrangebyscore', -4, readRange({ kind: 'score', isReversed: false })),
-  reads('zrevrangebyscore', -4, readRange({ kind: 'score', isReversed: true })),
-  reads('zrangebylex', -4, readRange({ kind: 'lex', isReversed: false })),
-  reads('zrevrangebylex', -4, readRange({ kind: 'lex', isReversed: true })),
+  reads('zrange', -4, readRange()),
+  reads('zrevrange', -4, readRange('rank', true)),
+  reads('zrangebyscore', -4, readRange('score', false)),
+  reads('zrevrangebyscore', -4, readRange('score', true)),
+  reads('zrangebylex', -4, readRange('lex', false)),
+  reads('zrevrangebylex', -4, readRange('lex', true)),
   writes('zremrangebyrank', 4, (key, args) => key.remove('zset', inRange('rank', key, args))),
   writes('zremrangebyscore', 4, (key, args) => key.remove('zset', inRange('score', key, args))),
   writes('zremrangebylex', 4, (key, args) => key.remove('zset', inRange('lex', key, args))),
@@ -63,42 +63,6 @@ function inOrder(key: OpenKey, isReversed: boolean) {
 }
 
 function add(key: OpenKey, args: readonly string[]): Reply {
-  const { options, entries } = parseAdd(args)
-  const present = key.collection('zset')
-  const changes = new Map<string, number>()
-  let changed = 0
-  let last: Reply = null
-  for (const { member, given } of entries) {
-    const before = changes.get(member) ?? present.get(member)
-    const score = nextScore(before, given, options)
-    if (score === null) continue
-    last = double(score)
-    if (score === before) continue
-    // The addition turns -0 into 0, as storing it does.
-    changes.set(member, score + 0)
-    changed++
-  }
-  const added = key.put('zset', [...changes])
-  if (options.has('incr')) return last
-  return options.has('ch') ? changed : added
-}
-
-/** Returns null if an option rules the change out. */
-function nextScore(
-  before: number | undefined,
-  given: number,
-  options: ReadonlySet<string>
-): number | null {
-  if (before === undefined) return options.has('xx') ? null : given
-  if (options.has('nx')) return null
-  const score = options.has('incr') ? before + given : given
-  if (Number.isNaN(score)) fail('resulting score is not a number (NaN)')
-  return (options.has('gt') && score <= before) || (options.has('lt') && score >= before)
-    ? null
-    : score
-}
-
-function parseAdd(args: readonly string[]) {
   const first = args.findIndex((word) => !/^(nx|xx|gt|lt|ch|incr)$/.test(optionOf(word)))
   if (first < 0 || (args.length - first) % 2 === 1) failSyntax()
   const options = new Set(args.slice(0, first).map(optionOf))
@@ -112,7 +76,29 @@ function parseAdd(args: readonly string[]) {
     member,
     given: parseDouble(score) ?? fail('value is not a valid float')
   }))
-  return { options, entries }
+  const present = key.collection('zset')
+  const changes = new Map<string, number>()
+  let changed = 0
+  let last: Reply = null
+  for (const { member, given } of entries) {
+    const before = changes.get(member) ?? present.get(member)
+    if (options.has(before === undefined ? 'xx' : 'nx')) continue
+    const score = before !== undefined && options.has('incr') ? before + given : given
+    if (Number.isNaN(score)) fail('resulting score is not a number (NaN)')
+    if (
+      before !== undefined &&
+      ((options.has('gt') && score <= before) || (options.has('lt') && score >= before))
+    )
+      continue
+    last = double(score)
+    if (score === before) continue
+    // The addition turns -0 into 0, as storing it does.
+    changes.set(member, score + 0)
+    changed++
+  }
+  const added = key.put('zset', [...changes])
+  if (options.has('incr')) return last
+  return options.has('ch') ? changed : added
 }
 
 function rank(name: string, isReversed: boolean): KeyCommand {

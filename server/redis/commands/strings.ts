@@ -38,7 +38,14 @@ export const stringCommands: readonly KeyCommand[] = [
     key.delete()
     return value
   }),
-  writes('getex', -2, getAndExpire),
+  writes('getex', -2, (key, words) => {
+    const { expiry } = parseOptions(words, getexSlots)
+    const expiresAtMs = expiryOf('getex', key, expiry)
+    const value = key.string()
+    if (value === null || expiry === undefined) return value
+    if (expiresAtMs !== null || key.expiresAtMs !== null) key.expireAt(expiresAtMs)
+    return value
+  }),
   writes('delifeq', 3, (key, [value]) => Number(key.string() === value && key.delete())),
   writes('append', 3, (key, [tail = '']) => {
     const value = (key.string() ?? '') + tail
@@ -48,7 +55,18 @@ export const stringCommands: readonly KeyCommand[] = [
   reads('strlen', 2, (key) => key.string()?.length ?? 0),
   reads('getrange', 4, getRange),
   reads('substr', 4, getRange),
-  writes('setrange', 4, setRange),
+  writes('setrange', 4, (key, [offsetText, part = '']) => {
+    const offset = Number(integerOf(offsetText))
+    if (offset < 0) fail('offset is out of range')
+    const before = key.string() ?? ''
+    if (part === '') return before.length
+    const end = offset + part.length
+    // Valkey refuses this size too, so it gets Valkey's words.
+    if (end > 2 ** 29) fail('string exceeds maximum allowed size (proto-max-bulk-len)')
+    key.checkSize(end)
+    key.update(before.slice(0, offset).padEnd(offset, '\0') + part + before.slice(end))
+    return Math.max(end, before.length)
+  }),
   writes('incr', 2, (key) => increment(key, 1n)),
   writes('decr', 2, (key) => increment(key, -1n)),
   writes('incrby', 3, (key, [by]) => increment(key, integerOf(by))),
@@ -134,34 +152,12 @@ function setExpiring(name: string, scale: TimeScale): KeyCommand {
   })
 }
 
-function getAndExpire(key: OpenKey, words: readonly string[]): Reply {
-  const { expiry } = parseOptions(words, getexSlots)
-  const expiresAtMs = expiryOf('getex', key, expiry)
-  const value = key.string()
-  if (value === null || expiry === undefined) return value
-  if (expiresAtMs !== null || key.expiresAtMs !== null) key.expireAt(expiresAtMs)
-  return value
-}
-
 function getRange(key: OpenKey, args: readonly string[]): Reply {
   const [start, end] = [integerOf(args[0]), integerOf(args[1])]
   const value = key.string() ?? ''
   if (start < 0n && start > end) return ''
   const offsetOf = (index: bigint) => Math.max(0, Number(index) + (index < 0n ? value.length : 0))
   return value.slice(offsetOf(start), offsetOf(end) + 1)
-}
-
-function setRange(key: OpenKey, [offsetText, part = '']: readonly string[]): Reply {
-  const offset = Number(integerOf(offsetText))
-  if (offset < 0) fail('offset is out of range')
-  const before = key.string() ?? ''
-  if (part === '') return before.length
-  const end = offset + part.length
-  // Valkey refuses this size too, so it gets Valkey's words.
-  if (end > 2 ** 29) fail('string exceeds maximum allowed size (proto-max-bulk-len)')
-  key.checkSize(end)
-  key.update(before.slice(0, offset).padEnd(offset, '\0') + part + before.slice(end))
-  return Math.max(end, before.length)
 }
 
 function increment(key: OpenKey, by: bigint): bigint {

@@ -28,15 +28,13 @@ export interface KeyWork {
   readonly transaction: { readonly watchedRevision: bigint | undefined } | null
 }
 
-interface Job {
+interface Job extends PromiseWithResolvers<Buffer[] | null> {
   readonly work: KeyWork
   readonly slot: ReplySlot
   readonly protocol: Protocol
   /** Null if the work has no script. */
   readonly sender: ScriptSender | null
   readonly bytes: number
-  readonly resolve: (replies: Buffer[] | null) => void
-  readonly reject: (error: AnnealError) => void
 }
 
 /** The unfinished jobs of one key, in order. */
@@ -110,9 +108,9 @@ export class KeyQueues {
     this.length++
     const { protocol } = this.#session
     const sender = work.commands.some(isScript) ? this.#session.scriptSender : null
-    return new Promise((resolve, reject) =>
-      queue.jobs.push({ work, slot, protocol, sender, bytes, resolve, reject })
-    )
+    const job = { work, slot, protocol, sender, bytes, ...Promise.withResolvers<Buffer[] | null>() }
+    queue.jobs.push(job)
+    return job.promise
   }
 
   /** Starts the lists that may run, after the caller has added all commands that it has. */
@@ -195,7 +193,7 @@ export class KeyQueues {
 
   /** Resolves with the outcome as an HTTP status, for the metrics. */
   async #runList(list: List): Promise<number> {
-    const { node, limits, databases } = this.#session.server
+    const { node, gateway, limits, databases } = this.#session.server
     const { work, protocol, slot } = list.first
     try {
       if (Math.max(list.bytes, slot.replyBytes + list.replyBytesMax) > limits.replyBytesMax)
@@ -218,23 +216,19 @@ export class KeyQueues {
           : Math.min(scriptWindowMax, this.#scriptWindow + 1)
       const neededBytes = neededReplyBytes(result)
       if (neededBytes === null) this.#answer(list, repliesOf(result))
-      else this.#retryLarge({ ...list, replyBytesMax: neededBytes + smallReplyBytes })
+      else {
+        const large = { ...list, replyBytesMax: neededBytes + smallReplyBytes }
+        const { used, rules } = gateway.memory
+        if (used + this.#runningBytes + large.replyBytesMax < rules.limit / 2)
+          void this.#runBatch([large])
+        else getOrCreate(this.#large, slot, () => []).push(large)
+      }
       return 200
     } catch (thrown) {
       const error = AnnealError.from(thrown)
       this.#fail(list, error)
       return error.status
     }
-  }
-
-  #retryLarge(list: List): void {
-    const { first, replyBytesMax } = list
-    const { used, rules } = this.#session.server.gateway.memory
-    if (used + this.#runningBytes + replyBytesMax < rules.limit / 2) {
-      void this.#runBatch([list])
-      return
-    }
-    getOrCreate(this.#large, first.slot, () => []).push(list)
   }
 
   #answer({ queue, first }: List, replies: Buffer[] | null): void {

@@ -40,13 +40,8 @@ export class RedisConnection {
     this.#socket = socket
     this.#place = place
     this.#parser = new RequestParser(server.limits)
-    const backlogBytesMax = server.gateway.memory.rules.limit
-    const stalledMs = server.node.config.http.requestTimeoutMs
     const { memory } = this.session
-    this.#replies = new ReplyQueue(
-      { socket, backlogBytesMax, stalledMs, onProgress: this.#advance },
-      memory.part()
-    )
+    this.#replies = new ReplyQueue(this.session, this.#advance)
     this.#keys = new KeyQueues(this.session, this.#replies)
     this.#input = memory.part()
     place.assignTo(memory.party)

@@ -1,6 +1,6 @@
-import type { Socket } from 'node:net'
 import { SlicedWriter } from '../../gateway/sliced-writer.ts'
 import type { Hold } from '../../process/fair-share.ts'
+import type { Session } from '../session.ts'
 
 /** The place of one command's reply in the order of its connection. */
 export interface ReplySlot {
@@ -9,16 +9,6 @@ export interface ReplySlot {
   /** The memory of the reply, or of the parts that have arrived. */
   replyBytes: number
   reply: Buffer | null
-}
-
-interface QueueOptions {
-  readonly socket: Socket
-  /** The most bytes that may wait for the client before its commands wait too. */
-  readonly backlogBytesMax: number
-  /** A connection with a full backlog is closed if its client reads nothing for this long. */
-  readonly stalledMs: number
-  /** Called when replies have left the queue or the socket. */
-  readonly onProgress: () => void
 }
 
 const readerCheckMs = 200
@@ -34,7 +24,8 @@ const writeOverheadBytes = 256
 export class ReplyQueue {
   /** The memory of the commands that have no reply on the socket yet. */
   commandBytes = 0
-  readonly #options: QueueOptions
+  readonly #session: Session
+  readonly #onProgress: () => void
   readonly #slots: ReplySlot[] = []
   readonly #writer: SlicedWriter
   #memory: Hold
@@ -46,14 +37,16 @@ export class ReplyQueue {
   #idleMs = 0
   #readerCheck: NodeJS.Timeout | null = null
 
-  constructor(options: QueueOptions, memory: Hold) {
-    this.#options = options
-    this.#memory = memory
-    this.#writer = new SlicedWriter(options.socket, (bytes) => {
+  /** `onProgress` is called when replies have left the queue or the socket. */
+  constructor(session: Session, onProgress: () => void) {
+    this.#session = session
+    this.#onProgress = onProgress
+    this.#memory = session.memory.part()
+    this.#writer = new SlicedWriter(session.socket, (bytes) => {
       this.#idleMs = 0
       this.#memory.noteProgress(bytes)
     })
-    options.socket.once('close', () => {
+    session.socket.once('close', () => {
       this.#stopWatching()
       this.#memory.release()
     })
@@ -78,7 +71,9 @@ export class ReplyQueue {
   }
 
   get #bytesMax(): number {
-    return this.#isShortOfMemory ? smallBacklogBytes : this.#options.backlogBytesMax
+    return this.#isShortOfMemory
+      ? smallBacklogBytes
+      : this.#session.server.gateway.memory.rules.limit
   }
 
   /** Books the replies to another party. */
@@ -119,17 +114,16 @@ export class ReplyQueue {
   end(onEnded: () => void): void {
     if (this.#isEnding) return
     this.#isEnding = true
-    this.#writer.whenFlushed(() => this.#options.socket.end(onEnded))
+    this.#writer.whenFlushed(() => this.#session.socket.end(onEnded))
   }
 
   #book(bytes: number): void {
-    if (this.#options.socket.destroyed) return
+    if (this.#session.socket.destroyed) return
     if (bytes > 0) this.#isShortOfMemory = !this.#memory.tryGrow(bytes)
     if (bytes < 0 || this.#isShortOfMemory) this.#memory.resize(this.#memory.amount + bytes)
   }
 
   readonly #flush = () => {
-    const { socket, onProgress } = this.#options
     this.#isFlushDue = false
     const parts: Buffer[] = []
     for (let slot = this.first; slot?.reply; slot = this.first) {
@@ -137,12 +131,11 @@ export class ReplyQueue {
       this.commandBytes -= slot.commandBytes
       this.#slots.shift()
     }
-    if (socket.writable) this.#write(parts)
-    onProgress()
+    if (this.#session.socket.writable) this.#write(parts)
+    this.#onProgress()
   }
 
   #write(parts: readonly Buffer[]): void {
-    const { onProgress } = this.#options
     const joined = Buffer.concat(parts)
     const mustWait = this.#backlogBytes > 0
     const bytes = joined.length + (mustWait ? writeOverheadBytes : 0)
@@ -153,18 +146,23 @@ export class ReplyQueue {
       this.#backlogBytes -= bytes
       this.#book(-bytes)
       if (this.#backlogBytes === 0) this.#stopWatching()
-      onProgress()
+      this.#onProgress()
     })
     if (this.#readerCheck === null && this.#writer.isWaiting) this.#watchReader()
   }
 
+  /** Closes a connection with a full backlog if its client reads nothing for the request timeout. */
   #watchReader(): void {
-    const { socket, stalledMs } = this.#options
+    const { socket, server } = this.#session
     this.#idleMs = 0
     this.#memory.waitForClient(() => socket.destroy())
     this.#readerCheck = setInterval(() => {
       this.#idleMs += readerCheckMs
-      if (this.#idleMs > stalledMs && (this.isBackedUp || this.#isEnding)) socket.destroy()
+      if (
+        this.#idleMs > server.node.config.http.requestTimeoutMs &&
+        (this.isBackedUp || this.#isEnding)
+      )
+        socket.destroy()
     }, readerCheckMs)
   }
 

@@ -25,10 +25,31 @@ const hasNoEffect = { note: 'It has no effect.' }
 
 export const clientHandlers: readonly Handler[] = [
   beforeAuth('hello', -1, hello),
-  beforeAuth('auth', -2, auth, {
-    note: 'The password is an access token. The user is `default` or the name of the token.'
+  beforeAuth(
+    'auth',
+    -2,
+    ({ session }, args) => {
+      if (args.length > 2) failSyntax()
+      if (args.length === 1 && !session.needsToken)
+        fail(
+          'AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?'
+        )
+      logIn(session, args)
+      return ok
+    },
+    {
+      note: 'The password is an access token. The user is `default` or the name of the token.'
+    }
+  ),
+  beforeAuth('reset', 1, ({ session }) => {
+    session.protocol = 2
+    session.database = 0
+    session.endTransaction()
+    session.labels.name = ''
+    for (const names of Object.values(session.subscriptions)) names.clear()
+    session.useCredential(null)
+    return status('RESET')
   }),
-  beforeAuth('reset', 1, reset),
   beforeAuth('quit', -1, ({ session }) => {
     session.isClosing = true
     return ok
@@ -64,10 +85,24 @@ export const clientHandlers: readonly Handler[] = [
   define('client|info', 2, ({ session }) => verbatim(describe(session)), {
     note: 'The figures about buffers and idle time are 0.'
   }),
-  define('client|list', -2, list, {
-    runsAlone: true,
-    note: 'It lists the connections to this node, and takes only the filter `ID`. A token sees its own connections, unless it is an `admin` of all buckets.'
-  }),
+  define(
+    'client|list',
+    -2,
+    ({ session }, [filter, ...ids]) => {
+      if (filter !== undefined && (optionOf(filter) !== 'id' || ids.length === 0))
+        refuseCommand('client|list', 'its only filter is ID')
+      const { grant, server } = session
+      const wanted = new Set(ids.map((id) => Number(integerOf(id, 'Invalid client ID'))))
+      const seesAll = hasRole(grant, 'admin') && hasAllBuckets(grant)
+      const isShown = ({ id, tokenName }: Session) =>
+        (seesAll || tokenName === grant.name) && (filter === undefined || wanted.has(id))
+      return verbatim([...server.sessions].filter(isShown).map(describe).join(''))
+    },
+    {
+      runsAlone: true,
+      note: 'It lists the connections to this node, and takes only the filter `ID`. A token sees its own connections, unless it is an `admin` of all buckets.'
+    }
+  ),
   define('client|no-evict', 3, onOrOff, hasNoEffect),
   define('client|no-touch', 3, onOrOff, hasNoEffect),
   define('client|capa', -3, () => ok, hasNoEffect)
@@ -82,16 +117,6 @@ function checkLabel(what: string, text: string): string {
   return text.length > labelBytesMax
     ? fail(`${what} cannot be longer than ${labelBytesMax} bytes.`)
     : text
-}
-
-function auth({ session }: CommandCall, args: readonly string[]): Reply {
-  if (args.length > 2) failSyntax()
-  if (args.length === 1 && !session.needsToken)
-    fail(
-      'AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?'
-    )
-  logIn(session, args)
-  return ok
 }
 
 /** `login` is a password, or a user and a password. A failure keeps the earlier identity. */
@@ -146,27 +171,6 @@ function hello({ session }: CommandCall, [version, ...options]: readonly string[
       modules: []
     })
   )
-}
-
-function reset({ session }: CommandCall): Reply {
-  session.protocol = 2
-  session.database = 0
-  session.endTransaction()
-  session.labels.name = ''
-  for (const names of Object.values(session.subscriptions)) names.clear()
-  session.useCredential(null)
-  return status('RESET')
-}
-
-function list({ session }: CommandCall, [filter, ...ids]: readonly string[]): Reply {
-  if (filter !== undefined && (optionOf(filter) !== 'id' || ids.length === 0))
-    refuseCommand('client|list', 'its only filter is ID')
-  const { grant, server } = session
-  const wanted = new Set(ids.map((id) => Number(integerOf(id, 'Invalid client ID'))))
-  const seesAll = hasRole(grant, 'admin') && hasAllBuckets(grant)
-  const isShown = ({ id, tokenName }: Session) =>
-    (seesAll || tokenName === grant.name) && (filter === undefined || wanted.has(id))
-  return verbatim([...server.sessions].filter(isShown).map(describe).join(''))
 }
 
 /** Clients fail to parse a line without these fields. */

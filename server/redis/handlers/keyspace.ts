@@ -24,9 +24,21 @@ export const keyspaceHandlers: readonly Handler[] = [
     note: `Keys come in the order of their bytes, so a pattern with a fixed start reads only the keys that have it. \`COUNT\` is ${pageKeysDefault} by default and at most ${pageKeysMax}. A cursor works on any node, for the same access token. If all nodes have forgotten it, the scan starts again.`
   }),
   define('keys', 2, allKeys, { note: 'It reads page by page, so it is not a snapshot.' }),
-  define('dbsize', 1, size, {
-    note: `Above ${pageKeysMax} keys it reads counters, which can lag and can include keys that have just expired.`
-  }),
+  define(
+    'dbsize',
+    1,
+    ({ session }) => {
+      const bucket = bucketOf(session.database)
+      return session.admit('list', async () => {
+        const { keys, last } = await matchingPage(session, '*', null, pageKeysMax)
+        if (last === null) return keys.length
+        return (await session.server.databases.sizes(true)).get(bucket)?.keys ?? 0
+      })
+    },
+    {
+      note: `Above ${pageKeysMax} keys it reads counters, which can lag and can include keys that have just expired.`
+    }
+  ),
   define('flushdb', -1, ({ session }, args) => flush(session, session.database, args), {
     role: 'write',
     note: 'It needs the role `write`, and keeps the properties of the bucket.'
@@ -62,26 +74,19 @@ async function matchingPage(
   return { keys, last: page.last }
 }
 
-function scanOptions(args: readonly string[]) {
-  const options = { pattern: '*', count: pageKeysDefault, type: '' }
-  for (let i = 0; i < args.length; i += 2) {
-    const [name, value = failSyntax()] = [optionOf(args[i]), args[i + 1]]
-    if (name === 'match') options.pattern = value
-    else if (name === 'count' && integerOf(value) > 0)
-      options.count = Math.min(Number(value), pageKeysMax)
-    else if (name !== 'type') failSyntax()
-    else if (/^(string|hash|set|zset|list|stream)$/.test(optionOf(value)))
-      options.type = optionOf(value)
-    else fail(`unknown type name '${value}'`)
-  }
-  return options
-}
-
 /** A cursor is too short for a key, so it is a hash under which all nodes remember the last key of the page. */
 async function scan(call: CommandCall, [given = '', ...args]: readonly string[]): Promise<Reply> {
   const { session } = call
   if (!/^\+?\d{1,20}$/.test(given) || BigInt(given) >= 2n ** 64n) fail('invalid cursor')
-  const { pattern, count, type } = scanOptions(args)
+  let [pattern, count, type] = ['*', pageKeysDefault, '']
+  for (let i = 0; i < args.length; i += 2) {
+    const [name, value = failSyntax()] = [optionOf(args[i]), args[i + 1]]
+    if (name === 'match') pattern = value
+    else if (name === 'count' && integerOf(value) > 0) count = Math.min(Number(value), pageKeysMax)
+    else if (name !== 'type') failSyntax()
+    else if (/^(string|hash|set|zset|list|stream)$/.test(optionOf(value))) type = optionOf(value)
+    else fail(`unknown type name '${value}'`)
+  }
   const { keys: secrets, requests } = session.server.node
   const idOf = (cursor: bigint) => `${session.database} ${cursor}`
   const { keys, cursor } = await session.admit('list', async () => {
@@ -129,15 +134,6 @@ async function allKeys(
   } finally {
     memory.release()
   }
-}
-
-function size({ session }: CommandCall): Promise<number> {
-  const bucket = bucketOf(session.database)
-  return session.admit('list', async () => {
-    const { keys, last } = await matchingPage(session, '*', null, pageKeysMax)
-    if (last === null) return keys.length
-    return (await session.server.databases.sizes(true)).get(bucket)?.keys ?? 0
-  })
 }
 
 function flush(

@@ -40,7 +40,7 @@ export const sentinelHandlers: readonly Handler[] = [
       const addresses = await session.admit('other', () =>
         session.server.node.requests.redisState.addresses()
       )
-      return [...addresses].map(([id, address]) =>
+      return addresses.map(([id, address]) =>
         describe(id, parseAddress(address), { name: id, flags: 'sentinel' })
       )
     },

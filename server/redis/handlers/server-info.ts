@@ -21,11 +21,24 @@ const namesMax = 1000
 const patternBytesMax = 512
 
 export const serverHandlers: readonly Handler[] = [
-  define('info', -1, info, {
-    // It waits for the earlier commands, whose keys it counts. Unlike `runsAlone`, this leaves it usable in a transaction.
-    preparation: () => async () => {},
-    note: 'It describes this node, with the fields that clients rely on. The section `keyspace` [counts the keys of the cluster](#monitoring).'
-  }),
+  define(
+    'info',
+    -1,
+    async ({ session }, args) => {
+      const keyspace = wantsSection(args, 'Keyspace') ? await keyspaceOf(session, args) : {}
+      const sections = Object.entries({ ...sectionsOf(session), Keyspace: keyspace })
+        .filter(([title]) => wantsSection(args, title))
+        .map(([title, fields]) =>
+          [`# ${title}`, ...Object.entries(fields).map((field) => field.join(':')), ''].join('\r\n')
+        )
+      return verbatim(sections.join('\r\n'))
+    },
+    {
+      // It waits for the earlier commands, whose keys it counts. Unlike `runsAlone`, this leaves it usable in a transaction.
+      preparation: () => async () => {},
+      note: 'It describes this node, with the fields that clients rely on. The section `keyspace` [counts the keys of the cluster](#monitoring).'
+    }
+  ),
   define('time', 1, ({ session }) => {
     const nowMs = session.server.node.clock.now()
     return [Math.floor(nowMs / 1000), Math.floor((nowMs % 1000) * 1000)].map(String)
@@ -93,16 +106,6 @@ async function keyspaceOf(session: Session, args: readonly string[]) {
   )
 }
 
-async function info({ session }: CommandCall, args: readonly string[]): Promise<Reply> {
-  const keyspace = wantsSection(args, 'Keyspace') ? await keyspaceOf(session, args) : {}
-  const sections = Object.entries({ ...sectionsOf(session), Keyspace: keyspace })
-    .filter(([title]) => wantsSection(args, title))
-    .map(([title, fields]) =>
-      [`# ${title}`, ...Object.entries(fields).map((field) => field.join(':')), ''].join('\r\n')
-    )
-  return verbatim(sections.join('\r\n'))
-}
-
 function configuration({ session }: CommandCall, args: readonly string[]): Reply {
   const { node, gateway } = session.server
   const parameters = {
@@ -129,13 +132,6 @@ function configuration({ session }: CommandCall, args: readonly string[]): Reply
   )
 }
 
-function fewNames(args: readonly string[]): string[] {
-  const isFew = args.length <= namesMax && args.every(({ length }) => length <= 128)
-  return isFew
-    ? args.map(optionOf)
-    : refuseCommand('command', `it accepts at most ${namesMax} short names`)
-}
-
 type Table = ReadonlyMap<string, Handler>
 
 /** The replies with all commands are long, so these commands run alone. */
@@ -147,7 +143,11 @@ export function commandHandlers(table: () => Table): Handler[] {
         .map((name) => name.replace(/\|.*/, ''))
     )
   ]
-  const named = (args: readonly string[]) => (args.length > 0 ? fewNames(args) : all())
+  const named = (args: readonly string[]) => {
+    if (args.length > namesMax || args.some(({ length }) => length > 128))
+      refuseCommand('command', `it accepts at most ${namesMax} short names`)
+    return args.length > 0 ? args.map(optionOf) : all()
+  }
   const describeAll: Handler['run'] = (_, args) =>
     named(args).map((name) => describe(table(), name))
   const document: Handler['run'] = (_, args) => {

@@ -28,9 +28,35 @@ export const severalKeysHandlers: readonly Handler[] = [
   counting('unlink', 'write'),
   counting('exists', 'read'),
   counting('touch', 'read'),
-  onStrings('mget', -2, getAll, { keys: [1, -1, 1], role: 'read' }),
-  onStrings('mset', -3, setAll),
-  onStrings('msetnx', -3, setIfAbsent, { note: 'It takes one key.' }),
+  onStrings(
+    'mget',
+    -2,
+    async (call, keys) => {
+      const replies = await allReplies(
+        keys.map((key) => call.onKey(key, ['get', key])),
+        'read'
+      )
+      const values = replies.map((reply) => (isErrorReply(reply) ? null : reply))
+      return encodeArray(values, call.session.protocol)
+    },
+    { keys: [1, -1, 1], role: 'read' }
+  ),
+  onStrings('mset', -3, async (call, args) => {
+    const running = valuesOf(call, 'mset', args).map(([key, value]) =>
+      call.onKey(key, ['set', key, value])
+    )
+    return (await allReplies(running, 'write')).find(isErrorReply) ?? ok
+  }),
+  onStrings(
+    'msetnx',
+    -3,
+    async (call, args) => {
+      const [pair, ...others] = valuesOf(call, 'msetnx', args)
+      if (pair === undefined || others.length > 0) refuseCommand('msetnx', needsSeveralKeys)
+      return call.onKey(pair[0], ['setnx', ...pair])
+    },
+    { note: 'It takes one key.' }
+  ),
   onKeys('rename', 3, rename, {
     keys: [1, 2, 1],
     role: 'write',
@@ -71,15 +97,6 @@ function counting(name: string, role: 'read' | 'write'): Handler {
   return onKeys(name, -2, run, { role })
 }
 
-async function getAll(call: CommandCall, keys: readonly string[]): Promise<HandlerReply> {
-  const replies = await allReplies(
-    keys.map((key) => call.onKey(key, ['get', key])),
-    'read'
-  )
-  const values = replies.map((reply) => (isErrorReply(reply) ? null : reply))
-  return encodeArray(values, call.session.protocol)
-}
-
 /** Returns the last value of each key. */
 function valuesOf(
   { session }: CommandCall,
@@ -92,19 +109,6 @@ function valuesOf(
   if (values.values().some(({ length }) => length > maxValueBytes))
     fail(`a value has more than ${maxValueBytes} bytes: split it, or raise limits.maxValueBytes`)
   return [...values]
-}
-
-async function setAll(call: CommandCall, args: readonly string[]): Promise<HandlerReply> {
-  const running = valuesOf(call, 'mset', args).map(([key, value]) =>
-    call.onKey(key, ['set', key, value])
-  )
-  return (await allReplies(running, 'write')).find(isErrorReply) ?? ok
-}
-
-async function setIfAbsent(call: CommandCall, args: readonly string[]): Promise<HandlerReply> {
-  const [pair, ...others] = valuesOf(call, 'msetnx', args)
-  if (pair === undefined || others.length > 0) refuseCommand('msetnx', needsSeveralKeys)
-  return call.onKey(pair[0], ['setnx', ...pair])
 }
 
 function rename(call: CommandCall, [from = '', to = '']: readonly string[]): Promise<HandlerReply> {

@@ -1,10 +1,4 @@
-import {
-  beforeZeroByte,
-  fail,
-  failArity,
-  fitsArity,
-  type KeyCommand
-} from '../commands/key-command.ts'
+import { beforeZeroByte, fail, failArity, fitsArity } from '../commands/key-command.ts'
 import { refusals } from '../commands/refused.ts'
 import { keyCommands } from '../commands/table.ts'
 import { refuseCommand } from '../error-replies.ts'
@@ -20,7 +14,17 @@ import { transactionHandlers } from './transactions.ts'
 /** Every command that works, by its name. A later entry replaces an earlier one. */
 export const handlers: ReadonlyMap<string, Handler> = new Map(
   [
-    ...keyCommands.values().map(sendToProposer),
+    ...keyCommands.values().map(
+      ({ name, arity, group, isReadOnly, note }): Handler => ({
+        name,
+        arity,
+        group,
+        note,
+        role: isReadOnly ? 'read' : 'write',
+        keys: [1, 1, 1],
+        run: (call, args) => call.onKey(args[0] ?? '', [name, ...args])
+      })
+    ),
     ...severalKeysHandlers,
     ...keyspaceHandlers,
     ...scriptHandlers,
@@ -35,11 +39,6 @@ export const handlers: ReadonlyMap<string, Handler> = new Map(
 const withSubcommands = new Set(handlers.keys().flatMap((name) => name.split('|').slice(0, -1)))
 const quotedBytesMax = 128
 
-function sendToProposer({ name, arity, group, isReadOnly, note }: KeyCommand): Handler {
-  const run: Handler['run'] = (call, args) => call.onKey(args[0] ?? '', [name, ...args])
-  return { name, arity, group, note, role: isReadOnly ? 'read' : 'write', keys: [1, 1, 1], run }
-}
-
 /** Errors: ReplyError if the command is unknown or refused, or has the wrong number of words. */
 export function findHandler(words: readonly string[]): Handler {
   const [given = '', second] = words
@@ -51,20 +50,18 @@ export function findHandler(words: readonly string[]): Handler {
     return fitsArity(handler.arity, words.length) ? handler : failArity(name)
   const reason = refusals.get(name)
   if (reason !== undefined) refuseCommand(name, reason)
-  if (!isContainer) failUnknown(given, words.slice(1))
+  if (!isContainer) {
+    let quoted = ''
+    for (const arg of words.slice(1)) {
+      if (quoted.length >= quotedBytesMax) break
+      quoted += `'${beforeZeroByte(arg).slice(0, quotedBytesMax - quoted.length)}' `
+    }
+    fail(
+      `unknown command '${beforeZeroByte(given).slice(0, quotedBytesMax)}', with args beginning with: ${quoted}`
+    )
+  }
   if (second === undefined) failArity(first)
   fail(
     `unknown subcommand '${beforeZeroByte(second).slice(0, quotedBytesMax)}'. Try ${first.toUpperCase()} HELP.`
-  )
-}
-
-function failUnknown(name: string, args: readonly string[]): never {
-  let quoted = ''
-  for (const arg of args) {
-    if (quoted.length >= quotedBytesMax) break
-    quoted += `'${beforeZeroByte(arg).slice(0, quotedBytesMax - quoted.length)}' `
-  }
-  fail(
-    `unknown command '${beforeZeroByte(name).slice(0, quotedBytesMax)}', with args beginning with: ${quoted}`
   )
 }

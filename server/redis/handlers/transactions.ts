@@ -128,7 +128,24 @@ async function execute(call: CommandCall, find: FindHandler): Promise<HandlerRep
   // The handlers run before the watched key is compared, and later commands must not see what is then undone.
   if (watched !== null) await call.pipeline.alone()
   const labels = { ...session.labels }
-  const { steps, answers } = collect(call, transaction, find)
+  // The handlers start now, but what they want to do to keys is held back.
+  const steps: HeldCommand[] = []
+  const run = (work: KeyWork) => {
+    const step = { work, ...Promise.withResolvers<Buffer[]>() }
+    steps.push(step)
+    return step.promise
+  }
+  const inner = new CommandCall(session, { ...call.pipeline, run })
+  const answers = transaction.commands.map(async (words) => {
+    try {
+      const handler = find(words)
+      // A SELECT in the transaction may have changed the database since the command was queued.
+      checkAccess(session, handler)
+      return await handler.run(inner, words.slice(handler.name.split('|').length))
+    } catch (thrown) {
+      return errorReplyOf(session, thrown)
+    }
+  })
   let hasRun = watched === null
   try {
     if (watched === null) await runByKey(call, steps)
@@ -146,28 +163,6 @@ async function execute(call: CommandCall, find: FindHandler): Promise<HandlerRep
     }
   }
   return hasRun ? encodeArray(await Promise.all(answers), protocol) : nullArray
-}
-
-/** Starts the handlers of a transaction, and holds back what they want to do to keys. */
-function collect({ session, pipeline }: CommandCall, { commands }: Transaction, find: FindHandler) {
-  const steps: HeldCommand[] = []
-  const run = (work: KeyWork) => {
-    const step = { work, ...Promise.withResolvers<Buffer[]>() }
-    steps.push(step)
-    return step.promise
-  }
-  const inner = new CommandCall(session, { ...pipeline, run })
-  const answers = commands.map(async (words) => {
-    try {
-      const handler = find(words)
-      // A SELECT in the transaction may have changed the database since the command was queued.
-      checkAccess(session, handler)
-      return await handler.run(inner, words.slice(handler.name.split('|').length))
-    } catch (thrown) {
-      return errorReplyOf(session, thrown)
-    }
-  })
-  return { steps, answers }
 }
 
 /** If the transaction has one key, a failure fails EXEC. Otherwise it becomes the reply of each command on the key that has failed. */

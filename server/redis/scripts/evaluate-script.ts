@@ -15,14 +15,6 @@ import type { ScriptJob, ScriptResult } from './script-job.ts'
 
 const { reads, writes } = commandsOf('scripts')
 
-/** What the commands of a script may use. */
-interface ScriptScope {
-  readonly key: OpenKey
-  /** `KEYS[1]`, which is the name of `key`. */
-  readonly keyName: string | undefined
-  readonly mayWrite: boolean
-}
-
 /** Runs EVAL on the job's copy of the key. Errors: ScriptStopped. */
 export function evaluateScript(sandbox: LuaSandbox, job: ScriptJob): ScriptResult {
   const run: KeyCommand['run'] = (key, [countText, ...words], [, text = '']) => {
@@ -32,9 +24,10 @@ export function evaluateScript(sandbox: LuaSandbox, job: ScriptJob): ScriptResul
       fail('Can not execute a script with write flag using *_ro command.')
     const keys = words.slice(0, count)
     const mayWrite = job.mode === 'write' && !flags?.includes('no-writes')
-    const scope = { key, keyName: keys[0], mayWrite }
     const call =
-      job.mode === 'compile' ? null : (words: readonly string[]) => runCommand(scope, words)
+      job.mode === 'compile'
+        ? null
+        : (words: readonly string[]) => runCommand(key, keys[0], mayWrite, words)
     return sandbox.run({ source, keys, args: words.slice(count), call })
   }
   const key = new OpenKey(job.value, job.nowMs, job.valueBytesMax)
@@ -53,7 +46,13 @@ const keylessCommands = new Map(
 /** These commands work outside scripts. */
 const beyondOneKey = /^(keys|scan|dbsize|flushdb|flushall|select)$/
 
-function runCommand({ key, keyName, mayWrite }: ScriptScope, words: readonly string[]): Reply {
+/** `keyName` is `KEYS[1]`, which is the name of `key`. */
+function runCommand(
+  key: OpenKey,
+  keyName: string | undefined,
+  mayWrite: boolean,
+  words: readonly string[]
+): Reply {
   const name = words[0]?.toLowerCase()
   if (name === undefined) return error('ERR Please specify at least one argument for this call')
   const refusal = beyondOneKey.test(name) ? needsSeveralKeys : refusals.get(name)

@@ -48,7 +48,10 @@ class ScriptRunner {
   #takeNext(): WaitingJob | undefined {
     let first: { queue: WaitingJob[]; dueMs: number } | undefined
     for (const [connection, queue] of this.#queues) {
-      refuseOverdue(queue)
+      while (queue[0] !== undefined && performance.now() - queue[0].queuedMs > waitMsMax) {
+        const message = `the script has waited ${waitMsMax} ms for other scripts, and has not run; retry`
+        queue.shift()?.reject(new AnnealError('overloaded', message, { applied: false }))
+      }
       const [head] = queue
       if (head === undefined) {
         this.#queues.delete(connection)
@@ -84,13 +87,6 @@ class ScriptRunner {
       const endMs = performance.now()
       this.#penalties.set(job.sender.connection, endMs + penaltyFactor * (endMs - startMs))
     }
-  }
-}
-
-function refuseOverdue(queue: WaitingJob[]): void {
-  while (queue[0] !== undefined && performance.now() - queue[0].queuedMs > waitMsMax) {
-    const message = `the script has waited ${waitMsMax} ms for other scripts, and has not run; retry`
-    queue.shift()?.reject(new AnnealError('overloaded', message, { applied: false }))
   }
 }
 
