@@ -144,7 +144,7 @@ function watchMetrics({ watches }: Node): MetricTable {
     ],
     anneal_watch_notices_total: [
       'Notices of changed keys that this node has sent',
-      () => notifier.counters.notices
+      () => notifier.notices
     ]
   }
 }

@@ -65,7 +65,22 @@ export class Feed {
   report(): Promise<FeedReport | null> {
     return this.#requests.run('report', async () => {
       const reply = await this.#ask([], [], true)
-      return reply && this.#decode(reply)
+      if (reply === null) return null
+      const { epoch, watermark, expiredBeforeMs } = reply
+      const { archives } = this.#context.watermarks.reports
+      // A malformed report ends the feed.
+      if (!(expiredBeforeMs >= 0)) return this.#lose()
+      try {
+        return {
+          feed: this,
+          epoch,
+          watermark: decodeWatermark(watermark, archives),
+          expiredBeforeMs
+        }
+      } catch (thrown) {
+        if (thrown instanceof DecodeError) return this.#lose()
+        throw thrown
+      }
     })
   }
 
@@ -101,18 +116,6 @@ export class Feed {
       ? this.#owner.notifier.answer(request, selfId)
       : peers.ask(this.node, 'small', request, subscribeTimeoutMs))
     return outcome.kind === 'subscribed' && outcome.isKnown ? outcome : this.#lose()
-  }
-
-  /** Returns null for a malformed report, which ends the feed. */
-  #decode({ epoch, watermark, expiredBeforeMs }: Body<'subscribed'>): FeedReport | null {
-    const { archives } = this.#context.watermarks.reports
-    if (!(expiredBeforeMs >= 0)) return this.#lose()
-    try {
-      return { feed: this, epoch, watermark: decodeWatermark(watermark, archives), expiredBeforeMs }
-    } catch (thrown) {
-      if (thrown instanceof DecodeError) return this.#lose()
-      throw thrown
-    }
   }
 
   #lose(): null {

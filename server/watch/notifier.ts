@@ -68,8 +68,8 @@ const unknownFeed: Body<'subscribed'> = {
  * notice. If one cannot be delivered, the subscription ends, and the next renewal reports that.
  */
 export class Notifier {
-  /** Since the node started. */
-  readonly counters = { notices: 0 }
+  /** The notices that were sent since the node started. */
+  notices = 0
   readonly #context: CoordinatorContext
   readonly #parts: NotifierParts
   readonly #subscribers = new Map<string, Subscriber>()
@@ -169,7 +169,7 @@ export class Notifier {
     subscriber.queueBytes = 0
     for (const paths of inMessages(queue)) {
       const request = { kind: 'notify', paths: paths.map(latin1Bytes) } as const
-      this.counters.notices += paths.length
+      this.notices += paths.length
       if (node === selfId) this.#parts.notifySelf(request)
       else if ((await peers.ask(node, 'small', request, notifyTimeoutMs)).kind !== 'acknowledged') {
         return this.#end(subscriber)

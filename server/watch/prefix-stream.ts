@@ -2,6 +2,7 @@ import { latin1Bytes, noBytes } from '../../core/bytes.ts'
 import { AnnealError, codeOf } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
 import { pause } from '../../core/pause.ts'
+import type { Clock } from '../../core/ports.ts'
 import { descendsWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import { compareGenerations, modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
@@ -23,7 +24,7 @@ import type { StreamParts, StreamRequest, WatchEvent } from './stream-request.ts
 import type { Checkpoint, Watcher } from './subscriptions.ts'
 import { type Topic, topicOf } from './topics.ts'
 import { Alarm, isTemporary } from './watch-client.ts'
-import { nextWaveKeys, wantedGroups } from './waves.ts'
+import { wantedGroups, waveBytes, waveKeysMax } from './waves.ts'
 
 /** A stream with more changed keys waiting drops them, and scans instead. */
 const pendingBytesMax = 1024 * 1024
@@ -43,6 +44,7 @@ export class PrefixStream implements Watcher {
   readonly topic: Topic
   readonly alarm: Alarm
   readonly #parts: StreamParts
+  readonly #clock: Clock
   readonly #request: StreamRequest
   readonly #bucket: Buffer
   readonly #sent: SentKeys
@@ -67,6 +69,7 @@ export class PrefixStream implements Watcher {
   /** Without a cursor of the client, `start` names the bucket's generation, and `run` fills in the rest. */
   constructor(parts: StreamParts, request: StreamRequest, start: WatchCursor) {
     this.#parts = parts
+    this.#clock = parts.context.clock
     this.#request = request
     this.#cursor = start
     this.#bucket = storedBucket(request.bucket, start.generation)
@@ -126,7 +129,7 @@ export class PrefixStream implements Watcher {
   }
 
   onRound(checkpoint: Checkpoint | null): void {
-    for (const key of this.#sent.takeExpired(this.#parts.context.clock.now())) this.onNotice(key)
+    for (const key of this.#sent.takeExpired(this.#clock.now())) this.onNotice(key)
     if (checkpoint !== null) this.#adopt(checkpoint)
     try {
       // A resumed stream may begin with a generation that this node has yet to learn.
@@ -151,16 +154,16 @@ export class PrefixStream implements Watcher {
 
   /** Sends what has changed since the last call, and moves the cursor if nothing is left over. */
   async #catchUp(): Promise<void> {
-    const { clock } = this.#parts.context
     const { watermark } = this.#cursor
     if (this.#needsScan) await this.#scan(await this.#beginRead())
     const checkpoint = this.#needsScan ? null : this.#checkpoint
     this.#checkpoint = null
     const keys = this.#takePending()
-    if (clock.monotonic() >= this.#retryAtMs) for (const key of this.#retries.keys()) keys.add(key)
+    if (this.#clock.monotonic() >= this.#retryAtMs)
+      for (const key of this.#retries.keys()) keys.add(key)
     await this.#deliver([...keys])
     if (checkpoint !== null && this.#retries.size === 0) this.#advance(checkpoint)
-    const isQuiet = clock.monotonic() - this.#sentAtMs >= progressMs
+    const isQuiet = this.#clock.monotonic() - this.#sentAtMs >= progressMs
     if (isQuiet || this.#cursor.watermark !== watermark) await this.#sendProgress()
   }
 
@@ -190,7 +193,7 @@ export class PrefixStream implements Watcher {
   async #finishScan(scan: Scan): Promise<number> {
     this.#cursor = { ...this.#cursor, scan }
     for await (const page of this.#pages(scan.after.length > 0 ? scan.after : null)) {
-      const nowMs = this.#parts.context.clock.now()
+      const nowMs = this.#clock.now()
       for (const keys of wantedGroups(this.#cursor, page, nowMs)) await this.#deliverAll(keys)
       if (page.last !== null) this.#cursor = passKey(this.#cursor, page.last, [])
     }
@@ -210,7 +213,7 @@ export class PrefixStream implements Watcher {
   async #digestAfter(checkpoint: Checkpoint): Promise<number> {
     let digest = 0
     for await (const { entries } of this.#pages(null)) {
-      const nowMs = this.#parts.context.clock.now()
+      const nowMs = this.#clock.now()
       for (const entry of entries) digest = addToDigest(digest, checkpoint, entry, nowMs)
     }
     return digest
@@ -255,7 +258,7 @@ export class PrefixStream implements Watcher {
       // The values must not stay in memory while the stream waits for a slow client.
       results.length = 0
       this.#unsent.release()
-      this.#waveKeys = nextWaveKeys(wave.length, bytes)
+      this.#waveKeys = bytes > waveBytes ? 1 : Math.min(2 * wave.length, waveKeysMax)
       this.#sent.trim(sentKeysMax(), this.#retries)
       await this.#request.client.drained()
     }
@@ -278,9 +281,9 @@ export class PrefixStream implements Watcher {
       return 0
     }
     const { view, versions, isSloppy } = result.value
-    const nowMs = this.#parts.context.clock.now()
+    const nowMs = this.#clock.now()
     const goesBack = this.#sent.goesBack(key, versions, nowMs)
-    if (isSloppy) this.#retry(key, this.#parts.context.clock.monotonic())
+    if (isSloppy) this.#retry(key, this.#clock.monotonic())
     else if (goesBack)
       this.#retryFailed(key, cursorExpired('the replicas no longer hold a sent change'))
     else this.#retries.delete(key)
@@ -302,7 +305,7 @@ export class PrefixStream implements Watcher {
 
   /** Schedules another read after a failure. Throws the failure if it is permanent, or has lasted too long. */
   #retryFailed(key: string, failure: unknown): void {
-    const nowMs = this.#parts.context.clock.monotonic()
+    const nowMs = this.#clock.monotonic()
     const sinceMs = this.#retries.get(key) ?? nowMs
     const mayPass = isTemporary(failure) || codeOf(failure) === 'cursor_expired'
     if (!mayPass || nowMs - sinceMs > failingMsMax) throw failure
@@ -318,15 +321,14 @@ export class PrefixStream implements Watcher {
 
   /** Repeats a request until it succeeds, or has failed for too long. */
   async #persist<T>(request: () => Promise<T>): Promise<T> {
-    const { clock } = this.#parts.context
-    const startedMs = clock.monotonic()
+    const startedMs = this.#clock.monotonic()
     for (let delayMs = retryMsMin; ; delayMs = Math.min(2 * delayMs, retryMsMax)) {
       try {
         this.#check()
         return await request()
       } catch (thrown) {
         this.#check()
-        if (!isTemporary(thrown) || clock.monotonic() - startedMs > failingMsMax) throw thrown
+        if (!isTemporary(thrown) || this.#clock.monotonic() - startedMs > failingMsMax) throw thrown
       }
       await pause(this.#parts.context.timers, delayMs)
     }
@@ -380,7 +382,7 @@ export class PrefixStream implements Watcher {
   }
 
   #send(event: WatchEvent): void {
-    this.#sentAtMs = this.#parts.context.clock.monotonic()
+    this.#sentAtMs = this.#clock.monotonic()
     this.#request.client.send(event)
   }
 }

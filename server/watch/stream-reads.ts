@@ -26,7 +26,7 @@ const recordsTimeoutMs = 2000
  */
 export class StreamReads {
   readonly #context: CoordinatorContext
-  readonly #requests: Pick<Requests, 'data' | 'listings'>
+  readonly #requests: Requests
   readonly #subscriptions: Subscriptions
   readonly #reads = new SharedWork(concurrentReads)
   readonly #pages = new SharedWork(concurrentPages)
@@ -34,11 +34,7 @@ export class StreamReads {
   readonly #bookmarks = new SharedWork(1)
   readonly #counted = new WeakSet<StableView>()
 
-  constructor(
-    context: CoordinatorContext,
-    requests: Pick<Requests, 'data' | 'listings'>,
-    subscriptions: Subscriptions
-  ) {
+  constructor(context: CoordinatorContext, requests: Requests, subscriptions: Subscriptions) {
     this.#context = context
     this.#requests = requests
     this.#subscriptions = subscriptions

@@ -2,7 +2,7 @@ import { latin1Of } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { getOrCreate } from '../../core/get-or-create.ts'
 import type { TimerHandle } from '../../core/ports.ts'
-import { type Deadlines, withTimeLimit } from '../../core/time-limit.ts'
+import { withTimeLimit } from '../../core/time-limit.ts'
 import {
   joinWatermarks,
   meetWatermarks,
@@ -106,12 +106,12 @@ export class Subscriptions {
       },
       onLost: (feed) => {
         if (this.#feeds.get(feed.node) === feed) this.#feeds.delete(feed.node)
-        this.#findGaps(this.#watchers.keys())
+        this.#findGaps()
       }
     }
     cluster.onChange(() => {
       this.#openFeeds()
-      this.#findGaps(this.#watchers.keys())
+      this.#findGaps()
     })
     cluster.buckets.onChange(() => {
       for (const watcher of this.#watchers.keys()) watcher.onRound(null)
@@ -214,7 +214,7 @@ export class Subscriptions {
    * A watcher has no gap while a quorum of the feeds of its baseline is unbroken, because the last replica of that quorum
    * to store a write sends a notice. Otherwise it must read again, as soon as it has a feed that the baseline lacks.
    */
-  #findGaps(watchers: Iterable<Watcher>): void {
+  #findGaps(watchers: Iterable<Watcher> = this.#watchers.keys()): void {
     for (const watcher of watchers) {
       const baseline = this.#watchers.get(watcher)
       if (baseline === undefined) continue
@@ -269,11 +269,24 @@ export class Subscriptions {
     const { ring } = cluster
     const startedMs = clock.now()
     this.#openFeeds()
-    const all = await reportsOf([...this.#feeds.values()], deadlines)
+    const all: FeedReport[] = []
+    const asked = this.#feeds
+      .values()
+      .map((feed) => feed.report().then((report) => report && all.push(report)))
+    await withTimeLimit(deadlines, roundPatienceMs, Promise.all(asked))
     const reports = all.filter(({ epoch }) => epoch === ring.epoch)
     const timeMs = Math.min(startedMs, ...reports.map((report) => report.expiredBeforeMs - 1))
     const checkpoint = { watermark: this.#watermark, timeMs }
-    this.#watermark = leastWatermark(ring, reports)
+    // The minimum over all partitions of the highest watermark that a replica has reported.
+    const byNode = new Map(reports.map(({ feed, watermark }) => [feed.node, watermark]))
+    const highestIn = (partition: number) =>
+      ring
+        .replicas(partition)
+        .reduce(
+          (highest, id) => joinWatermarks(highest, byNode.get(id) ?? noWatermark),
+          noWatermark
+        )
+    this.#watermark = allPartitions(ring).map(highestIn).reduce(meetWatermarks)
     for (const [watcher, baseline] of this.#watchers) {
       const unbroken = reports.filter(({ feed }) => baseline.feeds.includes(feed))
       const isWhole = baseline.ring === ring && this.isQuorum(unbroken.map(({ feed }) => feed.node))
@@ -285,22 +298,4 @@ export class Subscriptions {
 
 function stopping(node: string): AnnealError {
   return new AnnealError('not_ready', `node ${node} is stopping; continue on another node`)
-}
-
-/** Collects the reports that arrive within the patience of a round. */
-async function reportsOf(feeds: readonly Feed[], deadlines: Deadlines): Promise<FeedReport[]> {
-  const reports: FeedReport[] = []
-  const asked = feeds.map((feed) => feed.report().then((report) => report && reports.push(report)))
-  await withTimeLimit(deadlines, roundPatienceMs, Promise.all(asked))
-  return [...reports]
-}
-
-/** The minimum over all partitions of the highest watermark that a replica has reported. */
-function leastWatermark(ring: Ring, reports: readonly FeedReport[]): WatermarkVector {
-  const byNode = new Map(reports.map(({ feed, watermark }) => [feed.node, watermark]))
-  const highestIn = (partition: number) =>
-    ring
-      .replicas(partition)
-      .reduce((highest, id) => joinWatermarks(highest, byNode.get(id) ?? noWatermark), noWatermark)
-  return allPartitions(ring).map(highestIn).reduce(meetWatermarks)
 }

@@ -1,5 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { Timers } from '../../core/ports.ts'
+import type { Sleeper } from '../../core/sleeper.ts'
+import { createSleeper } from '../../core/sleeper.ts'
 
 /** What a watch needs to know about its client. Each protocol implements it. */
 export interface WatchClient {
@@ -11,25 +13,25 @@ export interface WatchClient {
 
 /** Lets the loop of a watch sleep until it has work, or until the watch has ended. */
 export class Alarm {
-  readonly #timers: Timers
+  readonly #sleeper: Sleeper
   #isRaised = false
-  #wake: (() => void) | null = null
+  #isSleeping = false
   #ending: AnnealError | null = null
 
   constructor(timers: Timers, client: WatchClient) {
-    this.#timers = timers
+    this.#sleeper = createSleeper(timers)
     client.onGone(() => this.end(new AnnealError('not_ready', 'the client has disconnected')))
   }
 
   /** Whether the loop sleeps, and has been given no work since. */
   get isAsleep(): boolean {
-    return this.#wake !== null && !this.#isRaised
+    return this.#isSleeping && !this.#isRaised
   }
 
   /** Ends the current sleep, or the next one. */
   raise(): void {
     this.#isRaised = true
-    this.#wake?.()
+    this.#sleeper.wake()
   }
 
   /** Makes every further call of `sleep` and `check` throw. The first reason stays. */
@@ -47,12 +49,9 @@ export class Alarm {
   async sleep(limitMs: number): Promise<void> {
     this.check()
     if (!this.#isRaised) {
-      const { promise, resolve } = Promise.withResolvers<void>()
-      const timer = this.#timers.set(resolve, limitMs)
-      this.#wake = resolve
-      await promise
-      this.#wake = null
-      this.#timers.clear(timer)
+      this.#isSleeping = true
+      await this.#sleeper.sleep(limitMs)
+      this.#isSleeping = false
     }
     this.#isRaised = false
     this.check()

@@ -37,46 +37,41 @@ export class Watches {
   }
 
   /** Waits until a key is in the awaited state, or the time has run out. Errors: as `KeyWait`. */
-  waitForKey(request: WaitRequest): Promise<WaitResult> {
-    return this.#counted('key', () =>
-      new KeyWait(this.#context, this.#data, this.subscriptions, request).run()
-    )
-  }
-
-  /** Streams the changes under a prefix. Errors: `bad_key`, `bad_parameter`, and those of `PrefixStream.run`. */
-  stream(request: StreamRequest): Promise<never> {
-    return this.#counted('prefix', () => {
-      const { bucket, prefix, from } = request
-      const { cluster, config, eras } = this.#context
-      this.#data.checkName('bucket', bucket)
-      if (Buffer.byteLength(prefix) > config.limits.maxKeyBytes) {
-        const message = `the prefix is longer than a key may be: use at most ${config.limits.maxKeyBytes} bytes`
-        throw new AnnealError('bad_parameter', message, { parameter: 'prefix' })
-      }
-      const generation = cluster.generationOf(bucket)
-      const start =
-        typeof from === 'object'
-          ? decodeWatchCursor(this.#context, request, from.cursor)
-          : {
-              generation,
-              era: eras.of(bucket),
-              bookmark: { run: 0, count: 0 },
-              watermark: noWatermark,
-              timeMs: 0,
-              scan: null
-            }
-      const cutOff = this.subscriptions.cutOffError()
-      if (cutOff !== null) throw cutOff
-      return new PrefixStream(this.#streamParts, request, start).run()
-    })
-  }
-
-  async #counted<T>(kind: 'key' | 'prefix', run: () => Promise<T>): Promise<T> {
-    this.counts[kind]++
+  async waitForKey(request: WaitRequest): Promise<WaitResult> {
+    this.counts.key++
     try {
-      return await run()
+      return await new KeyWait(this.#context, this.#data, this.subscriptions, request).run()
     } finally {
-      this.counts[kind]--
+      this.counts.key--
+    }
+  }
+  /** Streams the changes under a prefix. Errors: `bad_key`, `bad_parameter`, and those of `PrefixStream.run`. */
+  async stream(request: StreamRequest): Promise<never> {
+    const { bucket, prefix, from } = request
+    const { cluster, config, eras } = this.#context
+    this.#data.checkName('bucket', bucket)
+    if (Buffer.byteLength(prefix) > config.limits.maxKeyBytes) {
+      const message = `the prefix is longer than a key may be: use at most ${config.limits.maxKeyBytes} bytes`
+      throw new AnnealError('bad_parameter', message, { parameter: 'prefix' })
+    }
+    const start =
+      typeof from === 'object'
+        ? decodeWatchCursor(this.#context, request, from.cursor)
+        : {
+            generation: cluster.generationOf(bucket),
+            era: eras.of(bucket),
+            bookmark: { run: 0, count: 0 },
+            watermark: noWatermark,
+            timeMs: 0,
+            scan: null
+          }
+    const cutOff = this.subscriptions.cutOffError()
+    if (cutOff !== null) throw cutOff
+    this.counts.prefix++
+    try {
+      return await new PrefixStream(this.#streamParts, request, start).run()
+    } finally {
+      this.counts.prefix--
     }
   }
 }

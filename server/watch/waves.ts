@@ -5,13 +5,8 @@ import type { KeyPage } from '../quorum/list/listings.ts'
 import type { WatchCursor } from './cursor.ts'
 import { isAfterCursor, isOwed } from './cursor-progress.ts'
 
-const waveKeysMax = 32
-const waveBytes = 256 * 1024
-
-/** The number of keys of the next wave, after one with these keys and bytes of values. */
-export function nextWaveKeys(keys: number, bytes: number): number {
-  return bytes > waveBytes ? 1 : Math.min(2 * keys, waveKeysMax)
-}
+export const waveKeysMax = 32
+export const waveBytes = 256 * 1024
 
 /** Returns the keys of a page that have changed since the cursor or that the client lacks, in groups that may be read together. */
 export function wantedGroups(cursor: WatchCursor, { entries }: KeyPage, nowMs: number): string[][] {
