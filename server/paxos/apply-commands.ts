@@ -1,6 +1,10 @@
 import { noBytes } from '../../core/bytes.ts'
-import type { AnnealError } from '../../core/errors.ts'
+import { AnnealError } from '../../core/errors.ts'
+import { isVotingMajority } from '../../ring/quorum.ts'
+import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'
 import { revisionOf } from '../../storage/versions/acceptance.ts'
+import { checkForeignContent } from '../../storage/versions/object-codec.ts'
+import { timeMsMax } from '../../storage/versions/timestamp.ts'
 import {
   hashContent,
   isExpiredRemnant,
@@ -8,8 +12,11 @@ import {
   type Version
 } from '../../storage/versions/version.ts'
 import { type Dot, emptyVector } from '../../storage/versions/version-vector.ts'
+import { checkValueSize } from '../quorum/write/value-limits.ts'
 import { type Command, notApplied, type Value } from './command.ts'
+import type { Round } from './round-state.ts'
 import type { Submission } from './submission.ts'
+import { unanswered } from './submission.ts'
 
 /** A key between two commands. */
 interface KeyState {
@@ -35,25 +42,16 @@ export interface AppliedCommands {
   readonly results: readonly CommandResult[]
 }
 
-interface ApplyOptions {
-  readonly key: Uint8Array
-  readonly nowMs: number
-  readonly ballot: number
-  /** The number of revisions that the term has used. */
-  readonly writesBefore: number
-  /** Throws if the value, or a tombstone, cannot be written. */
-  readonly checkWrite: (next: Value | null) => void
-  /** Whether the round has time for another command. */
-  readonly hasTime: () => boolean
-}
+/** After this time a round declines its remaining commands, so that slow change functions do not make all of them late. */
+const applyingMsMax = 500
 
-/** Applies the commands of a round to the version that it has read, in order. It has no side effect. */
-export async function applyCommands(
-  held: Version | null,
-  commands: readonly Submission[],
-  options: ApplyOptions
-): Promise<AppliedCommands> {
-  const { key, nowMs, ballot, writesBefore, checkWrite, hasTime } = options
+/** Applies the unanswered commands of a round to the version that it has read, in order. It has no side effect. */
+export async function applyCommands(round: Round, held: Version | null): Promise<AppliedCommands> {
+  const { clock } = round.context
+  const { key } = round.key
+  const { ballot, writes: writesBefore } = round.term
+  const nowMs = clock.now()
+  const untilMs = clock.monotonic() + applyingMsMax
   let state = stateOf(held)
   let writes = 0
   const write = (value: Value | null) => {
@@ -70,7 +68,7 @@ export async function applyCommands(
     try {
       const { next, result = noBytes } = await change.apply(current, argument, circumstances)
       if (next === undefined) return result
-      checkWrite(next)
+      checkWrite(round, next)
       write(next)
       return result
     } catch (thrown) {
@@ -78,7 +76,7 @@ export async function applyCommands(
     }
   }
   const results: CommandResult[] = []
-  for (const command of commands) {
+  for (const command of unanswered(round.commands)) {
     const before = writes
     const result = await run(command)
     results.push({
@@ -88,7 +86,7 @@ export async function applyCommands(
       revision: state.revision,
       expiresAtMs: state.value?.expiresAtMs ?? 0
     })
-    if (!hasTime()) break
+    if (clock.monotonic() >= untilMs) break
   }
   return { state, writes, results }
 }
@@ -114,6 +112,26 @@ export function versionOf(
   }
   version.contentHash = hashContent(dot, version)
   return version
+}
+
+/** Refuses a value, or a tombstone, that the replicas would refuse. */
+function checkWrite({ context, term, key }: Round, next: Value | null): void {
+  const { selfId, config, cluster, peers, accepts } = context
+  if (cluster.generations.isFenced(key.bucket, 'newWrites'))
+    throw bucketDropped(bucketNameOf(key.bucket))
+  const kind = next === null ? 'delete' : 'value'
+  const hasRoom = (id: string) =>
+    id === selfId || peers.fullDisk(id) === null || peers.accepts(id, kind)
+  if (!accepts(kind) || !isVotingMajority(cluster.ring, term.partition, hasRoom)) {
+    const message = "the disks of the key's replicas are full: free or add disk space"
+    throw new AnnealError('disk_full', message)
+  }
+  if (next === null) return
+  checkValueSize({ value: next.bytes, contentType: next.contentType }, config.limits)
+  checkForeignContent(next)
+  if (!Number.isInteger(next.expiresAtMs) || next.expiresAtMs > timeMsMax) {
+    throw new AnnealError('bad_parameter', `the expiry ${next.expiresAtMs} is out of range`)
+  }
 }
 
 function hasExpired(version: Version, nowMs: number): boolean {

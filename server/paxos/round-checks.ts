@@ -1,15 +1,8 @@
 /** The checks by which a round gives a command up while its outcome is still known. */
-import { AnnealError } from '../../core/errors.ts'
-import { isVotingMajority } from '../../ring/quorum.ts'
-import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'
 import { isLater } from '../../storage/versions/merge.ts'
-import { checkForeignContent } from '../../storage/versions/object-codec.ts'
-import { timeMsMax } from '../../storage/versions/timestamp.ts'
 import type { Version } from '../../storage/versions/version.ts'
 import { isOfIncarnation } from '../../storage/versions/version-vector.ts'
-import { checkValueSize } from '../quorum/write/value-limits.ts'
 import type { AppliedCommands } from './apply-commands.ts'
-import type { Value } from './command.ts'
 import type { Round } from './round-state.ts'
 import { type Submission, unanswered } from './submission.ts'
 
@@ -25,26 +18,6 @@ export function endTermIfOvertaken({ context, term }: Round, own: Version | null
   if (ballot < term.ballot || isOfIncarnation(own.dot.actor, term.incarnation)) return
   context.ballots.raisePromise(term.partition, ballot)
   term.end()
-}
-
-/** Refuses a value, or a tombstone, that the replicas would refuse. */
-export function checkWrite({ context, term, key }: Round, next: Value | null): void {
-  const { selfId, config, cluster, peers, accepts } = context
-  if (cluster.generations.isFenced(key.bucket, 'newWrites'))
-    throw bucketDropped(bucketNameOf(key.bucket))
-  const kind = next === null ? 'delete' : 'value'
-  const hasRoom = (id: string) =>
-    id === selfId || peers.fullDisk(id) === null || peers.accepts(id, kind)
-  if (!accepts(kind) || !isVotingMajority(cluster.ring, term.partition, hasRoom)) {
-    const message = "the disks of the key's replicas are full: free or add disk space"
-    throw new AnnealError('disk_full', message)
-  }
-  if (next === null) return
-  checkValueSize({ value: next.bytes, contentType: next.contentType }, config.limits)
-  checkForeignContent(next)
-  if (!Number.isInteger(next.expiresAtMs) || next.expiresAtMs > timeMsMax) {
-    throw new AnnealError('bad_parameter', `the expiry ${next.expiresAtMs} is out of range`)
-  }
 }
 
 /**

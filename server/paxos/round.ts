@@ -19,7 +19,7 @@ import { gatherVotes, type VoteRequest } from './gather-votes.ts'
 import { isChosen, latestVersion } from './latest-version.ts'
 import { withOwnVersion } from './own-version.ts'
 import { withholdFrom } from './reserved-read.ts'
-import { areResultsVoid, checkWrite, isInTime, mayGoOn } from './round-checks.ts'
+import { areResultsVoid, isInTime, mayGoOn } from './round-checks.ts'
 import { hasRoom, makeRoom } from './round-memory.ts'
 import type { Round, RoundRead, VotedVersion } from './round-state.ts'
 import { unanswered } from './submission.ts'
@@ -27,8 +27,6 @@ import type { VoteTally } from './vote-tally.ts'
 
 /** A failed round ends its term, so a client's short timeout must not make it fail. */
 const votingMsMin = 2000
-/** After this time a round declines its remaining commands, so that slow change functions do not make all of them late. */
-const applyingMsMax = 500
 
 /** Resolves when every command has its outcome. Never rejects. */
 export async function runRound(round: Round): Promise<void> {
@@ -87,18 +85,9 @@ async function read(round: Round, own: Version | null): Promise<RoundRead | null
 
 /** Applies the commands to the version that was read, and not to this node's row, which may vanish or revert at any time. */
 async function apply(round: Round, version: Version | null): Promise<AppliedCommands> {
-  const { context, term, key, commands, memory } = round
-  const { clock } = context
-  const untilMs = clock.monotonic() + applyingMsMax
+  const { commands, memory } = round
   for (const command of commands) if (!isInTime(round, command)) command.answer('declined')
-  const applied = await applyCommands(version, unanswered(commands), {
-    key: key.key,
-    nowMs: clock.now(),
-    ballot: term.ballot,
-    writesBefore: term.writes,
-    checkWrite: (next) => checkWrite(round, next),
-    hasTime: () => clock.monotonic() < untilMs
-  })
+  const applied = await applyCommands(round, version)
   const bytes = applied.state.value?.bytes.length ?? 0
   if (hasRoom(round, bytes) || memory.tryReserve(bytes - memory.amount)) return applied
   // The new value must not wait in memory, so it is computed again.
