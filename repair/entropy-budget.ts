@@ -14,7 +14,7 @@ interface EntropyBudgetOptions {
   readonly regionOf: (id: string) => string
   readonly peers: () => readonly string[]
   readonly hints: Pick<HintStore, 'countFor' | 'isReady'>
-  readonly delivery: Pick<HintDelivery, 'doneByTarget'>
+  readonly delivery: Pick<HintDelivery, 'counters'>
   readonly marks: Pick<PriorityMarks, 'unhintedByTarget'>
   readonly service: Pick<RepairService, 'totals' | 'outgoing'>
 }
@@ -73,9 +73,10 @@ export class EntropyBudget {
     const { selfId, regionOf, peers, hints, delivery, marks, service } = this.#options
     const region = regionOf(selfId)
     const { byPeer } = service.totals
+    const { doneByTarget } = delivery.counters
     for (const peer of peers()) {
       const backlog = hints.countFor(peer)
-      const converged = delivery.doneByTarget.get(peer) ?? 0
+      const converged = doneByTarget.get(peer) ?? 0
       const unhinted = marks.unhintedByTarget.get(peer) ?? 0
       // The count of hints also rises while they are indexed after a start.
       const diverged = hints.isReady ? backlog + converged + unhinted : 0

@@ -39,13 +39,7 @@ export class HintDelivery {
 
   get counters() {
     const overdue = sumOf([...this.#queues.values()], (queue) => queue.overdue)
-    const { delivered, expired, failures } = this.#totals
-    return { delivered, expired, failures, overdue }
-  }
-
-  /** The number of hints that were delivered or became obsolete since the start, by target. */
-  get doneByTarget(): ReadonlyMap<string, number> {
-    return this.#totals.doneByTarget
+    return { ...this.#totals, overdue }
   }
 
   /** Sets the timer for the next poll. The node calls this once, and then each poll does. */
@@ -93,9 +87,9 @@ export class HintDelivery {
 
   #queueOf(target: string): TargetQueue {
     const { clock, otherRegionOf } = this.#options
-    const isFar = otherRegionOf(target) !== null
-    const options = { target, isFar, clock, isClosed: () => this.#closed }
-    return getOrCreate(this.#queues, target, () => new TargetQueue(options))
+    const create = () =>
+      new TargetQueue(target, otherRegionOf(target) !== null, clock, () => this.#closed)
+    return getOrCreate(this.#queues, target, create)
   }
 
   /** Starts a pass if some hint may be deliverable: the target is back, the ring has changed, a bucket was dropped, or a hint has expired. */

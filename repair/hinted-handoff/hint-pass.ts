@@ -179,7 +179,7 @@ export class HintPass {
         return
       }
       // In another ring epoch, the receivers may no longer be replicas.
-      if (this.#queue.isClosed || epoch !== ringEpoch()) return
+      if (this.#queue.isClosed() || epoch !== ringEpoch()) return
       if (isCompanion) {
         void this.#delete({ ...hint, target: to }, { how: 'deliver', reliesOnOwnRow: false, epoch })
       } else if (!route.isEnough(acknowledged)) {
@@ -205,7 +205,7 @@ export class HintPass {
       const claim = this.#regions.claim(hint, group)
       await queue.untilRoom()
       await this.#options.budget.take(hint.bytes, group[0] ?? hint.target)
-      if (i === 0 ? queue.isHalted : queue.isClosed) return claim.release()
+      if (i === 0 ? queue.isHalted : queue.isClosed()) return claim.release()
       this.#send(hint, group, claim, onVerdict)
     }
   }

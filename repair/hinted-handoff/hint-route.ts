@@ -22,21 +22,21 @@ export interface HintRouteOptions {
 }
 
 export type HintRoute =
-  /** The hint goes to its target or, if the target is no longer a replica, to the current replicas. */
-  | ({ readonly kind: 'deliver' } & HintReceivers)
-  /** The hint has expired. The other replicas get it, and anti-entropy repairs the target. */
-  | ({ readonly kind: 'handOver' } & HintReceivers)
+  | {
+      /**
+       * `deliver`: the hint goes to its target or, if the target is no longer a replica, to the current replicas.
+       * `handOver`: it has expired. The other replicas get it, and anti-entropy repairs the target.
+       */
+      readonly kind: 'deliver' | 'handOver'
+      readonly to: readonly string[]
+      /** Whether the hint may be deleted once these receivers have it on disk. */
+      readonly isEnough: (acknowledged: readonly string[]) => boolean
+    }
   /**
    * Too few nodes can take the hint. `overdue` means that it has expired, and `isForTarget` that its target is a
    * replica.
    */
   | { readonly kind: 'wait'; readonly overdue: boolean; readonly isForTarget: boolean }
-
-interface HintReceivers {
-  readonly to: readonly string[]
-  /** Whether the hint may be deleted once these receivers have it on disk. */
-  readonly isEnough: (acknowledged: readonly string[]) => boolean
-}
 
 /**
  * Decides where a hint goes. A hint is deleted only after its target or a majority of the replicas has it. One other

@@ -1,15 +1,6 @@
 import type { Clock } from '../../core/ports.ts'
 import { SendWindow } from './send-window.ts'
 
-interface TargetQueueOptions {
-  readonly target: string
-  /** Whether the target is in another region. */
-  readonly isFar: boolean
-  readonly clock: Clock
-  /** Whether hint delivery has stopped. */
-  readonly isClosed: () => boolean
-}
-
 /** The state of the delivery to one target, which lasts from one pass over its hints to the next. */
 export class TargetQueue {
   readonly target: string
@@ -27,22 +18,22 @@ export class TargetQueue {
   overdue = 0
   /** The number of deletions that wait for their hint to be read again. */
   deleting = 0
-  readonly #options: TargetQueueOptions
+  readonly #clock: Clock
+  /** Whether hint delivery has stopped. */
+  readonly isClosed: () => boolean
   #resume = () => {}
 
-  constructor(options: TargetQueueOptions) {
-    this.#options = options
-    this.target = options.target
-    this.window = new SendWindow(options.isFar)
-  }
-
-  get isClosed(): boolean {
-    return this.#options.isClosed()
+  /** `isFar` is for a target in another region. */
+  constructor(target: string, isFar: boolean, clock: Clock, isClosed: () => boolean) {
+    this.target = target
+    this.window = new SendWindow(isFar)
+    this.#clock = clock
+    this.isClosed = isClosed
   }
 
   /** Whether no further hint may be sent now. */
   get isHalted(): boolean {
-    return this.isClosed || this.window.isBackingOff(this.#options.clock.monotonic())
+    return this.isClosed() || this.window.isBackingOff(this.#clock.monotonic())
   }
 
   /** Makes a waiting pass check its condition again. */
@@ -61,7 +52,7 @@ export class TargetQueue {
   }
 
   async #until(condition: () => boolean): Promise<void> {
-    while (!this.isClosed && !condition()) {
+    while (!this.isClosed() && !condition()) {
       await new Promise<void>((resolve) => {
         this.#resume = resolve
       })
