@@ -40,18 +40,18 @@ export type PartitionStanding =
  */
 export type Right = 'store' | 'coordinate' | 'compare' | 'witness' | 'serve' | 'fill' | 'vouch'
 
-const rights: Readonly<Record<PartitionStanding, ReadonlySet<Right>>> = {
-  outside: new Set(['coordinate', 'witness']),
-  unfilled: new Set(['store']),
-  behind: new Set(['store', 'coordinate', 'compare', 'witness']),
-  starting: new Set(['store', 'coordinate', 'compare', 'witness']),
-  damaged: new Set(['store', 'coordinate', 'compare', 'witness', 'serve', 'fill']),
-  unconfirmed: new Set(['store', 'coordinate', 'compare', 'witness', 'serve', 'fill']),
-  trusted: new Set(['store', 'coordinate', 'compare', 'witness', 'serve', 'fill', 'vouch'])
+const rights: Readonly<Record<PartitionStanding, readonly Right[]>> = {
+  outside: ['coordinate', 'witness'],
+  unfilled: ['store'],
+  behind: ['store', 'coordinate', 'compare', 'witness'],
+  starting: ['store', 'coordinate', 'compare', 'witness'],
+  damaged: ['store', 'coordinate', 'compare', 'witness', 'serve', 'fill'],
+  unconfirmed: ['store', 'coordinate', 'compare', 'witness', 'serve', 'fill'],
+  trusted: ['store', 'coordinate', 'compare', 'witness', 'serve', 'fill', 'vouch']
 }
 
 export function allows(standing: PartitionStanding, right: Right): boolean {
-  return rights[standing].has(right)
+  return rights[standing].includes(right)
 }
 
 interface StandingsOptions {

@@ -1,11 +1,12 @@
 // Converts between lists and the columns of anti_entropy.proto. The decoders throw DecodeError.
 
-import { asBuffer, equalBytes, latin1Of, noBytes } from '../../core/bytes.ts'
+import { asBuffer, equalBytes, latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { checksum64 } from '../../core/hash.ts'
 import { distinct } from '../../core/lists.ts'
 import { sum } from '../../core/sum.ts'
 import type { DotLists, Rows } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
+import { leafRangesOf } from '../../storage/merkle/leaf-ranges.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import {
   counterMax,
@@ -45,16 +46,11 @@ export function decodeDeltas(deltas: readonly number[]): number[] {
 }
 
 export function encodeRanges(partitions: readonly number[]): number[] {
-  const ranges: number[] = []
-  let next = 0
-  for (const partition of partitions.toSorted((a, b) => a - b)) {
-    if (partition === next && ranges.length > 0) {
-      const length = ranges.pop() ?? 0
-      ranges.push(length + 1)
-    } else ranges.push(partition - next, 1)
-    next = partition + 1
-  }
-  return ranges
+  const runs = leafRangesOf(
+    partitions.toSorted((a, b) => a - b),
+    0
+  )
+  return encodeDeltas(runs.flatMap(({ first, end }) => [first, end]))
 }
 
 export function decodeRanges(ranges: readonly number[]): number[] {
@@ -131,7 +127,7 @@ export function encodeDotLists(lists: readonly (readonly Dot[])[]) {
   const lengths = lists.map(({ length }) => length)
   return {
     lengths: trimEnd(lengths, 0),
-    incarnations: incarnations.map((incarnation) => Buffer.from(incarnation, 'latin1')),
+    incarnations: incarnations.map(latin1Bytes),
     incarnationIndexes: dots.map(({ actor }) => indexes.get(incarnationOf(actor)) ?? 0),
     epochs: dots.map(({ actor }) => BigInt(epochOf(actor))),
     counterOffsets: dots.map(({ actor, counter }) => BigInt(counter - epochOf(actor)))

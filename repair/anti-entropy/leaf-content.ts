@@ -2,19 +2,9 @@ import { asBuffer } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
 import { sumOf } from '../../core/sum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import {
-  hashObject,
-  type Version,
-  type Versions,
-  withoutCollectable
-} from '../../storage/versions/version.ts'
-import type {
-  AbsenceRule,
-  ComparedLeaf,
-  ComparedRow,
-  SessionFacts,
-  SessionReplica
-} from './session-replica.ts'
+import { type Version, type Versions, withoutCollectable } from '../../storage/versions/version.ts'
+import type { SessionFacts } from '../tombstones/watermark-facts.ts'
+import type { AbsenceRule, ComparedRow } from './session-replica.ts'
 
 export const keyDigestBytes = 5
 export const keyPrefixBytes = 3
@@ -40,28 +30,6 @@ export function presentVersions(
   const isAbsent = (version: Version) =>
     (version.tombstone || version.expiresAtMs > 0) && facts.collectable(partition, version, rule)
   return withoutCollectable(versions, isAbsent)
-}
-
-export function contentOf(
-  replica: SessionReplica,
-  listing: ComparedLeaf,
-  rule: AbsenceRule
-): LeafContent {
-  const rows: ComparedRow[] = []
-  const collectable: ComparedRow[] = []
-  for (const row of listing.entries) {
-    const { key } = row
-    if (replica.isDropped(key)) continue
-    const versions = presentVersions(replica.facts, listing.partition, row.versions, rule)
-    if (versions === row.versions) {
-      rows.push(row)
-      continue
-    }
-    collectable.push(row)
-    if (versions.length === 0) continue
-    rows.push({ key, versions, entryDigest: replica.entryDigest(key, hashObject(versions)) })
-  }
-  return { rows, collectable }
 }
 
 /** Returns the length of an entry digest in a compare request. */

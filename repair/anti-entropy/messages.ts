@@ -91,15 +91,12 @@ export function decodeRequest({ payload }: RequestFrame): AntiEntropyRequest {
   checkMessage(request.session.length === sessionIdBytes, 'the session id has the wrong length')
   const isTwoWay = request.step.case === 'open' && !request.step.value.catchesUp
   checkMessage(!(request.forVotes && isTwoWay), 'a session for votes is not a catch-up')
-  checkMessage(payload.length - dataBytesOf(request) <= indexBytesMax, 'the request is too large')
   return request
 }
 
 /** Errors: DecodeError. */
 export function decodeResponse({ payload }: ResponseFrame): AntiEntropyResponse {
-  const response = fromPayload(schema.AntiEntropyResponseSchema, payload, responseLimits)
-  checkMessage(payload.length - dataBytesOf(response) <= indexBytesMax, 'the response is too large')
-  return response
+  return fromPayload(schema.AntiEntropyResponseSchema, payload, responseLimits)
 }
 
 type SessionSchema =
@@ -127,6 +124,7 @@ function fromPayload<Schema extends SessionSchema>(
   const message = decodeMessage(type, reader.lengthPrefixed(), limits)
   if (message.rows !== undefined) message.rows.data = reader.bytes(reader.remaining)
   reader.finish()
+  checkMessage(payload.length - dataBytesOf(message) <= indexBytesMax, 'it is too large')
   return message
 }
 

@@ -6,10 +6,20 @@ import {
   type OpenResponse
 } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
+import { hashObject } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
+import type { SessionReplica } from './anti-entropy-replica.ts'
 import { decodeRanges, encodeRanges } from './column-codec.ts'
+import type { LeafContent } from './leaf-content.ts'
+import { presentVersions } from './leaf-content.ts'
 import { checkMessage } from './messages.ts'
-import type { AbsenceRule, FactName, FactOffer, SessionReplica } from './session-replica.ts'
+import type {
+  AbsenceRule,
+  ComparedLeaf,
+  ComparedRow,
+  FactName,
+  FactOffer
+} from './session-replica.ts'
 
 type FactId = Pick<FactOffer, 'kind' | 'name'>
 
@@ -67,6 +77,27 @@ export class PeerFacts {
     const { nowMs, graceMs } = this.#age
     const watermark = this.#watermarkOf.get(partition) ?? null
     return { watermark, nowMs: nowMs + elapsedMs, graceMs }
+  }
+
+  /** Returns what the session sees of a leaf that was listed `elapsedMs` after the opening. */
+  contentOf({ partition, entries }: ComparedLeaf, elapsedMs: number): LeafContent {
+    const replica = this.#replica
+    const rule = this.absenceIn(partition, elapsedMs)
+    const rows: ComparedRow[] = []
+    const collectable: ComparedRow[] = []
+    for (const row of entries) {
+      const { key } = row
+      if (replica.isDropped(key)) continue
+      const versions = presentVersions(replica.facts, partition, row.versions, rule)
+      if (versions === row.versions) {
+        rows.push(row)
+        continue
+      }
+      collectable.push(row)
+      if (versions.length === 0) continue
+      rows.push({ key, versions, entryDigest: replica.entryDigest(key, hashObject(versions)) })
+    }
+    return { rows, collectable }
   }
 
   /** Whether the dot may be at or below the peer's watermark, or the one that it had before it found damage. */

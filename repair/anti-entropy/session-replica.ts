@@ -1,9 +1,7 @@
 import type { TreeSnapshot } from '../../storage/merkle/tree-snapshot.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import type { Version, Versions } from '../../storage/versions/version.ts'
+import type { Versions } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
-import type { ReceiveOutcome } from '../ingest/ingest.ts'
-import type { PartitionStanding } from '../standings.ts'
 
 /** The 8-byte hash of a fact, in hexadecimal. */
 export type FactName = string
@@ -40,10 +38,10 @@ export interface ComparedLeaf {
   readonly entries: readonly ComparedRow[]
 }
 
-/** The versions of a row to ship. Null selects all. */
+/** The versions of a row to ship. */
 export interface RowToShip {
   readonly key: ObjectKey
-  readonly dots: readonly Dot[] | null
+  readonly dots: readonly Dot[]
 }
 
 /** A key and its canonical object, with all values. */
@@ -95,81 +93,6 @@ export interface PreparedProof {
 export interface ProofNote extends PreparedProof {
   /** The watermarks, floors and statements about regions that the peer offered when the partitions were opened. */
   readonly watermarks: readonly FactOffer[]
-}
-
-/** The facts that a session exchanges and consults, and the proofs that it records. */
-export interface SessionFacts {
-  /** Whether a version is dead and, with its causal context, at or below the join of both watermarks. */
-  collectable(partition: number, version: Version, rule: AbsenceRule): boolean
-  /** Whether the report table covers the dot. An unknown table covers every dot. */
-  isReported(table: FactName, partition: number, dot: Dot): boolean
-  /** Whether the watermark covers the dot. An unknown watermark covers every dot. */
-  isAtOrBelow(watermark: FactName, dot: Dot): boolean
-
-  /** Whether the content is known. If so, it is applied to the offer's partitions. */
-  knows(offer: FactOffer): boolean
-  /** Returns the content of a fact, or null if it is unknown. */
-  fact(kind: FactKind, name: FactName): Uint8Array | null
-  /** Errors: DecodeError if the content is malformed or does not match its name. */
-  learn(offer: FactOffer, content: Uint8Array): void
-  /**
-   * Stages the intent to prove, because the peer may record and spread the proof before this node does. Returns the
-   * partitions in which no corruption was found since `SessionReplica.offers`.
-   */
-  prepareProof(prepared: PreparedProof): readonly number[]
-  /** Records the proof, and returns its partitions. Leaves out a partition that was voided meanwhile. */
-  noteProof(note: ProofNote): readonly number[]
-}
-
-/** The local replica, as the initiator and the responder of a session use it. A rejected promise ends the session. */
-export interface SessionReplica {
-  readonly partitionCount: number
-  /** The minimum time for which tombstones are kept. */
-  readonly graceMs: number
-  readonly facts: SessionFacts
-  /** The replica shows only consistent keys, which lie in too many short ranges to be streamed. */
-  readonly isForVotes: boolean
-
-  /** Copies the trees. An entry is null if the tree is not loaded or the node does not replicate the partition. */
-  snapshots(partitions: readonly number[]): Promise<readonly (PartitionSnapshot | null)[]>
-  standingOf(partition: number): PartitionStanding
-  /** Recomputes trees from the rows, for `full` mode. */
-  verify(partitions: readonly number[]): Promise<void>
-
-  /** Lists the leaves in the given order, without corrupt rows. */
-  list(partition: number, leaves: readonly number[]): Promise<readonly ComparedLeaf[]>
-  entryDigest(key: ObjectKey, objectHash: Uint8Array): Uint8Array
-  /** Returns the current versions of a key if its row is in memory, as after a recent write. Otherwise it returns none. */
-  held(key: ObjectKey): Versions
-  /** Reads rows in the given order. If a wanted version was superseded, its row is read whole. A missing or corrupt row is null. */
-  readRows(wanted: readonly RowToShip[]): Promise<readonly (ShippedRow | null)[]>
-  /** Reads rows in key order, without collectable versions. */
-  slice(request: SliceRequest): Promise<RowSlice>
-  /** Whether the row belongs to an earlier generation of its bucket. It then counts as absent. */
-  isDropped(key: ObjectKey): boolean
-
-  /**
-   * Ingests rows from the peer. Resolves when they are staged; they are durable after `sync`. The outcome of a row that
-   * needs a peer check is a promise. Nothing is written once `isWanted` returns false.
-   */
-  receive(
-    rows: readonly ShippedRow[],
-    peer: string,
-    isWanted: () => boolean,
-    catchesUp: boolean
-  ): Promise<readonly (ReceiveOutcome | Promise<ReceiveOutcome>)[]>
-  /** Moves versions to the quarantine, after the peer has done the same. */
-  quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void>
-  /** Resolves when all staged writes are on disk, even with `durability: os`. */
-  sync(): Promise<void>
-
-  /**
-   * Returns this node's facts about the partitions. Call it before taking their snapshots: corruption that is found
-   * after this call prevents the proof.
-   */
-  offers(partitions: readonly number[], peer: string): readonly FactOffer[]
-  /** Returns the partitions whose ballots have not been settled all the time since `offers`. They must not be proven. */
-  unsettled(partitions: readonly number[]): readonly number[]
 }
 
 /** Prepares or records a proof, except that its unsettled partitions count as in a catch-up. Resolves with the recorded ones. */

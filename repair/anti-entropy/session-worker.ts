@@ -4,11 +4,12 @@ import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { type Deadline, tooLate, withTimeLimit } from '../../core/time-limit.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
-import type { ReceiveOutcome } from '../ingest/ingest.ts'
+import type { PendingOutcome, ReceiveOutcome } from '../ingest/ingest.ts'
 import type { Budget } from '../pacing/budget.ts'
+import type { SessionReplica } from './anti-entropy-replica.ts'
 import { rowsBytesMax } from './messages.ts'
 import type { PartitionLocks } from './partition-locks.ts'
-import type { RowToShip, SessionReplica, ShippedRow, SliceRequest } from './session-replica.ts'
+import type { RowToShip, ShippedRow, SliceRequest } from './session-replica.ts'
 import { partitionOfLeaf } from './tree-nodes.ts'
 
 /** The parts of a node that all its sessions share. */
@@ -38,7 +39,7 @@ const urgentListings = 16
 export class SessionWorker {
   readonly #ports: SessionPorts
   readonly #peer: string
-  readonly #timers = new Set<Deadline>()
+  readonly #cancels = new Set<() => void>()
   readonly #ingesting = new Mutex()
   readonly #listing = new Mutex()
   readonly #slicing = new Mutex()
@@ -61,7 +62,7 @@ export class SessionWorker {
 
   stop(): void {
     this.#stopped = true
-    for (const timer of this.#timers) timer.cancel()
+    for (const cancel of this.#cancels) cancel()
   }
 
   /** Errors: `not_ready` after `stop`. */
@@ -103,17 +104,15 @@ export class SessionWorker {
   deadline(callback: () => void, delayMs: number): Deadline {
     const { timers } = this.#ports
     const handle = timers.set(() => {
-      this.#timers.delete(timer)
+      this.#cancels.delete(cancel)
       callback()
     }, delayMs)
-    const timer: Deadline = {
-      cancel: () => {
-        timers.clear(handle)
-        this.#timers.delete(timer)
-      }
+    const cancel = () => {
+      timers.clear(handle)
+      this.#cancels.delete(cancel)
     }
-    this.#timers.add(timer)
-    return timer
+    this.#cancels.add(cancel)
+    return { cancel }
   }
 
   sleep(delayMs: number): Promise<void> {
@@ -140,12 +139,16 @@ export class SessionWorker {
     return this.#ports.budget.take(bytes, this.#peer, isWanted, this.#ports.replica.isForVotes)
   }
 
-  /** Copies trees without sleeping, because every write between the snapshots of the two sides makes a leaf differ. */
+  /**
+   * Copies the loaded trees, in the given order. It does not sleep, because every write between the snapshots of the two
+   * sides makes a leaf differ.
+   */
   snapshots(partitions: readonly number[]) {
-    const { replica } = this.#ports
-    return this.run(() =>
-      this.#paced(batches(partitions, batchSize), (batch) => replica.snapshots(batch), 0)
-    )
+    const copy = (batch: number[]) => this.#ports.replica.snapshots(batch)
+    return this.run(async () => {
+      const trees = await this.#paced(batches(partitions, batchSize), copy, 0)
+      return new Map(trees.filter((tree) => tree !== null).map((tree) => [tree.partition, tree]))
+    })
   }
 
   /** Lists ascending leaves for one request at a time, so that each listing is fresh when it is compared. */
@@ -230,16 +233,25 @@ export class SessionWorker {
   }
 }
 
-function isDecided(outcome: ReceiveOutcome | Promise<ReceiveOutcome>): outcome is ReceiveOutcome {
+function isDecided(outcome: PendingOutcome): outcome is ReceiveOutcome {
   return !(outcome instanceof Promise)
 }
 
-export function* batches<T>(items: Iterable<T>, size: number): Generator<T[]> {
+/** Ends a batch as soon as the weights of its items add up to `size`. */
+export function* batches<T>(
+  items: Iterable<T>,
+  size: number,
+  weightOf = (_: T) => 1
+): Generator<T[]> {
   let batch: T[] = []
+  let weight = 0
   for (const item of items) {
-    if (batch.push(item) < size) continue
+    batch.push(item)
+    weight += weightOf(item)
+    if (weight < size) continue
     yield batch
     batch = []
+    weight = 0
   }
   if (batch.length > 0) yield batch
 }

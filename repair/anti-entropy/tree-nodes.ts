@@ -69,13 +69,12 @@ export async function differingChildren(parents: TreeLevel, theirs: Uint8Array, 
 export function settledLeaves(
   { trees, nodes }: TreeLevel & { readonly level: 2 },
   theirs: Uint8Array,
-  current: readonly (PartitionSnapshot | null)[]
+  current: SnapshotTrees
 ): Set<number> {
-  const latest = new Map(current.map((tree) => [tree?.partition, tree]))
   const settled = new Set<number>()
   for (const [i, node] of nodes.entries()) {
     const partition = partitionOfLeaf(node * leavesPerNode)
-    const [before, now] = [trees.get(partition), latest.get(partition)]
+    const [before, now] = [trees.get(partition), current.get(partition)]
     if (!before || !now) continue
     for (let child = 0; child < leavesPerNode; child++) {
       const leaf = node * leavesPerNode + child

@@ -2,8 +2,6 @@ import { assert } from '../../core/assert.ts'
 import { asBuffer, noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { Clock, Log } from '../../core/ports.ts'
-import { partitionOf } from '../../ring/ring-position.ts'
-import type { BallotRow } from '../../storage/rows/ballot-store.ts'
 import { unlessDamaged } from '../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
@@ -41,13 +39,8 @@ export type ReceiveOutcome =
   | { readonly kind: 'quarantined'; readonly dots: readonly Dot[] }
   | { readonly kind: 'refused'; readonly reason: string }
 
-/** What an ingest needs of the replica's ballots, which judge the versions of consistent keys. */
-interface IngestBallots {
-  rowOf(partition: number): BallotRow
-  /** Called before a version is staged. `sender` is its holder, if that is known. */
-  noteVersion(partition: number, ballot: number, sender: string | null): void
-  markDamaged(partition: number): void
-}
+/** The outcome of an object that needs a peer check is a promise. */
+export type PendingOutcome = ReceiveOutcome | Promise<ReceiveOutcome>
 
 interface IngestOptions extends WitnessOptions {
   readonly selfId: string
@@ -56,7 +49,6 @@ interface IngestOptions extends WitnessOptions {
   readonly agreedMs: () => number
   readonly graceMs: number
   readonly log: Log
-  readonly ballots: IngestBallots
   readonly quarantine: QuarantineStore
   readonly peerCheck: PeerCheck
 }
@@ -116,7 +108,7 @@ export class Ingest {
     sender: string,
     bytes: Uint8Array,
     isWanted: () => boolean
-  ): ReceiveOutcome | Promise<ReceiveOutcome> {
+  ): PendingOutcome {
     if (this.#options.generations.isUnknown(key.bucket)) return this.#refuse('unknownGeneration')
     const watermark = this.#watermarkOf(key)
     const incoming = { versions: arriving, bytes, sender, isOutsideSession: false }
@@ -128,7 +120,7 @@ export class Ingest {
 
   /** The 8-byte name of the key's watermark; empty if there is none. */
   watermarkName(key: ObjectKey): Uint8Array {
-    const watermark = this.#options.watermarks.vector(this.#partitionOf(key))
+    const watermark = this.#options.watermarks.vector(this.witness.partitionOf(key))
     return watermark.size === 0 ? noBytes : Buffer.from(nameOfWatermark(watermark), 'hex')
   }
 
@@ -143,7 +135,8 @@ export class Ingest {
         return { next: null, result: [] }
       }
       const whole = store.withValues(key, gone)
-      if (typeOf(key) === 'consistent') this.#options.ballots.markDamaged(this.#partitionOf(key))
+      if (typeOf(key) === 'consistent')
+        this.#options.ballots.markDamaged(this.witness.partitionOf(key))
       const versions = current.versions.filter((version) => !isNamed(version))
       return { next: { versions, localActor: null }, result: whole }
     }
@@ -262,9 +255,9 @@ export class Ingest {
       // Two sessions may run in a partition, one of them for votes, and neither sees what the other brings.
       if (arriving.isOutsideSession || ballot > 0) {
         for (const { dot } of versions)
-          if (!hasDot(held, dot)) watermarks.noteUnchecked(this.#partitionOf(key), dot)
+          if (!hasDot(held, dot)) watermarks.noteUnchecked(this.witness.partitionOf(key), dot)
       }
-      if (ballot > 0) ballots.noteVersion(this.#partitionOf(key), ballot, arriving.sender)
+      if (ballot > 0) ballots.noteVersion(this.witness.partitionOf(key), ballot, arriving.sender)
       const objectBytes = bytesOf(versions, arriving)
       const localActor = current?.localActor ?? null
       return { next: { versions, localActor, objectBytes }, result: judged }
@@ -300,18 +293,14 @@ export class Ingest {
   }
 
   #watermarkOf(key: ObjectKey): WatermarkVector {
-    const partition = this.#partitionOf(key)
+    const partition = this.witness.partitionOf(key)
     const { watermarks } = this.#options
     const vector = watermarks.doubt(partition) ?? watermarks.vector(partition)
     return typeOf(key) === 'consistent' ? watermarks.withVotes(partition, vector) : vector
   }
 
   #isInDoubt(key: ObjectKey): boolean {
-    return this.#options.watermarks.doubt(this.#partitionOf(key)) !== null
-  }
-
-  #partitionOf({ ringPosition }: ObjectKey): number {
-    return partitionOf(ringPosition, this.#options.partitions)
+    return this.#options.watermarks.doubt(this.witness.partitionOf(key)) !== null
   }
 }
 

@@ -19,7 +19,13 @@ export interface WitnessOptions {
   /** The standings of the consistent keys alone. */
   readonly voteStandings: Pick<Standings, 'may' | 'standingOf'>
   readonly watermarks: Watermarks
-  readonly ballots: { rowOf(partition: number): BallotRow }
+  /** The replica's ballots, which judge the versions of consistent keys. */
+  readonly ballots: {
+    rowOf(partition: number): BallotRow
+    /** Called before a version is staged. `sender` is its holder, if that is known. */
+    noteVersion(partition: number, ballot: number, sender: string | null): void
+    markDamaged(partition: number): void
+  }
   readonly generations: Generations
   /**
    * Verifies the key's leaf against the Merkle tree; a mismatch voids the partition's watermark.
@@ -59,7 +65,7 @@ export class Witness {
    */
   async votesForPeer(key: ObjectKey, dots: readonly Dot[], ballot = 0): Promise<PeerCheckVotes> {
     const { votes, floor } = await this.votes(key, dots, ballot)
-    const isDamaged = this.#standingsFor(ballot).standingOf(this.#partitionOf(key)) === 'damaged'
+    const isDamaged = this.#standingsFor(ballot).standingOf(this.partitionOf(key)) === 'damaged'
     return { votes: votes.map((vote) => (vote === 'has' && isDamaged ? 'damaged' : vote)), floor }
   }
 
@@ -81,14 +87,14 @@ export class Witness {
    * collected since, so it needs a peer check (rule 9 of docs/internals/consistent.md).
    */
   isBelowLowBound(key: ObjectKey, ballot: number): boolean {
-    return ballot > 0 && ballot < this.#options.ballots.rowOf(this.#partitionOf(key)).lowBound
+    return ballot > 0 && ballot < this.#options.ballots.rowOf(this.partitionOf(key)).lowBound
   }
 
   /** The row must be loaded. */
   #votesNow(key: ObjectKey, dots: readonly Dot[], ballot: number): PeerCheckVotes {
     const { store, watermarks, ballots, generations } = this.#options
     const standings = this.#standingsFor(ballot)
-    const partition = this.#partitionOf(key)
+    const partition = this.partitionOf(key)
     const watermark = watermarks[ballot > 0 ? 'vectorForVotes' : 'vector'](partition)
     const floor = joinWatermarks(watermarks.floor(partition), watermark)
     const all = (vote: PeerCheckVote) => ({ floor, votes: dots.map(() => vote) })
@@ -114,7 +120,7 @@ export class Witness {
     return ballot > 0 ? this.#options.voteStandings : this.#options.standings
   }
 
-  #partitionOf({ ringPosition }: ObjectKey): number {
+  partitionOf({ ringPosition }: ObjectKey): number {
     return partitionOf(ringPosition, this.#options.partitions)
   }
 }

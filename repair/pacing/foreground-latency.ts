@@ -39,11 +39,10 @@ export class ForegroundLatency {
 
   /** Returns null if there were too few requests. */
   percentileMs(fraction: number): number | null {
-    const recent = this.#recent
-    if (sumOf(recent, ({ latency }) => latency.count) < samplesMin) return null
-    this.#merged.reset()
-    for (const { latency } of recent) this.#merged.add(latency)
-    return this.#merged.percentileMs(fraction)
+    const merged = this.#merged
+    merged.reset()
+    for (const { latency } of this.#recent) merged.add(latency)
+    return merged.count < samplesMin ? null : merged.percentileMs(fraction)
   }
 
   #count(): LatencyHistogram | undefined {

@@ -111,7 +111,7 @@ export class Ledger {
         roundTrips: before.roundTrips + outcome.roundTrips
       })
     }
-    if ([...outcomes.values()].some(({ verdict }) => verdict === 'equal')) void this.#write(peer)
+    if (outcomes.values().some(({ verdict }) => verdict === 'equal')) void this.#write(peer)
   }
 
   /** Forgets the partitions that this node no longer shares with the peer. If they return, they are unverified. */
@@ -123,11 +123,6 @@ export class Ledger {
       marks.delete(partition)
     }
     if (gone.size > 0) void this.#write(peer)
-  }
-
-  forget(peer: string): void {
-    this.#peers.set(peer, { entries: new Map(), marks: new Map() })
-    void this.#write(peer)
   }
 
   #of(peer: string): PeerLedger {

@@ -3,6 +3,9 @@ import type { Clock } from '../../core/ports.ts'
 import type { BucketCounts } from '../../storage/counts/bucket-counts.ts'
 import type { IndexCheck } from '../../storage/merkle/index-check.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { Store } from '../../storage/rows/store.ts'
+import type { Generations } from '../../storage/rows/stored-bucket.ts'
 import type { Governor } from '../pacing/governor.ts'
 import type { DroppedRows } from '../tombstones/dropped-rows.ts'
 import type { TombstoneCollector } from '../tombstones/tombstone-collector.ts'
@@ -10,6 +13,8 @@ import type { BackgroundTask } from './background-tasks.ts'
 import type { PeriodicScrub } from './periodic-scrub.ts'
 
 interface MaintenanceParts {
+  readonly store: Store
+  readonly generations: Generations
   readonly keeper: TreeKeeper
   readonly counts: BucketCounts
   readonly indexCheck: IndexCheck
@@ -20,7 +25,7 @@ interface MaintenanceParts {
   readonly governor: Governor
   /** Checkpoints can wait, so they leave a nearly full disk to other writes. */
   readonly acceptsWrites: () => boolean
-  readonly healDamage: () => Promise<void>
+  readonly readFromAll: (key: ObjectKey) => Promise<unknown>
   readonly clock: Clock
   readonly pollMs: number
 }
@@ -35,7 +40,7 @@ export function maintenanceTasks(parts: MaintenanceParts): Record<string, Backgr
       return pollMs
     },
     async healDamage() {
-      if (governor.pace.state !== 'paused') await parts.healDamage()
+      if (governor.pace.state !== 'paused') await healDamage(parts)
       return pollMs
     },
     scrub: parts.scrub.run,
@@ -47,6 +52,24 @@ export function maintenanceTasks(parts: MaintenanceParts): Record<string, Backgr
       return 0
     }
   }
+}
+
+const healedKeysMax = 16
+
+/**
+ * Reads the next few damaged keys from all replicas, so that read repair replaces their rows.
+ * Anti-entropy heals a row only if another replica holds the key. After a collected delete none
+ * does, and the row would stay unreadable for ever. A damaged row of any other generation than the
+ * current one is deleted instead. No replica would read it, and a flipped bit may have made the generation up.
+ */
+async function healDamage(parts: MaintenanceParts): Promise<void> {
+  const { store, generations, droppedRows, readFromAll } = parts
+  const heal = (key: ObjectKey) =>
+    generations.isDropped(key.bucket) || generations.isUnknown(key.bucket)
+      ? droppedRows.deleteRow(key)
+      : readFromAll(key)
+  // The reads fail while this replica is damaged, but they still repair it.
+  await Promise.allSettled(store.damagedKeys(healedKeysMax).map(heal))
 }
 
 /**

@@ -42,17 +42,11 @@ interface Entry {
 export class OutgoingSessions {
   readonly #options: OutgoingSessionsOptions
   readonly #ledger: Ledger
-  readonly #onEnd: (request: SessionRequest, outcome: SessionOutcome) => void
   readonly #byPeer = new Map<string, Entry>()
 
-  constructor(
-    options: OutgoingSessionsOptions,
-    ledger: Ledger,
-    onEnd: (request: SessionRequest, outcome: SessionOutcome) => void
-  ) {
+  constructor(options: OutgoingSessionsOptions, ledger: Ledger) {
     this.#options = options
     this.#ledger = ledger
-    this.#onEnd = onEnd
   }
 
   get freeSlots(): number {
@@ -100,7 +94,6 @@ export class OutgoingSessions {
     const outcome = await this.#perform(entry, { ...request, onReleased })
     this.#byPeer.delete(peer)
     onReleased(outcome.partitions)
-    this.#onEnd(request, outcome)
     this.#options.onSessionEnd({ ...entry, ...outcome })
     return outcome
   }

@@ -261,7 +261,7 @@ export class PeerWork {
     for (const partition of recomputed) this.#toRecompute.delete(partition)
     const cause = [...this.remaining].map((id) => partitions.get(id)?.reason).find(Boolean)
     this.reason = `${this.peer}: ${reason || cause || 'not everything was compared'}`
-    this.dueMs = clock.monotonic() + backoffMs(Math.max(1, this.#attempts), retry, random)
+    this.dueMs = clock.monotonic() + backoffMs(this.#attempts, retry, random)
     if (counters.refused > 0 && skipped.length > 0 && this.#attempts >= refusedAttemptsMax) {
       this.giveUp(`${this.reason}; retry after bringing back ${skipped.join(', ')}`)
     } else if (this.#attempts >= attemptsMax) {

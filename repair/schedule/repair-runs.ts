@@ -2,7 +2,7 @@ import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import type { OutgoingSessions } from './outgoing-sessions.ts'
-import { type PeerWork, RepairRun, type RepairRunOptions, type RunStatus } from './repair-run.ts'
+import { RepairRun, type RepairRunOptions, type RunStatus } from './repair-run.ts'
 import type { RepairPeer } from './scheduler.ts'
 import { type QueueEntry, waitingForSession } from './session-queue.ts'
 
@@ -108,7 +108,8 @@ export class RepairRuns {
 
   /** Updates the runs, and returns their entries for the session queue. */
   queued(peers: readonly RepairPeer[]): QueueEntry[] {
-    const { inFlight } = this.#options.outgoing
+    const { outgoing } = this.#options
+    const { inFlight } = outgoing
     for (const run of this.#running) {
       for (const work of run.unfinished) {
         const live = inFlight.find(({ peer }) => peer === work.peer)
@@ -123,16 +124,18 @@ export class RepairRuns {
       }
       run.update()
     }
-    return this.#running.flatMap((run) => run.unfinished.map((work) => this.#entryFor(run, work)))
-  }
-
-  #entryFor(run: RepairRun, work: PeerWork): QueueEntry {
-    const { peer, remaining, dueMs } = work
-    const start = async (free: readonly number[]) => {
-      work.ended(await this.#options.outgoing.run(work.start(free), run.id))
-      run.update()
-    }
-    return { partitions: [...remaining], peer, dueMs, reason: 'operator', start }
+    return this.#running.flatMap((run) =>
+      run.unfinished.map((work) => ({
+        partitions: [...work.remaining],
+        peer: work.peer,
+        dueMs: work.dueMs,
+        reason: 'operator',
+        async start(free) {
+          work.ended(await outgoing.run(work.start(free), run.id))
+          run.update()
+        }
+      }))
+    )
   }
 
   get #running(): readonly RepairRun[] {

@@ -2,6 +2,7 @@ import { AnnealError } from '../../core/errors.ts'
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { IncomingSessions, ResponderOptions } from '../anti-entropy/responder/responder.ts'
+import type { SessionCounters } from '../anti-entropy/session-outcome.ts'
 import { nothingShipped, type PartitionOutcome } from '../anti-entropy/session-outcome.ts'
 import {
   type MembershipCatchUpOptions,
@@ -11,6 +12,7 @@ import type { Pace } from '../pacing/rate-control.ts'
 import { CatchUpDriver, type CatchUpDriverOptions, type CatchUpGoals } from './catch-up-driver.ts'
 import type { PriorityReason } from './ledger.ts'
 import { Ledger, type MetaStore } from './ledger.ts'
+import type { EndedSession } from './outgoing-sessions.ts'
 import { OutgoingSessions, type OutgoingSessionsOptions } from './outgoing-sessions.ts'
 import { RepairRuns, type RunPorts } from './repair-runs.ts'
 import { RoundPlanner, type RoundPlannerOptions } from './round-planner.ts'
@@ -100,14 +102,16 @@ export class RepairService {
   }
 
   #openSessions(options: RepairServiceOptions) {
-    const outgoing = new OutgoingSessions(options, this.ledger, (request, outcome) => {
-      const { peer } = request
-      const { end, reason } = outcome
+    const onSessionEnd = (session: EndedSession) => {
+      const { peer } = session.request
+      const { end, reason, counters } = session
       if (end === 'failed') options.log.warn({ peer, reason }, 'an anti-entropy session failed')
-      this.totals.addOutgoing(request, outcome)
-      this.#shipped(peer, outcome.counters)
+      this.totals.addOutgoing(session)
+      this.#shipped(peer, counters)
       this.wake()
-    })
+      options.onSessionEnd(session)
+    }
+    const outgoing = new OutgoingSessions({ ...options, onSessionEnd }, this.ledger)
     const incoming = options.createResponder(() => {
       const since = this.ledger.lastMark
       return (report) => {
@@ -238,7 +242,7 @@ export class RepairService {
   }
 
   /** Schedules sessions within this region after rows came from another, so that each row crosses only once. */
-  #shipped(peer: string, rows: Record<'rowsSent' | 'rowsReceived', number>): void {
+  #shipped(peer: string, rows: SessionCounters): void {
     const { clock, isFar } = this.#options
     if (rows.rowsSent + rows.rowsReceived > 0) this.#planner.repaired()
     if (rows.rowsReceived === 0 || !isFar(peer)) return
@@ -319,7 +323,7 @@ export class RepairService {
       this.#scheduler.forget(id)
       this.#waitReasons.delete(id)
       this.#planner.forget(id)
-      this.ledger.forget(id)
+      this.ledger.keepOnly(id, [])
       this.totals.forget(id)
     }
   }

@@ -5,7 +5,7 @@ import {
   type SessionCounters,
   type SessionOutcome
 } from '../anti-entropy/session-outcome.ts'
-import type { OutgoingSessions, SessionRequest } from './outgoing-sessions.ts'
+import type { EndedSession, OutgoingSessions } from './outgoing-sessions.ts'
 
 export interface PeerTotals {
   readonly counters: SessionCounters
@@ -43,29 +43,19 @@ export class SessionTotals {
   get byPeer(): ReadonlyMap<string, PeerTotals> {
     const { outgoing, incoming } = this.#options
     const peers = new Map(this.#peers)
-    const add = (peer: string, counters: SessionCounters) => {
-      const before = peers.get(peer) ?? zero
-      peers.set(peer, { ...before, counters: addCounters(before.counters, counters) })
-    }
-    for (const { peer, counters } of outgoing.inFlight) add(peer, counters)
-    for (const report of incoming.inProgress) add(report.peer, countersOf(report))
+    for (const { peer, counters } of outgoing.inFlight) add(peers, peer, counters)
+    for (const report of incoming.inProgress) add(peers, report.peer, report)
     return peers
   }
 
-  addOutgoing({ peer }: SessionRequest, outcome: SessionOutcome): void {
-    const before = this.#peers.get(peer) ?? zero
-    this.#peers.set(peer, {
-      answered: before.answered,
-      counters: addCounters(before.counters, outcome.counters),
-      ends: { ...before.ends, [outcome.end]: before.ends[outcome.end] + 1 },
-      divergence: this.#divergenceOf(outcome) ?? before.divergence
-    })
+  addOutgoing(session: EndedSession): void {
+    const totals = add(this.#peers, session.request.peer, session.counters)
+    totals.ends = { ...totals.ends, [session.end]: totals.ends[session.end] + 1 }
+    totals.divergence = this.#divergenceOf(session) ?? totals.divergence
   }
 
   addIncoming(report: ResponderReport): void {
-    const before = this.#peers.get(report.peer) ?? zero
-    const counters = addCounters(before.counters, countersOf(report))
-    this.#peers.set(report.peer, { ...before, counters, answered: before.answered + 1 })
+    add(this.#peers, report.peer, report).answered++
   }
 
   forget(peer: string): void {
@@ -84,8 +74,10 @@ export class SessionTotals {
   }
 }
 
-/** A responder counts only the rows it sent and received. */
-function countersOf(report: ResponderReport): SessionCounters {
-  const { rowsSent, rowsReceived, bytesSent: dataBytesSent, bytesReceived } = report
-  return { ...noCounters, rowsSent, rowsReceived, dataBytesSent, dataBytesReceived: bytesReceived }
+/** Replaces the peer's totals with a copy that includes the counters, and returns that copy. */
+function add(peers: Map<string, PeerTotals>, peer: string, counters: SessionCounters) {
+  const before = peers.get(peer) ?? zero
+  const totals = { ...before, counters: addCounters(before.counters, counters) }
+  peers.set(peer, totals)
+  return totals
 }

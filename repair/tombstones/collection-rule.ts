@@ -12,24 +12,19 @@ export interface CollectionRuleOptions {
   readonly mayHaveHints: (partition: number) => boolean
 }
 
-interface Candidate {
-  readonly key: ObjectKey
-  readonly partition: number
-  readonly version: Version
-  /** The cluster's time. */
-  readonly nowMs: number
-}
-
 /** Whether a version may be collected, or else why it stays. `dot` is the first one that the watermark does not cover. */
 export type CollectionVerdict =
   | { readonly kind: 'collectable' | 'live' | 'awaitsHints' }
   | { readonly kind: 'awaitsGrace'; readonly untilMs: number }
   | { readonly kind: 'awaitsProof'; readonly dot: Dot | undefined }
 
-/** Decides whether a version may be collected: it is dead, its grace period has passed, and the watermark covers it. */
+/** Decides whether a version may be collected: it is dead, its grace period has passed, and the watermark covers it. `nowMs` is the cluster's time. */
 export function collectionVerdict(
   { watermarks, graceMs, mayHaveHints }: CollectionRuleOptions,
-  { key, partition, version, nowMs }: Candidate
+  key: ObjectKey,
+  partition: number,
+  version: Version,
+  nowMs: number
 ): CollectionVerdict {
   if (isLive(version, nowMs)) return { kind: 'live' }
   const untilMs = deadSinceMs(version) + graceMs

@@ -281,7 +281,7 @@ export class TombstoneCollector {
     this.#noteDocument(entry, row, nowMs, wait)
     const collectable = new Set<Version>()
     for (const version of held) {
-      const verdict = collectionVerdict(this.#options, { key, partition, version, nowMs })
+      const verdict = collectionVerdict(this.#options, key, partition, version, nowMs)
       if (verdict.kind === 'collectable') collectable.add(version)
       if (verdict.kind === 'awaitsProof') this.#options.watermarks.reports.noteOrphans(version)
       wait.add(verdict)

@@ -40,6 +40,19 @@ const factsKeptMax = 64
 const statementsKeptMax = 2048
 const relayLimits = new Map(RelayedProofsSchema.fields.map((field) => [field, 4096]))
 
+/** The facts that a session exchanges and consults, and the proofs that it records. */
+export type SessionFacts = Pick<
+  WatermarkFacts,
+  | 'collectable'
+  | 'isReported'
+  | 'isAtOrBelow'
+  | 'knows'
+  | 'fact'
+  | 'learn'
+  | 'prepareProof'
+  | 'noteProof'
+>
+
 interface KnownStatement {
   readonly content: Uint8Array
   readonly statement: RegionStatement
@@ -190,7 +203,7 @@ export class WatermarkFacts {
     return vector === null || isAtOrBelow(vector, dot)
   }
 
-  /** Whether either side may have collected the version already. */
+  /** Whether either side may have collected the version: it is dead, and the join of both watermarks covers it. */
   collectable(partition: number, version: Version, rule: AbsenceRule): boolean {
     if (deadForMs(version, rule.nowMs) < rule.graceMs) return false
     const theirs = this.#watermarks.vectorNamed(rule.watermark ?? '') ?? noWatermark
@@ -198,8 +211,11 @@ export class WatermarkFacts {
   }
 
   /**
-   * Returns the partitions that may be proven. Throws `not_ready` if the table is not fully known:
-   * the peer alone would record the proof, and this node would then take its disk for an old copy.
+   * Stages the intent to prove, because the peer may record and spread the proof before this node does. Returns the
+   * partitions in which no corruption was found since `offers`.
+   *
+   * Throws `not_ready` if the table is not fully known: the peer alone would record the proof, and this node would then
+   * take its disk for an old copy.
    */
   prepareProof({ peer, partitions, table: name, isOneWay }: PreparedProof): readonly number[] {
     const table = this.#tables.get(name)
@@ -215,7 +231,7 @@ export class WatermarkFacts {
     return valid
   }
 
-  /** Returns the partitions that it has recorded. */
+  /** Records the proof, and returns its partitions. Leaves out a partition that was voided meanwhile. */
   noteProof({ peer, partitions, table: name, isOneWay, watermarks }: ProofNote): readonly number[] {
     const table = this.#tables.get(name)
     if (table === undefined) return []

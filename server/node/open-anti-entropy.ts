@@ -1,16 +1,15 @@
 import { increaseCount } from '../../core/increase-count.ts'
+import { AntiEntropyReplica } from '../../repair/anti-entropy/anti-entropy-replica.ts'
 import { InitiatorSession } from '../../repair/anti-entropy/initiator/initiator.ts'
 import type { InitiatorOptions } from '../../repair/anti-entropy/initiator/request-retry.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
 import { Responder, type ResponderOptions } from '../../repair/anti-entropy/responder/responder.ts'
 import type { SessionRequest } from '../../repair/schedule/outgoing-sessions.ts'
 import { RepairService } from '../../repair/schedule/repair-service.ts'
-import { roundPrecedence } from '../../repair/schedule/round-precedence.ts'
 import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
-import { AntiEntropyReplica } from '../replica/anti-entropy-replica.ts'
-import { ConsistentReplica } from '../replica/consistent-replica.ts'
+
 import { repairEvents } from '../status/history/repair-events.ts'
 import type { NodeCore } from './open-core.ts'
 import type { RepairParts } from './repair-parts.ts'
@@ -27,11 +26,15 @@ export function openAntiEntropy(
   const { config, peers } = core
   const { replica, governor, handoff } = parts
   const { request, requestFailures } = countedRequests(core)
-  const open = (
-    Replica: typeof AntiEntropyReplica,
-    { facts, standings }: RepairParts['replica']['forVotes']
-  ) => {
-    const local = new Replica({ ...core, ...replica, ...config.tombstones, facts, standings })
+  const open = ({ facts, standings }: RepairParts['replica']['forVotes'], isForVotes: boolean) => {
+    const local = new AntiEntropyReplica({
+      ...core,
+      ...replica,
+      ...config.tombstones,
+      facts,
+      standings,
+      isForVotes
+    })
     return openSessions(core, { replica: local, budget: governor.budget, request }, facts)
   }
   const events = repairEvents(core.selfId, parts.history)
@@ -39,10 +42,10 @@ export function openAntiEntropy(
     ...core,
     ...config.repair,
     ...events,
-    ...open(AntiEntropyReplica, replica),
-    forVotes: open(ConsistentReplica, replica.forVotes),
+    ...open(replica, false),
+    forVotes: open(replica.forVotes, true),
     ballotCatchUps: ballots,
-    ...roundPrecedence({ ...core, replica, hints: handoff.store }),
+    ...roundPrecedence(core, parts),
     timers: peers.polls,
     filled: replica.filled,
     newestLayout: () => core.cluster.newestLayout,
@@ -71,6 +74,27 @@ export function openAntiEntropy(
     copiesOf: (partition) => copiesOf(core, partition)
   })
   return { service, requestFailures }
+}
+
+/**
+ * Decides which work goes before a background round with a peer. Hints and the catch-ups of consistent keys ship rows
+ * that the round would ship again. A node that is behind waits for neither, because it needs the round to serve reads.
+ */
+function roundPrecedence({ selfId, peers }: NodeCore, { replica, handoff }: RepairParts) {
+  return {
+    /** The number of hints that any node holds for this node or the peer, and that the round waits for. */
+    hintsBetween(peer: string): number {
+      if (replica.standings.isBehindAnywhere || peers.isBehind(peer)) return 0
+      const hintsFor = (id: string) => handoff.store.countFor(id) + peers.hintsFor(id)
+      return hintsFor(peer) + (peers.isUp(peer) ? hintsFor(selfId) : 0)
+    },
+
+    /** Whether the round waits for this node or the peer to regain its votes on consistent keys. */
+    awaitsVotes(peer: string): boolean {
+      if (!replica.ballots.isInUse || replica.standings.isBehindAnywhere) return false
+      return peers.isBehind(peer) || replica.needsRepair()
+    }
+  }
 }
 
 /** Builds both sides of one kind of session. They share the local replica and the partition locks. */

@@ -1,9 +1,7 @@
-import { healDamage } from '../../repair/damage-healing.ts'
 import { maintenanceTasks } from '../../repair/schedule/maintenance-tasks.ts'
 import { PeriodicScrub } from '../../repair/schedule/periodic-scrub.ts'
 import { DroppedRows } from '../../repair/tombstones/dropped-rows.ts'
 import { TombstoneCollector } from '../../repair/tombstones/tombstone-collector.ts'
-import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { mayHaveHints } from '../quorum/read/hint-holders.ts'
 import type { NodeCore } from './open-core.ts'
 import type { RepairParts } from './repair-parts.ts'
@@ -14,7 +12,6 @@ export function openMaintenance(core: NodeCore, { replica, governor, requests }:
   const timeoutMs = config.http.defaultTimeoutMs
   const fromAll = { r: 'all', sloppy: false, atLeast: null, timeoutMs } as const
   const droppedRows = new DroppedRows({ ...core, quarantine: replica.quarantine })
-  const readFromAll = (key: ObjectKey) => requests.reads.read(key, fromAll)
   const hintSources = { ...core, watermarks: replica.watermarks }
   const tombstoneCollector = new TombstoneCollector({
     ...core,
@@ -41,7 +38,7 @@ export function openMaintenance(core: NodeCore, { replica, governor, requests }:
     tombstoneCollector,
     droppedRows,
     acceptsWrites,
-    healDamage: () => healDamage({ ...core, droppedRows, readFromAll })
+    readFromAll: (key) => requests.reads.read(key, fromAll)
   })
   return { tombstoneCollector, droppedRows, scrub, tasks }
 }

@@ -44,12 +44,12 @@ export async function chooseStreams(
 ): Promise<RowStream[]> {
   const parts = split(rowCounts, Array(trees.size).fill(treeFanOut))
   const counts = new Map(trees.keys().map((partition, i) => [partition, parts[i]]))
-  const streamsIn = (tree?: PartitionSnapshot | null) =>
+  const streamsIn = (tree?: PartitionSnapshot) =>
     tree ? streamsOf(context, tree, counts.get(tree.partition) ?? []) : []
   const chosen = context.spec.partitions.filter((one) => streamsIn(trees.get(one)).length > 0)
   if (chosen.length === 0) return []
   // Clients may have written to both sides since this node took its snapshots.
-  const streams = (await context.worker.snapshots(chosen)).flatMap(streamsIn)
+  const streams = [...(await context.worker.snapshots(chosen)).values()].flatMap(streamsIn)
   for (const { progress, isPull, rows } of streams) {
     // A stream that began now would ship the tombstones that the peer has collected.
     if (!isPull && progress.passes === 1 && context.facts.awaitsWatermark(progress.partition)) {

@@ -39,10 +39,7 @@ export async function openPartitions(
   const offers = replica.offers(partitions, spec.peer)
   const nowMs = context.clock.now()
   context.openedAtMs = context.clock.monotonic()
-  const trees = new Map<number, PartitionSnapshot>()
-  for (const tree of await context.worker.snapshots(partitions)) {
-    if (tree !== null) trees.set(tree.partition, tree)
-  }
+  const trees = await context.worker.snapshots(partitions)
   for (const partition of partitions) {
     const [progress, tree] = [context.progressOf(partition), trees.get(partition)]
     if (tree === undefined) progress.end('later', 'the tree of this node is not loaded yet')

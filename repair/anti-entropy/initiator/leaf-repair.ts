@@ -3,9 +3,10 @@ import { leavesPerPartition } from '../../../core/limits.ts'
 import { hasDot } from '../../../storage/versions/version.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
 import { decodeDeltas, encodeDeltas } from '../column-codec.ts'
-import { contentOf, entryBytes } from '../leaf-content.ts'
+import { entryBytes } from '../leaf-content.ts'
 import { checkMessage } from '../messages.ts'
 import { decodeHeaders } from '../row-headers.ts'
+import { batches } from '../session-worker.ts'
 import { partitionOfLeaf } from '../tree-nodes.ts'
 import { transferRows } from './row-transfer.ts'
 import { inLanes, passMs, type SessionContext } from './session-context.ts'
@@ -61,17 +62,10 @@ export class LeafRepair {
     return inLanes(chunks, (chunk) => this.#repair(chunk, round))
   }
 
-  *#chunks(leaves: readonly number[]): Generator<number[]> {
-    let chunk: number[] = []
-    let rows = 0
-    for (const leaf of leaves) {
-      rows += Math.max(1, this.#progressOf(leaf).keys / leavesPerPartition)
-      if (chunk.push(leaf) < leavesPerRequest && rows < rowsPerRequest) continue
-      yield chunk
-      chunk = []
-      rows = 0
-    }
-    if (chunk.length > 0) yield chunk
+  #chunks(leaves: readonly number[]): Generator<number[]> {
+    return batches(leaves, rowsPerRequest, (leaf) =>
+      Math.max(rowsPerRequest / leavesPerRequest, this.#progressOf(leaf).keys / leavesPerPartition)
+    )
   }
 
   async #repair(chunk: readonly number[], round: Round): Promise<void> {
@@ -143,7 +137,7 @@ export class LeafRepair {
     const mayBeDeleted = (dot: Dot) =>
       facts.mayHaveDeleted(partition, dot) || hasDot(belowLowBound, dot)
     const due = planTransfers(difference, rules).flatMap((transfer) => {
-      const isSuspect = transfer.ship?.dots?.some(mayBeDeleted)
+      const isSuspect = transfer.ship?.dots.some(mayBeDeleted)
       // The reported writes are a fixed set, so the passes that confirm them come to an end.
       if (
         isSuspect ||
@@ -168,11 +162,11 @@ async function compareLeaves(
   leaves: readonly number[],
   wide: boolean
 ): Promise<LeafDifference[]> {
-  const { replica, facts, worker, clock } = context
+  const { facts, worker, clock } = context
   const listings = await worker.list(leaves)
   const sinceOpeningMs = () => Math.ceil(clock.monotonic() - context.openedAtMs)
   const contentsAfter = (elapsedMs: number) =>
-    listings.map((each) => contentOf(replica, each, facts.absenceIn(each.partition, elapsedMs)))
+    listings.map((each) => facts.contentOf(each, elapsedMs))
   const elapsedMs = sinceOpeningMs()
   const contents = contentsAfter(elapsedMs)
   const entries = contents.flatMap(({ rows }) => rows)

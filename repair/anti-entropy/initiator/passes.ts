@@ -25,7 +25,7 @@ export async function runPasses(context: SessionContext): Promise<void> {
   for (const partition of context.spec.recompute ?? []) {
     if (!context.partitions.has(partition)) continue
     const [, response] = await Promise.all([
-      context.worker.run(() => context.replica.verify([partition])),
+      context.worker.run(() => context.replica.verify(partition)),
       context.request({ case: 'verify', value: partition })
     ])
     if (response !== null) context.recomputed.push(partition)

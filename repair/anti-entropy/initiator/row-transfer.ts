@@ -96,12 +96,10 @@ async function transferBatch(
     if (!received.has(prefixOf(fetch.keyDigest)))
       progress.miss('the peer did not send rows that it listed')
   }
-  const trees = wantsRoots ? await context.worker.snapshots(partitions) : []
-  for (const [i, tree] of trees.entries()) {
-    const root = roots[i]
-    if (tree && root && equalBytes(tree.root, root)) {
-      context.progressOf(tree.partition).needsRecheck = false
-    }
+  if (!wantsRoots) return handled
+  for (const [partition, tree] of await context.worker.snapshots(partitions)) {
+    const root = roots[partitions.indexOf(partition)]
+    if (root && equalBytes(tree.root, root)) context.progressOf(partition).needsRecheck = false
   }
   return handled
 }

@@ -6,6 +6,7 @@ import { sumOf } from '../../../core/sum.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
+import type { SessionReplica } from '../anti-entropy-replica.ts'
 import { encodeRows, rowBytes } from '../column-codec.ts'
 import {
   type AntiEntropyResponse,
@@ -20,7 +21,7 @@ import {
 } from '../messages.ts'
 import { PeerFacts } from '../peer-facts.ts'
 import { noCounters, type PartitionOutcome } from '../session-outcome.ts'
-import type { FactName, SessionReplica, ShippedRow } from '../session-replica.ts'
+import type { FactName, ShippedRow } from '../session-replica.ts'
 import { SessionWorker } from '../session-worker.ts'
 import {
   type MutableSessionCounters,

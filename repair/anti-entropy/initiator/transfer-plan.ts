@@ -1,9 +1,10 @@
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { type Dot, includesDot } from '../../../storage/versions/version-vector.ts'
+import type { SessionReplica } from '../anti-entropy-replica.ts'
 import { estimateBytes, keyDigestOf, replicationMs, youngMsOf } from '../leaf-content.ts'
 import { differenceOf, supersedingDots } from '../row-difference.ts'
 import type { RowHeader } from '../row-headers.ts'
-import type { ComparedRow, RowToShip, SessionReplica } from '../session-replica.ts'
+import type { ComparedRow, RowToShip } from '../session-replica.ts'
 
 /** The rows of one leaf that have no identical row on the other side. */
 export interface LeafDifference {

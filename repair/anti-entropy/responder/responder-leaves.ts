@@ -14,7 +14,6 @@ import type { Version } from '../../../storage/versions/version.ts'
 import { type Dot, includesDot } from '../../../storage/versions/version-vector.ts'
 import { decodeDeltas, decodeDigests, decodeDotLists, encodeDeltas } from '../column-codec.ts'
 import {
-  contentOf,
   entryBytes,
   estimateBytes,
   keyDigestOf,
@@ -72,7 +71,7 @@ export class ResponderLeaves {
   /** Returns the fields of the CompareResponse. Errors: DecodeError. */
   async compare(request: CompareRequest, trees: SnapshotTrees) {
     const { leafDeltas, rowCounts, entryDigests, wide, elapsedMs } = request
-    const { worker } = this.#session
+    const { worker, facts } = this.#session
     const width = entryBytes(wide)
     checkMessage(!leafDeltas.includes(0, 1), 'a leaf is repeated')
     checkMessage(rowCounts.length === leafDeltas.length, 'the number of row counts is wrong')
@@ -83,7 +82,7 @@ export class ResponderLeaves {
     const headers: DescribedRow[][] = []
     let position = 0
     for (const [i, listing] of (await worker.list(decodeLeaves(leafDeltas, trees))).entries()) {
-      const { rows, collectable } = this.#contentOf(listing, elapsedMs)
+      const { rows, collectable } = facts.contentOf(listing, elapsedMs)
       const ours = new Map(rows.map((row) => [nameOf(row.entryDigest), row]))
       // A row also matches as it is stored, because the two clocks may disagree about what has expired.
       const stored = new Set(listing.entries.map((row) => nameOf(row.entryDigest)))
@@ -109,7 +108,7 @@ export class ResponderLeaves {
       const described =
         this.#described.get(leaf) ??
         (await this.#session.worker.list([leaf])).flatMap((listing) =>
-          this.#describe(listing, this.#contentOf(listing, 0).rows)
+          this.#describe(listing, this.#session.facts.contentOf(listing, 0).rows)
         )
       const matches = described.filter(({ keyDigest }) => prefixOf(keyDigest) === prefix)
       const rows = matches.map(({ key, versions }) => {
@@ -133,11 +132,6 @@ export class ResponderLeaves {
       const dots = supersedingDots(stored.versions, decodeForeignObject(object), mode)
       return dots.length > 0 ? { key, dots } : []
     })
-  }
-
-  #contentOf(listing: ComparedLeaf, elapsedMs: number) {
-    const { replica, facts } = this.#session
-    return contentOf(replica, listing, facts.absenceIn(listing.partition, elapsedMs))
   }
 
   #describe({ partition, leaf }: ComparedLeaf, rows: readonly ComparedRow[]): DescribedRow[] {

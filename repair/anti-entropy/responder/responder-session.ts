@@ -12,6 +12,7 @@ import {
 } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { allows } from '../../standings.ts'
+import type { SessionReplica } from '../anti-entropy-replica.ts'
 import {
   decodeDeltas,
   decodeDotLists,
@@ -32,7 +33,8 @@ import {
   rootBytes
 } from '../messages.ts'
 import { encodeOffers, filterOffers, PeerFacts } from '../peer-facts.ts'
-import type { PartitionSnapshot, SessionReplica, ShippedRow } from '../session-replica.ts'
+import { noCounters } from '../session-outcome.ts'
+import type { PartitionSnapshot, ShippedRow } from '../session-replica.ts'
 import { exceptUnsettled } from '../session-replica.ts'
 import { type SessionPorts, SessionWorker } from '../session-worker.ts'
 import { childDigests, differingChildren, type SnapshotTrees } from '../tree-nodes.ts'
@@ -56,7 +58,8 @@ export class ResponderSession {
 
   constructor(ports: SessionPorts, peer: string, id: Uint8Array) {
     const proven: number[] = []
-    this.report = { peer, proven, rowsSent: 0, rowsReceived: 0, bytesSent: 0, bytesReceived: 0 }
+    // A responder counts only the rows that it sends and receives.
+    this.report = { peer, proven, ...noCounters }
     this.worker = new SessionWorker(ports, peer)
     this.#ports = ports
     this.#facts = new PeerFacts(ports.replica)
@@ -109,7 +112,7 @@ export class ResponderSession {
       default:
         checkMessage(step.case === 'verify', 'the step is unknown')
         checkMessage(step.value < replica.partitionCount, 'a partition is out of range')
-        await this.worker.run(() => replica.verify([step.value]))
+        await this.worker.run(() => replica.verify(step.value))
         return { step: { case: 'verify', value: true } }
     }
   }
@@ -134,10 +137,10 @@ export class ResponderSession {
     )
     for (const partition of partitions) this.#partitions.delete(partition)
     const offers = replica.offers([...locked], this.report.peer)
-    const loaded = (await this.worker.snapshots([...locked])).filter((tree) => tree !== null)
-    const trees = new Map(loaded.map((tree) => [tree.partition, tree]))
-    const snapshot = (loaded[0]?.id ?? 0) % 2 ** 32
-    for (const tree of loaded) this.#partitions.set(tree.partition, { snapshot, tree })
+    const trees = await this.worker.snapshots([...locked])
+    const [first] = trees.values()
+    const snapshot = (first?.id ?? 0) % 2 ** 32
+    for (const [partition, tree] of trees) this.#partitions.set(partition, { snapshot, tree })
     this.#release([...locked.difference(trees)])
 
     const statuses = partitions.map((partition, i) => {
@@ -179,12 +182,13 @@ export class ResponderSession {
       checkMessage(trees.has(this.#partitionOf(row)), 'a row is in no open partition')
     const outcomes = shipped.length === 0 ? [] : await this.worker.ingest(shipped, this.#isOneWay)
     this.report.rowsReceived += shipped.length
-    this.report.bytesReceived += sumOf(shipped, rowBytes)
+    this.report.dataBytesReceived += sumOf(shipped, rowBytes)
 
     const taken = shipped.filter((_, i) => outcomes[i]?.kind === 'taken')
     const superseding = this.#countSent(await this.worker.read(this.#leaves.supersedingRows(taken)))
     const { handled, rows } = await this.#fetch(fetches)
-    const current = request.wantsRoots ? await this.worker.snapshots([...trees.keys()]) : []
+    const partitions = [...trees.keys()]
+    const current = request.wantsRoots ? await this.worker.snapshots(partitions) : null
     const value = {
       handled,
       quarantined: encodeDotLists(
@@ -193,7 +197,7 @@ export class ResponderSession {
       refused: outcomes.flatMap((outcome, position) =>
         outcome.kind === 'refused' ? { position, reason: outcome.reason } : []
       ),
-      roots: current.map((tree) => tree?.root ?? noBytes)
+      roots: current ? partitions.map((partition) => current.get(partition)?.root ?? noBytes) : []
     }
     return { step: { case: 'transfer', value }, rows: encodeRows([...superseding, ...rows]) }
   }
@@ -237,7 +241,7 @@ export class ResponderSession {
     const rows = read.filter((row) => row !== null)
     const bytes = sumOf(rows, rowBytes)
     this.report.rowsSent += rows.length
-    this.report.bytesSent += bytes
+    this.report.dataBytesSent += bytes
     if (bytes > 0) this.worker.charge(bytes)
     return rows
   }

@@ -1,4 +1,5 @@
 import { hash128 } from '../../../core/hash.ts'
+import type { SessionReplica } from '../../../repair/anti-entropy/anti-entropy-replica.ts'
 import { rowBytes } from '../../../repair/anti-entropy/column-codec.ts'
 import type {
   ComparedLeaf,
@@ -6,12 +7,11 @@ import type {
   PreparedProof,
   RowSlice,
   RowToShip,
-  SessionFacts,
-  SessionReplica,
   ShippedRow,
   SliceRequest
 } from '../../../repair/anti-entropy/session-replica.ts'
 import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
+import type { SessionFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { leafOf, partitionOf } from '../../../ring/ring-position.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'

@@ -1,5 +1,6 @@
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { createHasher } from '../../../core/hash.ts'
+import type { SessionReplica } from '../../../repair/anti-entropy/anti-entropy-replica.ts'
 import { rowBytes } from '../../../repair/anti-entropy/column-codec.ts'
 import type {
   AbsenceRule,
@@ -13,13 +14,12 @@ import type {
   ProofNote,
   RowSlice,
   RowToShip,
-  SessionFacts,
-  SessionReplica,
   ShippedRow,
   SliceRequest
 } from '../../../repair/anti-entropy/session-replica.ts'
 import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
 import type { PartitionStanding } from '../../../repair/standings.ts'
+import type { SessionFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { MerkleTrees } from '../../../storage/merkle/merkle-trees.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf as objectKeyOf } from '../../../storage/rows/object-key.ts'
@@ -152,9 +152,9 @@ export class MemoryReplica implements SessionReplica, SessionFacts {
     return partitions.map((partition) => this.trees.snapshot(partition))
   }
 
-  async verify(partitions: readonly number[]): Promise<void> {
+  async verify(partition: number): Promise<void> {
     this.onCall('verify')
-    this.verified.push(...partitions)
+    this.verified.push(partition)
   }
 
   async list(partition: number, leaves: readonly number[]): Promise<readonly ComparedLeaf[]> {
@@ -182,8 +182,7 @@ export class MemoryReplica implements SessionReplica, SessionFacts {
     this.onCall('read')
     return wanted.map(({ key, dots }) => {
       const held = this.get(key)
-      const isWanted = ({ dot }: Version) =>
-        dots === null || dots.some((d) => compareDots(d, dot) === 0)
+      const isWanted = ({ dot }: Version) => dots.some((d) => compareDots(d, dot) === 0)
       const versions = held.filter(isWanted)
       return versions.length === 0 ? null : { key, object: encodeObject(versions, 'whole') }
     })

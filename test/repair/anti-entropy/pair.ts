@@ -1,4 +1,5 @@
 import type { Channel, Clock, TimerHandle, Timers } from '../../../core/ports.ts'
+import type { SessionReplica } from '../../../repair/anti-entropy/anti-entropy-replica.ts'
 import { InitiatorSession } from '../../../repair/anti-entropy/initiator/initiator.ts'
 import type {
   InitiatorOptions,
@@ -17,7 +18,6 @@ import {
   type ResponderReport
 } from '../../../repair/anti-entropy/responder/responder.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
-import type { SessionReplica } from '../../../repair/anti-entropy/session-replica.ts'
 import { decodeFrame, encodeFrame } from '../../../server/peers/codec/frame-codec.ts'
 import { encodeBatch } from '../../../server/peers/codec/link-codec.ts'
 import { SeededRandom } from '../../sim/world/seeded-random.ts'

@@ -88,7 +88,7 @@ describe('the ledger', () => {
     const storage = memory()
     const ledger = new Ledger(storage, log)
     ledger.record('n2', equal(7), { since: 0, nowMs: 1 })
-    ledger.forget('n2')
+    ledger.keepOnly('n2', [])
     assert.equal(ledger.entry(7, 'n2').lastEqualMs, null)
     assert.equal(new Ledger(storage, log).entry(7, 'n2').lastEqualMs, null)
   })

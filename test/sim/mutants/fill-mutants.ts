@@ -10,8 +10,8 @@ export const fillMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/node/open-anti-entropy.ts',
-        find: 'open(ConsistentReplica, replica.forVotes)',
-        replace: 'open(AntiEntropyReplica, replica.forVotes)'
+        find: 'open(replica.forVotes, true)',
+        replace: 'open(replica.forVotes, false)'
       }
     ]
   },

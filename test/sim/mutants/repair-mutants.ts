@@ -349,9 +349,9 @@ export const repairMutants: readonly Mutant[] = [
     script: 'a node joins while a client keeps overwriting keys',
     edits: [
       {
-        file: 'server/replica/anti-entropy-replica.ts',
-        find: 'if (dots === null || isOutdated)',
-        replace: 'if (dots === null)'
+        file: 'repair/anti-entropy/anti-entropy-replica.ts',
+        find: 'if (isOutdated)',
+        replace: 'if (false)'
       }
     ]
   }

@@ -2,22 +2,6 @@ import { compareBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { inlineValueBytesMax } from '../../core/limits.ts'
 import { sumOf } from '../../core/sum.ts'
-import { rowBytes } from '../../repair/anti-entropy/column-codec.ts'
-import { presentVersions } from '../../repair/anti-entropy/leaf-content.ts'
-import type {
-  AbsenceRule,
-  ComparedLeaf,
-  FactOffer,
-  PartitionSnapshot,
-  RowSlice,
-  RowToShip,
-  SessionReplica,
-  ShippedRow,
-  SliceRequest
-} from '../../repair/anti-entropy/session-replica.ts'
-import type { Ingest, ReceiveOutcome } from '../../repair/ingest/ingest.ts'
-import type { PartitionStanding, Standings } from '../../repair/standings.ts'
-import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import { unlessDamaged } from '../../storage/rows/damage.ts'
@@ -27,18 +11,35 @@ import { rowUncached, wholeRowUncached } from '../../storage/rows/row-loader.ts'
 import type { ScannedRow } from '../../storage/rows/row-reader.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { Generations } from '../../storage/rows/stored-bucket.ts'
+import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import { encodeObject, isPlainObject } from '../../storage/versions/object-codec.ts'
 import { hasDot, type Version, type Versions } from '../../storage/versions/version.ts'
 import { type Dot, includesDot } from '../../storage/versions/version-vector.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
-import type { DiskWatch } from '../process/disk-watch.ts'
-import type { LocalReplica } from './local-replica.ts'
+import type { Ingest, PendingOutcome } from '../ingest/ingest.ts'
+import type { PartitionStanding, Standings } from '../standings.ts'
+import type { SessionFacts, WatermarkFacts } from '../tombstones/watermark-facts.ts'
+import { rowBytes } from './column-codec.ts'
+import { presentVersions } from './leaf-content.ts'
+import type {
+  AbsenceRule,
+  ComparedLeaf,
+  FactOffer,
+  PartitionSnapshot,
+  RowSlice,
+  RowToShip,
+  ShippedRow,
+  SliceRequest
+} from './session-replica.ts'
 
 export interface AntiEntropyReplicaOptions {
   readonly store: Store
   readonly trees: MerkleTrees
   readonly keeper: Pick<TreeKeeper, 'isReady' | 'verify' | 'listAll'>
-  readonly local: Pick<LocalReplica, 'takeBytes' | 'kindOfIngest'>
+  readonly local: {
+    takeBytes(row: ShippedRow, sender: string, isWanted: () => boolean): PendingOutcome
+    kindOfIngest(key: ObjectKey, object: Uint8Array): WriteKind
+  }
   readonly ingest: Ingest
   readonly generations: Generations
   readonly facts: WatermarkFacts
@@ -47,10 +48,18 @@ export interface AntiEntropyReplicaOptions {
   /** Returns the error for writes of this kind, or null if the node accepts them. */
   readonly writesRefused: (kind: WriteKind) => AnnealError | null
   /** Ends a wait if the disk is full. A session that waited for space would keep the peer's partitions locked. */
-  readonly disk: Pick<DiskWatch, 'unlessFull'>
-  /** See `SessionReplica`. */
+  readonly disk: { unlessFull(written: Promise<void>): Promise<void> }
+  /** The minimum time for which tombstones are kept. */
   readonly graceMs: number
+  /**
+   * Shows only the consistent keys, for the catch-ups for votes. A replica therefore votes again long before it has the
+   * rows of its other buckets (docs/decisions/0097-votes-first.md).
+   */
+  readonly isForVotes: boolean
 }
+
+/** The local replica, as the initiator and the responder of a session use it. A rejected promise ends the session. */
+export type SessionReplica = Pick<AntiEntropyReplica, keyof AntiEntropyReplica>
 
 /** A page should take a single scan, because each scan waits for several ticks of a busy event loop. */
 const scannedRowsMax = 1024
@@ -60,68 +69,76 @@ const pendingBytesMax = 8 * 1024 * 1024
 const waitsForRoomMax = 30
 
 /** Gives an anti-entropy session access to this node's trees, rows and proofs. A damaged row counts as missing, so that the peer's copy repairs it. */
-export class AntiEntropyReplica implements SessionReplica {
+export class AntiEntropyReplica {
   readonly partitionCount: number
   readonly graceMs: number
-  readonly facts: WatermarkFacts
-  readonly isForVotes: boolean = false
-  protected readonly options: AntiEntropyReplicaOptions
+  readonly facts: SessionFacts
+  /** Whether it shows only consistent keys, which lie in too many short ranges to be streamed. */
+  readonly isForVotes: boolean
+  readonly #options: AntiEntropyReplicaOptions
   /** The result of `Ballots.proofStampOf` when each partition was last opened. Its lock admits one session at a time. */
   readonly #proofStamps = new Map<number, string | null>()
   /** The average size of the rows in the latest slice. */
   #rowBytes = inlineValueBytesMax
 
   constructor(options: AntiEntropyReplicaOptions) {
-    this.options = options
+    this.#options = options
     this.partitionCount = options.trees.partitions
     this.graceMs = options.graceMs
     this.facts = options.facts
+    this.isForVotes = options.isForVotes
   }
 
+  /** Copies the trees. An entry is null if the tree is not loaded or the node does not replicate the partition. */
   async snapshots(partitions: readonly number[]): Promise<readonly (PartitionSnapshot | null)[]> {
-    const { standings, keeper } = this.options
-    return partitions.map((partition) =>
-      standings.may('store', partition) && keeper.isReady(partition)
-        ? this.snapshot(partition)
-        : null
-    )
-  }
-
-  protected snapshot(partition: number): PartitionSnapshot {
-    return this.options.trees.snapshot(partition)
+    const { standings, keeper, trees } = this.#options
+    return partitions.map((partition) => {
+      if (!standings.may('store', partition) || !keeper.isReady(partition)) return null
+      return this.isForVotes ? trees.consistentSnapshot(partition) : trees.snapshot(partition)
+    })
   }
 
   standingOf(partition: number): PartitionStanding {
-    return this.options.standings.standingOf(partition)
+    return this.#options.standings.standingOf(partition)
   }
 
-  async verify(partitions: readonly number[]): Promise<void> {
-    for (const partition of partitions) await this.options.keeper.verify(partition)
+  /** Recomputes a tree from the rows, for `full` mode. */
+  async verify(partition: number): Promise<void> {
+    await this.#options.keeper.verify(partition)
   }
 
+  /** Lists the leaves in the given order, without corrupt rows. */
   async list(partition: number, leaves: readonly number[]): Promise<readonly ComparedLeaf[]> {
-    const listings = await this.options.keeper.listAll(partition, leaves)
-    return listings.map(({ leaf, entries }) => ({ partition, leaf, entries }))
+    const listings = await this.#options.keeper.listAll(partition, leaves)
+    return listings.map(({ leaf, entries }) => ({
+      partition,
+      leaf,
+      // With eight partitions, the leaves of consistent keys have other rows too.
+      entries: this.isForVotes ? entries.filter(({ key }) => typeOf(key) === 'consistent') : entries
+    }))
   }
 
   entryDigest(key: ObjectKey, objectHash: Uint8Array): Uint8Array {
-    return this.options.trees.entryDigest(key.row, objectHash)
+    return this.#options.trees.entryDigest(key.row, objectHash)
   }
 
+  /** Returns the current versions of a key if its row is in memory, as after a recent write. Otherwise it returns none. */
   held(key: ObjectKey): Versions {
-    const { store } = this.options
+    const { store } = this.#options
     if (!store.isLoaded(key)) return []
     return unlessDamaged(() => store.read(key)?.versions) ?? []
   }
 
+  /** Reads rows in the given order. If a wanted version was superseded, its row is read whole. A missing or corrupt row is null. */
   async readRows(wanted: readonly RowToShip[]): Promise<readonly (ShippedRow | null)[]> {
     const read = async ({ key, dots }: RowToShip) =>
-      this.options.store.withRows(key, wholeRowUncached, () => this.#readRow(key, dots))
+      this.#options.store.withRows(key, wholeRowUncached, () => this.#readRow(key, dots))
     return Promise.all(wanted.map(read))
   }
 
+  /** Reads rows in key order, without collectable versions. */
   async slice(request: SliceRequest): Promise<RowSlice> {
-    const { store, trees } = this.options
+    const { store, trees } = this.#options
     const { partition, leafFrom, leafTo, bytesMax, absence } = request
     const range = trees.rangeOf(partition, leafFrom, leafTo)
     const rows: ShippedRow[] = []
@@ -151,22 +168,27 @@ export class AntiEntropyReplica implements SessionReplica {
     return { rows, next: null }
   }
 
+  /** Whether the row belongs to an earlier generation of its bucket. It then counts as absent. */
   isDropped({ bucket }: ObjectKey): boolean {
-    return this.options.generations.isDropped(bucket)
+    return this.#options.generations.isDropped(bucket)
   }
 
+  /**
+   * Ingests rows from the peer. Resolves when they are staged; they are durable after `sync`. The outcome of a row that
+   * needs a peer check is a promise. Nothing is written once `isWanted` returns false.
+   */
   async receive(
     rows: readonly ShippedRow[],
     peer: string,
     isWanted: () => boolean,
     catchesUp: boolean
-  ): Promise<readonly (ReceiveOutcome | Promise<ReceiveOutcome>)[]> {
-    const { store, writesRefused } = this.options
+  ): Promise<readonly PendingOutcome[]> {
+    const { store, writesRefused } = this.#options
     const refusal = writesRefused('value')
     if (refusal !== null && writesRefused('delete') !== null) throw refusal
     if (store.throttle?.isSlowing || store.pendingBytes > pendingBytesMax)
       await this.#awaitDisk(rows)
-    const outcomes: (ReceiveOutcome | Promise<ReceiveOutcome>)[] = []
+    const outcomes: PendingOutcome[] = []
     const take = (row: ShippedRow, index: number) => {
       if (!isWanted()) throw new AnnealError('not_ready', 'the anti-entropy session was ended')
       if (!store.hasRoom) return
@@ -198,30 +220,37 @@ export class AntiEntropyReplica implements SessionReplica {
   }
 
   async #awaitDisk(rows: readonly ShippedRow[]): Promise<void> {
-    const { store } = this.options
+    const { store } = this.#options
     if (store.throttle?.isSlowing) await store.throttle.yieldToClients(sumOf(rows, rowBytes))
     if (store.pendingBytes > pendingBytesMax || !store.hasRoom)
-      await this.options.disk.unlessFull(store.written())
+      await this.#options.disk.unlessFull(store.written())
   }
 
+  /** Moves versions to the quarantine, after the peer has done the same. */
   quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
-    return this.options.disk.unlessFull(this.options.ingest.quarantine(key, dots))
+    return this.#options.disk.unlessFull(this.#options.ingest.quarantine(key, dots))
   }
 
+  /** Resolves when all staged writes are on disk, even with `durability: os`. */
   sync(): Promise<void> {
-    return this.options.disk.unlessFull(this.options.store.sync())
+    return this.#options.disk.unlessFull(this.#options.store.sync())
   }
 
+  /**
+   * Returns this node's facts about the partitions. Call it before taking their snapshots: corruption that is found
+   * after this call prevents the proof.
+   */
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {
-    const { ballots, facts } = this.options
+    const { ballots, facts } = this.#options
     for (const partition of partitions)
       this.#proofStamps.set(partition, ballots.proofStampOf(partition))
     return facts.offers(partitions, peer)
   }
 
+  /** Returns the partitions whose ballots have not been settled all the time since `offers`. They must not be proven. */
   unsettled(partitions: readonly number[]): readonly number[] {
     return partitions.filter((partition) => {
-      const stamp = this.options.ballots.proofStampOf(partition)
+      const stamp = this.#options.ballots.proofStampOf(partition)
       return stamp === null || stamp !== this.#proofStamps.get(partition)
     })
   }
@@ -229,7 +258,7 @@ export class AntiEntropyReplica implements SessionReplica {
   /** Whether the row is a delete, which a nearly full disk accepts. Malformed rows pass, and `#take` refuses them. */
   #isDelete({ key, object }: ShippedRow): boolean {
     try {
-      return this.options.local.kindOfIngest(key, object) === 'delete'
+      return this.#options.local.kindOfIngest(key, object) === 'delete'
     } catch {
       return true
     }
@@ -237,19 +266,15 @@ export class AntiEntropyReplica implements SessionReplica {
 
   /** The reserve of a nearly full disk is for the last differences of a filled replica, not for a whole partition. */
   #fitsReserve({ key }: ShippedRow): boolean {
-    const { trees, writesRefused } = this.options
+    const { trees, writesRefused } = this.#options
     return (
       this.standingOf(trees.leafOf(key).partition) !== 'unfilled' && writesRefused('move') === null
     )
   }
 
-  #take(
-    row: ShippedRow,
-    peer: string,
-    isWanted: () => boolean
-  ): ReceiveOutcome | Promise<ReceiveOutcome> {
+  #take(row: ShippedRow, peer: string, isWanted: () => boolean): PendingOutcome {
     try {
-      return this.options.local.takeBytes(row, peer, isWanted)
+      return this.#options.local.takeBytes(row, peer, isWanted)
     } catch (thrown) {
       // A refused row does not fail the other rows.
       if (
@@ -262,14 +287,14 @@ export class AntiEntropyReplica implements SessionReplica {
   }
 
   /** Returns null if there is nothing to ship. */
-  #readRow(key: ObjectKey, dots: readonly Dot[] | null): ShippedRow | null {
-    const { store } = this.options
+  #readRow(key: ObjectKey, dots: readonly Dot[]): ShippedRow | null {
+    const { store } = this.#options
     return unlessDamaged(() => {
       const row = store.read(key)
       if (row === null || this.isDropped(key)) return null
       // The versions of a hot key may be superseded each time between the listing and this read.
-      const isOutdated = dots?.some((dot) => !hasDot(row.versions, dot))
-      if (dots === null || isOutdated) return { key, object: store.wholeObject(key, row) }
+      const isOutdated = dots.some((dot) => !hasDot(row.versions, dot))
+      if (isOutdated) return { key, object: store.wholeObject(key, row) }
       const isWanted = ({ dot }: Version) => includesDot(dots, dot)
       return this.#ship(key, row.versions.filter(isWanted))
     })
@@ -277,7 +302,7 @@ export class AntiEntropyReplica implements SessionReplica {
 
   /** Like `#present`, but reads the row again, because a write may delete the large values that the scan saw. */
   async #loadPresent(partition: number, key: ObjectKey, rule: AbsenceRule) {
-    const { store } = this.options
+    const { store } = this.#options
     return store.withRows(key, wholeRowUncached, () =>
       this.#present(partition, { key, row: unlessDamaged(() => store.read(key)) }, rule)
     )
@@ -285,7 +310,7 @@ export class AntiEntropyReplica implements SessionReplica {
 
   /** Returns the row without its collectable versions, or null if there is nothing to ship. */
   #present(partition: number, { key, row }: ScannedRow, rule: AbsenceRule): ShippedRow | null {
-    const { store } = this.options
+    const { store } = this.#options
     if (row === null) return null
     if (isPlainObject(row.objectBytes)) return { key, object: row.objectBytes }
     const versions = presentVersions(this.facts, partition, row.versions, rule)
@@ -298,6 +323,6 @@ export class AntiEntropyReplica implements SessionReplica {
 
   #ship(key: ObjectKey, versions: Versions): ShippedRow | null {
     if (versions.length === 0) return null
-    return { key, object: encodeObject(this.options.store.withValues(key, versions), 'whole') }
+    return { key, object: encodeObject(this.#options.store.withValues(key, versions), 'whole') }
   }
 }

@@ -1,18 +1,15 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
-import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
-import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import {
   AntiEntropyReplica,
   type AntiEntropyReplicaOptions
-} from '../../../server/replica/anti-entropy-replica.ts'
+} from '../../../repair/anti-entropy/anti-entropy-replica.ts'
+import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
+import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { LocalReplica } from '../../../server/replica/local-replica.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
-import { MemoryReplica } from '../../repair/anti-entropy/memory-replica.ts'
-import { noBallots } from '../../repair/no-ballots.ts'
-import { type OpenedReplica, openReplica, standingsOf } from '../../repair/open-replica.ts'
 import {
   keyOf,
   memoryDatabase,
@@ -21,6 +18,9 @@ import {
   put,
   writeOf
 } from '../../storage/open-store.ts'
+import { noBallots } from '../no-ballots.ts'
+import { type OpenedReplica, openReplica, standingsOf } from '../open-replica.ts'
+import { MemoryReplica } from './memory-replica.ts'
 
 const notAsked = () => {
   throw new Error('rows are ingested without it')
@@ -42,6 +42,7 @@ async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
     writesRefused: () => null,
     disk: { unlessFull: (written) => written },
     graceMs: 0,
+    isForVotes: false,
     ...more
   })
   return { replica, side }
