@@ -54,12 +54,12 @@ export class Authenticator {
     const { rootTokenFile } = node.config.http.auth
     this.#node = node
     this.#root = rootTokenFile === null ? null : new RootTokens(rootTokenFile, node)
-    node.metrics.expose({
+    node.metrics.expose(() => ({
       anneal_root_token_reload_failed: [
         '1 if the root token file is unusable, so the previous root token is in force',
-        () => Number(this.#root?.isBroken === true)
+        Number(this.#root?.isBroken === true)
       ]
-    })
+    }))
   }
 
   identify(sent: Credential | null): Grant | Rejection {

@@ -70,18 +70,18 @@ export class Gateway {
     this.scans = running(concurrentScans - 1)
     this.batches = running(concurrentBatches - 1)
     const { forwarded, rounds, replica } = node.memory
-    node.metrics.expose({
-      anneal_http_requests_in_flight: ['Running data requests', () => this.dataRequests.used],
-      anneal_http_bytes_in_flight: ['Bytes that requests of clients hold', () => this.memory.used],
+    node.metrics.expose(() => ({
+      anneal_http_requests_in_flight: ['Running data requests', this.dataRequests.used],
+      anneal_http_bytes_in_flight: ['Bytes that requests of clients hold', this.memory.used],
       anneal_peer_bytes_in_flight: [
         'Bytes that requests of peers hold',
-        () => forwarded.used + replica.used
+        forwarded.used + replica.used
       ],
       anneal_memory_waits: [
         'Reservations that wait for memory',
-        () => this.memory.waiting + forwarded.waiting + rounds.waiting + replica.waiting
+        this.memory.waiting + forwarded.waiting + rounds.waiting + replica.waiting
       ]
-    })
+    }))
   }
 
   /**

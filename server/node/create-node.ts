@@ -37,11 +37,9 @@ const metricTables = [
   backupMetrics,
   storageMetrics,
   peerMetrics,
-  clusterMetrics,
   tlsMetrics,
   consistentMetrics,
   hintMetrics,
-  entropyMetrics,
   sessionMetrics,
   ledgerMetrics,
   governorMetrics,
@@ -105,7 +103,9 @@ async function assemble(core: NodeCore): Promise<Node> {
     backup: openNodeBackup(assembled)
   }
   core.metrics.labelHosts(node.config.node, (id) => sharedHostOf(node.cluster.members, id))
-  for (const table of metricTables) core.metrics.expose(table(node))
+  for (const table of metricTables) core.metrics.expose(() => table(node))
+  core.metrics.expose(clusterMetrics(node))
+  core.metrics.expose(entropyMetrics(node))
   await core.peers.listen(new PeerService(node))
   return node
 }
@@ -135,16 +135,13 @@ function watchMetrics({ watches }: Node): MetricTable {
   return {
     anneal_watchers: [
       'Clients that watch a key or a prefix through this node',
-      () => Object.entries(watches.counts),
+      Object.entries(watches.counts),
       'kind'
     ],
-    anneal_watch_subscribers: [
-      'Nodes that follow the changes of this node',
-      () => notifier.subscribers
-    ],
+    anneal_watch_subscribers: ['Nodes that follow the changes of this node', notifier.subscribers],
     anneal_watch_notices_total: [
       'Notices of changed keys that this node has sent',
-      () => notifier.notices
+      notifier.notices
     ]
   }
 }

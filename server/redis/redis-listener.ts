@@ -49,10 +49,10 @@ export class RedisListener {
       address === null
         ? null
         : new SharedPort(address, socketOptions, (socket) => this.#accept(socket))
-    node.metrics.expose({
-      anneal_redis_connections: ['Open connections of Redis clients', () => this.#sockets.size],
-      anneal_redis_commands_total: ['Commands of Redis clients', () => counters.commands]
-    })
+    node.metrics.expose(() => ({
+      anneal_redis_connections: ['Open connections of Redis clients', this.#sockets.size],
+      anneal_redis_commands_total: ['Commands of Redis clients', counters.commands]
+    }))
   }
 
   /** Does nothing without `redis.listen`. Errors: AnnealError if the address cannot be bound. */

@@ -65,13 +65,12 @@ export function registerHealthRoutes(app: App, { node, gateway, host }: HttpCont
     return reply.send(`${lines.join('')}${ready ? 'ready' : 'not ready'}\n`)
   })
 
-  const { registry } = node.metrics
-  const collect = host.share('metrics', () => registry.getMetricsAsJSON())
+  const collect = host.share('metrics', () => node.metrics.scrape().getMetricsAsJSON())
   app.get('/metrics', { schema: metrics }, async ({ raw }, reply) => {
     // The label `node` keeps the series of the processes apart.
     const source = host.isShared(raw)
       ? AggregatorRegistry.aggregate([...(await collect(raw)).results])
-      : registry
-    return reply.type(registry.contentType).send(await source.metrics())
+      : node.metrics.scrape()
+    return reply.type(source.contentType).send(await source.metrics())
   })
 }

@@ -5,12 +5,12 @@ export function backupMetrics({ backup: { schedule, jobs }, config }: Node): Met
   return {
     anneal_backup_age_seconds: [
       'Time since the latest complete backup of the cluster began',
-      () => [[[], schedule.ageMs === null ? null : schedule.ageMs / 1000]]
+      [[[], schedule.ageMs && schedule.ageMs / 1000]]
     ],
     anneal_backup_interval_seconds: [
       'The expected time between two backups',
-      () => config.backup.intervalMs / 1000
+      config.backup.intervalMs / 1000
     ],
-    anneal_backup_failures_total: ['Failed backups, checks and restores', () => jobs.failures]
+    anneal_backup_failures_total: ['Failed backups, checks and restores', jobs.failures]
   }
 }

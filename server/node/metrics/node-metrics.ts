@@ -1,10 +1,11 @@
 import { Counter, Gauge, Registry } from 'prom-client'
 import { type ErrorCode, errorCodes } from '../../../core/errors.ts'
 import { readRepairOutcomes } from '../../../repair/read-repair.ts'
+import type { Config } from '../../config/schema.ts'
 
 /** The label values of a series and its value. A null value omits the series. */
 type Sample = readonly [labels: string | readonly string[], value: number | null]
-export type MetricEntry = [help: string, read: () => number | Iterable<Sample>, ...labels: string[]]
+export type MetricEntry = [help: string, value: number | Iterable<Sample>, ...labels: string[]]
 /** Metrics by name. Names that end in `_total` are counters, the others gauges. */
 export type MetricTable = Readonly<Record<string, MetricEntry>>
 
@@ -46,6 +47,7 @@ export class NodeMetrics {
     'status'
   )
 
+  readonly #tables: (() => MetricTable)[] = []
   #sharedHostOf: SharedHostOf = () => null
 
   constructor() {
@@ -67,46 +69,41 @@ export class NodeMetrics {
    * Adds the labels by which alerts fire once for each host. All series get `host` and `node` if this node has the setting
    * `node.host`. A series about a peer that shares its host gets `peer_host` or `target_host`.
    */
-  labelHosts(
-    self: { readonly id: string; readonly host: string | null },
-    sharedHostOf: SharedHostOf
-  ): void {
-    if (self.host !== null) this.registry.setDefaultLabels({ host: self.host, node: self.id })
+  labelHosts({ id, host }: Config['node'], sharedHostOf: SharedHostOf): void {
+    if (host !== null) this.registry.setDefaultLabels({ host, node: id })
     this.#sharedHostOf = sharedHostOf
   }
 
-  /** Registers metrics whose values are read at scrape time. */
-  expose(table: MetricTable): void {
-    const hosts = () => this.#sharedHostOf
-    for (const [name, [help, read, ...names]] of Object.entries(table)) {
-      const labelNames = names.flatMap((one) =>
-        memberLabels.has(one) ? [one, `${one}_host`] : one
-      )
+  /** Adds a table of metrics that is read at each scrape. */
+  expose(read: () => MetricTable): void {
+    this.#tables.push(read)
+  }
+
+  /** Returns the registry with the present values of all tables. */
+  scrape(): Registry {
+    const entries = this.#tables.flatMap((read) => Object.entries(read()))
+    for (const [name, [help, result, ...names]] of entries) {
+      const labelNames = names.flatMap((one) => [one, `${one}_host`])
+      this.registry.removeSingleMetric(name)
       const Metric = name.endsWith('_total') ? Counter : Gauge
-      const metric = new Metric({ name, help, labelNames, registers: [this.registry], collect })
-      function collect(): void {
-        const result = read()
-        const samples: Iterable<Sample> = typeof result === 'number' ? [[[], result]] : result
-        metric.reset()
-        for (const [labels, value] of samples) {
-          if (value !== null) metric.labels(labelsOf(names, [labels].flat(), hosts())).inc(value)
-        }
+      const metric = new Metric({ name, help, labelNames, registers: [this.registry] })
+      const samples: Iterable<Sample> = typeof result === 'number' ? [[[], result]] : result
+      for (const [labelValues, value] of samples) {
+        if (value === null) continue
+        const labels = names.map((one, i) => this.#labelsOf(one, [labelValues].flat()[i]))
+        metric.labels(Object.assign({}, ...labels)).inc(value)
       }
     }
+    return this.registry
+  }
+
+  /** Returns one label, and the label of its host if the value is a member that shares one. */
+  #labelsOf(name: string, value = '') {
+    const host = memberLabels.has(name) ? this.#sharedHostOf(value) : null
+    return { [name]: value, ...(host !== null && { [`${name}_host`]: host }) }
   }
 
   #counter(name: string, help: string, ...labelNames: string[]): Counter {
     return new Counter({ name, help, labelNames, registers: [this.registry] })
   }
-}
-
-function labelsOf(names: readonly string[], values: readonly string[], hostOf: SharedHostOf) {
-  const labels: Record<string, string> = {}
-  for (const [i, name] of names.entries()) {
-    const value = values[i] ?? ''
-    const host = memberLabels.has(name) ? hostOf(value) : null
-    labels[name] = value
-    if (host !== null) labels[`${name}_host`] = host
-  }
-  return labels
 }

@@ -8,7 +8,7 @@ import type { MetricEntry, MetricTable } from './node-metrics.ts'
 export function sessionMetrics({ repair: { service, requestFailures } }: Node): MetricTable {
   const byPeer = (help: string, read: (totals: PeerTotals) => number | null): MetricEntry => [
     help,
-    () => [...service.totals.byPeer].map(([peer, totals]) => [peer, read(totals)]),
+    [...service.totals.byPeer].map(([peer, totals]) => [peer, read(totals)]),
     'peer'
   ]
   const sum = (help: string, field: keyof SessionCounters) =>
@@ -36,72 +36,69 @@ export function sessionMetrics({ repair: { service, requestFailures } }: Node): 
     ),
     anneal_repair_sessions_total: [
       'Finished anti-entropy sessions that this node initiated',
-      () =>
-        [...service.totals.byPeer].flatMap(([peer, { ends }]) =>
-          Object.entries(ends).map(([outcome, count]) => [[peer, outcome], count] as const)
-        ),
+      [...service.totals.byPeer].flatMap(([peer, { ends }]) =>
+        Object.entries(ends).map(([outcome, count]) => [[peer, outcome], count] as const)
+      ),
       'peer',
       'outcome'
     ],
     anneal_repair_sessions_in_flight: [
       'Running anti-entropy sessions that this node initiated',
-      () => service.outgoing.inFlight.length
+      service.outgoing.inFlight.length
     ],
-    anneal_repair_request_failures_total: ['Failed requests', () => requestFailures, 'reason']
+    anneal_repair_request_failures_total: ['Failed requests', requestFailures, 'reason']
   }
 }
 
 export function ledgerMetrics({ repair: { service }, clock }: Node): MetricTable {
   const oldestSeconds = ({ id, partitions }: RepairPeer) =>
     partitions.reduce<number | null>((oldest, partition) => {
-      const equalMs = service.ledger.entry(partition, id).lastEqualMs ?? Number.NEGATIVE_INFINITY
+      const equalMs = service.ledger.entry(partition, id).lastEqualMs ?? -Infinity
       return Math.max(oldest ?? 0, (clock.now() - equalMs) / 1000)
     }, null)
   return {
     anneal_repair_oldest_equal_age_seconds: [
       'Longest time since a partition was verified equal with the peer; +Inf if one never was',
-      () => service.peers.map((peer) => [peer.id, oldestSeconds(peer)]),
+      service.peers.map((peer) => [peer.id, oldestSeconds(peer)]),
       'peer'
     ],
     anneal_repair_partitions: [
       'Pairs of a partition and a peer',
-      () => Object.entries(summarizePairs(service, clock.now()).byState),
+      Object.entries(summarizePairs(service, clock.now()).byState),
       'state'
     ],
     anneal_repair_priority_partitions: [
       'Partitions to be compared ahead of schedule',
-      () => service.peers.map(({ id, priority }) => [id, priority.length]),
+      service.peers.map(({ id, priority }) => [id, priority.length]),
       'peer'
     ]
   }
 }
 
 export function governorMetrics({ repair: { service, governor } }: Node): MetricTable {
-  const isIn = (state: string) => Number(backgroundReport(service, governor).state === state)
+  const { state, eventLoopDelayMs, foregroundP99Ms } = backgroundReport(service, governor)
+  const { all, acrossRegions } = governor.budget.takenBytes
 
   return {
     anneal_repair_pace: [
       '1 for the current state of background repair',
-      () => ['running', 'slowed', 'paused'].map((state) => [state, isIn(state)]),
+      ['running', 'slowed', 'paused'].map((one) => [one, Number(one === state)]),
       'state'
     ],
-    anneal_repair_rate_bytes_per_second: ['Current rate limit', () => governor.pace.bytesPerSecond],
+    anneal_repair_rate_bytes_per_second: ['Current rate limit', governor.pace.bytesPerSecond],
     anneal_repair_paced_bytes_total: [
       'Bytes that the governor granted to repair and hints',
-      () => [
-        ['all', governor.budget.takenBytes.all],
-        ['across_regions', governor.budget.takenBytes.acrossRegions]
-      ],
+      Object.entries({ all, across_regions: acrossRegions }),
       'scope'
     ],
     anneal_foreground_latency_seconds: [
       'Latency of single-key requests in the last second; absent if there were too few',
-      () => [['99', governor.load.foregroundP99Ms && governor.load.foregroundP99Ms / 1000]],
+      [['99', foregroundP99Ms && foregroundP99Ms / 1000]],
       'percentile'
     ],
     anneal_event_loop_delay_seconds: [
       'Event-loop delay in the latest sample of the governor',
-      () => governor.load.eventLoopDelayMs / 1000
+      eventLoopDelayMs / 1000
     ]
   }
 }

@@ -4,48 +4,49 @@ import type { MetricTable } from './node-metrics.ts'
 
 export function storageMetrics(node: Node): MetricTable {
   const { store, repair, disk, throttle, isSalvaged, clock } = node
-  const figure = (name: keyof ReturnType<typeof storageReport>) => () => storageReport(node)[name]
+  const report = storageReport(node)
   const scrubbed = repair.scrub.counters
-  const salvagedSeconds = () =>
-    isSalvaged ? Math.floor((clock.now() - node.lifecycle.uptimeMs) / 1000) : 0
+  const salvagedSeconds = isSalvaged
+    ? Math.floor((clock.now() - node.lifecycle.uptimeMs) / 1000)
+    : 0
   return {
-    anneal_storage_pending_bytes: ['Bytes waiting to be written', () => store.pendingBytes],
+    anneal_storage_pending_bytes: ['Bytes waiting to be written', store.pendingBytes],
     anneal_storage_salvaged_timestamp_seconds: [
       'When the node salvaged its database; 0 if it did not',
       salvagedSeconds
     ],
-    anneal_scrub_rows_total: ['Rows checked by the scrub', () => scrubbed.rows],
-    anneal_scrub_damaged_leaves_total: ['Damaged leaves found by the scrub', () => scrubbed.leaves],
-    anneal_scrub_progress_ratio: ['Progress of the current scrub', () => repair.scrub.progress],
-    anneal_scrub_rounds_total: ['Completed scrubs of all rows', () => scrubbed.rounds],
-    anneal_storage_live_bytes: ['Size of the current rows and values', figure('liveBytes')],
-    anneal_storage_dead_bytes: ['Size of dead rows that may be on disk', figure('deadBytes')],
+    anneal_scrub_rows_total: ['Rows checked by the scrub', scrubbed.rows],
+    anneal_scrub_damaged_leaves_total: ['Damaged leaves found by the scrub', scrubbed.leaves],
+    anneal_scrub_progress_ratio: ['Progress of the current scrub', repair.scrub.progress],
+    anneal_scrub_rounds_total: ['Completed scrubs of all rows', scrubbed.rounds],
+    anneal_storage_live_bytes: ['Size of the current rows and values', report.liveBytes],
+    anneal_storage_dead_bytes: ['Size of dead rows that may be on disk', report.deadBytes],
     anneal_storage_compaction_debt_bytes: [
       'Bytes that the pending compactions must rewrite',
-      figure('compactionDebtBytes')
+      report.compactionDebtBytes
     ],
     anneal_storage_write_amplification: [
       'Bytes written to disk for each byte stored',
-      figure('writeAmplification')
+      report.writeAmplification
     ],
     anneal_storage_table_written_bytes_total: [
       'Bytes that flushes and compactions have written',
-      () => throttle.stats?.writtenBytes ?? 0
+      throttle.stats?.writtenBytes ?? 0
     ],
     anneal_storage_throttled_seconds_total: [
       'Time for which writes were held back for compactions',
-      () => throttle.delayedMs / 1000
+      throttle.delayedMs / 1000
     ],
-    anneal_disk_free_bytes: ['Free space on the data disk', () => disk.space?.freeBytes ?? NaN],
-    anneal_disk_size_bytes: ['Size of the data disk', () => disk.space?.totalBytes ?? NaN],
+    anneal_disk_free_bytes: ['Free space on the data disk', disk.space?.freeBytes ?? NaN],
+    anneal_disk_size_bytes: ['Size of the data disk', disk.space?.totalBytes ?? NaN],
     anneal_disk_free_min_bytes: [
       'Free space below which values are refused',
-      () => disk.minFreeBytes ?? NaN
+      disk.minFreeBytes ?? NaN
     ],
-    anneal_disk_writes_refused: ['1 while values are refused', () => Number(disk.full !== null)],
+    anneal_disk_writes_refused: ['1 while values are refused', Number(disk.full !== null)],
     anneal_disk_deletes_refused: [
       '1 while deletes are refused too',
-      () => Number(disk.refusal('delete') !== null)
+      Number(disk.refusal('delete') !== null)
     ]
   }
 }

@@ -7,7 +7,7 @@ export function tlsMetrics({ tls, clock }: Node): MetricTable {
   const endpoints = endpointsOf(tls)
   const byListener = (help: string, read: (one: TlsEndpoint) => number | null): MetricEntry => [
     help,
-    () => endpoints.map((one) => [one.options.listener, read(one)]),
+    endpoints.map((one) => [one.options.listener, read(one)]),
     'listener'
   ]
   const secondsUntil = (ms: number | null) => ms && Math.floor((ms - clock.now()) / 1000)
@@ -22,7 +22,7 @@ export function tlsMetrics({ tls, clock }: Node): MetricTable {
     ),
     anneal_tls_reload_failed: [
       '1 if the TLS files on disk cannot be used, and earlier ones are in force',
-      () => Number(hasFailedReload(tls))
+      Number(hasFailedReload(tls))
     ],
     anneal_tls_plain_connections: byListener(
       'Open incoming connections without TLS',
@@ -30,10 +30,9 @@ export function tlsMetrics({ tls, clock }: Node): MetricTable {
     ),
     anneal_tls_connections_total: [
       'Incoming connections of listeners with TLS',
-      () =>
-        endpoints.flatMap(({ options, counts }) =>
-          Object.entries(counts).map(([outcome, n]) => [[options.listener, outcome], n] as const)
-        ),
+      endpoints.flatMap(({ options, counts }) =>
+        Object.entries(counts).map(([outcome, n]) => [[options.listener, outcome], n] as const)
+      ),
       'listener',
       'outcome'
     ]

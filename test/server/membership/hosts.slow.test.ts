@@ -22,7 +22,7 @@ test('a host joins, is warned about, dies and is replaced as a whole', async () 
   assert.deepEqual(await warningsOf({ remove: ['h'], join: ['n6'] }), ['h is running'])
 
   const scrape = (id: string) =>
-    cluster.node(id).metrics.registry.getSingleMetricAsString('anneal_peer_up')
+    cluster.node(id).metrics.scrape().getSingleMetricAsString('anneal_peer_up')
   assert.match(await scrape('n1'), /\{peer="n2"\} 1\n.*\{peer="n4",peer_host="h"\} 1/s)
   assert.match(await scrape('n5'), /\{peer="n2",host="h",node="n5"\} 1/)
 

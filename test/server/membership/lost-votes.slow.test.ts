@@ -71,7 +71,7 @@ for (const { dead, wiped, cause } of disasters) {
       )
       assert.match(finding.advice, /`anneal recover`, which may lose/)
       assert.equal(watermarkReport(cluster.node('n3')).awaitingBallots, 8)
-      const metrics = await cluster.node('n3').metrics.registry.metrics()
+      const metrics = await cluster.node('n3').metrics.scrape().metrics()
       assert.match(metrics, /^anneal_consistent_partitions_abstaining 8$/m)
       assert.deepEqual(await appendToAll(cluster), ['failed'])
 

@@ -36,7 +36,7 @@ class FailingCluster extends SimCluster {
 
   /** Returns the increase of a metric since the previous call. */
   async rise(index: number, name: string): Promise<number> {
-    const text = await this.nodeAt(index).metrics.registry.metrics()
+    const text = await this.nodeAt(index).metrics.scrape().metrics()
     const value = parseMetrics(text).samples.get(name) ?? 0
     const before = this.#before.get(`${index} ${name}`) ?? 0
     this.#before.set(`${index} ${name}`, value)
