@@ -11,7 +11,6 @@ import type { OpenedDatabase } from '../storage/leveldb/batch-chain.ts'
 import { type LevelOptions, levelOptionsWithin } from '../storage/leveldb/level-options.ts'
 import { runWithDatabase } from '../storage/leveldb/salvage/open-or-salvage.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
-import { parseAddress } from './config/address.ts'
 import { memoryBudget } from './config/memory-budget.ts'
 import { processCount, reachable } from './config/processes.ts'
 import type { Config } from './config/schema.ts'
@@ -34,7 +33,7 @@ import { descriptors } from './process/output.ts'
 import { packageVersion } from './process/package-root.ts'
 import { createProcessMetrics, watchEventLoop } from './process/process-metrics.ts'
 import { readAheadOf } from './process/read-ahead.ts'
-import { onReloadSignal, stopOnSignals } from './process/signals.ts'
+import { handleSignals } from './process/signals.ts'
 import type { SupervisorLink } from './process/supervisor-link.ts'
 import { systemBoot, systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
 import { openTracing } from './process/tracing.ts'
@@ -83,9 +82,8 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
   const descriptor = supervisor ? descriptors.supervisedLog : descriptors.log
   const lines = createLog({ ...config.log, node: id, descriptor })
   const log = rateLimitedLog(lines, systemClock, eventLinesPerMinute)
-  const stopping = stopOnSignals(log)
-  const tls = await openTls(config, advertisedHosts(config), log)
-  onReloadSignal(() => reloadTls(tls))
+  const tls = await openTls(config, log)
+  const stopping = handleSignals(log, () => reloadTls(tls))
   const tracer = await openTracing(config, log)
   await claimDirectory(data)
   const lock = await lockDirectory(data)
@@ -161,12 +159,11 @@ async function serve(
   const shared = [http.sharedPort, redis.sharedPort].filter((port) => port !== null)
   const supervised = supervisor && new SupervisedNode(node, supervisor, shared)
   const { peer, data } = config.node
-  const addresses = {
-    http: http.address,
-    peer,
-    ...(config.redis.listen && { redis: config.redis.listen })
-  }
-  log.info({ ...addresses, data, release: packageVersion }, 'serving')
+  const { listen } = config.redis
+  log.info(
+    { http: http.address, peer, ...(listen && { redis: listen }), data, release: packageVersion },
+    'serving'
+  )
   onServing()
   // Node.js writes its compile cache at exit, which a killed process never reaches.
   flushCompileCache()
@@ -261,15 +258,6 @@ async function resolveAddresses({ node, redis, ...rest }: Config): Promise<Confi
     ...rest,
     redis: { ...redis, listen },
     node: { ...node, http, peer, advertiseHttp, advertisePeer }
-  }
-}
-
-function advertisedHosts({ node }: Config) {
-  const hostOf = (advertised: string | null, bound: string) =>
-    parseAddress(advertised ?? reachable(bound)).host
-  return {
-    http: hostOf(node.advertiseHttp, node.http),
-    peer: hostOf(node.advertisePeer, node.peer)
   }
 }
 

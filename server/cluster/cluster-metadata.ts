@@ -1,6 +1,7 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { DecodeError } from '../../core/errors.ts'
 import { messageBytesMax, metadataMembersMax } from '../../core/limits.ts'
+import { mapById } from '../../core/lists.ts'
 import { compareById } from '../../core/order.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
 import * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
@@ -35,10 +36,28 @@ export const metadataKind: RecordKind<ClusterMetadata> = {
   name: metadataKindName,
   recordsMax: 1,
   valueBytesMax: messageBytesMax,
-  encode: encodeMetadata,
+  /** The members are sorted, so that equal metadata has equal bytes. */
+  encode({ id, members, layouts, staged }) {
+    const sorted = [...members.values()].sort(compareById)
+    const message = create(schema.ClusterMetadataSchema, {
+      members: sorted.map((member) => ({ ...member, version: BigInt(member.version) })),
+      id: id ?? '',
+      layouts: layouts.map(encodeLayout),
+      ...(staged.version > 0 && { staged: encodeStaged(staged) })
+    })
+    return toBinary(schema.ClusterMetadataSchema, message)
+  },
   decode(bytes, key) {
     if (key !== '') throw new DecodeError('the record of the cluster metadata has a key')
-    return decodeMetadata(bytes)
+    const wire = decodeMessage(schema.ClusterMetadataSchema, bytes)
+    const metadata = {
+      members: mapById(wire.members.map(memberFrom)),
+      id: wire.id || null,
+      layouts: decodeLayouts(wire.layouts),
+      staged: wire.staged ? decodeStaged(wire.staged) : nothingStaged
+    }
+    validateMetadata(metadata)
+    return metadata
   },
   merge(ours, theirs) {
     if (ours.id === theirs.id) return mergeMetadata(ours, theirs)
@@ -61,39 +80,11 @@ export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMe
     return known !== undefined && compareMembers(record, known) > 0
   })
   const updates = [...changed, ...added]
-  const merged: ClusterMetadata = {
-    members: updates.length === 0 ? a.members : new Map([...a.members, ...updates]),
-    id: a.id,
-    layouts: mergeLayouts(a.layouts, b.layouts),
-    staged: mergeStaged(a.staged, b.staged)
-  }
-  const isSame = Object.entries(merged).every(([name, part]) => part === a[name as keyof typeof a])
-  return isSame ? a : merged
-}
-
-/** Encodes the metadata. The members are sorted, so that equal metadata has equal bytes. */
-function encodeMetadata({ id, members, layouts, staged }: ClusterMetadata): Uint8Array {
-  const sorted = [...members.values()].sort(compareById)
-  const message = create(schema.ClusterMetadataSchema, {
-    members: sorted.map((member) => ({ ...member, version: BigInt(member.version) })),
-    id: id ?? '',
-    layouts: layouts.map(encodeLayout),
-    ...(staged.version > 0 && { staged: encodeStaged(staged) })
-  })
-  return toBinary(schema.ClusterMetadataSchema, message)
-}
-
-/** Decodes and validates the metadata. Errors: DecodeError. */
-function decodeMetadata(bytes: Uint8Array): ClusterMetadata {
-  const wire = decodeMessage(schema.ClusterMetadataSchema, bytes)
-  const metadata = {
-    members: new Map(wire.members.map((member) => [member.id, memberFrom(member)])),
-    id: wire.id || null,
-    layouts: decodeLayouts(wire.layouts),
-    staged: wire.staged ? decodeStaged(wire.staged) : nothingStaged
-  }
-  validateMetadata(metadata)
-  return metadata
+  const members = updates.length === 0 ? a.members : new Map([...a.members, ...updates])
+  const layouts = mergeLayouts(a.layouts, b.layouts)
+  const staged = mergeStaged(a.staged, b.staged)
+  const isSame = members === a.members && layouts === a.layouts && staged === a.staged
+  return isSame ? a : { members, id: a.id, layouts, staged }
 }
 
 // Validation follows the cast below and refuses unknown states.

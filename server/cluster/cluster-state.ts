@@ -1,6 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
+import { mapById } from '../../core/lists.ts'
 import { compareById } from '../../core/order.ts'
 import type { Layout } from '../../ring/layout.ts'
 import { hasFixedAddress, type Member, nextVersion } from '../../ring/member.ts'
@@ -315,7 +316,7 @@ export class ClusterState {
   #describeMembers(): ReadonlyMap<string, Member> {
     const { members, layouts } = this.#metadata
     const sorted = [...members.values()].sort(compareById)
-    return new Map(sorted.map((record) => [record.id, memberIn(this.#ring, layouts, record)]))
+    return mapById(sorted.map((record) => memberIn(this.#ring, layouts, record)))
   }
 }
 

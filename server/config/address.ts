@@ -12,10 +12,8 @@ export const portMax = 65535
 
 /** Parses `host:port` or `[ipv6]:port`. Errors: `bad_parameter`. */
 export function parseAddress(address: string): Address {
-  const match = pattern.exec(address)
-  const inBrackets = match?.[1]
-  const host = inBrackets ?? match?.[2]
-  const port = Number(match?.[3])
+  const [, inBrackets, host = inBrackets, digits] = pattern.exec(address) ?? []
+  const port = Number(digits)
   const isNoAddress = inBrackets !== undefined && !isIPv6(inBrackets)
   if (host === undefined || isNoAddress || port > portMax) {
     const given = address.slice(0, 128)

@@ -25,3 +25,15 @@ export class ConfigError extends Error {
     this.problems = problems
   }
 }
+
+/** Throws a `ConfigError` with the contradictions, if there are any. */
+export function refuseContradictions(source: string, found: readonly Contradiction[]): void {
+  if (found.length === 0) return
+  throw new ConfigError(
+    found.map(([setting, problem, advice]) => ({
+      setting,
+      source,
+      message: `${problem}; ${advice}`
+    }))
+  )
+}

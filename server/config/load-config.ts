@@ -1,6 +1,7 @@
 import { replicaCount } from '../../ring/replication.ts'
 import { formatByteSize } from './byte-size.ts'
-import { ConfigError, type ConfigProblem } from './config-error.ts'
+import type { Contradiction } from './config-error.ts'
+import { ConfigError, refuseContradictions } from './config-error.ts'
 import {
   type ConfigFlags,
   type Environment,
@@ -37,8 +38,7 @@ export function loadConfig({ flags, env, readFile }: ConfigSources): Config {
   const { node, ...rest } = fillIn(configSchema, '', values) as Config
   const data = node.data.replaceAll('{id}', node.id)
   const config = Object.freeze({ node: Object.freeze({ ...node, data }), ...rest })
-  const contradictions = findContradictions(config)
-  if (contradictions.length > 0) throw new ConfigError(contradictions)
+  refuseContradictions('in combination', findContradictions(config))
   return config
 }
 
@@ -52,12 +52,10 @@ function fillIn(tree: SettingTree, prefix: string, values: Map<string, unknown>)
 }
 
 /** Finds settings that are valid alone but not together. */
-function findContradictions(config: Config): readonly ConfigProblem[] {
+function findContradictions(config: Config): readonly Contradiction[] {
   const { node, cluster, replication, http, redis } = config
-  const problems: ConfigProblem[] = []
-  const report = (setting: string, problem: string, advice: string) => {
-    problems.push({ setting, source: 'in combination', message: `${problem}; ${advice}` })
-  }
+  const problems: Contradiction[] = []
+  const report = (...found: Contradiction) => problems.push(found)
   const replicas = replicaCount(replicationOf(replication))
   for (const name of ['r', 'w'] as const) {
     const quorum = replication[name]
@@ -94,7 +92,7 @@ function findContradictions(config: Config): readonly ConfigProblem[] {
     const problem = `${http.defaultTimeoutMs} is longer than http.requestTimeoutMs, ${http.requestTimeoutMs}`
     report('http.defaultTimeoutMs', problem, 'lower it, or raise the other')
   }
-  for (const found of [...missingTlsSettings(config), ...processProblems(config)]) report(...found)
+  problems.push(...missingTlsSettings(config), ...processProblems(config))
   if (node.http === node.peer && !node.http.endsWith(':0')) {
     report('node.http', `${node.http} is also node.peer`, 'give each its own address')
   }

@@ -1,11 +1,11 @@
-import { largestValuesPerObject, objectBytesMax } from '../../core/limits.ts'
+import { largestValuesPerObject, mebi, objectBytesMax } from '../../core/limits.ts'
 import { memoryBudget } from './memory-budget.ts'
 import type { Config } from './schema.ts'
 
 /** A value in flight exists several times: as a body, an object, a message and a row. */
 const copiesInFlight = 4
 /** The size limit of a key does not follow the budget, because all replicas must agree on it. */
-const objectBytesDefault = 16 * 1024 * 1024
+const objectBytesDefault = 16 * mebi
 
 /** The bytes of values that the requests of clients may hold together. */
 export function inFlightBytesOf({ limits, storage }: Pick<Config, 'limits' | 'storage'>): number {

@@ -123,10 +123,10 @@ export function processProblems(config: Config, last = processCount(config)): Co
 }
 
 function portsTooHigh({ node }: Config, last: number): Contradiction[] {
-  const steps = { http: last, advertiseHttp: last, peer: last - 1, advertisePeer: last - 1 }
   return (['http', 'advertiseHttp', 'peer', 'advertisePeer'] as const).flatMap((name) => {
+    const steps = name === 'http' || name === 'advertiseHttp' ? last : last - 1
     const address = node[name]
-    const highest = address === null ? 0 : parseAddress(address).port + steps[name] * portStep
+    const highest = address === null ? 0 : parseAddress(address).port + steps * portStep
     const problem = `process ${last} would need port ${highest}, which does not exist`
     return highest > portMax ? [[`node.${name}`, problem, 'choose a lower port']] : []
   })

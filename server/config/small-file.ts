@@ -1,13 +1,14 @@
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { codeOf, messageOf } from '../../core/errors.ts'
+import { mebi } from '../../core/limits.ts'
 
 /**
  * The largest file that is read. Any configuration, secret or certificate file fits, even the CA bundle of an operating
  * system.
  */
-const bytesMax = 2 * 1024 * 1024
-const tooLarge = `it is larger than ${bytesMax / 1024 / 1024} MiB`
+const bytesMax = 2 * mebi
+const tooLarge = `it is larger than ${bytesMax / mebi} MiB`
 
 const reasons = new Map([
   ['ENOENT', 'there is no such file'],

@@ -3,7 +3,7 @@ import { removedNotice } from '../cluster/own-record.ts'
 import type { Founding } from '../membership/founding.ts'
 import type { NodeCore } from './open-core.ts'
 import type { NodeRepair } from './open-repair.ts'
-import type { RepairParts } from './repair-parts.ts'
+import type { Replica } from './open-replica.ts'
 
 /** One condition of `/readyz`, and its present state in words. */
 interface ReadinessCheck {
@@ -14,7 +14,7 @@ interface ReadinessCheck {
 
 interface Sources extends Pick<NodeCore, 'cluster' | 'peers' | 'clock' | 'failure'> {
   readonly founding: Founding
-  readonly replica: RepairParts['replica']
+  readonly replica: Replica
   readonly repair: NodeRepair
 }
 
@@ -122,18 +122,15 @@ export class Lifecycle {
 
   /** What the node still needs from its peers before it serves data; null if it needs nothing. */
   get #peerProblem(): string | null {
-    const { awaited, isolationReason } = this.#sources.peers
-    const { id, standing, isAbsentee } = this.#sources.cluster
+    const { peers, cluster, clock } = this.#sources
+    const { awaited, isolationReason } = peers
+    const { id, standing, isAbsentee } = cluster
     if (isAbsentee) return absenteeNotice
     if (id !== null && !standing.isWhole) return isolationReason ?? standing.notice
     if (awaited.length > 0) return `waiting for ${awaited.join(', ')}`
-    return (
-      isolationReason ?? (id !== null && this.#awaitsTime ? "waiting for the cluster's time" : null)
-    )
-  }
-
-  get #awaitsTime(): boolean {
-    const { clock, peers } = this.#sources
-    return clock.isGuessed && (this.uptimeMs < guessAfterMs || peers.expectsFirstPong)
+    if (isolationReason !== null || id === null || !clock.isGuessed) return isolationReason
+    return this.uptimeMs < guessAfterMs || peers.expectsFirstPong
+      ? "waiting for the cluster's time"
+      : null
   }
 }

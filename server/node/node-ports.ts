@@ -3,6 +3,7 @@ import type { Boot, Clock, Log, RandomSource, Timers, Transport } from '../../co
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Tracer } from '../../core/trace.ts'
 import type { Database } from '../../storage/rows/database.ts'
+import type { Environment } from '../config/config-layers.ts'
 import type { Config } from '../config/schema.ts'
 import type { ChangeFunction } from '../paxos/command.ts'
 import type { DiskSpace } from '../process/disk-watch.ts'
@@ -42,7 +43,7 @@ export interface NodePorts {
   /** Returns the event-loop delay since the previous call. */
   readonly eventLoopDelayMs: () => number
   /** The environment variables, which hold the credentials for backups to S3. */
-  readonly environment: Readonly<Record<string, string | undefined>>
+  readonly environment: Environment
   /** A causal context with more entries is shortened to its heads. The simulator lowers it, to reach it in a short life. */
   readonly contextEntriesMax: number
   /** Called when the storage has failed and the node must stop. */

@@ -7,7 +7,6 @@ import { Responder, type ResponderOptions } from '../../repair/anti-entropy/resp
 import type { SessionRequest } from '../../repair/schedule/outgoing-sessions.ts'
 import { RepairService } from '../../repair/schedule/repair-service.ts'
 import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
-import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
 
 import { repairEvents } from '../status/history/repair-events.ts'
@@ -26,17 +25,7 @@ export function openAntiEntropy(
   const { config, peers } = core
   const { replica, governor, handoff } = parts
   const { request, requestFailures } = countedRequests(core)
-  const open = ({ facts, standings }: RepairParts['replica']['forVotes'], isForVotes: boolean) => {
-    const local = new AntiEntropyReplica({
-      ...core,
-      ...replica,
-      ...config.tombstones,
-      facts,
-      standings,
-      isForVotes
-    })
-    return openSessions(core, { replica: local, budget: governor.budget, request }, facts)
-  }
+  const open = sessionOpener(core, parts, request)
   const events = repairEvents(core.selfId, parts.history)
   const service = new RepairService({
     ...core,
@@ -51,7 +40,7 @@ export function openAntiEntropy(
     newestLayout: () => core.cluster.newestLayout,
     refusal: () => core.writesRefused('value')?.message ?? null,
     flushWatermarks: () => replica.watermarks.flush(),
-    isUp: (peer) => peers.isUp(peer),
+
     incompatibility: (peer) =>
       peers.hasOtherSecret(peer)
         ? `${peer} has another cluster.secret; finish the change of the secret to resume anti-entropy`
@@ -97,24 +86,31 @@ function roundPrecedence({ selfId, peers }: NodeCore, { replica, handoff }: Repa
   }
 }
 
-/** Builds both sides of one kind of session. They share the local replica and the partition locks. */
-function openSessions(
-  core: NodeCore,
-  shared: Pick<InitiatorOptions, 'replica' | 'budget' | 'request'>,
-  facts: WatermarkFacts
-) {
+/** Returns a function that builds both sides of one kind of session. They share the local replica and the partition locks. */
+function sessionOpener(core: NodeCore, parts: RepairParts, request: InitiatorOptions['request']) {
   const { config, clock, peers } = core
-  const ports = { ...core, ...shared, locks: new PartitionLocks() }
-  return {
-    createResponder: (onOpen: ResponderOptions['onOpen']) =>
-      new Responder({ ...ports, concurrency: config.repair.concurrency, onOpen }),
-    startSession: (request: SessionRequest) =>
-      new InitiatorSession(ports, {
-        ...request,
-        partitions: request.partitions.toSorted((a, b) => copiesOf(core, a) - copiesOf(core, b)),
-        table: facts.offers([], '')[0]?.name ?? '',
-        connectedSinceMs: clock.now() - peers.upForMs(request.peer)
-      })
+  const { budget } = parts.governor
+  return ({ facts, standings }: RepairParts['replica']['forVotes'], isForVotes: boolean) => {
+    const replica = new AntiEntropyReplica({
+      ...core,
+      ...parts.replica,
+      ...config.tombstones,
+      facts,
+      standings,
+      isForVotes
+    })
+    const ports = { ...core, replica, budget, request, locks: new PartitionLocks() }
+    return {
+      createResponder: (onOpen: ResponderOptions['onOpen']) =>
+        new Responder({ ...ports, concurrency: config.repair.concurrency, onOpen }),
+      startSession: (session: SessionRequest) =>
+        new InitiatorSession(ports, {
+          ...session,
+          partitions: session.partitions.toSorted((a, b) => copiesOf(core, a) - copiesOf(core, b)),
+          table: facts.offers([], '')[0]?.name ?? '',
+          connectedSinceMs: clock.now() - peers.upForMs(session.peer)
+        })
+    }
   }
 }
 

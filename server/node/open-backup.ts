@@ -176,7 +176,7 @@ function sourceOf(node: NodeParts, leaves: LeafSource): ClusterSource {
     smallestWriteQuorum() {
       const specs = [
         node.config.replication.w,
-        ...[...cluster.buckets].map(([, { properties }]) => properties.w)
+        ...cluster.buckets.all.map(({ properties }) => properties.w)
       ]
       const counts = specs.map((w) => (w === 'one' ? 1 : w)).filter((w) => typeof w === 'number')
       return Math.min(...new Set(counts))
@@ -272,7 +272,11 @@ function destinationOf(node: NodeParts): Destination {
 }
 
 function siblingsOf(versions: Versions) {
-  return versions.map(({ value, contentType, meta, expiresAtMs, timeMs }) => {
-    return { value: value ?? noBytes, contentType, meta, expiresAtMs, timeMs }
-  })
+  return versions.map(({ value, contentType, meta, expiresAtMs, timeMs }) => ({
+    value: value ?? noBytes,
+    contentType,
+    meta,
+    expiresAtMs,
+    timeMs
+  }))
 }

@@ -67,6 +67,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     replicasOf: (key: ObjectKey) => cluster.ring.replicas(partitionOfKey(key)),
     isReplica: (partition: number) => cluster.ring.holds(partition, config.node.id),
     regionOf: (id: string) => cluster.ring.regionOf(id),
+    isUp: (id: string) => peers.isUp(id),
     isFar: (id: string) => cluster.isFar(id),
     keysIn: (partition: number) => storage.trees.keysIn(partition),
     changesIn: (partition: number) => storage.trees.of(partition).changes

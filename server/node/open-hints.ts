@@ -2,6 +2,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../core/limits.ts'
 import { deadlinesOf } from '../../core/time-limit.ts'
 import { HintDelivery } from '../../repair/hinted-handoff/hint-delivery.ts'
+import type { HintPassOptions } from '../../repair/hinted-handoff/hint-pass.ts'
 import type { DeliveryOutcome } from '../../repair/hinted-handoff/send-window.ts'
 import type { Budget } from '../../repair/pacing/budget.ts'
 import { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
@@ -54,9 +55,9 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
     ringEpoch: () => cluster.ring.epoch,
     isLeaving: () => !cluster.ring.memberIds.includes(selfId),
     canTake: (id, kind) => (id === selfId ? core.accepts(kind) : peers.accepts(id, kind)),
-    isUp: (id) => peers.isUp(id),
+
     otherRegionOf: (id) => (cluster.isFar(id) ? cluster.regionOf(id) : null),
-    send: (...delivery) => send(core, replica, ...delivery),
+    send: senderOf(core, replica),
     isHeldHere: (key, versions) => isHeldHere(core, key, versions)
   })
   return {
@@ -68,40 +69,34 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
   }
 }
 
-function send(
-  { selfId, relays }: NodeCore,
-  { local }: Replica,
-  to: readonly string[],
-  key: ObjectKey,
-  versions: Versions,
-  bytesInFlight: number,
-  done: (node: string, outcome: DeliveryOutcome) => void
-): void {
-  if (to.includes(selfId)) {
-    // No sync here: the deletion of the hint is a write barrier.
-    void local.tryReceive(key, versions).then((ok) => {
-      done(selfId, {
-        verdict: ok ? 'acknowledged' : 'refused',
-        reason: ok ? 'acknowledged' : 'failed'
+function senderOf({ selfId, relays }: NodeCore, { local }: Replica): HintPassOptions['send'] {
+  return (to, key, versions, bytesInFlight, done) => {
+    if (to.includes(selfId)) {
+      // No sync here: the deletion of the hint is a write barrier.
+      void local.tryReceive(key, versions).then((ok) => {
+        done(selfId, {
+          verdict: ok ? 'acknowledged' : 'refused',
+          reason: ok ? 'acknowledged' : 'failed'
+        })
       })
+    }
+    const object = encodeObject(versions, 'whole')
+    relays.send(to.filter((id) => id !== selfId).map(replicaReceiver), {
+      write: {
+        kind: 'replicate',
+        bucket: key.bucket,
+        key: key.key,
+        object,
+        synced: true,
+        sender: ''
+      },
+      cause: 'hint',
+      channel: 'bulk',
+      timeoutMs: deliveryTimeoutMsMin + bytesInFlight / peerBytesPerMsMin,
+      pace: 'prompt',
+      onOutcome: ({ node }, outcome) => done(node, classify(outcome))
     })
   }
-  const object = encodeObject(versions, 'whole')
-  relays.send(to.filter((id) => id !== selfId).map(replicaReceiver), {
-    write: {
-      kind: 'replicate',
-      bucket: key.bucket,
-      key: key.key,
-      object,
-      synced: true,
-      sender: ''
-    },
-    cause: 'hint',
-    channel: 'bulk',
-    timeoutMs: deliveryTimeoutMsMin + bytesInFlight / peerBytesPerMsMin,
-    pace: 'prompt',
-    onOutcome: ({ node }, outcome) => done(node, classify(outcome))
-  })
 }
 
 /** A full, overloaded or unreachable target is backpressure. Other refusals concern one hint. */

@@ -12,14 +12,13 @@ export function openMaintenance(core: NodeCore, { replica, governor, requests }:
   const timeoutMs = config.http.defaultTimeoutMs
   const fromAll = { r: 'all', sloppy: false, atLeast: null, timeoutMs } as const
   const droppedRows = new DroppedRows({ ...core, quarantine: replica.quarantine })
-  const hintSources = { ...core, watermarks: replica.watermarks }
+  const sources = { ...core, watermarks: replica.watermarks }
   const tombstoneCollector = new TombstoneCollector({
-    ...core,
-    watermarks: replica.watermarks,
+    ...sources,
     treeOf: (partition) => core.trees.of(partition),
     graceMs: config.tombstones.graceMs,
     endDocument: requests.endDocument,
-    mayHaveHints: (partition) => mayHaveHints(hintSources, partition, 'lww'),
+    mayHaveHints: (partition) => mayHaveHints(sources, partition, 'lww'),
     onCollect: ({ bucket }, partition, version) =>
       replica.collected.note(bucket, version, replica.watermarks.vector(partition))
   })

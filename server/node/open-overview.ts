@@ -21,9 +21,8 @@ export function openHistory(core: NodeCore): History {
 /** Connects the overview to a node. */
 export function openOverview(node: NodeParts): OverviewService {
   const { cluster, peers, config, clock, selfId } = node
-  const own = new OwnStatus(node)
+
   const view: OverviewSources['view'] = (answers) => ({
-    selfId,
     nowMs: clock.now(),
     ring: cluster.ring,
     members: cluster.members
@@ -49,13 +48,10 @@ export function openOverview(node: NodeParts): OverviewService {
       return outcome.kind === 'noResponse' ? null : outcome
     },
     others,
-    peers: () => others().filter((id) => peers.isUp(id)),
+    peers: () => others().filter(node.isUp),
     timers: peers.polls,
     view,
-    measure: own.measure,
-    status: (load) => own.status(load),
-    meters: () => own.meters,
-    vitals: () => own.vitals,
+    ...new OwnStatus(node),
     async change() {
       const change =
         cluster.ring.phase === 'settled' ? null : (await node.membership.status()).change

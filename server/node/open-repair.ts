@@ -1,13 +1,9 @@
-import { idsOf } from '../../core/lists.ts'
-import { EntropyBudget } from '../../repair/entropy-budget.ts'
 import { BackgroundTasks } from '../../repair/schedule/background-tasks.ts'
-import type { RepairService } from '../../repair/schedule/repair-service.ts'
 import { openBallotCatchUps } from '../paxos/catch-up/open-ballot-catch-ups.ts'
 import { openAntiEntropy } from './open-anti-entropy.ts'
 import type { NodeCore } from './open-core.ts'
-import type { HintedHandoff } from './open-hints.ts'
 import { openMaintenance } from './open-maintenance.ts'
-import { openHandover, openMembership } from './open-membership.ts'
+import { openMembership } from './open-membership.ts'
 import { openReportGossip } from './open-report-gossip.ts'
 import type { RepairParts } from './repair-parts.ts'
 
@@ -25,9 +21,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
   )
   const { service, requestFailures } = openAntiEntropy(core, parts, reports, ballots.catchUps)
   const { tasks, tombstoneCollector, droppedRows, scrub } = openMaintenance(core, parts)
-  const handover = openHandover(core, parts)
-  const entropy = openEntropy(core, handoff, service)
-  const membership = openMembership(core, parts, { handover, entropy }, service, ballots.catchUps)
+  const { handover, entropy, membership } = openMembership(core, parts, service, ballots.catchUps)
   const backgroundTasks = new BackgroundTasks({
     ...core,
     timers: core.peers.polls,
@@ -74,15 +68,4 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
       })
     }
   }
-}
-
-function openEntropy(core: NodeCore, handoff: HintedHandoff, service: RepairService) {
-  return new EntropyBudget({
-    ...core,
-    regionOf: core.cluster.regionOf,
-    peers: () => idsOf(core.cluster.others),
-    hints: handoff.store,
-    delivery: handoff.delivery,
-    service
-  })
 }

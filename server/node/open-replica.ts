@@ -1,3 +1,4 @@
+import { mebi } from '../../core/limits.ts'
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import { FilledPartitions } from '../../repair/membership/filled-partitions.ts'
@@ -18,7 +19,7 @@ import type { NodeCore } from './open-core.ts'
 
 export type Replica = Awaited<ReturnType<typeof openReplica>>
 
-const quarantineBytesMax = 256 * 1024 * 1024
+const quarantineBytesMax = 256 * mebi
 const peerCheckTimeoutMs = 2000
 
 /** Loads the watermarks and the quarantine, and builds the local replica on them. */
@@ -122,14 +123,13 @@ function endLossIfRepaired({ cluster, partitions, isReplica }: NodeCore, standin
   cluster.standing.setHadLoss(false)
 }
 
-function createPeerCheck({ selfId, replicasOf, peers }: NodeCore, watermarks: Watermarks) {
+function createPeerCheck(core: NodeCore, { reports }: Watermarks) {
   return new PeerCheck({
-    selfId,
-    reports: watermarks.reports,
-    replicasOf,
+    ...core,
+    reports,
     async request(peer, fields) {
       const body = { kind: 'peerCheck', ...fields } as const
-      const outcome = await peers.ask(peer, 'small', body, peerCheckTimeoutMs)
+      const outcome = await core.peers.ask(peer, 'small', body, peerCheckTimeoutMs)
       return outcome.kind === 'peerCheckReply' ? outcome : null
     }
   })

@@ -16,24 +16,20 @@ export function openReportGossip(
   handoff: HintedHandoff
 ): ReportGossip {
   const { selfId, cluster, store, peers } = core
-  const isHeldBy = (partition: number, id: string) => cluster.ring.holds(partition, id)
-  const sources = { ...core, hints: handoff.store }
+
   return new ReportGossip({
     ...core,
     timers: peers.polls,
     ...replica,
     remoteHints: handoff.remoteHints,
     dotGenerator: store.dotGenerator,
-    hinted: (incarnations) => undeliveredDots(sources, incarnations),
+    hinted: (incarnations) => undeliveredDots({ ...core, hints: handoff.store }, incarnations),
     members: () => {
+      const others = cluster.members.filter(({ id }) => id !== selfId)
       const isInside = ({ id, state }: Member) =>
         state === 'leaving' || cluster.ring.memberIds.includes(id)
-      const { inside = [], outside = [] } = Object.groupBy(
-        cluster.members.filter(({ id }) => id !== selfId),
-        (member) => (isInside(member) ? 'inside' : 'outside')
-      )
-      const departed = cluster.hasChangedMembers ? outside : []
-      return { others: idsOf(inside), removed: idsOf(departed) }
+      const removed = others.filter((member) => cluster.hasChangedMembers && !isInside(member))
+      return { others: idsOf(others.filter(isInside)), removed: idsOf(removed) }
     },
     partitionsAwaiting(member) {
       const { ring } = cluster
@@ -50,8 +46,8 @@ export function openReportGossip(
       })
     },
     isInCircle: cluster.isInCircle,
-    isShared: (partition, peer) => isHeldBy(partition, selfId) && isHeldBy(partition, peer),
-    isUp: (peer) => peers.isUp(peer),
+    isShared: (partition, peer) => core.isReplica(partition) && cluster.ring.holds(partition, peer),
+
     regionOf: cluster.regionOf,
     async request(peer, body) {
       const outcome = await peers.ask(peer, 'bulk', body, gossipTimeoutMs)

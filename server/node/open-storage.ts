@@ -56,11 +56,10 @@ interface Observers {
 /** Opens the store and its Merkle trees. Throws `ConfigError` for another node's directory. */
 export async function openNodeStorage(ports: StoragePorts, observers: Observers) {
   const { config } = ports
-  const { partitions } = config.cluster
   const budget = memoryBudget(config.storage)
   const { rowCacheBytes, stagedBytes: pendingBytesMax } = budget
   const trees = new MerkleTrees({
-    partitions,
+    partitions: config.cluster.partitions,
     hasher: ports.keys.tree,
     filterBytes: budget.keyFilterBytes
   })
@@ -70,7 +69,7 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   let opened: Store | null = null
   const disk = watchDisk(ports, () => opened?.pendingBytes ?? 0)
   const counts = new BucketCounts(trees)
-  const { events, ...health } = watchStore(ports, observers, disk, { space, counts })
+  const { events, ...health } = watchStore(ports, observers, disk, space, counts)
   const readRounds = new ReadRounds(ports.timers)
   const store = await Store.open({
     ...ports,
@@ -90,8 +89,11 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     events
   })
   opened = store
-  const { keeper, indexCheck } = await loadOrClose(ports, store, { counts, trees }, observers)
-  health.onSystemRowDamage((row) => doubtDerivedRows(row, counts, indexCheck))
+  const { keeper, indexCheck } = await loadOrClose(ports, store, counts, trees, observers)
+  health.onSystemRowDamage(([kind]) => {
+    if (kind === indexPrefix) indexCheck.noteDamagedEntry()
+    else if (kind === countsRange.from[0]) counts.doubtAll()
+  })
   return {
     ...observers,
     ...health,
@@ -122,7 +124,8 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
 async function loadOrClose(
   ports: StoragePorts,
   store: Store,
-  { counts, trees }: { readonly counts: BucketCounts; readonly trees: MerkleTrees },
+  counts: BucketCounts,
+  trees: MerkleTrees,
   { marks }: Observers
 ) {
   try {
@@ -149,12 +152,6 @@ async function loadOrClose(
   }
 }
 
-/** Requests a check of the key index or of the counts, if the damaged row belongs to them. */
-function doubtDerivedRows([kind]: Buffer, counts: BucketCounts, indexCheck: IndexCheck): void {
-  if (kind === indexPrefix) indexCheck.noteDamagedEntry()
-  else if (kind === countsRange.from[0]) counts.doubtAll()
-}
-
 /** A damaged table ends this run of the node, which then salvages its database. */
 function tableCheck({ database: { levels }, onFailure }: StoragePorts) {
   if (levels === null) return undefined
@@ -168,14 +165,12 @@ function tableCheck({ database: { levels }, onFailure }: StoragePorts) {
 
 /** Watches the free space of the data directory. */
 function watchDisk(ports: StoragePorts, pendingBytes: () => number) {
-  const { readDisk, timers, log, config } = ports
-
+  const { readDisk, config, database } = ports
   return new DiskWatch({
+    ...ports,
     read: readDisk,
-    timers,
-    log,
     minFreeBytes: config.limits.minFreeDiskBytes,
-    workingBytes: (ports.database.levels?.workingBytes ?? 0) * processCount(ports.config),
+    workingBytes: (database.levels?.workingBytes ?? 0) * processCount(config),
     nodeId: config.node.id,
     pendingBytes
   })
@@ -186,7 +181,8 @@ function watchStore(
   ports: StoragePorts,
   { metrics, marks }: Observers,
   disk: DiskWatch,
-  { space, counts }: { readonly space: SpaceCounters; readonly counts: BucketCounts }
+  space: SpaceCounters,
+  counts: BucketCounts
 ) {
   const { partitions } = ports.config.cluster
   const damageListeners: DamageListener[] = []

@@ -30,10 +30,12 @@ export class OwnStatus {
     this.#usage = (await this.#node.usage?.read()) ?? this.#usage
   }
 
-  status(load: NodeLoad): NodeStatus {
-    const { repair, handoff, trees, disk, clock } = this.#node
+  readonly status = (load: NodeLoad): NodeStatus => {
+    const { repair, handoff, trees, disk, clock, lifecycle } = this.#node
     const { state, reason } = repair.governor.pace
-    this.#correctStartTime()
+    // The start follows a correction of the cluster's time. It ignores jitter, so that equal facts need not be sent again.
+    const startedMs = Math.floor(clock.now() - lifecycle.uptimeMs)
+    if (Math.abs(startedMs - this.#startedMs) > 1000) this.#startedMs = startedMs
     const partitions = allPartitions(trees)
     // After a crash, the trees count too few rows until their leaves are recounted.
     const isCounted = partitions.every((partition) => trees.isTrusted(partition))
@@ -63,14 +65,7 @@ export class OwnStatus {
     }
   }
 
-  /** Follows a correction of the cluster's time. It ignores jitter, so that equal facts need not be sent again. */
-  #correctStartTime(): void {
-    const { clock, lifecycle } = this.#node
-    const startedMs = Math.floor(clock.now() - lifecycle.uptimeMs)
-    if (Math.abs(startedMs - this.#startedMs) > 1000) this.#startedMs = startedMs
-  }
-
-  get meters(): Meters {
+  readonly meters = (): Meters => {
     const { clock, usage, repair, handoff } = this.#node
     const totals = [...repair.service.totals.byPeer.values()]
     return {
@@ -82,7 +77,7 @@ export class OwnStatus {
   }
 
   /** Null while the node starts or stops, because an alarm would then be false. */
-  get vitals(): Vitals | null {
+  readonly vitals = (): Vitals | null => {
     const node = this.#node
     const { cluster, peers, replica } = node
     const members = cluster.ring.memberIds
@@ -105,7 +100,7 @@ export class OwnStatus {
   get #facts(): NodeFacts {
     const node = this.#node
     const { cluster, peers, replica, repair } = node
-    const { watermarks } = replica
+
     const partitions = allPartitions(node).filter(node.isReplica)
     const {
       behind = [],
@@ -136,7 +131,7 @@ export class OwnStatus {
       repairReason: background.reason ?? '',
       isPausedByOperator: repair.service.isPaused,
       repairIntervalMs: repair.service.intervalMs,
-      unreported: watermarks.lag.withoutReport(cluster.ring.memberIds),
+      unreported: replica.watermarks.lag.withoutReport(cluster.ring.memberIds),
       tls: endpointsOf(node.tls).map(({ options: { files, allowPlain } }) => ({
         expiresMs: files.path.expiry.endMs,
         certificateName: files.path.expiry.name,

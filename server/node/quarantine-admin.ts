@@ -37,11 +37,10 @@ export class QuarantineAdmin {
     after = '',
     isVisible = (_bucket: string) => true
   ): Promise<readonly QuarantineEntry[]> {
-    const { generations } = this.#options.cluster
+    const { selfId, clock, cluster, quarantine } = this.#options
     const isWanted = ({ key }: Quarantined) =>
-      !generations.isDropped(key.bucket) && isVisible(bucketNameOf(key.bucket))
-    const entries = await this.#options.quarantine.list(limit, after, isWanted)
-    const { selfId, clock } = this.#options
+      !cluster.generations.isDropped(key.bucket) && isVisible(bucketNameOf(key.bucket))
+    const entries = await quarantine.list(limit, after, isWanted)
     return entries.map((entry) => describe(entry, selfId, clock.now()))
   }
 
@@ -61,12 +60,9 @@ export class QuarantineAdmin {
   }
 
   async #restore(id: string): Promise<void> {
-    const { quarantine, writes, clock, config, disk } = this.#options
-    const { w } = config.replication
-    const timeoutMs = config.http.defaultTimeoutMs
+    const { quarantine, writes, clock, config, disk, cluster } = this.#options
     const entry = await quarantine.get(id)
-    if (entry === null || this.#options.cluster.generations.isDropped(entry.key.bucket))
-      throw this.#notFound(id)
+    if (entry === null || cluster.generations.isDropped(entry.key.bucket)) throw this.#notFound(id)
     const wantedMs = clock.monotonic()
     const change = writeOf(entry, clock.now())
     // Without room to drop the entry, the value could be restored twice.
@@ -77,11 +73,11 @@ export class QuarantineAdmin {
       await writes.write({
         key: entry.key,
         change,
-        w,
+        w: config.replication.w,
         localRegion: undefined,
         sloppy: false,
         returnObject: false,
-        timeoutMs,
+        timeoutMs: config.http.defaultTimeoutMs,
         wantedMs,
         stillWanted: undefined,
         notAfterMs: null,
@@ -111,11 +107,11 @@ export class QuarantineAdmin {
     const { data } = this.#options
     const [exported] = joinForRestore([version], 0)
     if (!exported?.value) return
-    const request = {
-      siblings: [{ ...exported, value: exported.value }],
+    const siblings = [{ ...exported, value: exported.value }]
+    const { outcome } = await data.set(bucketNameOf(key.bucket), String(key.key), {
+      siblings,
       ifPresent: 'keep'
-    } as const
-    const { outcome } = await data.set(bucketNameOf(key.bucket), String(key.key), request)
+    })
     if (outcome === 'kept') throw hasValueAgain(id, key)
   }
 

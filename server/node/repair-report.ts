@@ -49,7 +49,7 @@ export function repairStatusReport(service: RepairService, governor: Governor, n
   return {
     state,
     reason,
-    oldestEqualSeconds: oldestEqualSeconds === null ? null : Math.round(oldestEqualSeconds),
+    oldestEqualSeconds: oldestEqualSeconds && Math.round(oldestEqualSeconds),
     neverEqual,
     sessionsInFlight: service.outgoing.inFlight.length,
     partitions: byState
@@ -80,7 +80,7 @@ export function runReport(status: RunStatus, pace: Pace) {
     ...countersReport(counters),
     startedAt: optionalIsoTime(startedAtMs),
     finishedAt: optionalIsoTime(finishedAtMs),
-    etaSeconds: etaSeconds === null ? null : Number(etaSeconds.toFixed(1))
+    etaSeconds: etaSeconds && Number(etaSeconds.toFixed(1))
   }
 }
 
@@ -134,19 +134,13 @@ function stateOf(entry: LedgerEntry, staleBeforeMs: number): PairState {
   return entry.lastEqualMs < staleBeforeMs ? 'waiting' : 'equal'
 }
 
-function countersReport(counters: SessionCounters) {
-  return {
-    keysCompared: counters.keysCompared,
-    differences: counters.differences,
-    rowsSent: counters.rowsSent,
-    rowsReceived: counters.rowsReceived,
-    rowsToShip: counters.rowsToShip,
-    bytesSent: counters.dataBytesSent,
-    bytesReceived: counters.dataBytesReceived,
-    indexBytes: counters.indexBytes,
-    dataBytes: counters.dataBytesSent + counters.dataBytesReceived,
-    roundTrips: counters.roundTrips,
-    quarantined: counters.quarantined,
-    refused: counters.refused
-  }
+function countersReport({
+  dataBytesSent: bytesSent,
+  dataBytesReceived: bytesReceived,
+  leavesCompared,
+  leavesToCompare,
+  restarts,
+  ...shown
+}: SessionCounters) {
+  return { ...shown, bytesSent, bytesReceived, dataBytes: bytesSent + bytesReceived }
 }

@@ -1,5 +1,5 @@
 import { getOrCreate } from '../../core/get-or-create.ts'
-import { compareText } from '../../core/order.ts'
+import { sortedByKey } from '../../core/order.ts'
 import type { ReplicaPair } from '../../repair/tombstones/pair-proofs.ts'
 import { partitionsHeld } from '../../storage/merkle/trees-report.ts'
 import type { Node } from './node.ts'
@@ -13,13 +13,11 @@ export function watermarkReport(node: WatermarkSources) {
   const { watermarks, standings, watermarkAges } = replica
   const partitions = partitionsHeld(node)
   const pairs = new Map<string, { nodes: string[]; unproven: number; lagging: number }>()
-  const entryOf = ({ a, b }: ReplicaPair) => {
-    const name = JSON.stringify([a, b])
-    return getOrCreate(pairs, name, () => ({ nodes: [a, b], unproven: 0, lagging: 0 }))
-  }
+  const entryOf = ({ a, b }: ReplicaPair) =>
+    getOrCreate(pairs, `${a},${b}`, () => ({ nodes: [a, b], unproven: 0, lagging: 0 }))
   let unproven = 0
   let lagging = 0
-  let oldestSeconds: number | null = null
+  let oldestSeconds = 0
   for (const partition of partitions) {
     const { pairsWithoutProof, laggingPairs } = watermarks.lag.pairsIn(partition)
     if (pairsWithoutProof.length + laggingPairs.length === 0) {
@@ -28,7 +26,7 @@ export function watermarkReport(node: WatermarkSources) {
     }
     lagging++
     if (pairsWithoutProof.length > 0) unproven++
-    oldestSeconds = Math.max(oldestSeconds ?? 0, watermarkAges.lagSeconds(partition))
+    oldestSeconds = Math.max(oldestSeconds, watermarkAges.lagSeconds(partition))
     for (const pair of pairsWithoutProof) entryOf(pair).unproven++
     for (const pair of laggingPairs) entryOf(pair).lagging++
   }
@@ -38,8 +36,8 @@ export function watermarkReport(node: WatermarkSources) {
     lagging,
     behind: standings.partitionsBehind,
     awaitingBallots: repair.ballots.catchUps.report?.unsettled ?? 0,
-    oldestSeconds: oldestSeconds === null ? null : Math.round(oldestSeconds),
-    pairs: [...pairs.values()].sort((a, b) => compareText(a.nodes.join(), b.nodes.join())),
-    membersUnreported: [...watermarks.lag.withoutReport(cluster.ring.memberIds)]
+    oldestSeconds: lagging === 0 ? null : Math.round(oldestSeconds),
+    pairs: sortedByKey(pairs).map(([, pair]) => pair),
+    membersUnreported: watermarks.lag.withoutReport(cluster.ring.memberIds)
   }
 }

@@ -3,12 +3,6 @@ import { join } from 'node:path'
 import { AnnealError } from '../../core/errors.ts'
 import { isLocked, openFiles } from '../../storage/leveldb/level.ts'
 
-export interface DirectoryLock {
-  /** As in `NodePorts.directoryMark`. */
-  readonly mark: string
-  release(): Promise<void>
-}
-
 const smallest = {
   cacheBytes: 64 * 1024,
   writeBufferBytes: 64 * 1024,
@@ -19,11 +13,11 @@ const smallest = {
 /**
  * Locks a data directory until `release` or the end of the process. Without the lock, a second process would mistake
  * the marker files of a running node for those of a crash, and remove them. Node.js has no file locks, so this opens an
- * empty LevelDB.
+ * empty LevelDB. `mark` is as in `NodePorts.directoryMark`.
  *
  * Errors: `internal` if another process holds the lock. Opening the database reports other failures.
  */
-export async function lockDirectory(directory: string): Promise<DirectoryLock> {
+export async function lockDirectory(directory: string) {
   const path = join(directory, 'lock')
   await makePrivate(directory)
   try {

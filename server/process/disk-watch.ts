@@ -1,4 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
+import { mebi } from '../../core/limits.ts'
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import { showSize } from '../../core/show-size.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
@@ -25,7 +26,7 @@ const intervalMs = 2000
 /** Writes resume once the free space exceeds the limit by this factor. This keeps them from flapping near the limit. */
 const resumeFactor = 1.1
 /** The least free space that is kept for compactions by default. */
-export const reserveBytesMin = 256 * 1024 * 1024
+export const reserveBytesMin = 256 * mebi
 
 /** The free space that each kind of write needs. */
 function thresholdsOf({ totalBytes }: DiskSpace, { minFreeBytes, workingBytes }: DiskWatchOptions) {

@@ -46,14 +46,13 @@ export function logFields(fields: object, depth = 0): Record<string, unknown> {
 function bounded(value: unknown, depth: number): unknown {
   switch (typeof value) {
     case 'string':
-      return logText(value)
     case 'bigint':
     case 'symbol':
       return logText(String(value))
     case 'function':
       return '[function]'
     case 'object':
-      return value === null ? null : boundedObject(value, depth)
+      return value && boundedObject(value, depth)
     default:
       return value
   }
@@ -82,6 +81,6 @@ function boundedError(error: Error, depth: number): Record<string, unknown> {
     message: logText(error.message),
     ...logFields(error, depth),
     stack: frames.slice(0, stackFramesMax).map((frame) => logText(frame.trim())),
-    ...(error.cause === undefined ? {} : { cause: bounded(error.cause, depth + 1) })
+    ...(error.cause !== undefined && { cause: bounded(error.cause, depth + 1) })
   }
 }

@@ -6,7 +6,7 @@ import type { Clock, Log } from '../../core/ports.ts'
 import { logFields, logText } from './log-fields.ts'
 import { descriptors, openOutput } from './output.ts'
 
-export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent'
+export type LogLevel = keyof Log | 'silent'
 
 export interface LogOptions {
   readonly level: LogLevel
@@ -81,18 +81,14 @@ export function rateLimitedLog(log: Log, clock: Clock, perMinute: number): Log {
   const tallies = new Map<string, EventTally>()
   let minuteEndMs = -Infinity
 
-  const endMinute = () => {
-    for (const { level, message, count } of tallies.values()) {
-      const leftOut = count - perMinute
-      if (leftOut > 0) log[level]({ leftOut }, `${message} (left out: ${leftOut} more like this)`)
-    }
-    tallies.clear()
-  }
-
   return logTo((level, fields, message) => {
     const nowMs = clock.monotonic()
     if (nowMs >= minuteEndMs) {
-      endMinute()
+      for (const { level, message, count } of tallies.values()) {
+        const leftOut = count - perMinute
+        if (leftOut > 0) log[level]({ leftOut }, `${message} (left out: ${leftOut} more like this)`)
+      }
+      tallies.clear()
       minuteEndMs = nowMs + minuteMs
     }
     // Messages should be constants. If they are not, the excess shares one tally to bound the map.

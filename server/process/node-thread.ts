@@ -1,6 +1,7 @@
 import { once } from 'node:events'
 import { join } from 'node:path'
 import { MessageChannel, type MessagePort, Worker, workerData } from 'node:worker_threads'
+import { mebi } from '../../core/limits.ts'
 import { memoryBudget } from '../config/memory-budget.ts'
 import type { Config } from '../config/schema.ts'
 import { descriptors, openOutput } from './output.ts'
@@ -11,8 +12,6 @@ import {
   missedHeartbeatsMax,
   SupervisorLink
 } from './supervisor-link.ts'
-
-const mebi = 1024 * 1024
 
 /** The variable by which a supervisor tells a process to wait for its assignment. */
 export const supervisedVariable = 'ANNEAL_SUPERVISED'

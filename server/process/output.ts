@@ -1,6 +1,7 @@
 import { constants, fstatSync, openSync, writeSync } from 'node:fs'
+import { mebi } from '../../core/limits.ts'
 
-const waitingBytesMax = 1024 * 1024
+const waitingBytesMax = mebi
 const retryMs = 100
 
 /** The descriptors of a server's output. A supervised process logs to a descriptor of its own: see `Child.start`. */

@@ -8,13 +8,9 @@ export const packageRoot = join(import.meta.dirname, '..', '..')
 /** How a user calls this program. Only a checkout may say `npx`, which elsewhere would download a stranger's package. */
 export const commandName = /node_modules[/\\]anneal$/.test(packageRoot) ? 'anneal' : 'npx anneal'
 
-export const packageVersion = readVersion(packageRoot)
-
-function readVersion(root: string): string {
-  const manifest: unknown = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
-  assert(
-    typeof manifest === 'object' && manifest !== null && 'version' in manifest,
-    'package.json has a version'
-  )
-  return String(manifest.version)
-}
+const manifest: unknown = JSON.parse(readFileSync(join(packageRoot, 'package.json'), 'utf8'))
+assert(
+  typeof manifest === 'object' && manifest !== null && 'version' in manifest,
+  'package.json has a version'
+)
+export const packageVersion = String(manifest.version)

@@ -1,3 +1,5 @@
+import { mebi } from '../../core/limits.ts'
+
 /** A client as far as a node can tell clients apart. A resource is shared first among groups, then among their addresses. */
 export interface Party {
   /** The name of the access token, `openGroup` or `strangers`; or the id of a peer. */
@@ -24,7 +26,7 @@ export interface Evictable {
 }
 
 /** Each of these amounts adds the patience once more, because a large transfer is costly to repeat. */
-const amountPerPatience = 8 * 1024 * 1024
+const amountPerPatience = 8 * mebi
 
 interface GroupUsage {
   used: number

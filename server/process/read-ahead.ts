@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { readFile, realpath, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 
@@ -26,10 +27,7 @@ export async function readAheadOf(directory: string, sysfs = '/sys'): Promise<Re
     const minor = (dev & 0xffn) | ((dev >> 12n) & 0xffff_ff00n)
     const own = await realpath(join(sysfs, 'dev', 'block', `${major}:${minor}`))
     // A partition shares the queue of its disk.
-    const disk = await stat(join(own, 'partition')).then(
-      () => dirname(own),
-      () => own
-    )
+    const disk = existsSync(join(own, 'partition')) ? dirname(own) : own
     const kibibytes = Number(await readFile(join(disk, 'queue', 'read_ahead_kb'), 'utf8'))
     const device = `/dev/${basename(disk)}`
     const advice = `each read that misses the page cache reads ${kibibytes} KiB; if the data is larger than the memory, run \`sudo blockdev --setra 16 ${device}\` on the host at every boot, before the node starts`

@@ -1,4 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
+import { mebi } from '../../core/limits.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { inFlightBytesOf } from '../config/object-bytes.ts'
 import type { Config } from '../config/schema.ts'
@@ -52,7 +53,7 @@ const transferMsMax = 60_000
  * Large requests take turns, so this includes the wait for a few others.
  */
 export function transferMs(bytes: number): number {
-  return Math.min(1000 * Math.max(0, Math.floor(bytes / (1024 * 1024)) - 1), transferMsMax)
+  return Math.min(1000 * Math.max(0, Math.floor(bytes / mebi) - 1), transferMsMax)
 }
 
 /** The error of a request that has waited for memory in vain. */

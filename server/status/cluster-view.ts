@@ -40,7 +40,6 @@ export interface MemberView extends Member {
 
 /** Everything that an overview is computed from. */
 export interface ClusterView {
-  readonly selfId: string
   readonly nowMs: number
   readonly ring: Ring
   /** Sorted by id. */

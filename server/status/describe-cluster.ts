@@ -1,4 +1,4 @@
-import { distinct, idsOf } from '../../core/lists.ts'
+import { distinct, idsOf, mapById } from '../../core/lists.ts'
 import { sum, sumOf } from '../../core/sum.ts'
 import { namesThat } from '../../core/wording.ts'
 import { clusterHistory, runningRepairs, waitsOf } from './assess/activity.ts'
@@ -42,14 +42,16 @@ export function describeCluster(view: ClusterView): ClusterDescription {
     ...divergenceFindings(backlogs, liveness),
     ...assessed.findings
   ].sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity))
+  // These members do not vote, or have unrepaired damage. Until they and the lagging ones have caught up, a fault of
+  // another node does harm.
+  const impaired = liveness.answered.filter(
+    ({ facts }) => facts.unrepaired > 0 || facts.votes?.abstentions.length
+  )
+  const catchingUp = distinct([...laggingNodes, ...idsOf(impaired)]).sort()
   const map = mapOf(view, states)
   const owned = Map.groupBy(view.ring.owners, (id) => id)
   const overview = {
-    health: healthOf(
-      availability,
-      findings,
-      liveness.hosts.hostsOf(catchingUp(liveness, laggingNodes))
-    ),
+    health: healthOf(availability, findings, liveness.hosts.hostsOf(catchingUp)),
     replicas,
     tolerance: assessTolerance(view, liveness),
     // Several members may report the same finding.
@@ -67,17 +69,6 @@ export function describeCluster(view: ClusterView): ClusterDescription {
     history: clusterHistory(view, liveness)
   }
   return { overview, map }
-}
-
-/**
- * Lists the members that lack writes, do not vote, or have unrepaired damage. Until they have caught up, a fault of
- * another node does harm.
- */
-function catchingUp({ answered }: Liveness, laggingNodes: readonly string[]): string[] {
-  const impaired = answered.filter(
-    ({ facts }) => facts.unrepaired > 0 || (facts.votes?.abstentions.length ?? 0) > 0
-  )
-  return distinct([...laggingNodes, ...idsOf(impaired)]).sort()
 }
 
 function healthOf(
@@ -116,8 +107,8 @@ function availabilityFindings({ ring, shortage }: ClusterView, availability: Ava
 }
 
 function mapOf({ members }: ClusterView, states: readonly PartitionState[]): PartitionMap {
-  const nodes = new Map<string, PartitionMap['nodes'][number]>(
-    members.map(({ id }) => [id, { id, partitions: [], states: [], verifiedAt: [] }])
+  const nodes = mapById<PartitionMap['nodes'][number]>(
+    members.map(({ id }) => ({ id, partitions: [], states: [], verifiedAt: [] }))
   )
   for (const [partition, { copies }] of states.entries()) {
     for (const { node, state, verifiedMs } of copies) {
@@ -140,7 +131,7 @@ function describeNode(
   const { facts, figures } = answer ?? {}
   const neverEqual =
     answer?.ledger.peers.length === 0 ? 0 : verifiedAt.filter((at) => at === 0).length
-  const oldest = verifiedAt.reduce((oldest, at) => Math.min(oldest, at), Infinity)
+  const oldest = Math.min(...verifiedAt)
   const hintsSum = (field: 'count' | 'bytes') =>
     sumOf(figures?.hints ?? [], (hints) => hints[field])
   return {

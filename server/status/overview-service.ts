@@ -1,11 +1,16 @@
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 import type { OverviewRequest, Response } from '../peers/codec/frames.ts'
-import type { ClusterView, MemberStatus, NodeLoad, NodeStatus } from './cluster-view.ts'
+import type { ClusterView, NodeLoad, NodeStatus } from './cluster-view.ts'
 import { HotKeys } from './collect/hot-keys.ts'
 import { LoadRecorder, loadStepSeconds, type Meters, sumLoads } from './collect/load-recorder.ts'
 import { sanitizeMessage } from './collect/sanitize-message.ts'
 import { sharedResult } from './collect/shared-result.ts'
-import { type AskPeer, StatusExchange, statusReply } from './collect/status-exchange.ts'
+import {
+  type Answers,
+  type AskPeer,
+  StatusExchange,
+  statusReply
+} from './collect/status-exchange.ts'
 import { type ClusterDescription, describeCluster } from './describe-cluster.ts'
 import { AlarmWatch, type Vitals } from './history/alarm-watch.ts'
 import type { History } from './history/history.ts'
@@ -30,9 +35,7 @@ export interface OverviewSources {
   /** Null while the node starts or stops. */
   readonly vitals: () => Vitals | null
   readonly change: () => Promise<Overview['change']>
-  readonly view: (
-    answers: ReadonlyMap<string, MemberStatus>
-  ) => Omit<ClusterView, 'change' | 'hasAskedAll' | 'history'>
+  readonly view: (answers: Answers) => Omit<ClusterView, 'change' | 'hasAskedAll' | 'history'>
 }
 
 const tickMs = 2000
@@ -85,42 +88,37 @@ export class OverviewService {
       reply?.kind === 'load' ? sanitizeMessage(reply.samples) : []
     )
     const own = isChosen(selfId) ? this.load.since(fromMs, stepSeconds) : []
-    const samples = [...own, ...theirs]
+    const samples = sumLoads([...own, ...theirs], fromMs, toMs, stepSeconds)
     const missing = ids.filter((_, i) => replies[i]?.kind !== 'load')
-    return { stepSeconds, missing, samples: sumLoads(samples, { fromMs, toMs, stepSeconds }) }
+    return { stepSeconds, missing, samples }
   }
 
   /** Answers a peer that is collecting the status or the load. */
   async answer(request: OverviewRequest): Promise<Response> {
-    const { measure } = this.#sources
     if (request.kind === 'askLoad') {
       return { kind: 'load', samples: this.load.since(request.fromMs, request.stepSeconds) }
     }
     this.#checkAlarms()
-    await measure()
-    return statusReply(this.#sources.status(this.#currentLoad), request.known)
+    await this.#sources.measure()
+    return statusReply(this.#ownStatus, request.known)
   }
 
   /** Starts to record the load and to check the alarms, every two seconds. */
   start(): void {
-    this.#tick()
+    const { timers, clock, meters } = this.#sources
+    this.load.tick(meters())
+    this.#checkAlarms()
+    // Ticks follow the wall clock, so that the steps of all nodes line up.
+    const delayMs = tickMs - (clock.now() % tickMs)
+    this.#timer = timers.set(() => this.start(), delayMs < tickMs / 10 ? delayMs + tickMs : delayMs)
   }
 
   stop(): void {
     this.#sources.timers.clear(this.#timer)
   }
 
-  #tick(): void {
-    const { timers, clock, meters } = this.#sources
-    this.load.tick(meters())
-    this.#checkAlarms()
-    // Ticks follow the wall clock, so that the steps of all nodes line up.
-    const delayMs = tickMs - (clock.now() % tickMs)
-    this.#timer = timers.set(() => this.#tick(), delayMs < tickMs / 10 ? delayMs + tickMs : delayMs)
-  }
-
-  get #currentLoad(): NodeLoad {
-    return { ...this.load.current, hotKeys: this.hotKeys.top() }
+  get #ownStatus(): NodeStatus {
+    return this.#sources.status({ ...this.load.current, hotKeys: this.hotKeys.top() })
   }
 
   async #collect(): Promise<ClusterDescription> {
@@ -134,9 +132,9 @@ export class OverviewService {
     return describeCluster({ ...this.#viewOf(answers), change: running, hasAskedAll: true })
   }
 
-  #viewOf(answers: ReadonlyMap<string, MemberStatus>): ClusterView {
-    const { selfId, status, view, history } = this.#sources
-    const own = status(this.#currentLoad)
+  #viewOf(answers: Answers): ClusterView {
+    const { selfId, view, history } = this.#sources
+    const own = this.#ownStatus
     const clock = { offsetMs: own.figures.wallMs - own.figures.nowMs, errorMs: 0 }
     const all = new Map(answers).set(selfId, { ...own, clock })
     return { ...view(all), history: history.entries, change: null, hasAskedAll: false }

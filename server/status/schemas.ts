@@ -1,9 +1,12 @@
 import { type Static, Type } from 'typebox'
-import { count, dateTime, nullable, text } from '../../core/schema-parts.ts'
+import { count, dateTime, nullable, text, yesOrNo } from '../../core/schema-parts.ts'
 import { host, membershipSchema } from '../membership/schemas.ts'
 
-const ids = (description: string) => Type.Array(Type.String(), { description })
-const share = (description: string) => Type.Number({ description: `${description}, from 0 to 1` })
+const string = Type.String()
+const integer = Type.Integer()
+const ids = (description: string) => Type.Array(string, { description })
+const number = (description: string) => Type.Number({ description })
+const share = (description: string) => number(`${description}, from 0 to 1`)
 const figure = (description: string) => nullable(Type.Number(), { description })
 
 export const healthStates = ['healthy', 'recovering', 'degraded', 'unavailable'] as const
@@ -38,7 +41,7 @@ const health = Type.Object({
 
 const replicas = Type.Object({
   summary: text('Whether the replicas are equal, as far as any member knows'),
-  partitions: Type.Integer(),
+  partitions: integer,
   differing: count('Partitions in which a replica is known to lack something'),
   unverified: count('Partitions whose running replicas were never found equal'),
   verifiedAt: nullable(dateTime, {
@@ -69,7 +72,7 @@ const finding = Type.Object({
     description: 'A problem makes the cluster degraded'
   }),
   kind: Type.Enum(findingKinds),
-  text: Type.String(),
+  text: string,
   advice: text('What to do; may be empty')
 })
 
@@ -79,72 +82,68 @@ const repair = Type.Object({
   kind: text('incremental, full, dry run or background'),
   peers: ids('The peers of the repair'),
   startedAt: dateTime,
-  partitions: Type.Object({ done: Type.Integer(), total: count('Pairs of partition and peer') }),
+  partitions: Type.Object({ done: integer, total: count('Pairs of partition and peer') }),
   progress: share('The estimated share of the work that is done'),
   etaSeconds: figure(
     'For background repair, the time until both nodes have all their rows, however many sessions that takes; null while there is no progress, or divergence grows faster than repair removes it'
   ),
   differences: count('Keys found to differ'),
   rows: count('Rows shipped, in both directions'),
-  bytes: Type.Integer()
+  bytes: integer
 })
 
 const entropy = Type.Object({
   regions: ids('Two regions, or the same one twice'),
-  backlog: Type.Number({ description: 'Copies of rows that are known to be missing' }),
-  divergingPerSecond: Type.Number({
-    description: 'The recent rate of missed writes; 0 unless they have gone on for some seconds'
-  }),
-  convergingPerSecond: Type.Number({
-    description: 'The recent rate at which hints and sessions deliver copies'
-  }),
+  backlog: number('Copies of rows that are known to be missing'),
+  divergingPerSecond: number(
+    'The recent rate of missed writes; 0 unless they have gone on for some seconds'
+  ),
+  convergingPerSecond: number('The recent rate at which hints and sessions deliver copies'),
   etaSeconds: figure(
     'The time until the backlog is gone at these rates; null if the backlog does not shrink, or a member that is behind is down'
   ),
-  summary: Type.String()
+  summary: string
 })
 
 const wait = Type.Object({
-  what: Type.String(),
-  waitsFor: Type.String(),
-  summary: Type.String({ description: 'The other two fields as a sentence' })
+  what: string,
+  waitsFor: string,
+  summary: text('The other two fields as a sentence')
 })
 
 export const storageSchema = Type.Object({
-  liveBytes: Type.Number({ description: 'The current rows and values, before compression' }),
-  deadBytes: Type.Number({
-    description: 'At most this much of replaced and deleted rows is still on disk'
-  }),
-  compactionDebtBytes: Type.Number({ description: 'What the pending compactions must rewrite' }),
-  writeAmplification: Type.Number({
-    description: 'Bytes written to disk for each byte stored, since the start of the node'
-  })
+  liveBytes: number('The current rows and values, before compression'),
+  deadBytes: number('At most this much of replaced and deleted rows is still on disk'),
+  compactionDebtBytes: number('What the pending compactions must rewrite'),
+  writeAmplification: number(
+    'Bytes written to disk for each byte stored, since the start of the node'
+  )
 })
 
 export const compactionSchema = Type.Object({
   state: Type.Enum(['none', 'running', 'done', 'failed']),
-  progress: Type.Number({ description: 'The fraction of the key ranges that is compacted' }),
+  progress: number('The fraction of the key ranges that is compacted'),
   reason: nullable(text('Why it failed')),
   storage: storageSchema
 })
 
 const node = Type.Object({
-  id: Type.String(),
+  id: string,
   host,
-  http: Type.String(),
+  http: string,
   sharedHttp: text('The address that the processes of its host share, or empty'),
-  peer: Type.String(),
-  zone: Type.String(),
-  region: Type.String(),
-  membership: Type.String(),
-  waiting: Type.Boolean({ description: 'The node is in no layout and waits for a join' }),
+  peer: string,
+  zone: string,
+  region: string,
+  membership: string,
+  waiting: yesOrNo('The node is in no layout and waits for a join'),
   state: text('ready, starting, stopping, down, or silent if it runs but has not answered'),
   downAsSeenBy: ids('The members that cannot reach this node'),
-  version: nullable(Type.String()),
-  epoch: nullable(Type.String()),
+  version: nullable(string),
+  epoch: nullable(string),
   uptimeSeconds: figure('null, like the other figures, if the node has not answered'),
-  partitionsOwned: Type.Integer(),
-  partitionsHeld: Type.Integer(),
+  partitionsOwned: integer,
+  partitionsHeld: integer,
   keys: figure(
     'The number of keys, including tombstones; null while the node recounts them after a crash'
   ),
@@ -161,14 +160,14 @@ const node = Type.Object({
   hints: nullable(
     Type.Object({
       count: count('The hints that this node keeps for other nodes'),
-      bytes: Type.Integer()
+      bytes: integer
     })
   ),
   repair: nullable(
     Type.Object({
       state: text('The state of background repair: running, slowed or paused'),
-      reason: nullable(Type.String()),
-      isPaused: Type.Boolean({ description: 'By an operator' }),
+      reason: nullable(string),
+      isPaused: yesOrNo('By an operator'),
       oldestEqualSeconds: figure('null: some of its partitions were never verified'),
       neverEqual: count('Partitions that were never verified')
     })
@@ -178,19 +177,19 @@ const node = Type.Object({
 const event = Type.Object({
   kind: Type.Enum(['repair', 'members', 'backup', 'alarm']),
   node: nullable(text('The node that did the work or raised the alarm')),
-  subject: Type.String(),
+  subject: string,
   outcome: text(
     'running, done, incomplete, failed, cancelled, interrupted, superseded; or raised, resolved'
   ),
-  detail: Type.String(),
+  detail: string,
   startedAt: dateTime,
   finishedAt: nullable(dateTime)
 })
 
 const hotKey = Type.Object({
-  bucket: Type.String(),
-  key: Type.String(),
-  readsPerSecond: Type.Number({ description: 'An estimate, mostly of the last 20 seconds' }),
+  bucket: string,
+  key: string,
+  readsPerSecond: number('An estimate, mostly of the last 20 seconds'),
   writesPerSecond: Type.Number()
 })
 
@@ -226,11 +225,11 @@ const copyStates = [
 ] as const
 
 export const mapSchema = Type.Object({
-  partitions: Type.Integer(),
+  partitions: integer,
   nodes: Type.Array(
     Type.Object({
-      id: Type.String(),
-      partitions: Type.Array(Type.Integer(), {
+      id: string,
+      partitions: Type.Array(integer, {
         description:
           'The partitions of this node. `states` and `verifiedAt` have one entry for each'
       }),
@@ -241,12 +240,12 @@ export const mapSchema = Type.Object({
 })
 
 export const loadSchema = Type.Object({
-  stepSeconds: Type.Integer(),
+  stepSeconds: integer,
   missing: ids('The members that have not answered'),
   samples: Type.Array(
     Type.Object({
       at: count('Unix time of the start of the step'),
-      reads: Type.Number({ description: 'Per second, like writes, errors and rowsRepaired' }),
+      reads: number('Per second, like writes, errors and rowsRepaired'),
       writes: Type.Number(),
       errors: Type.Number(),
       rowsRepaired: Type.Number(),

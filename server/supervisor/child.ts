@@ -1,5 +1,6 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { join } from 'node:path'
+import type { Log } from '../../core/ports.ts'
 import { supervisedVariable } from '../process/node-thread.ts'
 import { descriptors } from '../process/output.ts'
 import { packageRoot } from '../process/package-root.ts'
@@ -18,12 +19,12 @@ import { activityOf, Watchdog } from './watchdog.ts'
 export type Ending = number | NodeJS.Signals
 
 export interface ChildEvents {
+  readonly log: Log
   readonly onErrorOutput: (text: string) => void
-  onStart(child: Child): void
+
   onReport(child: Child): void
   onCall(child: Child, call: SiblingCall): void
-  /** The process is being killed, because it hangs. */
-  onHang(child: Child): void
+
   onExit(child: Child, ending: Ending): void
 }
 
@@ -99,7 +100,7 @@ export class Child {
     // A process that could not be spawned has no exit. Other errors concern a process that is about to exit.
     child.on('error', () => child.pid === undefined && this.#onExit(1))
     this.send(this.#assignment)
-    this.#events.onStart(this)
+    this.#events.log.info({ member: this.id, pid: child.pid }, 'started a process')
   }
 
   /** Starts the process again after a delay that doubles with each early exit. Returns the delay in milliseconds. */
@@ -150,7 +151,7 @@ export class Child {
     const isInTheWay = report?.takesClients || report?.standing === 'outside' || this.#isStopping
     if (pid === undefined || !isInTheWay || !this.#watchdog.check(() => activityOf(pid))) return
     clearInterval(this.#checks)
-    this.#events.onHang(this)
+    this.#events.log.error({ member: this.id, pid }, 'killing a process that hangs')
     this.signal('SIGKILL')
   }
 

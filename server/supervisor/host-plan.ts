@@ -1,7 +1,7 @@
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { distinct } from '../../core/lists.ts'
-import { ConfigError } from '../config/config-error.ts'
+import { refuseContradictions } from '../config/config-error.ts'
 import {
   hasOnlyOwnSeeds,
   processCount,
@@ -47,14 +47,10 @@ function namesIn(directory: string): string[] {
  * addresses. Errors: ConfigError.
  */
 export async function planHost(config: Config, numbers: readonly number[]): Promise<Assignment[]> {
-  const problems = processProblems(config, Math.max(...numbers)).map(
-    ([setting, problem, advice]) => ({
-      setting,
-      source: `data directory ${config.node.data}`,
-      message: `${problem}; ${advice}`
-    })
+  refuseContradictions(
+    `data directory ${config.node.data}`,
+    processProblems(config, Math.max(...numbers))
   )
-  if (problems.length > 0) throw new ConfigError(problems)
   const { nodes, sharedHttp, listen } = await resolvePorts(config, numbers)
   const count = processCount(config)
   const { cluster, redis, seeds } = config
@@ -80,13 +76,15 @@ export async function planHost(config: Config, numbers: readonly number[]): Prom
 
 async function resolvePorts(config: Config, numbers: readonly number[]) {
   const given = numbers.map((number) => processNode(config, number))
-  const own = given.flatMap(({ http, peer }) => [http, peer])
   const shared = [config.node.http, config.redis.listen].filter((address) => address !== null)
-  const resolved = await withAnyPorts([...own, ...shared])
-  const nodes = given.map((node, i) => {
-    const [http = node.http, peer = node.peer] = resolved.slice(2 * i)
+  const resolved = await withAnyPorts([
+    ...given.flatMap(({ http, peer }) => [http, peer]),
+    ...shared
+  ])
+  const nodes = given.map((node) => {
+    const [http = node.http, peer = node.peer] = resolved.splice(0, 2)
     return { ...node, http, peer }
   })
-  const [sharedHttp = config.node.http, listen = null] = resolved.slice(own.length)
+  const [sharedHttp = config.node.http, listen = null] = resolved
   return { nodes, sharedHttp, listen }
 }

@@ -62,8 +62,8 @@ export class SupervisedNode {
   }
 
   /** The next step tries again after a failure. */
-  async #open(port: SharedPort): Promise<void> {
-    await port.open().catch((thrown: unknown) => {
+  #open(port: SharedPort): Promise<void> {
+    return port.open().catch((thrown: unknown) => {
       const fields = { address: port.address, reason: messageOf(thrown) }
       this.#node.log.error(fields, 'cannot listen on the shared port: stop the program that has it')
     })

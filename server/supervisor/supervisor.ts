@@ -40,7 +40,7 @@ class Supervisor implements ChildEvents {
   readonly onErrorOutput = openOutput(descriptors.errors)
   readonly #children: Set<Child>
   readonly #surplus: readonly string[]
-  readonly #log: Log
+  readonly log: Log
   /** The processes that have not been ready yet. Until they are, a rolling restart must not go on to the next host. */
   readonly #starting: Set<Child>
   /** The surplus processes that have left the cluster and are draining. */
@@ -53,7 +53,7 @@ class Supervisor implements ChildEvents {
     this.#children = new Set(assignments.map((assignment) => new Child(assignment, this)))
     this.#starting = new Set(this.#children)
     this.#surplus = surplus
-    this.#log = log
+    this.log = log
   }
 
   run(): Promise<number> {
@@ -69,10 +69,6 @@ class Supervisor implements ChildEvents {
 
   reload(): void {
     for (const child of this.#children) child.signal('SIGHUP')
-  }
-
-  onStart({ id, pid }: Child): void {
-    this.#log.info({ member: id, pid }, 'started a process')
   }
 
   onReport(child: Child): void {
@@ -92,10 +88,6 @@ class Supervisor implements ChildEvents {
     if (caller.pid === pid) caller.send({ kind: 'results', id: call.id, results })
   }
 
-  onHang({ id, pid }: Child): void {
-    this.#log.error({ member: id, pid }, 'killing a process that hangs')
-  }
-
   onExit(child: Child, ending: Ending): void {
     const fields = { member: child.id, ending }
     if (this.#isStopping) {
@@ -106,12 +98,12 @@ class Supervisor implements ChildEvents {
     // While any process serves or may yet serve, the others are tried again and again, because their fault may be mended.
     const isHopeless = [...this.#children].every((one) => one.cannotStart || !one.wasStarted)
     if (typeof ending === 'number' && ending !== 0 && isHopeless) {
-      this.#log.error(fields, 'no process can start: stopping the host')
+      this.log.error(fields, 'no process can start: stopping the host')
       this.#exitCode = ending
       return this.stop()
     }
     if (this.#retiring.delete(child)) this.#children.delete(child)
-    else this.#log.warn({ ...fields, delayMs: child.restartLater() }, 'restarting a process')
+    else this.log.warn({ ...fields, delayMs: child.restartLater() }, 'restarting a process')
     this.#giveOrders()
   }
 
@@ -147,10 +139,10 @@ class Supervisor implements ChildEvents {
     try {
       const note = `${child.id} has left the cluster. This directory may be deleted.\n`
       writeFileSync(join(child.data, leftMark), note, { mode: 0o600 })
-      this.#log.info(fields, 'a surplus process has left the cluster, and is no longer started')
+      this.log.info(fields, 'a surplus process has left the cluster, and is no longer started')
     } catch (thrown) {
       const reason = messageOf(thrown)
-      this.#log.warn({ ...fields, reason }, 'cannot record that a surplus process has left')
+      this.log.warn({ ...fields, reason }, 'cannot record that a surplus process has left')
     }
     child.stop()
   }

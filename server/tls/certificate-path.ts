@@ -18,24 +18,7 @@ export interface PathInputs {
   readonly verifiesClients: boolean
 }
 
-/** The time from which connections fail, and the certificate that causes it. */
-interface Expiry {
-  readonly endMs: number
-  readonly name: string
-}
-
-export interface PathReport {
-  /** The end of the whole path, from the node's certificate to the root. */
-  readonly expiry: Expiry
-  /** The end of the authorities on the path. Null if the files have none. */
-  readonly caExpiry: Expiry | null
-  /** Names a certificate on the path that is out of date, with advice. Null if there is none. */
-  readonly outOfDate: string | null
-  /** Says what the CA file lacks to complete the path, with advice. Null if the path is complete. */
-  readonly gap: string | null
-  /** The other certificates of the files that are out of date. */
-  readonly ignored: readonly string[]
-}
+export type PathReport = ReturnType<typeof judgePath>
 
 const depthMax = 16
 const nameLengthMax = 200
@@ -44,7 +27,7 @@ const nameLengthMax = 200
  * Finds the path on which a client verifies the node's certificate, and reports when that path expires. It assumes that
  * the client trusts the CA file, or else the public authorities.
  */
-export function judgePath(inputs: PathInputs, nowMs: number): PathReport {
+export function judgePath(inputs: PathInputs, nowMs: number) {
   const { chain, authorities, verifiesClients } = inputs
   const [leaf] = chain
   const ownPath = pathAt(chain, authorities, nowMs)
@@ -62,14 +45,19 @@ export function judgePath(inputs: PathInputs, nowMs: number): PathReport {
   const stale = needed.findLast((link) => !isValidAt(link, nowMs))
   const firstCa = firstToEnd(caEnds)
   return {
+    /** The end of the whole path, from the node's certificate to the root. */
     expiry: expiryOf(firstToEnd([...caEnds, leaf]) ?? leaf),
+    /** The end of the authorities on the path. Null if the files have none. */
     caExpiry: firstCa === undefined ? null : expiryOf(firstCa),
+    /** Names a certificate on the path that is out of date, with advice. Null if there is none. */
     outOfDate: stale === undefined ? null : explainOutOfDate(stale, stale === leaf, nowMs),
+    /** Says what the CA file lacks to complete the path, with advice. Null if the path is complete. */
     gap: isVouchedFor ? null : explainGap(ownPath.at(-1) ?? leaf),
+    /** The other certificates of the files that are out of date. */
     ignored: [...chain, ...authorities]
       .filter((link) => !isValidAt(link, nowMs) && !needed.includes(link))
       .map((link) => `${nameIn(link)} ${whyInvalid(link, nowMs)}`)
-  }
+  } as const
 }
 
 /** Identifies a certificate in a message. */
@@ -216,8 +204,9 @@ function endOf({ certificate }: FiledCertificate): number {
   return certificate.validToDate.getTime()
 }
 
-function expiryOf(link: FiledCertificate): Expiry {
-  return { endMs: endOf(link), name: nameIn(link) }
+/** The time from which connections fail, and the certificate that causes it. */
+function expiryOf(link: FiledCertificate) {
+  return { endMs: endOf(link), name: nameIn(link) } as const
 }
 
 function firstToEnd(links: readonly FiledCertificate[]): FiledCertificate | undefined {

@@ -1,21 +1,22 @@
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { describeShown } from './certificate-path.ts'
 
-const certificateProblems = new WeakMap<Socket, string | null>()
+/** The empty string means no problem. */
+const certificateProblems = new WeakMap<Socket, string>()
 
 /** Why the connection has no client certificate that the CA vouches for; null if it has one. */
 export function clientCertificateProblem(socket: Socket): string | null {
-  if (!certificateProblems.has(socket)) certificateProblems.set(socket, problemOf(socket))
-  return certificateProblems.get(socket) ?? null
+  return getOrCreate(certificateProblems, socket, () => problemOf(socket)) || null
 }
 
-function problemOf(socket: Socket): string | null {
+function problemOf(socket: Socket): string {
   // Node.js calls a resumed TLS 1.3 session authorized even if it never had a certificate.
   const shown = socket instanceof TLSSocket ? socket.getPeerX509Certificate() : undefined
   if (!(socket instanceof TLSSocket) || shown === undefined) {
     return 'the connection has no client certificate'
   }
-  if (socket.authorized) return null
+  if (socket.authorized) return ''
   return `the client certificate is refused (${socket.authorizationError}): it is ${describeShown(shown)}`
 }

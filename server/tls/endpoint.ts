@@ -13,8 +13,8 @@ export interface TlsEndpointOptions {
   readonly listener: TlsListener
   readonly files: CredentialFiles
   readonly allowPlain: boolean
-  /** With `asked`, the caller decides what a client without a certificate may do. */
-  readonly clientCertificate: 'none' | 'asked' | 'required'
+  /** Whether clients are asked for a certificate. A peer must show one; the caller decides what another client without one may do. */
+  readonly verifiesClients: boolean
   readonly log: Log
 }
 
@@ -96,8 +96,14 @@ export class TlsEndpoint {
     const address = { host: socket.remoteAddress ?? host, port: socket.remotePort ?? 0 }
     const secureContext = this.options.files.current.context
     const servername = isIP(host) === 0 ? host : ''
-    const checked = { secureContext, host, servername, rejectUnauthorized: true }
-    const secure = connect({ ...checked, socket, ALPNProtocols: ['h2'] })
+    const secure = connect({
+      secureContext,
+      host,
+      servername,
+      rejectUnauthorized: true,
+      socket,
+      ALPNProtocols: ['h2']
+    })
     onSocket(secure)
     // Node.js destroys the socket, and the certificate with it, before it reports a refusal.
     let shown: Buffer | undefined
@@ -157,13 +163,13 @@ export class TlsEndpoint {
    * one cannot be resumed.
    */
   #currentServer(): Server {
-    const { files, clientCertificate, listener } = this.options
+    const { files, verifiesClients, listener } = this.options
     if (this.#server?.credentials === files.current) return this.#server.tls
     const tls = createServer({
       ...files.current.options,
       secureOptions: constants.SSL_OP_NO_RENEGOTIATION,
-      requestCert: clientCertificate !== 'none',
-      rejectUnauthorized: clientCertificate === 'required',
+      requestCert: verifiesClients,
+      rejectUnauthorized: listener === 'peer',
       ALPNProtocols: [listener === 'peer' ? 'h2' : 'http/1.1']
     })
     tls.on('secureConnection', (secure) => {

@@ -1,7 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
 import { isoTime } from '../../core/iso-time.ts'
 import type { Log } from '../../core/ports.ts'
+import { parseAddress } from '../config/address.ts'
 import { ConfigError } from '../config/config-error.ts'
+import { reachable } from '../config/processes.ts'
 import type { Config } from '../config/schema.ts'
 import { type TlsFiles, type TlsListener, tlsSettingsOf } from '../config/tls-settings.ts'
 import { CredentialFiles } from './credential-files.ts'
@@ -18,13 +20,13 @@ export type NodeTls = Readonly<Record<TlsListener, TlsEndpoint | null>>
 const pollMs = 5000
 
 /**
- * Loads the TLS files and keeps watching them. `hosts` are the advertised hosts.
+ * Loads the TLS files and keeps watching them.
  *
  * Errors: ConfigError if the files cannot be used.
  */
 export async function openTls(
   config: Config,
-  hosts: Readonly<Record<TlsListener, string>>,
+
   log: Log
 ): Promise<NodeTls> {
   const open = async (listener: TlsListener): Promise<TlsEndpoint | null> => {
@@ -32,12 +34,13 @@ export async function openTls(
     if (paths === null) return null
     const isMutual = isDeepStrictEqual(paths, filesOf(config, 'peer'))
     const verifiesClients = listener === 'peer' || config.http.tls.clientAuth
+    const advertised = listener === 'peer' ? config.node.advertisePeer : config.node.advertiseHttp
     const options = {
       listener,
       files: paths,
       isMutual,
       verifiesClients,
-      host: hosts[listener],
+      host: parseAddress(advertised ?? reachable(config.node[listener])).host,
       log
     }
     const files = await CredentialFiles.open(options).catch((thrown: unknown) => {
@@ -48,9 +51,8 @@ export async function openTls(
     setInterval(() => void files.reload(false), pollMs).unref()
     const { allowPlain } = tlsSettingsOf(config, listener)
     if (allowPlain) log.warn({ listener }, 'connections without TLS are still allowed')
-    const ofClients = config.http.tls.clientAuth ? 'asked' : 'none'
-    const clientCertificate = listener === 'peer' ? 'required' : ofClients
-    return new TlsEndpoint({ listener, files, allowPlain, clientCertificate, log })
+
+    return new TlsEndpoint({ listener, files, allowPlain, verifiesClients, log })
   }
   return { http: await open('http'), peer: await open('peer') }
 }
@@ -76,7 +78,7 @@ export function describeTls(tls: NodeTls) {
       listener,
       serial: files.current.leaf.serialNumber,
       expires: isoTime(expiry.endMs),
-      caExpires: caExpiry === null ? null : isoTime(caExpiry.endMs),
+      caExpires: caExpiry && isoTime(caExpiry.endMs),
       allowPlain,
       reloadFailure: files.failure
     }

@@ -43,18 +43,16 @@ export const accessTokenKind: RecordKind<TokenRecord> = {
     if (token.id !== id) throw new DecodeError(`token ${token.id} is filed under another id`)
     return token
   },
-  merge: (a, b) => (compareTokens(a, b) >= 0 ? a : b)
+  /** A revoked record wins over any other, whatever the clocks say. */
+  merge(a, b) {
+    const byRevocation = Math.sign(a.revokedAtMs) - Math.sign(b.revokedAtMs)
+    return (byRevocation || compareBytes(tokenBytes(a), tokenBytes(b))) >= 0 ? a : b
+  }
 }
 
 export function tokenStateOf(token: TokenRecord, nowMs: number): 'active' | 'expired' | 'revoked' {
   if (token.revokedAtMs > 0) return 'revoked'
   return token.expiresAtMs > 0 && token.expiresAtMs <= nowMs ? 'expired' : 'active'
-}
-
-/** A total order on the records of one id. A revoked record is greater than any other, whatever the clocks say. */
-function compareTokens(a: TokenRecord, b: TokenRecord): number {
-  const byRevocation = Math.sign(a.revokedAtMs) - Math.sign(b.revokedAtMs)
-  return byRevocation || compareBytes(tokenBytes(a), tokenBytes(b))
 }
 
 function tokenBytes(token: TokenRecord): Uint8Array {

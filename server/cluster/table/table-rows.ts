@@ -1,6 +1,5 @@
 import { tableRange, tableRowKey } from '../../../storage/rows/keys.ts'
 import type { Store } from '../../../storage/rows/store.ts'
-import type { SystemRowChange } from '../../../storage/rows/system-rows.ts'
 import { GossipedTable } from './gossiped-table.ts'
 
 /**
@@ -15,12 +14,13 @@ export async function openTable(store: Store, isNearlyFull: () => boolean): Prom
   return new GossipedTable({
     rows,
     // Async, so that a failed store rejects instead of throwing into a peer's request.
-    write: async (changes) => store.changeSystemRows([...changes].map(rowOf)),
+    write: async (changes) =>
+      store.changeSystemRows(
+        [...changes].map(([id, content]) => {
+          const key = tableRowKey(id)
+          return content === null ? { type: 'del', key } : { type: 'put', key, content }
+        })
+      ),
     isNearlyFull
   })
-}
-
-function rowOf([id, content]: [string, Uint8Array | null]): SystemRowChange {
-  const key = tableRowKey(id)
-  return content === null ? { type: 'del', key } : { type: 'put', key, content }
 }

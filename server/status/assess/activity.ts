@@ -101,15 +101,15 @@ export function clusterHistory(view: ClusterView, { isUp }: Liveness): Overview[
   // The entry of a backup target repeats its latest backup.
   const events = view.history.filter(({ kind }) => kind !== 'backupTarget')
   const others = events.map(
-    ({ kind, node, subject, outcome, detail, ...times }) =>
+    ({ kind, node, subject, outcome, detail, startedMs, finishedMs }) =>
       ({
         kind: kind === 'backup' || kind === 'alarm' ? kind : 'repair',
         node,
         subject,
         outcome: outcome === 'running' && !isUp(node) ? 'interrupted' : outcome,
         detail,
-        startedAt: isoTime(times.startedMs),
-        finishedAt: optionalIsoTime(times.finishedMs)
+        startedAt: isoTime(startedMs),
+        finishedAt: optionalIsoTime(finishedMs)
       }) as const
   )
   return [...changes, ...others].sort((a, b) => Date.parse(b.startedAt) - Date.parse(a.startedAt))

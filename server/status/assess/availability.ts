@@ -7,19 +7,7 @@ import { Fallbacks } from '../../quorum/sloppy-quorum.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { Liveness } from './liveness.ts'
 
-export interface Availability {
-  /**
-   * The fractions of the keys that cannot be read or written. Keys are hashed, so all partitions have about the same
-   * number.
-   */
-  readonly unreadable: number
-  readonly unwritable: number
-  readonly copiesMissing: number
-  /** A summary for operators, without its final full stop. */
-  readonly text: string
-  /** What to do if keys are unavailable. */
-  readonly advice: string
-}
+export type Availability = ReturnType<typeof assessAvailability>
 
 /** The replicas of one partition. */
 interface CopyCount {
@@ -29,11 +17,15 @@ interface CopyCount {
 
 const numberWords = ['none', 'one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight', 'nine']
 
-/** Decides, by the rules of the coordinators, which partitions still reach their default quorums. */
-export function assessAvailability(view: ClusterView, liveness: Liveness): Availability {
+/**
+ * Decides, by the rules of the coordinators, which partitions still reach their default quorums. `unreadable` and
+ * `unwritable` are fractions of the keys, of which all partitions have about the same number. `text` is a summary without
+ * its final full stop, and `advice` says what to do if keys are unavailable.
+ */
+export function assessAvailability(view: ClusterView, liveness: Liveness) {
   const { ring } = view
   const { isUp, members, answered, down } = liveness
-  const behind = new Map(answered.map(({ id, facts }) => [id, new Set(facts.behind)]))
+  const isBehind = liveness.listedIn(({ behind }) => behind)
   const full = idsOf(
     members.filter(({ answer, isReachable, acceptsWrites }) =>
       answer ? answer.facts.diskRefusal !== '' : isReachable && !acceptsWrites
@@ -46,7 +38,7 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
   const copies: CopyCount[] = []
   for (let partition = 0; partition < ring.partitions; partition++) {
     const replicas = ring.replicas(partition)
-    const canRead = (id: string) => isUp(id) && behind.get(id)?.has(partition) !== true
+    const canRead = (id: string) => isUp(id) && !isBehind(id, partition)
     // Fallbacks have only the latest writes, so a read needs a replica too.
     const failsReads = !replicas.some(canRead) || !isMet('r', partition, canRead)
     const failsWrites = replicas.length === 0 || !isMet('w', partition, canWrite)
@@ -55,17 +47,16 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
     if (failsReads || failsWrites) for (const id of replicas) needed.add(id)
     copies.push({ running: replicas.filter(isUp).length, total: replicas.length })
   }
-  const [unreadable, unwritable] = [failing.r / ring.partitions, failing.w / ring.partitions]
+  const unreadable = failing.r / ring.partitions
+  const unwritable = failing.w / ring.partitions
   const copiesMissing = Math.max(0, ...copies.map(({ running, total }) => total - running))
-  const lagging = [...behind].flatMap(([id, partitions]) => (partitions.size > 0 ? id : []))
+  const lagging = idsOf(answered.filter(({ facts }) => unreadable > 0 && facts.behind.length > 0))
   const causes = [
     down.length > 0 && liveness.sayDown(down),
     unwritable > 0 &&
       full.length > 0 &&
       liveness.namesThat(full, 'has a full disk', 'have full disks'),
-    unreadable > 0 &&
-      lagging.length > 0 &&
-      liveness.namesThat(lagging, 'is catching up', 'are catching up'),
+    lagging.length > 0 && liveness.namesThat(lagging, 'is catching up', 'are catching up'),
     view.shortage !== null && `there are too few ${liveness.hosts.isShared ? 'hosts' : 'members'}`
   ].filter(Boolean)
   const sparesConsistentKeys =
@@ -76,13 +67,8 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
   const text = causes.length === 0 ? effect : `${causes.join(', and ')}. ${capitalized(effect)}`
   // A member of another group may be down too, but its return would help no key.
   const awaited = down.filter((id) => needed.has(id))
-  const advice = adviceFor(
-    liveness,
-    awaited,
-    unwritable > 0 ? full : [],
-    unreadable > 0 ? lagging : []
-  )
-  return { unreadable, unwritable, copiesMissing, text, advice }
+  const advice = adviceFor(liveness, awaited, unwritable > 0 ? full : [], lagging)
+  return { unreadable, unwritable, copiesMissing, text, advice } as const
 }
 
 function adviceFor(
@@ -124,8 +110,7 @@ function servesConsistentKeys(
   canWrite: (id: string) => boolean
 ): boolean {
   if (!liveness.answered.some(({ facts }) => facts.votes)) return false
-  const abstains = (id: string, partition: number) =>
-    liveness.member(id)?.answer?.facts.votes?.abstentions.includes(partition)
+  const abstains = liveness.listedIn(({ votes }) => votes?.abstentions)
   return allPartitions(ring).some((partition) =>
     isVotingMajority(ring, partition, (id) => canWrite(id) && !abstains(id, partition))
   )

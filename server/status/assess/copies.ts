@@ -13,6 +13,8 @@ interface AssessedCopy {
 
 export interface PartitionState {
   readonly copies: readonly AssessedCopy[]
+  /** The most keys that one copy has. */
+  readonly keys: number
   /**
    * The time since which every running replica has been verified equal to the others. It is 0 if that has never
    * happened, and infinite if fewer than two replicas run.
@@ -38,9 +40,8 @@ interface ReplicaPair {
 export function assessCopies({ ring }: ClusterView, liveness: Liveness): PartitionState[] {
   const pairs = Array.from({ length: ring.partitions }, (): ReplicaPair[] => [])
   for (const member of liveness.answered) addPairs(pairs, member, liveness)
-  const listed = (name: 'behind' | 'unfilled') =>
-    new Map(liveness.answered.map(({ id, facts }) => [id, new Set(facts[name])]))
-  const [behind, unfilled] = [listed('behind'), listed('unfilled')]
+  const isBehind = liveness.listedIn(({ behind }) => behind)
+  const isUnfilled = liveness.listedIn(({ unfilled }) => unfilled)
   return pairs.map((all, partition) => {
     const holders = [...ring.replicas(partition), ...ring.pending(partition)]
     const known = all
@@ -56,12 +57,13 @@ export function assessCopies({ ring }: ClusterView, liveness: Liveness): Partiti
         afterRestart(liveness, ring.replicas(partition), partition, { node, verifiedMs }) ??
         (verifiedMs === 0 ? 'unverified' : 'verified')
       if (holders.length === 1) state = 'verified'
-      if (behind.get(node)?.has(partition)) state = isCopied ? 'copied' : 'repairing'
-      if (unfilled.get(node)?.has(partition)) state = isCopied ? 'copied' : 'filling'
+      if (isBehind(node, partition)) state = isCopied ? 'copied' : 'repairing'
+      if (isUnfilled(node, partition)) state = isCopied ? 'copied' : 'filling'
       return { node, verifiedMs, state: liveness.isUp(node) ? state : 'down' }
     })
     const [first = '', ...others] = ring.replicas(partition).filter(liveness.isUp)
-    return { copies, verifiedMs: Math.min(...others.map((id) => linkedMs(known, first, id))) }
+    const keys = Math.max(0, ...holders.map((id) => keysIn(liveness, id, partition)))
+    return { copies, keys, verifiedMs: Math.min(...others.map((id) => linkedMs(known, first, id))) }
   })
 }
 
@@ -93,7 +95,7 @@ function addPairs(
   }
 }
 
-export function keysIn(liveness: Liveness, node: string, partition: number): number {
+function keysIn(liveness: Liveness, node: string, partition: number): number {
   return liveness.member(node)?.answer?.keys.counts[partition] ?? 0
 }
 

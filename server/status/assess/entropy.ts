@@ -1,3 +1,4 @@
+import { increaseCount } from '../../../core/increase-count.ts'
 import { idsOf } from '../../../core/lists.ts'
 import { compareByKey } from '../../../core/order.ts'
 import { secondsLeft } from '../../../core/recent-rate.ts'
@@ -5,7 +6,7 @@ import { sumOf } from '../../../core/sum.ts'
 import { amount, roughDuration } from '../../../core/wording.ts'
 import type { ClusterView, NodeFigures } from '../cluster-view.ts'
 import type { Finding, Overview } from '../schemas.ts'
-import { keysIn, type PartitionState } from './copies.ts'
+import type { PartitionState } from './copies.ts'
 import { finding } from './finding.ts'
 import type { Liveness } from './liveness.ts'
 
@@ -26,26 +27,28 @@ export function backlogsOf(
   states: readonly PartitionState[]
 ) {
   const all = liveness.answered.flatMap(({ figures }) => figures.entropy)
-  const lacking = states.flatMap(({ copies }, partition) => {
-    const most = Math.max(...copies.map(({ node }) => keysIn(liveness, node, partition)))
-    // The counts of equal replicas differ too, by writes in transit and by tombstones that are being collected.
-    return copies
-      .filter(({ state }) => state !== 'verified' && state !== 'unverified')
-      .filter(({ node }) => ring.replicas(partition).includes(node))
-      .map(({ node }) => {
-        const keys = liveness.member(node)?.answer?.keys.counts[partition] ?? most
-        return { node, keys: most - keys }
-      })
-  })
-  const lackingByNode = Map.groupBy(lacking, ({ node }) => node)
+  const lacking = new Map<string, number>()
+  for (const [partition, { copies, keys }] of states.entries()) {
+    for (const { node, state } of copies) {
+      // The counts of equal replicas differ too, by writes in transit and by tombstones that are being collected.
+      if (
+        state === 'verified' ||
+        state === 'unverified' ||
+        !ring.replicas(partition).includes(node)
+      )
+        continue
+      increaseCount(
+        lacking,
+        node,
+        keys - (liveness.member(node)?.answer?.keys.counts[partition] ?? keys)
+      )
+    }
+  }
   return liveness.members.map(({ id, region }) => {
     const accounts = all.filter(({ node }) => node === id)
     const { backlog, divergingPerSecond, convergingPerSecond } = totalsOf(accounts)
     // Hints and sessions know only a part of what a node lacks, and the numbers of keys show another part.
-    const left = Math.max(
-      backlog,
-      sumOf(lackingByNode.get(id) ?? [], ({ keys }) => keys)
-    )
+    const left = Math.max(backlog, lacking.get(id) ?? 0)
     const isGrowing =
       divergingPerSecond > growthFactorMin * convergingPerSecond &&
       (left > backlogSecondsMin * divergingPerSecond || accounts.some((one) => one.lacksHints))

@@ -1,7 +1,7 @@
 import { idsOf, mapById } from '../../../core/lists.ts'
 import { names, namesThat } from '../../../core/wording.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
-import type { ClusterView, MemberStatus, MemberView } from '../cluster-view.ts'
+import type { ClusterView, MemberStatus, MemberView, NodeFacts } from '../cluster-view.ts'
 
 /** A member together with the status that it has reported. */
 export type AnsweredMember = MemberView & MemberStatus
@@ -61,6 +61,12 @@ export class Liveness {
       return `${group.length === 1 ? 'process' : 'processes'} ${this.names(group)} of host ${host}`
     })
     return `${names(subjects)} ${hosts.shorten(ids).length === 1 ? 'is' : 'are'} down`
+  }
+
+  /** Returns a function that tells whether a member has reported a partition in one list of its facts. */
+  listedIn(listOf: (facts: NodeFacts) => readonly number[] | undefined) {
+    const lists = new Map(this.answered.map(({ id, facts }) => [id, new Set(listOf(facts))]))
+    return (id: string, partition: number): boolean => lists.get(id)?.has(partition) === true
   }
 
   member(id: string): MemberView | undefined {

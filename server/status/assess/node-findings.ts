@@ -36,12 +36,11 @@ export function nodeFindings(view: ClusterView, liveness: Liveness): Finding[] {
   ]
 }
 
-function reachability({ hasAskedAll }: ClusterView, liveness: Liveness): Finding[] {
+function* reachability({ hasAskedAll }: ClusterView, liveness: Liveness): Iterable<Finding> {
   const { down, members, isUp } = liveness
-  const found: Finding[] = []
   if (down.length > 0) {
     const advice = `start ${liveness.hosts.shorten(down).length === 1 ? 'it' : 'them'}. If a node is gone for good, use \`anneal node replace\` or \`anneal node remove\``
-    found.push(finding('problem', 'reachability', liveness.sayDown(down), advice))
+    yield finding('problem', 'reachability', liveness.sayDown(down), advice)
   }
   const running = members.filter(({ id }) => isUp(id))
   const cutOff = running.filter(({ id }) => liveness.downAsSeenBy(id).length > 0)
@@ -49,14 +48,13 @@ function reachability({ hasAskedAll }: ClusterView, liveness: Liveness): Finding
     liveness.names(liveness.downAsSeenBy(id))
   )) {
     const text = `${observers} cannot reach ${liveness.names(idsOf(group))}`
-    found.push(finding('problem', 'reachability', text, lookAtLogs))
+    yield finding('problem', 'reachability', text, lookAtLogs)
   }
   const silent = running.filter(({ isReachable, answer }) => isReachable && answer === null)
   if (hasAskedAll && silent.length > 0) {
     const text = `${liveness.namesThat(idsOf(silent), 'has', 'have')} not answered in time`
-    found.push(finding('problem', 'reachability', text, 'look for a paused or overloaded process'))
+    yield finding('problem', 'reachability', text, 'look for a paused or overloaded process')
   }
-  return found
 }
 
 /**
@@ -114,19 +112,11 @@ function epochs({ ring, change }: ClusterView, liveness: Liveness): Finding[] {
   ]
 }
 
-function membership(
+function* membership(
   { members, change, ring }: ClusterView,
   { isUp }: Liveness,
   hosts: HostNames
-): Finding[] {
-  const found = partitionShortages(targetOf(ring)).map((text) =>
-    finding(
-      'warning',
-      'members',
-      text,
-      'add larger members instead of more, or move to a new cluster'
-    )
-  )
+): Iterable<Finding> {
   const waiting = idsOf(members.filter((member) => member.waiting))
   const ready = hosts.shorten(waiting.filter(isUp))
   const gone = hosts.shorten(waiting.filter((id) => !isUp(id)))
@@ -134,24 +124,31 @@ function membership(
     const text = `${namesThat(hosts.shorten(waiting), 'belongs', 'belong')} to no cluster`
     const advice =
       'start all seeds. If none of them belongs to a cluster, found one with `anneal init` or `cluster.expectedNodes`'
-    return [finding('info', 'members', text, advice)]
+    yield finding('info', 'members', text, advice)
+    return
+  }
+  for (const text of partitionShortages(targetOf(ring))) {
+    yield finding(
+      'warning',
+      'members',
+      text,
+      'add larger members instead of more, or move to a new cluster'
+    )
   }
   if (ready.length > 0) {
     const text = `${namesThat(ready, 'is', 'are')} waiting to join`
-    found.push(finding('info', 'members', text, `run \`anneal node join ${ready.join(' ')}\``))
+    yield finding('info', 'members', text, `run \`anneal node join ${ready.join(' ')}\``)
   }
   if (gone.length > 0) {
     const text = `${namesThat(gone, 'was waiting to join and is', 'were waiting to join and are')} down`
-    found.push(finding('info', 'members', text))
+    yield finding('info', 'members', text)
   }
   for (const { id } of members.filter(({ state }) => state === 'left')) {
-    found.push(
-      finding(
-        'info',
-        'members',
-        `${hosts.processOf(id)} has left the cluster`,
-        'you can stop it now'
-      )
+    yield finding(
+      'info',
+      'members',
+      `${hosts.processOf(id)} has left the cluster`,
+      'you can stop it now'
     )
   }
   const awaited =
@@ -160,9 +157,8 @@ function membership(
     const text = `the membership change is waiting for ${names(distinct(awaited))}`
     const advice =
       'start the node. If it is gone for good, use `anneal node remove` or `anneal node cancel`'
-    found.push(finding('warning', 'members', text, advice))
+    yield finding('warning', 'members', text, advice)
   }
-  return found
 }
 
 function versions({ members }: ClusterView): Finding[] {
@@ -208,18 +204,16 @@ function disk([name, nodes]: Machine): Finding[] {
   return isLow ? [finding('warning', 'disks', `the disk of ${name} has ${shown}`, advice)] : []
 }
 
-function files(liveness: Liveness): Finding[] {
+function* files(liveness: Liveness): Iterable<Finding> {
   const limited = liveness.answered.filter(({ figures }) => figures.openFilesMax > 0)
-  const found = limited
-    .filter(({ figures }) => figures.openFiles > figures.openFilesMax * openFilesShareMax)
-    .map(({ id, figures }) => {
-      const text = `${liveness.names([id])} has ${figures.openFiles} files open, and its limit is ${figures.openFilesMax}`
-      return finding('problem', 'files', text, openFilesAdvice)
-    })
+  for (const { id, figures } of limited) {
+    if (figures.openFiles <= figures.openFilesMax * openFilesShareMax) continue
+    const text = `${liveness.names([id])} has ${figures.openFiles} files open, and its limit is ${figures.openFilesMax}`
+    yield finding('problem', 'files', text, openFilesAdvice)
+  }
   const few = limited.filter(({ figures }) => figures.openFilesMax < openFilesWanted)
   for (const [limit, group] of Map.groupBy(few, ({ figures }) => figures.openFilesMax)) {
     const text = `${liveness.names(idsOf(group))} may open only ${limit} files`
-    found.push(finding('warning', 'files', text, openFilesAdvice))
+    yield finding('warning', 'files', text, openFilesAdvice)
   }
-  return found
 }

@@ -1,12 +1,12 @@
 import { isoTime } from '../../../core/iso-time.ts'
 import { distinct, idsOf, mapById, splitBy } from '../../../core/lists.ts'
 import { compareByKey } from '../../../core/order.ts'
-import { sum, sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/sum.ts'
 import { amount, names, roughDuration } from '../../../core/wording.ts'
 import { foundByDryRun } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { CopyState, Finding, Overview, PartitionMap } from '../schemas.ts'
-import { keysIn, type PartitionState } from './copies.ts'
+import type { PartitionState } from './copies.ts'
 import { finding } from './finding.ts'
 import type { Liveness } from './liveness.ts'
 
@@ -26,7 +26,7 @@ export function assessReplicas(
   const awaited = distinct(hinted.map((id) => liveness.hosts.awaitedAs(id, liveness.isUp)))
   const writes = sumOf(hints, ({ count }) => count)
   const unverified = states.filter(({ verifiedMs }) => verifiedMs === 0).length
-  const oldestMs = states.reduce((oldest, { verifiedMs }) => Math.min(oldest, verifiedMs), Infinity)
+  const oldestMs = Math.min(...states.map(({ verifiedMs }) => verifiedMs))
   const of = (partitions: number) => `${partitions} of ${amount(states.length, 'partition')}`
   const copied =
     differences.partitions - differencesOf(view, states, ['differs', 'repairing']).partitions
@@ -56,11 +56,7 @@ export function assessReplicas(
     differing: differences.partitions,
     unverified,
     verifiedAt: isVerified ? isoTime(oldestMs) : null,
-    keys: sum(
-      states.map(({ copies }, partition) =>
-        Math.max(0, ...copies.map(({ node }) => keysIn(liveness, node, partition)))
-      )
-    )
+    keys: sumOf(states, ({ keys }) => keys)
   }
   const findings = [
     ...unrepaired(view, liveness, states),
@@ -202,8 +198,7 @@ function overdueHints(liveness: Liveness): Finding[] {
         count
       }))
   )
-  const pairs = Map.groupBy(old, ({ holder, target }) => `${holder} ${target}`)
-  return [...pairs.values()].map((group) => {
+  return splitBy(old, ({ holder, target }) => `${holder} ${target}`).map((group) => {
     const hints = amount(
       sumOf(group, ({ count }) => count),
       'old hint'

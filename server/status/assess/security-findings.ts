@@ -16,8 +16,12 @@ const howToRotate = 'See docs/how-to/rotate-certificates-and-secrets.md'
 
 /** Reports certificates that expire soon or could not be reloaded, and unfinished migrations to TLS, access tokens or a new secret. */
 export function securityFindings(liveness: Liveness, nowMs: number): Finding[] {
-  const ofNode = (node: AnsweredMember, name: string) => certificates(node, name, nowMs)
-  return [...findByHost(liveness.answered, liveness.hosts, ofNode), ...transitions(liveness)]
+  return [
+    ...findByHost(liveness.answered, liveness.hosts, (node, name) =>
+      certificates(node, name, nowMs)
+    ),
+    ...transitions(liveness)
+  ]
 }
 
 function certificates({ facts }: AnsweredMember, id: string, nowMs: number): Finding[] {

@@ -22,15 +22,12 @@ export function assessTolerance(
   const table = allPartitions(ring).map((one) => [...ring.replicas(one), ...ring.pending(one)])
   const groups = regionalGroups(table, regionOf).map((members) => ({ members, spare: Infinity }))
   const groupOf = new Map(groups.flatMap((group) => group.members.map((id) => [id, group])))
-  const impaired = new Map(
-    liveness.answered.map(({ id, facts }) => [
-      id,
-      new Set([...facts.behind, ...(facts.votes?.abstentions ?? [])])
-    ])
+  const isImpaired = liveness.listedIn(({ behind, votes }) =>
+    behind.concat(votes?.abstentions ?? [])
   )
   for (const [partition, holders] of table.entries()) {
     const serves = (id: string) =>
-      holders.includes(id) && liveness.isUp(id) && !impaired.get(id)?.has(partition)
+      holders.includes(id) && liveness.isUp(id) && !isImpaired(id, partition)
     const stricter = distinct(holders.map(regionOf))
       .flatMap((region) => [
         ...quorumOf('r', partition, region),

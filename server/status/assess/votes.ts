@@ -16,18 +16,13 @@ type Obstacle = 'down' | 'unsound' | 'starting'
  */
 export function assessVotes({ ring }: ClusterView, liveness: Liveness): Finding | null {
   const { answered, isUp } = liveness
-  const reports = new Map<string, Record<'abstentions' | 'unsound', ReadonlySet<number>>>()
-  for (const { id, facts } of answered) {
-    const { votes } = facts
-    if (votes)
-      reports.set(id, { abstentions: new Set(votes.abstentions), unsound: new Set(votes.unsound) })
-  }
-  if (reports.size === 0) return null
+  if (!answered.some(({ facts }) => facts.votes)) return null
+  const abstains = liveness.listedIn(({ votes }) => votes?.abstentions)
+  const isUnsound = liveness.listedIn(({ votes }) => votes?.unsound)
   const obstacleOf = (id: string, partition: number): Obstacle | null => {
-    const report = reports.get(id)
     if (!isUp(id)) return 'down'
-    if (!report?.abstentions.has(partition)) return null
-    return report.unsound.has(partition) ? 'unsound' : 'starting'
+    if (!abstains(id, partition)) return null
+    return isUnsound(id, partition) ? 'unsound' : 'starting'
   }
   const all = allPartitions(ring)
   const blocked = all.filter(

@@ -1,3 +1,4 @@
+import { latin1Bytes, latin1Of } from '../../../core/bytes.ts'
 import { getOrCreate } from '../../../core/get-or-create.ts'
 import { keyBytes, keyText } from '../../../core/key-text.ts'
 import type { Clock, RandomSource } from '../../../core/ports.ts'
@@ -55,12 +56,7 @@ export class HotKeys {
     const weight = this.#stride
     this.#decay()
     if (bucket.length <= reportedBytesMax && key.length <= reportedBytesMax)
-      this.#count(
-        Buffer.from(bucket).toString('latin1'),
-        toBytes(key).toString('latin1'),
-        isRead,
-        weight
-      )
+      this.#count(latin1Of(Buffer.from(bucket)), latin1Of(toBytes(key)), isRead, weight)
     this.#window.requests += weight
     if (++this.#window.samples % samplesPerSecond === 0) this.#stride *= 2
     this.#drawCountdown()
@@ -74,8 +70,8 @@ export class HotKeys {
       .sort((a, b) => b.reads + b.writes - a.reads - a.writes)
       .slice(0, reportedMax)
       .map(({ bucket, key, reads, writes }) => ({
-        bucket: Buffer.from(bucket, 'latin1'),
-        key: Buffer.from(key, 'latin1'),
+        bucket: latin1Bytes(bucket),
+        key: latin1Bytes(key),
         readsPerSecond: reads / lifetimeSeconds,
         writesPerSecond: writes / lifetimeSeconds
       }))

@@ -72,7 +72,9 @@ export class LoadRecorder {
 /** Adds up the samples of all nodes, for every step from `fromMs` on. The last step is still growing. */
 export function sumLoads(
   samples: readonly LoadStep[],
-  { fromMs, toMs, stepSeconds }: Record<'fromMs' | 'toMs' | 'stepSeconds', number>
+  fromMs: number,
+  toMs: number,
+  stepSeconds: number
 ): ClusterLoad['samples'] {
   const steps = new Map<number, LoadSums>()
   for (const sample of samples) addTo(steps, sample, stepSeconds)

@@ -54,20 +54,32 @@ export class OwnRepairs {
    * not.
    */
   running(pauseReason: string): RunningRepair[] {
-    const { inFlight } = this.#service.outgoing
     const runs = this.#service.runs.list().filter(({ state }) => state === 'running')
-    const others = inFlight.filter(({ run, request }) => run === null || request.catchesUp)
+    const others = this.#service.outgoing.inFlight.filter(
+      ({ run, request }) => run === null || request.catchesUp
+    )
     const repairs = [
-      ...runs.map((run) =>
-        describeRun(
-          this.#selfId,
-          run,
-          inFlight.filter((session) => session.run === run.id)
-        )
-      ),
+      ...runs.map((run) => this.#describeRun(run)),
       ...others.map((session) => this.#describeSession(session))
     ]
     return repairs.map((repair) => ({ ...repair, reason: pauseReason || repair.reason }))
+  }
+
+  #describeRun(run: RunStatus): RunningRepair {
+    const sessions = this.#service.outgoing.inFlight.filter((session) => session.run === run.id)
+    return {
+      id: run.id,
+      kind: kindOfRun(run),
+      peers: run.peers,
+      startedMs: run.startedAtMs,
+      partitionsDone: run.partitions.done,
+      partitionsTotal: run.partitions.total,
+      progress: run.progress,
+      etaSeconds: run.etaSeconds ?? 0,
+      ...trafficOf(run.counters),
+      reason: sessions.length > 0 ? '' : run.reason,
+      sessions: sessions.map((session) => partitionsOf(this.#selfId, session))
+    }
   }
 
   #describeSession(session: Session): RunningRepair {
@@ -87,22 +99,6 @@ export class OwnRepairs {
       reason: '',
       sessions: [partitionsOf(this.#selfId, session)]
     }
-  }
-}
-
-function describeRun(selfId: string, run: RunStatus, sessions: readonly Session[]): RunningRepair {
-  return {
-    id: run.id,
-    kind: kindOfRun(run),
-    peers: run.peers,
-    startedMs: run.startedAtMs,
-    partitionsDone: run.partitions.done,
-    partitionsTotal: run.partitions.total,
-    progress: run.progress,
-    etaSeconds: run.etaSeconds ?? 0,
-    ...trafficOf(run.counters),
-    reason: sessions.length > 0 ? '' : run.reason,
-    sessions: sessions.map((session) => partitionsOf(selfId, session))
   }
 }
 

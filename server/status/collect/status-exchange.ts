@@ -8,6 +8,8 @@ import { sanitizeMessage } from './sanitize-message.ts'
 /** Sends a request to a peer. Resolves with null if there is no response. */
 export type AskPeer = (peer: string, request: Request) => Promise<Response | null>
 
+export type Answers = ReadonlyMap<string, MemberStatus | null>
+
 interface StatusExchangeOptions {
   readonly clock: Clock
   readonly ask: AskPeer
@@ -45,11 +47,10 @@ export class StatusExchange {
     this.#options = options
   }
 
-  /** Resolves with the answers by peer. Never rejects. */
-  async askAll(peers: readonly string[]): Promise<ReadonlyMap<string, MemberStatus>> {
+  /** Resolves with the answers by peer, or with null for a peer that has given none. Never rejects. */
+  async askAll(peers: readonly string[]): Promise<Answers> {
     for (const id of new Set(this.#known.keys()).difference(new Set(peers))) this.#known.delete(id)
-    const answers = await Promise.all(peers.map(async (id) => [id, await this.#ask(id)] as const))
-    return new Map(answers.flatMap(([id, answer]) => (answer === null ? [] : [[id, answer]])))
+    return new Map(await Promise.all(peers.map(async (id) => [id, await this.#ask(id)] as const)))
   }
 
   /** Resolves with null if the peer has not sent a complete status. */

@@ -42,7 +42,9 @@ export class AlarmWatch {
     this.#checked = situation
     const isUp = (id: string) => vitals.members.includes(id) && !vitals.down.includes(id)
     const isReporter = vitals.members.find(isUp) === selfId
-    const own = ownAlarms(selfId, vitals)
+    const own = Object.entries(alarmsAbout(selfId, vitals)).flatMap(([subject, holds]) =>
+      holds ? subject : []
+    )
     const all = [...this.#clusterAlarms(vitals), ...own]
     const open = history.entries.filter(({ outcome }) => outcome === 'raised')
     for (const subject of isReporter ? all : own) {
@@ -55,7 +57,9 @@ export class AlarmWatch {
       // that disagree would raise and resolve an alarm for ever.
       const isOurs = alarm.node === selfId || (isReporter && !isUp(alarm.node))
       // A node that is down cannot tell whether an alarm about itself still holds.
-      const isUnknown = vitals.down.includes(alarm.node) && isAbout(alarm.node, alarm.subject)
+      const isUnknown =
+        vitals.down.includes(alarm.node) &&
+        Object.hasOwn(alarmsAbout(alarm.node, vitals), alarm.subject)
       if (isOurs && !isUnknown && !all.includes(alarm.subject)) history.resolve(alarm)
     }
   }
@@ -71,18 +75,14 @@ export class AlarmWatch {
   }
 }
 
-function ownAlarms(id: string, vitals: Omit<Vitals, 'members' | 'down' | 'full'>): string[] {
-  return [
-    vitals.isDiskFull && `the disk of ${id} is full`,
-    vitals.isBehind && `${id} cannot serve reads of some partitions`,
-    vitals.isDamaged && `stored rows of ${id} were damaged`,
-    vitals.hasQuarantine && `${id} keeps resurrected versions in quarantine`,
-    vitals.hasUnusableTlsFiles &&
-      `${id} cannot load its new TLS files and still uses the earlier ones`
-  ].filter((subject) => subject !== false)
-}
-
-function isAbout(id: string, subject: string): boolean {
-  const all = { isDiskFull: true, isBehind: true, isDamaged: true, hasQuarantine: true }
-  return ownAlarms(id, { ...all, hasUnusableTlsFiles: true }).includes(subject)
+/** The alarms that a node can raise about itself, each with whether it holds for these vitals. */
+function alarmsAbout(id: string, vitals: Vitals): Record<string, boolean> {
+  return {
+    [`the disk of ${id} is full`]: vitals.isDiskFull,
+    [`${id} cannot serve reads of some partitions`]: vitals.isBehind,
+    [`stored rows of ${id} were damaged`]: vitals.isDamaged,
+    [`${id} keeps resurrected versions in quarantine`]: vitals.hasQuarantine,
+    [`${id} cannot load its new TLS files and still uses the earlier ones`]:
+      vitals.hasUnusableTlsFiles
+  }
 }

@@ -50,10 +50,9 @@ const historyKind: RecordKind<HistoryEntry> = {
     return entry
   },
   merge(a, b) {
-    if (a.finishedMs !== b.finishedMs) return a.finishedMs > b.finishedMs ? a : b
-    if (a.outcome === 'running' && b.outcome !== 'running') return b
-    if (b.outcome === 'running' && a.outcome !== 'running') return a
-    return compareBytes(entryBytes(a), entryBytes(b)) >= 0 ? a : b
+    const byEnd = a.finishedMs - b.finishedMs
+    const byOutcome = Number(b.outcome === 'running') - Number(a.outcome === 'running')
+    return (byEnd || byOutcome || compareBytes(entryBytes(a), entryBytes(b))) >= 0 ? a : b
   },
   displaced(entries) {
     const room = new Map(Object.entries(keptByKind))

@@ -102,7 +102,7 @@ export function fakeView(
     }
   })
   return {
-    ...{ selfId: 'n1', nowMs, ring, members, hasAskedAll: true, hasFallbacks: true },
+    ...{ nowMs, ring, members, hasAskedAll: true, hasFallbacks: true },
     ...{ shortage: null, change: null, pastChanges: [], history: [] },
     quorumOf: (_, partition) =>
       shape

@@ -33,17 +33,15 @@ export function largeCluster(size: number, down: readonly string[] = []) {
     const response = await services.get(peer)?.answer(overWire(request as OverviewRequest))
     return response === undefined ? null : overWire(response)
   }
-  const view =
-    (selfId: string): OverviewServiceView =>
-    (answers) => ({
-      ...{ ...small, selfId, ring, nowMs: clock.now() },
-      members: small.members.map((member) => ({
-        ...member,
-        isReachable: !down.includes(member.id),
-        answer: answers.get(member.id) ?? null
-      })),
-      quorumOf: (_, partition) => [{ replicas: ring.replicas(partition), needed: 2 }]
-    })
+  const view: OverviewServiceView = (answers) => ({
+    ...{ ...small, ring, nowMs: clock.now() },
+    members: small.members.map((member) => ({
+      ...member,
+      isReachable: !down.includes(member.id),
+      answer: answers.get(member.id) ?? null
+    })),
+    quorumOf: (_, partition) => [{ replicas: ring.replicas(partition), needed: 2 }]
+  })
   const services: Map<string, OverviewService> = new Map(
     small.members.map(({ id: selfId, answer }) => {
       const status = statusOf(selfId, { ...small, ring }, answer as NodeStatus, down)
@@ -61,7 +59,7 @@ export function largeCluster(size: number, down: readonly string[] = []) {
         meters: () => ({ nowMs: clock.now(), cpuMs: 0, rowsRepaired: 0, hints: 0 }),
         vitals: () => null,
         change: async () => null,
-        view: view(selfId)
+        view
       })
       return [selfId, service]
     })

@@ -65,7 +65,7 @@ export async function peerEndpoint(given?: KeyPair): Promise<TlsEndpoint> {
   }
   const files = await CredentialFiles.open(options)
   await rm(directory, { recursive: true })
-  return new TlsEndpoint({ ...shared, files, allowPlain: false, clientCertificate: 'required' })
+  return new TlsEndpoint({ ...shared, files, allowPlain: false, verifiesClients: true })
 }
 
 /** Files that must not replace `good`, each with the reason that the operator is given. */
