@@ -36,7 +36,7 @@ export function valueAsJson(version: Version, fields: object = {}): Buffer[] {
   }
   const head = `${JSON.stringify(attributes).slice(0, -1)},"value":"`
   if (value.length <= base64PartBytes) return [Buffer.from(`${head}${value.toString('base64')}"}`)]
-  const parts = [Buffer.from(head)]
+  const parts: Buffer[] = [Buffer.from(head)]
   for (let at = 0; at < value.length; at += base64PartBytes) {
     parts.push(latin1Bytes(value.toString('base64', at, at + base64PartBytes)))
   }
