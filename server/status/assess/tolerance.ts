@@ -52,6 +52,7 @@ function summarize(groups: Overview['tolerance']['groups'], { hosts, down }: Liv
   const any = `any ${amount(Math.min(...spares), noun)}`
   if (groups.length === 1) return `${any} may go down without stopping a key`
   const spent = groups.flatMap(({ spare }, i) => (spare === 0 ? `group ${i + 1}` : []))
-  const exception = spent.length === 0 ? '' : `, but none of ${names(spent)}`
-  return `${any} of each of the ${groups.length} groups may go down at the same time${exception}`
+  if (spent.length === 0)
+    return `${any} of each of the ${groups.length} groups may go down at the same time`
+  return `no ${noun} of ${names(spent)} may go down, but ${any} of each other group may`
 }

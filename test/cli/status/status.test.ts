@@ -144,7 +144,7 @@ test('with 100 members, status lists the groups and the members that need attent
   const { stdout } = await run(['status', '--node', url])
   assert.match(
     stdout,
-    /\nAny 1 further member of each of the \d+ groups may go down at the same time/
+    /\nNo further member of group \d+ may go down, but any 1 further member of each other group may/
   )
   assert.match(stdout, /^\d+ +0 +.*\bn7\b/m)
   assert.deepEqual(stdout.match(/^n\d+ +(down|ready)/gm), ['n7    down'])

@@ -39,7 +39,7 @@ test('two members of different groups are down, and no key stops', () => {
   assert.partialDeepStrictEqual(health, { state: 'degraded', unreadable: 0, copiesMissing: 1 })
   assert.equal(
     tolerance.summary,
-    'any 1 further member of each of the 3 groups may go down at the same time, but none of group 1 and group 2'
+    'no further member of group 1 and group 2 may go down, but any 1 further member of each other group may'
   )
 })
 
