@@ -197,7 +197,7 @@ function recordOf(id: string, records: HostContext['records']): Member {
   const living = [...records.values()].filter(({ state }) => state !== 'removed')
   const known = new HostNames(living).hostsOf(living.map((node) => node.id))
   return refuseChange(
-    `there is no node ${id}; the cluster knows ${known.sort().join(', ')}. Start a new node with a member among its seeds first`
+    `there is no node ${id}; the cluster knows ${known.sort().join(', ')}. Start a new node with a member among its seeds first. If it runs, its log says why it was refused`
   )
 }
 

@@ -5,6 +5,7 @@ import { type ChangeStep, setStep } from '../../ring/layout.ts'
 import { refuseChange } from '../../ring/membership/region-steps.ts'
 import { addSteps, restatesLayout } from '../../ring/membership/steps.ts'
 import { type Proposal, propose, proposeCancel } from '../../ring/membership/transitions.ts'
+import { countedRegion } from '../../ring/replication.ts'
 import { targetOf } from '../../ring/ring.ts'
 import { removedNotice } from '../cluster/own-record.ts'
 import { ChangeDriver } from './change-driver.ts'
@@ -110,6 +111,14 @@ export class MembershipAdmin {
     }
     if (proposal.steps.length === 0) {
       refuseChange('nothing is staged: stage a step such as a join first')
+    }
+    const { replication } = targetOf(this.#parts.cluster.ring)
+    for (const region of proposal.replication.keys()) {
+      const isEmpty = proposal.members.every(
+        (one) => countedRegion(proposal.replication, one) !== region
+      )
+      if (isEmpty && !replication.has(region))
+        refuseChange(`the new region ${region} would have no node: stage the join of its nodes too`)
     }
     const isForced = force || proposal.steps.some((step) => step.action === 'remove' && step.force)
     if (warnings.length > 0 && !isForced) {

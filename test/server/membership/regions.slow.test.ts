@@ -37,6 +37,12 @@ test('the plan warns of a node from another region in a cluster without regions'
   await assert.rejects(cluster.plan({ replicas: { eu: 3, us: 1 } }), /name it first/)
 })
 
+test('a region without nodes is not added, even by force', async () => {
+  const cluster = await withWaitingRegion(0)
+  const commit = cluster.commit({ ...naming, replicas: { eu: 3, us: 3 } }, { force: true })
+  await assert.rejects(commit, /the new region us would have no node/)
+})
+
 test('naming the region moves no row, and a node without a region then joins it', async () => {
   const cluster = await OperatedCluster.start({ initialMembers: 4, keys: 10 })
   const twoNames = { set: { n1: { region: 'eu' }, n2: { region: 'us' } } }
