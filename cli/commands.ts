@@ -29,38 +29,42 @@ import { registerStatus } from './status/status.ts'
 import { registerToken } from './token.ts'
 
 /**
- * The commands, in the order of the help. Every command but `start` loads all these files, so a command imports a large
- * library only in its action.
+ * The commands under their headings in the help. Every command but `start` loads all these files, so a command imports a
+ * large library only in its action.
  */
-export const commands = [
-  registerDemo,
-  registerStart,
-  registerInit,
-  registerGet,
-  registerPut,
-  registerPatch,
-  registerDelete,
-  registerIncrement,
-  registerTouch,
-  registerLs,
-  registerWatch,
-  registerExport,
-  registerImport,
-  registerStatus,
-  registerRing,
-  registerNode,
-  registerKey,
-  registerBuckets,
-  registerBucket,
-  registerRepair,
-  registerRecover,
-  registerHints,
-  registerCompact,
-  registerQuarantine,
-  registerToken,
-  registerCert,
-  registerBackup,
-  registerDoctor,
-  registerCompletion,
-  registerBench
-]
+export const commandGroups = {
+  'Run nodes:': [registerDemo, registerStart, registerInit],
+  'Read and write keys:': [
+    registerGet,
+    registerPut,
+    registerPatch,
+    registerDelete,
+    registerIncrement,
+    registerTouch,
+    registerLs,
+    registerWatch
+  ],
+  'Manage buckets and data:': [
+    registerBuckets,
+    registerBucket,
+    registerExport,
+    registerImport,
+    registerBackup
+  ],
+  'Inspect the cluster:': [
+    registerStatus,
+    registerDoctor,
+    registerRing,
+    registerKey,
+    registerHints
+  ],
+  'Maintain the cluster:': [
+    registerNode,
+    registerRepair,
+    registerRecover,
+    registerCompact,
+    registerQuarantine
+  ],
+  'Control access:': [registerToken, registerCert],
+  'Tools:': [registerBench, registerCompletion]
+}

@@ -21,9 +21,14 @@ export async function createProgram(terminal: Terminal, firstArgument?: string):
     .showHelpAfterError('(add --help for usage and an example)')
     .helpCommand(false)
   // A node would keep the other commands in the memory of both its threads.
-  const commands =
-    firstArgument === 'start' ? [registerStart] : (await import('./commands.ts')).commands
-  for (const register of commands) register(program)
+  const groups =
+    firstArgument === 'start'
+      ? { 'Commands:': [registerStart] }
+      : (await import('./commands.ts')).commandGroups
+  for (const [heading, commands] of Object.entries(groups)) {
+    program.commandsGroup(heading)
+    for (const register of commands) register(program)
+  }
   for (const command of program.commands) refuseUnknownSubcommands(command)
   registerHelp(program)
   program.addHelpText(

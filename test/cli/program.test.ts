@@ -13,37 +13,15 @@ import { program } from '../house/program.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { run } from './fake-terminal.ts'
 
-const commands = [
-  'demo',
-  'start',
-  'init',
-  'get',
-  'put',
-  'patch',
-  'delete',
-  'increment',
-  'touch',
-  'ls',
-  'watch',
-  'export',
-  'import',
-  'status',
-  'ring',
-  'node',
-  'key',
-  'buckets',
-  'bucket',
-  'repair',
-  'recover',
-  'hints',
-  'compact',
-  'quarantine',
-  'token',
-  'cert',
-  'backup',
-  'doctor',
-  'completion'
-]
+const groups = {
+  'Run nodes': 'demo start init',
+  'Read and write keys': 'get put patch delete increment touch ls watch',
+  'Manage buckets and data': 'buckets bucket export import backup',
+  'Inspect the cluster': 'status doctor ring key hints',
+  'Maintain the cluster': 'node repair recover compact quarantine',
+  'Control access': 'token cert',
+  Tools: 'bench completion help'
+}
 
 interface Ended {
   readonly exitCode: number
@@ -63,11 +41,14 @@ function runProcess(file: string, args: readonly string[], env = process.env): P
   })
 }
 
-test('the help lists all commands', async () => {
+test('the help lists all commands in groups', async () => {
   const { exitCode, stdout } = await run(['--help'])
   assert.equal(exitCode, 0)
-  const listed = [...stdout.matchAll(/^ {2}([a-z]+)( [<[]| {2,})/gm)].map((match) => match[1])
-  assert.deepEqual(listed, [...commands, 'bench', 'help'])
+  const listed = stdout.split('\n\n').flatMap((section) => {
+    const names = [...section.matchAll(/^ {2}([a-z]+)( [<[]| {2,})/gm)].map((match) => match[1])
+    return names.length === 0 ? [] : [[section.split(':')[0], names.join(' ')]]
+  })
+  assert.deepEqual(listed, Object.entries(groups))
 })
 
 test('the program runs as a process, with its version and its exit codes', async () => {
