@@ -1,6 +1,7 @@
-import { Option } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import type { BucketProperties, NamedBucket } from '../client/index.ts'
 import { showSize } from '../core/show-size.ts'
+import { parseByteSize } from '../server/config/byte-size.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { printable, showDuration, table } from './common/format.ts'
 import { quorumOption, timeToLive } from './common/options.ts'
@@ -8,7 +9,7 @@ import { requireConfirmation } from './common/require-confirmation.ts'
 
 type BucketOptions = Partial<BucketProperties> & { readonly reset?: boolean }
 
-const head = ['bucket', 'type', 'values expire', 'r', 'w']
+const head = ['bucket', 'type', 'values expire', 'r', 'w', 'quota']
 
 export function registerBuckets(program: CliCommand): void {
   addCommand(program, 'buckets', {
@@ -45,7 +46,13 @@ export function registerBucket(program: CliCommand): void {
     .option('--ttl <time>', 'time to live, such as 90s or 1h; 0 for never', timeToLive)
     .addOption(quorumOption('r'))
     .addOption(quorumOption('w'))
-    .option('--reset', 'reset ttl, r and w to their defaults first')
+    .option('--max-keys <count>', 'refuse new keys at this number; none for no quota', quota)
+    .option(
+      '--max-bytes <size>',
+      'refuse writes that add at this size, such as 10GiB; none for no quota',
+      quota
+    )
+    .option('--reset', 'reset ttl, r, w and the quotas to their defaults first')
   command.clusterAction(showOrChange)
   addCommand(command, 'drop', {
     summary: 'delete a bucket with all its keys and properties',
@@ -71,9 +78,12 @@ export function registerBucket(program: CliCommand): void {
 }
 
 async function showOrChange({ client, options, print }: Invocation<BucketOptions>, bucket: string) {
-  const { type, ttl, r, w, reset } = options
-  const given = Object.entries({ type, ttl, r, w }).filter(([, value]) => value !== undefined)
-  const change = { ...(reset && { ttl: null, r: null, w: null }), ...Object.fromEntries(given) }
+  const { type, ttl, r, w, maxKeys, maxBytes, reset } = options
+  const given = Object.entries({ type, ttl, r, w, maxKeys, maxBytes })
+    .filter(([, value]) => value !== undefined)
+    .map(([name, value]) => [name, value === Infinity ? null : value])
+  const unset = { ttl: null, r: null, w: null, maxKeys: null, maxBytes: null }
+  const change = { ...(reset && unset), ...Object.fromEntries(given) }
   const properties = await (reset || given.length > 0
     ? client.setBucket(bucket, change)
     : client.bucket(bucket))
@@ -81,7 +91,22 @@ async function showOrChange({ client, options, print }: Invocation<BucketOptions
   await print(named, () => table(head, [rowOf(named)]))
 }
 
-function rowOf({ bucket, type, ttl, r, w }: NamedBucket): string[] {
+/** Returns Infinity for `none`, because Commander does not pass null on. */
+function quota(text: string): number {
+  const amount = text === 'none' ? Infinity : parseByteSize(text.replace(/\d$/, '$&B'))
+  if (amount) return amount
+  throw new InvalidArgumentError('It takes a whole number above 0, a size such as 10GiB, or none.')
+}
+
+function rowOf({ bucket, type, ttl, r, w, maxKeys, maxBytes }: NamedBucket): string[] {
+  const quotas = [maxKeys && `${maxKeys} keys`, maxBytes && showSize(maxBytes)].filter(Boolean)
   const expiry = ttl === null ? 'never' : `after ${showDuration(ttl)}`
-  return [printable(bucket), type, expiry, String(r ?? 'default'), String(w ?? 'default')]
+  return [
+    printable(bucket),
+    type,
+    expiry,
+    String(r ?? 'default'),
+    String(w ?? 'default'),
+    quotas.join(', ') || 'none'
+  ]
 }

@@ -1,15 +1,17 @@
 import { InvalidArgumentError, Option } from 'commander'
 import type { Role } from '../client/index.ts'
 import { roles } from '../server/cluster/access/permissions.ts'
+import { requestsPerSecondMax } from '../server/cluster/access/token-record.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { printable, showIsoTime, table } from './common/format.ts'
-import { timeToLive } from './common/options.ts'
+import { timeToLive, wholeNumber } from './common/options.ts'
 import { notify, type Terminal } from './common/terminal.ts'
 
 interface TokenFlags {
   readonly role: Role
   readonly bucket?: readonly string[]
   readonly expires?: number
+  readonly requestsPerSecond?: number
 }
 
 export function registerToken(program: CliCommand): void {
@@ -31,6 +33,11 @@ export function registerToken(program: CliCommand): void {
     .addOption(new Option('--role <role>', 'what it may do').choices(roles).default('read'))
     .option('--bucket <pattern>', 'only these buckets; * is any text; repeatable', addPattern)
     .option('--expires <time>', 'its lifetime, such as 12h or 90d (default: never)', timeToLive)
+    .option(
+      '--requests-per-second <count>',
+      'its rate limit on each node (default: none)',
+      wholeNumber(1, requestsPerSecondMax)
+    )
     .clusterAction(create)
   addCommand(token, 'list', {
     summary: 'list the tokens, without their secrets',
@@ -64,9 +71,14 @@ async function create(
   { client, options, terminal, print }: Invocation<TokenFlags>,
   name: string
 ): Promise<void> {
-  const { role, bucket: buckets, expires } = options
+  const { role, bucket: buckets, expires, requestsPerSecond } = options
   const expiresInSeconds = expires || undefined
-  const created = await client.createToken(name, { role, buckets, expiresInSeconds })
+  const created = await client.createToken(name, {
+    role,
+    buckets,
+    expiresInSeconds,
+    requestsPerSecond
+  })
   await print(created, () => `${created.token}\n`)
   const scope = `role ${role}, buckets ${printable(created.buckets.join(', '))}, expires ${showTime(created.expires)}`
   if (!options.json) terminal.err(`created ${name}: ${scope}. The token is not shown again.\n`)
@@ -78,19 +90,21 @@ async function create(
 
 async function list({ client, options, print }: Invocation<{ readonly all?: boolean }>) {
   const tokens = await client.tokens({ all: options.all })
-  const rows = tokens.map(({ name, id, role, buckets, state, expires, created, createdBy }) =>
-    [
-      name,
-      id,
-      role,
-      buckets.join(', '),
-      state,
-      showTime(expires),
-      showTime(created),
-      createdBy ?? '-'
-    ].map(printable)
+  const rows = tokens.map(
+    ({ name, id, role, buckets, state, expires, created, createdBy, requestsPerSecond }) =>
+      [
+        name,
+        id,
+        role,
+        buckets.join(', '),
+        state,
+        showTime(expires),
+        showTime(created),
+        createdBy ?? '-',
+        String(requestsPerSecond ?? '-')
+      ].map(printable)
   )
-  const head = ['name', 'id', 'role', 'buckets', 'state', 'expires', 'created', 'by']
+  const head = ['name', 'id', 'role', 'buckets', 'state', 'expires', 'created', 'by', 'requests/s']
   const none = 'there are no tokens; `anneal token create NAME` makes one\n'
   await print({ tokens }, () => (tokens.length === 0 ? none : table(head, rows)))
 }

@@ -26,6 +26,8 @@ export class AnnealClientError extends Error {
   readonly sent: boolean
   /** Whether the call was a write that may have taken effect, or may still do so. */
   mayBeApplied = false
+  /** The wait that the response has asked for in `Retry-After`, or 0. */
+  retryAfterMs = 0
 
   constructor(node: string, problem: Problem, sent: boolean, cause?: unknown) {
     super(problem.detail === '' ? problem.title : problem.detail, { cause })

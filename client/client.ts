@@ -347,14 +347,14 @@ export class AnnealClient extends DataClient {
   }
 
   async #bucket(request: Call): Promise<BucketProperties> {
-    const { type, ttl, r, w } = await this.caller.json<BucketProperties>(
+    const { type, ttl, r, w, maxKeys, maxBytes } = await this.caller.json<BucketProperties>(
       request,
       'type',
       'ttl',
       'r',
       'w'
     )
-    return { type, ttl, r, w }
+    return { type, ttl, r, w, ...(maxKeys && { maxKeys }), ...(maxBytes && { maxBytes }) }
   }
 }
 

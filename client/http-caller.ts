@@ -4,6 +4,7 @@ import { AnnealClientError } from './client-error.ts'
 import { isBrowser } from './node-modules.ts'
 import { checkOptions, escapePath } from './requests.ts'
 import { RingRouter, ringVersionHeader } from './ring-router.ts'
+import { sleep } from './sleep.ts'
 import { batchedByTick, type SendAttempt } from './tick-batcher.ts'
 import { type TlsOptions, tlsFromEnvironment } from './tls.ts'
 import { credentialsFor, type TokenOption, tokenFromEnvironment } from './token.ts'
@@ -128,11 +129,18 @@ export class HttpCaller {
         const isLast = untried() === undefined || !isRead(call)
         const timeoutMs = isLast ? leftMs : attemptTimeoutMs(leftMs, call)
         // The calls of a batch share a time limit, which only first attempts have in common.
-        const batcher = key !== undefined && tried.size === 1 ? this.#batcher : null
+        const batcher =
+          key !== undefined && tried.size === 1 && refusal === null ? this.#batcher : null
         return await this.#callNode(asked, call, timeoutMs, batcher)
       } catch (thrown) {
         if (!(thrown instanceof AnnealClientError)) throw thrown
         thrown.mayBeApplied = !isRead(call) && !wasNotApplied(thrown)
+        if (mayWaitFor(thrown, deadlineMs)) {
+          refusal = thrown
+          await sleep(thrown.retryAfterMs, call.signal)
+          call = call.remainder?.() ?? call
+          continue
+        }
         // If the router's choice of a node may have caused the failure, the call goes on with the nodes that the user gave.
         const isDoubtful =
           router !== null && !tried.has(this.nodes[0] ?? '') && dueToNodeCodes.includes(thrown.code)
@@ -193,7 +201,9 @@ export class HttpCaller {
     const answer = await (batcher?.(attempt) ?? this.#fetch(attempt))
     const isSuccess = answer.status >= 200 && answer.status < 300
     if (isSuccess || call.isAccepted?.(answer) === true) return answer
-    throw AnnealClientError.fromAnswer(node, answer.status, answer.text())
+    const error = AnnealClientError.fromAnswer(node, answer.status, answer.text())
+    error.retryAfterMs = 1000 * Number(answer.headers.get('retry-after')) || 0
+    throw error
   }
 
   async #fetch({ node, call, headers, deadlineMs }: CallAttempt): Promise<Answer> {
@@ -232,6 +242,15 @@ export class HttpCaller {
 function attemptTimeoutMs(leftMs: number, { serverTimeoutMs = serverDefaultMs }: Call): number {
   const answeredMs = serverTimeoutMs + transitMs
   return answeredMs < leftMs ? Math.max(leftMs / 2, answeredMs) : leftMs / 2
+}
+
+/** Whether a call that was over its token's rate has the time to wait, and then to be sent to the same node again. */
+function mayWaitFor(
+  { status, retryAfterMs, mayBeApplied }: AnnealClientError,
+  deadlineMs: number
+): boolean {
+  const hasTime = performance.now() + retryAfterMs + transitMs < deadlineMs
+  return status === 429 && retryAfterMs > 0 && !mayBeApplied && hasTime
 }
 
 function isRead({ method, isRead }: Call): boolean {

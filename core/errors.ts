@@ -25,6 +25,7 @@ export const errorStatus = {
   range_not_satisfiable: 416,
   expectation_failed: 417,
   backup_failed: 424,
+  rate_limited: 429,
   headers_too_large: 431,
   internal: 500,
   overloaded: 503,
@@ -33,7 +34,8 @@ export const errorStatus = {
   bucket_dropped: 503,
   not_ready: 503,
   timeout: 504,
-  disk_full: 507
+  disk_full: 507,
+  quota_exceeded: 507
 } as const
 
 export type ErrorCode = keyof typeof errorStatus

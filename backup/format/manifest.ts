@@ -37,6 +37,7 @@ const count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER })
 const time = Type.Integer({ minimum: 0, maximum: timeMsMax })
 const word = Type.String({ maxLength: 128 })
 const quorum = Type.Union([Type.Integer(), word, Type.Null()])
+const quota = Type.Optional(Type.Union([count, Type.Null()]))
 const closed = { additionalProperties: false }
 
 const propertiesSchema = Type.Object(
@@ -44,7 +45,9 @@ const propertiesSchema = Type.Object(
     type: Type.Enum(bucketTypes),
     ttlSeconds: Type.Union([Type.Integer(), Type.Null()]),
     r: quorum,
-    w: quorum
+    w: quorum,
+    maxKeys: quota,
+    maxBytes: quota
   },
   closed
 )

@@ -48,8 +48,9 @@ export async function planProperties(
     )
   }
   const getsAll = isAskedFor || (isNew && !prefix)
-  const change = getsAll ? wanted : { type: mayChange ? wanted.type : held.type }
-  const properties = { ...held, ...change }
+  const type = mayChange ? wanted.type : held.type
+  const change = getsAll ? { maxKeys: null, maxBytes: null, ...wanted } : { type }
+  const properties = getsAll ? wanted : { ...held, type }
   if (!isDeepStrictEqual(properties, wanted)) {
     const losesSiblings = wanted.type === 'siblings' && properties.type !== 'siblings'
     job.note(

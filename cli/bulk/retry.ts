@@ -15,7 +15,7 @@ const longestPauseMs = 2000
 
 /**
  * Repeats a call that is safe to repeat, while it fails with a transient error. The retries have no limit while the
- * node is overloaded, because it is alive. Other errors end the retries after `patienceMs`.
+ * node is overloaded or the token is over its rate, because the node is alive. Other errors end the retries after `patienceMs`.
  */
 export async function withRetries<T>(
   call: () => Promise<T>,
@@ -28,7 +28,8 @@ export async function withRetries<T>(
       return await call()
     } catch (thrown) {
       if (!isTransientError(thrown)) throw thrown
-      if (thrown.code === 'overloaded') deadlineMs = performance.now() + patienceMs
+      if (thrown.code === 'overloaded' || thrown.code === 'rate_limited')
+        deadlineMs = performance.now() + patienceMs
       else if (performance.now() >= deadlineMs) throw thrown
       onRetry?.(thrown)
     }
@@ -36,7 +37,7 @@ export async function withRetries<T>(
   }
 }
 
-/** Makes the first call of a command. It fails at once, as after a mistyped address, unless the node is overloaded. */
+/** Makes the first call of a command. It fails at once, as after a mistyped address, unless the node asks it to wait. */
 export function firstCall<T>(call: () => Promise<T>): Promise<T> {
   return withRetries(call, 0)
 }

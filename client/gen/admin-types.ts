@@ -1366,6 +1366,10 @@ export interface Permissions {
    */
   readonly buckets: readonly string[]
   readonly expires: string | null
+  /**
+   * The limit on each node, in which a batch counts by its operations. Absent: no limit
+   */
+  readonly requestsPerSecond?: number | undefined
 }
 export interface TokenOptions {
   /**
@@ -1383,6 +1387,10 @@ export interface TokenOptions {
    * Default: never
    */
   readonly expiresInSeconds?: number | undefined
+  /**
+   * The limit on each node, in which a batch counts by its operations. Absent: no limit
+   */
+  readonly requestsPerSecond?: number | undefined
 }
 export interface TokenInfo {
   /**
@@ -1403,6 +1411,10 @@ export interface TokenInfo {
   readonly createdBy: string | null
   readonly expires: string | null
   readonly revoked: string | null
+  /**
+   * The limit on each node, in which a batch counts by its operations. Absent: no limit
+   */
+  readonly requestsPerSecond?: number | undefined
 }
 export interface CreatedToken {
   /**
@@ -1427,6 +1439,10 @@ export interface CreatedToken {
   readonly createdBy: string | null
   readonly expires: string | null
   readonly revoked: string | null
+  /**
+   * The limit on each node, in which a batch counts by its operations. Absent: no limit
+   */
+  readonly requestsPerSecond?: number | undefined
   /**
    * The nodes that learn of the change once they are back
    */

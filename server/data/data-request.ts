@@ -74,6 +74,8 @@ export interface IncrementRequest extends TouchRequest {
 export interface SetRequest
   extends Omit<RequestOptions, 'context'>,
     Pick<WriteRequest, 'stillWanted'> {
+  /** For a restore, which must also bring back a bucket that was above its quota. */
+  readonly ignoresQuota?: boolean
   readonly siblings: readonly GivenSibling[]
   readonly ifPresent: IfPresent
   readonly copies?: number | undefined

@@ -3,6 +3,7 @@ import { keyBytes, keyText } from '../../core/key-text.ts'
 import { keyBytesCeiling } from '../../core/limits.ts'
 import type { QuorumSpec } from '../../ring/replication.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
+import { isRemoval } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import {
@@ -12,6 +13,7 @@ import {
   storedBucket,
   typeOf
 } from '../../storage/rows/stored-bucket.ts'
+import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { notApplied } from '../paxos/command.ts'
 import { spread } from '../peers/spread-records.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
@@ -38,27 +40,32 @@ import type {
 import { DocumentKeys } from './document-keys.ts'
 import { PlainKeys } from './plain-keys.ts'
 import type { QuorumAccess } from './quorum-access.ts'
+import { type Quotas, quotaExceeded } from './quotas.ts'
 
 const specialties = { crdt: 'documents', consistent: 'increment and touch' }
 const generationsPerRequestMax = 4
+const always = () => true
 
 /** The entry point of the requests on one key. It checks names and limits, and passes each request to the service for its bucket's type. */
 export class DataService {
   readonly quorum: QuorumAccess
   readonly #context: CoordinatorContext
   readonly #transitions: BucketTransitions
+  readonly #quotas: Quotas
   readonly #services
 
   constructor(
     context: CoordinatorContext,
     quorum: QuorumAccess,
     consistent: ConsistentKeys,
-    transitions: BucketTransitions
+    transitions: BucketTransitions,
+    quotas: Quotas
   ) {
     const plain = new PlainKeys(context, quorum)
     this.#context = context
     this.quorum = quorum
     this.#transitions = transitions
+    this.#quotas = quotas
     this.#services = {
       siblings: plain,
       lww: plain,
@@ -81,14 +88,19 @@ export class DataService {
   }
 
   /**
-   * Writes a value. Errors: `bad_key`, `bad_context`, `value_too_large`, `precondition_failed`, `wrong_type`, and the
-   * errors of `WriteCoordinator.write` or `CommandRouter.run`.
+   * Writes a value. Errors: `bad_key`, `bad_context`, `value_too_large`, `precondition_failed`, `wrong_type`,
+   * `quota_exceeded`, and the errors of `WriteCoordinator.write` or `CommandRouter.run`.
    */
   put(bucket: string, name: string, request: PutRequest): Promise<WriteReceipt> {
     return this.#write('any', bucket, name, request, (key) => {
       checkValueSize(request, this.#context.config.limits)
       checkContentType(request.contentType)
-      return this.#serviceOf(key).put(bucket, key, request)
+      const grows = ({ context, siblings }: KeyView) =>
+        request.value.length > valueBytesOf(siblings) ||
+        (typeOf(key) !== 'lww' && typeOf(key) !== 'consistent' && request.context !== context)
+      return this.#withinQuota(bucket, key, request, grows, () =>
+        this.#serviceOf(key).put(bucket, key, request)
+      )
     })
   }
 
@@ -109,15 +121,20 @@ export class DataService {
    * Errors: `wrong_type`, `bad_body`, and those of `put`.
    */
   patch(bucket: string, name: string, request: PatchRequest): Promise<WriteReceipt> {
+    const grows = () => !request.operations.every(isRemoval)
     return this.#write('crdt', bucket, name, request, (key) =>
-      this.#services.crdt.patch(bucket, key, request)
+      this.#withinQuota(bucket, key, request, grows, () =>
+        this.#services.crdt.patch(bucket, key, request)
+      )
     )
   }
 
   /** Adds to the number in a consistent key. Errors: `wrong_type`, `bad_parameter` for an overflow, and those of `put`. */
   increment(bucket: string, name: string, request: IncrementRequest): Promise<IncrementReceipt> {
     return this.#write('consistent', bucket, name, request, (key) =>
-      this.#services.consistent.increment(bucket, key, request)
+      this.#withinQuota(bucket, key, request, always, () =>
+        this.#services.consistent.increment(bucket, key, request)
+      )
     )
   }
 
@@ -150,10 +167,11 @@ export class DataService {
       const siblings = survivorsOf(request.siblings, modeOf(key), clock.now())
       if (siblings.length === 0) return { outcome: 'expired', written: 0, generation }
       checkSiblings(siblings, config.limits)
-      return {
-        ...(await this.#serviceOf(key).set(bucket, key, { ...request, siblings })),
-        generation
-      }
+      const write = () => this.#serviceOf(key).set(bucket, key, { ...request, siblings })
+      const receipt = request.ignoresQuota
+        ? write()
+        : this.#withinQuota(bucket, key, request, always, write)
+      return { ...(await receipt), generation }
     })
   }
 
@@ -236,6 +254,28 @@ export class DataService {
 
   #serviceOf(key: ObjectKey): KeyService {
     return this.#services[typeOf(key)]
+  }
+
+  /**
+   * Runs a write, unless it adds to a bucket that has reached a quota. Only in such a bucket is the key read first.
+   * `grows` tells whether the write may add bytes to a key that has a value.
+   */
+  #withinQuota<T>(
+    bucket: string,
+    key: ObjectKey,
+    request: WriteRequest,
+    grows: (view: KeyView) => boolean,
+    write: () => Promise<T>
+  ): Promise<T> {
+    const checked = this.#quotas.reached(bucket)?.then(async (quota) => {
+      if (quota === undefined) return
+      const view = await this.#serviceOf(key)
+        .get(bucket, key, { ...request, context: undefined })
+        .catch((thrown) => Promise.reject(notStored(notApplied(thrown))))
+      if (view.state !== 'found' || (quota === 'maxBytes' && grows(view)))
+        throw quotaExceeded(`bucket ${JSON.stringify(bucket)}`, quota)
+    })
+    return checked?.then(write) ?? write()
   }
 
   /** Runs a write, unless it needs another type of bucket. */

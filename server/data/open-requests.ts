@@ -5,7 +5,12 @@ import { CommandRouter } from '../paxos/command-router.ts'
 import { OpenReads } from '../paxos/open-reads.ts'
 import type { CountBucketsRequest, ListKeysRequest } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import { countBuckets, type IsLacking, sumBucketSizes } from '../quorum/list/bucket-sizes.ts'
+import {
+  countBuckets,
+  type IsLacking,
+  localBucketSizes,
+  sumBucketSizes
+} from '../quorum/list/bucket-sizes.ts'
 import { Listings } from '../quorum/list/listings.ts'
 import { scanLocal } from '../quorum/list/local-scan.ts'
 import { quorumOf } from '../quorum/quorum.ts'
@@ -19,6 +24,7 @@ import { DataService } from './data-service.ts'
 import { endDocument } from './end-document.ts'
 import { inspectKey } from './key-inspection.ts'
 import { QuorumAccess } from './quorum-access.ts'
+import { Quotas } from './quotas.ts'
 import { RedisState } from './redis-state.ts'
 
 export type Requests = ReturnType<typeof openRequests>
@@ -31,17 +37,20 @@ export function openRequests(context: CoordinatorContext, ballots: Ballots) {
   const consistentKeys = new ConsistentKeys(context, commands)
   const transitions = new BucketTransitions(context)
   const quorum = new QuorumAccess(context, reads, writes)
+  const quotas = new Quotas(context)
   return {
+    quotas,
     transitions,
     reads,
     writes,
     commands,
     consistentKeys,
-    data: new DataService(context, quorum, consistentKeys, transitions),
+    data: new DataService(context, quorum, consistentKeys, transitions, quotas),
     listings: new Listings(context, reads),
     redisState: new RedisState(context),
     bucketSizes: (names: NameRange, isLacking: IsLacking) =>
       sumBucketSizes(context, names, isLacking),
+    localBucketSizes: () => localBucketSizes(context),
     listKeys: (request: ListKeysRequest, peer: string) => scanLocal(context, request, peer),
     countBuckets: (request: CountBucketsRequest, peer: string) =>
       countBuckets(context, request, peer),

@@ -102,6 +102,21 @@ export class Ticket implements Trace {
     return isRejection(this.#identity) ? this.#identity : null
   }
 
+  /**
+   * Counts `count` requests against the rate of the access token, of which `paid` were counted before. Call it only after
+   * `refusal` has returned null. Errors: `rate_limited`.
+   */
+  charge(count: number, paid = 0): void {
+    const { grant } = this
+    if (grant.name === null) return
+    const { usage } = this.#gateway.node.metrics
+    const refusal = this.#gateway.rates.take(grant, count, paid)
+    usage.tokenRequests.add(grant.name, count - paid)
+    if (refusal === null) return
+    usage.tokenRefusals.add(grant.name, count)
+    throw refusal
+  }
+
   /** Errors: `not_ready`. */
   checkReady(): void {
     const { id, lifecycle } = this.#gateway.node
@@ -131,6 +146,8 @@ export class Ticket implements Trace {
     const requests = isData ? gateway.dataRequests : gateway.adminRequests
     this.#running = requests.hold(this.party)
     this.#parts = parts
+    if (this.tokenName !== null)
+      gateway.node.metrics.usage.tokenBytes.add(this.tokenName, bodyBytes)
     const count = Math.max(1, parts)
     if (!isWatch && !this.#running.tryGrow(count)) {
       const waitMs = gateway.node.config.http.defaultTimeoutMs

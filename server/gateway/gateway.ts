@@ -5,6 +5,7 @@ import { AuditLog } from './audit-log.ts'
 import { Authenticator } from './authenticator.ts'
 import { RequestMetrics } from './request-metrics.ts'
 import { ResumeGate } from './resume-gate.ts'
+import { TokenRates } from './token-rates.ts'
 
 export const streamsMax = 32
 const adminRequestsMax = 256
@@ -28,6 +29,7 @@ export class Gateway {
   readonly authenticator: Authenticator
   readonly audit: AuditLog
   readonly metrics: RequestMetrics
+  readonly rates: TokenRates
   readonly resumeGate: ResumeGate
   readonly dataRequests: FairShare
   /** Separate from the data requests, so that an overloaded node still answers its operator. */
@@ -56,6 +58,7 @@ export class Gateway {
     this.authenticator = new Authenticator(node)
     this.audit = new AuditLog(node.auditLog, clock, timers)
     this.metrics = new RequestMetrics(node)
+    this.rates = new TokenRates(clock)
     this.resumeGate = new ResumeGate(node)
     this.dataRequests = running(maxInFlightRequests)
     this.adminRequests = running(adminRequestsMax)
@@ -82,6 +85,12 @@ export class Gateway {
         this.memory.waiting + forwarded.waiting + rounds.waiting + replica.waiting
       ]
     }))
+  }
+
+  /** Counts requests to a bucket, for the metrics. */
+  countBucket(bucket: string, count = 1): void {
+    const { metrics, cluster } = this.node
+    metrics.usage.bucketRequests.add(bucket, count, cluster.buckets.get(bucket) !== undefined)
   }
 
   /**

@@ -41,7 +41,7 @@ export class RequestMetrics {
     const { isData, isWatch, isRead, turns } = requestTreatments[operation]
     metrics.countResponse(isData ? operation : 'other', status)
     // A flood of refusals must not distort the latency.
-    if (!isData || isWatch || status === 401 || status === 403) return
+    if (!isData || isWatch || status === 401 || status === 403 || status === 429) return
     const durationMs = nowMs - arrivedMs
     this.#durations.observe({ operation }, durationMs / 1000)
     overview.load.observe(isRead, durationMs, status)

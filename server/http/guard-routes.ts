@@ -60,7 +60,11 @@ export function guardRoutes(app: App, http: HttpContext): void {
     const refusal = refusalOf(call, role, scope)
     if (refusal !== null) throw refusal
     checkRequest(call)
-    if (role !== 'none') request.grant = call.ticket.grant
+    if (role !== 'none') {
+      request.grant = call.ticket.grant
+      call.ticket.charge(1)
+    }
+    if (typeof scope === 'string') http.gateway.countBucket(scope)
     const showsRecords = request.method === 'GET' && recordRoutes.test(url)
     if (showsRecords && node.requests.isCutOff()) reply.header('X-Cut-Off', 'true')
   })
@@ -116,7 +120,7 @@ function auditWhenClosed(request: FastifyRequest): void {
 
 function documented({ role, buckets }: RouteAccess, responses: unknown): object {
   if (role === 'none') return { 'x-role': role, security: [] }
-  const refusals = problems('unauthenticated', 'forbidden', 'not_ready')
+  const refusals = problems('unauthenticated', 'forbidden', 'rate_limited', 'not_ready')
   const response = Object.assign(refusals, responses)
   return { 'x-role': role, 'x-buckets': buckets, security: [{ token: [role] }], response }
 }

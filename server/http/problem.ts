@@ -49,7 +49,8 @@ export function problemResponse(
   http.node.metrics.countProblem(failure.code)
   const headers: ResponseHeaders = { ...given, 'content-type': `${problemType}; charset=utf-8` }
   if (problem.status === 401) headers['www-authenticate'] = 'Bearer'
-  if (problem.status === 503) headers['retry-after'] = '1'
+  if (problem.status === 503 || problem.status === 429)
+    headers['retry-after'] = String(failure.details?.['retryAfter'] ?? 1)
   return { status: problem.status, headers, body: [Buffer.from(JSON.stringify(problem))] as const }
 }
 

@@ -266,7 +266,7 @@ function destinationOf(node: NodeParts): Destination {
       const ifPresent = ifAbsent ? 'keep' : 'replace'
       const r = read === 'all' ? read : undefined
       const request = { siblings, ifPresent, type, r, isKnownAbsent: read === 'none' } as const
-      return (await data.set(bucket, key, request)).outcome === 'written'
+      return (await data.set(bucket, key, { ...request, ignoresQuota: true })).outcome === 'written'
     }
   }
 }

@@ -110,7 +110,8 @@ export class QuarantineAdmin {
     const siblings = [{ ...exported, value: exported.value }]
     const { outcome } = await data.set(bucketNameOf(key.bucket), String(key.key), {
       siblings,
-      ifPresent: 'keep'
+      ifPresent: 'keep',
+      ignoresQuota: true
     })
     if (outcome === 'kept') throw hasValueAgain(id, key)
   }

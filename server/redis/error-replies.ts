@@ -47,5 +47,5 @@ export function errorReplyOf(
   if (code === 'internal') log.error({ protocol: 'redis', error: thrown }, 'a request failed')
   if (details['applied'] === 'unknown') return error(`UNKNOWN ${text}`)
   if (code === 'unauthenticated') return error(`NOAUTH ${text}`)
-  return error(`${status > 500 ? 'NOTAPPLIED' : 'ERR'} ${text}`)
+  return error(`${status > 500 || code === 'rate_limited' ? 'NOTAPPLIED' : 'ERR'} ${text}`)
 }

@@ -8,7 +8,7 @@ import type { GatewayOperation } from '../gateway/request-treatments.ts'
 import type { Node } from '../node/node.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { ParserLimits } from './connection/request-parser.ts'
-import type { Databases } from './databases.ts'
+import { bucketOf, type Databases } from './databases.ts'
 import { asByteString } from './error-replies.ts'
 import { type Protocol, ReplyError } from './reply.ts'
 import type { ScriptSender } from './scripts/script-job.ts'
@@ -149,6 +149,12 @@ export class Session implements Caller {
     this.server.node.metrics.countProblem(refusal.code)
     if (isMissing) throw new ReplyError('NOAUTH Authentication required.')
     throw new ReplyError(`${refusal.code === 'forbidden' ? 'NOPERM' : 'NOAUTH'} ${why}`)
+  }
+
+  /** Counts a command as `count` requests to the selected database. Call it after `authorize`. Errors: `rate_limited`. */
+  charge(count: number): void {
+    this.#access.charge(count)
+    this.server.gateway.countBucket(bucketOf(this.database), count)
   }
 
   ticket(operation: GatewayOperation): Ticket {

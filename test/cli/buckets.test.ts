@@ -20,9 +20,9 @@ test('buckets lists the buckets that have keys or properties, as text and as JSO
   assert.equal(exitCode, 0)
   assert.match(
     stdout,
-    /^bucket +keys +size +type +values expire +r +w\ncarts +1200 +0 \w+ +siblings +never +default +all\n/
+    /^bucket +keys +size +type +values expire +r +w +quota\ncarts +1200 +0 \w+ +siblings +never +default +all +none\n/
   )
-  assert.match(stdout, /ions +0 +0 \w+ +lww +after 1h 30m +1 +default\n$/)
+  assert.match(stdout, /ions +0 +0 \w+ +lww +after 1h 30m +1 +default +none\n$/)
   assert.ok(!stdout.includes('\u001b'), 'a name cannot steer the terminal')
   const { buckets } = JSON.parse((await run(['buckets', '--json'], { env })).stdout)
   assert.deepEqual(buckets, listed)
@@ -45,8 +45,14 @@ test('bucket shows the properties and changes only the given ones', async (t) =>
     type: 'lww',
     r: 2
   })
-  assert.deepEqual(await asked('--reset'), { ttl: null, r: null, w: null })
-  assert.deepEqual(await asked('--reset', '--w', 'one'), { ttl: null, r: null, w: 'one' })
+  assert.deepEqual(await asked('--max-keys', '5', '--max-bytes', '1KiB'), {
+    maxKeys: 5,
+    maxBytes: 1024
+  })
+  assert.deepEqual(await asked('--max-keys', 'none'), { maxKeys: null })
+  const unset = { ttl: null, r: null, w: null, maxKeys: null, maxBytes: null }
+  assert.deepEqual(await asked('--reset'), unset)
+  assert.deepEqual(await asked('--reset', '--w', 'one'), { ...unset, w: 'one' })
   const wrong = await run(['bucket', 'carts', '--type', 'last'])
   assert.equal(wrong.exitCode, 2)
 })

@@ -14,6 +14,8 @@ export interface Grant {
   readonly buckets: readonly string[]
   /** The time of expiry, or 0 for never. */
   readonly expiresAtMs: number
+  /** On each node. Absent if there is no limit. */
+  readonly requestsPerSecond?: number
 }
 
 export const allBuckets: readonly string[] = ['*']

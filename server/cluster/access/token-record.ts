@@ -24,6 +24,7 @@ export interface TokenRecord extends Grant {
 export const tokenNamePattern = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$/
 export const bucketPatternsMax = 32
 export const bucketPatternCharactersMax = 256
+export const requestsPerSecondMax = 1_000_000_000
 const hashBytes = 32
 /** The last time that a `Date` can hold. */
 const timeMsMax = 8.64e15
@@ -71,7 +72,7 @@ export function encodeToken(token: TokenRecord): AccessToken {
 
 /** Decodes and validates a record. Errors: DecodeError. */
 export function decodeToken(wire: AccessToken): TokenRecord {
-  const { id, name, hash, buckets, createdBy } = wire
+  const { id, name, hash, buckets, createdBy, requestsPerSecond } = wire
   const refuse = (part: string) => new DecodeError(`the ${part} of a token is malformed`)
   const timeOf = (ms: bigint): number => {
     if (ms > timeMsMax) throw refuse('time')
@@ -94,7 +95,8 @@ export function decodeToken(wire: AccessToken): TokenRecord {
     createdBy,
     createdAtMs: timeOf(wire.createdAtMs),
     expiresAtMs: timeOf(wire.expiresAtMs),
-    revokedAtMs: timeOf(wire.revokedAtMs)
+    revokedAtMs: timeOf(wire.revokedAtMs),
+    ...(requestsPerSecond > 0 && { requestsPerSecond })
   }
 }
 

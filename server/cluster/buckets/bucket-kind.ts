@@ -7,6 +7,7 @@ import {
   type BucketProperties,
   type BucketRecord,
   mergeBucketRecords,
+  normalizedProperties,
   type SettingStamp,
   settingNames,
   validateBucketRecord
@@ -51,18 +52,14 @@ function messageOf(record: BucketRecord): schema.Bucket {
 /** Decodes all of a record but its transition. Errors: DecodeError. */
 function decidedPartOf(message: schema.Bucket, bucket: string): BucketRecord {
   const stamps: Record<string, SettingStamp> = {}
+  const values: Record<string, unknown> = {}
   for (const name of settingNames) {
     const setting = message[name]
     if (setting) stamps[name] = { version: Number(setting.version), writer: setting.writer }
+    values[name] = settingFrom(setting)
   }
-  const { type, ttlSeconds, r, w } = message
   // The validation below refuses what this cast lets through.
-  const properties = {
-    type,
-    ttlSeconds: settingFrom(ttlSeconds),
-    r: settingFrom(r),
-    w: settingFrom(w)
-  } as BucketProperties
+  const properties = normalizedProperties({ type: message.type, ...values } as BucketProperties)
   const [generation, aborts] = [Number(message.generation), Number(message.aborts)]
   const record = { generation, properties, stamps, ...(aborts > 0 && { aborts }) }
   validateBucketRecord(bucket, record)

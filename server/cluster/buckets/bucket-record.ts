@@ -18,10 +18,17 @@ export interface BucketProperties {
   /** Null for the cluster's default. */
   readonly r: QuorumSpec | null
   readonly w: QuorumSpec | null
+  /** The quotas. Each is absent if the bucket has none. In a change, null removes it. */
+  readonly maxKeys?: number | null
+  readonly maxBytes?: number | null
 }
 
+const quotaNames = ['maxKeys', 'maxBytes'] as const
+
+export type QuotaName = (typeof quotaNames)[number]
+
 /** The properties that can change within a generation. */
-export const settingNames = ['ttlSeconds', 'r', 'w'] as const
+export const settingNames = ['ttlSeconds', 'r', 'w', ...quotaNames] as const
 
 type SettingName = (typeof settingNames)[number]
 
@@ -54,8 +61,17 @@ export const defaultProperties: BucketProperties = {
 /** 100 years, which keeps every expiry time in milliseconds a safe integer. */
 export const ttlSecondsMax = 100 * 366 * 86_400
 
-export function isDefault({ type, ttlSeconds, r, w }: BucketProperties): boolean {
-  return type === 'siblings' && ttlSeconds === null && r === null && w === null
+export function isDefault(properties: BucketProperties): boolean {
+  return properties.type === 'siblings' && settingNames.every((name) => !properties[name])
+}
+
+/** Leaves out the quotas that are not set, so that equal properties have one form. */
+export function normalizedProperties({
+  maxKeys,
+  maxBytes,
+  ...others
+}: BucketProperties): BucketProperties {
+  return { ...others, ...(maxKeys && { maxKeys }), ...(maxBytes && { maxBytes }) }
 }
 
 /** Returns the record of a generation whose properties were never set. */
@@ -77,7 +93,7 @@ export function changedRecord(
   const stamp = { version: nextVersion(Math.max(0, ...versions)), writer }
   const stamps = { ...known.stamps }
   for (const name of settingNames) if (change[name] !== undefined) stamps[name] = stamp
-  const properties = { ...known.properties, ...change }
+  const properties = normalizedProperties({ ...known.properties, ...change })
   const changed = { ...known, properties, stamps }
   return properties.type === known.properties.type ? changed : emptiedRecord(changed)
 }
@@ -118,7 +134,7 @@ export function mergeBucketRecords(a: BucketRecord, b: BucketRecord): BucketReco
     if (!hasLaterChange(b, a, name)) continue
     merged = {
       ...merged,
-      properties: { ...merged.properties, [name]: b.properties[name] },
+      properties: normalizedProperties({ ...merged.properties, [name]: b.properties[name] }),
       stamps: { ...merged.stamps, [name]: b.stamps[name] }
     }
   }
@@ -154,6 +170,10 @@ export function validateBucketRecord(name: string, record: BucketRecord): void {
   if (!bucketTypes.includes(type)) refuse(`there is no type ${JSON.stringify(type)}`)
   if (ttlSeconds !== null && !isWithin(ttlSeconds, ttlSecondsMax)) {
     refuse(`its time to live, ${ttlSeconds}, is not a whole number from 1 to ${ttlSecondsMax}`)
+  }
+  for (const name of quotaNames) {
+    if (!isWithin(properties[name] ?? 1, Infinity))
+      refuse(`its ${name} is not a whole number above 0`)
   }
   if (r !== null && !isQuorumSpec(r)) refuse(`its r, ${JSON.stringify(r)}, is not a quorum`)
   if (w !== null && !isQuorumSpec(w)) refuse(`its w, ${JSON.stringify(w)}, is not a quorum`)

@@ -28,6 +28,8 @@ export function registerBatchRoute(app: App, { node, gateway }: HttpContext): vo
   const route = { schema: batchSchema, config }
   app.post('/kv/batch', route, async ({ query, body, call }, reply) => {
     const { ticket } = call
+    // The request has paid for one operation when it began.
+    ticket.charge(Math.max(1, body.ops.length), 1)
     const options = { ...optionsOf(call, query), stillWanted: () => ticket.checkStillWanted() }
     let noRoom: unknown = null
     /** Counts the bytes of a result. Once a result did not fit, every call throws. */
@@ -45,7 +47,10 @@ export function registerBatchRoute(app: App, { node, gateway }: HttpContext): vo
       const refusal = ticket.refusal(operation.op === 'get' ? 'read' : 'write', operation.bucket)
       // If the operations shared the memory of the request, all of them could overdraw the limit at once.
       const memory = gateway.memory.hold(ticket.party)
-      if (refusal === null) return runOne(node, operation, { ...options, memory }, hold)
+      if (refusal === null) {
+        gateway.countBucket(operation.bucket.toWellFormed())
+        return runOne(node, operation, { ...options, memory }, hold)
+      }
       if (!isAudited) gateway.audit.refusal(call, ticket.tokenName, refusal)
       isAudited = true
       return resultOf(problemOf(withApplied(refusal)))

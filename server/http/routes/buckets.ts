@@ -42,6 +42,8 @@ const pageQuery = optionalFields({
 const errors = ['not_ready', 'overloaded', 'quorum_unavailable', 'timeout', 'disk_full'] as const
 const putErrors = [...errors, 'bucket_not_empty'] as const
 
+const unset = { ttl: null, r: null, w: null, maxKeys: null, maxBytes: null }
+
 const list = operation('buckets', 'List the buckets that have keys or properties', all)
 const get = operation('buckets', 'Read the properties and the size of a bucket', withSize)
 const put = operation(
@@ -99,7 +101,7 @@ export function registerBucketRoutes(app: App, node: Node): void {
   }
 
   app.put('/buckets/:bucket', { schema: { ...put, params, body } }, (request) =>
-    change(request, request.params.bucket, { ttl: null, r: null, w: null, ...request.body })
+    change(request, request.params.bucket, { ...unset, ...request.body })
   )
 
   app.patch('/buckets/:bucket', { schema: { ...patch, params, body } }, (request) =>
@@ -118,15 +120,24 @@ export function registerBucketRoutes(app: App, node: Node): void {
 type GivenProperties = Static<typeof body>
 
 /** Null selects the default of a property, except that it keeps the type. */
-function namedIn({ type, ttl, r, w }: GivenProperties): Partial<BucketProperties> {
+function namedIn({
+  type,
+  ttl,
+  r,
+  w,
+  maxKeys,
+  maxBytes
+}: GivenProperties): Partial<BucketProperties> {
   return {
     ...(typeof type === 'string' && { type }),
     ...(ttl !== undefined && { ttlSeconds: ttl || null }),
     ...(r !== undefined && { r: quorumSpecOf(r) ?? null }),
-    ...(w !== undefined && { w: quorumSpecOf(w) ?? null })
+    ...(w !== undefined && { w: quorumSpecOf(w) ?? null }),
+    ...(maxKeys !== undefined && { maxKeys }),
+    ...(maxBytes !== undefined && { maxBytes })
   }
 }
 
-function describe(bucket: string, { type, ttlSeconds, r, w }: BucketProperties) {
-  return { bucket, type, ttl: ttlSeconds, r, w }
+function describe(bucket: string, { type, ttlSeconds, ...others }: BucketProperties) {
+  return { bucket, type, ttl: ttlSeconds, ...others }
 }

@@ -65,12 +65,16 @@ export function registerHealthRoutes(app: App, { node, gateway, host }: HttpCont
     return reply.send(`${lines.join('')}${ready ? 'ready' : 'not ready'}\n`)
   })
 
-  const collect = host.share('metrics', () => node.metrics.scrape().getMetricsAsJSON())
+  const scrape = async () => {
+    node.metrics.usage.sizes = await node.requests.localBucketSizes()
+    return node.metrics.scrape()
+  }
+  const collect = host.share('metrics', async () => (await scrape()).getMetricsAsJSON())
   app.get('/metrics', { schema: metrics }, async ({ raw }, reply) => {
     // The label `node` keeps the series of the processes apart.
     const source = host.isShared(raw)
       ? AggregatorRegistry.aggregate([...(await collect(raw)).results])
-      : node.metrics.scrape()
+      : await scrape()
     return reply.type(source.contentType).send(await source.metrics())
   })
 }

@@ -1,7 +1,7 @@
 import { asBuffer, toHex } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { isoTime, optionalIsoTime } from '../../../core/iso-time.ts'
-import { allBuckets } from '../../cluster/access/permissions.ts'
+import { allBuckets, type Grant } from '../../cluster/access/permissions.ts'
 import {
   areBucketPatterns,
   type TokenRecord,
@@ -28,10 +28,7 @@ const secretBytes = 32
 export function registerTokenRoutes(app: App, node: Node): void {
   const describe = (token: TokenRecord) => describeToken(token, node.clock.now())
 
-  app.get('/admin/whoami', { schema: whoamiSchema }, ({ grant }) => {
-    const { name, role, buckets, expiresAtMs } = grant
-    return { name, role, buckets, expires: optionalIsoTime(expiresAtMs) }
-  })
+  app.get('/admin/whoami', { schema: whoamiSchema }, ({ grant }) => describeGrant(grant))
 
   app.get('/admin/tokens', { schema: listTokensSchema }, ({ query }) => ({
     tokens: node.cluster.tokens.all
@@ -42,7 +39,7 @@ export function registerTokenRoutes(app: App, node: Node): void {
 
   app.post('/admin/tokens', { schema: createTokenSchema }, async (request, reply) => {
     const { name, role = 'read', buckets = allBuckets, expiresInSeconds } = request.body
-    checkNewToken(name, buckets)
+    checkNewToken(request.grant, name, buckets)
     if (node.cluster.self !== undefined && !isPresent(node.cluster.self)) {
       throw new AnnealError(
         'not_ready',
@@ -55,9 +52,21 @@ export function registerTokenRoutes(app: App, node: Node): void {
     const createdAtMs = Math.floor(node.clock.now())
     const wantedMs = expiresInSeconds ? createdAtMs + expiresInSeconds * 1000 : 0
     const expiresAtMs = earlierExpiry(wantedMs, request.grant.expiresAtMs)
-    const origin = { createdBy: request.grant.name ?? '', createdAtMs, revokedAtMs: 0 }
+    const origin = {
+      createdBy: request.grant.name ?? '',
+      createdAtMs,
+      revokedAtMs: 0,
+      ...rateOf(request.body)
+    }
     const record = { id, name, role, buckets, expiresAtMs, hash: hashOfToken(token), ...origin }
-    const subject = { id, name, role, buckets, expires: optionalIsoTime(expiresAtMs) }
+    const subject = {
+      id,
+      name,
+      role,
+      buckets,
+      expires: optionalIsoTime(expiresAtMs),
+      ...rateOf(record)
+    }
     request.audited = { subject }
     const unreached = await addToken(node, record)
     // The majority that has stored the token may have told this node that its creator was revoked.
@@ -91,13 +100,26 @@ function earlierExpiry(aMs: number, bMs: number): number {
   return Math.min(aMs || bMs, bMs || aMs)
 }
 
-function checkNewToken(name: string, buckets: readonly string[]): void {
+function rateOf({ requestsPerSecond }: Pick<Grant, 'requestsPerSecond'>) {
+  return requestsPerSecond ? { requestsPerSecond } : {}
+}
+
+function checkNewToken(creator: Grant, name: string, buckets: readonly string[]): void {
+  if (creator.requestsPerSecond) {
+    const problem = `the token ${creator.name} has a rate limit, which further tokens would multiply: create tokens with one that has none`
+    throw new AnnealError('forbidden', problem)
+  }
   if (name === rootName) {
     const problem = 'the name root belongs to the root token: choose another'
     throw new AnnealError('token_exists', problem)
   }
   if (areBucketPatterns(buckets)) return
   throw new AnnealError('bad_body', `buckets must be ${bucketPatternsTake}`, { field: 'buckets' })
+}
+
+function describeGrant(grant: Grant) {
+  const { name, role, buckets, expiresAtMs } = grant
+  return { name, role, buckets, expires: optionalIsoTime(expiresAtMs), ...rateOf(grant) }
 }
 
 function describeToken(token: TokenRecord, nowMs: number) {
@@ -111,6 +133,7 @@ function describeToken(token: TokenRecord, nowMs: number) {
     created: isoTime(createdAtMs),
     createdBy: createdBy || null,
     expires: optionalIsoTime(expiresAtMs),
-    revoked: optionalIsoTime(revokedAtMs)
+    revoked: optionalIsoTime(revokedAtMs),
+    ...rateOf(token)
   }
 }

@@ -6,6 +6,10 @@ import { quorumMark } from './data.ts'
 
 const asNumber = Type.Integer({ ...quorumMark, minimum: 1 })
 const quorum = Type.Union([asNumber, Type.String(quorumMark), Type.Null()], quorumMark)
+const quota = (description: string) =>
+  Type.Optional(
+    nullable(Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER }), { description })
+  )
 export const bucketPropertyFields = {
   bucket: text('Ignored in a request, so that a response can be sent back unchanged'),
   type: Type.Enum(bucketTypes, {
@@ -16,7 +20,11 @@ export const bucketPropertyFields = {
     description: 'Seconds until a value without its own ttl expires; null or 0: never'
   }),
   r: quorum,
-  w: quorum
+  w: quorum,
+  maxKeys: quota('The number of keys at which new keys are refused; null or absent: no quota'),
+  maxBytes: quota(
+    'The bytes of values at which writes that add are refused; null or absent: no quota'
+  )
 }
 export const bucketSizeFields = {
   keys: count('The keys that have a value. Ignored in a request'),

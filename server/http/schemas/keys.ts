@@ -77,7 +77,7 @@ const siblings = {
 }
 
 const keyErrors = [...quorumErrors, 'bad_context', 'precondition_failed', 'bucket_dropped'] as const
-const writeErrors = [...keyErrors, 'too_many_siblings', 'disk_full'] as const
+const writeErrors = [...keyErrors, 'too_many_siblings', 'disk_full', 'quota_exceeded'] as const
 
 const getResponses = {
   200: oneValue,
@@ -202,6 +202,7 @@ const commandErrors = [
   'precondition_failed',
   'bucket_dropped',
   'disk_full',
+  'quota_exceeded',
   'wrong_type'
 ] as const
 

@@ -13,6 +13,7 @@ import { roles } from '../../cluster/access/permissions.ts'
 import {
   bucketPatternCharactersMax,
   bucketPatternsMax,
+  requestsPerSecondMax,
   tokenNamePattern
 } from '../../cluster/access/token-record.ts'
 import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
@@ -20,6 +21,14 @@ import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
 const role = Type.Enum([...roles])
 const buckets = Type.Array(anyText, { description: 'Patterns; `*` stands for any text' })
 const expires = nullable(dateTime)
+const requestsPerSecond = Type.Optional(
+  Type.Integer({
+    minimum: 1,
+    maximum: requestsPerSecondMax,
+    description:
+      'The limit on each node, in which a batch counts by its operations. Absent: no limit'
+  })
+)
 const tokenFields = {
   id: text('The part of the token before the dot'),
   name: anyText,
@@ -29,7 +38,8 @@ const tokenFields = {
   created: dateTime,
   createdBy: nullable(text('The name of the token that created this one')),
   expires,
-  revoked: nullable(dateTime)
+  revoked: nullable(dateTime),
+  requestsPerSecond
 }
 const tokens = Type.Array(Type.Object(tokenFields))
 const unreached = Type.Array(anyText, {
@@ -61,7 +71,8 @@ const newToken = Type.Object(
     ),
     expiresInSeconds: Type.Optional(
       Type.Integer({ minimum: 1, maximum: ttlSecondsMax, description: 'Default: never' })
-    )
+    ),
+    requestsPerSecond
   },
   { additionalProperties: false }
 )
@@ -95,7 +106,7 @@ export const revokeTokenSchema = {
 }
 
 const name = nullable(text('Null on a node without authentication'))
-export const ownTokenSchema = Type.Object({ name, role, buckets, expires })
+export const ownTokenSchema = Type.Object({ name, role, buckets, expires, requestsPerSecond })
 export const whoamiSchema = operation(
   'tokens',
   'Show what the token of this request allows',

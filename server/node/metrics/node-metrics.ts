@@ -2,10 +2,15 @@ import { Counter, Gauge, Registry } from 'prom-client'
 import { type ErrorCode, errorCodes } from '../../../core/errors.ts'
 import { readRepairOutcomes } from '../../../repair/read-repair.ts'
 import type { Config } from '../../config/schema.ts'
+import { UsageMetrics } from './usage-metrics.ts'
 
 /** The label values of a series and its value. A null value omits the series. */
 type Sample = readonly [labels: string | readonly string[], value: number | null]
-export type MetricEntry = [help: string, value: number | Iterable<Sample>, ...labels: string[]]
+export type MetricEntry = readonly [
+  help: string,
+  value: number | Iterable<Sample>,
+  ...labels: string[]
+]
 /** Metrics by name. Names that end in `_total` are counters, the others gauges. */
 export type MetricTable = Readonly<Record<string, MetricEntry>>
 
@@ -18,6 +23,7 @@ const memberLabels = new Set(['peer', 'target'])
 /** A node's Prometheus registry and event counters. Several nodes can share one process. */
 export class NodeMetrics {
   readonly registry = new Registry()
+  readonly usage = new UsageMetrics()
 
   readonly batches = this.#counter('anneal_storage_batches_total', 'Batches written')
   readonly batchOperations = this.#counter('anneal_storage_batch_operations_total', 'Rows written')
@@ -47,7 +53,7 @@ export class NodeMetrics {
     'status'
   )
 
-  readonly #tables: (() => MetricTable)[] = []
+  readonly #tables: (() => MetricTable)[] = [() => this.usage.table()]
   #sharedHostOf: SharedHostOf = () => null
 
   constructor() {

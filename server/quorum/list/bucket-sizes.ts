@@ -65,6 +65,15 @@ export async function sumBucketSizes(
   return { ...addUp(context, answers), isEstimate }
 }
 
+/** Returns the sizes of this node's copies of the first buckets. It asks no peer, and is empty if the counters cannot be read. */
+export async function localBucketSizes(context: CoordinatorContext): Promise<BucketSizes['sizes']> {
+  const partitions = new Set(allPartitions(context.cluster.ring))
+  const slice = await context.counts
+    .read({ from: noBytes, to: null }, namesPerRequest, partitions)
+    .catch(() => null)
+  return addUp(context, [{ buckets: slice?.counts ?? [], next: noBytes }]).sizes
+}
+
 /** Answers a request from this node's counters. It omits the partitions that this node may not serve. */
 export async function countBuckets(
   { counts, cluster, standings }: CoordinatorContext,
@@ -117,7 +126,10 @@ async function askNode(
 }
 
 /** Sums the names that all answers cover. Rows of a dropped generation are counted until they are deleted, and left out here. */
-function addUp({ cluster }: CoordinatorContext, answers: readonly BucketsCounted[]) {
+function addUp(
+  { cluster }: CoordinatorContext,
+  answers: readonly Pick<BucketsCounted, 'buckets' | 'next'>[]
+) {
   const ends = answers.map(({ next }) => asBuffer(next)).filter((end) => end.length > 0)
   const [next = null] = ends.sort(compareBytes)
   const sizes = new Map<string, Count>()

@@ -5,8 +5,10 @@ import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { increaseCount } from '../../../core/increase-count.ts'
 import { inlineValueBytesMax, redisWordsMax, valueBytesCeiling } from '../../../core/limits.ts'
+import type { QuotaName } from '../../cluster/buckets/bucket-record.ts'
+import { quotaExceeded } from '../../data/quotas.ts'
 import type { ChangeFunction, Command } from '../../paxos/command.ts'
-import { encodeReply, type Protocol } from '../reply.ts'
+import { encodeReply, error, type Protocol } from '../reply.ts'
 import type { ScriptSender } from '../scripts/script-job.ts'
 import { scriptRunner } from '../scripts/script-runner.ts'
 import { execute } from './key-command.ts'
@@ -31,6 +33,8 @@ export interface CommandListOptions {
   readonly watchedRevision?: bigint | undefined
   /** The lists of one connection share a limit of work in each tick. A list without a sender never waits for the event loop. */
   readonly sender?: ScriptSender | null
+  /** The quota that the bucket has reached. A command that adds to it fails alone. */
+  readonly reachedQuota?: QuotaName | undefined
 }
 
 /** What a list may use. `steps` are those of `OpenKey`. */
@@ -68,6 +72,7 @@ export function listCommand(
     .string(options.watchedRevision?.toString() ?? '')
     .string(options.sender?.token ?? '')
     .string(options.sender?.connection ?? '')
+    .string(options.reachedQuota ?? '')
   for (const words of commands) {
     writer.varint(words.length)
     for (const word of words) writer.varint(word.length).latin1(word)
@@ -106,6 +111,7 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
     const isTransaction = reader.uint8() === 1
     const watched = reader.string()
     const sender = { token: reader.string(), connection: reader.string() }
+    const quota = reader.string()
     if (watched !== '' && watched !== String(revision)) return {}
     while ((stepsInTick.get(sender.connection) ?? 0) > pipelineCostMax.steps) await setImmediate()
     countSteps(sender, (current?.bytes.length ?? 0) * valueByteSteps)
@@ -119,18 +125,23 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
       const words = reader.list(() => reader.latin1(reader.varint()), redisWordsMax)
       if (isReadOnly && !isReadOnlyCommand(words))
         throw new DecodeError('a list of reads has a Redis command that writes')
+      // In a full bucket each command works on a copy, which is kept unless it adds.
+      const target = quota === '' ? key : new OpenKey(key.handOver(), nowMs, valueBytesMax)
+      let reply: Uint8Array
       if (isScript(words)) {
         // Replies without reserved memory must not wait for the worker. The margin saves further attempts.
         if (replies.length > replyBytesMax)
           return tooLarge(Math.min(2 * replies.length, key.replyBytesMax))
         const startMs = performance.now()
-        replies.lengthPrefixed(await runScript(key, words, protocol, sender))
+        reply = await runScript(target, words, protocol, sender)
         scriptMs += performance.now() - startMs
       } else {
         const command = keyCommands.get(words[0]?.toLowerCase() ?? '')
         if (command === undefined) throw new DecodeError('a list has an unknown Redis command')
-        replies.lengthPrefixed(encodeReply(execute(command, key, words), protocol))
+        reply = encodeReply(execute(command, target, words), protocol)
       }
+      const isKept = target === key || keepUnlessAdding(key, target, quota)
+      replies.lengthPrefixed(isKept ? reply : quotaReply(quota, protocol))
       if (replies.length > max.replyBytes || key.steps > max.steps || scriptMs > max.scriptMs) break
     }
     countSteps(sender, key.steps)
@@ -145,6 +156,21 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
     return next === undefined ? { result } : { next, result }
   }
   return { name, isReadOnly, apply }
+}
+
+/** Gives the key the value of its copy. Returns false instead if that would add what the quota limits. */
+function keepUnlessAdding(key: OpenKey, copy: OpenKey, quota: string): boolean {
+  const [before, next] = [key.handOver(), copy.close()]
+  key.steps += copy.steps + (before?.bytes.length ?? 0) * valueByteSteps
+  if (next && (!before || (quota === 'maxBytes' && next.bytes.length > before.bytes.length)))
+    return false
+  if (next !== undefined) key.setValue(next)
+  return true
+}
+
+/** Valkey's prefix for a full server, which client libraries know. */
+function quotaReply(quota: string, protocol: Protocol): Buffer {
+  return encodeReply(error(`OOM ${quotaExceeded('this database', quota).message}`), protocol)
 }
 
 function tooLarge(replyBytes: number) {

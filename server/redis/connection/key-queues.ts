@@ -198,6 +198,8 @@ export class KeyQueues {
     try {
       if (Math.max(list.bytes, slot.replyBytes + list.replyBytesMax) > limits.replyBytesMax)
         throw replyTooLarge(limits.replyBytesMax)
+      const isWrite = list.jobs.some((job) => !job.work.isReadOnly)
+      const reached = isWrite ? node.requests.quotas.reached(bucketOf(work.database)) : null
       const command = listCommand(
         list.jobs.flatMap((job) => job.work.commands),
         {
@@ -206,7 +208,8 @@ export class KeyQueues {
           replyBytesMax: list.replyBytesMax,
           sender: list.sender ?? this.#session.scriptSender,
           isTransaction: work.transaction !== null,
-          watchedRevision: work.transaction?.watchedRevision
+          watchedRevision: work.transaction?.watchedRevision,
+          reachedQuota: reached ? await reached : undefined
         }
       )
       const { result } = await databases.run(this.#session, work.database, work.key, command)

@@ -17,6 +17,20 @@ import { findHandler, handlers } from './table.ts'
 import { enqueue } from './transactions.ts'
 
 const neverQueued = new Set(['multi', 'exec', 'discard', 'watch', 'quit', 'reset'])
+/**
+ * These count against the token's rate, like the commands with keys. The commands that set the state of the connection
+ * must not: after a refused MULTI or SELECT, the rest of a pipeline would run outside its transaction or database.
+ */
+const scanningCommands = new Set([
+  'scan',
+  'keys',
+  'randomkey',
+  'dbsize',
+  'info',
+  'flushdb',
+  'flushall',
+  'script|load'
+])
 const whileSubscribed = /^(p?(un)?subscribe|ping|quit|reset)$/
 
 /** Checks a command, and runs it or adds it to the open transaction. Errors: ReplyError, AnnealError. */
@@ -61,6 +75,7 @@ function check(session: Session, words: ParsedCommand) {
     session.command = name
     checkAccess(session, handler)
     const keyCount = keys ? checkKeys(session, keys, words) : 0
+    if (keys || scanningCommands.has(name)) session.charge(Math.max(1, keyCount))
     if (session.protocol === 2 && session.subscriptionCount > 0 && !whileSubscribed.test(name))
       fail(
         `Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`

@@ -45,7 +45,10 @@ export const severalKeysHandlers: readonly Handler[] = [
     const running = valuesOf(call, 'mset', args).map(([key, value]) =>
       call.onKey(key, ['set', key, value])
     )
-    return (await allReplies(running, 'write')).find(isErrorReply) ?? ok
+    const replies = await allReplies(running, 'write')
+    const refusal = replies.find(isErrorReply)
+    if (refusal === undefined || replies.every(isErrorReply)) return refusal ?? ok
+    throw partlyApplied(new AnnealError('quota_exceeded', 'only some keys were refused'))
   }),
   onStrings(
     'msetnx',

@@ -214,9 +214,37 @@ test('the description of the API has every call with its parameters and its answ
   const statusesOf = (path: string, method: string) =>
     Object.keys(paths[path]?.[method]?.responses ?? {})
   const key = '/kv/{bucket}/{key}'
-  const get = ['200', '206', '300', '304', '400', '401', '403', '404', '412', '416', '503', '504']
+  const get = [
+    '200',
+    '206',
+    '300',
+    '304',
+    '400',
+    '401',
+    '403',
+    '404',
+    '412',
+    '416',
+    '429',
+    '503',
+    '504'
+  ]
   assert.deepEqual(statusesOf(key, 'get'), get)
-  const put = ['200', '204', '300', '400', '401', '403', '409', '412', '413', '503', '504', '507']
+  const put = [
+    '200',
+    '204',
+    '300',
+    '400',
+    '401',
+    '403',
+    '409',
+    '412',
+    '413',
+    '429',
+    '503',
+    '504',
+    '507'
+  ]
   assert.deepEqual(statusesOf(key, 'put'), put)
   const names = (paths[key]?.['put']?.parameters ?? []).map((parameter) => parameter.name)
   for (const name of ['r', 'w', 'sloppy', 'timeout', 'ttl', 'return', 'If-Match']) {

@@ -2,7 +2,7 @@
 
 import enum
 from collections.abc import Mapping
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from typing import Any, Literal, TypeAlias
 
 from ._caller import Call, Caller
@@ -24,6 +24,8 @@ class BucketProperties:
     ttl: int | None
     r: Quorum | None
     w: Quorum | None
+    max_keys: int | None = None
+    max_bytes: int | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -35,7 +37,7 @@ class Bucket(BucketProperties):
     bytes: int
 
 
-_PROPERTIES = [field.name for field in fields(BucketProperties)]
+_PROPERTIES = ("type", "ttl", "r", "w")
 
 
 def set_bucket(
@@ -46,6 +48,8 @@ def set_bucket(
     ttl: Ttl | _Keep | None = _Keep.UNCHANGED,
     r: Quorum | _Keep | None = _Keep.UNCHANGED,
     w: Quorum | _Keep | None = _Keep.UNCHANGED,
+    max_keys: int | _Keep | None = _Keep.UNCHANGED,
+    max_bytes: int | _Keep | None = _Keep.UNCHANGED,
 ) -> Steps[BucketProperties]:
     """Changes the named properties of a bucket, and returns all of them. It needs the role `admin`.
 
@@ -53,9 +57,10 @@ def set_bucket(
     raises WrongTypeError.
     """
     given = {"type": type, "ttl": ttl if isinstance(ttl, _Keep) else seconds_of(ttl), "r": r, "w": w}
+    given |= {"maxKeys": max_keys, "maxBytes": max_bytes}
     body = json_body({name: value for name, value in given.items() if value is not _Keep.UNCHANGED})
     found = (yield from caller.call(Call("PATCH", _path(bucket), JSON_HEADERS, body))).json(*_PROPERTIES)
-    return BucketProperties(**{name: found[name] for name in _PROPERTIES})
+    return BucketProperties(**_properties_of(found))
 
 
 def get_bucket(caller: Caller, bucket: str) -> Steps[Bucket]:
@@ -88,4 +93,9 @@ def _path(bucket: str) -> str:
 
 
 def _bucket_of(name: str, found: Mapping[str, Any]) -> Bucket:
-    return Bucket(name=name, **{field: found[field] for field in (*_PROPERTIES, "keys", "bytes")})
+    return Bucket(name=name, keys=found["keys"], bytes=found["bytes"], **_properties_of(found))
+
+
+def _properties_of(found: Mapping[str, Any]) -> dict[str, Any]:
+    quotas = {"max_keys": found.get("maxKeys"), "max_bytes": found.get("maxBytes")}
+    return {name: found[name] for name in _PROPERTIES} | quotas

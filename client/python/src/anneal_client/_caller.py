@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from ._effects import NoResponseError, Response, Send, Steps
+from ._effects import NoResponseError, Response, Send, Sleep, Steps
 from ._errors import AnnealError, error_of
 from ._router import RING_VERSION, Router
 
@@ -138,7 +138,7 @@ class Caller:
             node = untried[0]
             tried.append(node)
             try:
-                return (yield from self._ask(node, call, _attempt_seconds(call, seconds, len(untried) == 1)))
+                return (yield from self._ask_within_rate(node, call, deadline, len(untried) == 1))
             except AnnealError as error:
                 # The router may have chosen a node that is cut off or has left. The user's nodes then decide.
                 if replicas and given[0] not in tried and error.code in _DUE_TO_NODE:
@@ -153,12 +153,26 @@ class Caller:
                 if error.may_be_applied:
                     raise
                 errors.append(error)
-            seconds = deadline - time.monotonic()
-            if seconds <= 0:
+            if time.monotonic() >= deadline:
                 break
             call = call.remainder() if call.remainder else call
         # A refusal by a node says more than a connection error.
         raise ([error for error in errors if error.code != "unreachable"] or errors)[-1]
+
+    def _ask_within_rate(self, node: str, call: Call, deadline: float, is_last_node: bool) -> Steps[Answer]:
+        """Asks a node. Over the token's rate, it waits as the node says and asks again, while it has time."""
+        while True:
+            seconds = _attempt_seconds(call, max(0.001, deadline - time.monotonic()), is_last_node)
+            try:
+                return (yield from self._ask(node, call, seconds))
+            except AnnealError as error:
+                has_time = 0 < error.retry_after < deadline - time.monotonic() - _TRANSIT_SECONDS
+                if error.status != 429 or error.may_be_applied or not has_time:
+                    raise
+                yield Sleep(error.retry_after)
+                if self.is_closed:
+                    raise
+            call = call.remainder() if call.remainder else call
 
     def _ask(self, node: str, call: Call, seconds: float) -> Steps[Answer]:
         token = self._token()
@@ -181,7 +195,10 @@ class Caller:
         answer = Answer(response.status, response.headers, response.body, node, call.is_write)
         if 200 <= answer.status < 300 or (call.accepts is not None and call.accepts(answer)):
             return answer
-        raise answer.error()
+        error = answer.error()
+        if (wait := answer.headers.get("retry-after", "")).isdecimal():
+            error.retry_after = int(wait)
+        raise error
 
 
 def _attempt_seconds(call: Call, left: float, is_last_node: bool) -> float:

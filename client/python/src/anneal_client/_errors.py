@@ -18,6 +18,8 @@ class AnnealError(Exception):
     advice: ClassVar[str] = ""
     may_be_applied = False
     """Whether the call was a write that may have taken effect, or may still do so."""
+    retry_after = 0
+    """The seconds that the response has asked to wait in `Retry-After`, or 0."""
 
     def __init__(
         self,

@@ -27,9 +27,10 @@ class Retries:
     def pause_after(self, error: AnnealError, *, may_retry: bool) -> float:
         """Returns the seconds to wait before the next attempt, or raises if there is none."""
         self.may_be_applied |= error.may_be_applied
-        if may_retry and time.monotonic() < self._deadline:
+        wait = error.retry_after if error.status == 429 else 0
+        if may_retry and time.monotonic() + wait < self._deadline:
             self._pause = min(2 * self._pause, _LONGEST_PAUSE_SECONDS)
-            return random.uniform(0, self._pause)
+            return random.uniform(0, self._pause) + wait
         if self.may_be_applied and not error.may_be_applied:
             fields = (error.code, error.detail, error.status, error.node, error.problem)
             raise OutcomeUnknownError(*fields) from error
