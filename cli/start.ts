@@ -10,8 +10,10 @@ export function registerStart(program: CliCommand): void {
   addCommand(program, 'start', {
     summary: 'run one node in the foreground',
     details:
+      'Without settings, the node founds a cluster of its own and serves with one copy of each key.\n\n' +
       'SIGTERM and SIGINT stop the node gracefully. Flags override ANNEAL_* variables, which override the configuration file.',
     examples: [
+      'start',
       'start --id n1 --data ./n1 --seeds 127.0.0.1:9801,127.0.0.1:9802',
       'start --config anneal.yaml --set repair.intervalMs=30000'
     ]

@@ -141,7 +141,7 @@ export const configSchema = {
     n: setting(
       replicas,
       3,
-      'Replicas of each key when the cluster is founded. `anneal node replicas` changes them later.'
+      'Replicas of each key when the cluster is founded. `anneal node replicas` changes them later. While there are fewer hosts, each host holds one.'
     ),
     regions: optional(
       replicasByRegion,

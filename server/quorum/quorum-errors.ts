@@ -132,6 +132,6 @@ export function memberShortage(context: CoordinatorContext): string | null {
   const members = replicas.length === 1 ? `is 1 ${noun}` : `are ${replicas.length} ${noun}s`
   const scope = cluster.generations.hasConsistent ? ' outside the consistent buckets' : ''
   const advice =
-    'add nodes with `anneal node join`, or lower `replication.n` with `anneal node replicas`'
+    'add nodes with `anneal node join`, or lower `replication.r` and `replication.w`, or the replicas with `anneal node replicas`'
   return `a quorum is ${needed} replicas and there ${members} to hold them, so reads and writes${scope} are refused: ${advice}`
 }

@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { type Placement, regionIn } from '../../ring/layout.ts'
 import { majority, type Quorum, type ReplicaFilter } from '../../ring/quorum.ts'
-import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
+import { type QuorumSpec, replicaCount, unnamedRegion } from '../../ring/replication.ts'
 import { isQuorumSpec } from '../cluster/buckets/bucket-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 
@@ -90,15 +90,19 @@ function groupsOf(
   if (typeof spec === 'number') return [{ replicas, needed: spec }]
   const total = replicaCount(layout.replication)
   if (spec === 'one') return [{ replicas, needed: 1 }]
-  if (spec === 'all') return [{ replicas, needed: total }]
-  if (spec === 'quorum') return [{ replicas, needed: majority(total) }]
+  // A named quorum never needs more replicas than the layout has, so a single node serves. With regions, that would hide
+  // a region that has no nodes.
+  const placed = (layout.replication.has(unnamedRegion) && layout.replicas[0]?.length) || total
+  const majorityAmong = (count: number) => Math.min(majority(count), placed)
+  if (spec === 'all') return [{ replicas, needed: placed }]
+  if (spec === 'quorum') return [{ replicas, needed: majorityAmong(total) }]
   const groups = [...layout.replication]
     .filter(([name]) => spec === 'each_quorum' || name === localRegion)
     .map(([name, count]) => ({
       replicas: replicas.filter((replica) => regionIn(layout, replica) === name),
-      needed: majority(count)
+      needed: majorityAmong(count)
     }))
-  return groups.length > 0 ? groups : [{ replicas, needed: majority(total) }]
+  return groups.length > 0 ? groups : [{ replicas, needed: majorityAmong(total) }]
 }
 
 /** Returns the numbers of the first group that falls short, for an error message. */

@@ -23,7 +23,7 @@ before(async () => {
     ...settings('running'),
     http: ports[0] ?? '',
     peer: ports[1] ?? '',
-    set: ['storage.memory=1GiB']
+    set: ['storage.memory=1GiB', 'replication.r=2']
   })
   stopped = new ServerProcess({ ...settings('stopped'), set: ['replication.n=1'] })
   await Promise.all([running.start(), stopped.start()])
@@ -106,7 +106,7 @@ test('a data directory that a running node has open is refused', () => {
   return assertRefused({ id: 'running', data }, data, /another process/i)
 })
 
-test('a single node logs that it lacks a quorum, and how to run alone', async () => {
+test('a single node whose settings ask for two replicas says that it lacks a quorum', async () => {
   assert.equal((await get(running.url, '/kv/start/0')).status, 503)
   const status = await runAnneal(['status', '--node', running.url])
   assert.equal(status.exitCode, 3)

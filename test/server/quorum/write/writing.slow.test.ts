@@ -328,7 +328,7 @@ it('the estimate of a peer clock stays accurate after a slow heartbeat', async (
 })
 
 describe('a single node with N=3', () => {
-  it('reports the missing nodes, and serves requests that need one replica', async () => {
+  it('reports the missing nodes to a request that asks for two replicas, and serves the others', async () => {
     const cluster = new SimCluster({ seed: 1, nodes: 1 })
     assert.ok(await cluster.start(60_000))
     const { data } = cluster.nodeAt(0)
@@ -336,10 +336,10 @@ describe('a single node with N=3', () => {
       code: 'quorum_unavailable',
       message: /needs 2 replicas.*\(there are no more nodes/
     }
-    await assert.rejects(cluster.settle(data.put('b', 'k', request)), alone)
-    await assert.rejects(cluster.settle(data.get('b', 'k', {})), alone)
-    await cluster.settle(data.put('b', 'k', { ...request, w: 1 }))
-    const { siblings } = await cluster.settle(data.get('b', 'k', { r: 1 }))
+    await assert.rejects(cluster.settle(data.put('b', 'k', { ...request, w: 2 })), alone)
+    await assert.rejects(cluster.settle(data.get('b', 'k', { r: 2 })), alone)
+    await cluster.settle(data.put('b', 'k', request))
+    const { siblings } = await cluster.settle(data.get('b', 'k', {}))
     assert.equal(siblings.length, 1)
   })
 })
