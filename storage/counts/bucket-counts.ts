@@ -8,6 +8,7 @@ import {
   noBytes
 } from '../../core/bytes.ts'
 import { checksum64 } from '../../core/hash.ts'
+import { increaseCount } from '../../core/increase-count.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import type { MerkleTrees, RowFollower } from '../merkle/merkle-trees.ts'
 import {
@@ -71,6 +72,8 @@ export class BucketCounts implements RowFollower {
   readonly #recounts = new Map<number, Recount>()
   /** The totals that the last scan of a partition found, with all changes since. */
   readonly #scanned = new Map<number, Count>()
+  /** The live keys of all buckets, by partition. */
+  readonly #live = new Map<number, number>()
   /** The changes of the open batch, and those of the records from `#first` on. */
   #open = new CountTable()
   #pending = new CountTable()
@@ -89,7 +92,7 @@ export class BucketCounts implements RowFollower {
     trees.followers.add(this)
   }
 
-  /** Reads the head and the records. Call it before the trees are loaded and any object is written. */
+  /** Reads the head and the records, and adds up the live keys. Call it before the trees are loaded and any object is written. */
   async load(store: Store): Promise<void> {
     this.#loaded = store
     const head = await store.fetchSystemRow(countChangesRange.from)
@@ -108,6 +111,9 @@ export class BucketCounts implements RowFollower {
       this.#next = number + 1
       this.#pending.addBuckets(CountTable.decode(content).buckets, this.#stamps)
     }
+    await this.#visit({ from: noBytes, to: null }, Infinity, (_, partition, { keys }) =>
+      increaseCount(this.#live, partition, keys)
+    )
     if (isComplete) return
     this.doubtAll()
     // The fold removes the gap, which the next start would otherwise find again.
@@ -117,6 +123,12 @@ export class BucketCounts implements RowFollower {
   /** The partitions whose counts are estimates until their rows are scanned. */
   get doubted(): ReadonlySet<number> {
     return this.#doubted
+  }
+
+  /** The keys of a partition that have a value, in all buckets. */
+  liveKeysIn(partition: number): number {
+    // A count that is in doubt can be negative.
+    return Math.max(0, this.#live.get(partition) ?? 0)
   }
 
   doubt(partition: number): void {
@@ -138,6 +150,7 @@ export class BucketCounts implements RowFollower {
     const bucket = latin1Of(key.bucket)
     const change = { stamp: this.#stamps[partition] ?? 0, ...difference }
     this.#open.add(bucket, partition, change)
+    increaseCount(this.#live, partition, change.keys)
     const scanned = this.#scanned.get(partition)
     if (scanned !== undefined) addCount(scanned, change)
     const recount = this.#recounts.get(partition)
@@ -158,6 +171,7 @@ export class BucketCounts implements RowFollower {
     const total = { ...noCount }
     for (const count of recount.buckets.values()) addCount(total, count)
     this.#scanned.set(partition, total)
+    this.#live.set(partition, total.keys)
     if (this.#doubted.delete(partition)) this.#replace(partition, recount.buckets)
   }
 
