@@ -44,7 +44,7 @@ const retryMsMax = 300_000
  * How far a recorded time may be ahead of this node's clock. A later one comes from a wrong clock, and would stop the
  * schedule and silence the alert.
  */
-const aheadMsMax = 60_000
+export const aheadMsMax = 60_000
 
 /**
  * Knows when the cluster was last backed up, and starts the scheduled backups. When a

@@ -24,7 +24,7 @@ export function registerRecover(program: CliCommand): void {
         done.partitions.length > 0
           ? 'the replicas are merging what they have; `anneal status` shows when they serve\n'
           : 'there is nothing to recover, and nothing was changed\n'
-      await print(done, (paint) => showWarnings(done.warnings, paint) + outcome)
+      await print(done, (paint) => showWarnings(done, paint) + outcome)
       if (done.unreachable.length > 0) throw new CliExit(exitCodes.degraded)
     })
 }

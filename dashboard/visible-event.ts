@@ -16,7 +16,11 @@ export function visibleEvent(name: EventName, data: string, grant: Grant): strin
       return JSON.stringify(limitedView[name](JSON.parse(data)))
     case 'summary': {
       const summary = JSON.parse(data)
-      return JSON.stringify({ ...summary, replicas: limitedView.replicas(summary.replicas) })
+      return JSON.stringify({
+        ...summary,
+        replicas: limitedView.replicas(summary.replicas),
+        findings: limitedView.findings(summary.findings)
+      })
     }
     case 'map':
     case 'membership':

@@ -44,7 +44,11 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
     'repair',
     ({ repairs }) => showRepairs(repairs).join('; ') || 'runs in the background everywhere'
   ],
-  hints: ['hints', () => 'none are overdue']
+  hints: ['hints', () => 'none are overdue'],
+  copies: ['copies', () => 'no key depends on a single disk'],
+  quorums: ['quorums', () => 'reads overlap writes in every bucket'],
+  processes: ['processes', () => 'no host has lost any'],
+  backups: ['backups', () => 'none is overdue']
 }
 
 /** Sorts the findings of the cluster's overview into checks. */

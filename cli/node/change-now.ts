@@ -83,7 +83,7 @@ async function commitStaged(
   if (plan.changes.length === 0) return false
   try {
     const layout = await client.commitChange(plan.digest, { force: options.force === true })
-    const text = planSummary(plan) + showWarnings(plan.warnings, painter(terminal))
+    const text = planSummary(plan) + showWarnings(plan, painter(terminal))
     if (!options.json) await terminal.out(`${text}committed as layout ${layout}\n`)
     return true
   } catch (thrown) {

@@ -31,10 +31,7 @@ export function registerCommit(node: CliCommand): void {
           throw reworded(thrown, `the plan has changed, so nothing was committed; ${advice}`)
         })
       const next = `committed as layout ${layout}\nnext: ${nodeCommand('status --watch', options)}\n`
-      await print(
-        { layout, plan },
-        (paint) => planSummary(plan) + showWarnings(plan.warnings, paint) + next
-      )
+      await print({ layout, plan }, (paint) => planSummary(plan) + showWarnings(plan, paint) + next)
     })
 }
 

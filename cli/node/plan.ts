@@ -66,7 +66,7 @@ function formatPlan(plan: ChangePlan, options: ClusterOptions, paint: Paint): st
     listed.length < lines.length
       ? 'The other hosts receive nothing. --json lists all hosts and transfers.\n'
       : plan.moves.length > 0 && moveTable(plan),
-    showWarnings(plan.warnings, paint) + next
+    showWarnings(plan, paint) + next
   ]
   return sections.filter(Boolean).join('\n')
 }

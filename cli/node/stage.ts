@@ -153,5 +153,5 @@ async function stage(invocation: Invocation<StagingOptions>, request: ChangeRequ
   }
   const { warnings } = await client.planChange()
   const next = `next: ${nodeCommand('commit', options)}, or ${nodeCommand('discard', options)}\n`
-  await print({ staged, warnings }, (paint) => steps + showWarnings(warnings, paint) + next)
+  await print({ staged, warnings }, (paint) => steps + showWarnings({ warnings }, paint) + next)
 }

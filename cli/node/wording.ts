@@ -17,8 +17,15 @@ export function nodeCommand(words: string, options: ClusterOptions): string {
   return printable(`\`anneal node ${words}${node}\``)
 }
 
-export function showWarnings(warnings: readonly string[], paint: Paint): string {
-  return joinLines(warnings.map((text) => paint('warning', `warning: ${printable(text)}`)))
+export function showWarnings(
+  { notes = [], warnings }: { notes?: readonly string[]; warnings: readonly string[] },
+  paint: Paint
+): string {
+  const lines = [
+    ...notes.map((text) => `note: ${text}`),
+    ...warnings.map((text) => `warning: ${text}`)
+  ]
+  return joinLines(lines.map((line) => paint('warning', printable(line))))
 }
 
 /** Formats the progress of a change. The most useful figures come first, because a narrow terminal cuts off the end. */

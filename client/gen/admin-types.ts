@@ -121,7 +121,7 @@ export interface ClusterStatus {
            */
           readonly verifiedAt: string | null
           /**
-           * Keys in the cluster, with the tombstones that are not collected yet; null for an access token that is limited to some buckets
+           * Keys in the cluster, without tombstones; null for an access token that is limited to some buckets
            */
           readonly keys: number | null
         }
@@ -170,6 +170,10 @@ export interface ClusterStatus {
             | 'verification'
             | 'repair'
             | 'hints'
+            | 'copies'
+            | 'quorums'
+            | 'processes'
+            | 'backups'
           readonly text: string
           /**
            * What to do; may be empty
@@ -296,7 +300,7 @@ export interface ClusterStatus {
           readonly partitionsOwned: number
           readonly partitionsHeld: number
           /**
-           * The number of keys, including tombstones; null while the node recounts them after a crash
+           * The number of keys, without tombstones; null while the node recounts them after a crash
            */
           readonly keys: number | null
           /**
@@ -1332,6 +1336,10 @@ export interface ChangePlan {
    * Items: A danger. A commit needs force if there is one
    */
   readonly warnings: readonly string[]
+  /**
+   * Items: A danger that exists already, and remains after the change
+   */
+  readonly notes: readonly string[]
 }
 export interface Recovery {
   /**

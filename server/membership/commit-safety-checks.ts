@@ -25,7 +25,7 @@ interface Receiver {
 /** The free space that a node needs for each byte that it receives. LevelDB needs the extra room to compact. */
 const diskHeadroom = 1.25
 
-/** Lists the reasons for which a commit needs force. */
+/** Lists the dangers of the change itself. They make a commit need force, as do the `setupDangers` that it adds. */
 export function dangersOf(
   parts: MembershipParts,
   proposal: Proposal,
@@ -44,7 +44,6 @@ export function dangersOf(
     ...byHost.flatMap((group) => receiverDangers(group, answers, hosts)),
     ...regionDangers(targetOf(ring), proposal, hosts),
     ...spreadDangers(targetOf(ring), proposal),
-    ...quorumDangers(parts, proposal),
     ...(proposal.members.length > targetOf(ring).members.length ? partitionShortages(proposal) : [])
   ]
 }
@@ -195,32 +194,12 @@ function spreadDangers(before: Placement, after: Placement): string[] {
     const place = region === unnamedRegion ? '' : ` in region ${region}`
     if (copies - now.hosts > Math.max(0, copiesBefore - was.hosts)) {
       const effect =
-        now.hosts >= majority(copies) ? 'keys have fewer copies' : 'majority quorums always fail'
+        region === unnamedRegion || now.hosts >= majority(copies)
+          ? 'keys have fewer copies'
+          : 'majority quorums always fail'
       return `${copies} replicas need ${copies} ${noun}${place}, and there would be ${now.hosts}: ${effect}. Join ${noun}, or use \`anneal node replicas\`, where 0 retires a region`
     }
     if (now.zones >= Math.min(copies, was.zones)) return []
     return `too few zones${place}: ${now.zones} for ${copies} replicas, so the loss of one zone takes several copies of a key`
   })
-}
-
-/** Checks the quorums that are given as numbers against a new number of replicas. */
-function quorumDangers({ cluster, config }: MembershipParts, { replication }: Proposal): string[] {
-  const before = replicaCount(targetOf(cluster.ring).replication)
-  const after = replicaCount(replication)
-  if (before === after) return []
-  const buckets = [...cluster.buckets].map(([name, { properties }]) => ({
-    ...properties,
-    owner: `bucket ${JSON.stringify(name)}`
-  }))
-  const dangers = [{ ...config.replication, owner: 'the settings' }, ...buckets].flatMap(
-    ({ r, w, owner }) => {
-      if ([r, w].some((quorum) => typeof quorum === 'number' && quorum > after)) {
-        return `r or w of ${owner} is above ${after} replicas, so requests would be refused`
-      }
-      const isNumeric = typeof r === 'number' && typeof w === 'number'
-      if (!isNumeric || r + w <= before || r + w > after) return []
-      return `r=${r} and w=${w} of ${owner} no longer overlap with ${after} replicas, so reads may miss writes`
-    }
-  )
-  return dangers.slice(0, 10)
 }

@@ -27,6 +27,7 @@ export interface MembershipParts {
   readonly pollMs: number
   readonly cluster: ClusterState
   readonly eras: Eras
+  readonly backupTimes: Iterable<readonly [key: string, { readonly startedMs: number }]>
   /** Records in the cluster's history that an operator has accepted a loss. */
   readonly onRecovery: (detail: string) => void
   readonly peers: Peers

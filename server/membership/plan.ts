@@ -3,14 +3,15 @@ import { hash128 } from '../../core/hash.ts'
 import { mapById } from '../../core/lists.ts'
 import { sortedByKey } from '../../core/order.ts'
 import { sumOf } from '../../core/sum.ts'
-import { copiesOn } from '../../ring/layout.ts'
+import { copiesOn, type Placement } from '../../ring/layout.ts'
 import { firstFilledFor, sourcesFor } from '../../ring/membership/sources.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
-import type { Ring } from '../../ring/ring.ts'
+import { type Ring, targetOf } from '../../ring/ring.ts'
 import { dangersOf } from './commit-safety-checks.ts'
 import type { MembershipParts } from './membership-parts.ts'
 import { reasonsForMoves } from './plan-reasons.ts'
 import { type ProgressAnswers, rowsIn } from './progress.ts'
+import { setupDangers } from './setup-dangers.ts'
 import { plannedSeconds } from './time-left.ts'
 
 /** A partition whose replicas change. */
@@ -35,10 +36,12 @@ export function describePlan(parts: MembershipParts, proposal: Proposal, answers
   const seconds = plannedSeconds(shifts.length, most('rowsIn'), most('rowsOut'), secondsAtCap)
   const { members, replicas, steps, dead } = proposal
   const base = cluster.newestLayout?.id ?? ring.epoch
-  const warnings = steps.length === 0 ? [] : dangersOf(parts, proposal, nodes, answers)
+  const { added, notes } = setupDangersOf(parts, proposal, answers)
+  const warnings =
+    steps.length === 0 ? [] : dangersOf(parts, proposal, nodes, answers).concat(added)
   // The digest covers the dangers, so that force accepts only the ones that the operator has seen. It omits the figures
   // after the colon, which may drift.
-  const dangers = warnings.map((warning) => warning.split(':')[0])
+  const dangers = warnings.map(gistOf)
   const shown = JSON.stringify([base, steps, dead, members, replicas, dangers])
   return {
     digest: toHex(hash128(Buffer.from(shown))),
@@ -49,8 +52,26 @@ export function describePlan(parts: MembershipParts, proposal: Proposal, answers
     nodes,
     partitions: shifts.map(({ id, before, after }) => ({ id, before, after })),
     etaSeconds: steps.length === 0 ? 0 : seconds,
-    warnings
+    warnings,
+    notes
   }
+}
+
+/** Splits the dangers of the planned layout into those that the change adds, and the notes about those that exist already. */
+function setupDangersOf(parts: MembershipParts, proposal: Proposal, answers: ProgressAnswers) {
+  const textsFor = (layout: Placement) =>
+    setupDangers(parts, layout, (id) => answers.get(id)?.processes).map(
+      ({ text, advice }) => `${text}; ${advice}`
+    )
+  const known = textsFor(targetOf(parts.cluster.ring)).map(gistOf)
+  const { added = [], notes = [] } = Object.groupBy(textsFor(proposal), (text) =>
+    known.includes(gistOf(text)) ? 'notes' : 'added'
+  )
+  return { added, notes }
+}
+
+function gistOf(danger: string) {
+  return danger.split(':')[0]
 }
 
 function shiftsOf(ring: Ring, proposal: Proposal, answers: ProgressAnswers): Shift[] {

@@ -58,6 +58,7 @@ export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): 
     ...(disk.space && { freeBytes: disk.space.freeBytes }),
     reservedBytes: disk.minFreeBytes ?? 0,
     isFull: disk.full !== null,
+    processes: processCount(parts.config),
     autoJoin: joinsByItself(parts),
     metadataDigest: cluster.digest
   }

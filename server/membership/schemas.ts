@@ -192,7 +192,8 @@ export const planSchema = Type.Object({
     { description: 'The partitions whose replicas change' }
   ),
   etaSeconds: Type.Number(),
-  warnings: Type.Array(text('A danger. A commit needs force if there is one'))
+  warnings: Type.Array(text('A danger. A commit needs force if there is one')),
+  notes: Type.Array(text('A danger that exists already, and remains after the change'))
 })
 
 export const commitSchema = Type.Object(

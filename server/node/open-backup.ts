@@ -16,7 +16,6 @@ import { idsOf } from '../../core/lists.ts'
 import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
 import { modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import type { Versions } from '../../storage/versions/version.ts'
-import { backupTimeKind } from '../cluster/backup-time.ts'
 import { checkBucketLimits } from '../cluster/buckets/bucket-limits.ts'
 import {
   type BucketProperties,
@@ -140,7 +139,7 @@ function knownTargetsOf({ history, clock }: NodeParts): KnownTargets {
 }
 
 function backupTimesOf(node: NodeParts): BackupTimes {
-  const records = node.cluster.table.register(backupTimeKind)
+  const records = node.backupTimes
   const toAll = { until: 'all', timeoutMs: exchangeTimeoutMs } as const
   return {
     of: (series) =>

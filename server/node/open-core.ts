@@ -1,6 +1,7 @@
 import type { Member } from '../../ring/member.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { backupTimeKind } from '../cluster/backup-time.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/data-directory.ts'
 import { Eras } from '../cluster/eras.ts'
@@ -52,6 +53,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     /** The cluster's clock, which replaces that of the machine. */
     clock,
     eras: new Eras(cluster.table, clock, (record) => spread(links, [record], toAllNodes)),
+    backupTimes: cluster.table.register(backupTimeKind),
     relays,
     directory,
     memory,

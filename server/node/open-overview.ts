@@ -1,6 +1,8 @@
 import { idsOf } from '../../core/lists.ts'
 import { pastChangesOf } from '../../ring/membership/history.ts'
+import { targetOf } from '../../ring/ring.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
+import { setupDangers } from '../membership/setup-dangers.ts'
 import { spread } from '../peers/spread-records.ts'
 import { History } from '../status/history/history.ts'
 import { OverviewService, type OverviewSources } from '../status/overview-service.ts'
@@ -36,6 +38,7 @@ export function openOverview(node: NodeParts): OverviewService {
       })),
     quorumOf: node.requests.defaultQuorum,
     hasFallbacks: config.replication.sloppy && config.hints.enabled,
+    dangers: setupDangers(node, targetOf(cluster.ring), (id) => answers.get(id)?.facts.processes),
     shortage: node.requests.shortage(),
     pastChanges: pastChangesOf(cluster.metadata.layouts)
   })

@@ -2,6 +2,7 @@ import { idsOf } from '../../core/lists.ts'
 import { sumOf } from '../../core/sum.ts'
 import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
 import { allPartitions } from '../../ring/ring.ts'
+import { processCount } from '../config/processes.ts'
 import type { NodeFacts, NodeLoad, NodeStatus } from '../status/cluster-view.ts'
 import type { Meters } from '../status/collect/load-recorder.ts'
 import { OwnRepairs } from '../status/collect/own-repairs.ts'
@@ -40,6 +41,7 @@ export class OwnStatus {
     // After a crash, the trees count too few rows until their leaves are recounted.
     const isCounted = partitions.every((partition) => trees.isTrusted(partition))
     const counts = isCounted ? partitions.map((id) => Math.max(0, trees.keysIn(id))) : []
+    const live = counts.map((_, id) => this.#node.counts.liveKeysIn(id))
     const figures = {
       ...this.#usage,
       ...load,
@@ -59,7 +61,7 @@ export class OwnStatus {
     return {
       facts: this.#facts,
       ledger: { peers: this.#repairs.ledger(this.#node.cluster.ring) },
-      keys: { counts },
+      keys: { counts, live },
       figures,
       repairs
     }
@@ -142,6 +144,7 @@ export class OwnStatus {
       })),
       isChangingSecret: node.keys.previous !== null,
       needsTokens: node.config.http.auth.rootTokenFile !== null,
+      processes: processCount(node.config),
       lacksSeeds: node.founding.lacksSeeds,
       ...(votes && { votes })
     }

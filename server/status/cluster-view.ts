@@ -18,7 +18,7 @@ export type LoadStep = Plain<schema.LoadSample>
 export interface NodeStatus {
   readonly facts: NodeFacts
   readonly ledger: { readonly peers: readonly PeerLedger[] }
-  readonly keys: { readonly counts: readonly number[] }
+  readonly keys: { readonly counts: readonly number[]; readonly live: readonly number[] }
   readonly figures: NodeFigures
   readonly repairs: readonly RunningRepair[]
 }
@@ -51,6 +51,8 @@ export interface ClusterView {
   readonly hasFallbacks: boolean
   /** Why the cluster has too few members for its quorums. */
   readonly shortage: string | null
+  /** The result of `setupDangers`. */
+  readonly dangers: Overview['findings']
   readonly change: Overview['change']
   readonly pastChanges: readonly PastChange[]
   readonly history: readonly HistoryEntry[]

@@ -40,7 +40,8 @@ export function describeCluster(view: ClusterView): ClusterDescription {
     ...nodeFindings(view, liveness),
     ...securityFindings(liveness, view.nowMs),
     ...divergenceFindings(backlogs, liveness),
-    ...assessed.findings
+    ...assessed.findings,
+    ...view.dangers
   ].sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity))
   // These members do not vote, or have unrepaired damage. Until they and the lagging ones have caught up, a fault of
   // another node does harm.
@@ -150,7 +151,7 @@ function describeNode(
     epoch: facts?.epoch ?? null,
     uptimeSeconds: facts ? secondsBetween(facts.startedMs, figures?.nowMs ?? nowMs) : null,
     partitionsHeld: verifiedAt.length,
-    keys: answer?.keys.counts.length ? sum(answer.keys.counts) : null,
+    keys: answer?.keys.live.length ? sum(answer.keys.live) : null,
     dataBytes: figures?.dataBytes || null,
     storage: figures
       ? {
@@ -188,7 +189,7 @@ function secondsBetween(fromMs: number, toMs: number): number {
 
 /**
  * Filters each part of the overview for a client that is limited to some buckets. It hides the amounts of data, which
- * cover all buckets, and the backups, whose targets and errors may name any bucket.
+ * cover all buckets, and the backups and the findings about quorums, which may name any bucket.
  */
 export const limitedView = {
   replicas: (replicas: Overview['replicas']) => ({ ...replicas, keys: null }),
@@ -200,5 +201,6 @@ export const limitedView = {
       storage: null,
       diskFreeBytes: null
     })),
+  findings: (findings: Overview['findings']) => findings.filter(({ kind }) => kind !== 'quorums'),
   history: (history: Overview['history']) => history.filter(({ kind }) => kind !== 'backup')
 }

@@ -28,7 +28,11 @@ export const findingKinds = [
   'differences',
   'verification',
   'repair',
-  'hints'
+  'hints',
+  'copies',
+  'quorums',
+  'processes',
+  'backups'
 ] as const
 
 const health = Type.Object({
@@ -49,7 +53,7 @@ const replicas = Type.Object({
       'The oldest verification of any partition; null while a replica is down, differs or has hints waiting'
   }),
   keys: figure(
-    'Keys in the cluster, with the tombstones that are not collected yet; null for an access token that is limited to some buckets'
+    'Keys in the cluster, without tombstones; null for an access token that is limited to some buckets'
   )
 })
 
@@ -145,7 +149,7 @@ const node = Type.Object({
   partitionsOwned: integer,
   partitionsHeld: integer,
   keys: figure(
-    'The number of keys, including tombstones; null while the node recounts them after a crash'
+    'The number of keys, without tombstones; null while the node recounts them after a crash'
   ),
   dataBytes: figure('The size of its data directory'),
   storage: nullable(storageSchema),

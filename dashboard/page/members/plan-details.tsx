@@ -34,6 +34,11 @@ export function PlanDetails({
             <Mark tone="bad" text="Danger" /> <WithCode text={text} />
           </li>
         ))}
+        {plan.notes.map((text) => (
+          <li>
+            <Mark tone="warn" text="Note" /> <WithCode text={text} />
+          </li>
+        ))}
       </ul>
       <MovingRing moves={plan.partitions} partitionCount={partitionCount} colours={colours} />
       <div>

@@ -62,6 +62,7 @@ export function registerAdminRoutes(app: App, node: Node): void {
     const { overview } = collected
     const limited = !hasAllBuckets(grant) && {
       replicas: limitedView.replicas(overview.replicas),
+      findings: limitedView.findings(overview.findings),
       nodes: limitedView.nodes(overview.nodes),
       history: limitedView.history(overview.history)
     }

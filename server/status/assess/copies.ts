@@ -15,6 +15,8 @@ export interface PartitionState {
   readonly copies: readonly AssessedCopy[]
   /** The most keys that one copy has. */
   readonly keys: number
+  /** The same, without tombstones. */
+  readonly liveKeys: number
   /**
    * The time since which every running replica has been verified equal to the others. It is 0 if that has never
    * happened, and infinite if fewer than two replicas run.
@@ -63,7 +65,13 @@ export function assessCopies({ ring }: ClusterView, liveness: Liveness): Partiti
     })
     const [first = '', ...others] = ring.replicas(partition).filter(liveness.isUp)
     const keys = Math.max(0, ...holders.map((id) => keysIn(liveness, id, partition)))
-    return { copies, keys, verifiedMs: Math.min(...others.map((id) => linkedMs(known, first, id))) }
+    const live = holders.map((id) => liveness.member(id)?.answer?.keys.live[partition] ?? 0)
+    return {
+      copies,
+      keys,
+      liveKeys: Math.max(0, ...live),
+      verifiedMs: Math.min(...others.map((id) => linkedMs(known, first, id)))
+    }
   })
 }
 

@@ -56,7 +56,7 @@ export function assessReplicas(
     differing: differences.partitions,
     unverified,
     verifiedAt: isVerified ? isoTime(oldestMs) : null,
-    keys: sumOf(states, ({ keys }) => keys)
+    keys: sumOf(states, ({ liveKeys }) => liveKeys)
   }
   const findings = [
     ...unrepaired(view, liveness, states),

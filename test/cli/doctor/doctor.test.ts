@@ -47,7 +47,8 @@ test('doctor checks the machine and the cluster, and leaves no file behind', asy
         'damage'
       ],
       ...['quarantine', 'certificates', 'transitions'],
-      ...['replicas', 'repair age', 'repair', 'hints']
+      ...['replicas', 'repair age', 'repair', 'hints'],
+      ...['copies', 'quorums', 'processes', 'backups']
     ]
   )
   for (const check of checks.values()) {

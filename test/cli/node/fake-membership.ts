@@ -47,7 +47,8 @@ export const plan: ChangePlan = {
   ],
   partitions: [{ id: 0, before: ['n1'], after: ['n4'] }],
   etaSeconds: 120,
-  warnings: []
+  warnings: [],
+  notes: []
 }
 
 export function past(layout: number, outcome: PastChange['outcome'], changes = joinN4): PastChange {

@@ -73,7 +73,9 @@ test('status shows a repair of another node, a change, and what waits', async (t
     waitingFor: [{ node: 'n3', partitions: 2, reason: 'is busy' }]
   }
   const partitions = { ...filling.partitions, waiting: [] }
-  const repairing = { answer: { repairs: [repair], keys: { counts: [5, 5, 0, 0] } } }
+  const repairing = {
+    answer: { repairs: [repair], keys: { counts: [5, 5, 0, 0], live: [5, 5, 0, 0] } }
+  }
   const node = await startDescribedCluster(t, [{}, {}, repairing], {
     change: { ...change, partitions }
   })

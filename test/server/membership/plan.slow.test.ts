@@ -27,10 +27,13 @@ test('a plan names its dangers, and a commit refuses them without force', async 
   assert.match(await warningsOf(cluster, { replicas: 5 }), /^5 replicas need 5 nodes/)
   assert.match(await warningsOf(cluster, { remove: ['n4'] }), /^n4 is running/)
   cluster.node('n1').cluster.setBucket('strict', { type: 'siblings', ttlSeconds: null, r: 1, w: 3 })
-  assert.match(await warningsOf(cluster, { replicas: 2 }), /^r or w of bucket "strict" is above 2/)
+  assert.match(
+    await warningsOf(cluster, { replicas: 2 }),
+    /^r=1 and w=3 of bucket "strict" ask for too many replicas: a key has 2/
+  )
   assert.match(
     await warningsOf(cluster, { replicas: 4 }),
-    /^r=1 and w=3 of bucket "strict" no longer overlap/
+    /^r=1 and w=3 of bucket "strict" do not overlap/
   )
   cluster.host('n5').disk.freeBytes = 256 * 2 ** 20 + 100
   await cluster.sim.time.advance(5000)

@@ -189,7 +189,8 @@ test('the history survives restarts and lost disks, and ends what a crash has in
 test('a membership change shows in the map and in the history', async () => {
   const cluster = await OperatedCluster.start({ keys: 20 })
   await cluster.startNodes('n4')
-  assert.equal((await agreedOverview(cluster)).findings[0]?.text, 'n4 is waiting to join')
+  const { findings } = await agreedOverview(cluster)
+  assert.equal(findings.find(({ kind }) => kind === 'members')?.text, 'n4 is waiting to join')
   await cluster.commit({ join: ['n4'] })
   cluster.host('n4').crash()
   await wait(cluster, 5000)

@@ -10,7 +10,7 @@ const behind = (backlog: number, divergingPerSecond: number, convergingPerSecond
   ]
 })
 const halfDone = {
-  keys: { counts: [5, 5, 5, 0] },
+  keys: { counts: [5, 5, 5, 0], live: [5, 5, 5, 0] },
   repairs: [
     {
       ...{ id: 'r1', kind: 'incremental', peers: ['n1'], startedMs: 1, progress: 0.7, reason: '' },

@@ -61,7 +61,8 @@ export function fakeView(
         behind: [],
         unfilled: [],
         unreported: [],
-        lacksSeeds: false
+        lacksSeeds: false,
+        processes: 1
       },
       ...{ repairState: 'running', repairReason: '', isPausedByOperator: false },
       ...{ repairIntervalMs: 60_000, tls: [], isChangingSecret: false, needsTokens: false },
@@ -75,7 +76,7 @@ export function fakeView(
           equalMs: Array(4).fill(verifiedSeconds === null ? 0 : nowMs - verifiedSeconds * 1000)
         }))
     },
-    keys: { counts: [5, 5, 5, 5] },
+    keys: { counts: [5, 5, 5, 5], live: [5, 5, 5, 5] },
     figures: {
       ...{ liveBytes: 1024, deadBytes: 512, compactionDebtBytes: 0, writeAmplification: 2 },
       ...{ nowMs, dataBytes: 2048, diskFreeBytes: 50 * gibi, diskBytes: 100 * gibi, hints: [] },
@@ -103,7 +104,7 @@ export function fakeView(
   })
   return {
     ...{ nowMs, ring, members, hasAskedAll: true, hasFallbacks: true },
-    ...{ shortage: null, change: null, pastChanges: [], history: [] },
+    ...{ shortage: null, dangers: [], change: null, pastChanges: [], history: [] },
     quorumOf: (_, partition) =>
       shape
         ? votingQuorum(ring, partition)

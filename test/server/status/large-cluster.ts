@@ -83,5 +83,5 @@ function statusOf(
   })
   const counts = all.map((partition) => (ring.holds(partition, id) ? 40_000 : 0))
   const facts = { ...model.facts, epoch: ring.epoch, down }
-  return { ...model, facts, ledger: { peers }, keys: { counts } }
+  return { ...model, facts, ledger: { peers }, keys: { counts, live: counts } }
 }

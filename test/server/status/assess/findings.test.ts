@@ -212,7 +212,7 @@ test('a verification does not count for a node that has come back with another d
 test('a node that has come back with fewer keys differs before any session has run', () => {
   const back = {
     facts: { startedMs: Date.now() - 1000 },
-    answer: { keys: { counts: [5, 4, 5, 5] } }
+    answer: { keys: { counts: [5, 4, 5, 5], live: [5, 4, 5, 5] } }
   }
   const { health, replicas } = describeCluster(fakeView([{}, {}, back])).overview
   assert.deepEqual([health.state, replicas.differing], ['recovering', 1])

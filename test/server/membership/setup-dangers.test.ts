@@ -1,0 +1,107 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { limitedView } from '../../../server/status/describe-cluster.ts'
+import type { Finding } from '../../../server/status/schemas.ts'
+import { agreedOverview, describeFrom, wait } from '../status/watched-cluster.ts'
+import { OperatedCluster } from './operated-cluster.ts'
+
+/** The findings of one kind in the status of n1, with their severities. */
+async function found(cluster: OperatedCluster, kind: Finding['kind']): Promise<string> {
+  await wait(cluster, 300)
+  const { findings } = (await describeFrom(cluster, 'n1')).overview
+  return findings
+    .filter((one) => one.kind === kind)
+    .map(({ severity, text }) => `${severity}: ${text}`)
+    .join('\n')
+}
+
+test('a single node serves with the default settings, and its keys get three copies when two nodes join', async () => {
+  const cluster = await OperatedCluster.start({ initialMembers: 1, nodes: 3, keys: 10 })
+  await cluster.put('n1')
+  assert.equal((await agreedOverview(cluster)).health.state, 'healthy')
+  assert.match(await found(cluster, 'copies'), /^warning: each key has a single copy:/)
+
+  await cluster.startNodes('n2', 'n3')
+  await cluster.commit({ join: ['n2', 'n3'] })
+  while (cluster.node('n1').cluster.ring.phase !== 'settled') {
+    await cluster.put('n1')
+    await wait(cluster, 50)
+  }
+  await cluster.settled()
+  await cluster.assertComplete(3)
+  assert.equal(await found(cluster, 'copies'), '')
+
+  await cluster.kill('n2', 'n3')
+  await assert.rejects(cluster.put('n1'), { code: 'quorum_unavailable' })
+})
+
+test('a single copy on several hosts needs force once, and stays in the status and the plan', async () => {
+  const settings = ['replication.n=1']
+  const cluster = await OperatedCluster.start({ initialMembers: 1, nodes: 3, keys: 1, settings })
+  const danger = /each key has a single copy, although there are several hosts/
+  await cluster.startNodes('n2', 'n3')
+  await assert.rejects(cluster.commit({ join: ['n2'] }), { message: danger })
+  await cluster.commit({}, { force: true })
+  await cluster.settled()
+  assert.match(await found(cluster, 'copies'), danger)
+  const { warnings, notes } = await cluster.plan({ join: ['n3'] })
+  assert.deepEqual(warnings, [])
+  assert.match(notes.join(), danger)
+  assert.doesNotMatch((await cluster.plan({ replicas: 3 })).notes.join(), danger)
+})
+
+test('quorums that stop overlapping at five replicas are named, also if one is the default', async () => {
+  const cluster = await OperatedCluster.start({ initialMembers: 5, keys: 0 })
+  const quorums = { both: [2, 2], half: [null, 2], fast: [1, 1], sound: [1, 'all'] } as const
+  for (const [name, [r, w]] of Object.entries(quorums))
+    cluster.node('n1').cluster.setBucket(name, { type: 'siblings', ttlSeconds: null, r, w })
+  assert.match(await found(cluster, 'quorums'), /^info: r=1 and w=1 of bucket "fast" [^\n]*$/)
+
+  const { warnings } = await cluster.commit({ replicas: 5 }, { force: true })
+  const dangers = [
+    'r=2 and w=2 of bucket "both" do not overlap',
+    'r=quorum and w=2 of bucket "half" do not overlap'
+  ]
+  assert.deepEqual(warnings.map((text) => text.split(':')[0]).sort(), dangers)
+  await cluster.settled()
+  for (const text of dangers)
+    assert.ok((await found(cluster, 'quorums')).includes(`warning: ${text}`))
+  const { findings } = (await describeFrom(cluster, 'n1')).overview
+  assert.doesNotMatch(JSON.stringify(limitedView.findings(findings)), /bucket/)
+})
+
+test('a missing or overdue backup is named, and does not stop a change', async () => {
+  const cluster = await OperatedCluster.start({ keys: 0 })
+  assert.match(await found(cluster, 'backups'), /^warning: there is no backup/)
+  const { warnings, notes } = await cluster.plan({ set: { n1: { weight: 2 } } })
+  assert.deepEqual(warnings, [])
+  assert.match(notes.join(), /^there is no backup/)
+
+  const { backupTimes, clock } = cluster.node('n1')
+  const backUp = (version: number, daysAgo: number) =>
+    backupTimes.put('latest/n1', {
+      version,
+      startedMs: Math.floor(clock.now() - daysAgo * 86_400_000)
+    })
+  backUp(1, -1)
+  assert.match(await found(cluster, 'backups'), /there is no backup/, 'a wrong clock hides nothing')
+  backUp(2, 3)
+  assert.match(await found(cluster, 'backups'), /the latest began 3 days ago/)
+  backUp(3, 1)
+  assert.equal(await found(cluster, 'backups'), '')
+})
+
+test('the status counts no tombstones as keys, also after a restart', async () => {
+  const cluster = await OperatedCluster.start({
+    keys: 10,
+    settings: ['tombstones.graceMs=3600000']
+  })
+  for (const key of cluster.keys.slice(0, 4))
+    await cluster.sim.settle(cluster.node('n1').data.delete('b', key, { w: 'all' }))
+  await cluster.sim.settle(cluster.host('n2').stop())
+  await cluster.startNodes('n2')
+  await wait(cluster, 300)
+  const { replicas, nodes } = (await describeFrom(cluster, 'n1')).overview
+  assert.equal(cluster.rowsOn('n2'), 10)
+  assert.deepEqual([replicas.keys, ...nodes.map(({ keys }) => keys)], [6, 6, 6, 6])
+})
