@@ -7,6 +7,7 @@ import { registerLs } from './bulk/ls.ts'
 import { registerCert } from './cert/cert.ts'
 import { registerCompact } from './compact.ts'
 import { registerCompletion } from './completion/completion.ts'
+import { registerConfig } from './config.ts'
 import { registerDelete } from './data/delete.ts'
 import { registerGet } from './data/get.ts'
 import { registerIncrement } from './data/increment.ts'
@@ -33,7 +34,7 @@ import { registerToken } from './token.ts'
  * large library only in its action.
  */
 export const commandGroups = {
-  'Run nodes:': [registerDemo, registerStart, registerInit],
+  'Run nodes:': [registerDemo, registerStart, registerConfig, registerInit],
   'Read and write keys:': [
     registerGet,
     registerPut,

@@ -37,8 +37,9 @@ export async function runCommand(args: readonly string[], terminal: Terminal): P
     // Commander has written its message already.
     const isReported = thrown instanceof CommanderError || exit.message === ''
     // The output of a node ends up in its log, so secrets are removed.
+    const readsSettings = args[0] === 'start' || args[0] === 'config'
     if (!isReported)
-      terminal.err(`anneal: ${args[0] === 'start' ? redact(exit.message) : exit.message}\n`)
+      terminal.err(`anneal: ${readsSettings ? redact(exit.message) : exit.message}\n`)
     const isFailure = exit.exitCode !== exitCodes.ok && exit.message !== ''
     if (isFailure && args.includes('--json') && !hasOutput) {
       const code = exit.exitCode === exitCodes.usage ? 'usage' : 'failed'

@@ -1,24 +1,41 @@
 import type { ConfigFlags } from '../server/config/config-layers.ts'
+import type { ConfigSources } from '../server/config/load-config.ts'
 import type { Config } from '../server/config/schema.ts'
 import { readSmallFile } from '../server/config/small-file.ts'
-import { configOfThread, receiveAssignment, runNodeThread } from '../server/process/node-thread.ts'
+import { receiveAssignment, runNodeThread, startOfThread } from '../server/process/node-thread.ts'
 import { addCommand, type CliCommand } from './common/command.ts'
 import { requireFree } from './common/free-ports.ts'
 import type { Terminal } from './common/terminal.ts'
 
 export function registerStart(program: CliCommand): void {
-  addCommand(program, 'start', {
+  const command = addCommand(program, 'start', {
     summary: 'run one node in the foreground',
     details:
       'Without settings, the node founds a cluster of its own and serves with one copy of each key.\n\n' +
-      'SIGTERM and SIGINT stop the node gracefully. Flags override ANNEAL_* variables, which override the configuration file.',
+      'SIGTERM and SIGINT stop the node gracefully. SIGHUP reloads the TLS files, the log level and the pace of repair. Flags override ANNEAL_* variables, which override the configuration file.',
     examples: [
       'start',
       'start --id n1 --data ./n1 --seeds 127.0.0.1:9801,127.0.0.1:9802',
       'start --config anneal.yaml --set repair.intervalMs=30000'
     ]
+  }).option('--config <file>', 'a YAML configuration file')
+  addSettingFlags(command).action(async (flags: ConfigFlags) => {
+    const given = startOfThread()
+    if (given === null) {
+      process.exitCode = await start(flags, program.terminal)
+      return
+    }
+    const { runNode } = await import('../server/run-node.ts')
+    const { registerDashboard } = await import('../dashboard/routes.ts')
+    await runNode(given, registerDashboard)
+    // A pending grpc-js connection attempt would keep the thread alive for up to half a minute.
+    process.exit()
   })
-    .option('--config <file>', 'a YAML configuration file')
+}
+
+/** Adds the flags that give settings. */
+export function addSettingFlags(command: CliCommand): CliCommand {
+  return command
     .option('--id <id>', 'the name of this node, unique in the cluster')
     .option('--data <dir>', 'the data directory')
     .option('--http <address>', 'the host:port to listen on for clients')
@@ -32,38 +49,31 @@ export function registerStart(program: CliCommand): void {
       'the number of processes, or auto for one per core (default: 1)'
     )
     .option('--set <path=value>', 'any other setting; may be repeated', appendTo, [])
-    .action(async (flags: ConfigFlags) => {
-      const config = configOfThread()
-      if (config === null) {
-        process.exitCode = await start(flags, program.terminal)
-        return
-      }
-      const { runNode } = await import('../server/run-node.ts')
-      const { registerDashboard } = await import('../dashboard/routes.ts')
-      await runNode(config, registerDashboard)
-      // A pending grpc-js connection attempt would keep the thread alive for up to half a minute.
-      process.exit()
-    })
+}
+
+export function configSourcesOf(flags: ConfigFlags, { env }: Terminal): ConfigSources {
+  return { flags, env, readFile: (path) => readSmallFile(path, 'regularOrPipe') }
 }
 
 /** Runs the node in a worker thread, so that the settings can limit its heap. With several processes, it supervises them. */
 async function start(flags: ConfigFlags, terminal: Terminal): Promise<number> {
-  const assignment = await receiveAssignment()
-  if (assignment !== null) return runNodeThread(assignment.config, assignment)
-  const { loadConfig } = await import('../server/config/load-config.ts')
+  const assigned = await receiveAssignment()
+  if (assigned !== null) return runNodeThread(assigned)
+  const { SettingsLoader } = await import('../server/config/settings-loader.ts')
   const { planHost, processNumbers } = await import('../server/supervisor/host-plan.ts')
-  const readFile = (path: string): string => readSmallFile(path, 'regularOrPipe')
-  const config = loadConfig({ flags, env: terminal.env, readFile })
+  const loader = new SettingsLoader(configSourcesOf(flags, terminal))
+  const { config } = loader
   const numbers = processNumbers(config)
   if (numbers.length === 1) {
     await requireFreePorts(config, [])
-    return runNodeThread(config)
+    const alone = { config, settings: loader.inForce(1), assignment: null }
+    return runNodeThread(alone, () => loader.reload().inForce(1))
   }
   const assignments = await planHost(config, numbers)
   const nodes = assignments.map((one) => one.config.node)
   await requireFreePorts(config, nodes)
   const { supervise } = await import('../server/supervisor/supervisor.ts')
-  return supervise(assignments)
+  return supervise(assignments, loader)
 }
 
 /** Checks the ports before a node writes to the data directory. `processes` is empty for a node that runs alone. */

@@ -12,6 +12,7 @@ import type {
   ChangeStep,
   ClusterStatus,
   Compaction,
+  ConfigReport,
   CreatedToken,
   HintBacklog,
   KeyStatus,
@@ -295,6 +296,11 @@ export class AnnealClient extends DataClient {
   /** Lets the cluster serve again after a majority has lost its disks. This may lose confirmed writes. */
   async recover(): Promise<Recovery> {
     return this.caller.json(call('POST', '/admin/recover?force=true'), 'partitions', 'warnings')
+  }
+
+  /** Returns the settings in force on the node and the source of each, without secrets. */
+  async config(): Promise<ConfigReport> {
+    return this.caller.json(call('GET', '/admin/config'), 'settings', 'needsRestart')
   }
 
   /** Makes the node give the space of dead rows back now. `compaction` shows the progress. */

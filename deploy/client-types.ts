@@ -7,6 +7,7 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { compile, type JSONSchema } from 'json-schema-to-typescript'
 import { Type } from 'typebox'
+import { configReportSchema } from '../server/config/config-report.ts'
 import * as admin from '../server/http/schemas/admin.ts'
 import * as backup from '../server/http/schemas/backup.ts'
 import * as repair from '../server/http/schemas/repair.ts'
@@ -22,6 +23,7 @@ const { members, staged, change, history } = membership.membershipSchema.propert
 const $defs = {
   MemberStatus: cluster.properties.members.items,
   TlsStatus: node.properties.tls.items,
+  ConfigReport: configReportSchema,
   RingStatus: admin.ringSchema,
   KeyStatus: admin.inspectionSchema,
   ReplicaVersion: admin.inspectionSchema.properties.replicas.items.properties.versions.items,

@@ -25,8 +25,9 @@ import { withAnyPorts } from './process/any-port.ts'
 import { claimDirectory } from './process/directory-format.ts'
 import { lockDirectory } from './process/directory-lock.ts'
 import { reserveBytesMin } from './process/disk-watch.ts'
+import { LiveSettings } from './process/live-settings.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
-import { linkOfThread } from './process/node-thread.ts'
+import { linkOfThread, type NodeStart } from './process/node-thread.ts'
 import { connectionsWithin } from './process/open-file-limit.ts'
 import type { OpenTelemetry } from './process/open-telemetry.ts'
 import { descriptors } from './process/output.ts'
@@ -60,6 +61,7 @@ interface ProcessParts
     'log' | 'auditLog' | 'keys' | 'tls' | 'directoryMark' | 'usage' | 'eventLoopDelayMs'
   > {
   readonly stopping: AbortController
+  readonly settings: LiveSettings
   /** Null if the node runs alone. */
   readonly supervisor: SupervisorLink | null
   readonly processMetrics: readonly Metric[]
@@ -72,7 +74,8 @@ interface ProcessParts
  *
  * Errors: AnnealError if the data directory, an address or a setting prevents the start.
  */
-export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise<void> {
+export async function runNode(start: NodeStart, extraRoutes: ExtraRoutes): Promise<void> {
+  const { config } = start
   registerSecrets(config)
   // The first stack trace decodes the source map, which takes some tens of milliseconds. Otherwise that pause would come with
   // the first link that fails, in the middle of a failover.
@@ -80,16 +83,22 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
   const { id, data } = config.node
   const supervisor = linkOfThread()
   const descriptor = supervisor ? descriptors.supervisedLog : descriptors.log
-  const lines = createLog({ ...config.log, node: id, descriptor })
+  const lines = createLog({ ...start.settings.log, node: id, descriptor })
   const log = rateLimitedLog(lines, systemClock, eventLinesPerMinute)
   const tls = await openTls(config, log)
-  const stopping = handleSignals(log, () => reloadTls(tls))
+  const settings = new LiveSettings(config, lines, start.settings)
+  const stopping = handleSignals(
+    log,
+    () => reloadTls(tls),
+    (reloaded) => settings.reload(reloaded)
+  )
   const tracer = await openTracing(config, log)
   await claimDirectory(data)
   const lock = await lockDirectory(data)
   try {
     const parts: ProcessParts = {
       stopping,
+      settings,
       supervisor,
       processMetrics: createProcessMetrics(),
       extraRoutes,
@@ -143,6 +152,7 @@ async function serve(
     stopping.abort('storage failure')
   }
   const node = await createNode(portsOf(config, opened, parts, onFailure))
+  parts.settings.onReload = () => node.repair.governor.applyLimits()
   for (const metric of processMetrics) node.metrics.registry.registerMetric(metric)
   let http: HttpServer
   let redis: RedisListener

@@ -25,6 +25,7 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
     ({ cluster, id }) => `${cluster}, ${id === null ? 'not founded yet' : `id ${id}`}`
   ],
   versions: ['versions', ({ members }) => `${members.find((m) => m.version)?.version} everywhere`],
+  settings: ['settings', () => 'the members agree where they should'],
   clocks: ['clocks', () => 'equal to within two seconds'],
   disks: ['disks', showFreeSpace],
   files: ['open files of nodes', () => 'enough on every node'],

@@ -159,6 +159,7 @@ export interface ClusterStatus {
             | 'members'
             | 'identity'
             | 'versions'
+            | 'settings'
             | 'clocks'
             | 'disks'
             | 'files'
@@ -509,6 +510,34 @@ export interface StorageFigures {
    * Bytes written to disk for each byte stored, since the start of the node
    */
   readonly writeAmplification: number
+}
+export interface ConfigReport {
+  /**
+   * The node that answers
+   */
+  readonly node: string
+  readonly settings: readonly {
+    /**
+     * Such as repair.intervalMs
+     */
+    readonly name: string
+    /**
+     * The value in force; [redacted] for a secret that is set
+     */
+    readonly value: unknown
+    /**
+     * default, or the flag, variable or file that gave the value
+     */
+    readonly source: string
+  }[]
+  /**
+   * Items: A setting that a reload found changed, and could not apply
+   */
+  readonly needsRestart: readonly string[]
+  /**
+   * Why the last reload changed nothing
+   */
+  readonly reloadFailure: string | null
 }
 export interface RingStatus {
   readonly epoch: string

@@ -65,6 +65,7 @@ export class Budget {
   setRate(bytesPerSecond: number, fraction: number): void {
     this.rateFraction = fraction
     this.#all.setRate(bytesPerSecond)
+    this.#forVotes.setRate(this.#options.bytesPerSecondMax)
     this.#acrossRegions.setRate(fraction * this.#options.bytesPerSecondMaxAcrossRegions)
   }
 

@@ -50,6 +50,13 @@ export class Governor {
     return this.#load
   }
 
+  /** Follows a change of the limits in its options at once, even if it is idle. */
+  applyLimits(): void {
+    if (this.#isClosed) return
+    this.#options.timers.clear(this.#timer)
+    this.#step()
+  }
+
   close(): void {
     this.#isClosed = true
     this.#options.timers.clear(this.#timer)

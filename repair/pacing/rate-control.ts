@@ -59,7 +59,7 @@ export class RateControl {
 
   constructor(limits: RateLimits) {
     this.#limits = limits
-    this.#baseline = new LatencyBaseline(limits.latencyTargetMs)
+    this.#baseline = new LatencyBaseline(limits)
     this.#pace = { state: 'running', bytesPerSecond: limits.bytesPerSecondMax, reason: '' }
   }
 
@@ -145,16 +145,20 @@ const slowdownMax = 1.5
  */
 class LatencyBaseline {
   limitMs: number
-  readonly #targetMs: number
+  readonly #limits: RateLimits
   #samples: number[] = []
   #stepsOfPause = 0
   #pausedStepsLeft = pausedStepsMax
   #goodSteps = stepsToMeetTarget
   #period = 0
 
-  constructor(targetMs: number) {
-    this.#targetMs = targetMs
-    this.limitMs = targetMs
+  constructor(limits: RateLimits) {
+    this.#limits = limits
+    this.limitMs = this.#targetMs
+  }
+
+  get #targetMs(): number {
+    return this.#limits.latencyTargetMs
   }
 
   get isTargetMet(): boolean {

@@ -86,7 +86,13 @@ export class RepairService {
   constructor(options: RepairServiceOptions) {
     this.#options = options
     this.#isPaused = options.store.readMeta(pausedRow)?.[0] === 1
-    this.#scheduler = new Scheduler({ ...options, start: this.#runBackground })
+    this.#scheduler = new Scheduler({
+      ...options,
+      get intervalMs() {
+        return options.intervalMs
+      },
+      start: this.#runBackground
+    })
     this.ledger = new Ledger(options.store, options.log)
     this.#planner = new RoundPlanner(options, this.ledger)
     this.ledger.onEqual = (peer, partition) => this.#planner.foundEqual(peer, partition)

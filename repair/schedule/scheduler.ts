@@ -6,6 +6,7 @@ import { type QueueEntry, type SessionReason, waitingForSession } from './sessio
 
 interface SchedulerOptions {
   readonly selfId: string
+  /** May change while the scheduler runs. */
   readonly intervalMs: number
   readonly random: RandomSource
   /** Runs a session. The caller reports its outcome to `ended`. */
@@ -160,6 +161,8 @@ export class Scheduler {
     this.#states.set(id, state)
     const { dueMs, leftovers, seen } = state
     const deferMs = this.#deferMs(id)
+    // No round is ever planned this late, unless the interval has been shortened since.
+    bringForward(state, 'round', nowMs + this.#options.intervalMs * (1 + jitterFraction) + deferMs)
     if (stage > seen.stage) bringForward(state, 'round', nowMs + deferMs / stagesPerInterval)
     if (up && !seen.up) {
       bringForward(state, 'return', nowMs + this.#promptMs(isFar) + deferMs)

@@ -191,15 +191,15 @@ export function isForeignVariable(variable: string, written: string): boolean {
 class Layer {
   readonly values = new Map<string, unknown>()
   readonly problems: ConfigProblem[] = []
-  readonly #sources = new Map<string, string>()
+  readonly sources = new Map<string, string>()
 
   set(setting: Setting, given: unknown, source: string): void {
     const { path, secret, allowed } = setting
-    const earlier = this.#sources.get(path)
+    const earlier = this.sources.get(path)
     if (earlier !== undefined) {
       return this.report(path, source, `is given twice, also by ${earlier}; remove one of them`)
     }
-    this.#sources.set(path, source)
+    this.sources.set(path, source)
     const checked = checkValue(setting, given)
     const shown = secret ? 'the value (not shown)' : show(given)
     if (checked.ok) this.values.set(path, checked.value)
@@ -210,12 +210,15 @@ class Layer {
   reportUnknown(name: string, value: unknown, source: string, known: ReadonlyMap<string, Setting>) {
     const nearest = nearestName(name, [...known.keys()])
     const meant = known.get(nearest ?? '')
-    const isSecret = meant?.secret || /secret|pass|token|key|auth|cert|tls/i.test(name)
+    const isSecret =
+      meant?.secret || /secret|pass|token|key|auth|cert|tls|header|credential/i.test(name)
     const shown = isSecret || typeof value === 'object' ? '' : ` (given as ${show(value)})`
     const advice = meant
       ? `did you mean ${nearest}, which takes ${meant.allowed}?`
       : 'docs/reference/configuration.md lists them all'
-    this.report(name, source, `there is no such setting${shown}; ${advice}`)
+    // Without a space after the colon, YAML takes `secret:value` for a name.
+    const shownName = isSecret ? name.replace(/[:=].*/s, '…') : name
+    this.report(shownName, source, `there is no such setting${shown}; ${advice}`)
   }
 
   report(setting: string, source: string, message: string): void {

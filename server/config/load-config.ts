@@ -28,7 +28,12 @@ export interface ConfigSources {
  * Errors: ConfigError with the problems of all sources. An overridden value is checked too, because it takes effect once
  * the override is removed.
  */
-export function loadConfig({ flags, env, readFile }: ConfigSources): Config {
+export function loadConfig(given: ConfigSources): Config {
+  return loadConfigWithSources(given).config
+}
+
+/** Like `loadConfig`. `sources` names the flag, variable or file of each setting that is given, by path. */
+export function loadConfigWithSources({ flags, env, readFile }: ConfigSources) {
   const layers = [flagLayer(flags), environmentLayer(env, readFile)]
   if (flags.config !== undefined) layers.push(fileLayer(flags.config, readFile))
   const problems = layers.flatMap((layer) => layer.problems)
@@ -39,7 +44,7 @@ export function loadConfig({ flags, env, readFile }: ConfigSources): Config {
   const data = node.data.replaceAll('{id}', node.id)
   const config = Object.freeze({ node: Object.freeze({ ...node, data }), ...rest })
   refuseContradictions('in combination', findContradictions(config))
-  return config
+  return { config, sources: new Map(layers.toReversed().flatMap((layer) => [...layer.sources])) }
 }
 
 function fillIn(tree: SettingTree, prefix: string, values: Map<string, unknown>): object {

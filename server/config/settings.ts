@@ -1,7 +1,7 @@
 import { Check } from 'typebox/schema'
 import { getOrCreate } from '../../core/get-or-create.ts'
-import { parseByteSize } from './byte-size.ts'
-import { configSchema } from './schema.ts'
+import { formatByteSize, parseByteSize } from './byte-size.ts'
+import { type Config, configSchema } from './schema.ts'
 import { isDefinition, type SettingDefinition, type SettingTree } from './setting-kinds.ts'
 
 export interface Setting extends SettingDefinition {
@@ -43,6 +43,40 @@ for (const setting of settings) {
   for (const { index } of setting.path.matchAll(/\./g)) {
     getOrCreate(groups, setting.path.slice(0, index), () => []).push(setting)
   }
+}
+
+/** The value of the setting with this path. */
+export function valueAt(config: Config, path: string): unknown {
+  return path.split('.').reduce<unknown>((group, key) => Object(group)[key], config)
+}
+
+/**
+ * The settings that all members should share, because the answer to a request or the safety of a write would otherwise
+ * depend on the node. They travel to peers and appear in the status, so a secret must never be among them.
+ */
+const sharedPaths = [
+  'cluster.heartbeatMs',
+  'replication.r',
+  'replication.w',
+  'replication.sloppy',
+  'durability',
+  'hints.enabled',
+  'hints.maxAgeMs',
+  'readRepair.mode',
+  'repair.enabled',
+  'tombstones.graceMs',
+  'limits.maxValueBytes',
+  'limits.maxKeyBytes',
+  'limits.maxSiblings'
+]
+
+/** The values of the settings that all members should share, as texts. */
+export function sharedSettingsOf(config: Config) {
+  return sharedPaths.map((name) => {
+    const value = valueAt(config, name)
+    const isSize = settingsByPath.get(name)?.kind === 'bytes'
+    return { name, value: isSize ? formatByteSize(Number(value)) : String(value) }
+  })
 }
 
 /** Validates a value, and converts a size such as "16 MiB" to bytes. */

@@ -9,6 +9,16 @@ const rereadMs = 250
 const fileBytesMax = 4096
 const tokenPattern = /^[!-~]{16,}$/
 
+/** Returns the hashes of the root tokens at a start. Errors: AnnealError if the file is unusable. */
+export function readRootTokens(path: string): readonly Buffer[] {
+  try {
+    return readHashes(path)
+  } catch (thrown) {
+    const problem = `cannot use http.auth.rootTokenFile: ${messageOf(thrown).replaceAll(path, shownSecretFile(path))}`
+    throw new AnnealError('internal', `${problem}; create it with: openssl rand -hex 32 > FILE`)
+  }
+}
+
 /**
  * The root tokens, one on each line of a file. A request reads the file again if the last read is older than a quarter
  * of a second, so a change needs neither a signal nor a timer. A broken file leaves the old tokens in force.
@@ -25,12 +35,7 @@ export class RootTokens {
     this.#path = path
     this.#node = node
     this.#readMs = node.clock.monotonic()
-    try {
-      this.#hashes = readHashes(path)
-    } catch (thrown) {
-      const problem = `cannot use http.auth.rootTokenFile: ${messageOf(thrown).replaceAll(path, shownSecretFile(path))}`
-      throw new AnnealError('internal', `${problem}; create it with: openssl rand -hex 32 > FILE`)
-    }
+    this.#hashes = readRootTokens(path)
   }
 
   get isBroken(): boolean {

@@ -25,6 +25,7 @@ import { registerBucketRoutes } from './routes/buckets.ts'
 import { registerClientRingRoute } from './routes/client-ring.ts'
 import { registerClusterRoutes } from './routes/cluster-actions.ts'
 import { registerCompactRoutes } from './routes/compact.ts'
+import { registerConfigRoutes } from './routes/config.ts'
 import { registerHealthRoutes } from './routes/health.ts'
 import { registerHintAndTreeRoutes } from './routes/hints-and-trees.ts'
 import { registerKeyRoutes } from './routes/keys.ts'
@@ -142,6 +143,7 @@ async function registerRoutes(app: App, http: HttpContext): Promise<void> {
   registerBackupRoutes(app, http)
   registerHintAndTreeRoutes(app, node)
   registerCompactRoutes(app, http)
+  registerConfigRoutes(app, node)
   registerClusterRoutes(app, node)
   registerHealthRoutes(app, http)
 }

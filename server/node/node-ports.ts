@@ -7,6 +7,7 @@ import type { Environment } from '../config/config-layers.ts'
 import type { Config } from '../config/schema.ts'
 import type { ChangeFunction } from '../paxos/command.ts'
 import type { DiskSpace } from '../process/disk-watch.ts'
+import type { LiveSettings } from '../process/live-settings.ts'
 import type { UsageProbe } from '../process/usage.ts'
 import type { NodeTls } from '../tls/node-tls.ts'
 
@@ -27,7 +28,10 @@ export interface NodePorts {
   readonly log: Log
   /** The log for audit events. Unlike `log`, it is not rate-limited. */
   readonly auditLog: Log
+  /** A reload changes the pace in `config.repair`, so read those values when they are used. */
   readonly config: Config
+  /** Missing in the simulator. */
+  readonly settings?: LiveSettings
   /** The advertised address that the processes of the host share; empty if the node runs alone. */
   readonly sharedHttp: string
   /** Distinguishes the data directory from a copy of it; empty if the file system cannot. */

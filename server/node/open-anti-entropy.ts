@@ -30,6 +30,9 @@ export function openAntiEntropy(
   const service = new RepairService({
     ...core,
     ...config.repair,
+    get intervalMs() {
+      return config.repair.intervalMs
+    },
     ...events,
     ...open(replica, false),
     forVotes: open(replica.forVotes, true),

@@ -26,7 +26,9 @@ export function openMaintenance(core: NodeCore, { replica, governor, requests }:
   const scrub = new PeriodicScrub({
     ...core,
     periodMs: config.repair.scrubPeriodMs,
-    intervalMs: config.repair.intervalMs,
+    get intervalMs() {
+      return config.repair.intervalMs
+    },
     governor,
     acceptsWrites
   })

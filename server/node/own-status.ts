@@ -3,6 +3,7 @@ import { sumOf } from '../../core/sum.ts'
 import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
 import { allPartitions } from '../../ring/ring.ts'
 import { processCount } from '../config/processes.ts'
+import { sharedSettingsOf } from '../config/settings.ts'
 import type { NodeFacts, NodeLoad, NodeStatus } from '../status/cluster-view.ts'
 import type { Meters } from '../status/collect/load-recorder.ts'
 import { OwnRepairs } from '../status/collect/own-repairs.ts'
@@ -132,6 +133,7 @@ export class OwnStatus {
       repairState: background.state,
       repairReason: background.reason ?? '',
       isPausedByOperator: repair.service.isPaused,
+      settings: sharedSettingsOf(node.config),
       repairIntervalMs: repair.service.intervalMs,
       unreported: replica.watermarks.lag.withoutReport(cluster.ring.memberIds),
       tls: endpointsOf(node.tls).map(({ options: { files, allowPlain } }) => ({

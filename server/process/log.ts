@@ -20,8 +20,12 @@ export interface LogOptions {
   readonly destination?: DestinationStream
 }
 
+export interface AdjustableLog extends Log {
+  setLevel(level: LogLevel): void
+}
+
 /** Logs one JSON line per event. It never waits for its reader: see `openOutput`. */
-export function createLog(options: LogOptions): Log {
+export function createLog(options: LogOptions): AdjustableLog {
   const { descriptor = descriptors.log } = options
   const destination: DestinationStream = options.destination ?? {
     write: openOutput(descriptor, (leftOut) =>
@@ -39,9 +43,15 @@ export function createLog(options: LogOptions): Log {
     },
     options.pretty ? prettyStream(destination, descriptor) : destination
   )
-  return logTo((level, fields, message) => {
+  const log = logTo((level, fields, message) => {
     if (logger.isLevelEnabled(level)) logger[level](logFields(fields), logText(message))
   })
+  return {
+    ...log,
+    setLevel(level) {
+      logger.level = level
+    }
+  }
 }
 
 function prettyStream(destination: DestinationStream, descriptor: number): DestinationStream {

@@ -4,34 +4,45 @@ import { MessageChannel, type MessagePort, Worker, workerData } from 'node:worke
 import { mebi } from '../../core/limits.ts'
 import { memoryBudget } from '../config/memory-budget.ts'
 import type { Config } from '../config/schema.ts'
+import type { SettingsInForce } from '../config/settings-loader.ts'
 import { descriptors, openOutput } from './output.ts'
 import { packageRoot } from './package-root.ts'
 import {
   type Assignment,
   heartbeatMs,
   missedHeartbeatsMax,
-  SupervisorLink
+  SupervisorLink,
+  type ToProcess
 } from './supervisor-link.ts'
 
 /** The variable by which a supervisor tells a process to wait for its assignment. */
 export const supervisedVariable = 'ANNEAL_SUPERVISED'
 
+/** What the thread of a node starts with. */
+export interface NodeStart {
+  readonly config: Config
+  readonly settings: SettingsInForce
+  /** Null if the node runs alone. */
+  readonly assignment: Assignment | null
+}
+
 /**
  * Runs `anneal start` again in a worker thread, and resolves with its exit code. A worker is the only documented way for
  * a program to size its own heap (decision 0019). The main thread only forwards signals, which `signals.ts` receives,
- * and the messages of a supervisor.
+ * and the messages of a supervisor. A node that runs alone gets its settings from `reload` on each SIGHUP.
  */
 export async function runNodeThread(
-  config: Config,
-  assignment: Assignment | null = null
+  start: NodeStart,
+  reload?: () => SettingsInForce
 ): Promise<number> {
+  const { config, assignment } = start
   // Makes all files of the node private, LevelDB's too. A worker thread cannot set the mask.
   process.umask(0o077)
   const { youngHeapBytes, oldHeapBytes } = memoryBudget(config.storage)
   const { port1: relay, port2: port } = new MessageChannel()
   const worker = new Worker(join(packageRoot, 'bin', 'anneal.js'), {
     argv: ['start'],
-    workerData: { config, assignment, port },
+    workerData: { start, port },
     transferList: [port],
     stderr: true,
     resourceLimits: {
@@ -44,6 +55,7 @@ export async function runNodeThread(
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
     process.on(signal, () => worker.postMessage(signal))
   }
+  if (reload) process.on('SIGHUP', () => worker.postMessage(reload()))
   const stop = () => worker.postMessage('the parent process has exited')
   const stopOrphan = () => {
     stop()
@@ -51,7 +63,8 @@ export async function runNodeThread(
     const limitMs = config.http.drainMs + missedHeartbeatsMax * heartbeatMs
     setTimeout(() => process.kill(process.pid, 'SIGKILL'), limitMs).unref()
   }
-  const release = assignment === null ? onParentPipeEnd(stop) : relayToSupervisor(relay, stopOrphan)
+  const release =
+    assignment === null ? onParentPipeEnd(stop) : relayToSupervisor(worker, relay, stopOrphan)
   const [exitCode] = await once(worker, 'exit').finally(release)
   return exitCode
 }
@@ -67,26 +80,30 @@ export function onParentPipeEnd(stop: () => void): () => void {
 }
 
 /** Passes messages on in both directions, and calls `stop` if the supervisor dies. Returns a function that ends this. */
-function relayToSupervisor(thread: MessagePort, stop: () => void): () => void {
-  process.on('message', (message) => thread.postMessage(message)).on('disconnect', stop)
+function relayToSupervisor(worker: Worker, thread: MessagePort, stop: () => void): () => void {
+  process.on('disconnect', stop).on('message', (message: ToProcess | SettingsInForce) => {
+    if (message.kind === 'settings') worker.postMessage(message)
+    else thread.postMessage(message)
+  })
   thread.on('message', (message) => process.send?.(message, () => {}))
   if (!process.connected) stop()
   return () => process.connected && process.disconnect?.()
 }
 
 /** Resolves with the assignment from the supervisor, or with null if no supervisor has started this process. */
-export async function receiveAssignment(): Promise<Assignment | null> {
+export async function receiveAssignment(): Promise<NodeStart | null> {
   if (process.env[supervisedVariable] !== '1' || process.send === undefined) return null
-  const [assignment] = await once(process, 'message')
-  return assignment
+  const [start] = await once(process, 'message')
+  return start
 }
 
 /** Connects the thread of a node to its supervisor. Null if the node runs alone. */
 export function linkOfThread(): SupervisorLink | null {
-  return workerData?.assignment ? new SupervisorLink(workerData.assignment, workerData.port) : null
+  const assignment = startOfThread()?.assignment
+  return assignment ? new SupervisorLink(assignment, workerData.port) : null
 }
 
-/** The settings that `runNodeThread` passed to this thread. Null in any other thread. */
-export function configOfThread(): Config | null {
-  return workerData?.config ?? null
+/** What `runNodeThread` passed to this thread. Null in any other thread. */
+export function startOfThread(): NodeStart | null {
+  return workerData?.start ?? null
 }

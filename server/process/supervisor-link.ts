@@ -3,7 +3,7 @@
 import type { MessagePort } from 'node:worker_threads'
 import type { Config } from '../config/schema.ts'
 
-/** The first message to a process. It carries the secrets, which must not appear in the arguments of a process. */
+/** Part of the first message to a process. It carries the secrets, which must not appear in the arguments of a process. */
 export interface Assignment {
   readonly config: Config
   /** The address on which all processes of the host listen for HTTP. */

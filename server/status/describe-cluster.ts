@@ -4,6 +4,7 @@ import { namesThat } from '../../core/wording.ts'
 import { clusterHistory, runningRepairs, waitsOf } from './assess/activity.ts'
 import { type Availability, assessAvailability } from './assess/availability.ts'
 import { assessCopies, type PartitionState } from './assess/copies.ts'
+import { differingSettings } from './assess/differing-settings.ts'
 import { backlogsOf, divergenceFindings, entropyOf } from './assess/entropy.ts'
 import { finding } from './assess/finding.ts'
 import { Liveness } from './assess/liveness.ts'
@@ -38,6 +39,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
     ...availabilityFindings(view, availability),
     ...(votes ? [votes] : []),
     ...nodeFindings(view, liveness),
+    ...differingSettings(liveness),
     ...securityFindings(liveness, view.nowMs),
     ...divergenceFindings(backlogs, liveness),
     ...assessed.findings,

@@ -18,6 +18,7 @@ export const findingKinds = [
   'members',
   'identity',
   'versions',
+  'settings',
   'clocks',
   'disks',
   'files',

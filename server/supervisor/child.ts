@@ -1,7 +1,8 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { join } from 'node:path'
 import type { Log } from '../../core/ports.ts'
-import { supervisedVariable } from '../process/node-thread.ts'
+import type { SettingsInForce } from '../config/settings-loader.ts'
+import { type NodeStart, supervisedVariable } from '../process/node-thread.ts'
 import { descriptors } from '../process/output.ts'
 import { packageRoot } from '../process/package-root.ts'
 import {
@@ -20,6 +21,7 @@ export type Ending = number | NodeJS.Signals
 
 export interface ChildEvents {
   readonly log: Log
+  readonly settings: SettingsInForce
   readonly onErrorOutput: (text: string) => void
 
   onReport(child: Child): void
@@ -99,7 +101,8 @@ export class Child {
     child.once('exit', (code, signal) => this.#onExit(signal ?? code ?? 1))
     // A process that could not be spawned has no exit. Other errors concern a process that is about to exit.
     child.on('error', () => child.pid === undefined && this.#onExit(1))
-    this.send(this.#assignment)
+    const assignment = this.#assignment
+    this.send({ config: assignment.config, settings: this.#events.settings, assignment })
     this.#events.log.info({ member: this.id, pid: child.pid }, 'started a process')
   }
 
@@ -122,7 +125,7 @@ export class Child {
     this.signal('SIGTERM')
   }
 
-  send(message: Assignment | ToProcess): void {
+  send(message: NodeStart | SettingsInForce | ToProcess): void {
     if (this.#process?.connected) this.#process.send(message)
   }
 

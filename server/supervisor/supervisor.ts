@@ -1,8 +1,8 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
-import type { Log } from '../../core/ports.ts'
-import { createLog } from '../process/log.ts'
+import type { SettingsInForce, SettingsLoader } from '../config/settings-loader.ts'
+import { type AdjustableLog, createLog } from '../process/log.ts'
 import { onParentPipeEnd } from '../process/node-thread.ts'
 import { descriptors, openOutput } from '../process/output.ts'
 import type { Assignment, SiblingCall } from '../process/supervisor-link.ts'
@@ -16,7 +16,10 @@ import { claimSharedPort } from './port-claim.ts'
  *
  * Errors: AnnealError if another server has claimed a shared port.
  */
-export async function supervise(assignments: readonly Assignment[]): Promise<number> {
+export async function supervise(
+  assignments: readonly Assignment[],
+  loader: SettingsLoader
+): Promise<number> {
   const [first] = assignments
   if (first === undefined) return 0
   const { config, sharedHttp, surplus } = first
@@ -28,9 +31,9 @@ export async function supervise(assignments: readonly Assignment[]): Promise<num
   if (surplus.length > 0) {
     log.info({ members: surplus }, 'the surplus processes run until they have left the cluster')
   }
-  const supervisor = new Supervisor(assignments, surplus, log)
+  const supervisor = new Supervisor(assignments, surplus, log, loader.inForce(processes))
   for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => supervisor.stop())
-  process.on('SIGHUP', () => supervisor.reload())
+  process.on('SIGHUP', () => supervisor.reload(loader.reload().inForce(processes)))
   const release = onParentPipeEnd(() => supervisor.stop())
   return supervisor.run().finally(release)
 }
@@ -40,7 +43,8 @@ class Supervisor implements ChildEvents {
   readonly onErrorOutput = openOutput(descriptors.errors)
   readonly #children: Set<Child>
   readonly #surplus: readonly string[]
-  readonly log: Log
+  readonly log: AdjustableLog
+  settings: SettingsInForce
   /** The processes that have not been ready yet. Until they are, a rolling restart must not go on to the next host. */
   readonly #starting: Set<Child>
   /** The surplus processes that have left the cluster and are draining. */
@@ -49,11 +53,17 @@ class Supervisor implements ChildEvents {
   #isStopping = false
   #exitCode = 0
 
-  constructor(assignments: readonly Assignment[], surplus: readonly string[], log: Log) {
+  constructor(
+    assignments: readonly Assignment[],
+    surplus: readonly string[],
+    log: AdjustableLog,
+    settings: SettingsInForce
+  ) {
     this.#children = new Set(assignments.map((assignment) => new Child(assignment, this)))
     this.#starting = new Set(this.#children)
     this.#surplus = surplus
     this.log = log
+    this.settings = settings
   }
 
   run(): Promise<number> {
@@ -67,8 +77,14 @@ class Supervisor implements ChildEvents {
     this.#endIfStopped()
   }
 
-  reload(): void {
-    for (const child of this.#children) child.signal('SIGHUP')
+  /** Each process reads its TLS files again, takes the settings, and logs the outcome. */
+  reload(settings: SettingsInForce): void {
+    this.settings = settings
+    this.log.setLevel(settings.log.level)
+    for (const child of this.#children) {
+      child.signal('SIGHUP')
+      child.send(settings)
+    }
   }
 
   onReport(child: Child): void {

@@ -112,6 +112,7 @@ test('every command prints with --json the fields that the reference names', asy
   await assertAsDocumented('recover')
   await assertAsDocumented('hints')
   await assertAsDocumented('compact')
+  await assertAsDocumented('config show')
   // This cluster is founded already, so init.slow.test.ts checks the output of `init`.
   seen.add('init  0')
   const unseen = [...documented].flatMap(([at, sets]) =>

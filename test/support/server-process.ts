@@ -43,6 +43,8 @@ export class ServerProcess {
   readonly log: LogLine[] = []
   /** The program for the next start. */
   program: string
+  /** The file that the next start gets as `--config`. */
+  configFile: string | null = null
   #child: ChildProcess | null = null
   #ended: Promise<Ending> = Promise.resolve(0)
   #ending: Ending | null = 0
@@ -82,6 +84,7 @@ export class ServerProcess {
       http,
       peer,
       seeds: seeds.join(','),
+      ...(this.configFile !== null && { config: this.configFile }),
       ...(redis && { redis })
     })
     const args = flags.flatMap(([name, value]) => [`--${name}`, value])

@@ -41,6 +41,7 @@ test('doctor checks the machine and the cluster, and leaves no file behind', asy
         'members',
         'identity',
         'versions',
+        'settings',
         'clocks',
         'disks',
         'open files of nodes',

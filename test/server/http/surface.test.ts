@@ -124,6 +124,7 @@ const apiCalls = [
   'get /admin/cluster/backups/stored',
   'get /admin/cluster/quarantine',
   'get /admin/compact',
+  'get /admin/config',
   'get /admin/events',
   'get /admin/hints',
   'get /admin/keys/{bucket}/{key}',

@@ -245,6 +245,7 @@ const repairCases: Record<string, HttpCase> = {
   'GET /admin/cluster/quarantine': fixed(200),
   'POST /admin/cluster/quarantine/{id}/restore': fixed(200, '?node=n1'),
   'DELETE /admin/cluster/quarantine/{id}': fixed(200),
+  'GET /admin/config': fixed(200),
   'POST /admin/compact': fixed(202),
   'GET /admin/compact': fixed(200)
 }

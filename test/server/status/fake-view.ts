@@ -56,6 +56,7 @@ export function fakeView(
       ...{ release: '1.0.0', state: 'ready', unreadiness: '', startedMs: nowMs - 61_000, down },
       ...{ epoch: ring.epoch, diskRefusal: '', quarantined: 0, isDamaged: false, unrepaired: 0 },
       ...{
+        settings: [],
         refusals: [],
         strangers: [],
         behind: [],

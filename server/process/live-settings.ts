@@ -1,0 +1,38 @@
+import type { Config } from '../config/schema.ts'
+import type { SettingsInForce } from '../config/settings-loader.ts'
+import type { AdjustableLog } from './log.ts'
+
+/**
+ * Applies reloaded settings in the thread of a node. It changes `config.repair` in place, so that the new values outlive
+ * a reopening of the database.
+ */
+export class LiveSettings {
+  report: SettingsInForce['report']
+  /** Wakes the parts of the node that would notice a new pace only later. */
+  onReload = () => {}
+  readonly #config: Config
+  readonly #log: AdjustableLog
+
+  /** A process that its supervisor has restarted gets the `config` of the first start, and newer `settings`. */
+  constructor(config: Config, log: AdjustableLog, settings: SettingsInForce) {
+    this.#config = config
+    this.#log = log
+    this.report = settings.report
+    Object.assign(config.repair, settings.repair)
+  }
+
+  /** Logs the outcome at any log level, because an operator has asked for it. */
+  reload({ log, repair, report }: SettingsInForce): void {
+    const { reloadFailure: reason, needsRestart } = report
+    this.#log.setLevel('info')
+    if (reason !== null) {
+      this.#log.error({ reason }, 'cannot reload the settings: the earlier ones stay in force')
+    } else if (needsRestart.length > 0) {
+      this.#log.warn({ needsRestart }, 'reloaded the settings, but some changes need a restart')
+    } else this.#log.info({}, 'reloaded the settings')
+    this.#log.setLevel(log.level)
+    this.report = report
+    Object.assign(this.#config.repair, repair)
+    this.onReload()
+  }
+}
