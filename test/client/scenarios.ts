@@ -1,6 +1,7 @@
 /** What every client must do. Each scenario gets a connected client and a bucket of its own. */
 import assert from 'node:assert/strict'
 import { type EventEmitter, once } from 'node:events'
+import { AnnealClient } from '../../client/index.ts'
 import { startCuttingProxy } from '../support/cutting-proxy.ts'
 import { rootToken } from '../support/root-token.ts'
 import type { Ask } from './adapters.ts'
@@ -146,6 +147,18 @@ export const scenarios: Record<string, (stage: Stage) => Promise<void>> = {
     has(await ask('get_bucket', [bucket]), { type: 'siblings', ttl: null })
     await ask('watch', [bucket], { since: cursor })
     has(await ask('next'), refused('cursor_expired'))
+  },
+
+  async 'a call over the rate waits as Retry-After says, if it has the time'({ ask, bucket, url }) {
+    const root = new AnnealClient({ nodes: [url], token })
+    const limited = await root.createToken(bucket, { role: 'write', requestsPerSecond: 10 })
+    const gets = (count: number) =>
+      Array.from({ length: count }, (_, i) => ['get', bucket, `k${i}`])
+    await ask('connect', [url], { token: limited.token })
+    await ask('batch', gets(25))
+    assert.equal((await ask('put', [bucket, 'k', 'v'])).error, undefined)
+    await ask('batch', gets(900))
+    has(await ask('put', [bucket, 'k', 'v']), refused('rate_limited'))
   },
 
   async 'a write goes to the next node only if it was certainly not applied'(stage) {

@@ -4,6 +4,7 @@ import { AnnealClient } from '../../../client/index.ts'
 import { ClusterProcess } from '../../support/cluster-process.ts'
 import { jsonOf } from '../../support/http-request.ts'
 import { rootToken } from '../../support/root-token.ts'
+import { runAnneal } from '../../support/run-anneal.ts'
 import { ask, createToken } from '../http/auth/secured-cluster.ts'
 import { redisClient } from '../redis/redis-client.ts'
 
@@ -99,9 +100,20 @@ test('a batch counts by its operations, over HTTP and for Redis, and other token
   await assert.rejects(client.put('rated', 'k', 'v'), { code: 'rate_limited', mayBeApplied: false })
 })
 
-test('the client waits as Retry-After says', async () => {
-  const token = await createToken(n1, 'patient', { role: 'write', requestsPerSecond: 10 })
-  const client = new AnnealClient({ nodes: [n1.url], token, ringAware: false })
-  await ask(n1, token, 'POST /kv/batch', gets(25))
-  await client.put('rated', 'k', 'v')
+test('a backup keeps the quotas, and restores a bucket that was above them', async () => {
+  for (const key of ['a', 'b', 'c']) await call(`PUT /kv/saved/${key}?w=3`, 1)
+  await call('PUT /buckets/saved', { maxKeys: 1, maxBytes: 2 })
+  const backup = async (command: string, ...options: string[]) => {
+    const args = ['backup', command, `${cluster.directory}/backups`, ...options, '--node', n2.url]
+    const { exitCode, stderr } = await runAnneal(args, { env: { ANNEAL_TOKEN: rootToken } })
+    assert.equal(exitCode, 0, stderr)
+  }
+  await backup('create')
+  await call('DELETE /buckets/saved')
+  await backup('restore', '--bucket', 'saved')
+  assert.partialDeepStrictEqual(jsonOf(await call('GET /buckets/saved')), {
+    maxKeys: 1,
+    maxBytes: 2
+  })
+  for (const key of ['a', 'b', 'c']) assert.equal(await statusOf(`GET /kv/saved/${key}`), 200)
 })
