@@ -35,7 +35,7 @@ export class MetricsReading {
   }
 }
 
-export async function metricsOf(node: ServerProcess): Promise<MetricsReading> {
+export async function metricsOf(node: Pick<ServerProcess, 'url'>): Promise<MetricsReading> {
   const answer = await fetch(`${node.url}/metrics`, { signal: AbortSignal.timeout(timeoutMs) })
   const samples = (await answer.text()).split('\n').flatMap((line): [string, number][] => {
     const [, sample = '', value] = /^(anneal_\S*(?:\{.*\})?) (\S+)$/.exec(line) ?? []
