@@ -2,7 +2,8 @@ import { statfs } from 'node:fs/promises'
 import { flushCompileCache } from 'node:module'
 import { setTimeout } from 'node:timers/promises'
 import type { Metric } from 'prom-client'
-import type { AnnealError } from '../core/errors.ts'
+import { AnnealError } from '../core/errors.ts'
+import { featureLevelProblem } from '../core/feature-level.ts'
 import { contextEntriesMax, linkMessageBytesMax } from '../core/limits.ts'
 import type { Log } from '../core/ports.ts'
 import { registerSecret } from '../core/redaction.ts'
@@ -11,6 +12,7 @@ import type { OpenedDatabase } from '../storage/leveldb/batch-chain.ts'
 import { type LevelOptions, levelOptionsWithin } from '../storage/leveldb/level-options.ts'
 import { runWithDatabase } from '../storage/leveldb/salvage/open-or-salvage.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
+import { featureLevelMaxOf } from './cluster/feature-level.ts'
 import { memoryBudget } from './config/memory-budget.ts'
 import { processCount, reachable } from './config/processes.ts'
 import type { Config } from './config/schema.ts'
@@ -22,7 +24,7 @@ import type { NodePorts } from './node/node-ports.ts'
 import { logStartup } from './node/startup-log.ts'
 import { createGrpcTransport } from './peers/grpc/transport.ts'
 import { withAnyPorts } from './process/any-port.ts'
-import { claimDirectory } from './process/directory-format.ts'
+import { claimDirectory, markFeatureLevel } from './process/directory-format.ts'
 import { lockDirectory } from './process/directory-lock.ts'
 import { reserveBytesMin } from './process/disk-watch.ts'
 import { LiveSettings } from './process/live-settings.ts'
@@ -70,7 +72,7 @@ interface ProcessParts
 }
 
 /**
- * Runs one node until SIGTERM, SIGINT or a storage failure.
+ * Runs one node until SIGTERM, SIGINT or a failure.
  *
  * Errors: AnnealError if the data directory, an address or a setting prevents the start.
  */
@@ -93,7 +95,7 @@ export async function runNode(start: NodeStart, extraRoutes: ExtraRoutes): Promi
     (reloaded) => settings.reload(reloaded)
   )
   const tracer = await openTracing(config, log)
-  await claimDirectory(data)
+  await claimDirectory(data, featureLevelMaxOf(config))
   const lock = await lockDirectory(data)
   try {
     const parts: ProcessParts = {
@@ -147,12 +149,13 @@ async function serve(
       log.warn({ reason: error.message }, 'the disk was full: reopening the database')
       return ended.resolve(error)
     }
-    log.error({ reason: error.message }, 'stopping after a storage failure')
+    log.error({ reason: error.message }, 'stopping after a failure')
     process.exitCode = 1
-    stopping.abort('storage failure')
+    stopping.abort('failure')
   }
   const node = await createNode(portsOf(config, opened, parts, onFailure))
   parts.settings.onReload = () => node.repair.governor.applyLimits()
+  followFeatureLevel(node)
   for (const metric of processMetrics) node.metrics.registry.registerMetric(metric)
   let http: HttpServer
   let redis: RedisListener
@@ -183,6 +186,23 @@ async function serve(
   await drainAndStop(node, [http, redis], supervised)
   log.info({}, 'stopped')
   return stopping.signal.aborted ? null : failure
+}
+
+/**
+ * Marks the data directory with the cluster's feature level, now and whenever that rises. Stops the node if it cannot follow.
+ * That happens only if it has lost the mark, or has joined at the moment of the rise.
+ */
+function followFeatureLevel({ cluster, config, log, onFailure }: Node): void {
+  const follow = () => {
+    const level = cluster.featureLevel
+    markFeatureLevel(config.node.data, level).catch((error: unknown) =>
+      log.warn({ error }, 'cannot record the feature level in the data directory')
+    )
+    const problem = featureLevelProblem('this node', featureLevelMaxOf(config), level)
+    if (problem !== null) onFailure(new AnnealError('internal', problem))
+  }
+  cluster.featureLevels.onChange(follow)
+  follow()
 }
 
 /** Returns the ports of a node that runs on the real machine. */

@@ -24,7 +24,11 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
     'identity',
     ({ cluster, id }) => `${cluster}, ${id === null ? 'not founded yet' : `id ${id}`}`
   ],
-  versions: ['versions', ({ members }) => `${members.find((m) => m.version)?.version} everywhere`],
+  versions: [
+    'versions',
+    ({ members, featureLevel }) =>
+      `${members.find((m) => m.version)?.version} everywhere, feature level ${featureLevel}`
+  ],
   settings: ['settings', () => 'the members agree where they should'],
   clocks: ['clocks', () => 'equal to within two seconds'],
   disks: ['disks', showFreeSpace],

@@ -91,6 +91,7 @@ function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions
     paint(tones[health.state], printable(health.state)),
     countMembers(members.filter(isMember)),
     ...(versions.size === 1 ? [...versions].map(printable) : []),
+    `feature level ${report.featureLevel}`,
     `ring ${printable(report.epoch)}`
   ]
   const id = report.id === null ? '' : ` (id ${printable(report.id)})`

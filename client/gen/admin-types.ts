@@ -228,6 +228,10 @@ export interface ClusterStatus {
           readonly bytes: number
         }[]
         /**
+         * Rises when all nodes follow a higher one. Older releases are then refused
+         */
+        readonly featureLevel: number
+        /**
          * The running change. In its handover phase, the state is settled already
          */
         readonly change: RunningChange | null

@@ -21,6 +21,7 @@ import {
 } from './buckets/bucket-record.ts'
 import { KnownGenerations } from './buckets/known-generations.ts'
 import { type ClusterMetadata, emptyMetadata, metadataKind } from './cluster-metadata.ts'
+import { featureLevelKind } from './feature-level.ts'
 import type { OwnSettings } from './own-record.ts'
 import { OwnRecord } from './own-record.ts'
 import type { GossipedTable } from './table/gossiped-table.ts'
@@ -41,6 +42,7 @@ export class ClusterState {
   readonly buckets: Records<BucketRecord>
   readonly generations: KnownGenerations
   readonly tokens: Records<TokenRecord>
+  readonly featureLevels: Records<number>
   readonly #options: OwnSettings
   readonly #records: Records<ClusterMetadata>
   #metadata: ClusterMetadata
@@ -59,6 +61,7 @@ export class ClusterState {
     this.generations = new KnownGenerations(this.buckets)
     this.absentees = new Absentees(table, (bucket) => this.bucketRecord(bucket))
     this.tokens = table.register(accessTokenKind)
+    this.featureLevels = table.register(featureLevelKind)
     this.#options = options
     this.#records = table.register(metadataKind)
     this.#metadata = this.#records.get('') ?? emptyMetadata
@@ -103,6 +106,11 @@ export class ClusterState {
    */
   get heartbeatDigest(): Uint8Array {
     return this.#ring.phase === 'settled' ? this.table.urgentDigest : this.table.digest
+  }
+
+  /** Every member understands the records, rows and messages up to this level. It never falls. */
+  get featureLevel(): number {
+    return this.featureLevels.get('') ?? 1
   }
 
   get ring(): Ring {
@@ -218,7 +226,7 @@ export class ClusterState {
   }
 
   /**
-   * Merges those records of a peer that this node may take from it. Returns false if one was dropped for lack of room.
+   * Merges those records of a peer that this node may take from it. Returns false if the table has dropped one.
    *
    * Errors: DecodeError.
    */

@@ -131,6 +131,10 @@ export const configSchema = {
       0,
       'The number of initial hosts. The cluster is founded once the empty nodes of this many hosts have met. A silent seed prevents that, unless this many seeds answer and are a majority. With 0, a node waits for `anneal init` or a join, unless its seeds name no other node: then it founds a cluster of one.'
     ),
+    maxFeatureLevel: optional(
+      integer(1, 1_000_000),
+      'The highest feature level that this node follows. Set it to the present level on any node before an upgrade, so that all nodes can go back to the old release until you remove it.'
+    ),
     autoJoin: setting(
       flag,
       false,

@@ -50,6 +50,6 @@ export interface NodePorts {
   readonly environment: Environment
   /** A causal context with more entries is shortened to its heads. The simulator lowers it, to reach it in a short life. */
   readonly contextEntriesMax: number
-  /** Called when the storage has failed and the node must stop. */
+  /** Called when the node must stop, as after a failure of the storage. */
   readonly onFailure: (error: AnnealError) => void
 }

@@ -5,6 +5,7 @@ import { backupTimeKind } from '../cluster/backup-time.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/data-directory.ts'
 import { Eras } from '../cluster/eras.ts'
+import { featureLevelMaxOf } from '../cluster/feature-level.ts'
 import { openTable } from '../cluster/table/table-rows.ts'
 import { describeReplication, replicationOf } from '../config/replicas-setting.ts'
 import { Peers } from '../peers/peers.ts'
@@ -88,6 +89,7 @@ function peerOptions(ports: NodePorts) {
     compression: config.replication.regionCompression,
     self: {
       ...spokenVersions,
+      featureLevelMax: featureLevelMaxOf(config),
       clusterName,
       partitions,
       nodeId,

@@ -27,6 +27,7 @@ export function openOverview(node: NodeParts): OverviewService {
   const view: OverviewSources['view'] = (answers) => ({
     nowMs: clock.now(),
     ring: cluster.ring,
+    featureLevel: cluster.featureLevel,
     members: cluster.members
       .filter((member) => member.id === selfId || isPresent(member))
       .map((member) => ({
@@ -34,6 +35,7 @@ export function openOverview(node: NodeParts): OverviewService {
         waiting: cluster.isWaiting(member.id),
         isReachable: peers.isRunning(member.id),
         acceptsWrites: peers.accepts(member.id, 'value'),
+        featureLevelMax: peers.featureLevelMaxOf(member.id),
         answer: answers.get(member.id) ?? null
       })),
     quorumOf: node.requests.defaultQuorum,

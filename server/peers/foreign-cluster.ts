@@ -6,6 +6,7 @@ import type { Greeting } from './codec/handshake-codec.ts'
 export interface OwnCluster {
   /** Null while this node is empty. */
   readonly id: string | null
+  readonly featureLevel: number
   /** Whether this node's own record has another address than the one that it advertises. */
   readonly isMisplaced: boolean
   record(id: string): Member | undefined

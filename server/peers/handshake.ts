@@ -1,5 +1,6 @@
 import { ByteWriter, equalBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
+import { featureLevelProblem } from '../../core/feature-level.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import { type ClusterKeys, equalDigests } from '../../core/secrets.ts'
 import {
@@ -17,12 +18,6 @@ import {
   wrongAddressReason
 } from './foreign-cluster.ts'
 import { secretDigests, sharedKeys } from './handshake-digests.ts'
-import {
-  agreedVersion,
-  describeVersionGap,
-  describeVersions,
-  type VersionRange
-} from './protocol-versions.ts'
 
 export const handshakeTimeoutMs = 5000
 const nonceBytes = 16
@@ -30,11 +25,18 @@ const seedsMax = 16
 const detailCharsMax = 500
 
 /** The fields of a greeting that are constant for a process. */
-export type SelfDescription = VersionRange &
-  Pick<
-    Greeting,
-    'clusterName' | 'partitions' | 'replicas' | 'nodeId' | 'release' | 'process' | 'peerAddress'
-  >
+export type SelfDescription = Pick<
+  Greeting,
+  | 'protocolVersion'
+  | 'featureLevelMax'
+  | 'clusterName'
+  | 'partitions'
+  | 'replicas'
+  | 'nodeId'
+  | 'release'
+  | 'process'
+  | 'peerAddress'
+>
 
 export interface HandshakeOptions {
   readonly self: SelfDescription
@@ -49,16 +51,10 @@ export interface AcceptorHandshakeOptions extends HandshakeOptions {
   isTaken(nodeId: string, process: Uint8Array): boolean
 }
 
-export interface AgreedPeer {
-  readonly peer: Greeting
-  /** The protocol version that both sides speak. */
-  readonly version: number
-}
-
 /** The result of a handshake message. The caller sends `send` first. */
 export type HandshakeOutcome =
   | { kind: 'continue'; send: Uint8Array }
-  | ({ kind: 'ready'; send: Uint8Array | null; acceptorClockMs: number } & AgreedPeer)
+  | { kind: 'ready'; send: Uint8Array | null; peer: Greeting; acceptorClockMs: number }
   | Refusal
 
 interface Refusal {
@@ -70,6 +66,7 @@ interface Refusal {
 
 const refusalCodes = [
   'protocol',
+  'feature_level',
   'cluster_name',
   'partitions',
   'replicas',
@@ -91,7 +88,7 @@ export type RefusalCode = (typeof refusalCodes)[number]
 export class DialerHandshake {
   readonly #options: HandshakeOptions
   readonly greeting: Greeting
-  #agreed: AgreedPeer | null = null
+  #agreed: Greeting | null = null
 
   constructor(options: HandshakeOptions) {
     this.#options = options
@@ -107,21 +104,21 @@ export class DialerHandshake {
     if (step?.case === 'welcome' && step.value.hello && this.#agreed === null)
       return this.#onWelcome(step.value.hello, step.value.proof)
     if (step?.case !== 'accepted' || this.#agreed === null) return unexpected(step)
-    return { kind: 'ready', send: null, ...this.#agreed, acceptorClockMs: step.value.clockMs }
+    return { kind: 'ready', send: null, peer: this.#agreed, acceptorClockMs: step.value.clockMs }
   }
 
   #onWelcome(peer: Greeting, theirProof: Uint8Array): HandshakeOutcome {
     const { cluster, keys } = this.#options
     const self = this.greeting
-    const agreed = agree(cluster, self, peer)
-    if ('kind' in agreed) return agreed
+    const refusal = refuseMismatch(cluster, self, peer)
+    if (refusal !== null) return refusal
     if (!equalDigests(theirProof, prove(keys, 'acceptor', self, peer)))
       return wrongSecret(peer, `node ${self.nodeId}`)
     const misplaced = wrongAddressReason(cluster, peer)
     if (misplaced !== null) return refuse('address', misplaced)
     const foreign = foreignSeedReason(cluster, self, peer)
     if (foreign !== null) return refuse('cluster_id', foreign)
-    this.#agreed = agreed
+    this.#agreed = peer
     const proof = prove(keys, 'dialer', self, peer)
     return { kind: 'continue', send: encodeHandshake({ case: 'proof', value: { proof } }) }
   }
@@ -131,7 +128,7 @@ export class DialerHandshake {
 export class AcceptorHandshake {
   readonly #options: AcceptorHandshakeOptions
   readonly greeting: Greeting
-  #agreed: AgreedPeer | null = null
+  #agreed: Greeting | null = null
 
   constructor(options: AcceptorHandshakeOptions) {
     this.#options = options
@@ -155,12 +152,12 @@ export class AcceptorHandshake {
     const self = this.greeting
     if (sharedKeys(keys, peer, self) === undefined) return refuseStranger(self, peer)
     if (equalBytes(peer.process, self.process)) return refuse('itself', 'a node has dialed itself')
-    const agreed = agree(cluster, self, peer)
-    if ('kind' in agreed) return agreed
+    const refusal = refuseMismatch(cluster, self, peer)
+    if (refusal !== null) return refusal
     if (isTaken(peer.nodeId, peer.process)) return sameId(peer.nodeId)
     const misplaced = wrongAddressReason(cluster, peer)
     if (misplaced !== null) return refuse('address', misplaced)
-    this.#agreed = agreed
+    this.#agreed = peer
     const proof = prove(keys, 'acceptor', peer, self)
     return {
       kind: 'continue',
@@ -168,14 +165,14 @@ export class AcceptorHandshake {
     }
   }
 
-  #onProof({ peer, version }: AgreedPeer, theirProof: Uint8Array): HandshakeOutcome {
+  #onProof(peer: Greeting, theirProof: Uint8Array): HandshakeOutcome {
     const { keys, clock } = this.#options
     const self = this.greeting
     if (!equalDigests(theirProof, prove(keys, 'dialer', peer, self)))
       return wrongSecret(peer, `node ${self.nodeId}`)
     const clockMs = clock.monotonic()
     const send = encodeHandshake({ case: 'accepted', value: { clockMs } })
-    return { kind: 'ready', send, peer, version, acceptorClockMs: clockMs }
+    return { kind: 'ready', send, peer, acceptorClockMs: clockMs }
   }
 }
 
@@ -186,6 +183,7 @@ function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
   return createGreeting({
     ...self,
     clusterId,
+    featureLevel: cluster.featureLevel,
     seeds,
     nonce,
     secretDigests: secretDigests(keys, nonce)
@@ -193,9 +191,16 @@ function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
 }
 
 /** Returns a refusal unless the two nodes can be members of one cluster. */
-function agree(cluster: OwnCluster, self: Greeting, peer: Greeting): AgreedPeer | HandshakeOutcome {
-  const version = agreedVersion(self, peer)
-  if (version === null) return refuse('protocol', describeVersionGap(peer, self))
+function refuseMismatch(
+  cluster: OwnCluster,
+  self: Greeting,
+  peer: Greeting
+): HandshakeOutcome | null {
+  if (peer.protocolVersion !== self.protocolVersion) {
+    const older = peer.protocolVersion < self.protocolVersion ? peer : self
+    const both = `${describeVersion(peer)}, ${describeVersion(self)}`
+    return refuse('protocol', `${both}: upgrade node ${older.nodeId}`)
+  }
   if (peer.clusterName !== self.clusterName) {
     const both = `node ${peer.nodeId} belongs to the cluster "${peer.clusterName}", node ${self.nodeId} to "${self.clusterName}"`
     return refuse('cluster_name', `${both}: check cluster.name and the seeds`)
@@ -218,7 +223,15 @@ function agree(cluster: OwnCluster, self: Greeting, peer: Greeting): AgreedPeer 
   }
   const foreign = foreignClusterReason(cluster, self, peer)
   if (foreign !== null) return refuse('cluster_id', foreign)
-  return peer.nodeId === self.nodeId ? sameId(self.nodeId) : { peer, version }
+  const level = Math.max(self.featureLevel, peer.featureLevel)
+  const lower = peer.featureLevelMax < self.featureLevelMax ? peer : self
+  const problem = featureLevelProblem(`node ${lower.nodeId}`, lower.featureLevelMax, level)
+  if (problem !== null) return refuse('feature_level', problem)
+  return peer.nodeId === self.nodeId ? sameId(self.nodeId) : null
+}
+
+function describeVersion({ nodeId, release, protocolVersion }: Greeting): string {
+  return `node ${nodeId} of release ${release} speaks version ${protocolVersion} of the peer protocol`
 }
 
 function prove(
@@ -237,8 +250,8 @@ function prove(
 
 /** Tells a dialer without the secret nothing about this node. */
 function refuseStranger(self: Greeting, peer: Greeting): Refusal {
-  if (agreedVersion(self, peer) === null) {
-    const problem = `${describeVersions(peer)}, and the node that it dialed does not`
+  if (peer.protocolVersion !== self.protocolVersion) {
+    const problem = `${describeVersion(peer)}, and the node that it dialed does not`
     return refuse('protocol', `${problem}: run the same release on both`)
   }
   return wrongSecret(peer, 'the node that it dialed')

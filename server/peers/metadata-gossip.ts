@@ -1,4 +1,4 @@
-import { equalBytes, noBytes } from '../../core/bytes.ts'
+import { equalBytes, noBytes, toHex } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { type EncodedRecord, isMetadata } from '../cluster/table/records.ts'
@@ -33,9 +33,14 @@ const timeoutMs = 5000
 
 /**
  * Runs one round of gossip with a peer, and calls `done` when it has ended or failed. A round that is in progress may have
- * missed the caller's updates, so another one follows it.
+ * missed the caller's updates, so another one follows it. `digests` becomes `gossipedDigests` if the round is complete.
  */
-export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {}): void {
+export function gossip(
+  cluster: ClusterState,
+  remote: RemoteNode,
+  done = () => {},
+  digests = ''
+): void {
   if (remote.nextGossip !== null) {
     remote.nextGossip.push(done)
     return
@@ -45,27 +50,35 @@ export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {
   const wakeAll = () => {
     for (const wake of waiting) wake()
   }
-  void runRound(cluster, remote).then(() => {
+  void runRound(cluster, remote, digests).then(() => {
     remote.nextGossip = null
     if (waiting.length > 0) gossip(cluster, remote, wakeAll)
     done()
   })
 }
 
-/** Starts a round if the digest in a heartbeat reply differs from this node's, or if this node may still lack records. */
+/**
+ * Starts a round if the digest in a heartbeat reply differs from this node's, or if this node may still lack records.
+ *
+ * Two tables differ for good if one node drops records of the other, such as those of an unknown kind. So a complete round is
+ * not repeated until one of the tables changes.
+ */
 export function gossipIfDifferent(cluster: ClusterState, remote: RemoteNode, digest: Uint8Array) {
   if (remote.nextGossip !== null) return
   const isCurrent = remote.hasGossiped && cluster.table.hasCaughtUp && cluster.standing.isWhole
   const awaitsAdmission = cluster.absentees.has(remote.small.peer?.nodeId ?? '')
-  if (!isCurrent || awaitsAdmission || !equalBytes(digest, cluster.heartbeatDigest))
-    gossip(cluster, remote)
+  if (!isCurrent || awaitsAdmission) gossip(cluster, remote)
+  else if (!equalBytes(digest, cluster.heartbeatDigest)) {
+    const digests = `${toHex(digest)} ${toHex(cluster.heartbeatDigest)}`
+    if (digests !== remote.gossipedDigests) gossip(cluster, remote, undefined, digests)
+  }
 }
 
 /**
  * Pulls the records that differ, and pushes the metadata if the peer's is older. The pull comes first, so that a new node
  * knows the cluster before it announces itself. The peer pulls the other records in a round of its own.
  */
-async function runRound(cluster: ClusterState, remote: RemoteNode): Promise<void> {
+async function runRound(cluster: ClusterState, remote: RemoteNode, digests: string): Promise<void> {
   const { small } = remote
   const greeting = small.peer
   if (greeting === null || cluster.isRemoved(greeting.nodeId)) return
@@ -87,6 +100,7 @@ async function runRound(cluster: ClusterState, remote: RemoteNode): Promise<void
     if (!pulled.isWhole && cluster.id !== null) pulled = await pullRecords(cluster, peer)
   }
   if (typeof pulled === 'string' || small.peer !== greeting) return
+  if (pulled.isWhole) remote.gossipedDigests = digests
   // An empty or removed node gets only the metadata, so it would wait in vain for more.
   remote.hasGossiped ||= pulled.isWhole || cluster.id === null || isRemoved
 }
@@ -157,7 +171,10 @@ export async function answerGossip(
       throw new AnnealError('not_ready', problem)
     }
     if (!cluster.receive(request.records, sender)) {
-      throw new AnnealError('overloaded', 'this node has no room for more records of this kind')
+      throw new AnnealError(
+        'overloaded',
+        'this node has no room for more records of this kind, or does not know the kind'
+      )
     }
     // Wait even if the merge changes nothing: the same change may still be on its way to disk.
     await table.persisted

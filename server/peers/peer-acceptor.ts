@@ -111,7 +111,7 @@ export class PeerAcceptor implements ConnectionEvents {
       const { memory, timers } = this.#options
       const linkMemory = new LinkMemory(memory, outcome.peer.nodeId, timers)
       this.#peer = { peer: outcome.peer, linkMemory }
-      this.#sender.route = this.#options.routeTo(outcome)
+      this.#sender.route = this.#options.routeTo(outcome.peer)
       this.connection.trust?.()
       this.#options.onReady(this, outcome.peer)
     } else if (outcome.kind === 'refused') {

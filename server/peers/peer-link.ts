@@ -15,7 +15,6 @@ import type { Greeting } from './codec/handshake-codec.ts'
 import { LinkDecoder } from './codec/link-codec.ts'
 import type { PeerRoute } from './frame-sender.ts'
 import {
-  type AgreedPeer,
   DialerHandshake,
   type HandshakeOptions,
   handshakeTimeoutMs,
@@ -32,7 +31,7 @@ export interface PeerLinkOptions {
   readonly random: RandomSource
   readonly handshake: HandshakeOptions
   readonly epoch: () => string
-  readonly routeTo: (peer: AgreedPeer) => PeerRoute | null
+  readonly routeTo: (peer: Greeting) => PeerRoute | null
   readonly events: {
     onReady(peer: Greeting, peerClockMs: number): void
     onHeard(): void
@@ -168,7 +167,7 @@ export class PeerLink {
     const outcome = handshake.receive(message)
     if (outcome.send !== null) connection.send(outcome.send)
     if (outcome.kind === 'ready') {
-      const requests = new LinkRequests(connection, routeTo(outcome), this.#options)
+      const requests = new LinkRequests(connection, routeTo(outcome.peer), this.#options)
       this.#enter({ kind: 'ready', connection, peer: outcome.peer, requests })
       connection.trust?.()
       this.#failures = 0

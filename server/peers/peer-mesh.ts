@@ -85,7 +85,7 @@ export class PeerMesh {
     this.#linkOptions = {
       handshake: this.#handshakeOptions(),
       timers: options.linkTimers,
-      routeTo: ({ peer: { nodeId } }) => ({
+      routeTo: ({ nodeId }) => ({
         traffic: this.traffic.with(nodeId),
         compresses: () => options.compression && cluster.isFar(nodeId)
       }),
@@ -198,6 +198,9 @@ export class PeerMesh {
       cluster: {
         get id() {
           return cluster.id
+        },
+        get featureLevel() {
+          return cluster.featureLevel
         },
         get isMisplaced() {
           return cluster.isMisplaced

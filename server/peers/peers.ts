@@ -61,6 +61,7 @@ export class Peers {
     const { heartbeats, discovery } = this.#mesh
     heartbeats.run(() => {
       discovery.refresh()
+      this.#raiseFeatureLevel()
       if (!heartbeats.isIdle) this.polls.release()
     })
   }
@@ -238,6 +239,19 @@ export class Peers {
     return (id === self.nodeId ? self : this.#linked.get(id)?.small.peer)?.process ?? noBytes
   }
 
+  /**
+   * The highest feature level that a node follows. It is 0 for a peer that is down or stopping, because that may return with
+   * an older program, and for one that may know of members that this node has not heard of.
+   */
+  featureLevelMaxOf(id: string): number {
+    const { self } = this.#options
+    if (id === self.nodeId) return self.featureLevelMax
+    const remote = this.#mesh.ifUp(id)
+    return remote?.hasGossiped && !this.isStopping(id)
+      ? (remote.small.peer?.featureLevelMax ?? 0)
+      : 0
+  }
+
   /** A lower bound on the peer's monotonic clock; 0 without a link. */
   clockOf(id: string): number {
     return this.#linked.get(id)?.clock.at(this.#nowMs) ?? 0
@@ -339,6 +353,15 @@ export class Peers {
   /** The number of requests that wait for a response. */
   get inFlight(): number {
     return sumOf(this.#mesh.discovery.links, (link) => link.inFlight)
+  }
+
+  /** Raises the cluster's feature level to the highest that all nodes follow. */
+  #raiseFeatureLevel(): void {
+    const cluster = this.#cluster
+    const own = this.#options.self.featureLevelMax
+    if (own <= cluster.featureLevel || cluster.id === null) return
+    const level = Math.min(own, ...cluster.others.map(({ id }) => this.featureLevelMaxOf(id)))
+    if (level > cluster.featureLevel) cluster.featureLevels.put('', level)
   }
 
   get #nowMs(): number {

@@ -17,6 +17,8 @@ export class RemoteNode {
   pongEpoch = ''
   /** A round of gossip has succeeded since the links came up, so this node has all that the peer had then. */
   hasGossiped = false
+  /** The heartbeat digests of both nodes, as they were before the last complete round that a heartbeat has started. */
+  gossipedDigests = ''
   /** Null unless a round of gossip is running. Then it lists the callers that wait for the next one. */
   nextGossip: (() => void)[] | null = null
   /** A connection attempt has failed, or a link was lost. */
@@ -56,6 +58,7 @@ export class RemoteNode {
     this.unansweredSinceMs = null
     this.hints = new ReportedHints()
     this.hasGossiped = false
+    this.gossipedDigests = ''
     this.detector.connected(nowMs)
   }
 }

@@ -2,9 +2,10 @@ import { open, readdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { AnnealError, messageOf } from '../../core/errors.ts'
+import { featureLevelProblem, latestFeatureLevel } from '../../core/feature-level.ts'
 import { makeDirectory } from '../../storage/leveldb/level.ts'
 
-/** Raise this number whenever a stored row or file changes its meaning. Format 1 had no format file. */
+/** A release reads only one format, so a new kind of row or file gets a new feature level instead. Format 1 had no format file. */
 const directoryFormat = 8
 
 /** Either file is enough, so that damage to one does not keep the node from starting. */
@@ -16,15 +17,24 @@ const databasePattern = /^db(\.|$)/
  * Checks the format of a data directory, and records it in a new one. This must precede every other use of the
  * directory, because opening LevelDB rewrites its files.
  *
- * Errors: `internal` if the directory has another format, or cannot be read or created.
+ * Errors: `internal` if the directory has another format or a feature level above `levelMax`, or cannot be read or created.
  */
-export async function claimDirectory(directory: string): Promise<void> {
+export async function claimDirectory(
+  directory: string,
+  levelMax = latestFeatureLevel
+): Promise<void> {
   const unusable = (thrown: unknown): never => {
     const message = `cannot use the data directory ${directory}: ${messageOf(thrown)}. Check that it is writable and that its disk has room`
     throw new AnnealError('internal', message, {}, thrown)
   }
   await makeDirectory(directory).catch(unusable)
-  const problem = await formatProblem(directory).catch(unusable)
+  const names = await readdir(directory).catch(unusable)
+  const levels = names.map((name) => Number(/^feature-level-(\d+)$/.exec(name)?.[1] ?? 1))
+  const tooHigh = featureLevelProblem('this node', levelMax, Math.max(...levels))
+  if (tooHigh !== null) {
+    throw new AnnealError('internal', `${tooHigh}. Nothing in ${directory} was changed`)
+  }
+  const problem = await formatProblem(directory, names).catch(unusable)
   if (problem === null) return mendFormatFiles(directory).catch(unusable)
   throw new AnnealError(
     'internal',
@@ -32,9 +42,14 @@ export async function claimDirectory(directory: string): Promise<void> {
   )
 }
 
+/** Records a feature level where `claimDirectory` sees it. The file is empty, so it has no byte that could be damaged. */
+export async function markFeatureLevel(directory: string, level: number): Promise<void> {
+  if (level > 1)
+    await writeFile(join(directory, `feature-level-${level}`), '', { flush: true, mode: 0o600 })
+}
+
 /** Says why this release cannot read the directory; null if it can. */
-async function formatProblem(directory: string): Promise<string | null> {
-  const names = await readdir(directory)
+async function formatProblem(directory: string, names: readonly string[]): Promise<string | null> {
   const texts = await Promise.all(formatFiles.map((name) => readUnlessLost(join(directory, name))))
   const formats = texts.map(parseFormat)
   const other = formats.find((format) => format !== null && format !== directoryFormat)

@@ -34,6 +34,8 @@ export interface MemberView extends Member {
   /** This field and the next come from this node's heartbeats. */
   readonly isReachable: boolean
   readonly acceptsWrites: boolean
+  /** The highest feature level that the member follows; 0 if it is down. */
+  readonly featureLevelMax: number
   /** Null if the member was not asked, or has not answered. */
   readonly answer: MemberStatus | null
 }
@@ -42,6 +44,7 @@ export interface MemberView extends Member {
 export interface ClusterView {
   readonly nowMs: number
   readonly ring: Ring
+  readonly featureLevel: number
   /** Sorted by id. */
   readonly members: readonly MemberView[]
   /** False if only this node has been asked. */

@@ -60,6 +60,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
     // Several members may report the same finding.
     findings: [...new Map(findings.map((each) => [each.text, each])).values()],
     repairs: runningRepairs(liveness, backlogs),
+    featureLevel: view.featureLevel,
     change: view.change,
     waits: waitsOf(view, liveness),
     entropy: entropyOf(backlogs, liveness),

@@ -205,6 +205,9 @@ export const overviewSchema = Type.Object(
     tolerance,
     findings: Type.Array(finding, { description: 'The most severe first' }),
     repairs: Type.Array(repair, { description: 'The repairs that run on any node' }),
+    featureLevel: count(
+      'Rises when all nodes follow a higher one. Older releases are then refused'
+    ),
     change: membershipSchema.properties.change,
     waits: Type.Array(wait),
     entropy: Type.Array(entropy, {

@@ -45,7 +45,8 @@ const text = fc.string({ maxLength: 12 })
 const greetings = fc
   .record({
     protocolVersion: fc.nat({ max: 3 }),
-    latestProtocolVersion: fc.nat({ max: 3 }),
+    featureLevel: fc.nat({ max: 3 }),
+    featureLevelMax: fc.nat({ max: 3 }),
     clusterName: text,
     partitions: fc.constantFrom(1, 256, 65536),
     replicas: text,

@@ -102,17 +102,16 @@ export class GossipedTable {
   }
 
   /**
-   * Merges the records of a peer. Returns false if one was dropped for lack of room.
+   * Merges the records of a peer. Returns false if one was dropped, for lack of room or because its kind is unknown.
    *
    * Errors: DecodeError, and then nothing is merged.
    */
   merge(records: readonly EncodedRecord[]): boolean {
     const decoded = [...Map.groupBy(records, ({ kind }) => kind)].map(([name, ofKind]) => {
       const known = this.#kinds.get(name)
-      if (known === undefined) throw new DecodeError('a record is of an unknown kind')
-      return { known, values: ofKind.map((record) => decodeRecord(known.kind, record)) }
+      return known && { known, values: ofKind.map((record) => decodeRecord(known.kind, record)) }
     })
-    return decoded.map(({ known, values }) => known.merge(values)).every(Boolean)
+    return decoded.map((each) => each?.known.merge(each.values)).every(Boolean)
   }
 
   /** Returns this node's form of each of the records, where that is different. */

@@ -30,6 +30,7 @@ export function nodeFindings(view: ClusterView, liveness: Liveness): Finding[] {
     ...epochs(view, liveness),
     ...membership(view, liveness, all),
     ...versions(view),
+    ...heldFeatureLevel(view, all),
     ...clocks(machines),
     ...machines.flatMap(disk),
     ...files(liveness)
@@ -166,6 +167,15 @@ function versions({ members }: ClusterView): Finding[] {
   const text = `the members run mixed versions: ${[...releases].sort().join(', ')}`
   const advice = 'finish the upgrade. A cluster should run mixed versions only briefly'
   return releases.size > 1 ? [finding('warning', 'versions', text, advice)] : []
+}
+
+/** Names the nodes that keep the feature level from rising, if another node follows a higher one. */
+function heldFeatureLevel({ members, featureLevel }: ClusterView, hosts: HostNames): Finding[] {
+  const behind = idsOf(members.filter(({ featureLevelMax }) => featureLevelMax <= featureLevel))
+  if (behind.length === 0 || behind.length === members.length) return []
+  const text = `the feature level stays at ${featureLevel} because of ${names(hosts.shorten(behind))}, so nodes can still go back to the old release`
+  const advice = 'to raise it, run the new release on all nodes, without cluster.maxFeatureLevel'
+  return [finding('info', 'versions', text, advice)]
 }
 
 /** Names the hosts whose clocks are far from the cluster's time, or that cannot establish that time. */

@@ -34,7 +34,7 @@ test('status says what the health means, and lists the members and the history',
   assert.deepEqual([exitCode, stderr], [0, ''])
   assert.match(
     stdout,
-    /^cluster c: healthy, 2 members, 1\.0\.0, ring e1\nAll data can be read and written\.\n/
+    /^cluster c: healthy, 2 members, 1\.0\.0, feature level 1, ring e1\nAll data can be read and written\.\n/
   )
   assert.match(stdout, /\nNo difference is known; last verified 4\ds ago\.\n/)
   assert.match(stdout, /\nn1 +ready +1m 1s +20 +2\.0 KiB +0 +4\ds ago +127\.0\.0\.1:/)

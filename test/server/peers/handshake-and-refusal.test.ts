@@ -11,7 +11,7 @@ import {
   type HandshakeOutcome
 } from '../../../server/peers/handshake.ts'
 import { hasOtherSecret } from '../../../server/peers/handshake-digests.ts'
-import { spokenVersions, type VersionRange } from '../../../server/peers/protocol-versions.ts'
+import { spokenVersions } from '../../../server/peers/protocol-versions.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { withoutData } from '../../fuzz/handshake-targets.ts'
 import { ownCluster } from './own-cluster.ts'
@@ -19,7 +19,11 @@ import { ownCluster } from './own-cluster.ts'
 const keys = await deriveKeys('anneal', 'secret')
 
 /** A node whose random bytes are all `byte`. */
-function node(nodeId: string, byte: number, versions: VersionRange): AcceptorHandshakeOptions {
+function node(
+  nodeId: string,
+  byte: number,
+  versions: typeof spokenVersions
+): AcceptorHandshakeOptions {
   return {
     self: {
       ...versions,
@@ -62,25 +66,22 @@ function meet(
   }
 }
 
-const ranges: fc.Arbitrary<VersionRange> = fc
-  .tuple(fc.integer({ min: 1, max: 9 }), fc.nat({ max: 4 }))
-  .map(([protocolVersion, more]) => ({
-    protocolVersion,
-    latestProtocolVersion: protocolVersion + more
-  }))
-
 describe('nodes of different releases', () => {
-  test('agree on their latest common version, or refuse each other', () => {
+  test('link if and only if both follow the highest feature level that either knows of', () => {
+    const levels = fc
+      .tuple(fc.integer({ min: 1, max: 3 }), fc.nat({ max: 2 }))
+      .map(([featureLevel, more]) => ({ featureLevel, featureLevelMax: featureLevel + more }))
     fc.assert(
-      fc.property(ranges, ranges, (a, b) => {
-        const { dialer, acceptor } = meet(node('a', 1, a), node('b', 2, b))
-        const latest = Math.min(a.latestProtocolVersion, b.latestProtocolVersion)
-        if (latest >= Math.max(a.protocolVersion, b.protocolVersion)) {
-          assert.ok(dialer.kind === 'ready' && acceptor.kind === 'ready')
-          assert.deepEqual([dialer.version, acceptor.version], [latest, latest])
-        } else {
-          assert.ok(dialer.kind === 'refused' && acceptor.kind === 'refused')
-          assert.deepEqual([dialer.code, acceptor.code], ['protocol', 'protocol'])
+      fc.property(levels, levels, (a, b) => {
+        const at = (id: string, byte: number, { featureLevel, featureLevelMax }: typeof a) => ({
+          ...node(id, byte, { protocolVersion: 3, featureLevelMax }),
+          cluster: { ...withoutData, featureLevel }
+        })
+        const level = Math.max(a.featureLevel, b.featureLevel)
+        const older = a.featureLevelMax < level ? 'a' : b.featureLevelMax < level ? 'b' : null
+        for (const end of Object.values(meet(at('a', 1, a), at('b', 2, b)))) {
+          assert.equal(end.kind, older === null ? 'ready' : 'refused')
+          if (older !== null) assert.match(end.detail, RegExp(`level ${level}, .* node ${older} `))
         }
       }),
       lawRuns(200)
@@ -88,19 +89,19 @@ describe('nodes of different releases', () => {
   })
 
   test('that refuse each other say which of them has to be upgraded', () => {
-    const old = node('n1', 1, { protocolVersion: 2, latestProtocolVersion: 2 })
-    const latest = node('n2', 9, { protocolVersion: 5, latestProtocolVersion: 8 })
+    const old = node('n1', 1, { protocolVersion: 2, featureLevelMax: 1 })
+    const latest = node('n2', 9, { protocolVersion: 5, featureLevelMax: 1 })
     for (const { dialer, acceptor } of [meet(old, latest), meet(latest, old)]) {
       assert.ok(dialer.kind === 'refused' && acceptor.kind === 'refused')
       assert.equal(dialer.detail, acceptor.detail)
       assert.match(dialer.detail, /node n1 of release 0\.1\.0 speaks version 2 /)
-      assert.match(dialer.detail, /node n2 of release 0\.9\.0 speaks versions 5 to 8 /)
+      assert.match(dialer.detail, /node n2 of release 0\.9\.0 speaks version 5 /)
       assert.match(dialer.detail, /: upgrade node n1$/)
     }
   })
 
   test('include unknown fields of a greeting in their proofs', () => {
-    const both = { protocolVersion: 3, latestProtocolVersion: 4 }
+    const both = { protocolVersion: 3, featureLevelMax: 1 }
     const added = [{ no: 99, wireType: 2, data: Buffer.of(2, 0x68, 0x69) }] as const
     const dialer = new DialerHandshake(node('a', 1, both))
     dialer.greeting.$unknown = [...added]
@@ -118,7 +119,7 @@ describe('nodes of different releases', () => {
 })
 
 describe('nodes with the same cluster name and secret', () => {
-  const versions = { protocolVersion: 3, latestProtocolVersion: 4 }
+  const versions = { protocolVersion: 3, featureLevelMax: 1 }
   const [x = '', y = ''] = ['1', '2'].map((digit) => digit.repeat(32))
   const cases: readonly [string, OwnCluster, OwnCluster, 'ready' | 'refused'][] = [
     ['have the same cluster id', ownCluster(x), ownCluster(x), 'ready'],
@@ -146,7 +147,7 @@ describe('nodes with the same cluster name and secret', () => {
 })
 
 describe('secrets', () => {
-  const versions = { protocolVersion: 3, latestProtocolVersion: 7 }
+  const versions = { protocolVersion: 3, featureLevelMax: 1 }
   const withSecrets = async (id: string, byte: number, [secret = '', previous]: string[]) => ({
     ...node(id, byte, versions),
     keys: await deriveKeys('anneal', secret, previous)
@@ -195,10 +196,7 @@ describe('the recorded greeting of an earlier release is refused for its protoco
   test('with both versions, if it names the secret', () => {
     const hello =
       '1294010a910108031206616e6e65616c18800222036f6c642a05302e322e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e203348075a20313131313131313131313131313131313131313131313131313131313131313160016a086f6c643a39383031e20310e534935ba63d97c283970d4763ebcb32'
-    assert.match(
-      refusalOf(hello),
-      /speaks versions 3 to 7 .* speaks version 12 .*: upgrade node old$/
-    )
+    assert.match(refusalOf(hello), /speaks version 3 .* speaks version 12 .*: upgrade node old$/)
   })
 
   test('without a word about this node, if it names none', () => {

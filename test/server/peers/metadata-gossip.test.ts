@@ -92,6 +92,26 @@ test('a pull counts only if it comes to its end with valid records of this clust
   assert.equal(await catchesUpWith({ records: [{ kind: 'bucket', key: '', value }] }), false)
 })
 
+test('a kind of record that only one node knows neither stops gossip nor keeps it going', async (t) => {
+  const cluster = new SimCluster({ seed: 1, nodes: 3 })
+  assert.ok(await cluster.start())
+  const states = [0, 1, 2].map((index) => cluster.nodeAt(index).cluster)
+  const newer = cluster.nodeAt(0).cluster
+  const unknown = newer.table.register({ ...bucketKind, name: 'unknown' })
+  for (const [count, bucket] of ['first', 'second'].entries()) {
+    unknown.put(bucket, newer.setBucket(bucket, { ttlSeconds: 5 }))
+    const hasSpread = () => states.every(({ buckets }) => buckets.size > count)
+    assert.ok(await cluster.time.runUntil(hasSpread, 30_000))
+  }
+  await cluster.time.runUntil(() => false, 30_000)
+  const pages = states.map(({ table }) => t.mock.method(table, 'page').mock)
+  await cluster.time.runUntil(() => false, 30_000)
+  assert.deepEqual(
+    pages.map((page) => page.callCount()),
+    [0, 0, 0]
+  )
+})
+
 for (const disk of ['its own', 'an empty']) {
   test(`a node that starts with ${disk} disk is not ready for as long as its pulls fail`, async (t) => {
     const cluster = new SimCluster({ seed: 1, nodes: 3 })

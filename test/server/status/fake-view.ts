@@ -99,12 +99,13 @@ export function fakeView(
       waiting: false,
       isReachable: !node.isDown,
       acceptsWrites: !node.isDown,
+      featureLevelMax: node.isDown ? 0 : 1,
       answer,
       ...record
     }
   })
   return {
-    ...{ nowMs, ring, members, hasAskedAll: true, hasFallbacks: true },
+    ...{ nowMs, ring, members, featureLevel: 1, hasAskedAll: true, hasFallbacks: true },
     ...{ shortage: null, dangers: [], change: null, pastChanges: [], history: [] },
     quorumOf: (_, partition) =>
       shape

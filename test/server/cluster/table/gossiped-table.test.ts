@@ -104,13 +104,19 @@ it('a full kind drops new keys, and still merges known ones', () => {
   assert.deepEqual([...buckets], [['x', record(2)]])
 })
 
+it('a record of an unknown kind is dropped, and those that came with it are merged', () => {
+  const { table, buckets } = nodeWith([])
+  const valid = buckets.encode('x', record(1))
+  assert.equal(table.merge([{ ...valid, kind: 'other' }, valid]), false)
+  assert.deepEqual(table.digest, nodeWith([['x', record(1)]]).table.digest)
+})
+
 it('a malformed record of a peer is refused with all that came with it', () => {
   const { table, buckets } = nodeWith([])
   const valid = buckets.encode('x', record(1))
   const withProperties = (fields: object) =>
     buckets.encode('x', { ...record(1), properties: { ...defaults, ...fields } })
   const flawed: readonly [EncodedRecord, RegExp][] = [
-    [{ ...valid, kind: 'other' }, /unknown kind/],
     [{ ...valid, key: '' }, /bucket name/],
     [{ ...valid, key: 'x'.repeat(20_000) }, /too large/],
     [{ ...valid, value: new Uint8Array(40_000) }, /too large/],

@@ -23,7 +23,8 @@ const bytes = fc.uint8Array({ maxLength: 40 })
 const greetings: fc.Arbitrary<Greeting> = fc
   .record({
     protocolVersion: fc.nat({ max: 2 ** 32 - 1 }),
-    latestProtocolVersion: fc.nat({ max: 2 ** 32 - 1 }),
+    featureLevel: fc.nat({ max: 2 ** 32 - 1 }),
+    featureLevelMax: fc.nat({ max: 2 ** 32 - 1 }),
     clusterName: anyText,
     partitions: fc.nat({ max: 65536 }),
     replicas: anyText,

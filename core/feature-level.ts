@@ -1,0 +1,12 @@
+/**
+ * The highest feature level that this program follows. A release raises it when it adds a record, row or message that the
+ * last release does not know, and writes these only once `ClusterState.featureLevel` has reached the new level. See
+ * docs/decisions/0104-feature-level.md.
+ */
+export const latestFeatureLevel = 1
+
+/** Says why a node cannot be in a cluster at `level`, and what to do; null if it can. */
+export function featureLevelProblem(node: string, levelMax: number, level: number): string | null {
+  if (level <= levelMax) return null
+  return `the cluster is at feature level ${level}, which never falls, and ${node} follows only level ${levelMax}: run the release of the other members, without a lower cluster.maxFeatureLevel`
+}
