@@ -1,3 +1,4 @@
+import { Option } from 'commander'
 import type { ConfigFlags } from '../server/config/config-layers.ts'
 import type { ConfigSources } from '../server/config/load-config.ts'
 import type { Config } from '../server/config/schema.ts'
@@ -6,6 +7,7 @@ import { receiveAssignment, runNodeThread, startOfThread } from '../server/proce
 import { addCommand, type CliCommand } from './common/command.ts'
 import { requireFree } from './common/free-ports.ts'
 import type { Terminal } from './common/terminal.ts'
+import { runTemporaryNode } from './temporary-node.ts'
 
 export function registerStart(program: CliCommand): void {
   const command = addCommand(program, 'start', {
@@ -19,18 +21,28 @@ export function registerStart(program: CliCommand): void {
       'start --config anneal.yaml --set repair.intervalMs=30000'
     ]
   }).option('--config <file>', 'a YAML configuration file')
-  addSettingFlags(command).action(async (flags: ConfigFlags) => {
-    const given = startOfThread()
-    if (given === null) {
-      process.exitCode = await start(flags, program.terminal)
-      return
-    }
-    const { runNode } = await import('../server/run-node.ts')
-    const { registerDashboard } = await import('../dashboard/routes.ts')
-    await runNode(given, registerDashboard)
-    // A pending grpc-js connection attempt would keep the thread alive for up to half a minute.
-    process.exit()
-  })
+  addSettingFlags(command)
+    .addOption(
+      new Option(
+        '--temporary',
+        'for tests: run alone on free ports, print the URLs when ready, and delete the data at the end'
+      ).conflicts(['config', 'data', 'http', 'peer', 'seeds', 'processes'])
+    )
+    .action(async (flags: ConfigFlags & { temporary?: true }) => {
+      const given = startOfThread()
+      if (given === null) {
+        const { terminal } = program
+        process.exitCode = await (flags.temporary
+          ? runTemporaryNode(flags, terminal, start)
+          : start(flags, terminal))
+        return
+      }
+      const { runNode } = await import('../server/run-node.ts')
+      const { registerDashboard } = await import('../dashboard/routes.ts')
+      await runNode(given, registerDashboard)
+      // A pending grpc-js connection attempt would keep the thread alive for up to half a minute.
+      process.exit()
+    })
 }
 
 /** Adds the flags that give settings. */

@@ -17,8 +17,24 @@ interface NodeModules {
     closeSync(descriptor: number): void
   }
   'node:tls': { createSecureContext(options: object): object }
+  'node:child_process': { spawn(program: string, args: string[], options: object): Subprocess }
+  'node:module': { createRequire(url: string): { resolve(name: string): string } }
+  'node:process': { readonly execPath: string }
   'node:http': HttpModule
   'node:https': HttpModule
+}
+
+/** A process or one of its pipes. */
+interface NodeHandle {
+  on(event: string, listener: (value: unknown) => void): void
+  ref(): void
+  unref(): void
+}
+
+interface Subprocess extends NodeHandle {
+  readonly stdin: { destroy(): void }
+  readonly stdout: NodeHandle
+  readonly stderr: NodeHandle
 }
 
 interface HttpModule {

@@ -1,0 +1,22 @@
+"""Uses the pytest fixture, for test-node.slow.test.ts."""
+
+import json
+import os
+
+import pytest
+
+from anneal_client.testing import temporary_node
+
+COMMAND = json.loads(os.environ["COMMAND"])
+
+
+@pytest.mark.anneal(redis=True, command=COMMAND, settings={"hints.enabled": False})
+def test_the_node_serves(anneal_node):
+    anneal_node.client.put("carts", "ada", "milk")
+    assert anneal_node.client.get("carts", "ada").one().text() == "milk"
+    assert anneal_node.redis_url.startswith("redis://127.0.0.1:")
+
+
+def test_a_failed_start_says_why():
+    with pytest.raises(RuntimeError, match="colour"), temporary_node(command=COMMAND, settings={"colour": 1}):
+        pass
