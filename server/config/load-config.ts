@@ -83,6 +83,11 @@ function findContradictions(config: Config): readonly Contradiction[] {
       'set ANNEAL_HTTP__AUTH__ROOT_TOKEN_FILE, or accept the risk with http.auth.open: true'
     report('http.auth.rootTokenFile', problem, advice)
   }
+  if (http.auth.rootTokenFile === null && http.cors.origins.length > 0) {
+    const problem =
+      'is set on a node without tokens, so any script on those sites could read, write and administrate'
+    report('http.cors.origins', problem, 'set http.auth.rootTokenFile, and give the pages a token')
+  }
   if (cluster.previousSecret !== null && cluster.secret === null) {
     report('cluster.previousSecret', 'is set without cluster.secret', 'set the new secret too')
   } else if (cluster.previousSecret !== null && cluster.acceptNoSecret) {

@@ -27,6 +27,7 @@ import {
   nameOrEmpty,
   oneOf,
   optional,
+  originList,
   plainText,
   quorum,
   replicas,
@@ -301,6 +302,13 @@ export const configSchema = {
       [],
       'Further names under which clients reach this node, such as that of a proxy. A node without a root token refuses other public names.'
     ),
+    cors: {
+      origins: setting(
+        originList,
+        [],
+        'The sites whose pages may call this node from a browser, with a token. It needs `http.auth.rootTokenFile`.'
+      )
+    },
     auth: {
       rootTokenFile: optional(
         plainText,

@@ -93,6 +93,21 @@ export const hostList: ValueType<readonly string[]> = {
   }
 }
 
+/** A browser sends an origin in lower case and without the default port, so no other form would ever match. */
+export const originList: ValueType<readonly string[]> = {
+  kind: 'list',
+  allowed:
+    'a list of origins such as https://app.example.com or http://localhost:5173, in lower case, without a path, a wildcard or the default port (comma-separated in variables and flags)',
+  jsonSchema: {
+    type: 'array',
+    items: {
+      type: 'string',
+      pattern: `^(?!http:.*:80$|https:.*:443$|.*[A-Z])https?://${host}(:${port})?$`
+    },
+    maxItems: 1024
+  }
+}
+
 export const backupTarget = string('an absolute path or s3://bucket/prefix', {
   pattern: '^(/|s3://\\w[\\w.-]*(/[^?#@]*)?$)'
 })

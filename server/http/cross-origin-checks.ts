@@ -28,14 +28,14 @@ export function checkOrigin(
   // A browser sends `Sec-Fetch-Site` only to HTTPS and to loopback addresses.
   if (site === 'same-origin' || (site === 'none' && origin === undefined)) return
   const from = /^https?:\/\/(.+)$/.exec(origin ?? '')?.[1]?.toLowerCase()
-  // A page cannot set `X-Forwarded-Host` without a preflight, which this node never grants.
+  // A page cannot set `X-Forwarded-Host` without a preflight, which this node grants only to `http.cors.origins`.
   const own = [headers.host, headers['x-forwarded-host'], ...allowedHosts]
   const isOwn = own.some((host) => typeof host === 'string' && host.toLowerCase() === from)
   if (site === 'none' && isOwn) return
   const page = origin === undefined ? 'another site' : shown(origin)
   throw new AnnealError(
     'forbidden',
-    `a web page of ${page} may not change anything on this node; if the page is this node's dashboard behind a proxy, pass the Host header on, or add the proxy's host and port to http.allowedHosts`
+    `a web page of ${page} may not change anything on this node; to admit an application, add its origin to http.cors.origins; if the page is this node's dashboard behind a proxy, pass the Host header on, or add the proxy's host and port to http.allowedHosts`
   )
 }
 

@@ -54,6 +54,8 @@ export function guardRoutes(app: App, http: HttpContext): void {
     const { role, buckets, operation } = config.access ?? unknownRoute
     const call = new HttpCall(http, request.id, reply.raw, operation)
     request.call = call
+    // A browser sends no access token with a preflight.
+    if (reply.hasHeader('access-control-allow-methods')) return reply.code(204).send()
     const isAction = role === 'admin' && request.method !== 'GET' && request.method !== 'HEAD'
     const scope = scopeOf(request, buckets)
     if (isAction && call.ticket.refusal(role, scope) === null) auditWhenClosed(request)
@@ -67,6 +69,7 @@ export function guardRoutes(app: App, http: HttpContext): void {
     if (typeof scope === 'string') http.gateway.countBucket(scope)
     const showsRecords = request.method === 'GET' && recordRoutes.test(url)
     if (showsRecords && node.requests.isCutOff()) reply.header('X-Cut-Off', 'true')
+    return undefined
   })
   // `onResponse` would not run if the client has disconnected.
   app.addHook('onSend', ({ call }, reply, payload, done) => {
@@ -83,7 +86,6 @@ export function guardRoutes(app: App, http: HttpContext): void {
     call.finish(reply.statusCode)
     done(null, payload)
   })
-  app.setErrorHandler((thrown, _request, reply) => sendError(reply, thrown))
 }
 
 /** Answers a request that the router rejects before any hook runs. Only an authenticated client learns the reason. */

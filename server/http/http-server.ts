@@ -13,10 +13,12 @@ import { onClientError } from './connections/malformed-request.ts'
 import { afterEarlierRequests } from './connections/pipelining.ts'
 import { stalledSocketMs } from './connections/socket-timeout.ts'
 import { answerExpectation } from './connections/unread-body.ts'
+import { allowOrigins } from './cors.ts'
 import { hostCheck } from './cross-origin-checks.ts'
 import { guardRoutes, refuseUnrouted } from './guard-routes.ts'
 import { HostProcesses } from './host-processes.ts'
 import type { App, HttpContext } from './http-context.ts'
+import { sendError } from './problem.ts'
 import { validateRequests } from './request-validator.ts'
 import { registerAdminRoutes } from './routes/admin.ts'
 import { registerBackupRoutes } from './routes/backups.ts'
@@ -121,6 +123,9 @@ function createNodeServer({ node, gateway }: HttpContext, route: RequestListener
 /** Registers the steps that every routed request passes, in order, and then the routes. */
 async function registerRoutes(app: App, http: HttpContext): Promise<void> {
   const { node, gateway } = http
+  // A route keeps the error handler that was set when it was registered, and CORS registers one.
+  app.setErrorHandler((thrown, _request, reply) => sendError(reply, thrown))
+  await allowOrigins(app, node.config.http.cors.origins)
   guardRoutes(app, http)
   app.addHook('preClose', async () => gateway.audit.summarize())
   refuseUnknownRoutes(app)

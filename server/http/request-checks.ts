@@ -44,6 +44,7 @@ export function checkRequest({ http, request, ticket }: HttpCall): void {
     throw new AnnealError('bad_parameter', 'the query is not percent-encoded UTF-8')
   }
   http.checkHost(request)
-  checkOrigin(request, http.node.config.http.allowedHosts)
+  const { allowedHosts, cors } = http.node.config.http
+  if (!cors.origins.includes(headers.origin ?? '')) checkOrigin(request, allowedHosts)
   ticket.checkReady()
 }

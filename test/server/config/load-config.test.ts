@@ -68,6 +68,7 @@ test('every setting can be given by every one of its variables', () => {
     ['backup.target', '/backups'],
     ['backup.at', '03:30'],
     ['http.allowedHosts', 'db.example.com,*.example.org'],
+    ['http.cors.origins', 'https://app.example.com,http://localhost:5173'],
     ['backup.keep', '7d'],
     ['backup.key', 'k'.repeat(44)],
     ['durability', 'os'],
@@ -89,7 +90,13 @@ test('every setting can be given by every one of its variables', () => {
       : (texts.get(setting.path) ?? { ...byKind, ...numbers }[setting.kind])
     // Raise the related limits, so that no combination is contradictory.
     const others = ['http.requestTimeoutMs=9999', 'limits.maxInFlightBytes=1 GiB']
-    others.push('cluster.secret=s', 'tls.cert=c', 'tls.key=k', 'tls.ca=a')
+    others.push(
+      'cluster.secret=s',
+      'tls.cert=c',
+      'tls.key=k',
+      'tls.ca=a',
+      'http.auth.rootTokenFile=t'
+    )
     const set = others.filter((other) => !other.startsWith(`${setting.path}=`))
     const text = setting.path === 'limits.maxKeyBytes' ? '99' : written
     for (const variable of setting.variables) {
