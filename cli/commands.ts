@@ -25,6 +25,7 @@ import { registerQuarantine } from './quarantine.ts'
 import { registerRecover } from './recover.ts'
 import { registerRepair } from './repair/repair.ts'
 import { registerRing } from './ring.ts'
+import { registerSlow } from './slow.ts'
 import { registerStart } from './start.ts'
 import { registerStatus } from './status/status.ts'
 import { registerToken } from './token.ts'
@@ -55,6 +56,7 @@ export const commandGroups = {
   'Inspect the cluster:': [
     registerStatus,
     registerDoctor,
+    registerSlow,
     registerRing,
     registerKey,
     registerHints

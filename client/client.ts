@@ -25,6 +25,7 @@ import type {
   RepairStatus,
   Revocation,
   RingStatus,
+  SlowRequestList,
   TokenInfo,
   TokenOptions,
   TreeStatus
@@ -286,6 +287,11 @@ export class AnnealClient extends DataClient {
   /** Returns the node's hint backlog for each target. */
   async hints(): Promise<readonly HintBacklog[]> {
     return this.caller.json(call('GET', '/admin/hints'), 'length')
+  }
+
+  /** Returns the recent slow requests of all members, as far as the token may see them. */
+  async slowRequests(): Promise<SlowRequestList> {
+    return this.caller.json(call('GET', '/admin/slow'), 'requests', 'missing')
   }
 
   /** Returns what `recover` would give up. */

@@ -28,6 +28,7 @@ const $defs = {
   KeyStatus: admin.inspectionSchema,
   ReplicaVersion: admin.inspectionSchema.properties.replicas.items.properties.versions.items,
   StorageFigures: status.storageSchema,
+  SlowRequestList: status.slowRequestsSchema,
   Compaction: status.compactionSchema,
   RepairOptions: repair.repairOptionsSchema(Number.MAX_SAFE_INTEGER),
   RepairCounts: Type.Object(repair.repairCountFields),

@@ -580,6 +580,51 @@ export interface ReplicaVersion {
   readonly expires: string | null
   readonly bytes: number
 }
+export interface SlowRequestList {
+  /**
+   * Up to 100, the one that ended last first
+   */
+  readonly requests: readonly {
+    readonly at: string
+    /**
+     * The node that has received the request
+     */
+    readonly node: string
+    /**
+     * The id of an HTTP request, or the number of a Redis connection
+     */
+    readonly requestId: string
+    /**
+     * Such as get, put, list, batch, redisRead or redisWrite
+     */
+    readonly operation: string
+    /**
+     * Up to eight buckets of the request that the access token may read
+     */
+    readonly buckets: readonly string[]
+    /**
+     * The name of the request's token; null if it has none or is hidden
+     */
+    readonly token: string | null
+    /**
+     * The HTTP status, or the one that corresponds to the outcome in Redis
+     */
+    readonly status: number
+    /**
+     * The time after the upload
+     */
+    readonly durationMs: number
+    /**
+     * The nodes that it waited for last; the node's own id means its disk
+     */
+    readonly waitedFor: string | null
+    readonly traceId: string | null
+  }[]
+  /**
+   * The members that have not answered
+   */
+  readonly missing: readonly string[]
+}
 export interface Compaction {
   readonly state: 'none' | 'running' | 'done' | 'failed'
   /**

@@ -76,7 +76,9 @@ function Views({
   const intervalMs = 1000 * Math.max(pollSecondsMin, snapshot?.state.refreshSeconds ?? 0)
   const polling = (view: ViewName) => ({ isEnabled: route.view === view, intervalMs })
   const views = {
-    overview: snapshot && <OverviewView snapshot={snapshot} view={route.view} />,
+    overview: snapshot && (
+      <OverviewView snapshot={snapshot} view={route.view} polling={polling('overview')} />
+    ),
     members: snapshot && <MembersView snapshot={snapshot} />,
     node: snapshot && route.view === 'node' && (
       <NodeView snapshot={snapshot} name={route.parameters.get('name') ?? ''} />

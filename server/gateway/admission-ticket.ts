@@ -1,6 +1,8 @@
 import { setImmediate, setTimeout } from 'node:timers/promises'
 import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { isoTime } from '../../core/iso-time.ts'
+import { redact } from '../../core/redaction.ts'
 import { parseTraceparent, type Span, type Trace } from '../../core/trace.ts'
 import {
   checkAllBuckets,
@@ -36,6 +38,10 @@ export type Scope = string | typeof noBucket | typeof everyBucket
 
 /** How long the node needs to read everything that arrived during a process pause. */
 const catchUpMs = 100
+/** How many buckets the record of a slow request names. */
+const notedBucketsMax = 8
+/** The record leaves out a longer name, so that a client cannot choose its size. */
+const bucketCharactersMax = 256
 
 /**
  * Takes one request through the gateway. A protocol calls `refusal` and `checkReady` when the request begins,
@@ -59,6 +65,7 @@ export class Ticket implements Trace {
   #parts = 0
   #recordedParts = 0
   #isFinished = false
+  readonly #buckets: string[] = []
 
   constructor(gateway: Gateway, caller: Caller, operation: GatewayOperation) {
     const identity = gateway.authenticator.identify(caller.credential)
@@ -90,10 +97,17 @@ export class Ticket implements Trace {
     try {
       checkGrant(identity, role, typeof scope === 'string' ? scope : undefined)
       if (scope === everyBucket) checkAllBuckets(identity)
+      if (typeof scope === 'string') this.noteBucket(scope)
       return null
     } catch (thrown) {
       return AnnealError.from(thrown)
     }
+  }
+
+  /** Remembers a bucket of the request, in case it turns out slow. `refusal` does this for the buckets that it allows. */
+  noteBucket(bucket: string): void {
+    if (this.#buckets.length < notedBucketsMax && !this.#buckets.includes(bucket))
+      this.#buckets.push(bucket)
   }
 
   /** Looks the access token up again, because it may have been revoked or have expired. Returns why it is invalid. */
@@ -218,7 +232,7 @@ export class Ticket implements Trace {
     throw abandoned(id)
   }
 
-  /** Ends the request, records its outcome as an HTTP status, and logs it if it was slow. A second call does nothing. */
+  /** Ends the request, records its outcome as an HTTP status, and reports it if it was slow. A second call does nothing. */
   finish(status: number): void {
     if (this.#isFinished) return
     this.#isFinished = true
@@ -247,6 +261,16 @@ export class Ticket implements Trace {
       traceId: parseTraceparent(this.span?.traceparent ?? this.#caller.traceparent)?.traceId
     }
     node.log.info(fields, 'slow request')
+    node.overview.slowRequests.add({
+      at: isoTime(node.clock.now()),
+      node: node.id,
+      ...fields,
+      requestId: redact(String(fields.requestId)),
+      buckets: this.#buckets.filter(({ length }) => length <= bucketCharactersMax),
+      token: this.tokenName,
+      waitedFor: fields.waitedFor ?? null,
+      traceId: fields.traceId ?? null
+    })
   }
 }
 

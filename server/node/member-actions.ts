@@ -36,6 +36,7 @@ const actions = {
     ),
   restoreQuarantined: (node, { id }) => node.quarantine.restore(id),
   dropQuarantined: (node, { id }) => node.quarantine.drop(id),
+  listSlowRequests: (node) => node.overview.slowRequests.recent,
   showBackups({ config, backup }) {
     const { target, intervalMs, at } = config.backup
     const jobs = backup.jobs.all.map((job) => job.status())

@@ -69,11 +69,12 @@ export class OwnStatus {
   }
 
   readonly meters = (): Meters => {
-    const { clock, usage, repair, handoff } = this.#node
+    const { clock, usage, repair, handoff, disk } = this.#node
     const totals = [...repair.service.totals.byPeer.values()]
     return {
       nowMs: clock.now(),
       cpuMs: usage?.cpuMs() ?? 0,
+      diskUsed: disk.space?.totalBytes ? 1 - disk.space.freeBytes / disk.space.totalBytes : 0,
       rowsRepaired: sumOf(totals, ({ counters }) => counters.rowsReceived),
       hints: sumOf(handoff.store.targets, (id) => handoff.store.countFor(id))
     }

@@ -2,6 +2,7 @@ import { latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { getOrCreate } from '../../core/get-or-create.ts'
 import { pause } from '../../core/pause.ts'
+import type { Trace } from '../../core/trace.ts'
 import type { Count } from '../../storage/counts/count-table.ts'
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
@@ -58,13 +59,19 @@ export class Databases {
   }
 
   /** Errors: `wrong_type`, and those of `changeBucket` and `CommandRouter.run`. */
-  run(client: Client, database: number, key: string, command: Command): Promise<CommandReply> {
+  run(
+    client: Client,
+    database: number,
+    key: string,
+    command: Command,
+    trace?: Trace
+  ): Promise<CommandReply> {
     const { requests, config } = this.#node
     const timeoutMs = config.http.defaultTimeoutMs + transferMs(command.argument.length)
     return this.#inBucket(client, database, 'write', (bucket) =>
       bucket === null
         ? this.#readMissing(storedKeyOf(key), command)
-        : requests.commands.run(keyOf(bucket, storedKeyOf(key)), command, timeoutMs)
+        : requests.commands.run(keyOf(bucket, storedKeyOf(key)), command, timeoutMs, trace)
     )
   }
 

@@ -167,6 +167,7 @@ export class Session implements Caller {
     work: (ticket: Ticket) => T | Promise<T>
   ): Promise<T> {
     const ticket = this.ticket(operation)
+    ticket.noteBucket(bucketOf(this.database))
     try {
       ticket.checkReady()
       await ticket.start(0)

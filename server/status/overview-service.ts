@@ -5,6 +5,7 @@ import { HotKeys } from './collect/hot-keys.ts'
 import { LoadRecorder, loadStepSeconds, type Meters, sumLoads } from './collect/load-recorder.ts'
 import { sanitizeMessage } from './collect/sanitize-message.ts'
 import { sharedResult } from './collect/shared-result.ts'
+import { SlowRequests } from './collect/slow-requests.ts'
 import {
   type Answers,
   type AskPeer,
@@ -46,6 +47,7 @@ const keepMsPerNode = 20
 export class OverviewService {
   readonly load = new LoadRecorder()
   readonly hotKeys: HotKeys
+  readonly slowRequests = new SlowRequests()
   /** Describes the cluster by asking all members. */
   readonly collect: () => Promise<ClusterDescription>
   readonly #sources: OverviewSources

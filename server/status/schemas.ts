@@ -258,12 +258,38 @@ export const loadSchema = Type.Object({
       errors: Type.Number(),
       rowsRepaired: Type.Number(),
       hints: Type.Number(),
+      cpuPercent: number('The processor time of the nodes; 100 is one core'),
+      diskPercent: figure(
+        'How full the fullest disk was; null without a reading, and for an access token that is limited to some buckets'
+      ),
       p50Ms: figure('null without requests'),
       p99Ms: figure('null without requests')
     })
   )
 })
 
+export const slowRequestsSchema = Type.Object({
+  requests: Type.Array(
+    Type.Object({
+      at: dateTime,
+      node: text('The node that has received the request'),
+      requestId: text('The id of an HTTP request, or the number of a Redis connection'),
+      operation: text('Such as get, put, list, batch, redisRead or redisWrite'),
+      buckets: ids('Up to eight buckets of the request that the access token may read'),
+      token: nullable(text("The name of the request's token; null if it has none or is hidden")),
+      status: count('The HTTP status, or the one that corresponds to the outcome in Redis'),
+      durationMs: count('The time after the upload'),
+      waitedFor: nullable(
+        text("The nodes that it waited for last; the node's own id means its disk")
+      ),
+      traceId: nullable(string)
+    }),
+    { description: 'Up to 100, the one that ended last first' }
+  ),
+  missing: ids('The members that have not answered')
+})
+
+export type SlowRequestList = Static<typeof slowRequestsSchema>
 export type Overview = Static<typeof overviewSchema>
 export type Finding = Static<typeof finding>
 export type PartitionMap = Static<typeof mapSchema>

@@ -111,6 +111,7 @@ test('every command prints with --json the fields that the reference names', asy
   await assertAsDocumented('touch', 'limits', 'ada', '--ttl', '1h')
   await assertAsDocumented('recover')
   await assertAsDocumented('hints')
+  await assertAsDocumented('slow')
   await assertAsDocumented('compact')
   await assertAsDocumented('config show')
   // This cluster is founded already, so init.slow.test.ts checks the output of `init`.

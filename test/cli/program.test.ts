@@ -17,7 +17,7 @@ const groups = {
   'Run nodes': 'demo start init',
   'Read and write keys': 'get put patch delete increment touch ls watch',
   'Manage buckets and data': 'buckets bucket export import backup',
-  'Inspect the cluster': 'status doctor ring key hints',
+  'Inspect the cluster': 'status doctor slow ring key hints',
   'Maintain the cluster': 'node repair recover compact quarantine',
   'Control access': 'token cert',
   Tools: 'bench completion help'

@@ -58,6 +58,24 @@ const plots: PlotKind[] = [
   }
 ]
 
+const percent = (value: number) => `${compactText(value)} %`
+
+/** The page of a node has these too. */
+const machinePlots: PlotKind[] = [
+  {
+    caption: 'CPU',
+    lines: [{ field: 'cpuPercent', label: 'share of one core' }],
+    headline: ({ cpuPercent }) => cpuPercent,
+    format: percent
+  },
+  {
+    caption: 'Disk',
+    lines: [{ field: 'diskPercent', label: 'space in use' }],
+    headline: ({ diskPercent }) => diskPercent,
+    format: percent
+  }
+]
+
 export function LoadCard({ name, nodes, nowMs, isShown }: LoadCardProps) {
   const [rangeSeconds, setRangeSeconds] = useState(chosenSeconds)
   const { data: history } = usePolled<LoadHistory>(
@@ -89,7 +107,7 @@ export function LoadCard({ name, nodes, nowMs, isShown }: LoadCardProps) {
   return (
     <Card heading="Load" aside={aside}>
       <div class="plots">
-        {plots.map((kind) => (
+        {plots.concat(name === '' ? [] : machinePlots).map((kind) => (
           <LoadPlot kind={kind} history={history} />
         ))}
       </div>

@@ -55,10 +55,21 @@ function NodeDetails({ snapshot, group }: { snapshot: ClusterSnapshot; group: No
         </ScrollCard>
       )}
       <HistoryCard
-        heading="History"
-        events={snapshot.history.filter(({ node }) => nodes.some(({ id }) => id === node))}
-        emptyText={`${name} has not reported a repair, backup or alarm.`}
+        id="node-history"
+        heading="Outages and history"
+        events={snapshot.history.filter((event) => concerns(event, group))}
+        emptyText={`No outage, repair, backup or alarm of ${name} is recorded.`}
       />
     </div>
   )
+}
+
+/** The subject of an outage, as `Liveness.sayDown` words it. */
+const outageSubject = /^(?:host |process )?(\S+)(?: of host (\S+))? is down$/
+
+/** Another node records an outage, so its subject says which node it concerns. */
+function concerns(event: ClusterSnapshot['history'][number], { name, nodes }: NodeGroup): boolean {
+  const [, down, itsHost] = outageSubject.exec(event.subject) ?? []
+  if (down === undefined) return nodes.some(({ id }) => id === event.node)
+  return name === down || name === itsHost || nodes[0]?.host === down
 }

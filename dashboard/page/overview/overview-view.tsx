@@ -7,11 +7,13 @@ import { Mark } from '../components/mark.tsx'
 import { DataTable, TableRow } from '../components/table.tsx'
 import { Note, WithCode } from '../components/text.tsx'
 import { ageText, countText } from '../format.ts'
+import type { Polling } from '../hooks/use-polled.ts'
 import type { ViewName } from '../hooks/use-route.ts'
 import { LoadCard } from '../load/load-card.tsx'
 import { ActivityCard } from './activity-card.tsx'
 import { RepairButtons } from './repair-buttons.tsx'
 import { ReplicaMap } from './replica-map.tsx'
+import { SlowRequestsCard } from './slow-requests-card.tsx'
 
 const severityMarks = {
   problem: { tone: 'bad', text: 'Problem' },
@@ -19,7 +21,15 @@ const severityMarks = {
   info: { tone: 'idle', text: 'Note' }
 } as const
 
-export function OverviewView({ snapshot, view }: { snapshot: ClusterSnapshot; view: ViewName }) {
+export function OverviewView({
+  snapshot,
+  view,
+  polling
+}: {
+  snapshot: ClusterSnapshot
+  view: ViewName
+  polling: Polling
+}) {
   const { summary, nodes, state } = snapshot
   return (
     <>
@@ -56,6 +66,7 @@ export function OverviewView({ snapshot, view }: { snapshot: ClusterSnapshot; vi
           emptyText="There has been no repair, membership change, backup or alarm yet."
         />
       </div>
+      <SlowRequestsCard polling={polling} />
     </>
   )
 }

@@ -70,10 +70,12 @@ export function registerAdminRoutes(app: App, node: Node): void {
     return { ...describeStatus(node), overview: { ...overview, hotKeys, ...limited } }
   })
 
-  app.get('/admin/load', load, ({ query }) => {
+  app.get('/admin/load', load, async ({ query, grant }) => {
     const { seconds = 3600, step = 60 } = query
     const chosen = query.node ? new HostNames(node.cluster.members).idsOf(query.node) : null
-    return node.overview.collectLoad(seconds, step, chosen)
+    const collected = await node.overview.collectLoad(seconds, step, chosen)
+    if (!hasAllBuckets(grant)) for (const sample of collected.samples) sample.diskPercent = null
+    return collected
   })
 
   app.get('/admin/ring', showRing, () => {

@@ -11,8 +11,13 @@ import {
 } from '../../../core/schema-parts.ts'
 import { actOn, type MemberAction } from '../../node/member-actions.ts'
 import type { Node } from '../../node/node.ts'
+import { sharedResult } from '../../status/collect/shared-result.ts'
+import { type SlowRecord, visibleSlowRequests } from '../../status/collect/slow-requests.ts'
+import { slowRequestsSchema } from '../../status/schemas.ts'
 import type { App } from '../http-context.ts'
 import { adminRoute } from './admin-route.ts'
+
+const slowKeepMsPerPeer = 20
 
 const outcome = Type.Object({
   node: anyText,
@@ -61,7 +66,10 @@ function actorOf(node: Node) {
   }
 }
 
-/** `/admin/cluster`: this node passes a call on to the members over its peer links, so a client needs only one address. */
+/**
+ * `/admin/cluster` and `/admin/slow`: this node passes a call on to the members over its peer links, so a client needs
+ * only one address.
+ */
 export function registerClusterRoutes(app: App, node: Node): void {
   const act = actorOf(node)
 
@@ -91,6 +99,23 @@ export function registerClusterRoutes(app: App, node: Node): void {
   app.get('/admin/cluster/quarantine', list, ({ query, grant }) =>
     act('listQuarantine', query, { buckets: grant.buckets })
   )
+
+  const slow = adminRoute(
+    'List the recent slow requests of all members',
+    jsonResponse('The slow requests that the access token may see', slowRequestsSchema)
+  )
+  // Callers share a result, so that many dashboards do not cost more than one.
+  const askForSlow = sharedResult(
+    node.clock,
+    () => slowKeepMsPerPeer * node.cluster.others.length,
+    () => act('listSlowRequests', {})
+  )
+  app.get('/admin/slow', slow, async ({ grant }) => {
+    const { nodes } = await askForSlow()
+    const all = nodes.flatMap(({ result }) => (result ?? []) as SlowRecord[])
+    const missing = nodes.flatMap(({ node, error }) => (error === null ? [] : node))
+    return { requests: visibleSlowRequests(all, grant), missing }
+  })
 
   const restore = routeOf('Restore a quarantined version through one member', {
     querystring: onOne,

@@ -50,6 +50,7 @@ const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
   'GET /admin/repair': 'read',
   'GET /admin/repair/{id}': 'read',
   'GET /admin/ring': 'read',
+  'GET /admin/slow': 'read',
   'GET /admin/status': 'read',
   'GET /admin/topology': 'read',
   'GET /admin/topology/plan': 'read',

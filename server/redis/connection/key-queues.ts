@@ -2,7 +2,7 @@ import { assert } from '../../../core/assert.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { getOrCreate } from '../../../core/get-or-create.ts'
 import { sumOf } from '../../../core/sum.ts'
-import { overloaded } from '../../gateway/admission-ticket.ts'
+import { overloaded, type Ticket } from '../../gateway/admission-ticket.ts'
 import { notApplied } from '../../paxos/command.ts'
 import {
   hadSlowScripts,
@@ -176,7 +176,9 @@ export class KeyQueues {
       if (!(await memory.reserve(bytes, node.config.http.requestTimeoutMs / 2)))
         throw overloaded(`requests hold ${gateway.memory.used} bytes`)
       if (!isReadOnly) await ticket.checkStillWanted()
-      ticket.finish(Math.max(...(await Promise.all(lists.map((list) => this.#runList(list))))))
+      ticket.finish(
+        Math.max(...(await Promise.all(lists.map((list) => this.#runList(list, ticket)))))
+      )
     } catch (thrown) {
       const error = notApplied(thrown)
       for (const list of lists) this.#fail(list, error)
@@ -192,9 +194,10 @@ export class KeyQueues {
   }
 
   /** Resolves with the outcome as an HTTP status, for the metrics. */
-  async #runList(list: List): Promise<number> {
+  async #runList(list: List, ticket: Ticket): Promise<number> {
     const { node, gateway, limits, databases } = this.#session.server
     const { work, protocol, slot } = list.first
+    ticket.noteBucket(bucketOf(work.database))
     try {
       if (Math.max(list.bytes, slot.replyBytes + list.replyBytesMax) > limits.replyBytesMax)
         throw replyTooLarge(limits.replyBytesMax)
@@ -212,7 +215,13 @@ export class KeyQueues {
           reachedQuota: reached ? await reached : undefined
         }
       )
-      const { result } = await databases.run(this.#session, work.database, work.key, command)
+      const { result } = await databases.run(
+        this.#session,
+        work.database,
+        work.key,
+        command,
+        ticket
+      )
       if (list.sender !== null)
         this.#scriptWindow = hadSlowScripts(result)
           ? 1

@@ -108,7 +108,9 @@ async function watch(
   const read = listCommand([], { protocol: 2, valueBytesMax: 0, isTransaction: false })
   const { revision } =
     earlier ??
-    (await session.admit('redisRead', () => server.databases.run(session, database, key, read)))
+    (await session.admit('redisRead', (ticket) =>
+      server.databases.run(session, database, key, read, ticket)
+    ))
   session.watched = { database, key, revision }
   return ok
 }

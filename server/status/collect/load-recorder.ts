@@ -3,23 +3,29 @@ import { sum } from '../../../core/sum.ts'
 import type { LoadStep } from '../cluster-view.ts'
 import type { ClusterLoad } from '../schemas.ts'
 
-/** The current readings of a node's meters. All except `hints` only increase. */
+/** The current readings of a node's meters. All except `hints` and `diskUsed` only increase. */
 export interface Meters {
   readonly nowMs: number
   readonly cpuMs: number
   readonly rowsRepaired: number
   readonly hints: number
+  /** The share of the disk that is in use, or 0 if it is unknown. */
+  readonly diskUsed: number
 }
 
-type LoadSums = Record<(typeof sumNames)[number], number> & { startMs: number; latencies: number[] }
+type LoadSums = Record<(typeof sumNames)[number], number> & {
+  startMs: number
+  diskUsed: number
+  latencies: number[]
+}
 
-const sumNames = ['reads', 'writes', 'errors', 'rowsRepaired', 'hintSeconds'] as const
+const sumNames = ['reads', 'writes', 'errors', 'rowsRepaired', 'hintSeconds', 'cpuSeconds'] as const
 export const loadStepSeconds = 10
 export const loadKeptSeconds = 6 * 3600
 /** The number of latency classes. There are two for each doubling, from 0.125 ms to 23 s. */
 const latencyClasses = 36
 
-/** Keeps the load of this node over the last hours, in memory. Steps in which nothing happened are not stored. */
+/** Keeps the load of this node over the last hours, in memory. */
 export class LoadRecorder {
   /** The load between the last two ticks. */
   current = { cpu: 0, requestsPerSecond: 0 }
@@ -47,11 +53,12 @@ export class LoadRecorder {
     this.#open = noSums(0)
     open.rowsRepaired = Math.max(0, meters.rowsRepaired - last.rowsRepaired)
     open.hintSeconds = (meters.hints * elapsedMs) / 1000
+    open.cpuSeconds = (meters.cpuMs - last.cpuMs) / 1000
+    open.diskUsed = meters.diskUsed
     this.current = {
       cpu: (meters.cpuMs - last.cpuMs) / elapsedMs,
       requestsPerSecond: ((open.reads + open.writes) * 1000) / elapsedMs
     }
-    if (sumNames.every((name) => open[name] === 0)) return
     addTo(this.#samples, { ...open, startMs: meters.nowMs - elapsedMs / 2 }, loadStepSeconds)
     for (const startMs of this.#samples.keys()) {
       if (this.#samples.size <= loadKeptSeconds / loadStepSeconds) break
@@ -91,6 +98,8 @@ export function sumLoads(
       errors: rate(sums.errors),
       rowsRepaired: rate(sums.rowsRepaired),
       hints: rate(sums.hintSeconds),
+      cpuPercent: rate(100 * sums.cpuSeconds),
+      diskPercent: Math.ceil(1000 * sums.diskUsed) / 10 || null,
       p50Ms: percentileMs(sums.latencies, 0.5),
       p99Ms: percentileMs(sums.latencies, 0.99)
     }
@@ -99,13 +108,25 @@ export function sumLoads(
 
 function noSums(startMs: number): LoadSums {
   const latencies = new Array<number>(latencyClasses).fill(0)
-  return { startMs, reads: 0, writes: 0, errors: 0, rowsRepaired: 0, hintSeconds: 0, latencies }
+  return {
+    startMs,
+    reads: 0,
+    writes: 0,
+    errors: 0,
+    rowsRepaired: 0,
+    hintSeconds: 0,
+    cpuSeconds: 0,
+    diskUsed: 0,
+    latencies
+  }
 }
 
 function addTo(steps: Map<number, LoadSums>, sample: LoadStep, stepSeconds: number): void {
   const startMs = sample.startMs - (sample.startMs % (stepSeconds * 1000))
   const sums = getOrCreate(steps, startMs, () => noSums(startMs))
   for (const name of sumNames) sums[name] += sample[name]
+  // The processes of a host share its disk, so their readings must not be added.
+  sums.diskUsed = Math.max(sums.diskUsed, sample.diskUsed)
   sums.latencies = sums.latencies.map((count, i) => count + (sample.latencies[i] ?? 0))
 }
 

@@ -7,7 +7,7 @@ import {
   recoverySchema,
   stageSchema
 } from '../../../server/membership/schemas.ts'
-import { loadSchema, overviewSchema } from '../../../server/status/schemas.ts'
+import { loadSchema, overviewSchema, slowRequestsSchema } from '../../../server/status/schemas.ts'
 import { markdownTable } from '../../support/markdown-table.ts'
 
 /** The keywords of JSON Schema that the tables show. */
@@ -27,6 +27,7 @@ const bodies: Readonly<Record<string, JsonSchema>> = {
   status: statusSchema,
   overview: overviewSchema,
   load: loadSchema,
+  slow: slowRequestsSchema,
   ring: ringSchema,
   key: inspectionSchema,
   stage: stageSchema,

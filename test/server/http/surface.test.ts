@@ -134,6 +134,7 @@ const apiCalls = [
   'get /admin/repair',
   'get /admin/repair/{id}',
   'get /admin/ring',
+  'get /admin/slow',
   'get /admin/status',
   'get /admin/tokens',
   'get /admin/topology',

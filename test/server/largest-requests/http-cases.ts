@@ -253,6 +253,7 @@ const repairCases: Record<string, HttpCase> = {
 const statusCases: Record<string, HttpCase> = {
   'GET /admin/status': fixed(200),
   'GET /admin/load': fixed(200),
+  'GET /admin/slow': fixed(200),
   'GET /admin/ring': fixed(200),
   'GET /admin/events': (http) => http.stream('/admin/events', 'data: '),
   'GET /ring': fixed(200),

@@ -56,7 +56,7 @@ export function largeCluster(size: number, down: readonly string[] = []) {
           ...status,
           figures: status.figures && { ...status.figures, nowMs: clock.now() }
         }),
-        meters: () => ({ nowMs: clock.now(), cpuMs: 0, rowsRepaired: 0, hints: 0 }),
+        meters: () => ({ nowMs: clock.now(), diskUsed: 0, cpuMs: 0, rowsRepaired: 0, hints: 0 }),
         vitals: () => null,
         change: async () => null,
         view

@@ -1,0 +1,41 @@
+import type { SlowRequestList } from '../../../server/status/schemas.ts'
+import { callNode } from '../api/call-node.ts'
+import { ScrollCard } from '../components/card.tsx'
+import { DataTable, TableRow } from '../components/table.tsx'
+import { Note } from '../components/text.tsx'
+import { commaList, countText, nodesText, printableName, timeText } from '../format.ts'
+import { type Polling, usePolled } from '../hooks/use-polled.ts'
+
+export function SlowRequestsCard({ polling }: { polling: Polling }) {
+  const { data, error } = usePolled(() => callNode<SlowRequestList>('GET', '/admin/slow'), polling)
+  const { requests = [], missing = [] } = data ?? {}
+  const note = error || (missing.length > 0 && `Without ${nodesText(missing)}.`)
+  return (
+    <ScrollCard
+      id="slow-requests"
+      kind="events"
+      heading="Slow requests"
+      aside={<Note>{note}</Note>}
+    >
+      <DataTable
+        head={['Ended', 'Node', 'Operation', 'Bucket', 'Token', 'Status', 'Took', 'Waited for']}
+        emptyText="No recent request was slow."
+      >
+        {requests.map(({ at, node, operation, buckets, token, status, durationMs, waitedFor }) => (
+          <TableRow
+            cells={[
+              timeText(at),
+              node,
+              operation,
+              printableName(commaList(...buckets)),
+              token ?? '–',
+              status,
+              `${countText(durationMs)} ms`,
+              waitedFor ?? '–'
+            ]}
+          />
+        ))}
+      </DataTable>
+    </ScrollCard>
+  )
+}
