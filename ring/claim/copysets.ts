@@ -8,7 +8,7 @@ import { distinct } from '../../core/lists.ts'
 import { maxBy } from '../../core/order.ts'
 import { sumOf } from '../../core/sum.ts'
 import { type Claimant, tieBreaker } from './claimant.ts'
-import type { SpreadRule } from './shares.ts'
+import { type SpreadRule, weightOf } from './shares.ts'
 
 /** The replicas of each partition. */
 export type ReplicaTable = readonly (readonly string[])[]
@@ -95,7 +95,7 @@ export class Grouping {
   /** Moves a spare member out of the group that wastes the most weight. If that gains nothing, it merges the group. */
   #improve(groups: readonly Group[]): Group[] {
     const wasteOf = (group: Group) =>
-      sumOf(group, ({ weight }) => weight) - this.#rule.copies * this.#capacityOf(group)
+      sumOf(group, weightOf) - this.#rule.copies * this.#capacityOf(group)
     const [worst = [], ...others] = groups.toSorted((a, b) => wasteOf(b) - wasteOf(a))
     const moves = worst.flatMap((member) => {
       const rest = without([worst], [member])
@@ -152,11 +152,13 @@ function inPickingOrder(groups: readonly Group[]): Group {
   const all = groups.flat()
   const zones = Map.groupBy(all, ({ zone }) => zone)
   const hosts = Map.groupBy(all, ({ host }) => host)
-  const weightOf = ([first]: Group) => first?.weight ?? 0
+  const firstWeight = ([first]: Group) => first?.weight ?? 0
   const crowdOf = ([first]: Group) =>
     (zones.get(first?.zone ?? '')?.length ?? 0) + (hosts.get(first?.host ?? '')?.length ?? 0)
   return groups
-    .toSorted((a, b) => b.length - a.length || weightOf(b) - weightOf(a) || crowdOf(b) - crowdOf(a))
+    .toSorted(
+      (a, b) => b.length - a.length || firstWeight(b) - firstWeight(a) || crowdOf(b) - crowdOf(a)
+    )
     .flat()
 }
 

@@ -1,8 +1,9 @@
 import { assert } from '../../core/assert.ts'
 import { hash64 } from '../../core/hash.ts'
-import { idsOf } from '../../core/lists.ts'
+import { idsOf, mapById } from '../../core/lists.ts'
 import { sumOf } from '../../core/sum.ts'
-import { tieBreaker } from './claimant.ts'
+import { type Claimant, tieBreaker } from './claimant.ts'
+import type { ReplicaTable } from './copysets.ts'
 import type { MemberShare, SpreadRule } from './shares.ts'
 
 interface Holder extends MemberShare {
@@ -37,7 +38,7 @@ interface Path {
  * Any other order can leave a cycle of negative cost, on which the search would not end.
  */
 export function place(
-  previous: readonly (readonly string[])[],
+  previous: ReplicaTable,
   rule: SpreadRule,
   shares: readonly MemberShare[]
 ): string[][] {
@@ -50,13 +51,11 @@ export function place(
       path: null
     })
   )
-  const byId = new Map(holders.map((holder) => [holder.id, holder]))
-  const partitions = previous.map((ids, index): Partition => {
-    const before = ids.flatMap((id) => byId.get(id) ?? [])
-    return { index, before, replicas: [] }
-  })
+  const partitions = partOf(previous, holders).map(
+    (before, index): Partition => ({ index, before, replicas: [] })
+  )
   // Each change has its own order. With a fixed one, all joiners would meet in the same partitions.
-  const seed = seedOf([...byId.keys()].join())
+  const seed = seedOf(idsOf(holders).join())
   const shuffled = partitions.toSorted(
     (a, b) => tieBreaker(a.index, seed) - tieBreaker(b.index, seed)
   )
@@ -76,8 +75,17 @@ export function place(
   return partitions.map(({ replicas }) => idsOf(replicas))
 }
 
+/** Looks up the ids of a table among some members, and leaves out the others. */
+export function partOf<Member extends Claimant>(
+  table: ReplicaTable,
+  members: readonly Member[]
+): Member[][] {
+  const byId = mapById(members)
+  return table.map((ids) => ids.flatMap((id) => byId.get(id) ?? []))
+}
+
 const surplusOf = ({ held, quota }: Holder) => held.size - quota
-const costTo = ({ path }: Holder) => path?.cost ?? Number.POSITIVE_INFINITY
+const costOfPath = (path?: Path | null) => path?.cost ?? Number.POSITIVE_INFINITY
 const hasSurplus = (holder: Holder) => surplusOf(holder) > 0
 const costOf = ({ before }: Partition, holder: Holder) => (before.includes(holder) ? 0 : 1)
 const movesOf = (partition: Partition) => sumOf(partition.replicas, (one) => costOf(partition, one))
@@ -170,15 +178,14 @@ function cheapestPath(holders: readonly Holder[], rule: SpreadRule, costMin: num
   const reach = (path: Path) => {
     path.end.path = path
     queue.add(path)
-    if (surplusOf(path.end) < 0 && path.cost < (found[0]?.cost ?? Number.POSITIVE_INFINITY))
-      found.unshift(path)
+    if (surplusOf(path.end) < 0 && path.cost < costOfPath(found[0])) found.unshift(path)
   }
   for (const end of holders.filter(hasSurplus)) reach({ end, cost: 0, rest: null, partition: null })
   for (const rest of queue) {
     const giver = rest.end
     if (giver.path !== rest) continue
     for (const end of giver.quota < giver.share ? holders : []) {
-      if (end.quota > end.share && rest.cost < costTo(end))
+      if (end.quota > end.share && rest.cost < costOfPath(end.path))
         reach({ end, cost: rest.cost, rest, partition: null })
     }
     for (const partition of giver.held) {
@@ -187,7 +194,8 @@ function cheapestPath(holders: readonly Holder[], rule: SpreadRule, costMin: num
       const released = rest.cost - costOf(partition, giver)
       for (const end of holders) {
         const cost = released + costOf(partition, end)
-        if (cost < costTo(end) && rule.admits(others, end)) reach({ end, cost, rest, partition })
+        if (cost < costOfPath(end.path) && rule.admits(others, end))
+          reach({ end, cost, rest, partition })
       }
     }
   }

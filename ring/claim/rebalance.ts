@@ -5,7 +5,7 @@ import { sum } from '../../core/sum.ts'
 import { countedRegion, type Replication } from '../replication.ts'
 import type { Claimant } from './claimant.ts'
 import { copysetsOf, Grouping, type ReplicaTable } from './copysets.ts'
-import { place } from './placement.ts'
+import { partOf, place } from './placement.ts'
 import { divideWeights, type MemberShare, SpreadRule } from './shares.ts'
 
 /** A region of up to this many members is one group. */
@@ -113,12 +113,6 @@ function inRuns(table: ReplicaTable, shares: readonly MemberShare[]): string[][]
     for (end += share; at < Math.round(end); at++) line[at % line.length]?.ids.push(id)
   }
   return rows.map(({ ids }) => ids)
-}
-
-/** Looks up the ids of a table among some members, and leaves out the others. */
-function partOf(table: ReplicaTable, members: readonly Claimant[]): Claimant[][] {
-  const byId = new Map(members.map((member) => [member.id, member]))
-  return table.map((ids) => ids.flatMap((id) => byId.get(id) ?? []))
 }
 
 /** Reorders replicas until each member owns about the same fraction of its copies, by Webster's method. */

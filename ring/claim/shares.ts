@@ -1,3 +1,4 @@
+import { splitBy } from '../../core/lists.ts'
 import { sumOf } from '../../core/sum.ts'
 import type { Claimant } from './claimant.ts'
 
@@ -100,17 +101,17 @@ export class SpreadRule {
  * holds. A host counts for the zone of its first member.
  */
 export function divideWeights(members: readonly Claimant[]): Claimant[] {
-  return [...Map.groupBy(members, ({ host }) => host).values()].flatMap((host) =>
+  return hostsOf(members).flatMap((host) =>
     host.map((one) => ({ ...one, zone: host[0]?.zone ?? '', weight: one.weight / host.length }))
   )
 }
 
 function zonesOf(members: readonly Claimant[]): Host[][] {
-  const zones = [...Map.groupBy(members, ({ zone }) => zone).values()]
-  return zones.map((zone) => [...Map.groupBy(zone, ({ host }) => host).values()])
+  return splitBy(members, ({ zone }) => zone).map(hostsOf)
 }
 
-const weightOf = ({ weight }: Claimant) => weight
+const hostsOf = (members: readonly Claimant[]) => splitBy(members, ({ host }) => host)
+export const weightOf = ({ weight }: Claimant) => weight
 
 /** A rate at which even the lightest member would hold a copy of a partition. */
 function rateMaxOf(members: readonly Claimant[]): number {
