@@ -2,10 +2,11 @@ import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.
 import { counterpart } from '../../ring/counterpart.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { NodeCondition, Pong } from './codec/frames.ts'
-import type { Outcome } from './link-requests.ts'
+import type { OnOutcome } from './link-requests.ts'
 import { gossipIfDifferent } from './metadata-gossip.ts'
 import { PauseDetector } from './pause-detector.ts'
 import type { RemoteNode } from './remote-node.ts'
+import type { Traffic } from './traffic.ts'
 
 interface HeartbeatsOptions {
   readonly cluster: ClusterState
@@ -17,7 +18,7 @@ interface HeartbeatsOptions {
   readonly random: RandomSource
   readonly condition: () => NodeCondition
   readonly onPong: (id: string, pong: Pong, askedMs: number) => void
-  readonly roundTripMsTo: (id: string) => number
+  readonly traffic: Traffic
 }
 
 /** A link counts as in use for this many heartbeat intervals after a request or an alert. */
@@ -102,7 +103,7 @@ export class Heartbeats {
     this.use(null)
   }
 
-  ping(remote: RemoteNode, done?: (outcome: Outcome) => void, alert = false): void {
+  ping(remote: RemoteNode, done?: OnOutcome, alert = false): void {
     const { cluster, condition, silenceMs, clock, onPong } = this.#options
     const askedMs = clock.monotonic()
     const { epoch } = cluster.ring
@@ -139,11 +140,12 @@ export class Heartbeats {
   }
 
   #beat(nowMs: number): void {
-    const { cluster, linked, heartbeatMs, condition, roundTripMsTo } = this.#options
+    const { cluster, linked, heartbeatMs, condition, traffic } = this.#options
     const previousBeatMs = this.#beatMs
     this.#beatMs = nowMs
     // If the round trip exceeds a beat, every ping would otherwise cause an alert.
-    const lateMs = (id: string) => Math.max(0.9 * heartbeatMs, 2 * roundTripMsTo(id))
+    const lateMs = (id: string) =>
+      Math.max(0.9 * heartbeatMs, 2 * traffic.with(id).roundTrip.smoothedMs)
     const responsive = [...linked].flatMap(([id, { awaitsPongSinceMs }]) =>
       nowMs - (awaitsPongSinceMs ?? nowMs) < lateMs(id) ? [id] : []
     )

@@ -1,17 +1,20 @@
 import { linkRequestsInFlightMax } from '../../core/limits.ts'
-import type { Clock, Connection, TimerHandle, Timers } from '../../core/ports.ts'
+import type { Connection, TimerHandle } from '../../core/ports.ts'
 import type { Trace } from '../../core/trace.ts'
 import { type DecodedFrame, type EncodedFrame, encodeFrame } from './codec/frame-codec.ts'
 import { isRequest, type Request, type ReserveRequest, type Response } from './codec/frames.ts'
 import { type Cause, requestTable } from './codec/request-table.ts'
 import { FrameSender, type PeerRoute } from './frame-sender.ts'
 import { reservationFor } from './link-memory.ts'
+import type { PeerLinkOptions } from './peer-link.ts'
 import type { RequestCounts } from './traffic.ts'
 
 /** A response, or why none came. After `lost` and `timeout` the request may have been executed. */
 export type Outcome =
   | Response
   | { kind: 'noResponse'; reason: 'unreachable' | 'lost' | 'timeout' | 'overloaded' }
+
+export type OnOutcome = (outcome: Outcome) => void
 
 export interface SendOptions {
   /** Default: the usual cause of this kind of request. */
@@ -37,17 +40,13 @@ export class Cancellation {
   }
 }
 
-interface LinkRequestsOptions {
-  readonly clock: Clock
-  readonly timers: Timers
-  readonly epoch: () => string
-}
+type LinkRequestsOptions = Pick<PeerLinkOptions, 'clock' | 'timers' | 'epoch'>
 
 interface PendingRequest {
   deadlineMs: number
   readonly sentMs: number
   readonly counts: RequestCounts | undefined
-  readonly callback: (outcome: Outcome) => void
+  readonly callback: OnOutcome
   /** The frame of a large request, until the peer has reserved memory for it. */
   unsent: EncodedFrame | null
 }
@@ -80,12 +79,7 @@ export class LinkRequests {
     return this.#pending.size
   }
 
-  request(
-    body: Request,
-    timeoutMs: number,
-    callback: (outcome: Outcome) => void,
-    options?: SendOptions
-  ): void {
+  request(body: Request, timeoutMs: number, callback: OnOutcome, options?: SendOptions): void {
     if (this.#pending.size >= linkRequestsInFlightMax || this.sender.isOverfull) {
       return callback(overloaded)
     }

@@ -1,4 +1,3 @@
-import { DecodeError } from '../../core/errors.ts'
 import { linkRequestsInFlightMax, smallMessageBytesMax } from '../../core/limits.ts'
 import type { Channel, Connection, ConnectionEvents, TimerHandle } from '../../core/ports.ts'
 import type { Trace } from '../../core/trace.ts'
@@ -50,11 +49,6 @@ export interface PeerAcceptorOptions extends Pick<PeerLinkOptions, 'timers' | 'e
   readonly onRefused: (remote: string, code: RefusalCode, detail: string) => void
 }
 
-interface AcceptedPeer {
-  readonly peer: Greeting
-  readonly linkMemory: LinkMemory
-}
-
 /** An incoming connection from a peer: authenticates it, then serves its requests. */
 export class PeerAcceptor implements ConnectionEvents {
   readonly #options: PeerAcceptorOptions
@@ -63,7 +57,9 @@ export class PeerAcceptor implements ConnectionEvents {
   readonly #sender: FrameSender
   readonly #decoder = new LinkDecoder()
   readonly #timer: TimerHandle
-  #peer: AcceptedPeer | null = null
+  /** Both are null until the peer is authenticated. */
+  peer: Greeting | null = null
+  #linkMemory: LinkMemory | null = null
   #inFlight = 0
   #isClosed = false
   #isRefused = false
@@ -77,16 +73,12 @@ export class PeerAcceptor implements ConnectionEvents {
     this.#timer = options.timers.set(timeOut, handshakeTimeoutMs)
   }
 
-  /** Null until the peer is authenticated. */
-  get peer(): Greeting | null {
-    return this.#peer?.peer ?? null
-  }
-
   onOpen(): void {}
 
   onMessage(message: Uint8Array): void {
-    if (this.#peer !== null) this.#receiveFrames(this.#peer, message)
-    else if (!this.#isRefused) this.#shakeHands(message)
+    if (this.peer === null || this.#linkMemory === null) return this.#shakeHands(message)
+    const frames = this.#decoder.decodeOrHangUp(message, (reason) => this.connection.close(reason))
+    for (const frame of frames) this.#handle(this.peer, this.#linkMemory, frame)
   }
 
   onDrain(): void {
@@ -97,23 +89,23 @@ export class PeerAcceptor implements ConnectionEvents {
     this.#isClosed = true
     this.#options.timers.clear(this.#timer)
     this.#sender.close()
-    this.#peer?.linkMemory.close()
-    if (this.#peer !== null) this.#options.onGone(this)
+    this.#linkMemory?.close()
+    if (this.peer !== null) this.#options.onGone(this)
   }
 
   #shakeHands(message: Uint8Array): void {
-    if (this.#isClosed) return
+    if (this.#isClosed || this.#isRefused) return
     const outcome = this.#handshake.receive(message)
     this.#isRefused = outcome.kind === 'refused'
     if (outcome.send !== null) this.connection.send(outcome.send)
     if (outcome.kind === 'ready') {
-      this.#options.timers.clear(this.#timer)
-      const { memory, timers } = this.#options
-      const linkMemory = new LinkMemory(memory, outcome.peer.nodeId, timers)
-      this.#peer = { peer: outcome.peer, linkMemory }
-      this.#sender.route = this.#options.routeTo(outcome.peer)
+      const { memory, timers, routeTo, onReady } = this.#options
+      timers.clear(this.#timer)
+      this.peer = outcome.peer
+      this.#linkMemory = new LinkMemory(memory, outcome.peer.nodeId, timers)
+      this.#sender.route = routeTo(outcome.peer)
       this.connection.trust?.()
-      this.#options.onReady(this, outcome.peer)
+      onReady(this, outcome.peer)
     } else if (outcome.kind === 'refused') {
       this.#options.onRefused(this.connection.remote, outcome.code, outcome.detail)
       // A close can overtake the refusal, so the side that receives the refusal closes.
@@ -121,18 +113,7 @@ export class PeerAcceptor implements ConnectionEvents {
     }
   }
 
-  #receiveFrames(peer: AcceptedPeer, message: Uint8Array): void {
-    let frames: DecodedFrame[]
-    try {
-      frames = this.#decoder.decode(message)
-    } catch (thrown) {
-      if (!(thrown instanceof DecodeError)) throw thrown
-      return this.connection.close(`malformed message: ${thrown.message}`)
-    }
-    for (const frame of frames) this.#handle(peer, frame)
-  }
-
-  #handle({ peer, linkMemory }: AcceptedPeer, frame: DecodedFrame): void {
+  #handle(peer: Greeting, linkMemory: LinkMemory, frame: DecodedFrame): void {
     const { id, epoch, body: request, traceparent } = frame
     // The limit is twice the sender's, because the sender stops counting requests that time out.
     if (this.#inFlight + this.#sender.waitingFrames >= 2 * linkRequestsInFlightMax) {

@@ -1,5 +1,4 @@
 import { backoffMs } from '../../core/backoff.ts'
-import { DecodeError } from '../../core/errors.ts'
 import type {
   Channel,
   Clock,
@@ -9,7 +8,6 @@ import type {
   Timers,
   Transport
 } from '../../core/ports.ts'
-import type { DecodedFrame } from './codec/frame-codec.ts'
 import type { Request } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
 import { LinkDecoder } from './codec/link-codec.ts'
@@ -20,7 +18,7 @@ import {
   handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
-import { LinkRequests, type Outcome, type SendOptions } from './link-requests.ts'
+import { LinkRequests, type OnOutcome, type SendOptions } from './link-requests.ts'
 
 export interface PeerLinkOptions {
   readonly address: string
@@ -109,12 +107,7 @@ export class PeerLink {
     this.#disconnect(reason, { kind: 'closed' })
   }
 
-  request(
-    body: Request,
-    timeoutMs: number,
-    callback: (outcome: Outcome) => void,
-    options?: SendOptions
-  ): void {
+  request(body: Request, timeoutMs: number, callback: OnOutcome, options?: SendOptions): void {
     if (this.#requests === null) callback({ kind: 'noResponse', reason: 'unreachable' })
     else this.#requests.request(body, timeoutMs, callback, options)
   }
@@ -140,15 +133,17 @@ export class PeerLink {
   }
 
   #dial(): void {
-    const { transport, address, channel, timers } = this.#options
+    const { transport, address, channel, timers, events } = this.#options
     const handshake = new DialerHandshake(this.#options.handshake)
     const decoder = new LinkDecoder()
     const connection: Connection = transport.dial(address, channel, {
       onOpen: () => connection.send(handshake.start()),
       onMessage: (message) => {
         if (!this.#uses(connection)) return
-        if (this.isReady) this.#receiveFrames(decoder, message)
-        else this.#shakeHands(handshake, message)
+        if (!this.isReady) return this.#shakeHands(handshake, message)
+        events.onHeard()
+        const frames = decoder.decodeOrHangUp(message, (reason) => this.reconnect(reason))
+        this.#requests?.receive(frames)
       },
       onRefused: (detail) => this.#refuse('tls', detail, true),
       onDrain: () => this.#requests?.sender.drained(),
@@ -180,7 +175,7 @@ export class PeerLink {
         code === 'itself' || code === 'cluster_id' || (code === 'address' && send !== null)
       this.#refuse(code, detail, !isHarmless)
       // A close can overtake the refusal, so the side that receives the refusal closes.
-      if (outcome.send === null) this.reconnect(outcome.detail)
+      if (send === null) this.reconnect(detail)
     }
   }
 
@@ -189,17 +184,5 @@ export class PeerLink {
     this.#state = { ...this.#state, kind: 'refused' }
     this.refusal = isMisconfigured ? detail : null
     this.#options.events.onRefused(code, detail)
-  }
-
-  #receiveFrames(decoder: LinkDecoder, message: Uint8Array): void {
-    this.#options.events.onHeard()
-    let frames: DecodedFrame[]
-    try {
-      frames = decoder.decode(message)
-    } catch (thrown) {
-      if (!(thrown instanceof DecodeError)) throw thrown
-      return this.reconnect(`malformed message: ${thrown.message}`)
-    }
-    this.#requests?.receive(frames)
   }
 }

@@ -112,7 +112,7 @@ export class PeerMesh {
         this.noteHints(id)
         this.#node.onPong(id, pong, askedMs)
       },
-      roundTripMsTo: (id) => this.traffic.with(id).roundTrip.smoothedMs
+      traffic: this.traffic
     })
     this.startup = new StartupWait({
       cluster,

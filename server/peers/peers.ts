@@ -13,7 +13,7 @@ import type { Ping, Request } from './codec/frames.ts'
 import type { ChannelOf } from './codec/request-table.ts'
 import type { SeedState } from './discovery.ts'
 import { hasOtherSecret } from './handshake-digests.ts'
-import type { Outcome, SendOptions } from './link-requests.ts'
+import type { OnOutcome, Outcome, SendOptions } from './link-requests.ts'
 import { gossip } from './metadata-gossip.ts'
 import { type PeerHandler, PeerMesh, type PeerMeshOptions } from './peer-mesh.ts'
 import type { RemoteNode } from './remote-node.ts'
@@ -79,7 +79,7 @@ export class Peers {
     channel: ChannelOf<Body['kind']>,
     body: Body,
     timeoutMs: number,
-    callback: (outcome: Outcome) => void,
+    callback: OnOutcome,
     options?: SendOptions
   ): void {
     const span = options?.trace?.span?.child(`${body.kind} ${id}`, 'client', { 'anneal.peer': id })
@@ -106,8 +106,8 @@ export class Peers {
   }
 
   /** If the peer refuses an earlier generation of a bucket, this node fetches the new one before it reports the refusal. */
-  #learningOfDrops(id: string, timeoutMs: number, callback: (outcome: Outcome) => void) {
-    return (outcome: Outcome) => {
+  #learningOfDrops(id: string, timeoutMs: number, callback: OnOutcome): OnOutcome {
+    return (outcome) => {
       if (outcome.kind !== 'failure' || outcome.code !== 'bucket_dropped') return callback(outcome)
       this.gossipMetadata(id, timeoutMs, () => callback(outcome))
     }
@@ -369,8 +369,8 @@ export class Peers {
   }
 }
 
-function endingSpan(span: Span, callback: (outcome: Outcome) => void) {
-  return (outcome: Outcome) => {
+function endingSpan(span: Span, callback: OnOutcome): OnOutcome {
+  return (outcome) => {
     if (outcome.kind === 'noResponse') span.end(outcome.reason)
     else span.end(outcome.kind === 'failure' ? outcome.code : null)
     callback(outcome)

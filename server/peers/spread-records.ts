@@ -77,9 +77,14 @@ export function spread(
   let timer: TimerHandle | null = null
   const end = () => {
     timers.clear(timer)
-    const [isEnough, mayBeEnough] = [isEnoughWithout(unreached), isEnoughWithout(failed)]
-    const answered = countWithout(unreached)
-    resolve({ asked, needed, answered, isEnough, mayBeEnough, unreached: [...unreached] })
+    resolve({
+      asked,
+      needed,
+      answered: countWithout(unreached),
+      isEnough: isEnoughWithout(unreached),
+      mayBeEnough: isEnoughWithout(failed),
+      unreached: [...unreached]
+    })
   }
   const endIfOver = () => {
     if (awaited.size === 0) return end()

@@ -34,8 +34,7 @@ export function encodeDetails(details: ErrorDetails): string {
 export function decodeDetails(text: string): ErrorDetails {
   if (text === '' || text.length > textCharactersMax) return {}
   try {
-    const details: unknown = JSON.parse(text)
-    return typeof details === 'object' && details !== null ? allowedOf(details) : {}
+    return allowedOf(JSON.parse(text) ?? {})
   } catch {
     return {}
   }

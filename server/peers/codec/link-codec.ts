@@ -98,6 +98,17 @@ export class LinkDecoder {
     return message.frames.map((frame, at) => decodeFrame(frame, message.attachments[at]))
   }
 
+  /** Like `decode`, but a malformed message ends the link and has no frames. */
+  decodeOrHangUp(bytes: Uint8Array, hangUp: (reason: string) => void): DecodedFrame[] {
+    try {
+      return this.decode(bytes)
+    } catch (thrown) {
+      if (!(thrown instanceof DecodeError)) throw thrown
+      hangUp(`malformed message: ${thrown.message}`)
+      return []
+    }
+  }
+
   /** A frame that lacks a piece is dropped without an error, because the sender may give it up between two pieces. */
   #join({ totalBytes, attachmentBytes, offset, data }: Piece): DecodedFrame[] {
     if (

@@ -33,7 +33,7 @@ export class GrpcConnection implements Connection {
   readonly #options: GrpcConnectionOptions
   readonly #keepalive = new Keepalive()
   events: ConnectionEvents | null = null
-  #isClosed = false
+  isClosed = false
   /** Null until the connection is open. */
   #stream: MessageStream | null = null
   /** The messages that were sent before the connection opened. */
@@ -49,13 +49,9 @@ export class GrpcConnection implements Connection {
     this.#options = options
   }
 
-  get isClosed(): boolean {
-    return this.#isClosed
-  }
-
   send(message: Uint8Array): boolean {
     assert(message.length > 0, 'empty messages are reserved for keepalives')
-    if (this.#isClosed) return false
+    if (this.isClosed) return false
     const { messageBytesMax } = this.#options
     if (message.length > messageBytesMax) {
       this.close(`a message of ${message.length} bytes exceeds the limit of ${messageBytesMax}`)
@@ -74,15 +70,15 @@ export class GrpcConnection implements Connection {
   }
 
   close(reason: string): void {
-    if (this.#isClosed) return
-    this.#isClosed = true
+    if (this.isClosed) return
+    this.isClosed = true
     clearInterval(this.#beatTimer)
     this.#options.hangUp(reason)
     queueMicrotask(() => this.events?.onClose(reason))
   }
 
   opened(stream: MessageStream): void {
-    if (this.#isClosed) return
+    if (this.isClosed) return
     this.#stream = stream
     this.#beatTimer = setInterval(() => this.#beat(), this.#options.keepaliveMs).unref()
     for (const message of this.#early.splice(0)) this.#write(message)
@@ -90,7 +86,7 @@ export class GrpcConnection implements Connection {
   }
 
   received(message: Uint8Array): void {
-    if (this.#isClosed || this.#stream === null) return
+    if (this.isClosed || this.#stream === null) return
     this.#keepalive.heard(message.length > 0)
     if (message.length > 0) this.events?.onMessage(message)
   }
@@ -107,7 +103,7 @@ export class GrpcConnection implements Connection {
     // read from an HTTP/2 socket while a write waits.
     if (this.#wasBackloggedAtBeat) this.#keepalive.heard(false)
     // Half of the window must be free, so that the sender refills it in large batches.
-    if (this.#isClosed || !this.#isFull || this.#queuedBytes > sendWindowBytes / 2) return
+    if (this.isClosed || !this.#isFull || this.#queuedBytes > sendWindowBytes / 2) return
     this.#isFull = false
     this.events?.onDrain()
   }

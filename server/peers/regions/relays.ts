@@ -8,7 +8,7 @@ import type { Ring } from '../../../ring/ring.ts'
 import type { ClusterState } from '../../cluster/cluster-state.ts'
 import type { Receiver, ReplicateRequest, Request } from '../codec/frames.ts'
 import type { Cause } from '../codec/request-table.ts'
-import type { Cancellation, Outcome } from '../link-requests.ts'
+import type { Cancellation, OnOutcome, Outcome } from '../link-requests.ts'
 import type { Peers } from '../peers.ts'
 import { receiversMax, requestFor } from './relay-protocol.ts'
 
@@ -90,19 +90,25 @@ export class Relays {
 
   send(receivers: readonly Receiver[], shipment: Shipment): void {
     const { peers, cluster } = this.#options
-    const { write, channel, timeoutMs, cause, cancellation, onOutcome } = shipment
+    const { write, channel, timeoutMs, cause, cancellation, trace, onOutcome } = shipment
     const { ring } = cluster
     const far = receivers.filter(({ node }) => cluster.isFar(node))
     for (const receiver of receivers.filter(({ node }) => !cluster.isFar(node))) {
       const done = (outcome: Outcome) => onOutcome(receiver, outcome)
-      const options = { cause, cancellation, trace: shipment.trace }
+      const options = { cause, cancellation, trace }
       peers.request(receiver.node, channel, requestFor(receiver, write), timeoutMs, done, options)
     }
     if (far.length === 0) return
     const batchMs = shipment.pace === 'batched' ? this.#nextBatchMs() : 0
     const { byRegion } = membersOf(this.#options)
     for (const [region, group] of Map.groupBy(far, ({ node }) => cluster.regionOf(node))) {
-      const crossing = { ...shipment, ring, batchMs, open: new Set(group) }
+      const crossing = {
+        ...shipment,
+        timeoutMs: Math.max(timeoutMs, farTimeoutMsMin),
+        ring,
+        batchMs,
+        open: new Set(group)
+      }
       this.#cross(crossing, group, byRegion.get(region) ?? [])
     }
   }
@@ -141,7 +147,7 @@ export class Relays {
     const lateMs = peers.roundTripTo(relay).boundMs + object.length / peerBytesPerMsMin
     const timer = awaited ? timers.set(takeOver, lateMs + takeOverMs) : null
     // The relay gives up on a silent receiver in time to answer for the others.
-    const timeoutMs = Math.ceil(Math.max(crossing.timeoutMs, farTimeoutMsMin) * 0.75)
+    const timeoutMs = Math.ceil(crossing.timeoutMs * 0.75)
     const body = {
       kind: 'relay',
       bucket,
@@ -181,20 +187,19 @@ export class Relays {
   }
 
   /** Sends nothing once the ring has changed, because the caller would add up the acknowledgements of two epochs. */
-  #request(crossing: Crossing, node: string, body: Request, done: (outcome: Outcome) => void) {
+  #request(crossing: Crossing, node: string, body: Request, done: OnOutcome) {
     const { peers, cluster } = this.#options
-    const { channel, cause, batchMs, pace } = crossing
+    const { channel, cause, batchMs, pace, timeoutMs, cancellation, trace } = crossing
     if (cluster.ring !== crossing.ring) {
       mark('a relay is not asked in another ring epoch')
       return done(ringChanged)
     }
     const lingerMs = batchMs * (1 - relayShare)
-    const timeoutMs = Math.max(crossing.timeoutMs, farTimeoutMsMin) + batchMs
-    peers.request(node, channel, body, timeoutMs, done, {
+    peers.request(node, channel, body, timeoutMs + batchMs, done, {
       cause,
       lingerMs,
-      cancellation: crossing.cancellation,
-      trace: crossing.trace,
+      cancellation,
+      trace,
       isAwaited: pace === 'awaited'
     })
   }
