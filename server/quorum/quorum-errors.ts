@@ -14,7 +14,7 @@ export function quorumTimeout(
   timeoutMs: number
 ): AnnealError {
   const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the ${what} needs answered within ${timeoutMs} ms`
-  return new AnnealError('timeout', message, { ...numbers })
+  return new AnnealError('timeout', message, numbers)
 }
 
 /**

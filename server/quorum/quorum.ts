@@ -3,16 +3,9 @@ import { type Placement, regionIn } from '../../ring/layout.ts'
 import { majority, type Quorum, type ReplicaFilter } from '../../ring/quorum.ts'
 import { type QuorumSpec, replicaCount, unnamedRegion } from '../../ring/replication.ts'
 import { isQuorumSpec } from '../cluster/buckets/bucket-record.ts'
-import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { CoordinatorContext } from './coordinator-context.ts'
 
-/** What a quorum depends on: the ring, and the region that the cluster has for this node. */
-export interface QuorumContext {
-  readonly cluster: Pick<ClusterState, 'metadata' | 'ring'>
-  readonly selfId: string
-  readonly regionOf: (node: string) => string
-}
-
-export interface QuorumNumbers {
+export type QuorumNumbers = {
   readonly needed: number
   readonly answered: number
   readonly asked: number
@@ -33,7 +26,7 @@ export interface ReplicaCounts {
  * Errors: `bad_parameter` for a number outside 1 to N.
  */
 export function resolveQuorum(
-  context: QuorumContext,
+  context: CoordinatorContext,
   parameter: 'r' | 'w',
   spec: QuorumSpec,
   partition: number,
@@ -51,7 +44,7 @@ export function resolveQuorum(
 
 /** Like `resolveQuorum`, but a number above N gives a quorum that cannot be met. A membership change can lower N. */
 export function quorumOf(
-  context: QuorumContext,
+  context: CoordinatorContext,
   spec: QuorumSpec,
   partition: number,
   localRegion = context.regionOf(context.selfId)
@@ -95,14 +88,15 @@ function groupsOf(
   const placed = (layout.replication.has(unnamedRegion) && layout.replicas[0]?.length) || total
   const majorityAmong = (count: number) => Math.min(majority(count), placed)
   if (spec === 'all') return [{ replicas, needed: placed }]
-  if (spec === 'quorum') return [{ replicas, needed: majorityAmong(total) }]
+  const plain = [{ replicas, needed: majorityAmong(total) }]
+  if (spec === 'quorum') return plain
   const groups = [...layout.replication]
     .filter(([name]) => spec === 'each_quorum' || name === localRegion)
     .map(([name, count]) => ({
       replicas: replicas.filter((replica) => regionIn(layout, replica) === name),
       needed: majorityAmong(count)
     }))
-  return groups.length > 0 ? groups : [{ replicas, needed: majorityAmong(total) }]
+  return groups.length > 0 ? groups : plain
 }
 
 /** Returns the numbers of the first group that falls short, for an error message. */

@@ -70,14 +70,12 @@ export function encodeContext(
   encodeVector(writer, context)
   if (observed !== undefined) writer.lengthPrefixed(observed)
   const content = writer.finish()
-  if (keys.previous === null) {
-    return writer
-      .bytes(authenticate(keys.context, key, content))
-      .finish()
-      .toString('base64url')
+  if (keys.previous === null) writer.bytes(authenticate(keys.context, key, content))
+  else {
+    const macs = Buffer.concat(acceptedKeys(keys).map((one) => shortMac(one.context, key, content)))
+    writer.bytes(macs).bytes(checksumOf(macs))
   }
-  const macs = Buffer.concat(acceptedKeys(keys).map((one) => shortMac(one.context, key, content)))
-  return writer.bytes(macs).bytes(checksumOf(macs)).finish().toString('base64url')
+  return writer.finish().toString('base64url')
 }
 
 /**

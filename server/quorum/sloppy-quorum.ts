@@ -5,15 +5,11 @@
 
 import type { ReplicaFilter } from '../../ring/quorum.ts'
 import type { Ring } from '../../ring/ring.ts'
-import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 
 /** Where the nodes are. `regionOf` is the same for all nodes unless replicas are counted by region. */
-export interface Places {
-  readonly hostOf: (node: string) => string
-  readonly regionOf: (node: string) => string
-}
+type Places = Pick<Ring, 'hostOf' | 'regionOf'>
 
 /**
  * The unused fallbacks of one request. A quorum counts distinct hosts, or one broken disk could lose a write that two
@@ -30,16 +26,8 @@ export class Fallbacks {
     this.#places = places
   }
 
-  static of(context: CoordinatorContext, key: ObjectKey, isHealthy: ReplicaFilter): Fallbacks {
-    return Fallbacks.ofPartition(context, context.partitionOf(key), isHealthy)
-  }
-
-  static ofPartition(
-    context: CoordinatorContext,
-    partition: number,
-    isHealthy: ReplicaFilter
-  ): Fallbacks {
-    const nodes = candidatesIn(context, partition).filter(isHealthy)
+  static of(context: CoordinatorContext, partition: number, isHealthy: ReplicaFilter): Fallbacks {
+    const nodes = fallbackCandidates(context, partition).filter(isHealthy)
     const { ring } = context.cluster
     const places = { hostOf: ring.hostOf, regionOf: context.regionOf }
     return new Fallbacks(nodes, ring.replicas(partition), places)
@@ -83,12 +71,11 @@ export function mayFallbackCoordinate({ isLarge }: Ring, type: BucketType): bool
   return !isLarge || type === 'siblings'
 }
 
-/** The key's preference list without its replicas. */
-export function fallbackCandidates(context: CoordinatorContext, key: ObjectKey): string[] {
-  return candidatesIn(context, context.partitionOf(key))
-}
-
-function candidatesIn({ cluster: { ring } }: CoordinatorContext, partition: number): string[] {
+/** The partition's preference list without its replicas. */
+export function fallbackCandidates(
+  { cluster: { ring } }: CoordinatorContext,
+  partition: number
+): string[] {
   return ring.preferenceList(partition).slice(ring.replicas(partition).length)
 }
 

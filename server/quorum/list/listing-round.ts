@@ -48,8 +48,8 @@ export interface PageRequest extends ListingOptions {
 
 /** `limit` is the number of keys that the page still lacks. */
 export interface ListingRoundRequest extends PageRequest {
-  /** The monotonic time at which the page's `timeoutMs` ends. */
-  readonly deadlineMs: number
+  /** What is left of the page's `timeoutMs`. */
+  readonly leftMs: () => number
 }
 
 export interface ListingRoundResult {
@@ -72,6 +72,7 @@ export class ListingRound {
   readonly unreachable: Set<string>
   readonly #context: CoordinatorContext
   readonly #request: ListingRoundRequest
+  readonly #leftMs: () => number
   readonly #usesFallbacks: boolean
   readonly #parts: readonly PartitionPlan[]
   readonly #result = Promise.withResolvers<ListingRoundResult>()
@@ -91,6 +92,7 @@ export class ListingRound {
   ) {
     this.#context = context
     this.#request = request
+    this.#leftMs = request.leftMs
     this.#usesFallbacks = failed !== null
     this.unreachable = new Set(failed?.unreachable ?? request.without)
     this.#parts = allPartitions(context.cluster.ring).map((partition) => this.#plan(partition))
@@ -128,7 +130,7 @@ export class ListingRound {
     const quorum = resolveQuorum(context, 'r', this.#request.r, partition)
     const fallbacks = new Map<string, string>()
     if (this.#usesFallbacks) {
-      const unused = Fallbacks.ofPartition(context, partition, this.#isUp)
+      const unused = Fallbacks.of(context, partition, this.#isUp)
       for (const replica of replicas.filter((id) => !this.#isUp(id))) {
         const node = unused.take(replica)
         if (node !== null) fallbacks.set(replica, node)
@@ -221,21 +223,21 @@ export class ListingRound {
       return this.#askHolders()
     if (this.#openPolls > 0 || this.#pendingHolders.size > 0) return
     const { replicas, quorum, holders } = part
-    const numbers = shortfall(quorum, (id) => listedBy(poll, id, part) !== null)
+    const hasListed = (id: string) => listedBy(poll, id, part) !== null
+    const numbers = shortfall(quorum, hasListed)
     const holder = [...holders.values()].flat().find((id) => !this.#hints.has(id))
     const isLate = this.#leftMs() === 0 || replicas.some((id) => poll.answers.get(id) === 'timeout')
-    const mayList = (id: string) => poll.pending.has(id) || listedBy(poll, id, part) !== null
+    const mayList = (id: string) => poll.pending.has(id) || hasListed(id)
     if (holder !== undefined && isMetBy(quorum, mayList)) {
       const message = `node ${holder} holds hints for this bucket's replicas and did not list them; retry`
-      const details = { ...shortfall(quorum, () => false) }
+      const details = shortfall(quorum, () => false)
       this.#result.reject(
         new AnnealError(isLate ? 'timeout' : 'quorum_unavailable', message, details)
       )
     } else if (isLate) {
       this.#result.reject(quorumTimeout('listing', numbers, this.#request.timeoutMs))
     } else {
-      const isBehind = (id: string) =>
-        typeof poll.answers.get(id) === 'object' && !listedBy(poll, id, part)
+      const isBehind = (id: string) => typeof poll.answers.get(id) === 'object' && !hasListed(id)
       const behind = replicas.filter(isBehind)
       this.#result.reject(quorumUnavailable(this.#context, 'read', replicas, numbers, behind))
     }
@@ -296,10 +298,6 @@ export class ListingRound {
       if (thrown instanceof AnnealError || isTransient(thrown)) return 'failed'
       throw thrown
     }
-  }
-
-  #leftMs(): number {
-    return Math.max(0, this.#request.deadlineMs - this.#context.clock.monotonic())
   }
 }
 

@@ -66,7 +66,11 @@ export class Listings {
     const { start, end } = request.range
     if (end !== null && Buffer.compare(start, end) >= 0) return { entries: [], last: null }
     peers.noteClient()
-    const paging = { ...request, deadlineMs: clock.monotonic() + request.timeoutMs }
+    const deadlineMs = clock.monotonic() + request.timeoutMs
+    const leftMs = () => Math.max(0, deadlineMs - clock.monotonic())
+    // Once half of its time is used up, the page starts no new work.
+    const isLate = () => leftMs() < request.timeoutMs / 2
+    const paging = { ...request, leftMs }
     const entries: PageEntry[] = []
     let last: Buffer | null = null
     let bytes = 0
@@ -83,11 +87,11 @@ export class Listings {
           next += some.length
           last = some.at(-1)?.key ?? last
           const isFull = entries.length === request.limit || bytes >= listBytesMax
-          if (next < candidates.length && (isFull || this.#isLate(paging))) return { entries, last }
+          if (next < candidates.length && (isFull || isLate())) return { entries, last }
         }
         if (bound === null) return { entries, last: null }
         last = bound
-      } while (entries.length < request.limit && bytes < listBytesMax && !this.#isLate(paging))
+      } while (entries.length < request.limit && bytes < listBytesMax && !isLate())
     } catch (thrown) {
       if (last === null || AnnealError.from(thrown).code !== 'timeout') throw thrown
     }
@@ -109,15 +113,6 @@ export class Listings {
       if (isFound || page.last === null) return isFound
       range = keysAfter(range, page.last)
     }
-  }
-
-  #leftMs({ deadlineMs }: ListingRoundRequest): number {
-    return Math.max(0, deadlineMs - this.#context.clock.monotonic())
-  }
-
-  /** Whether half of the page's time is used up. The page then starts no new work. */
-  #isLate(paging: ListingRoundRequest): boolean {
-    return this.#leftMs(paging) < paging.timeoutMs / 2
   }
 
   /** Runs a round, and repeats it if the ring has changed meanwhile. Answers from two ring epochs do not form a quorum. */
@@ -189,7 +184,7 @@ export class Listings {
       const versions = withDead ? decodeObject(agreed.headers) : []
       return { key, isLive: agreed.live, bytes: agreed.valueBytes, versions }
     }
-    const options = { r, sloppy, timeoutMs: this.#leftMs(paging), atLeast: null }
+    const options = { r, sloppy, timeoutMs: paging.leftMs(), atLeast: null }
     let { versions } = await this.#reads.read(keyOf(range.bucket, key), options)
     // The read may have asked a node that does not count, in place of one that has listed a version.
     for (const row of paging.without?.length ? rows : []) {

@@ -13,13 +13,6 @@ import type { ReadPlan } from './read-plan.ts'
 import { type ReadAnswer, ReadTally } from './read-tally.ts'
 import type { ReplicaReader } from './replica-reader.ts'
 
-/**
- * Which replicas a read asks at first.
- * - `quorum`: just enough for the quorum.
- * - `all`: all replicas in the regions of the quorum.
- */
-export type ReadBreadth = 'quorum' | 'all'
-
 interface Reply {
   readonly replica: string
   readonly answer: ReadAnswer
@@ -59,8 +52,9 @@ export class QuorumRead {
     this.#replies = new TaskSet(context.deadlines)
   }
 
-  start(breadth: ReadBreadth): void {
-    this.#ask(this.tally.start(breadth !== 'quorum'))
+  /** Asks just enough replicas for the quorum, or all in its regions. */
+  start(asksAll: boolean): void {
+    this.#ask(this.tally.start(asksAll))
   }
 
   /**
@@ -171,7 +165,7 @@ export class QuorumRead {
     const numbers = tally.shortfall
     if (tally.replicasWith('overloaded').length > 0) {
       const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the read needs answered, because a node is overloaded or short of memory; try again in a second`
-      return new AnnealError('overloaded', message, { ...numbers })
+      return new AnnealError('overloaded', message, numbers)
     }
     if (timedOut) return quorumTimeout('read', numbers, this.#attempt.deadline.timeoutMs)
     const behind = tally.replicasWith('not_ready')

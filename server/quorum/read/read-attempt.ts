@@ -43,7 +43,7 @@ export class ReadDeadline {
   /** The error of a read whose time ran out while a replica checked with its peers. */
   missedInCheck(numbers: QuorumNumbers): AnnealError {
     const message = `the read did not finish within ${this.timeoutMs} ms: replicas that have just started or that disagree must check with their peers first; retry`
-    return new AnnealError('timeout', message, { ...numbers })
+    return new AnnealError('timeout', message, numbers)
   }
 }
 

@@ -73,7 +73,7 @@ export class ReadCoordinator {
     const stale = new StaleReplicas(context, key, quorumRead, resurrections, readRepair)
     try {
       // 2. Ask R replicas. Some reads ask all of them, in order to find the stale ones.
-      quorumRead.start(stale.breadth)
+      quorumRead.start(stale.asksAll)
 
       // 3. Wait for R answers, and merge their versions.
       const merged = await quorumRead.awaitQuorum()

@@ -18,7 +18,7 @@ export class ReadPlan {
   /** By replica: the nodes that may hold hints for it. */
   readonly hintHolders: ReadonlyMap<string, readonly string[]>
   readonly #context: CoordinatorContext
-  readonly #key: ObjectKey
+  readonly #partition: number
   readonly #sloppy: boolean
   #unused: Fallbacks | null = null
   /** A replica gets at most one fallback. */
@@ -27,9 +27,9 @@ export class ReadPlan {
   /** Errors: `bad_parameter`; `quorum_unavailable` if too few nodes are up. */
   constructor(context: CoordinatorContext, key: ObjectKey, r: QuorumSpec, sloppy: boolean) {
     this.#context = context
-    this.#key = key
     this.#sloppy = sloppy && context.hints !== null
     const partition = context.partitionOf(key)
+    this.#partition = partition
     this.hintHolders = hintHoldersOf(context, partition)
     const replicas = context.cluster.ring.replicas(partition)
     this.replicas = replicas.toSorted((a, b) => this.#costOf(a) - this.#costOf(b))
@@ -52,7 +52,7 @@ export class ReadPlan {
   /** Returns whether it has found one. */
   assignFallback(replica: string): boolean {
     if (!this.#sloppy || this.hasFallback(replica)) return false
-    this.#unused ??= Fallbacks.of(this.#context, this.#key, this.#context.isUp)
+    this.#unused ??= Fallbacks.of(this.#context, this.#partition, this.#context.isUp)
     this.#fallbackOf.set(replica, this.#unused.take(replica) ?? replica)
     return this.hasFallback(replica)
   }

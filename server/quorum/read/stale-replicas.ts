@@ -7,13 +7,13 @@ import type { ReadRepair } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { hashObject, type Versions } from '../../../storage/versions/version.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import type { QuorumRead, ReadBreadth } from './quorum-read.ts'
+import type { QuorumRead } from './quorum-read.ts'
 import type { ResurrectionFilter } from './resurrection-filter.ts'
 
 /** The read repair of one read: finds the replicas whose answer differs from the merge, and sends them the merge. */
 export class StaleReplicas {
-  /** Which replicas the read must ask so that this repair finds the stale ones. */
-  readonly breadth: ReadBreadth
+  /** Whether the read must ask all replicas, so that this repair finds the stale ones. */
+  readonly asksAll: boolean
   readonly #context: CoordinatorContext
   readonly #key: ObjectKey
   readonly #read: QuorumRead
@@ -31,7 +31,7 @@ export class StaleReplicas {
     readRepair: ReadRepair
   ) {
     const { mode, probability } = readRepair.policy
-    this.breadth = mode === 'off' || context.random.fraction() >= probability ? 'quorum' : 'all'
+    this.asksAll = mode !== 'off' && context.random.fraction() < probability
     this.#context = context
     this.#key = key
     this.#read = read
@@ -46,7 +46,7 @@ export class StaleReplicas {
   async repairBeforeAnswer(): Promise<void> {
     const { tally } = this.#read
     const canRepairNow = tally.isComplete || tally.differing().length > 0
-    if (!canRepairNow && this.breadth === 'quorum') return
+    if (!canRepairNow && !this.asksAll) return
     const repair = canRepairNow ? this.#repair() : this.repairAfterAllReplies()
     await withTimeLimit(this.#context.deadlines, this.#readRepair.policy.waitMs, repair)
   }

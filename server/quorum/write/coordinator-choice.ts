@@ -1,3 +1,4 @@
+import { increaseCount } from '../../../core/increase-count.ts'
 import { peerBytesPerMsMin } from '../../../core/limits.ts'
 import { sum } from '../../../core/sum.ts'
 import { typeOf } from '../../../storage/rows/stored-bucket.ts'
@@ -50,7 +51,7 @@ export class CoordinatorChoice {
     if (nodes.length === 0 && isSloppy && hints !== null && !isRepeatable(write)) {
       const accepts = (id: string) =>
         id === selfId ? context.accepts(kind) : peers.accepts(id, kind)
-      nodes = fallbackCandidates(context, write.key).filter(accepts)
+      nodes = fallbackCandidates(context, context.partitionOf(write.key)).filter(accepts)
     }
     // Each term outweighs all later ones together.
     const costOf = (id: string) =>
@@ -63,7 +64,7 @@ export class CoordinatorChoice {
   }
 
   noteTry(node: string): void {
-    this.#tries.set(node, this.#triesOf(node) + 1)
+    increaseCount(this.#tries, node)
   }
 
   exclude(node: string): void {

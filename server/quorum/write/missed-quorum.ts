@@ -17,22 +17,21 @@ export function missedWriteQuorum(
   decision: 'failed' | 'timeout' | 'dropped'
 ): AnnealError {
   if (decision === 'dropped') return bucketDropped(bucketNameOf(key.bucket))
-  const { replicas, quorum } = tally
+  const { replicas, quorum, mayCount: counts } = tally
   const numbers = shortfall(quorum, tally.counts)
   if (decision === 'timeout') {
     const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the write needs confirmed it within ${timeoutMs} ms: ${unknownOutcome}`
-    return new AnnealError('timeout', message, { ...numbers })
+    return new AnnealError('timeout', message, numbers)
   }
   const busy = replicas.filter((id) => failureReasonOf(failures.get(id)) === 'overloaded')
   if (busy.length > 0) {
     const message = `the write needs ${numbers.needed} replicas (overloaded: ${busy.join(', ')}): ${unknownOutcome}`
-    return new AnnealError('overloaded', message, { ...numbers })
+    return new AnnealError('overloaded', message, numbers)
   }
   const diskRefusalOf = (id: string) => {
     const failure = failures.get(id)
     const isFull = failure?.kind === 'failure' && failure.code === 'disk_full'
     return isFull ? decodeDetails(failure.details) : undefined
   }
-  const counts = (id: string) => tally.mayCount(id)
   return writeUnavailable(context, { kind, replicas, quorum, counts, numbers, diskRefusalOf })
 }

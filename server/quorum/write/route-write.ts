@@ -34,7 +34,7 @@ export function routeWrite(
   const acceptsWrites = (id: string) => id === selfId || peers.accepts(id, kind)
   let handoff: FallbackPlan | null = null
   if (hints !== null && (role === 'fallback' || !replicas.every(acceptsWrites))) {
-    const unused = sloppy ? Fallbacks.of(context, key, acceptsWrites) : null
+    const unused = sloppy ? Fallbacks.of(context, partition, acceptsWrites) : null
     const coordinator = role === 'fallback' ? selfId : null
     handoff = planFallbacks(replicas, { acceptsWrites, isUp }, unused, coordinator)
   }

@@ -10,9 +10,9 @@ import { startedTooLate } from './write-errors.ts'
 export function rulesAtStart(
   context: CoordinatorContext,
   { key, notAfterMs, wantedMs }: KeyWrite
-): WriteRules {
+): Required<WriteRules> {
   const { peers, selfId, config, clock, contextEntriesMax } = context
-  const rules: WriteRules = {
+  const rules: Required<WriteRules> = {
     mode: modeOf(key),
     siblingsMax: config.limits.maxSiblings,
     contextEntriesMax,

@@ -1,15 +1,8 @@
-import { AnnealError } from '../../../core/errors.ts'
 import { documentBytesMax } from '../../../core/limits.ts'
 import { applyPatches } from '../../../storage/documents/apply-patches.ts'
 import { isRemoval } from '../../../storage/documents/patch.ts'
-import {
-  applyStamped,
-  applyWrite,
-  checkHeads,
-  type WriteRules
-} from '../../../storage/versions/apply-write.ts'
+import { applyStamped, applyWrite, checkHeads } from '../../../storage/versions/apply-write.ts'
 import { contextOf } from '../../../storage/versions/version.ts'
-import type { Dot } from '../../../storage/versions/version-vector.ts'
 import type { CreateVersion, StagedWrite } from '../../replica/local-replica.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { CoordinatorRole } from './fitness.ts'
@@ -17,7 +10,7 @@ import type { KeyWrite } from './key-write.ts'
 import type { WriteRoute } from './route-write.ts'
 import { rulesAtStart } from './rules-at-start.ts'
 import { mayStoreStamped } from './stamps.ts'
-import { cannotCoordinate } from './write-errors.ts'
+import { cannotCoordinate, writeRefusal } from './write-errors.ts'
 
 /** Creates the new version and stages it, in one batch with the hints that this node keeps. The rows must be loaded. */
 export function stageWrite(
@@ -27,7 +20,7 @@ export function stageWrite(
 ): StagedWrite {
   const { key } = write
   const { local, hints } = context
-  const create = creatorOf(context, write, rulesAtStart(context, write), role)
+  const create = creatorOf(context, write, role)
   if (hints === null || handoff === null) return local.applyWrite(key, create)
   const { own, kept } = handoff
   if (role === 'fallback')
@@ -38,11 +31,12 @@ export function stageWrite(
 /** Chooses how the version is made: from a stamp, from a plain value, or from patches. */
 function creatorOf(
   context: CoordinatorContext,
-  { key, change, confirmation = null }: KeyWrite,
-  rules: WriteRules,
+  write: KeyWrite,
   role: CoordinatorRole
 ): CreateVersion {
-  const { store, watermarks, partitionOf, config } = context
+  const { store, config } = context
+  const { key, change, confirmation = null } = write
+  const rules = rulesAtStart(context, write)
   const { group, stamp } = change
   if (stamp !== undefined) {
     return (held) => {
@@ -55,11 +49,10 @@ function creatorOf(
   if (role === 'fallback' && group.patches.some(({ operations }) => operations.some(isRemoval))) {
     const message =
       'no replica of the document is reachable, and a fallback cannot remove what it does not hold: nothing was written; retry when a replica is back'
-    throw new AnnealError('quorum_unavailable', message, { stored: false })
+    throw writeRefusal('quorum_unavailable', message)
   }
-  const isProven = (dot: Dot) => watermarks.atOrBelow(partitionOf(key), dot)
   const stateBytesMax = Math.min(documentBytesMax, config.limits.maxValueBytes)
-  const patchRules = { isProven, confirmation, stateBytesMax }
+  const patchRules = { isProven: rules.isProven, confirmation, stateBytesMax }
   return (held) => {
     checkHeads(contextOf(held.versions), change)
     return applyPatches(key, held, group, store.dotGenerator, rules, patchRules)

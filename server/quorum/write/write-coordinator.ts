@@ -10,7 +10,7 @@ import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { type CoordinatorRole, isFit, roleFor } from './fitness.ts'
 import { forwardWrite, stampAndStore } from './forward-write.ts'
 import { acceptForwarded, toResponse } from './forwarding-protocol.ts'
-import type { KeyWrite, WriteResult } from './key-write.ts'
+import type { Coordinate, KeyWrite, WriteResult } from './key-write.ts'
 import { outlastTimestamp } from './outlast-timestamp.ts'
 import { PatchGroups } from './patch-groups.ts'
 import { routeWrite } from './route-write.ts'
@@ -57,19 +57,20 @@ export class WriteCoordinator {
     }
 
     // 1. A replica of the key coordinates the write. Any other node, or a replica whose disk is too slow, forwards it.
-    if (write.readHere || !isFit(context, write, 'replica')) return this.#forward(write)
+    if (write.readHere || !isFit(context, write, 'replica'))
+      return forwardWrite(context, write, this.#coordinate)
     try {
       return await this.#coordinate(write)
     } catch (thrown) {
       // This node may have become unfit while the write waited. Another can take over if nothing was stored.
       const timeoutMs = leftMs()
       if (!isRefusal(thrown) || timeoutMs <= 0 || isFit(context, write, 'replica')) throw thrown
-      return this.#forward({ ...write, timeoutMs })
+      return forwardWrite(context, { ...write, timeoutMs }, this.#coordinate)
     }
   }
 
   /** Carries out a write on this node. The concurrent patches of a document share one put. */
-  #coordinate(write: KeyWrite): Promise<WriteResult> {
+  readonly #coordinate: Coordinate = (write) => {
     const role = roleFor(this.#context, write.key)
     if (write.change.group !== undefined) return this.#patches.write(write, role)
     if (!write.onlyStamp) return this.#put(write, role)
@@ -128,7 +129,7 @@ export class WriteCoordinator {
       throw new DecodeError('a forwarded write of a consistent key')
     const write = acceptForwarded(this.#context, request, memory, trace)
     const writing = write.witness
-      ? stampAndStore(this.#context, write, write.witness, (step) => this.#coordinate(step))
+      ? stampAndStore(this.#context, write, write.witness, this.#coordinate)
       : this.#coordinate(write)
     this.#forwarded.add(writing)
     try {
@@ -141,9 +142,5 @@ export class WriteCoordinator {
   /** Resolves when the writes that peers have forwarded so far are finished. */
   async drainForwarded(): Promise<void> {
     await Promise.allSettled(this.#forwarded)
-  }
-
-  #forward(write: KeyWrite): Promise<WriteResult> {
-    return forwardWrite(this.#context, write, (step) => this.#coordinate(step))
   }
 }

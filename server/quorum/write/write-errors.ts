@@ -1,29 +1,42 @@
-import { AnnealError, withDetails } from '../../../core/errors.ts'
+import { AnnealError, type ErrorCode, withDetails } from '../../../core/errors.ts'
 
 /** Marks an error with `stored: false`, which tells the client that a retry is safe. */
 export function notStored(thrown: unknown): AnnealError {
   return withDetails(thrown, { stored: false })
 }
 
+/** Creates an error that says that nothing was written. */
+export function writeRefusal(code: ErrorCode, message: string): AnnealError {
+  return new AnnealError(code, message, { stored: false })
+}
+
 export function timedOutBeforeStart(timeoutMs: number): AnnealError {
-  const message = `the timeout of ${timeoutMs} ms expired before the write started: nothing was written`
-  return new AnnealError('timeout', message, { stored: false })
+  return writeRefusal(
+    'timeout',
+    `the timeout of ${timeoutMs} ms expired before the write started: nothing was written`
+  )
 }
 
 /** Refuses a write that its client may have abandoned. Applied late, it could replace a newer one. */
 export function startedTooLate(node: string): AnnealError {
-  const message = `node ${node} was overloaded or paused: nothing was written; retry in a second, or on another node`
-  return new AnnealError('overloaded', message, { stored: false })
+  return writeRefusal(
+    'overloaded',
+    `node ${node} was overloaded or paused: nothing was written; retry in a second, or on another node`
+  )
 }
 
 export function ringChanged(node: string): AnnealError {
-  const message = `the membership changed before node ${node} started the write: nothing was written; retry`
-  return new AnnealError('not_ready', message, { stored: false })
+  return writeRefusal(
+    'not_ready',
+    `the membership changed before node ${node} started the write: nothing was written; retry`
+  )
 }
 
 export function cannotCoordinate(node: string): AnnealError {
-  const message = `node ${node} cannot coordinate this write now: nothing was written; retry`
-  return new AnnealError('not_ready', message, { stored: false })
+  return writeRefusal(
+    'not_ready',
+    `node ${node} cannot coordinate this write now: nothing was written; retry`
+  )
 }
 
 /** Whether the error says that nothing was written. */

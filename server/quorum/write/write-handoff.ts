@@ -66,7 +66,7 @@ export class WriteHandoff {
   }
 
   #nextFallback(replica: string, reason: string | null): string | null {
-    const { selfId, peers } = this.#context
+    const { selfId, peers, partitionOf } = this.#context
     const { write, isAnswered } = this.#sender
     if (isAnswered || !write.sloppy || reason === 'timeout') return null
     const tried = this.#tried.get(replica) ?? 0
@@ -75,7 +75,7 @@ export class WriteHandoff {
     if (servesReads || tried >= fallbacksTriedMax) return null
     // After a ring change this node may be next in line, but it keeps its hints without a request.
     const isEligible = (id: string) => id !== selfId && peers.accepts(id, write.kind)
-    this.#unused ??= Fallbacks.of(this.#context, write.key, isEligible)
+    this.#unused ??= Fallbacks.of(this.#context, partitionOf(write.key), isEligible)
     const fallback = this.#unused.take(replica)
     if (fallback !== null) this.#tried.set(replica, tried + 1)
     return fallback

@@ -54,7 +54,7 @@ export class WritePreparation {
     // A patch may have waited for its group.
     this.#hasWaited = write.change.group !== undefined
     this.#write = write
-    this.#room = new WriteRoom(context, write.change, write.memory)
+    this.#room = new WriteRoom(context, write)
     this.#deadlineMs = context.clock.monotonic() + write.timeoutMs
   }
 
@@ -172,7 +172,7 @@ export class WritePreparation {
     const write = this.#withTimeLeft()
     // The read may need the memory that the write has reserved.
     this.#room.memory.release()
-    this.#room = new WriteRoom(this.#context, write.change, write.memory)
+    this.#room = new WriteRoom(this.#context, write)
     this.#write = { ...this.#write, change: await fetchHeads(this.#context, this.#reads, write) }
   }
 

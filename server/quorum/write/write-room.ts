@@ -1,11 +1,12 @@
 import { inlineValueBytesMax } from '../../../core/limits.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
-import { bytesOfWrite, type Write } from '../../../storage/versions/apply-write.ts'
+import { bytesOfWrite } from '../../../storage/versions/apply-write.ts'
 import { isLargeValue, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import { outOfMemory } from '../../process/request-memory.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
+import type { KeyWrite } from './key-write.ts'
 
 /** A write waits for at most this share of its timeout. It needs the rest, because a timeout has an unknown outcome. */
 const waitShare = 0.75
@@ -22,11 +23,10 @@ export class WriteRoom {
   #objectBytes: number
   #lacksValues = false
 
-  /** `request` is the memory of the request, if there is one. */
-  constructor(context: CoordinatorContext, write: Write, request: Hold | undefined) {
-    this.memory = context.memory.partOf(request)
+  constructor(context: CoordinatorContext, { change, memory }: KeyWrite) {
+    this.memory = context.memory.partOf(memory)
     this.#context = context
-    this.#writeBytes = bytesOfWrite(write)
+    this.#writeBytes = bytesOfWrite(change)
     this.#objectBytes = this.#writeBytes
   }
 

@@ -13,8 +13,8 @@ export class WriteTally {
   readonly quorum: Quorum
   /** The latest answer of each replica. */
   readonly #answers = new Map<string, WriteAnswer>()
-  /** Acknowledged hints. No replica and no node appears twice. */
-  readonly #hints: { readonly replica: string; readonly node: string }[] = []
+  /** By replica: the node that has acknowledged its hint. No node appears twice. */
+  readonly #hints = new Map<string, string>()
   #isOnCoordinator = false
 
   constructor(replicas: readonly string[], quorum: Quorum) {
@@ -27,16 +27,15 @@ export class WriteTally {
   }
 
   get hinted(): number {
-    return this.#hints.length
+    return this.#hints.size
   }
 
   /** Whether the replica or its fallback has acknowledged. */
   readonly counts: ReplicaFilter = (replica) =>
-    this.#answers.get(replica) === 'acknowledged' || this.#isHinted(replica)
+    this.#answers.get(replica) === 'acknowledged' || this.#hints.has(replica)
 
-  mayCount(replica: string): boolean {
-    return !this.#answers.has(replica) || this.counts(replica)
-  }
+  readonly mayCount: ReplicaFilter = (replica) =>
+    !this.#answers.has(replica) || this.counts(replica)
 
   add(replica: string, answer: WriteAnswer): WriteDecision {
     if (this.replicas.includes(replica) && !this.counts(replica)) this.#answers.set(replica, answer)
@@ -45,8 +44,8 @@ export class WriteTally {
 
   /** Records that `node` has stored a hint for the replica. */
   addFallback(replica: string, node: string): WriteDecision {
-    const isRepeat = this.#hints.some((hint) => hint.node === node || hint.replica === replica)
-    if (!isRepeat && !this.counts(replica)) this.#hints.push({ replica, node })
+    const isRepeat = this.#hints.values().some((holder) => holder === node)
+    if (!isRepeat && !this.counts(replica)) this.#hints.set(replica, node)
     return this.#decide()
   }
 
@@ -62,16 +61,12 @@ export class WriteTally {
       // coordinator then died, the watermark would pass all dots of its incarnation, and the late hint would be quarantined
       // as resurrected.
       const isSafe =
-        this.#hints.length === 0 ||
+        this.#hints.size === 0 ||
         this.#isOnCoordinator ||
         this.#answers.values().some((answer) => answer === 'acknowledged')
       if (isSafe) return 'acknowledged'
-      if (this.replicas.some((id) => !this.#answers.has(id) && !this.#isHinted(id))) return 'wait'
-    } else if (isMetBy(this.quorum, (id) => this.mayCount(id))) return 'wait'
+      if (this.replicas.some((id) => !this.#answers.has(id) && !this.#hints.has(id))) return 'wait'
+    } else if (isMetBy(this.quorum, this.mayCount)) return 'wait'
     return [...this.#answers.values()].includes('timeout') ? 'timeout' : 'failed'
-  }
-
-  #isHinted(replica: string): boolean {
-    return this.#hints.some((hint) => hint.replica === replica)
   }
 }
