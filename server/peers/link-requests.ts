@@ -1,12 +1,11 @@
 import { linkRequestsInFlightMax } from '../../core/limits.ts'
-import type { Connection, TimerHandle } from '../../core/ports.ts'
+import type { Clock, Connection, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Trace } from '../../core/trace.ts'
 import { type DecodedFrame, type EncodedFrame, encodeFrame } from './codec/frame-codec.ts'
 import { isRequest, type Request, type ReserveRequest, type Response } from './codec/frames.ts'
 import { type Cause, requestTable } from './codec/request-table.ts'
 import { FrameSender, type PeerRoute } from './frame-sender.ts'
 import { reservationFor } from './link-memory.ts'
-import type { PeerLinkOptions } from './peer-link.ts'
 import type { RequestCounts } from './traffic.ts'
 
 /** A response, or why none came. After `lost` and `timeout` the request may have been executed. */
@@ -40,7 +39,11 @@ export class Cancellation {
   }
 }
 
-type LinkRequestsOptions = Pick<PeerLinkOptions, 'clock' | 'timers' | 'epoch'>
+interface LinkRequestsOptions {
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly epoch: () => string
+}
 
 interface PendingRequest {
   deadlineMs: number

@@ -41,7 +41,9 @@ export class ReportedHints {
 
   /** Whether the peer has answered a ping from after `sinceMs`, and has named no hint in the partition since. */
   hadNone(partition: number, sinceMs: number): boolean {
-    return this.#askedMs > sinceMs && !this.all.some(({ places }) => includesPlace(places, partition))
+    return (
+      this.#askedMs > sinceMs && !this.all.some(({ places }) => includesPlace(places, partition))
+    )
   }
 
   /** Whether the peer has reported hints for the target in this partition. */
