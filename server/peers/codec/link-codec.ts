@@ -1,6 +1,5 @@
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
-import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire'
 import { DecodeError, messageOf } from '../../../core/errors.ts'
 import { batchFramesMax, linkMessageBytesMax, messageBytesMax } from '../../../core/limits.ts'
 import { decodeMessage, type FieldLimits } from '../../../core/protobuf.ts'
@@ -27,19 +26,13 @@ function encodeLinkMessage(fields: MessageInitShape<typeof LinkMessageSchema>): 
   return toBinary(LinkMessageSchema, create(LinkMessageSchema, fields))
 }
 
-/** All batches share this writer. A new one would grow by doubling, and leave several copies of each value as garbage. */
-const batchWriter = new BinaryWriter()
-
 /** Returns one message with all the frames. */
 export function encodeBatch(frames: readonly EncodedFrame[]): Uint8Array {
-  const { field } = LinkMessageSchema
-  const hasAttachments = frames.some(({ attachment }) => attachment.length > 0)
-  for (const { message, attachment } of frames) {
-    batchWriter.tag(field.frames.number, WireType.LengthDelimited).bytes(message)
-    if (hasAttachments)
-      batchWriter.tag(field.attachments.number, WireType.LengthDelimited).bytes(attachment)
-  }
-  return batchWriter.finish()
+  const attachments = frames.map(({ attachment }) => attachment)
+  return encodeLinkMessage({
+    frames: frames.map(({ message }) => message),
+    attachments: attachments.some(({ length }) => length > 0) ? attachments : []
+  })
 }
 
 /** Yields the messages of a large frame one at a time, so that the sender never holds a second copy of the frame. */

@@ -259,7 +259,7 @@ export class Pair {
     arrive: (body: Body) => void
   ): void {
     const frame = encodeFrame({ id: 100, epoch: 'e'.repeat(32), body })
-    if (counted) this.bytes += encodeBatch([frame]).length + frame.attachment.length
+    if (counted) this.bytes += encodeBatch([frame]).length
     const deliver = () => {
       const found = decodeFrame(frame.message, frame.attachment).body
       if (
