@@ -82,6 +82,9 @@ export const metadataMembersMax = 16 * membersMax
 export const metadataBucketsMax = 2 * bucketRecordsMax
 export const metadataTokensMax = 4 * tokensMax
 
+/** The highest rate that a token can be given. */
+export const requestsPerSecondMax = 1_000_000_000
+
 /** The most bytes in the status line and headers of a response. Common proxies answer 502 above this size. */
 export const answerHeadBytesMax = 4 * kibi
 

@@ -14,7 +14,7 @@ import { freePorts } from '../support/free-ports.ts'
 import { run } from './fake-terminal.ts'
 
 const groups = {
-  'Run nodes': 'demo start init',
+  'Run nodes': 'demo start config init',
   'Read and write keys': 'get put patch delete increment touch ls watch',
   'Manage buckets and data': 'buckets bucket export import backup',
   'Inspect the cluster': 'status doctor slow ring key hints',

@@ -1,7 +1,7 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { compareBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
-import { metadataTokensMax } from '../../../core/limits.ts'
+import { metadataTokensMax, requestsPerSecondMax } from '../../../core/limits.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
 import { type AccessToken, AccessTokenSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { RecordKind } from '../table/records.ts'
@@ -24,7 +24,6 @@ export interface TokenRecord extends Grant {
 export const tokenNamePattern = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$/
 export const bucketPatternsMax = 32
 export const bucketPatternCharactersMax = 256
-export const requestsPerSecondMax = 1_000_000_000
 const hashBytes = 32
 /** The last time that a `Date` can hold. */
 const timeMsMax = 8.64e15

@@ -9,11 +9,11 @@ import {
   text,
   yesOrNo
 } from '../../../core/schema-parts.ts'
+import { requestsPerSecondMax } from '../../../core/limits.ts'
 import { roles } from '../../cluster/access/permissions.ts'
 import {
   bucketPatternCharactersMax,
   bucketPatternsMax,
-  requestsPerSecondMax,
   tokenNamePattern
 } from '../../cluster/access/token-record.ts'
 import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
