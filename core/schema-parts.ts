@@ -8,7 +8,7 @@ export const dateTime = Type.String({ format: 'date-time' })
 
 /** For fields whose names need no description. */
 export const anyText = Type.String()
-export const wholeNumber = Type.Integer()
+export const anyInteger = Type.Integer()
 
 export function nullable<Schema extends TSchema>(schema: Schema, options: TSchemaOptions = {}) {
   return Type.Union([schema, Type.Null()], options)

@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { anyText, jsonResponse, operation, text, wholeNumber } from '../../../core/schema-parts.ts'
+import { anyText, jsonResponse, operation, text, anyInteger } from '../../../core/schema-parts.ts'
 import type { Node } from '../../node/node.ts'
 import { clientRingOf } from '../client-ring.ts'
 import type { App } from '../http-context.ts'
@@ -14,7 +14,7 @@ const ring = Type.Object({
   version: text('Send it as X-Ring-Version; a response has that header if the ring has changed'),
   cluster: text('The id of the cluster; empty while the node belongs to none'),
   members: Type.Array(member, { description: 'Includes waiting nodes and former members' }),
-  partitions: Type.Array(Type.Array(wholeNumber), {
+  partitions: Type.Array(Type.Array(anyInteger), {
     description: 'For each partition, its replicas as indexes into members'
   })
 })

@@ -5,7 +5,7 @@ import {
   dateTime,
   nullable,
   text,
-  wholeNumber,
+  anyInteger,
   yesOrNo
 } from '../../../core/schema-parts.ts'
 import { overviewSchema } from '../../status/schemas.ts'
@@ -38,7 +38,7 @@ export const statusSchema = Type.Object({
     version: anyText,
     state: anyText,
     reason: nullable(text('Why the node is not ready')),
-    uptimeSeconds: wholeNumber,
+    uptimeSeconds: anyInteger,
     behind: count('Partitions for which the node serves no reads until it has caught up'),
     diskFull: nullable(text('Why the node refuses values')),
     tls: Type.Array(tls, { description: 'The listeners that use TLS' })
@@ -47,7 +47,7 @@ export const statusSchema = Type.Object({
     name: anyText,
     id: nullable(text('The random id of the cluster; null while the node belongs to none')),
     epoch: text('Identifies the ring; equal on nodes that know the same members'),
-    partitions: wholeNumber,
+    partitions: anyInteger,
     members: Type.Array(member),
     refused: Type.Array(Type.Object({ address: anyText, detail: anyText }), {
       description: 'Peers whose settings are incompatible with this node'
@@ -57,23 +57,23 @@ export const statusSchema = Type.Object({
   }),
   hints: Type.Object({
     count: count('Hints stored on this node'),
-    bytes: wholeNumber,
+    bytes: anyInteger,
     oldestSeconds: nullable(Type.Number()),
-    targets: Type.Array(Type.Object({ target: anyText, count: wholeNumber }))
+    targets: Type.Array(Type.Object({ target: anyText, count: anyInteger }))
   }),
   repair: Type.Object({
     state: anyText,
     reason: nullable(anyText),
     oldestEqualSeconds: nullable(count('null: some replicas were never verified')),
-    neverEqual: wholeNumber,
-    sessionsInFlight: wholeNumber,
-    partitions: Type.Record(anyText, wholeNumber)
+    neverEqual: anyInteger,
+    sessionsInFlight: anyInteger,
+    partitions: Type.Record(anyText, anyInteger)
   }),
   overview: Type.Optional(overviewSchema)
 })
 
 const partition = Type.Object({
-  id: wholeNumber,
+  id: anyInteger,
   replicas: Type.Array(anyText, { description: 'The owner first' }),
   pending: Type.Array(anyText)
 })
@@ -88,7 +88,7 @@ const version = Type.Object({
   tombstone: Type.Boolean(),
   lastModified: dateTime,
   expires: nullable(dateTime),
-  bytes: wholeNumber
+  bytes: anyInteger
 })
 
 const replica = Type.Object({
@@ -99,7 +99,7 @@ const replica = Type.Object({
 })
 
 export const inspectionSchema = Type.Object({
-  partition: wholeNumber,
-  leaf: wholeNumber,
+  partition: anyInteger,
+  leaf: anyInteger,
   replicas: Type.Array(replica)
 })

@@ -6,7 +6,7 @@ import {
   nullable,
   optionalFields,
   text,
-  wholeNumber,
+  anyInteger,
   yesOrNo
 } from '../../../core/schema-parts.ts'
 
@@ -14,20 +14,20 @@ const time = nullable(dateTime)
 const reason = nullable(text('A human-readable explanation of the state'))
 const traffic = {
   differences: count('Keys that differed'),
-  rowsSent: wholeNumber,
-  rowsReceived: wholeNumber,
+  rowsSent: anyInteger,
+  rowsReceived: anyInteger,
   bytesSent: count('Row bytes'),
   bytesReceived: count('Row bytes'),
-  roundTrips: wholeNumber
+  roundTrips: anyInteger
 }
 export const repairCountFields = {
   ...traffic,
-  keysCompared: wholeNumber,
+  keysCompared: anyInteger,
   rowsToShip: count('Rows that one side lacks and that have not been sent yet'),
   indexBytes: count('Bytes other than rows, in both directions'),
   dataBytes: count('Row bytes in both directions'),
-  quarantined: wholeNumber,
-  refused: wholeNumber
+  quarantined: anyInteger,
+  refused: anyInteger
 }
 
 /** The body of a request for a repair, on a ring with this many partitions. */
@@ -56,7 +56,7 @@ export const runSchema = Type.Object({
   ...runSummary.properties,
   dryRun: Type.Boolean(),
   reason,
-  partitions: Type.Object({ done: wholeNumber, total: count('Pairs of partition and peer') }),
+  partitions: Type.Object({ done: anyInteger, total: count('Pairs of partition and peer') }),
   progress: Type.Number({ description: 'The estimated share of the work that is done, 0 to 1' }),
   underWay: count('Pairs that are being compared now'),
   skipped: Type.Array(text('An unreachable member')),
@@ -65,20 +65,20 @@ export const runSchema = Type.Object({
 })
 
 const pair = Type.Object({
-  partition: wholeNumber,
+  partition: anyInteger,
   peer: anyText,
   state: Type.Enum(['equal', 'differs', 'running', 'waiting', 'never']),
   lastRepaired: time,
   ...traffic,
-  sessions: wholeNumber,
+  sessions: anyInteger,
   reason
 })
 
 export const backgroundSchema = Type.Object({
   state: Type.Enum(['running', 'slowed', 'paused']),
   reason,
-  bytesPerSecond: wholeNumber,
-  bytesPerSecondMax: wholeNumber,
+  bytesPerSecond: anyInteger,
+  bytesPerSecondMax: anyInteger,
   foregroundP99Ms: nullable(Type.Number()),
   eventLoopDelayMs: Type.Number(),
   intervalSeconds: Type.Number()
@@ -87,7 +87,7 @@ export const backgroundSchema = Type.Object({
 const sessionSchema = Type.Object({
   peer: anyText,
   run: nullable(anyText),
-  partitions: wholeNumber,
+  partitions: anyInteger,
   startedAt: dateTime,
   ...repairCountFields
 })
@@ -101,8 +101,8 @@ const watermarksSchema = Type.Object({
   pairs: Type.Array(
     Type.Object({
       nodes: Type.Array(anyText, { minItems: 2, maxItems: 2 }),
-      unproven: wholeNumber,
-      lagging: wholeNumber
+      unproven: anyInteger,
+      lagging: anyInteger
     }),
     { description: 'The pairs of replicas that hold watermarks up, with their partition counts' }
   ),
@@ -115,7 +115,7 @@ const watermarksSchema = Type.Object({
 const peer = Type.Object({
   peer: anyText,
   up: Type.Boolean(),
-  partitions: wholeNumber,
+  partitions: anyInteger,
   priority: count('Partitions that are compared ahead of schedule'),
   reason
 })
@@ -124,8 +124,8 @@ export const repairSchema = Type.Object({
   background: backgroundSchema,
   summary: Type.Object({
     oldestEqualSeconds: nullable(Type.Number(), { description: 'null: some were never verified' }),
-    neverEqual: wholeNumber,
-    partitions: Type.Record(anyText, wholeNumber, { description: 'By state' })
+    neverEqual: anyInteger,
+    partitions: Type.Record(anyText, anyInteger, { description: 'By state' })
   }),
   peers: Type.Array(peer),
   sessions: Type.Array(sessionSchema),
@@ -137,15 +137,15 @@ export const repairSchema = Type.Object({
 export const hintsSchema = Type.Array(
   Type.Object({
     target: anyText,
-    count: wholeNumber,
-    bytes: wholeNumber,
+    count: anyInteger,
+    bytes: anyInteger,
     oldestSeconds: nullable(Type.Number())
   })
 )
 
 export const treeSchema = Type.Object({
-  partition: wholeNumber,
-  keys: wholeNumber,
+  partition: anyInteger,
+  keys: anyInteger,
   root: text('Hexadecimal'),
   verified: Type.Optional(Type.Boolean()),
   leaves: Type.Optional(Type.Array(count('A leaf that differed from its rows')))
@@ -161,6 +161,6 @@ export const quarantinedSchema = Type.Object({
   reason: anyText,
   etag: anyText,
   tombstone: Type.Boolean(),
-  bytes: wholeNumber,
+  bytes: anyInteger,
   lastModified: dateTime
 })
