@@ -50,7 +50,7 @@ export class Job {
   #rate = new RecentRate(clock)
   #finishedMs: number | null = null
 
-  constructor(action: Action, nowMs: () => number, bytesPerSecondMax = Number.POSITIVE_INFINITY) {
+  constructor(action: Action, nowMs: () => number, bytesPerSecondMax = Infinity) {
     this.action = action
     this.nowMs = nowMs
     this.startedMs = nowMs()

@@ -1,6 +1,6 @@
 import { ByteWriter, noBytes } from '../core/bytes.ts'
 import { AnnealError, DecodeError } from '../core/errors.ts'
-import { leavesPerPartition, messageBytesMax, sliceRowsMax } from '../core/limits.ts'
+import { leavesPerPartition, mebi, messageBytesMax, sliceRowsMax } from '../core/limits.ts'
 import type { Clock, Timers } from '../core/ports.ts'
 import type { Budget } from '../repair/pacing/budget.ts'
 import type { HintStore } from '../storage/hints/hint-store.ts'
@@ -34,7 +34,7 @@ export interface LeafSourceOptions {
 }
 
 /** A response ends with the leaf that reaches this size. */
-const responseBytes = 1024 * 1024
+const responseBytes = mebi
 const leafBytesMax = messageBytesMax - 8 * responseBytes
 /** Starting a scan costs as much as skipping this many rows. */
 const rowsSkippedMax = 16

@@ -192,7 +192,7 @@ export class DataClient {
 
   async *#pages(bucket: string, range: RangeOfKeys, values: true | undefined) {
     checkOptions(range, ...rangeOptions, ...callOptions)
-    let left = range.limit ?? Number.POSITIVE_INFINITY
+    let left = range.limit ?? Infinity
     for (let cursor: string | null | undefined; cursor !== null && left > 0; ) {
       const limit = Math.min(left, keysPerPage)
       const page: ListResult = await this.list(bucket, { ...range, limit, cursor, values })

@@ -105,7 +105,7 @@ export class RingRouter {
   }
 
   async #fetch(node: string): Promise<void> {
-    this.#fetchAtMs = Number.POSITIVE_INFINITY
+    this.#fetchAtMs = Infinity
     try {
       const answer = await this.#requests.fetchRing(node)
       const ring = answer.json<RingJson>('version', 'cluster', 'members', 'partitions')

@@ -183,7 +183,7 @@ export class ByteReader {
   }
 
   /** Reads a count, and then that many items. The list grows with the items, so a false count allocates nothing. */
-  list<Item>(readItem: () => Item, countMax = Number.POSITIVE_INFINITY): Item[] {
+  list<Item>(readItem: () => Item, countMax = Infinity): Item[] {
     const count = this.varint()
     if (count > countMax) throw new DecodeError(`too many entries: ${count}, at most ${countMax}`)
     const items: Item[] = []

@@ -27,7 +27,7 @@ export class RecentRate {
   readonly #clock: Pick<Clock, 'monotonic'>
   /** The rises, the oldest first. The last one is `#last`. */
   #samples: Sample[] = []
-  #last: Sample = { atMs: Number.NEGATIVE_INFINITY, total: 0 }
+  #last: Sample = { atMs: -Infinity, total: 0 }
 
   constructor(clock: Pick<Clock, 'monotonic'>) {
     this.#clock = clock

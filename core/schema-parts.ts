@@ -9,6 +9,8 @@ export const dateTime = Type.String({ format: 'date-time' })
 /** For fields whose names need no description. */
 export const anyText = Type.String()
 export const anyInteger = Type.Integer()
+export const anyNumber = Type.Number()
+export const anyBoolean = Type.Boolean()
 
 export function nullable<Schema extends TSchema>(schema: Schema, options: TSchemaOptions = {}) {
   return Type.Union([schema, Type.Null()], options)
@@ -44,9 +46,9 @@ export function empty(description: string, headers = {}): object {
 
 const problem = Type.Object(
   {
-    type: Type.String(),
-    title: Type.String(),
-    status: Type.Integer(),
+    type: anyText,
+    title: anyText,
+    status: anyInteger,
     code: text('A stable identifier for programs'),
     detail: text('What happened, to what, and what to do')
   },

@@ -28,7 +28,7 @@ export async function withTimeLimit<T>(
   limitMs: number,
   work: Promise<T>
 ): Promise<T | typeof tooLate> {
-  if (limitMs === Number.POSITIVE_INFINITY) return work
+  if (limitMs === Infinity) return work
   const limit = Promise.withResolvers<typeof tooLate>()
   const timer = deadlines.deadline(() => limit.resolve(tooLate), Math.max(0, limitMs))
   try {

@@ -1,5 +1,5 @@
 import { type Static, Type } from 'typebox'
-import { count, problems, type Responses, text } from '../core/schema-parts.ts'
+import { anyText, count, problems, type Responses, text } from '../core/schema-parts.ts'
 import { membershipSchema } from '../server/membership/schemas.ts'
 import { mapSchema, overviewSchema } from '../server/status/schemas.ts'
 
@@ -15,7 +15,7 @@ export const eventSchemas = {
   state: Type.Object({
     at: count('Unix time in milliseconds'),
     node: text('The node that sends the events'),
-    cluster: Type.String(),
+    cluster: anyText,
     refreshSeconds: count('How often the other events are renewed, unless there are updates')
   })
 }

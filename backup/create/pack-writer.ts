@@ -1,10 +1,11 @@
+import { mebi } from '../../core/limits.ts'
 import { type Block, blockRowsMax, rowCountOf } from '../format/block.ts'
 import { PackBuilder } from '../format/pack.ts'
 import { backupFailed } from '../target/target.ts'
 import type { BackupRun } from './backup-run.ts'
 import type { StoredLeaves } from './stored-leaves.ts'
 
-const packBytes = 16 * 1024 * 1024
+const packBytes = 16 * mebi
 /** A slow run writes smaller packs, so that an interruption loses little. */
 const packAgeMsMax = 10_000
 

@@ -1,6 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { leavesPerPartition } from '../../core/limits.ts'
+import { leavesPerPartition, mebi } from '../../core/limits.ts'
 import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
 import { type BackupManifest, bytesOfPacks } from '../format/manifest.ts'
 import {
@@ -17,7 +17,7 @@ import type { BackupRun } from './backup-run.ts'
 const liveShareMin = 0.5
 /** Beyond this many runs that each added little, the leaves in their packs are stored again. */
 const smallRunsMax = 32
-const smallRunBytes = 2 * 1024 * 1024
+const smallRunBytes = 2 * mebi
 /** An index takes two requests to the target, and 100 GB of rows have 6,000 indexes. */
 const indexesAtOnce = 8
 

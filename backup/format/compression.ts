@@ -1,11 +1,13 @@
 /** Compresses and decompresses with Zstandard, off the event loop. */
+
 import { promisify } from 'node:util'
 import { constants, zstdCompress, zstdDecompress } from 'node:zlib'
 import { DecodeError } from '../../core/errors.ts'
+import { mebi } from '../../core/limits.ts'
 import { showSize } from '../../core/show-size.ts'
 
 /** The largest output chunk. The default of 16 KiB would return to the event loop for every few rows. */
-const chunkBytesMax = 2 * 1024 * 1024
+const chunkBytesMax = 2 * mebi
 const params = { [constants.ZSTD_c_compressionLevel]: 1 }
 
 export function compress(content: Uint8Array): Promise<Buffer> {

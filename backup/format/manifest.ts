@@ -6,7 +6,8 @@ import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { isoTime } from '../../core/iso-time.ts'
 import { hasTooManyValues } from '../../core/json.ts'
-import { keyBytesCeiling, leavesPerPartition } from '../../core/limits.ts'
+import { keyBytesCeiling, leavesPerPartition, mebi } from '../../core/limits.ts'
+import { anyInteger } from '../../core/schema-parts.ts'
 import { sumOf } from '../../core/sum.ts'
 import { bucketTypes } from '../../storage/rows/stored-bucket.ts'
 import { timeMsMax } from '../../storage/versions/timestamp.ts'
@@ -24,7 +25,7 @@ import {
 export const backupFormat = 2
 const partitionsMax = 4096
 /** A summary has room for about 300,000 packs. */
-const summaryBytesMax = 20 * 1024 * 1024
+const summaryBytesMax = 20 * mebi
 const summaryValuesMax = 2 ** 20
 const manifestBytesMax = summaryBytesMax + partitionsMax * leavesPerPartition * 4
 export const missingNodesMax = 16
@@ -36,14 +37,14 @@ export const backupNumberMax = 10 ** 12 - 1
 const count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER })
 const time = Type.Integer({ minimum: 0, maximum: timeMsMax })
 const word = Type.String({ maxLength: 128 })
-const quorum = Type.Union([Type.Integer(), word, Type.Null()])
+const quorum = Type.Union([anyInteger, word, Type.Null()])
 const quota = Type.Optional(Type.Union([count, Type.Null()]))
 const closed = { additionalProperties: false }
 
 const propertiesSchema = Type.Object(
   {
     type: Type.Enum(bucketTypes),
-    ttlSeconds: Type.Union([Type.Integer(), Type.Null()]),
+    ttlSeconds: Type.Union([anyInteger, Type.Null()]),
     r: quorum,
     w: quorum,
     maxKeys: quota,

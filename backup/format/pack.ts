@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { leavesPerPartition, messageBytesMax } from '../../core/limits.ts'
+import { leavesPerPartition, mebi, messageBytesMax } from '../../core/limits.ts'
 import { sumOf } from '../../core/sum.ts'
 import { leafBytes } from '../../storage/merkle/leaf-sums.ts'
 import type { Target } from '../target/target.ts'
@@ -47,7 +47,7 @@ const trailerBytes = 4
 const blocksMax = 2 ** 14
 const leavesMax = 2 ** 17
 /** The largest index. It has room for that many leaves and blocks, compressed or not. */
-const indexBytesMax = 4 * 1024 * 1024
+const indexBytesMax = 4 * mebi
 
 /** The number in the name of a pack or manifest. */
 export function numberOf(name: string): number {

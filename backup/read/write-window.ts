@@ -1,3 +1,4 @@
+import { mebi } from '../../core/limits.ts'
 import { sumOf } from '../../core/sum.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { type BackedUpKey, type BackupJobContext, pace } from './backup-reader.ts'
@@ -13,7 +14,7 @@ const groupBytesMax = 128 * 1024
 const keysInFlightMax = 512
 /** A client's request queues behind the writes in flight, so there are fewer while the node has clients. */
 const keysInFlightMaxIfBusy = 128
-const bytesInFlightMax = 4 * 1024 * 1024
+const bytesInFlightMax = 4 * mebi
 
 /** Keeps a bounded number of a restore's writes in flight, while the reader decodes the next keys. */
 export class WriteWindow {

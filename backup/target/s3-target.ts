@@ -9,6 +9,7 @@ import {
 } from '@aws-sdk/client-s3'
 import { asBuffer, noBytes } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
+import { mebi } from '../../core/limits.ts'
 import type { S3Access } from './s3-access.ts'
 import { bytesPerMsMin, createS3Client, limitResponse } from './s3-client.ts'
 import {
@@ -34,7 +35,7 @@ const stallsMax = 2
 const firstRetryMs = 200
 const defaultSilenceMs = 15_000
 /** A page has up to 1000 keys of up to 1 KiB. */
-const pageBytesMax = 2 * 1024 * 1024
+const pageBytesMax = 2 * mebi
 const pagesMax = 5000
 const passingStatuses = [408, 429, 500, 502, 503, 504]
 const nameCharactersMax = 255

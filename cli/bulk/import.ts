@@ -2,6 +2,7 @@ import { createReadStream } from 'node:fs'
 import type { BatchResult, Quorum } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
 import { isoTime } from '../../core/iso-time.ts'
+import { mebi } from '../../core/limits.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
@@ -160,7 +161,7 @@ async function importLines(
   const writer = new KeyWriter(client, { ifAbsent, w, report })
   /** For each type in the input and each bucket, the type that the bucket has. */
   const heldTypes = new Map<string, BucketType>()
-  for await (const bytes of splitLines(chunksOf(file, terminal), lineMebibytesMax * 1024 * 1024)) {
+  for await (const bytes of splitLines(chunksOf(file, terminal), lineMebibytesMax * mebi)) {
     const number = ++report.counts.lines
     try {
       if (bytes === null) throw new BadLine(`it is longer than ${lineMebibytesMax} MiB`)

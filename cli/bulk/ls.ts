@@ -29,7 +29,7 @@ export function registerLs(program: CliCommand): void {
 }
 
 async function list({ client, options, terminal }: Invocation<ListOptions>, bucket: string) {
-  const { prefix, start, end, reverse, r, limit = Number.POSITIVE_INFINITY } = options
+  const { prefix, start, end, reverse, r, limit = Infinity } = options
   // A document is printed only when it is complete.
   const pages: (readonly string[])[] = []
   let found = 0

@@ -60,7 +60,7 @@ function openFiles(): DoctorCheck {
     return doctorCheck('open files', 'warn', 'the limit is unknown', 'check `ulimit -n`')
   }
   const outcome = grade({ warn: limit < openFilesWanted, fail: limit < openFilesNeeded })
-  const finding = `up to ${limit === Number.POSITIVE_INFINITY ? 'any number' : limit}`
+  const finding = `up to ${limit === Infinity ? 'any number' : limit}`
   return doctorCheck('open files', outcome, finding, openFilesAdvice)
 }
 

@@ -1,6 +1,6 @@
 import { compareBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
-import { inlineValueBytesMax } from '../../core/limits.ts'
+import { inlineValueBytesMax, mebi } from '../../core/limits.ts'
 import { sumOf } from '../../core/sum.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
@@ -64,7 +64,7 @@ export type SessionReplica = Pick<AntiEntropyReplica, keyof AntiEntropyReplica>
 /** A page should take a single scan, because each scan waits for several ticks of a busy event loop. */
 const scannedRowsMax = 1024
 /** Above this many unwritten bytes, ingest waits for the disk. */
-const pendingBytesMax = 8 * 1024 * 1024
+const pendingBytesMax = 8 * mebi
 /** Each wait lasts at most a second. A longer stall ends the session, so that the peer's partitions are unlocked. */
 const waitsForRoomMax = 30
 

@@ -1,6 +1,7 @@
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
 import { ByteReader, ByteWriter, noBytes, varintRoom } from '../../core/bytes.ts'
 import { DecodeError, type ErrorCode } from '../../core/errors.ts'
+import { mebi } from '../../core/limits.ts'
 import { decodeMessage, type FieldLimits } from '../../core/protobuf.ts'
 import * as schema from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
@@ -45,7 +46,7 @@ export const rowsBytesMax = 192 * 1024
 export const laneCount = 4
 
 /** The maximum size of a message without its rows. */
-const indexBytesMax = 32 * 1024 * 1024
+const indexBytesMax = 32 * mebi
 /**
  * The most rows that one response describes. It allows for a quarter of a partition, of which the initiator may hold
  * almost nothing.

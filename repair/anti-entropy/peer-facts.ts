@@ -125,7 +125,7 @@ export class PeerFacts {
   }
 
   /** Returns requests for the offered facts that this node lacks, at most `attemptsMax` times for each. */
-  wanted(attemptsMax = Number.POSITIVE_INFINITY) {
+  wanted(attemptsMax = Infinity) {
     const wanted = new Map<string, FactId>()
     for (const offer of this.#offers) {
       const key = keyOf(offer)

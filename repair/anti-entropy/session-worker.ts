@@ -120,7 +120,7 @@ export class SessionWorker {
   }
 
   /** Takes `bytes` from the repair budget. Resolves with false if that takes longer than `timeoutMs`. */
-  reserve(bytes: number, timeoutMs = Number.POSITIVE_INFINITY): Promise<boolean> {
+  reserve(bytes: number, timeoutMs = Infinity): Promise<boolean> {
     return this.run(async () => {
       let isWaiting = true
       const granted = this.#take(bytes, () => isWaiting && !this.#stopped)

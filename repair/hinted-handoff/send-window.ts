@@ -1,4 +1,5 @@
 import { backoffMs } from '../../core/backoff.ts'
+import { mebi } from '../../core/limits.ts'
 import type { RandomSource } from '../../core/ports.ts'
 
 /** `refused` concerns one hint. `backpressure`: the receiver is overloaded, full or unreachable. */
@@ -13,7 +14,7 @@ export interface DeliveryOutcome {
 
 const sizeAtStart = 8
 const sizeMax = 128
-const bytesInFlightMax = 4 * 1024 * 1024
+const bytesInFlightMax = 4 * mebi
 const refusalsInRowMax = 64
 const backoffLimits = { minMs: 250, maxMs: 30_000 }
 

@@ -1,7 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { equalBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
-import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
+import { leavesPerPartition, mebi, sliceRowsMax } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
 import { RecentRate } from '../../core/recent-rate.ts'
 import { handoverQuorum, isMetBy } from '../../ring/quorum.ts'
@@ -54,7 +54,7 @@ const runMsMax = 500
 const comparedAtOnce = 16
 const largeRowsAtOnce = 8
 const hintsMax = 16_384
-const pendingBytesMax = 1024 * 1024
+const pendingBytesMax = mebi
 
 /**
  * Empties the partitions of which this node is not a replica, wherever their rows came from. A row may be the last copy
@@ -199,7 +199,7 @@ export class Handover {
       unlessDamaged(() => {
         store.shrink(key, remove, ({ result }) => {
           // The hint replaces a row of the same size, so the size limit of hints does not apply.
-          const hint = result && hints.change(selfId, key, result, Number.POSITIVE_INFINITY)
+          const hint = result && hints.change(selfId, key, result, Infinity)
           return hint ?? []
         })
         this.rowsDeleted++

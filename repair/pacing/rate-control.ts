@@ -1,3 +1,5 @@
+import { mebi } from '../../core/limits.ts'
+
 /** The load on a node, sampled four times a second. */
 export interface GovernorSample {
   /** Wall clock, roughly the same on all nodes. */
@@ -40,7 +42,7 @@ const urgentFractionMin = 1 / 2
  * The full rate from which ordinary repair slows down, if the limit is higher. Few nodes reach a high limit, so halving
  * it would not help the clients.
  */
-export const politeBytesPerSecond = 16 * 1024 * 1024
+export const politeBytesPerSecond = 16 * mebi
 
 /**
  * Sets the rate of repair by additive increase and multiplicative decrease (Chiu and Jain 1989).

@@ -12,7 +12,7 @@ export class CollectionWait {
   /** Some entries wait until no fallback may hold a hint in the partition. */
   awaitsHints = false
   /** The earliest time at which the grace period of another version of their rows ends. */
-  untilMs = Number.POSITIVE_INFINITY
+  untilMs = Infinity
   /** For each incarnation, the least dot that the watermark has to cover. */
   readonly dots = new Map<Incarnation, Dot>()
 
@@ -79,7 +79,7 @@ export class DueBacklog {
   /** No entry of the counted partitions has an earlier time. Infinite if there is none. */
   firstMs(isCounted: (partition: number) => boolean): number {
     const first = this.#spans.find(({ waits }) => waits.keys().some(isCounted))
-    return first?.firstMs ?? Number.POSITIVE_INFINITY
+    return first?.firstMs ?? Infinity
   }
 
   get isEmpty(): boolean {

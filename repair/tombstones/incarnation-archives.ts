@@ -88,7 +88,7 @@ export function encodeIds(ids: readonly Incarnation[]): Buffer {
 }
 
 /** Splits concatenated 8-byte ids. Errors: DecodeError. */
-export function decodeIds(bytes: Uint8Array, countMax = Number.POSITIVE_INFINITY): Incarnation[] {
+export function decodeIds(bytes: Uint8Array, countMax = Infinity): Incarnation[] {
   const length = bytes.length / incarnationLength
   if (!Number.isInteger(length) || length > countMax) {
     throw new DecodeError(`list of ids has an invalid length of ${bytes.length} bytes`)

@@ -146,7 +146,7 @@ export class TombstoneCollector {
   #plan(queue: IndexQueue) {
     const { partitions, watermarks } = this.#options
     const { kind, delayMs, backlog } = queue
-    if (backlog.isEmpty && queue.nextMs === Number.POSITIVE_INFINITY) return { queue, visits: [] }
+    if (backlog.isEmpty && queue.nextMs === Infinity) return { queue, visits: [] }
     const clocks = Array.from({ length: partitions }, (_, i) => this.#nowMsOf(i))
     const released = backlog.release(
       (partition, { hasUnjudged, awaitsHints, untilMs, dots }, lastMs) => {
@@ -167,7 +167,7 @@ export class TombstoneCollector {
     if (queue.nextMs <= dueMs && dueMs > 0) {
       visits.push({ ...dueRange(kind, queue.nextMs, dueMs + 1), partitions: null })
       queue.frontierMs = dueMs + 1
-      queue.nextMs = Number.POSITIVE_INFINITY
+      queue.nextMs = Infinity
     }
     return { queue, visits }
   }
@@ -182,7 +182,7 @@ export class TombstoneCollector {
       if (row !== undefined) queue.nextMs = Math.min(queue.nextMs, parseDueRowKey(row.key).timeMs)
       from = row === undefined ? next : null
     }
-    const isEmpty = queue.backlog.isEmpty && queue.nextMs === Number.POSITIVE_INFINITY
+    const isEmpty = queue.backlog.isEmpty && queue.nextMs === Infinity
     if (isEmpty && queue.kind === 'tombstone') store.dueIndex.noteNoTombstones()
   }
 

@@ -24,7 +24,7 @@ export interface WatermarkVector extends ReadonlyMap<Incarnation, number> {
 export const noWatermark: WatermarkVector = new Map()
 
 /** The counter of an incarnation that writes no more. */
-export const ended = Number.POSITIVE_INFINITY
+export const ended = Infinity
 
 export function makeWatermark(
   entries: Iterable<readonly [Incarnation, number]>,

@@ -85,7 +85,7 @@ export function partOf<Member extends Claimant>(
 }
 
 const surplusOf = ({ held, quota }: Holder) => held.size - quota
-const costOfPath = (path?: Path | null) => path?.cost ?? Number.POSITIVE_INFINITY
+const costOfPath = (path?: Path | null) => path?.cost ?? Infinity
 const hasSurplus = (holder: Holder) => surplusOf(holder) > 0
 const costOf = ({ before }: Partition, holder: Holder) => (before.includes(holder) ? 0 : 1)
 const movesOf = (partition: Partition) => sumOf(partition.replicas, (one) => costOf(partition, one))
@@ -135,7 +135,7 @@ function neediest(
   rule: SpreadRule
 ): Holder | null {
   let best: Holder | null = null
-  let least = Number.POSITIVE_INFINITY
+  let least = Infinity
   for (const candidate of candidates) {
     const surplus = surplusOf(candidate) + tieBreaker(index, candidate.seed) / 2 ** 32
     if (surplus >= least || !rule.admits(others, candidate)) continue

@@ -82,7 +82,7 @@ export function sharedSettingsOf(config: Config) {
 /** Validates a value, and converts a size such as "16 MiB" to bytes. */
 export function checkValue(setting: Setting, given: unknown): { ok: boolean; value: unknown } {
   const isSizeText = setting.kind === 'bytes' && typeof given === 'string'
-  const value = isSizeText ? (parseByteSize(given) ?? Number.NaN) : given
+  const value = isSizeText ? (parseByteSize(given) ?? NaN) : given
   return { ok: Check(setting.jsonSchema, value), value }
 }
 

@@ -24,7 +24,7 @@ export function listsEtag(header: string, etag: string): boolean {
 
 /** Says in a sentence which condition does not hold. Returns null if all hold. `found` is null for a key without a value. */
 export function unmetCondition(conditions: Conditions, found: Validators | null): string | null {
-  const { ifMatch, ifNoneMatch, unmodifiedSinceMs = Number.POSITIVE_INFINITY } = conditions
+  const { ifMatch, ifNoneMatch, unmodifiedSinceMs = Infinity } = conditions
   if (found === null)
     return ifMatch === undefined ? null : 'If-Match does not hold: the key has no value'
   const { etag, modifiedMs } = found

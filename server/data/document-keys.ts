@@ -189,7 +189,7 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
 const nothingObserved = observationOf(emptyDocument())
 
 function wholeObservationOf(versions: Versions, nowMs: number): Buffer {
-  return observationOf(showDocument(versions, nowMs).state, Number.POSITIVE_INFINITY)
+  return observationOf(showDocument(versions, nowMs).state, Infinity)
 }
 
 /** The coordinator of a removal must know the versions that were `found` before it. */

@@ -1,5 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import { latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
+import { mebi } from '../../core/limits.ts'
 import { idsOf } from '../../core/lists.ts'
 import { maxBy } from '../../core/order.ts'
 import { sumOf } from '../../core/sum.ts'
@@ -9,7 +10,7 @@ import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 
 type Request = Omit<Body<'redisState'>, 'kind'>
 
-export const tableBytesMax = 4 * 1024 * 1024
+export const tableBytesMax = 4 * mebi
 const allTablesBytesMax = 8 * tableBytesMax
 /** This limit removes the tables of tokens that are no longer used. */
 const tablesMax = 4096

@@ -1,5 +1,6 @@
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 import { hasTooManyValues } from '../../core/json.ts'
+import { mebi } from '../../core/limits.ts'
 import { parseJsonBody } from './json-body.ts'
 
 /** A parsed item takes up to twenty times the memory of its text, so the size of a body does not bound the heap. */
@@ -10,7 +11,7 @@ const small = { bytesMax: 256 * 1024, itemsMax: 1000 }
 /** Parses every body but a key's as JSON, since many clients send no content type, or that of a form. */
 export function parseJsonBodies(app: FastifyInstance, maxValueBytes: number): void {
   // The largest value in base64, plus 1 MiB.
-  const bytesMax = Math.ceil((maxValueBytes * 4) / 3) + 1024 * 1024
+  const bytesMax = Math.ceil((maxValueBytes * 4) / 3) + mebi
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', async (request: FastifyRequest) => {
     const { call, routeOptions } = request

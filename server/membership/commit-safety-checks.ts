@@ -168,7 +168,7 @@ function receiverDangers(
     .shorten(silent)
     .map((name) => `${name} would get partitions, but does not answer`)
   const disks = nodes.flatMap(({ id }) => answers.get(id) ?? [])
-  const freeBytes = Math.min(...disks.map((disk) => disk.freeBytes ?? Number.POSITIVE_INFINITY))
+  const freeBytes = Math.min(...disks.map((disk) => disk.freeBytes ?? Infinity))
   const bytesIn = sumOf(nodes, (node) => node.bytesIn)
   const neededBytes =
     bytesIn * diskHeadroom + Math.max(0, ...disks.map((disk) => disk.reservedBytes))

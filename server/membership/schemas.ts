@@ -1,6 +1,10 @@
 import { Type } from 'typebox'
 import { membersMax, replicasMax } from '../../core/limits.ts'
 import {
+  anyBoolean,
+  anyInteger,
+  anyNumber,
+  anyText,
   count,
   dateTime,
   nullable,
@@ -22,7 +26,7 @@ const regionName = Type.String({
   pattern: '^[A-Za-z0-9._-]{1,64}$',
   'x-takes': `1 to 64 ${characters}`
 })
-const byRegion = Type.Record(Type.String(), Type.Integer({ minimum: 0, maximum: replicasMax }), {
+const byRegion = Type.Record(anyText, Type.Integer({ minimum: 0, maximum: replicasMax }), {
   minProperties: 1,
   maxProperties: 64,
   propertyNames: regionName
@@ -51,12 +55,12 @@ export const stageSchema = optionalFields({
   join: nodeIds('Running nodes or hosts that wait to join'),
   leave: nodeIds('Running members or hosts that hand over their rows'),
   remove: nodeIds('Dead nodes or hosts. Their ids can never be used again'),
-  replace: Type.Record(Type.String(), nodeId, {
+  replace: Type.Record(anyText, nodeId, {
     ...byNode,
     'x-takes': 'an object such as {"n1":"n6"}',
     description: 'Maps a member or host to the waiting node or host that takes its place'
   }),
-  set: Type.Record(Type.String(), attributes, {
+  set: Type.Record(anyText, attributes, {
     ...byNode,
     'x-takes':
       'an object such as {"n5":{"zone":"b","weight":2}}, with weights from 1 to 1000 and peer addresses as host:port'
@@ -71,29 +75,29 @@ const step = Type.Object({
   action: Type.Enum(['join', 'leave', 'remove', 'replace', 'set', 'replicas', 'cancel']),
   node: Type.Optional(text('A node, or a host with all its nodes')),
   by: Type.Optional(text('For replace: the new node or host')),
-  zone: Type.Optional(Type.String()),
-  region: Type.Optional(Type.String()),
-  weight: Type.Optional(Type.Integer()),
+  zone: Type.Optional(anyText),
+  region: Type.Optional(anyText),
+  weight: Type.Optional(anyInteger),
   replicas: Type.Optional(replicas),
-  force: Type.Optional(Type.Boolean())
+  force: Type.Optional(anyBoolean)
 })
 
 export const host = text('The machine. It is the id of a node that runs alone')
 const steps = Type.Array(step)
-const partitionList = (description: string) => Type.Array(Type.Integer(), { description })
+const partitionList = (description: string) => Type.Array(anyInteger, { description })
 const share = Type.Number({ description: 'Its fraction of all copies, from 0 to 1' })
 
 export const stagedSchema = Type.Object({ staged: steps })
 
 const member = Type.Object({
-  id: Type.String(),
+  id: anyText,
   host,
   state: Type.Enum(['joining', 'normal', 'leaving']),
   waiting: yesOrNo('The node is in no layout and waits for a join'),
   up: yesOrNo('As this node sees it'),
-  zone: Type.String(),
-  region: Type.String(),
-  weight: Type.Integer(),
+  zone: anyText,
+  region: anyText,
+  weight: anyInteger,
   share
 })
 
@@ -106,8 +110,8 @@ const change = Type.Object({
     total: count('Partitions whose replicas change'),
     waiting: partitionList('The partitions that are not done')
   }),
-  rowsMoved: Type.Integer(),
-  bytesMoved: Type.Integer(),
+  rowsMoved: anyInteger,
+  bytesMoved: anyInteger,
   progress: Type.Number({ description: 'The finished share of all phases, from 0 to 1' }),
   etaSeconds: nullable(
     Type.Number({
@@ -116,25 +120,25 @@ const change = Type.Object({
   ),
   waitingFor: Type.Array(
     Type.Object({
-      node: Type.String(),
+      node: anyText,
       name: Type.Optional(
         text(
           'What to call the node, if not by its id: its host, or `n1.1` for a first process alone'
         )
       ),
       partitions: count('How many partitions wait for this node'),
-      reason: Type.String()
+      reason: anyText
     })
   )
 })
 
 const pastChange = Type.Object({
-  layout: Type.Integer(),
+  layout: anyInteger,
   changes: steps,
   started: dateTime,
   finished: nullable(dateTime),
-  rowsMoved: Type.Integer(),
-  bytesMoved: Type.Integer(),
+  rowsMoved: anyInteger,
+  bytesMoved: anyInteger,
   outcome: Type.Enum(['running', 'completed', 'cancelled', 'superseded'])
 })
 
@@ -142,7 +146,7 @@ export const membershipSchema = Type.Object({
   layout: count('The number of the newest layout; 0 until the first change'),
   state: Type.Enum(['settled', 'filling', 'joint']),
   replicas: count('Copies of each key in the newest layout, over all regions'),
-  regions: Type.Record(Type.String(), Type.Integer(), {
+  regions: Type.Record(anyText, anyInteger, {
     description: 'The same by region. The name is empty in a cluster without regions'
   }),
   members: Type.Array(member),
@@ -163,41 +167,41 @@ export const planSchema = Type.Object({
   moves: Type.Array(
     Type.Object({
       from: nullable(text('null: no replica of these partitions is left')),
-      to: Type.String(),
+      to: anyText,
       partitions: count('How many'),
-      rows: Type.Integer(),
-      bytes: Type.Integer()
+      rows: anyInteger,
+      bytes: anyInteger
     })
   ),
   nodes: Type.Array(
     Type.Object({
-      id: Type.String(),
+      id: anyText,
       host,
-      zone: Type.String(),
-      partitionsBefore: Type.Integer(),
-      partitionsAfter: Type.Integer(),
-      rowsIn: Type.Integer(),
-      bytesIn: Type.Integer(),
+      zone: anyText,
+      partitionsBefore: anyInteger,
+      partitionsAfter: anyInteger,
+      rowsIn: anyInteger,
+      bytesIn: anyInteger,
       rowsOut: count('Rows that the node deletes afterwards'),
-      bytesOut: Type.Integer(),
+      bytesOut: anyInteger,
       freeBytes: nullable(count('Free disk space now; null if unknown'))
     })
   ),
   partitions: Type.Array(
     Type.Object({
-      id: Type.Integer(),
-      before: Type.Array(Type.String()),
-      after: Type.Array(Type.String())
+      id: anyInteger,
+      before: Type.Array(anyText),
+      after: Type.Array(anyText)
     }),
     { description: 'The partitions whose replicas change' }
   ),
-  etaSeconds: Type.Number(),
+  etaSeconds: anyNumber,
   warnings: Type.Array(text('A danger. A commit needs force if there is one')),
   notes: Type.Array(text('A danger that exists already, and remains after the change'))
 })
 
 export const commitSchema = Type.Object(
-  { digest: text('From the plan'), force: Type.Optional(Type.Boolean()) },
+  { digest: text('From the plan'), force: Type.Optional(anyBoolean) },
   { additionalProperties: false }
 )
 
@@ -210,7 +214,7 @@ export const recoverySchema = Type.Object({
   unreachable: partitionList(
     'The partitions that stay blocked, because most of their replicas are down'
   ),
-  down: Type.Array(Type.String(), { description: 'The replicas that are no longer waited for' }),
-  lost: Type.Array(Type.String(), { description: 'The replicas that have lost data' }),
-  warnings: Type.Array(Type.String(), { description: 'What may be lost' })
+  down: Type.Array(anyText, { description: 'The replicas that are no longer waited for' }),
+  lost: Type.Array(anyText, { description: 'The replicas that have lost data' }),
+  warnings: Type.Array(anyText, { description: 'What may be lost' })
 })

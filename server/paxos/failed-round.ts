@@ -36,7 +36,7 @@ function mayHaveSuccessor(context: PaxosContext, term: Term): Promise<boolean> {
   const promiseOf = async (replica: string) => {
     if (replica === selfId) return ballots.rowOf(partition).promise
     const outcome = await peers.ask(replica, 'small', { kind: 'resign', partition }, timeoutMs)
-    return outcome.kind === 'vote' ? outcome.promise : Number.POSITIVE_INFINITY
+    return outcome.kind === 'vote' ? outcome.promise : Infinity
   }
   const answers = ring.replicas(partition).map(async (replica) => {
     if ((await promiseOf(replica)) <= ballot) stillPromised.add(replica)

@@ -123,7 +123,7 @@ class VoteGathering {
     const { ownVote } = this.#request
     const grant = () => {
       // This node knows when it forgets a vote, so its start counter does not matter.
-      tally.grant(this.#context.selfId, Number.POSITIVE_INFINITY)
+      tally.grant(this.#context.selfId, Infinity)
       if (tally.result === 'won') this.#noteWait(this.#context.selfId)
       this.#decide()
     }

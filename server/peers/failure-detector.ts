@@ -4,7 +4,7 @@
  */
 export class FailureDetector {
   readonly #silenceMs: number
-  #heardMs = Number.NEGATIVE_INFINITY
+  #heardMs = -Infinity
   /** When the peer last came up. */
   upSinceMs = 0
 

@@ -1,4 +1,4 @@
-import { batchFramesMax, lingerMsMax, linkPayloadBytesMax } from '../../core/limits.ts'
+import { batchFramesMax, lingerMsMax, linkPayloadBytesMax, mebi } from '../../core/limits.ts'
 import type { Connection, TimerHandle, Timers } from '../../core/ports.ts'
 import { sumOf } from '../../core/sum.ts'
 import type { Hold } from '../process/fair-share.ts'
@@ -16,7 +16,7 @@ export interface PeerRoute {
 type QueuedFrame = EncodedFrame & { readonly hold?: Hold }
 
 /** The most bytes that may wait behind the first frame. That frame may be larger. */
-const waitingBytesMax = 64 * 1024 * 1024
+const waitingBytesMax = 64 * mebi
 
 /**
  * Batches the frames of one event-loop tick into one message, because a message costs far more than a frame, and cuts

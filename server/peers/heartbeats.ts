@@ -47,8 +47,8 @@ export class Heartbeats {
   #alertTimer: TimerHandle | null = null
   /** The monotonic time of the latest beat. Each use of a link is dated with it. */
   #beatMs = 0
-  #usedAtMs = Number.NEGATIVE_INFINITY
-  #regionUsedAtMs = Number.NEGATIVE_INFINITY
+  #usedAtMs = -Infinity
+  #regionUsedAtMs = -Infinity
   /** The watched peers that are responsive, and the outline of the node's condition. A change alerts all peers. */
   #outline = ''
   /** The outline, the table digest and the whole condition at the last beat. A change alerts the circle. */
@@ -91,7 +91,7 @@ export class Heartbeats {
     if (cluster.isInCircle(sender)) this.#useCircle()
     for (const id of [sender, ...silent]) {
       const remote = linked.get(id)
-      if (remote !== undefined) remote.pingedAtMs = Number.NEGATIVE_INFINITY
+      if (remote !== undefined) remote.pingedAtMs = -Infinity
     }
   }
 

@@ -70,7 +70,7 @@ export class LinkRequests {
   readonly #pending = new Map<number, PendingRequest>()
   #nextId = 1
   #sweepTimer: TimerHandle | null = null
-  #sweepAtMs = Number.POSITIVE_INFINITY
+  #sweepAtMs = Infinity
 
   constructor(connection: Connection, route: PeerRoute | null, options: LinkRequestsOptions) {
     this.#options = options
@@ -171,7 +171,7 @@ export class LinkRequests {
   #sweep(): void {
     this.#clearSweepTimer()
     const nowMs = this.#options.clock.monotonic()
-    let firstMs = Number.POSITIVE_INFINITY
+    let firstMs = Infinity
     for (const [id, { deadlineMs }] of [...this.#pending]) {
       if (deadlineMs > nowMs) firstMs = Math.min(firstMs, deadlineMs)
       else this.#complete(id, timedOut)
@@ -183,6 +183,6 @@ export class LinkRequests {
   #clearSweepTimer(): void {
     this.#options.timers.clear(this.#sweepTimer)
     this.#sweepTimer = null
-    this.#sweepAtMs = Number.POSITIVE_INFINITY
+    this.#sweepAtMs = Infinity
   }
 }

@@ -13,8 +13,8 @@ const catchUpMs = 1000
  */
 export class PauseDetector {
   /** When the next heartbeat is due. */
-  dueMs = Number.POSITIVE_INFINITY
-  #endedMs = Number.NEGATIVE_INFINITY
+  dueMs = Infinity
+  #endedMs = -Infinity
 
   /** Records a heartbeat and returns how late it is. */
   beat(nowMs: number): number {

@@ -99,7 +99,7 @@ export class PeerLink {
 
   /** Like `reconnect`, with the longest backoff. */
   backOff(reason: string): void {
-    this.#failures = Number.POSITIVE_INFINITY
+    this.#failures = Infinity
     this.reconnect(reason)
   }
 

@@ -28,8 +28,8 @@ export class RemoteNode {
   /** For a peer outside the circle: when the first request was sent after the peer was last heard. */
   unansweredSinceMs: number | null = null
   /** Monotonic times of the latest ping, and of the latest work that depended on this link. See `Heartbeats`. */
-  pingedAtMs = Number.NEGATIVE_INFINITY
-  usedAtMs = Number.NEGATIVE_INFINITY
+  pingedAtMs = -Infinity
+  usedAtMs = -Infinity
 
   constructor(createLink: (channel: Channel) => PeerLink, silenceMs: number) {
     this.small = createLink('small')

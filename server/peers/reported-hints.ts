@@ -10,10 +10,10 @@ type Hints = NodeCondition['hints']
 export class ReportedHints {
   /** From the latest pong, whose ping was sent at `#askedMs`. */
   #answered: Hints = []
-  #askedMs = Number.NEGATIVE_INFINITY
+  #askedMs = -Infinity
   /** From the peer's own latest ping; cleared by a pong that is known to be newer. */
   #announced: Hints = []
-  #announcedMs = Number.NEGATIVE_INFINITY
+  #announcedMs = -Infinity
 
   announced(hints: Hints, nowMs: number): void {
     this.#announced = hints
@@ -32,7 +32,7 @@ export class ReportedHints {
    * again.
    */
   lostAnnouncements(): void {
-    this.#announcedMs = Number.NEGATIVE_INFINITY
+    this.#announcedMs = -Infinity
   }
 
   get all(): Hints {
@@ -57,6 +57,6 @@ export class ReportedHints {
    */
   isKnown(sinceMs: number): boolean {
     // A peer answers pings before its own link to this node is ready, and until then it would not announce a new hint.
-    return this.#announcedMs > Number.NEGATIVE_INFINITY && this.#askedMs >= sinceMs
+    return this.#announcedMs > -Infinity && this.#askedMs >= sinceMs
   }
 }

@@ -27,7 +27,7 @@ export class TaskSet<T> {
   }
 
   /** Takes the next result, or throws the error of that task. Resolves with `tooLate` if no task finishes within `limitMs`. */
-  async next(limitMs = Number.POSITIVE_INFINITY): Promise<T | typeof tooLate> {
+  async next(limitMs = Infinity): Promise<T | typeof tooLate> {
     assert(this.#size > 0, 'a request waits only while it has a task')
     if (this.#finished.length === 0) {
       const { promise, resolve } = Promise.withResolvers<void>()

@@ -1,13 +1,20 @@
 import { type Static, Type } from 'typebox'
-import { count, dateTime, nullable, text, yesOrNo } from '../../core/schema-parts.ts'
+import {
+  anyInteger,
+  anyNumber,
+  anyText,
+  count,
+  dateTime,
+  nullable,
+  text,
+  yesOrNo
+} from '../../core/schema-parts.ts'
 import { host, membershipSchema } from '../membership/schemas.ts'
 
-const string = Type.String()
-const integer = Type.Integer()
-const ids = (description: string) => Type.Array(string, { description })
+const ids = (description: string) => Type.Array(anyText, { description })
 const number = (description: string) => Type.Number({ description })
 const share = (description: string) => number(`${description}, from 0 to 1`)
-const figure = (description: string) => nullable(Type.Number(), { description })
+const figure = (description: string) => nullable(anyNumber, { description })
 
 export const healthStates = ['healthy', 'recovering', 'degraded', 'unavailable'] as const
 
@@ -46,7 +53,7 @@ const health = Type.Object({
 
 const replicas = Type.Object({
   summary: text('Whether the replicas are equal, as far as any member knows'),
-  partitions: integer,
+  partitions: anyInteger,
   differing: count('Partitions in which a replica is known to lack something'),
   unverified: count('Partitions whose running replicas were never found equal'),
   verifiedAt: nullable(dateTime, {
@@ -77,7 +84,7 @@ const finding = Type.Object({
     description: 'A problem makes the cluster degraded'
   }),
   kind: Type.Enum(findingKinds),
-  text: string,
+  text: anyText,
   advice: text('What to do; may be empty')
 })
 
@@ -87,14 +94,14 @@ const repair = Type.Object({
   kind: text('incremental, full, dry run or background'),
   peers: ids('The peers of the repair'),
   startedAt: dateTime,
-  partitions: Type.Object({ done: integer, total: count('Pairs of partition and peer') }),
+  partitions: Type.Object({ done: anyInteger, total: count('Pairs of partition and peer') }),
   progress: share('The estimated share of the work that is done'),
   etaSeconds: figure(
     'For background repair, the time until both nodes have all their rows, however many sessions that takes; null while there is no progress, or divergence grows faster than repair removes it'
   ),
   differences: count('Keys found to differ'),
   rows: count('Rows shipped, in both directions'),
-  bytes: integer
+  bytes: anyInteger
 })
 
 const entropy = Type.Object({
@@ -107,12 +114,12 @@ const entropy = Type.Object({
   etaSeconds: figure(
     'The time until the backlog is gone at these rates; null if the backlog does not shrink, or a member that is behind is down'
   ),
-  summary: string
+  summary: anyText
 })
 
 const wait = Type.Object({
-  what: string,
-  waitsFor: string,
+  what: anyText,
+  waitsFor: anyText,
   summary: text('The other two fields as a sentence')
 })
 
@@ -133,22 +140,22 @@ export const compactionSchema = Type.Object({
 })
 
 const node = Type.Object({
-  id: string,
+  id: anyText,
   host,
-  http: string,
+  http: anyText,
   sharedHttp: text('The address that the processes of its host share, or empty'),
-  peer: string,
-  zone: string,
-  region: string,
-  membership: string,
+  peer: anyText,
+  zone: anyText,
+  region: anyText,
+  membership: anyText,
   waiting: yesOrNo('The node is in no layout and waits for a join'),
   state: text('ready, starting, stopping, down, or silent if it runs but has not answered'),
   downAsSeenBy: ids('The members that cannot reach this node'),
-  version: nullable(string),
-  epoch: nullable(string),
+  version: nullable(anyText),
+  epoch: nullable(anyText),
   uptimeSeconds: figure('null, like the other figures, if the node has not answered'),
-  partitionsOwned: integer,
-  partitionsHeld: integer,
+  partitionsOwned: anyInteger,
+  partitionsHeld: anyInteger,
   keys: figure(
     'The number of keys, without tombstones; null while the node recounts them after a crash'
   ),
@@ -165,13 +172,13 @@ const node = Type.Object({
   hints: nullable(
     Type.Object({
       count: count('The hints that this node keeps for other nodes'),
-      bytes: integer
+      bytes: anyInteger
     })
   ),
   repair: nullable(
     Type.Object({
       state: text('The state of background repair: running, slowed or paused'),
-      reason: nullable(string),
+      reason: nullable(anyText),
       isPaused: yesOrNo('By an operator'),
       oldestEqualSeconds: figure('null: some of its partitions were never verified'),
       neverEqual: count('Partitions that were never verified')
@@ -182,20 +189,20 @@ const node = Type.Object({
 const event = Type.Object({
   kind: Type.Enum(['repair', 'members', 'backup', 'alarm']),
   node: nullable(text('The node that did the work or raised the alarm')),
-  subject: string,
+  subject: anyText,
   outcome: text(
     'running, done, incomplete, failed, cancelled, interrupted, superseded; or raised, resolved'
   ),
-  detail: string,
+  detail: anyText,
   startedAt: dateTime,
   finishedAt: nullable(dateTime)
 })
 
 const hotKey = Type.Object({
-  bucket: string,
-  key: string,
+  bucket: anyText,
+  key: anyText,
   readsPerSecond: number('An estimate, mostly of the last 20 seconds'),
-  writesPerSecond: Type.Number()
+  writesPerSecond: anyNumber
 })
 
 export const overviewSchema = Type.Object(
@@ -233,11 +240,11 @@ const copyStates = [
 ] as const
 
 export const mapSchema = Type.Object({
-  partitions: integer,
+  partitions: anyInteger,
   nodes: Type.Array(
     Type.Object({
-      id: string,
-      partitions: Type.Array(integer, {
+      id: anyText,
+      partitions: Type.Array(anyInteger, {
         description:
           'The partitions of this node. `states` and `verifiedAt` have one entry for each'
       }),
@@ -248,16 +255,16 @@ export const mapSchema = Type.Object({
 })
 
 export const loadSchema = Type.Object({
-  stepSeconds: integer,
+  stepSeconds: anyInteger,
   missing: ids('The members that have not answered'),
   samples: Type.Array(
     Type.Object({
       at: count('Unix time of the start of the step'),
       reads: number('Per second, like writes, errors and rowsRepaired'),
-      writes: Type.Number(),
-      errors: Type.Number(),
-      rowsRepaired: Type.Number(),
-      hints: Type.Number(),
+      writes: anyNumber,
+      errors: anyNumber,
+      rowsRepaired: anyNumber,
+      hints: anyNumber,
       cpuPercent: number('The processor time of the nodes; 100 is one core'),
       diskPercent: figure(
         'How full the fullest disk was; null without a reading, and for an access token that is limited to some buckets'
@@ -282,7 +289,7 @@ export const slowRequestsSchema = Type.Object({
       waitedFor: nullable(
         text("The nodes that it waited for last; the node's own id means its disk")
       ),
-      traceId: nullable(string)
+      traceId: nullable(anyText)
     }),
     { description: 'Up to 100, the one that ended last first' }
   ),

@@ -135,7 +135,7 @@ export class KeyWait implements Watcher {
   #dueInMs(): number {
     const latest = this.#latest
     if (latest === null || latest instanceof Error) return retryMs
-    const times = latest.siblings.map(({ expiresAtMs }) => expiresAtMs || Number.POSITIVE_INFINITY)
+    const times = latest.siblings.map(({ expiresAtMs }) => expiresAtMs || Infinity)
     // A consistent value expires by its proposer's clock, which may be far behind this one.
     const soonestMs = latest.revision === undefined ? 1 : expiryPollMs
     return Math.max(soonestMs, Math.min(...times) - this.#context.clock.now())

@@ -1,4 +1,5 @@
 import { latin1Bytes, noBytes } from '../../core/bytes.ts'
+import { mebi } from '../../core/limits.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import {
   encodeWatermark,
@@ -52,7 +53,7 @@ export function renewalSeconds({ isLarge, memberIds }: Ring): number {
 const leaseMs = 10_000
 const notifyTimeoutMs = 3000
 /** A subscription with a longer queue ends. Its node then scans for what it has missed. */
-const queueBytesMax = 4 * 1024 * 1024
+const queueBytesMax = 4 * mebi
 const queuedPathBytes = 64
 
 const unknownFeed: Body<'subscribed'> = {

@@ -1,6 +1,7 @@
 import { latin1Bytes, noBytes } from '../../core/bytes.ts'
 import { AnnealError, codeOf } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
+import { mebi } from '../../core/limits.ts'
 import { pause } from '../../core/pause.ts'
 import type { Clock } from '../../core/ports.ts'
 import { descendsWatermark } from '../../repair/tombstones/watermark-vector.ts'
@@ -27,7 +28,7 @@ import { Alarm, isTemporary } from './watch-client.ts'
 import { wantedGroups, waveBytes, waveKeysMax } from './waves.ts'
 
 /** A stream with more changed keys waiting drops them, and scans instead. */
-const pendingBytesMax = 1024 * 1024
+const pendingBytesMax = mebi
 const pendingKeyBytes = 64
 const retriesMax = 4096
 /** A stream ends if a key or a page cannot be read for this long. */

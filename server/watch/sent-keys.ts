@@ -19,7 +19,7 @@ interface Sent {
   readonly expiresAtMs: number
 }
 
-const never = Number.POSITIVE_INFINITY
+const never = Infinity
 
 /**
  * The latest events of one stream, by key. They suppress the duplicates that the notices of several replicas would cause,

@@ -5,6 +5,7 @@ import type { AbstractIterator, AbstractLevel } from 'abstract-level'
 import { Level } from 'level'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { mebi } from '../../core/limits.ts'
 import { areFilesDamaged, isDamage, rootCause, rootMessage } from '../rows/damage.ts'
 import {
   bytesOfRows,
@@ -121,7 +122,6 @@ function compactionBytes({ levelBytes }: LevelStats, tableBytes: number): number
 
 /** Parses `leveldb.stats`. Its columns are level, tables, MiB, seconds, MiB read and MiB written. */
 function parseStats(text: string): Omit<LevelStats, 'writeBufferBytes' | 'memoryBytes'> {
-  const mebi = 1024 * 1024
   const totals = { levelZeroTables: 0, readBytes: 0, writtenBytes: 0, compactionSeconds: 0 }
   const levelBytes = new Array<number>(levelCount).fill(0)
   for (const line of text.match(/^( +\d+){6}$/gm) ?? []) {

@@ -1,4 +1,4 @@
-import { sliceRowsMax } from '../../core/limits.ts'
+import { mebi, sliceRowsMax } from '../../core/limits.ts'
 import { sumOf } from '../../core/sum.ts'
 import { throwIfTransient } from './damage.ts'
 import { fenceRowKeys, type RowRange, rowAfter } from './keys.ts'
@@ -90,7 +90,7 @@ export type DatabaseOperation =
   | { readonly type: 'del'; readonly key: Buffer }
 
 /** The bytes at which a slice stops early. Only hints and large values are large enough to reach them. */
-export const sliceBytesMax = 4 * 1024 * 1024
+export const sliceBytesMax = 4 * mebi
 
 /** Whether a slice stopped at `sliceBytesMax`. */
 export function isCutShort(rows: readonly (readonly [Buffer, Buffer])[]): boolean {

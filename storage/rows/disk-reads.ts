@@ -1,3 +1,4 @@
+import { mebi } from '../../core/limits.ts'
 import type { Database } from './database.ts'
 import { keysPerCallMax, type ReadRound, type ReadRounds } from './read-rounds.ts'
 
@@ -19,7 +20,7 @@ interface QueuedRead {
 }
 
 /** A call takes no further row once it expects this many bytes. */
-const bytesPerCallMax = 1024 * 1024
+const bytesPerCallMax = mebi
 
 /**
  * Returns how many reads may run at once, given the value of `UV_THREADPOOL_SIZE`. A quarter of the pool stays free, so

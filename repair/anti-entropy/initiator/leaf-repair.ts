@@ -129,7 +129,7 @@ export class LeafRepair {
     const { replica, facts, id: session, spec } = this.#context
     const progress = this.#progressOf(difference.leaf)
     const { partition } = progress
-    const rules = { replica, session, nowMs, connectedSinceMs: Number.POSITIVE_INFINITY }
+    const rules = { replica, session, nowMs, connectedSinceMs: Infinity }
     const lowBound = spec.lowBounds?.get(partition) ?? 0
     const belowLowBound = difference.ours.flatMap(({ versions }) =>
       versions.filter(({ acceptance }) => acceptance && acceptance.ballot < lowBound)

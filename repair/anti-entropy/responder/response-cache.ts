@@ -1,5 +1,5 @@
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
-import { peerBytesPerMsMin } from '../../../core/limits.ts'
+import { mebi, peerBytesPerMsMin } from '../../../core/limits.ts'
 import type { Clock } from '../../../core/ports.ts'
 import {
   encodeResponse,
@@ -32,7 +32,7 @@ interface SentResponse {
 }
 
 const responsesMax = 16
-const responseBytesMax = 8 * 1024 * 1024
+const responseBytesMax = 8 * mebi
 /** The most gaps that are remembered. An initiator has far fewer requests in flight. */
 const gapsMax = 256
 

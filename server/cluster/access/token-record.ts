@@ -1,7 +1,7 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { compareBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
-import { metadataTokensMax, requestsPerSecondMax } from '../../../core/limits.ts'
+import { metadataTokensMax } from '../../../core/limits.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
 import { type AccessToken, AccessTokenSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { RecordKind } from '../table/records.ts'

@@ -2,13 +2,14 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { totalLength } from '../../../core/bytes.ts'
 import { getOrCreate } from '../../../core/get-or-create.ts'
+import { mebi } from '../../../core/limits.ts'
 import type { FairShare, Hold } from '../../process/fair-share.ts'
 import { connectionOf } from './http-connection.ts'
 
 // Limits for the waiting requests of one connection. Node.js keeps reading requests until responses pile up.
 const requestsMax = 1000
 const headerBytesMax = 512 * 1024
-const bodyBytesMax = 4 * 1024 * 1024
+const bodyBytesMax = 4 * mebi
 /** The memory of a waiting request apart from its headers and its body. */
 const requestBytes = 2048
 /** The size up to which a queue is not counted. The connection limit bounds that memory. */

@@ -25,7 +25,7 @@ function expiryOf(expires: string | null): number {
 const timeWithZone = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)$/
 
 function timeOf(field: string, text: string): number {
-  const timeMs = timeWithZone.test(text) ? Date.parse(text) : Number.NaN
+  const timeMs = timeWithZone.test(text) ? Date.parse(text) : NaN
   if (!Number.isNaN(timeMs)) return timeMs
   const message = `${field} is ${JSON.stringify(text.slice(0, 64))}: it must be a time such as 2030-01-31T12:00:00Z`
   throw new AnnealError('bad_body', message)

@@ -9,7 +9,7 @@ export function conditionsOf(headers: IncomingHttpHeaders): Conditions | undefin
     'if-unmodified-since': since
   } = headers
   // RFC 9110, 13.1.4: the date is ignored if it is invalid or comes with If-Match.
-  const sinceMs = since === undefined || ifMatch !== undefined ? Number.NaN : Date.parse(since)
+  const sinceMs = since === undefined || ifMatch !== undefined ? NaN : Date.parse(since)
   const unmodifiedSinceMs = Number.isNaN(sinceMs) ? undefined : sinceMs
   if ((ifMatch ?? ifNoneMatch ?? unmodifiedSinceMs) === undefined) return undefined
   return { ifMatch, ifNoneMatch, unmodifiedSinceMs }

@@ -1,4 +1,5 @@
 import { compareBytes, noBytes } from '../../../core/bytes.ts'
+import { mebi } from '../../../core/limits.ts'
 import { type Count, noCount } from '../../../storage/counts/count-table.ts'
 import { rowAfter } from '../../../storage/rows/keys.ts'
 import { type Grant, hasBucket } from '../../cluster/access/permissions.ts'
@@ -8,7 +9,7 @@ import { lackingIn } from '../../status/assess/replicas.ts'
 import { badParameter } from '../problem.ts'
 
 /** A page ends once its names have this many bytes. */
-const nameBytesMax = 4 * 1024 * 1024
+const nameBytesMax = 4 * mebi
 
 /** Returns the live keys of one bucket and their bytes. */
 export async function sizeOfBucket(node: Node, name: string): Promise<Count> {

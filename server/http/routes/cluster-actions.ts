@@ -3,6 +3,7 @@ import { Type } from 'typebox'
 import { AnnealError } from '../../../core/errors.ts'
 import { idsOf } from '../../../core/lists.ts'
 import {
+  anyBoolean,
   anyText,
   jsonResponse,
   nullable,
@@ -77,7 +78,7 @@ export function registerClusterRoutes(app: App, node: Node): void {
     querystring: optionalFields({
       ...onAll.properties,
       mode: Type.Enum(['incremental', 'full']),
-      dryRun: Type.Boolean()
+      dryRun: anyBoolean
     })
   })
   app.post('/admin/cluster/repair', start, ({ query }) =>

@@ -3,7 +3,7 @@ import type { Static } from 'typebox'
 import { totalLength } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { keyText } from '../../../core/key-text.ts'
-import { answerHeadBytesMax } from '../../../core/limits.ts'
+import { answerHeadBytesMax, mebi } from '../../../core/limits.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import type { RequestOptions } from '../../data/data-request.ts'
 import { joinBatch } from '../../gateway/tick-batching.ts'
@@ -34,7 +34,7 @@ interface ShownPage {
 const cursorHeaderMax = answerHeadBytesMax - 1024
 const ndjson = 'application/x-ndjson'
 /** A page ends before the key whose values would take it beyond this size. Its first key may be larger. */
-const pageValueBytesMax = 8 * 1024 * 1024
+const pageValueBytesMax = 8 * mebi
 const readsAtOnce = 32
 const newline = Buffer.from('\n')
 

@@ -1,11 +1,13 @@
 import { Type } from 'typebox'
 import {
+  anyBoolean,
+  anyInteger,
+  anyNumber,
   anyText,
   count,
   dateTime,
   nullable,
   text,
-  anyInteger,
   yesOrNo
 } from '../../../core/schema-parts.ts'
 import { overviewSchema } from '../../status/schemas.ts'
@@ -17,7 +19,7 @@ const member = Type.Object({
   peer: anyText,
   zone: anyText,
   region: anyText,
-  weight: Type.Number(),
+  weight: anyNumber,
   state: anyText,
   waiting: yesOrNo('The node is in no layout and waits for a join'),
   up: yesOrNo('As this node sees it')
@@ -28,7 +30,7 @@ const tls = Type.Object({
   serial: text('The serial number of the certificate in force'),
   expires: dateTime,
   caExpires: nullable(dateTime),
-  allowPlain: Type.Boolean(),
+  allowPlain: anyBoolean,
   reloadFailure: nullable(text('Why the files on disk are not in force'))
 })
 
@@ -58,7 +60,7 @@ export const statusSchema = Type.Object({
   hints: Type.Object({
     count: count('Hints stored on this node'),
     bytes: anyInteger,
-    oldestSeconds: nullable(Type.Number()),
+    oldestSeconds: nullable(anyNumber),
     targets: Type.Array(Type.Object({ target: anyText, count: anyInteger }))
   }),
   repair: Type.Object({
@@ -85,7 +87,7 @@ const version = Type.Object({
   dot: anyText,
   ballot: Type.Optional(count('In a consistent bucket: the term that wrote this version')),
   revision: Type.Optional(text('In a consistent bucket: as X-Revision')),
-  tombstone: Type.Boolean(),
+  tombstone: anyBoolean,
   lastModified: dateTime,
   expires: nullable(dateTime),
   bytes: anyInteger

@@ -1,6 +1,7 @@
 import { Type } from 'typebox'
 import { keepWords } from '../../../backup/create/retention-rule.ts'
 import {
+  anyBoolean,
   anyText,
   count,
   dateTime,
@@ -100,7 +101,7 @@ export const jobSchema = Type.Object({
 
 export const listSchema = Type.Object({
   target: anyText,
-  encrypted: Type.Boolean(),
+  encrypted: anyBoolean,
   backups: Type.Array(
     Type.Object({
       id: anyText,

@@ -1,12 +1,14 @@
 import { Type } from 'typebox'
 import {
+  anyBoolean,
+  anyInteger,
+  anyNumber,
   anyText,
   count,
   dateTime,
   nullable,
   optionalFields,
   text,
-  anyInteger,
   yesOrNo
 } from '../../../core/schema-parts.ts'
 
@@ -54,14 +56,14 @@ const runSummary = Type.Object({
 
 export const runSchema = Type.Object({
   ...runSummary.properties,
-  dryRun: Type.Boolean(),
+  dryRun: anyBoolean,
   reason,
   partitions: Type.Object({ done: anyInteger, total: count('Pairs of partition and peer') }),
   progress: Type.Number({ description: 'The estimated share of the work that is done, 0 to 1' }),
   underWay: count('Pairs that are being compared now'),
   skipped: Type.Array(text('An unreachable member')),
   ...repairCountFields,
-  etaSeconds: nullable(Type.Number(), { description: 'null while there is no progress' })
+  etaSeconds: nullable(anyNumber, { description: 'null while there is no progress' })
 })
 
 const pair = Type.Object({
@@ -79,9 +81,9 @@ export const backgroundSchema = Type.Object({
   reason,
   bytesPerSecond: anyInteger,
   bytesPerSecondMax: anyInteger,
-  foregroundP99Ms: nullable(Type.Number()),
-  eventLoopDelayMs: Type.Number(),
-  intervalSeconds: Type.Number()
+  foregroundP99Ms: nullable(anyNumber),
+  eventLoopDelayMs: anyNumber,
+  intervalSeconds: anyNumber
 })
 
 const sessionSchema = Type.Object({
@@ -114,7 +116,7 @@ const watermarksSchema = Type.Object({
 
 const peer = Type.Object({
   peer: anyText,
-  up: Type.Boolean(),
+  up: anyBoolean,
   partitions: anyInteger,
   priority: count('Partitions that are compared ahead of schedule'),
   reason
@@ -123,7 +125,7 @@ const peer = Type.Object({
 export const repairSchema = Type.Object({
   background: backgroundSchema,
   summary: Type.Object({
-    oldestEqualSeconds: nullable(Type.Number(), { description: 'null: some were never verified' }),
+    oldestEqualSeconds: nullable(anyNumber, { description: 'null: some were never verified' }),
     neverEqual: anyInteger,
     partitions: Type.Record(anyText, anyInteger, { description: 'By state' })
   }),
@@ -139,7 +141,7 @@ export const hintsSchema = Type.Array(
     target: anyText,
     count: anyInteger,
     bytes: anyInteger,
-    oldestSeconds: nullable(Type.Number())
+    oldestSeconds: nullable(anyNumber)
   })
 )
 
@@ -147,7 +149,7 @@ export const treeSchema = Type.Object({
   partition: anyInteger,
   keys: anyInteger,
   root: text('Hexadecimal'),
-  verified: Type.Optional(Type.Boolean()),
+  verified: Type.Optional(anyBoolean),
   leaves: Type.Optional(Type.Array(count('A leaf that differed from its rows')))
 })
 
@@ -160,7 +162,7 @@ export const quarantinedSchema = Type.Object({
   since: dateTime,
   reason: anyText,
   etag: anyText,
-  tombstone: Type.Boolean(),
+  tombstone: anyBoolean,
   bytes: anyInteger,
   lastModified: dateTime
 })

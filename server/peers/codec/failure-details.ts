@@ -1,6 +1,7 @@
 import { Type } from 'typebox'
 import { Check } from 'typebox/schema'
 import type { ErrorDetails } from '../../../core/errors.ts'
+import { anyBoolean } from '../../../core/schema-parts.ts'
 
 const count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER })
 const name = Type.String({ maxLength: 256 })
@@ -18,7 +19,7 @@ const schemas = {
   parameter: name,
   siblings: count,
   siblingsMax: count,
-  stored: Type.Boolean(),
+  stored: anyBoolean,
   applied: Type.Union([Type.Literal(false), Type.Literal('unknown')])
 }
 

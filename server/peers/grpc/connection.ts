@@ -1,5 +1,6 @@
 import { assert } from '../../../core/assert.ts'
 import { noBytes } from '../../../core/bytes.ts'
+import { mebi } from '../../../core/limits.ts'
 import type { Channel, Connection, ConnectionEvents } from '../../../core/ports.ts'
 import { Keepalive } from './keepalive.ts'
 
@@ -18,7 +19,7 @@ interface GrpcConnectionOptions {
 }
 
 /** `send` signals backpressure while more than this is queued. */
-const sendWindowBytes = 1024 * 1024
+const sendWindowBytes = mebi
 
 /** Each message counts this much more, so that many tiny messages fill the window too. */
 const messageOverheadBytes = 256

@@ -1,5 +1,6 @@
 import type { ChannelOptions } from '@grpc/grpc-js'
 import { asBuffer } from '../../../core/bytes.ts'
+import { mebi } from '../../../core/limits.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
 
 export interface GrpcTransportOptions {
@@ -26,7 +27,7 @@ export const channelHeader = 'anneal-channel'
 export const passThrough = asBuffer
 
 /** The HTTP/2 default of 64 KiB allows only 640 KiB/s at a round trip of 100 ms. */
-export const receiveWindowBytes = 4 * 1024 * 1024
+export const receiveWindowBytes = 4 * mebi
 
 /** The options that the client and the server of grpc-js have in common. */
 export function commonGrpcOptions({ messageBytesMax }: GrpcTransportOptions): ChannelOptions {

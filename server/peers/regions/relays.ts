@@ -74,7 +74,7 @@ const ringChanged: Outcome = {
 export class Relays {
   readonly #options: RelaysOptions
   #batchMs: number
-  #lastBatchedMs = Number.NEGATIVE_INFINITY
+  #lastBatchedMs = -Infinity
   /** Until when each relay is avoided, by the monotonic clock. */
   readonly #avoided = new Map<string, number>()
 

@@ -1,5 +1,5 @@
 import { compareBytes, equalBytes, noBytes } from '../../../core/bytes.ts'
-import { listLimitMax, sliceRowsMax } from '../../../core/limits.ts'
+import { listLimitMax, mebi, sliceRowsMax } from '../../../core/limits.ts'
 import { allPartitions } from '../../../ring/ring.ts'
 import { unlessDamaged } from '../../../storage/rows/damage.ts'
 import { type KeyRange, scanIndex } from '../../../storage/rows/key-index.ts'
@@ -12,7 +12,7 @@ import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/codec/f
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
 /** A page, or a node's answer, ends once its keys and headers have this many bytes. */
-export const listBytesMax = 4 * 1024 * 1024
+export const listBytesMax = 4 * mebi
 /** Marks a partition in `KeysListed.served` in which the node may lack writes that it has acknowledged. */
 export const servedAfterLoss = 2
 /** An answer ends after this many entries that do not count towards its limit, such as tombstones. */

@@ -18,7 +18,7 @@ interface Reply {
   readonly answer: ReadAnswer
 }
 
-const never = Number.POSITIVE_INFINITY
+const never = Infinity
 const memoryRecheckMs = 250
 
 /** Asks the replicas of one key, and passes their answers to a tally until that has a quorum. */

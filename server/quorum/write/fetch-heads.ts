@@ -24,7 +24,7 @@ export async function fetchHeads(
   mark('a coordinator fetches the heads of a context')
   const { key, change, timeoutMs, sloppy, memory } = write
   // A later timestamp would satisfy a read in an `lww` bucket, but it does not tell what the heads superseded.
-  const atLeast = { context: change.context, headsOnly: true, timeMs: Number.POSITIVE_INFINITY }
+  const atLeast = { context: change.context, headsOnly: true, timeMs: Infinity }
   try {
     const { versions } = await reads.read(key, { r: 'one', timeoutMs, sloppy, atLeast, memory })
     if (mayOutliveHeads(context, write, versions)) throw staleContext()

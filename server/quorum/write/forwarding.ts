@@ -118,7 +118,7 @@ export class Forwarding {
     const patienceMs =
       isRepeatable(write) && target !== selfId
         ? this.#choice.patienceMs(target, candidates, write.timeoutMs)
-        : Number.POSITIVE_INFINITY
+        : Infinity
     return { target, silentAtMs: clock.monotonic() + patienceMs }
   }
 
@@ -129,7 +129,7 @@ export class Forwarding {
   async #awaitResult(latest: Offer | null): Promise<WriteResult | null> {
     const { clock, slowPeers, selfId } = this.#context
     for (;;) {
-      const silentAtMs = latest?.silentAtMs ?? Number.POSITIVE_INFINITY
+      const silentAtMs = latest?.silentAtMs ?? Infinity
       const reply = await this.#replies.next(silentAtMs - clock.monotonic())
       if (reply === tooLate) {
         if (latest !== null) slowPeers.add(latest.target)

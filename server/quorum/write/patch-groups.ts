@@ -60,7 +60,7 @@ export class PatchGroups {
     const group: PatchGroup = { patches: members.flatMap(patchOf), refusals: new Map() }
     const least = (of: (member: Waiting) => number) => Math.min(...members.map(of))
     const timeoutMs = Math.ceil(least((one) => one.deadlineMs) - this.#context.clock.monotonic())
-    const notAfterMs = least(({ write }) => write.notAfterMs ?? Number.POSITIVE_INFINITY)
+    const notAfterMs = least(({ write }) => write.notAfterMs ?? Infinity)
     const wantedMs = least(({ write }) => write.wantedMs)
     const change = { ...first.change, group }
     const write = { ...first, change, timeoutMs, notAfterMs, wantedMs }

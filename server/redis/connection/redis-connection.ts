@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net'
 import { messageOf } from '../../../core/errors.ts'
+import { mebi } from '../../../core/limits.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
 import type { ConnectionSlot } from '../../gateway/connection-slot.ts'
 import type { Hold } from '../../process/fair-share.ts'
@@ -14,7 +15,7 @@ import { bytesOfWords, type ParsedCommand, RequestParser } from './request-parse
 
 /** How far a connection reads ahead of its replies. This also bounds its work in one tick. */
 const windowCommands = 512
-const windowBytes = 1024 * 1024
+const windowBytes = mebi
 /** The connection limit bounds this much input, and this many unfinished keys. */
 const uncountedBytes = 8 * 1024
 const uncountedKeys = 16

@@ -1,6 +1,6 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
-import { redisWordsMax } from '../../../core/limits.ts'
+import { mebi, redisWordsMax } from '../../../core/limits.ts'
 import { sumOf } from '../../../core/sum.ts'
 
 export interface ParserLimits {
@@ -14,7 +14,7 @@ export type ParsedCommand = string[] | 'tooLarge'
 
 /** These four limits are those of Valkey. Beyond them, the input counts as malformed. */
 const lineBytesMax = 64 * 1024
-const bulkBytesMax = 512 * 1024 * 1024
+const bulkBytesMax = 512 * mebi
 const strangerWordsMax = 10
 const strangerBulkBytesMax = 16 * 1024
 
@@ -148,7 +148,7 @@ export class RequestParser {
     if (this.#buffer[end + 1] !== lineFeed) throw new DecodeError('invalid CRLF in request')
     const digits = this.#buffer.toString('latin1', this.#at + 1, end)
     this.#at = end + 2
-    return /^(0|-?[1-9]\d{0,17})$/.test(digits) ? Number(digits) : Number.NaN
+    return /^(0|-?[1-9]\d{0,17})$/.test(digits) ? Number(digits) : NaN
   }
 
   #readInline(): string[] | null {

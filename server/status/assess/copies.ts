@@ -146,7 +146,7 @@ function withoutForgotten(
  * every pair is compared.
  */
 function linkedMs(pairs: readonly ReplicaPair[], from: string, to: string): number {
-  const best = new Map([[from, Number.POSITIVE_INFINITY]])
+  const best = new Map([[from, Infinity]])
   const extend = (near: string, far: string, equalMs: number): boolean => {
     const ms = Math.min(best.get(near) ?? 0, equalMs)
     if (ms <= (best.get(far) ?? 0)) return false

@@ -1,6 +1,7 @@
 import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { AnnealError } from '../../../core/errors.ts'
+import { mebi } from '../../../core/limits.ts'
 import type { Log } from '../../../core/ports.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../../rows/damage.ts'
 import type { OpenedDatabase } from '../batch-chain.ts'
@@ -16,7 +17,7 @@ const salvagesMax = 3
 /** A process that ends within this time may have been aborted by LevelDB at a damaged table. */
 const openingMs = 300_000
 /** A start verifies this much of the tables, and leaves the rest to the scrub. After repeated crashes it verifies all. */
-const checkedBytesMax = 512 * 1024 * 1024
+const checkedBytesMax = 512 * mebi
 
 /**
  * Opens the database and calls `serve`. If files turn out to be damaged, salvages the database and calls `serve` again.
