@@ -1,5 +1,5 @@
 import { ByteWriter, noBytes } from '../core/bytes.ts'
-import { AnnealError, DecodeError } from '../core/errors.ts'
+import { AnnealError, checkInput, DecodeError } from '../core/errors.ts'
 import { leavesPerPartition, mebi, messageBytesMax, sliceRowsMax } from '../core/limits.ts'
 import type { Clock, Timers } from '../core/ports.ts'
 import type { Budget } from '../repair/pacing/budget.ts'
@@ -89,9 +89,10 @@ export class LeafSource {
   ): Promise<LeavesRead> {
     const { store, trees, budget, clock } = this.#options
     const isAscending = leaves.every((leaf, i) => leaf > (leaves[i - 1] ?? -1))
-    if (!isAscending || (leaves.at(-1) ?? leavesPerPartition) >= leavesPerPartition) {
-      throw new DecodeError('the leaves must be ascending and exist')
-    }
+    checkInput(
+      isAscending && (leaves.at(-1) ?? leavesPerPartition) < leavesPerPartition,
+      'the leaves must be ascending and exist'
+    )
     const response = new ResponseBuilder(this.#options, leaves)
     const gapMax = (rowsSkippedMax * leavesPerPartition) / (trees.keysIn(partition) + 1)
     for (const { first, end } of leafRangesOf(leaves, gapMax)) {

@@ -1,4 +1,4 @@
-import { DecodeError } from './errors.ts'
+import { checkInput, DecodeError } from './errors.ts'
 import { sumOf } from './sum.ts'
 
 /** Compares byte strings in the order in which the database sorts its keys. */
@@ -162,7 +162,7 @@ export class ByteReader {
       const byte = this.uint8()
       value += (byte & 0x7f) * scale
       if (byte < 0x80) {
-        if (value > Number.MAX_SAFE_INTEGER) throw new DecodeError('a number above 2^53')
+        checkInput(value <= Number.MAX_SAFE_INTEGER, 'a number above 2^53')
         if (byte === 0 && i > 0) throw new DecodeError('a number that is padded with zeros')
         return value
       }

@@ -95,3 +95,8 @@ export class DecodeError extends Error {
     this.name = 'DecodeError'
   }
 }
+
+/** Throws a DecodeError that names the violation, unless the rule holds for the input that is being decoded. */
+export function checkInput(holds: boolean, violation: string): asserts holds {
+  if (!holds) throw new DecodeError(violation)
+}

@@ -1,5 +1,5 @@
 import { assert } from '../../core/assert.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput, DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition, mebi } from '../../core/limits.ts'
 import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
 import { type BackupManifest, bytesOfPacks } from '../format/manifest.ts'
@@ -52,9 +52,9 @@ export class StoredLeaves {
     const read = async (pack: PackFile): Promise<PackIndex | null> => {
       job.signal.throwIfAborted()
       try {
-        if (damaged.has(pack.name)) throw new DecodeError('a check has found damage')
-        if (!files.has(pack.name)) throw new DecodeError('it is missing')
-        if (files.get(pack.name) !== pack.bytes) throw new DecodeError('its size has changed')
+        checkInput(!damaged.has(pack.name), 'a check has found damage')
+        checkInput(files.has(pack.name), 'it is missing')
+        checkInput(files.get(pack.name) === pack.bytes, 'its size has changed')
         const index = await readIndex(archive, pack)
         return index.partitions === this.#partitions ? index : null
       } catch (thrown) {

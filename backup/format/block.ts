@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import { messageBytesMax } from '../../core/limits.ts'
 import { leafBytes } from '../../storage/merkle/leaf-sums.ts'
 import { compress, decompress } from './compression.ts'
@@ -53,8 +53,7 @@ export async function blockOf(leaves: readonly Leaf[]): Promise<Block> {
 
 /** Decompresses a block and splits it into its leaves. Errors: DecodeError. */
 export async function leavesIn({ leaves, sums, frame }: Block): Promise<Leaf[]> {
-  if (rowCountOf({ leaves, sums }) > blockRowsMax)
-    throw new DecodeError('a block has too many rows')
+  checkInput(rowCountOf({ leaves, sums }) <= blockRowsMax, 'a block has too many rows')
   const reader = new ByteReader(await decompress(frame, messageBytesMax))
   const found = leaves.map((leaf, position) => {
     const rows: PackedRow[] = []

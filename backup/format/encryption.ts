@@ -1,6 +1,6 @@
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto'
 import { type ByteWriter, equalBytes } from '../../core/bytes.ts'
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError, checkInput, DecodeError } from '../../core/errors.ts'
 import { checksum64, checksumBytes } from '../../core/hash.ts'
 
 const plainFormat = 0x01
@@ -56,15 +56,16 @@ export class Envelope {
   /** Returns the frame. Errors: KeyMismatch; DecodeError if the part is damaged. */
   open(place: string, part: Buffer): Buffer {
     if (part[0] === plainFormat) return this.#check(place, part)
-    if (part[0] === encryptedFormat) return this.#decrypt(place, part)
-    throw new DecodeError('it has an unknown format')
+    checkInput(part[0] === encryptedFormat, 'it has an unknown format')
+    return this.#decrypt(place, part)
   }
 
   #check(place: string, part: Buffer): Buffer {
     const frame = part.subarray(1, -checksumBytes)
-    if (!equalBytes(checksumOf(place, frame), part.subarray(-checksumBytes))) {
-      throw new DecodeError('its checksum does not match')
-    }
+    checkInput(
+      equalBytes(checksumOf(place, frame), part.subarray(-checksumBytes)),
+      'its checksum does not match'
+    )
     // With access to the target, an attacker could forge a plain part.
     if (this.#key !== null) {
       throw new KeyMismatch(

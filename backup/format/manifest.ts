@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { type Static, Type } from 'typebox'
 import { Compile } from 'typebox/schema'
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput, DecodeError } from '../../core/errors.ts'
 import { isoTime } from '../../core/iso-time.ts'
 import { hasTooManyValues } from '../../core/json.ts'
 import { keyBytesCeiling, leavesPerPartition, mebi } from '../../core/limits.ts'
@@ -140,8 +140,8 @@ export async function readBackupManifest(
   try {
     const path = `manifests/${id}` as const
     const sealed = await archive.target.read(path, { start: 0, length: manifestBytesMax + 1 })
-    if (sealed === null) throw new DecodeError('it has just been deleted')
-    if (sealed.length > manifestBytesMax) throw new DecodeError('it is too large')
+    checkInput(sealed !== null, 'it has just been deleted')
+    checkInput(sealed.length <= manifestBytesMax, 'it is too large')
     const content = await decompress(archive.envelope.open(path, sealed), manifestBytesMax)
     return { ...(await withPause(() => decodeManifest(content))), id }
   } catch (thrown) {
@@ -172,12 +172,14 @@ export function bytesOfPacks(packs: readonly PackFile[]): number {
 function decodeManifest(content: Buffer): Omit<BackupManifest, 'id'> {
   const reader = new ByteReader(content)
   const summary = parseJson(reader.lengthPrefixed())
-  if (!summaryValidator.Check(summary)) {
-    throw new DecodeError('it is malformed, or was written by a release with another format')
-  }
-  if (new Set(summary.packs.map(({ name }) => name)).size < summary.packs.length) {
-    throw new DecodeError('it names a pack twice')
-  }
+  checkInput(
+    summaryValidator.Check(summary),
+    'it is malformed, or was written by a release with another format'
+  )
+  checkInput(
+    new Set(summary.packs.map(({ name }) => name)).size === summary.packs.length,
+    'it names a pack twice'
+  )
   const leaves = new Uint8Array(reader.bytes(summary.partitions * leavesPerPartition * 4))
   reader.finish()
   littleEndian(Buffer.from(leaves.buffer))
@@ -185,9 +187,10 @@ function decodeManifest(content: Buffer): Omit<BackupManifest, 'id'> {
 }
 
 function parseJson(bytes: Buffer): unknown {
-  if (bytes.length > summaryBytesMax || hasTooManyValues(bytes, summaryValuesMax)) {
-    throw new DecodeError('its summary is too large')
-  }
+  checkInput(
+    bytes.length <= summaryBytesMax && !hasTooManyValues(bytes, summaryValuesMax),
+    'its summary is too large'
+  )
   try {
     return JSON.parse(String(bytes))
   } catch {

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput, DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition, mebi, messageBytesMax } from '../../core/limits.ts'
 import { sumOf } from '../../core/sum.ts'
 import { leafBytes } from '../../storage/merkle/leaf-sums.ts'
@@ -105,7 +105,7 @@ export class PackBuilder {
 export function readIndex({ target, envelope }: Archive, pack: PackFile): Promise<PackIndex> {
   return openIndex(envelope, pack, async (start, length) => {
     const bytes = await target.read(`packs/${pack.name}`, { start, length })
-    if (bytes?.length !== length) throw new DecodeError('it is missing or too short')
+    checkInput(bytes?.length === length, 'it is missing or too short')
     return bytes
   })
 }
@@ -113,8 +113,8 @@ export function readIndex({ target, envelope }: Archive, pack: PackFile): Promis
 /** Reads all blocks of a pack. Errors, also of `read`: DecodeError if it is missing or damaged. */
 export async function readPack({ target, envelope }: Archive, pack: PackFile) {
   const file = await target.read(`packs/${pack.name}`, { start: 0, length: pack.bytes + 1 })
-  if (file === null) throw new DecodeError('it is missing')
-  if (file.length !== pack.bytes) throw new DecodeError('its size has changed')
+  checkInput(file !== null, 'it is missing')
+  checkInput(file.length === pack.bytes, 'its size has changed')
   const index = await openIndex(envelope, pack, async (start, length) =>
     file.subarray(start, start + length)
   )
@@ -136,8 +136,7 @@ async function openIndex(
   const end = bytes - trailerBytes
   if (end <= 0 || bytes > packBytesMax) throw new DecodeError(`it has ${bytes} bytes`)
   const length = new ByteReader(await read(end, trailerBytes)).uint32()
-  if (length === 0 || length > Math.min(end, indexBytesMax))
-    throw new DecodeError('its index cannot be found')
+  checkInput(length > 0 && length <= Math.min(end, indexBytesMax), 'its index cannot be found')
   const frame = envelope.open(indexPlace(name), await read(end - length, length))
   const index = decodeIndex(await decompress(frame, indexBytesMax))
   if (sumOf(index.blocks, (block) => block.length) + length === end) return index
@@ -158,13 +157,13 @@ function decodeIndex(bytes: Buffer): PackIndex {
   const reader = new ByteReader(bytes)
   const below = (limit: number): number => {
     const number = reader.varint()
-    if (number >= limit) throw new DecodeError('its index has a number out of range')
+    checkInput(number < limit, 'its index has a number out of range')
     return number
   }
   const partitions = reader.varint()
   const blocks: BlockEntry[] = []
   while (reader.remaining > 0) {
-    if (blocks.length === blocksMax) throw new DecodeError('its index has too many blocks')
+    checkInput(blocks.length < blocksMax, 'its index has too many blocks')
     const [length, partition] = [reader.varint(), below(partitions)]
     const leaves = reader.list(() => below(leavesPerPartition), leavesPerPartition)
     blocks.push({ length, partition, leaves, sums: reader.bytes(leaves.length * leafBytes) })

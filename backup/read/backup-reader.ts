@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { setImmediate } from 'node:timers/promises'
 import { ByteReader } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput, DecodeError } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
 import { keyBytesCeiling, leavesPerPartition } from '../../core/limits.ts'
 import {
@@ -215,13 +215,13 @@ class CountingReader extends ByteReader {
   numbers = 0
 
   override varint(): number {
-    if (++this.numbers > rowNumbersMax) throw new DecodeError('a row has too many versions')
+    checkInput(++this.numbers <= rowNumbersMax, 'a row has too many versions')
     return super.varint()
   }
 }
 
 function nameOf(bytes: Uint8Array, mayBeBinary = false): string {
-  if (bytes.length > keyBytesCeiling) throw new DecodeError('a name is too long')
+  checkInput(bytes.length <= keyBytesCeiling, 'a name is too long')
   if (bytes.length === 0 || !(mayBeBinary || isUtf8(bytes)))
     throw new DecodeError('a name is not valid text')
   return keyText(bytes)

@@ -1,7 +1,7 @@
 import { constants } from 'node:fs'
 import { lstat, mkdir, open, opendir, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { AnnealError, codeOf, DecodeError, messageOf } from '../../core/errors.ts'
+import { AnnealError, checkInput, codeOf, DecodeError, messageOf } from '../../core/errors.ts'
 import {
   backupFailed,
   checkFileCount,
@@ -52,7 +52,7 @@ export class DirectoryTarget implements Target {
     return this.#attempt('read', path, async (file) => {
       const stats = await unlessMissing(lstat(file))
       if (stats === null) return null
-      if (!stats.isFile()) throw new DecodeError('it is not a regular file')
+      checkInput(stats.isFile(), 'it is not a regular file')
       const handle = await unlessMissing(open(file, readFlags))
       if (handle === null) return null
       try {

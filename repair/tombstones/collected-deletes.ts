@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { sortedByKey } from '../../core/order.ts'
 import type { Clock } from '../../core/ports.ts'
@@ -54,9 +54,10 @@ export const collectedKind = {
       const id = reader.latin1(incarnationLength)
       dots.set(id, { counter: reader.varint(), timeMs: reader.varint() })
     }
-    if (dots.size > entriesMax || key !== String(Number.parseInt(key, 10) & (slots - 1))) {
-      throw new DecodeError('a record of collected deletes is malformed')
-    }
+    checkInput(
+      dots.size <= entriesMax && key === String(Number.parseInt(key, 10) & (slots - 1)),
+      'a record of collected deletes is malformed'
+    )
     return { dots, expiryMs, omittedMs }
   },
   merge(a: Collected, b: Collected): Collected {

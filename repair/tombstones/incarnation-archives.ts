@@ -1,5 +1,5 @@
 import { asBuffer, latin1Of, ownBytes } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput, DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { type Incarnation, incarnationLength } from '../../storage/versions/version-vector.ts'
 
@@ -32,9 +32,10 @@ export class IncarnationArchives {
   /** Stores an encoded archive and returns its id. Errors: DecodeError. */
   add(encoded: Uint8Array): Incarnation {
     const [level = 0] = encoded
-    if (level < 1 || level > archiveLevelMax || encoded.length % incarnationLength !== 1) {
-      throw new DecodeError('malformed archive of incarnations')
-    }
+    checkInput(
+      level >= 1 && level <= archiveLevelMax && encoded.length % incarnationLength === 1,
+      'malformed archive of incarnations'
+    )
     const id = latin1Of(hash64(encoded))
     if (this.#byId.has(id)) return id
     const archive = { id, level, bytes: ownBytes(encoded) }

@@ -1,6 +1,6 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { ownBytes } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import { sortedByKey } from '../../core/order.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
 import { RegionStatementSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
@@ -50,7 +50,7 @@ export function decodeStatement(
     new Map(
       message.regions.map((region) => {
         const vector = vectors[region[field]]
-        if (vector === undefined) throw new DecodeError('a statement refers to a missing vector')
+        checkInput(vector !== undefined, 'a statement refers to a missing vector')
         return [region.name, vector]
       })
     )

@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput, DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { vectorEntriesMax } from '../../core/limits.ts'
 import { sortedByKey } from '../../core/order.ts'
@@ -42,8 +42,8 @@ export const encodeTable = memoize((table: ReportTable) => {
 export function decodeTable(parts: { live: Uint8Array; settled: Uint8Array }): ReportTable {
   const table = new Map<Incarnation, IncarnationReport>()
   const add = (id: Incarnation, report: IncarnationReport) => {
-    if (table.has(id)) throw new DecodeError('report table lists an incarnation twice')
-    if (table.size === vectorEntriesMax) throw new DecodeError('report table has too many entries')
+    checkInput(!table.has(id), 'report table lists an incarnation twice')
+    checkInput(table.size < vectorEntriesMax, 'report table has too many entries')
     table.set(id, report)
   }
   const live = new ByteReader(parts.live)
@@ -83,7 +83,7 @@ export const packTable = memoize((table: ReportTable): Buffer => {
 export function unpackTable(bytes: Uint8Array): ReportTable {
   const reader = new ByteReader(bytes)
   const table = decodeTable({ live: reader.lengthPrefixed(), settled: reader.lengthPrefixed() })
-  if (!packTable(table).equals(bytes)) throw new DecodeError('report table is not canonical')
+  checkInput(packTable(table).equals(bytes), 'report table is not canonical')
   return table
 }
 

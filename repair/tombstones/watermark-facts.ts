@@ -2,7 +2,7 @@ import { create, toBinary } from '@bufbuild/protobuf'
 import { LRUCache } from 'lru-cache'
 import { ownBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError, checkInput, DecodeError } from '../../core/errors.ts'
 import { getOrCreate } from '../../core/get-or-create.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
 import { RelayedProofsSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
@@ -183,7 +183,7 @@ export class WatermarkFacts {
       )
       for (const { a, b, tableIndex } of relayed.proofs) {
         const table = tables[tableIndex]
-        if (table === undefined) throw new DecodeError('relayed proof refers to a missing table')
+        checkInput(table !== undefined, 'relayed proof refers to a missing table')
         watermarks.hearProof({ pair: makePair(a, b), table, partitions })
       }
       this.#relayed.set(name, ownBytes(content))

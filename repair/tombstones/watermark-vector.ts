@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter, ownBytes, toHex } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { vectorEntriesMax } from '../../core/limits.ts'
 import { sortedByKey } from '../../core/order.ts'
@@ -109,7 +109,7 @@ export function decodeWatermark(
   const reader = new ByteReader(bytes)
   const readEntry = () => [reader.latin1(incarnationLength), reader.varint() || ended] as const
   const watermark = makeWatermark(reader.list(readEntry, vectorEntriesMax), archives)
-  if (!encodeWatermark(watermark).equals(bytes)) throw new DecodeError('watermark is not canonical')
+  checkInput(encodeWatermark(watermark).equals(bytes), 'watermark is not canonical')
   return watermark
 }
 

@@ -1,5 +1,5 @@
 import { create, toBinary } from '@bufbuild/protobuf'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import { metadataMembersMax } from '../../core/limits.ts'
 import { decodeMessage, type Plain } from '../../core/protobuf.ts'
 import { type BackupTime, BackupTimeSchema } from '../../proto/gen/anneal/peer/v1/backup_pb.ts'
@@ -19,9 +19,10 @@ export const backupTimeKind: RecordKind<Plain<BackupTime>> = {
   decode(bytes, key) {
     const { version, startedMs } = decodeMessage(BackupTimeSchema, bytes)
     const node = /^(?:latest|scheduled)\/(.*)$/.exec(key)?.[1] ?? ''
-    if (!isMemberId(node) || !Number.isSafeInteger(startedMs)) {
-      throw new DecodeError('the time of a backup is malformed')
-    }
+    checkInput(
+      isMemberId(node) && Number.isSafeInteger(startedMs),
+      'the time of a backup is malformed'
+    )
     return { version, startedMs }
   },
   merge: (a, b) => ((a.version - b.version || a.startedMs - b.startedMs) >= 0 ? a : b)

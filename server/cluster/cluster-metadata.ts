@@ -1,5 +1,5 @@
 import { create, toBinary } from '@bufbuild/protobuf'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput, DecodeError } from '../../core/errors.ts'
 import { messageBytesMax, metadataMembersMax } from '../../core/limits.ts'
 import { mapById } from '../../core/lists.ts'
 import { compareById } from '../../core/order.ts'
@@ -48,7 +48,7 @@ export const metadataKind: RecordKind<ClusterMetadata> = {
     return toBinary(schema.ClusterMetadataSchema, message)
   },
   decode(bytes, key) {
-    if (key !== '') throw new DecodeError('the record of the cluster metadata has a key')
+    checkInput(key === '', 'the record of the cluster metadata has a key')
     const wire = decodeMessage(schema.ClusterMetadataSchema, bytes)
     const metadata = {
       members: mapById(wire.members.map(memberFrom)),
@@ -96,9 +96,10 @@ function memberFrom({ $typeName, $unknown, ...wire }: schema.Member): Member {
 export function validateMetadata(metadata: ClusterMetadata): void {
   const { id: clusterId, members, layouts } = metadata
   if (clusterId !== null) validateClusterId(clusterId)
-  if ((clusterId === null) !== (layouts.length === 0)) {
-    throw new DecodeError('the metadata must have both a cluster id and a layout, or neither')
-  }
+  checkInput(
+    (clusterId === null) === (layouts.length === 0),
+    'the metadata must have both a cluster id and a layout, or neither'
+  )
   if (members.size > metadataMembersMax) {
     throw new DecodeError(
       `the metadata has ${members.size} members, more than ${metadataMembersMax}`

@@ -1,4 +1,4 @@
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError, checkInput } from '../../core/errors.ts'
 import { hasBucket } from '../cluster/access/permissions.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { Node } from './node.ts'
@@ -59,7 +59,7 @@ export interface MemberOutcome {
 
 /** Runs an action for a peer. Errors: those of the action; DecodeError if there is no such action. */
 export async function answerAction(node: Node, request: Body<'act'>): Promise<Body<'acted'>> {
-  if (!Object.hasOwn(actions, request.action)) throw new DecodeError('the action is unknown')
+  checkInput(Object.hasOwn(actions, request.action), 'the action is unknown')
   const result = await actions[request.action as MemberAction](node, request)
   return { kind: 'acted', json: JSON.stringify(result ?? null) }
 }

@@ -1,6 +1,6 @@
 import type { SourceRequest } from '../../backup/create/cluster-source.ts'
 import { noBytes } from '../../core/bytes.ts'
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError, checkInput } from '../../core/errors.ts'
 import { traceDisk } from '../../core/trace.ts'
 import { decodeRequest } from '../../repair/anti-entropy/messages.ts'
 import { compareLeaves } from '../../repair/membership/handover.ts'
@@ -89,7 +89,7 @@ export function peerHandlersOf(
     },
     askProgress: ({ wantsSizes }) => node.repair.membership.progress(wantsSizes),
     async compareLeaves({ partition, digests }) {
-      if (!node.isReplica(partition)) throw new DecodeError('not a replica of the partition')
+      checkInput(node.isReplica(partition), 'not a replica of the partition')
       return { kind: 'leavesCompared', equal: await compareLeaves(node, partition, digests) }
     },
     sumLeaves: answerBackup,

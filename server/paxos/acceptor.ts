@@ -1,5 +1,6 @@
 import { equalBytes, noBytes } from '../../core/bytes.ts'
-import { type AnnealError, DecodeError } from '../../core/errors.ts'
+import type { AnnealError } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import { unlessDamaged } from '../../storage/rows/damage.ts'
@@ -92,7 +93,7 @@ export class Acceptor {
     const origin = this.#originOf(partition, starts, sender)
     const versions = decodeForeignObject(object)
     const [{ acceptance, tombstone } = {}] = versions
-    if (acceptance === undefined) throw new DecodeError('a proposed version has no ballot')
+    checkInput(acceptance !== undefined, 'a proposed version has no ballot')
     // A read may need the write-back, so a nearly full disk uses its reserve for it.
     const refusal = writesRefused(
       tombstone ? 'delete' : isWrittenBack(acceptance) ? 'move' : 'value'
@@ -142,8 +143,7 @@ export class Acceptor {
   /** Merges the start counters of a request (rule 12). */
   #originOf(partition: number, starts: Uint8Array, sender: string): Origin {
     const replicas = this.#parts.ring().replicas(partition)
-    if (!replicas.includes(sender))
-      throw new DecodeError('the proposer is not a replica of the partition')
+    checkInput(replicas.includes(sender), 'the proposer is not a replica of the partition')
     return {
       partition,
       sender,

@@ -1,6 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import type { BallotStore } from '../../storage/rows/ballot-store.ts'
 
@@ -66,8 +66,7 @@ export class StartCounters {
   /** Merges a counter from a peer. Errors: DecodeError. */
   learn(node: string, start: number): void {
     const { selfId, store, onOldDisk } = this.#options
-    if (!Number.isInteger(start) || start > startMax)
-      throw new DecodeError('a start counter is out of range')
+    checkInput(Number.isInteger(start) && start <= startMax, 'a start counter is out of range')
     if (node !== selfId) {
       if (start <= this.of(node)) return
       this.#known.set(node, start)

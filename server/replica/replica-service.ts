@@ -1,5 +1,5 @@
 import { equalBytes, noBytes } from '../../core/bytes.ts'
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError, checkInput, DecodeError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
 import { traceDisk } from '../../core/trace.ts'
 import type { Ingest, ReceiveOutcome } from '../../repair/ingest/ingest.ts'
@@ -106,7 +106,7 @@ export class ReplicaService {
   async storeHint({ bucket, key, object, target }: StoreHintRequest): Promise<Response> {
     const { handoff, cluster } = this.#parts
     if (handoff.local === null) throw hintsDisabled()
-    if (typeOf({ bucket }) === 'consistent') throw new DecodeError('a hint for a consistent key')
+    checkInput(typeOf({ bucket }) !== 'consistent', 'a hint for a consistent key')
     if (!cluster.member(target)) throw new DecodeError(`a hint for unknown member ${target}`)
     const versions = decodeForeignObject(object)
     if (versions.length === 0) throw new DecodeError('a hint without versions')

@@ -1,5 +1,5 @@
 import { latin1Of } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import { increaseCount } from '../../core/increase-count.ts'
 import { nameBytesOf } from '../../storage/rows/stored-bucket.ts'
 
@@ -29,7 +29,7 @@ export function topicOf(kind: 'key' | 'prefix', bucket: Uint8Array, key: Uint8Ar
 /** Errors: DecodeError. */
 export function decodeTopic(bytes: Uint8Array): Topic {
   const topic = latin1Of(bytes)
-  if (!/^[kp]../s.test(topic)) throw new DecodeError('a topic is malformed')
+  checkInput(/^[kp]../s.test(topic), 'a topic is malformed')
   return topic
 }
 

@@ -6,8 +6,9 @@
  *
  * A tag refers to a listed writer by its position from 1 on. The position 0 is followed by a retired writer.
  */
+
 import { ByteReader, ByteWriter, noBytes } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import { documentDepthMax } from '../../core/limits.ts'
 import { decodeDots, encodeDots } from '../versions/dots-codec.ts'
 import { decodeTimestamp, encodeTimestamp } from '../versions/timestamp.ts'
@@ -85,7 +86,7 @@ export function decodeDocument(bytes: Uint8Array, fieldsMax = Infinity): Documen
 export function decodeStateHead(reader: ByteReader) {
   reader.expectFormat('document', format)
   const kind = stateKinds[reader.uint8()]
-  if (kind === undefined) throw new DecodeError('a state has an unknown kind')
+  checkInput(kind !== undefined, 'a state has an unknown kind')
   const round = reader.varint()
   const [roundDot = null] = decodeDots(reader.lengthPrefixed())
   const founders = reader.list(() => decodeActor(reader))
@@ -107,7 +108,7 @@ function decodeField(
   depth: number,
   room: { fields: number }
 ): Field {
-  if (depth > documentDepthMax) throw new DecodeError('a document nests too deeply')
+  checkInput(depth <= documentDepthMax, 'a document nests too deeply')
   const field = emptyField()
   for (let left = reader.varint(); left > 0; left--) {
     const fact = reader.string()
@@ -121,7 +122,7 @@ function decodeField(
     }
   }
   for (let left = reader.varint(); left > 0; left--) {
-    if (--room.fields < 0) throw new DecodeError('a document has too many fields')
+    checkInput(--room.fields >= 0, 'a document has too many fields')
     field.children.set(reader.string(), decodeField(reader, listed, depth + 1, room))
   }
   return field
@@ -142,13 +143,13 @@ function decodeIncrements(reader: ByteReader, listed: readonly Writer[]): Increm
 
 function decodeSum(reader: ByteReader): bigint {
   const digits = reader.string()
-  if (!/^-?\d{1,40}$/.test(digits)) throw new DecodeError('a counter is not an integer')
+  checkInput(/^-?\d{1,40}$/.test(digits), 'a counter is not an integer')
   return BigInt(digits)
 }
 
 function decodeTag(reader: ByteReader, listed: readonly Writer[]): Tag {
   const position = reader.varint()
   const writer = position === 0 ? decodeActor(reader) : listed[position - 1]
-  if (writer === undefined) throw new DecodeError('a tag has an unknown writer')
+  checkInput(writer !== undefined, 'a tag has an unknown writer')
   return { writer, closedIn: reader.varint(), timeMs: decodeTimestamp(reader) }
 }

@@ -1,4 +1,4 @@
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError, checkInput } from '../../core/errors.ts'
 import { incremented, valueOfCounter } from './counter.ts'
 import { type Document, emptyField, type Field, factCodes, isVacant } from './document.ts'
 import {
@@ -71,8 +71,10 @@ export class DocumentEdit {
           this.#record(field, factCodes.element + checked(json))
       } else if (type === 'counter') {
         const value = valueOfCounter(source.counter)
-        if (value > copiedCounterMax || value < -copiedCounterMax)
-          throw new DecodeError('a counter is out of range')
+        checkInput(
+          value <= copiedCounterMax && value >= -copiedCounterMax,
+          'a counter is out of range'
+        )
         this.#addToCounter(field, value)
       }
     }

@@ -1,7 +1,8 @@
 /** Reads the versions of a row as one document, and copies a document for an import or a restore. */
+
 import { assert } from '../../core/assert.ts'
 import { latin1Of } from '../../core/bytes.ts'
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError, checkInput, DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { documentBytesMax, documentFieldsMax } from '../../core/limits.ts'
 import {
@@ -130,7 +131,7 @@ export function importOf(
 
 /** An export has one state. The join of several forged states could take quadratic time. */
 function decodeImport([state, ...others]: readonly Uint8Array[]): Document {
-  if (state === undefined || others.length > 0) throw new DecodeError('it has siblings')
-  if (state.length > importMax.bytes) throw new DecodeError('it is too long')
+  checkInput(state !== undefined && others.length === 0, 'it has siblings')
+  checkInput(state.length <= importMax.bytes, 'it is too long')
   return decodeDocument(state, importMax.fields)
 }

@@ -1,6 +1,7 @@
 /** The operations on a document: their JSON, their limits, and their form between nodes. */
+
 import { ByteReader, ByteWriter, noBytes } from '../../core/bytes.ts'
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError, checkInput } from '../../core/errors.ts'
 import { documentDepthMax, patchOperationsMax } from '../../core/limits.ts'
 import { decodeActor } from '../versions/version-vector.ts'
 import { canonicalJson } from './document-json.ts'
@@ -149,7 +150,7 @@ export function decodePatch(bytes: Uint8Array): Patch {
   const observed = reader.lengthPrefixed()
   const operations = reader.list((): PatchOperation => {
     const op = operationNames[reader.uint8()]
-    if (op === undefined) throw new DecodeError('an invalid operation')
+    checkInput(op !== undefined, 'an invalid operation')
     const argument = reader.string()
     return { op, argument, path: reader.list(() => reader.string(), documentDepthMax) }
   }, patchOperationsMax)

@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput, DecodeError } from '../../core/errors.ts'
 import { indexRowKey, type ObjectNames } from '../rows/key-index.ts'
 import {
   hintEntryPrefix,
@@ -48,7 +48,7 @@ export function hintEntryKey(target: string, names: ObjectNames): Buffer {
 
 export function parseHintRowKey(row: Uint8Array): HintKey {
   const reader = new ByteReader(row)
-  if (reader.uint8() !== hintPrefix) throw new DecodeError('not the key of a hint')
+  checkInput(reader.uint8() === hintPrefix, 'not the key of a hint')
   const target = reader.bytes(reader.uint8()).toString('utf8')
   const objectRow = Buffer.concat([objectsRange.from, reader.bytes(reader.remaining)])
   return { target, key: parseObjectKey(objectRow) }
@@ -97,9 +97,7 @@ export function decodeHint(bytes: Uint8Array): HintContent {
   const storedMs = reader.uint48()
   const versions = decodeObject(reader.bytes(reader.remaining))
   if (versions.length === 0) throw new DecodeError('a hint without versions')
-  if (versions.some(lacksValue)) {
-    throw new DecodeError('a hint that lacks a value')
-  }
+  checkInput(!versions.some(lacksValue), 'a hint that lacks a value')
   return { storedMs, versions }
 }
 

@@ -1,5 +1,5 @@
 import { asBuffer, ByteReader, ByteWriter, compareBytes, latin1Of } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import { allPartitions } from '../../ring/ring.ts'
 import { type Dot, incarnationLength } from '../versions/version-vector.ts'
 
@@ -100,7 +100,7 @@ export function isObjectRowKey(row: Uint8Array): boolean {
 }
 
 export function parseObjectKey(row: Uint8Array): ObjectKey {
-  if (!isObjectRowKey(row)) throw new DecodeError('not the key of an object')
+  checkInput(isObjectRowKey(row), 'not the key of an object')
   const reader = new ByteReader(row, bucketLengthOffset)
   const bucket = reader.bytes(reader.uint8() * 256 + reader.uint8())
   const key = reader.bytes(reader.remaining)
@@ -116,7 +116,7 @@ export function valueRowKey(key: ObjectKey, dot: Dot): Buffer {
 
 /** Returns the object that a large value belongs to. */
 export function parseValueRowKey(rowKey: Uint8Array): ObjectKey {
-  if (rowKey[0] !== valuePrefix) throw new DecodeError('not the key of a value')
+  checkInput(rowKey[0] === valuePrefix, 'not the key of a value')
   return parseObjectKey(withPrefix(objectPrefix, rowKey.subarray(0, -dotLength)))
 }
 
@@ -153,9 +153,7 @@ export function isDueRowKey(rowKey: Uint8Array): boolean {
 }
 
 export function parseDueRowKey(rowKey: Buffer): DueEntry {
-  if (!isDueRowKey(rowKey) || rowKey.length <= timeLength) {
-    throw new DecodeError('not the key of an index entry')
-  }
+  checkInput(isDueRowKey(rowKey) && rowKey.length > timeLength, 'not the key of an index entry')
   const key = parseObjectKey(withPrefix(objectPrefix, rowKey.subarray(timeLength)))
   const kind = rowKey[0] === expiryPrefix ? 'expiry' : 'tombstone'
   return { kind, timeMs: rowKey.readUIntBE(1, timeLength), key }

@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter, toHex } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import { hash128 } from '../../core/hash.ts'
 import { encodeDots } from '../versions/dots-codec.ts'
 import { decodeObject, encodeObject } from '../versions/object-codec.ts'
@@ -158,6 +158,6 @@ function decodeEntry(id: string, content: Buffer): Quarantined {
   const reason = reader.string()
   const from = reader.string()
   const [version] = decodeObject(reader.bytes(reader.remaining))
-  if (version === undefined) throw new DecodeError('a quarantine entry has no version')
+  checkInput(version !== undefined, 'a quarantine entry has no version')
   return { id, key, version, reason, from, sinceMs }
 }

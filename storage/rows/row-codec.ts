@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput, DecodeError } from '../../core/errors.ts'
 import { checksum64, checksumBytes, digestBytes } from '../../core/hash.ts'
 import { decodeObject, isPlainObject } from '../versions/object-codec.ts'
 import { lacksValue, type Versions } from '../versions/version.ts'
@@ -90,7 +90,7 @@ export function encodeSealed(rowKey: Uint8Array, content: Uint8Array): Buffer {
 
 /** Verifies the checksum of a large value or a system row, and returns the content. Errors: DecodeError. */
 export function decodeSealed(rowKey: Uint8Array, bytes: Buffer): Buffer {
-  if (bytes.length < checksumBytes) throw new DecodeError('a row shorter than its checksum')
+  checkInput(bytes.length >= checksumBytes, 'a row shorter than its checksum')
   const content = bytes.subarray(checksumBytes)
   const isIntact = bytes.subarray(0, checksumBytes).equals(checksum64(rowKey, content))
   if (!isIntact) throw new DecodeError('the checksum does not match')

@@ -1,5 +1,5 @@
 import { assert } from '../../core/assert.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import { isKnown, merge } from '../versions/merge.ts'
 import {
   encodeObject,
@@ -64,7 +64,7 @@ export function rowOperations(
       : [{ type: 'put', key: key.row, value: encodeRow(key.row, row) }]
   for (const version of largeOnlyIn(row, current)) {
     const rowKey = valueRowKey(key, version.dot)
-    if (version.value === null) throw new DecodeError('a new version lacks its large value')
+    checkInput(version.value !== null, 'a new version lacks its large value')
     operations.push({ type: 'put', key: rowKey, value: encodeSealed(rowKey, version.value) })
   }
   for (const version of largeOnlyIn(current, row)) {

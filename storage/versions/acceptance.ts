@@ -1,5 +1,5 @@
 import type { ByteReader, ByteWriter } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput, DecodeError } from '../../core/errors.ts'
 
 /** The fields that Paxos adds to a version in a consistent bucket. */
 export interface Acceptance {
@@ -47,9 +47,10 @@ export function decodeAcceptance(reader: ByteReader): Acceptance {
   const ballot = checkedBallot(reader.varint())
   const writtenIn = reader.varint()
   const write = reader.varint()
-  if (writtenIn === 0 || writtenIn > ballot || write > writesPerTermMax) {
-    throw new DecodeError('a revision is out of range')
-  }
+  checkInput(
+    writtenIn !== 0 && writtenIn <= ballot && write <= writesPerTermMax,
+    'a revision is out of range'
+  )
   return { ballot, revision: revisionOf(writtenIn, write) }
 }
 

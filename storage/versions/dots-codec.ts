@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import { siblingsCeiling } from '../../core/limits.ts'
 import { type Dot, decodeDot, encodeDot } from './version-vector.ts'
 
@@ -14,7 +14,7 @@ export function decodeDots(bytes: Uint8Array): Dot[] {
   const reader = new ByteReader(bytes)
   const dots: Dot[] = []
   while (reader.remaining > 0) {
-    if (dots.length >= siblingsCeiling) throw new DecodeError('more dots than a key has versions')
+    checkInput(dots.length < siblingsCeiling, 'more dots than a key has versions')
     dots.push(decodeDot(reader))
   }
   return dots

@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter, equalBytes } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput, DecodeError } from '../../core/errors.ts'
 import { digestBytes } from '../../core/hash.ts'
 import {
   contentTypeBytesMax,
@@ -110,7 +110,7 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
   if (version.tombstone && !version.lifetime) return
   writer.varint(version.size)
   if (omitted) return
-  if (version.value === null) throw new DecodeError('a value was not read before it was encoded')
+  checkInput(version.value !== null, 'a value was not read before it was encoded')
   writer.bytes(version.value)
 }
 
@@ -121,14 +121,14 @@ export function decodeObject(object: Uint8Array | ByteReader): Versions {
   if (found === acceptedFormat) return decodeAccepted(reader)
   if (found !== format) throw new DecodeError(`object format ${found}, expected ${format}`)
   const versions = reader.list(() => decodeVersion(reader))
-  if (!isOrderedByDot(versions)) throw new DecodeError('versions out of order')
+  checkInput(isOrderedByDot(versions), 'versions out of order')
   reader.finish()
   if (versions.length > 1) refuseMixedForms(versions)
   return versions
 }
 
 function decodeAccepted(reader: ByteReader): Versions {
-  if (reader.varint() !== 1) throw new DecodeError('a consistent key must have one version')
+  checkInput(reader.varint() === 1, 'a consistent key must have one version')
   const version = { ...decodeVersion(reader), acceptance: decodeAcceptance(reader) }
   reader.finish()
   return [version]
@@ -137,9 +137,10 @@ function decodeAccepted(reader: ByteReader): Versions {
 // Rejects an object in which only some large values are omitted. It would not encode back to the same bytes.
 function refuseMixedForms(versions: Versions): void {
   const large = versions.filter(isLargeValue)
-  if (new Set(large.map(({ value }) => value === null)).size > 1) {
-    throw new DecodeError('only some large values are omitted')
-  }
+  checkInput(
+    new Set(large.map(({ value }) => value === null)).size <= 1,
+    'only some large values are omitted'
+  )
 }
 
 /**
@@ -149,11 +150,12 @@ function refuseMixedForms(versions: Versions): void {
 export function decodeForeignObject(bytes: Uint8Array | ByteReader, hasChecksum = false): Versions {
   const versions = decodeObject(bytes)
   for (const version of versions) {
-    if (lacksValue(version)) throw new DecodeError('a value is missing')
+    checkInput(!lacksValue(version), 'a value is missing')
     if (hasChecksum || isExpiredRemnant(version)) continue
-    if (!equalBytes(hashContent(version.dot, version), version.contentHash)) {
-      throw new DecodeError('a version does not match its content hash')
-    }
+    checkInput(
+      equalBytes(hashContent(version.dot, version), version.contentHash),
+      'a version does not match its content hash'
+    )
   }
   return versions
 }
@@ -209,21 +211,22 @@ function decodeVersion(reader: ByteReader): Version {
 
 function decodeLogical(reader: ByteReader): number {
   const logical = reader.varint()
-  if (logical === 0) throw new DecodeError('a logical time of zero')
+  checkInput(logical !== 0, 'a logical time of zero')
   return logical
 }
 
 function decodeExpiry(reader: ByteReader): number {
   const expiresAtMs = timestampOf(reader.varint(), 0)
-  if (expiresAtMs === 0) throw new DecodeError('an expiry of zero')
+  checkInput(expiresAtMs !== 0, 'an expiry of zero')
   return expiresAtMs
 }
 
 function decodeContentType(reader: ByteReader): string {
   const contentType = reader.string()
-  if (contentType === '' || contentType.length > contentTypeBytesMax) {
-    throw new DecodeError('a content type that is empty or too long')
-  }
+  checkInput(
+    contentType !== '' && contentType.length <= contentTypeBytesMax,
+    'a content type that is empty or too long'
+  )
   return contentType
 }
 
@@ -239,6 +242,6 @@ function decodeMeta(reader: ByteReader): Meta {
     previous = name
     meta.push([name, reader.string()])
   }
-  if (reader.offset - start > storedMetaBytesMax) throw new DecodeError('meta entries too long')
+  checkInput(reader.offset - start <= storedMetaBytesMax, 'meta entries too long')
   return meta
 }

@@ -2,8 +2,9 @@
  * A forwarded write may reach several coordinators, and all of them must store the same version. So one replica first
  * *stamps* the write, which stores nothing, and every attempt carries that stamp (docs/decisions/0094-stamped-writes.md).
  */
+
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import { decodeDots, encodeDots } from './dots-codec.ts'
 import { decodeTimestamp, encodeTimestamp, timeMsMax } from './timestamp.ts'
 import type { Version } from './version.ts'
@@ -44,7 +45,9 @@ export function decodeStamp(bytes: Uint8Array, count: number): WriteStamp {
     expiresAtMs: reader.varint()
   }))
   reader.finish()
-  if (versions.some(({ expiresAtMs }) => expiresAtMs > timeMsMax))
-    throw new DecodeError('a stamp with an expiry that is out of range')
+  checkInput(
+    !versions.some(({ expiresAtMs }) => expiresAtMs > timeMsMax),
+    'a stamp with an expiry that is out of range'
+  )
   return { versions, unseen }
 }

@@ -5,7 +5,7 @@
  */
 
 import { type ByteReader, type ByteWriter, latin1Bytes, latin1Of, toHex } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { checkInput, DecodeError } from '../../core/errors.ts'
 import { sortedByKey } from '../../core/order.ts'
 
 /**
@@ -190,7 +190,7 @@ export function decodeVector(reader: ByteReader): VersionVector {
   let previous = ''
   for (let i = 0; i < size; i++) {
     const actor = decodeActor(reader)
-    if (actor <= previous) throw new DecodeError('a version vector out of order')
+    checkInput(actor > previous, 'a version vector out of order')
     previous = actor
     vector.set(actor, decodeCounter(reader, actor))
   }

@@ -1,4 +1,4 @@
-import { DecodeError } from '../../../core/errors.ts'
+import { checkInput } from '../../../core/errors.ts'
 import { logIfBug } from '../../../core/log-if-bug.ts'
 import type { Plain } from '../../../core/protobuf.ts'
 import type * as schema from '../../../proto/gen/anneal/peer/v1/consistent_pb.ts'
@@ -39,9 +39,10 @@ export class BallotExchange {
   async answer({ partitions, promises, startCounters }: BallotQuestion): Promise<BallotAnswer> {
     const { ballots, cluster } = this.#context
     const count = cluster.ring.partitions
-    if (partitions.length > count || partitions.some((partition) => partition >= count)) {
-      throw new DecodeError('a partition is out of range')
-    }
+    checkInput(
+      partitions.length <= count && !partitions.some((partition) => partition >= count),
+      'a partition is out of range'
+    )
     this.#learn(startCounters)
     for (const [i, partition] of partitions.entries())
       ballots.raisePromise(partition, promises[i] ?? 0)

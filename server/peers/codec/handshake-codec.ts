@@ -1,6 +1,6 @@
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
 import { ownBytes } from '../../../core/bytes.ts'
-import { DecodeError } from '../../../core/errors.ts'
+import { checkInput, DecodeError } from '../../../core/errors.ts'
 import {
   type Handshake,
   type HandshakeSchema,
@@ -42,7 +42,7 @@ export function decodeHandshake(bytes: Uint8Array): HandshakeStep {
   }
   // A copy, so that a long-lived greeting does not pin the socket's buffer.
   const step = parse(ownBytes(bytes)).handshake?.step
-  if (step?.case === undefined) throw new DecodeError('a message that is not part of a handshake')
+  checkInput(step?.case !== undefined, 'a message that is not part of a handshake')
   if (step.case === 'hello') checkGreeting(step.value)
   if (step.case === 'welcome') checkGreeting(step.value.hello)
   if (step.case === 'accepted') checkClock(step.value.clockMs)
@@ -69,15 +69,13 @@ const greetingTextMax = 256
 const greetingBytesMax = 64
 
 function checkGreeting(hello: Hello | undefined): void {
-  if (hello === undefined) throw new DecodeError('a welcome without a greeting')
+  checkInput(hello !== undefined, 'a welcome without a greeting')
   const { clusterName, replicas, nodeId, peerAddress, release, nonce, process } = hello
   for (const text of [clusterName, replicas, nodeId, release, peerAddress, ...hello.seeds]) {
-    if (text.length > greetingTextMax)
-      throw new DecodeError('a text field of the greeting is too long')
+    checkInput(text.length <= greetingTextMax, 'a text field of the greeting is too long')
   }
   for (const bytes of [nonce, process, ...hello.secretDigests]) {
-    if (bytes.length > greetingBytesMax)
-      throw new DecodeError('a bytes field of the greeting is too long')
+    checkInput(bytes.length <= greetingBytesMax, 'a bytes field of the greeting is too long')
   }
   if (hello.clusterId !== '') validateClusterId(hello.clusterId)
 }

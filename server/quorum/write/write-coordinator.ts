@@ -1,5 +1,5 @@
 import { assert } from '../../../core/assert.ts'
-import { DecodeError } from '../../../core/errors.ts'
+import { checkInput } from '../../../core/errors.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import type { Trace } from '../../../core/trace.ts'
 import { typeOf } from '../../../storage/rows/stored-bucket.ts'
@@ -125,8 +125,7 @@ export class WriteCoordinator {
     memory: Hold,
     trace?: Trace
   ): Promise<Response> {
-    if (typeOf(request) === 'consistent')
-      throw new DecodeError('a forwarded write of a consistent key')
+    checkInput(typeOf(request) !== 'consistent', 'a forwarded write of a consistent key')
     const write = acceptForwarded(this.#context, request, memory, trace)
     const writing = write.witness
       ? stampAndStore(this.#context, write, write.witness, this.#coordinate)

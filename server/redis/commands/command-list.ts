@@ -2,7 +2,7 @@
 
 import { setImmediate } from 'node:timers/promises'
 import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
-import { AnnealError, DecodeError } from '../../../core/errors.ts'
+import { AnnealError, checkInput, DecodeError } from '../../../core/errors.ts'
 import { increaseCount } from '../../../core/increase-count.ts'
 import { inlineValueBytesMax, redisWordsMax, valueBytesCeiling } from '../../../core/limits.ts'
 import type { QuotaName } from '../../cluster/buckets/bucket-record.ts'
@@ -137,7 +137,7 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
         scriptMs += performance.now() - startMs
       } else {
         const command = keyCommands.get(words[0]?.toLowerCase() ?? '')
-        if (command === undefined) throw new DecodeError('a list has an unknown Redis command')
+        checkInput(command !== undefined, 'a list has an unknown Redis command')
         reply = encodeReply(execute(command, target, words), protocol)
       }
       const isKept = target === key || keepUnlessAdding(key, target, quota)

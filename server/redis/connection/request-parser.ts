@@ -1,5 +1,5 @@
 import { noBytes } from '../../../core/bytes.ts'
-import { DecodeError } from '../../../core/errors.ts'
+import { checkInput, DecodeError } from '../../../core/errors.ts'
 import { mebi, redisWordsMax } from '../../../core/limits.ts'
 import { sumOf } from '../../../core/sum.ts'
 
@@ -89,7 +89,7 @@ export class RequestParser {
       if (this.#buffer[this.#at] !== star) return this.#readInline()
       const count = this.#readLength('too big mbulk count string')
       if (count === null) return null
-      if (!(count < 2 ** 31)) throw new DecodeError('invalid multibulk length')
+      checkInput(count < 2 ** 31, 'invalid multibulk length')
       if (!isAuthenticated && count > strangerWordsMax)
         throw new DecodeError('unauthenticated multibulk length')
       if (count > redisWordsMax) this.#command = 'tooLarge'
@@ -111,7 +111,7 @@ export class RequestParser {
     if (bytes === null) return null
     if (marker !== dollar)
       throw new DecodeError(`expected '$', got '${String.fromCharCode(marker)}'`)
-    if (!(bytes >= 0 && bytes <= bulkBytesMax)) throw new DecodeError('invalid bulk length')
+    checkInput(bytes >= 0 && bytes <= bulkBytesMax, 'invalid bulk length')
     if (!isAuthenticated && bytes > strangerBulkBytesMax)
       throw new DecodeError('unauthenticated bulk length')
     const { wordBytesMax, commandBytesMax } = this.#limits
@@ -130,8 +130,10 @@ export class RequestParser {
       this.#bulkBytes = end - this.#at
     }
     if (end + 2 > this.#buffer.length) return false
-    if (this.#buffer[end] !== carriageReturn || this.#buffer[end + 1] !== lineFeed)
-      throw new DecodeError('invalid CRLF in request')
+    checkInput(
+      this.#buffer[end] === carriageReturn && this.#buffer[end + 1] === lineFeed,
+      'invalid CRLF in request'
+    )
     if (this.#command !== 'tooLarge') {
       this.#command.push(this.#buffer.toString('latin1', this.#at, end))
       this.#commandBytes += bytes + wordOverheadBytes
@@ -145,7 +147,7 @@ export class RequestParser {
   #readLength(tooLong: string): number | null {
     const end = this.#find(carriageReturn, tooLong)
     if (end === null || end + 2 > this.#buffer.length) return null
-    if (this.#buffer[end + 1] !== lineFeed) throw new DecodeError('invalid CRLF in request')
+    checkInput(this.#buffer[end + 1] === lineFeed, 'invalid CRLF in request')
     const digits = this.#buffer.toString('latin1', this.#at + 1, end)
     this.#at = end + 2
     return /^(0|-?[1-9]\d{0,17})$/.test(digits) ? Number(digits) : NaN
@@ -184,7 +186,7 @@ function splitInline(line: string): string[] {
       single?.replaceAll("\\'", "'") ??
       double?.replace(/\\(x[\da-fA-F]{2}|.)/gs, unescaped)
     if (text === undefined) {
-      if (blanks === undefined) throw new DecodeError('unbalanced quotes in request')
+      checkInput(blanks !== undefined, 'unbalanced quotes in request')
     } else if (isInWord) words[words.length - 1] += text
     else words.push(text)
     isInWord = text !== undefined

@@ -1,6 +1,6 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { compareBytes, toHex } from '../../../core/bytes.ts'
-import { DecodeError } from '../../../core/errors.ts'
+import { checkInput } from '../../../core/errors.ts'
 import { compareById } from '../../../core/order.ts'
 import type { Clock, RandomSource } from '../../../core/ports.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
@@ -46,7 +46,7 @@ const historyKind: RecordKind<HistoryEntry> = {
   encode: entryBytes,
   decode(bytes, id) {
     const entry = sanitizeMessage(decodeMessage(HistoryEntrySchema, bytes))
-    if (entry.id !== id) throw new DecodeError('an entry of the history is filed under another id')
+    checkInput(entry.id === id, 'an entry of the history is filed under another id')
     return entry
   },
   merge(a, b) {

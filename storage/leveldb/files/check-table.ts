@@ -1,7 +1,7 @@
 import { type FileHandle, open } from 'node:fs/promises'
 import { uncompress } from 'snappyjs'
 import { ByteReader, noBytes } from '../../../core/bytes.ts'
-import { DecodeError } from '../../../core/errors.ts'
+import { checkInput, DecodeError } from '../../../core/errors.ts'
 import { levelChecksum, rethrowAsCorruption } from './checksum.ts'
 
 /** The place of a block in its table, without its trailer. */
@@ -44,7 +44,7 @@ class TableReader {
 
   async check(): Promise<Record<'data' | 'filter' | 'index', readonly BlockHandle[]>> {
     const footer = await this.#read(this.#size - footerBytes, footerBytes)
-    if (!footer.subarray(-magic.length).equals(magic)) throw new DecodeError('it has no footer')
+    checkInput(footer.subarray(-magic.length).equals(magic), 'it has no footer')
     const handles = new ByteReader(footer)
     const [metaIndex, index] = [readHandle(handles), readHandle(handles)]
     const filter = await this.#handlesIn(metaIndex)
@@ -79,13 +79,13 @@ class TableReader {
   }
 
   async #read(offset: number, length: number): Promise<Buffer> {
-    if (offset + length > this.#size) throw new DecodeError('a block lies beyond its end')
+    checkInput(offset + length <= this.#size, 'a block lies beyond its end')
     const start = offset - this.#buffered.offset
     if (start >= 0 && start + length <= this.#buffered.bytes.length)
       return this.#buffered.bytes.subarray(start, start + length)
     const bytes = Buffer.allocUnsafe(Math.min(Math.max(length, readBytes), this.#size - offset))
     const { bytesRead } = await this.#file.read(bytes, { position: offset })
-    if (bytesRead < bytes.length) throw new DecodeError('it is truncated')
+    checkInput(bytesRead >= bytes.length, 'it is truncated')
     this.#buffered = { offset, bytes }
     return bytes.subarray(0, length)
   }

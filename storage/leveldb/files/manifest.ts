@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ByteReader } from '../../../core/bytes.ts'
-import { DecodeError } from '../../../core/errors.ts'
+import { checkInput } from '../../../core/errors.ts'
 import { levelChecksum, rethrowAsCorruption } from './checksum.ts'
 
 /** The files that make up a LevelDB, according to the intact records at the start of its manifest. */
@@ -26,7 +26,7 @@ const tags = { comparator: 1, log: 2, compactPointer: 5, deletedTable: 6, newTab
 export async function readLevelManifest(directory: string): Promise<LevelManifest> {
   try {
     const current = await readFile(join(directory, 'CURRENT'), 'latin1')
-    if (!/^MANIFEST-\d+\n$/.test(current)) throw new DecodeError('CURRENT names no manifest')
+    checkInput(/^MANIFEST-\d+\n$/.test(current), 'CURRENT names no manifest')
     const path = join(directory, current.trimEnd())
     const manifest: LevelManifest = { path, intactBytes: 0, log: null, tables: new Map() }
     for (const { record, end } of intactRecords(await readFile(path))) {
@@ -34,7 +34,7 @@ export async function readLevelManifest(directory: string): Promise<LevelManifes
       while (edit.remaining > 0) applyField(manifest, edit)
       manifest.intactBytes = end
     }
-    if (manifest.intactBytes === 0) throw new DecodeError('the manifest has no intact record')
+    checkInput(manifest.intactBytes !== 0, 'the manifest has no intact record')
     return manifest
   } catch (thrown) {
     rethrowAsCorruption(directory, thrown)
