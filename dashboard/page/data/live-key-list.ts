@@ -6,9 +6,7 @@ import { clientOptions } from '../api/session.ts'
 import {
   fetchKeyPage,
   type KeySelection,
-  keysPerPage,
-  type ShownKeyPage,
-  withKeyChange
+  type ShownKeyPage
 } from './key-page.ts'
 
 export interface KeyListState {
@@ -31,10 +29,11 @@ const connectMs = 35_000
 /** Each event costs the cluster a read. After this many in one period, the watch pauses for a period. */
 const eventsPerPeriodMax = 1000
 const periodMs = 5000
+const listDelayMs = 500
 
 /**
  * Holds one page of a bucket's keys, and keeps it current with a watch. The watch leaves out the
- * present keys, and the page is listed again after every reconnection, so the cost does not depend
+ * present keys, and the page is listed again after a change or a reconnection, so the cost does not depend
  * on the size of the bucket.
  */
 export class LiveKeyList {
@@ -43,8 +42,8 @@ export class LiveKeyList {
   #state: KeyListState = { page: null, error: '', watch: 'starting' }
   /** The starts of the pages up to the one that is shown. */
   #starts = ['']
-  /** The changes that arrived during the running listing, which may have missed them. Null while none runs. */
-  #changesWhileListing: Map<string, boolean> | null = null
+  #listTimer: ReturnType<typeof setTimeout> | undefined
+  #isListing = false
   #needsListing = false
   #signal = AbortSignal.abort()
 
@@ -77,24 +76,20 @@ export class LiveKeyList {
   /** Lists the shown page again. If a listing is running, another one follows it. */
   async list(): Promise<void> {
     this.#needsListing = true
-    if (this.#changesWhileListing !== null) return
+    if (this.#isListing) return
+    this.#isListing = true
     while (this.#needsListing && !this.#signal.aborted) {
       const signal = this.#signal
       const start = this.#starts.at(-1) ?? ''
       this.#needsListing = false
-      this.#changesWhileListing = new Map()
       try {
-        let page = await fetchKeyPage(this.#selection, start, signal)
-        if (signal.aborted || start !== this.#starts.at(-1)) continue
-        for (const [key, isPresent] of this.#changesWhileListing) {
-          page = withKeyChange(page, key, isPresent)
-        }
-        this.#show(page)
+        const page = await fetchKeyPage(this.#selection, start, signal)
+        if (!signal.aborted && start === this.#starts.at(-1)) this.#update({ page, error: '' })
       } catch (thrown) {
         if (!signal.aborted) this.#update({ error: messageOf(thrown) })
       }
     }
-    this.#changesWhileListing = null
+    this.#isListing = false
   }
 
   turn(direction: 'previous' | 'next'): void {
@@ -118,7 +113,7 @@ export class LiveKeyList {
       if (event.type === 'synced') {
         this.#update({ watch: 'live' })
         void this.list()
-      } else this.#onChange(event.key, event.type === 'put')
+      } else this.#listSoon()
       const nowMs = performance.now()
       if (nowMs > period.endMs) period = { endMs: nowMs + periodMs, events: 0 }
       if (++period.events > eventsPerPeriodMax) return 'busy'
@@ -126,18 +121,12 @@ export class LiveKeyList {
     return 'lost'
   }
 
-  #onChange(key: string, isPresent: boolean): void {
-    this.#changesWhileListing?.set(key, isPresent)
-    const { page } = this.#state
-    if (page === null) return
-    const changed = withKeyChange(page, key, isPresent)
-    if (changed !== page) this.#show(changed)
-  }
-
-  #show(page: ShownKeyPage): void {
-    this.#update({ page, error: '' })
-    // Deletes have emptied half of the page, and later keys can fill it.
-    if (page.next !== null && page.keys.length < keysPerPage / 2) void this.list()
+  /** One listing covers all the changes of a moment. */
+  #listSoon(): void {
+    this.#listTimer ??= setTimeout(() => {
+      this.#listTimer = undefined
+      void this.list()
+    }, listDelayMs)
   }
 
   #update(change: Partial<KeyListState>): void {
