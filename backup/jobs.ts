@@ -1,4 +1,4 @@
-import { AnnealError } from '../core/errors.ts'
+import { AnnealError, notReady } from '../core/errors.ts'
 import type { Log } from '../core/ports.ts'
 import type { BackupChoices } from './create/backup-run.ts'
 import type { ClusterSource } from './create/cluster-source.ts'
@@ -139,7 +139,7 @@ export class Jobs {
     work: (context: BackupJobContext) => Promise<void>
   ) {
     const { log, onChange, knownTargets, courtesy } = this.#options
-    if (this.#isClosed) throw new AnnealError('not_ready', 'this node is stopping; use another one')
+    if (this.#isClosed) throw notReady('this node is stopping; use another one')
     if (this.all.filter(({ state }) => state === 'running').length >= runningMax) {
       throw new AnnealError(
         'overloaded',

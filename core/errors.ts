@@ -100,3 +100,16 @@ export class DecodeError extends Error {
 export function checkInput(holds: boolean, violation: string): asserts holds {
   if (!holds) throw new DecodeError(violation)
 }
+
+/** The error for a query parameter or a header that has an unusable value. */
+export function badParameter(parameter: string, message: string): AnnealError {
+  return new AnnealError('bad_parameter', message, { parameter })
+}
+
+export function badBody(message: string, details?: ErrorDetails): AnnealError {
+  return new AnnealError('bad_body', message, details)
+}
+
+export function notReady(message: string, details?: ErrorDetails): AnnealError {
+  return new AnnealError('not_ready', message, details)
+}

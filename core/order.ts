@@ -1,3 +1,5 @@
+export const ascending = (a: number, b: number) => a - b
+
 /** Compares by UTF-16 code units. Unlike `localeCompare`, it gives the same order on every node. */
 export function compareText(a: string, b: string): number {
   if (a === b) return 0

@@ -1,5 +1,5 @@
 import { compareBytes, equalBytes } from '../../core/bytes.ts'
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
 import { getOrCreate } from '../../core/get-or-create.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { compareByKey } from '../../core/order.ts'
@@ -186,8 +186,7 @@ async function mergeLeaf(
   copies: Map<string, Leaf>
 ): Promise<Leaf> {
   const { source, job } = copy
-  if (copies.size === 0)
-    throw new AnnealError('not_ready', `leaf ${leaf} is damaged on all replicas that answer`)
+  if (copies.size === 0) throw notReady(`leaf ${leaf} is damaged on all replicas that answer`)
   if (copies.size < view.trees.size) checkCoverage(copy, view, [...copies.keys()])
   // Usually a write has only reached the replicas after the comparison. The rows then need no decoding.
   const [one, ...others] = copies.values()

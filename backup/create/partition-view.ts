@@ -1,5 +1,5 @@
 import { asBuffer, noBytes } from '../../core/bytes.ts'
-import { AnnealError, DecodeError, messageOf } from '../../core/errors.ts'
+import { AnnealError, DecodeError, messageOf, notReady } from '../../core/errors.ts'
 import { getOrCreate } from '../../core/get-or-create.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Ring } from '../../ring/ring.ts'
@@ -44,7 +44,7 @@ export class PartitionView {
     // Hints come first, so a hint that is delivered in between is found on its replica.
     for (const [holder, replica] of source.hintHolders(partition)) {
       await view.#listHints(holder, replica).catch((thrown: unknown) => {
-        throw new AnnealError('not_ready', `${holder} did not list its hints: ${messageOf(thrown)}`)
+        throw notReady(`${holder} did not list its hints: ${messageOf(thrown)}`)
       })
     }
     const replicas = view.#ring.replicas(partition)
@@ -91,7 +91,7 @@ export class PartitionView {
    */
   checkEpoch(): void {
     if (this.#source.ring().epoch === this.#ring.epoch) return
-    throw new AnnealError('not_ready', 'a membership change is in progress')
+    throw notReady('a membership change is in progress')
   }
 
   /** Reads the first of these leaves from a replica, at least one. Waits while the replica yields to clients. */
@@ -99,7 +99,7 @@ export class PartitionView {
     const request = { kind: 'readLeaves', partition: this.partition, leaves } as const
     const response = await this.#source.ask(node, request).catch((thrown: unknown) => {
       if (AnnealError.from(thrown).code === 'overloaded') return 'overloaded' as const
-      throw new AnnealError('not_ready', `${node}: ${messageOf(thrown)}`)
+      throw notReady(`${node}: ${messageOf(thrown)}`)
     })
     if (response === 'overloaded') {
       this.#job.reason = `node ${node} yields to client requests`

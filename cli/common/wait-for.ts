@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { AnnealClient } from '../../client/index.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { idsOf } from '../../core/lists.ts'
 
 /** Generous, because a busy machine is ten times slower than an idle one. */
 const timeoutSeconds = 120
@@ -30,7 +31,7 @@ export async function waitForMembers(
   for (const { id, client } of nodes) {
     await waitFor(`${id} to see ${nodes.length} nodes up`, signal, async () => {
       const { members } = (await client.status()).cluster
-      const up = members.filter((member) => member.up).map((member) => member.id)
+      const up = idsOf(members.filter((member) => member.up))
       return nodes.every((node) => up.includes(node.id))
     })
   }

@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import type { GetResult, ReadOptions, Sibling } from '../../client/index.ts'
+import { latin1Bytes } from '../../core/bytes.ts'
 import { Collection } from '../../server/redis/commands/collection.ts'
 import { addCommand, type CliCommand } from '../common/command.ts'
 import { failedExit } from '../common/exit.ts'
@@ -69,7 +70,7 @@ function collectionTable(collection: Collection): string {
 }
 
 function cellOf(byteString: string): string {
-  const bytes = Buffer.from(byteString, 'latin1')
+  const bytes = latin1Bytes(byteString)
   const text = isUtf8(bytes) ? bytes.toString() : `0x${bytes.toString('hex')}`
   return printable(text.length > cellCharactersMax ? `${text.slice(0, cellCharactersMax)}…` : text)
 }

@@ -1,3 +1,4 @@
+import { idsOf } from '../../core/lists.ts'
 import { commandName } from '../../server/process/package-root.ts'
 import { failedExit } from '../common/exit.ts'
 import { showCount } from '../common/format.ts'
@@ -60,7 +61,7 @@ async function revive(cluster: DemoCluster, id: string | null, resumesRepair: bo
   if (resumesRepair) for (const { client } of nodes) await client.switchRepair('resume')
   if (nodes.length === 0) say(`${id ?? 'every node'} is running`)
   else say(`restarted ${showNodeIds(nodes)}; the other nodes deliver the missed writes`)
-  return { revived: nodes.map((node) => node.id) }
+  return { revived: idsOf(nodes) }
 }
 
 function nodeToDiverge(cluster: DemoCluster, id: string | null): NodeProcess {

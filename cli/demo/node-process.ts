@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { AnnealClient } from '../../client/index.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { notReady } from '../../core/errors.ts'
 import { packageRoot } from '../../server/process/package-root.ts'
 import { waitFor } from '../common/wait-for.ts'
 
@@ -68,7 +68,7 @@ export class NodeProcess {
   assertRunning(): void {
     if (this.isRunning) return
     const output = this.#output === '' ? '' : `; its last output:${this.#output}`
-    throw new AnnealError('not_ready', `node ${this.id} ${this.#ending}${output}`)
+    throw notReady(`node ${this.id} ${this.#ending}${output}`)
   }
 
   /** Sends the signal at once and waits for the process to end. */

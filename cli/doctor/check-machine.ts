@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { type FileHandle, open, rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
+import { ascending } from '../../core/order.ts'
 import { showSize } from '../../core/show-size.ts'
 import { openFileLimit } from '../../server/process/open-file-limit.ts'
 import { readAheadOf } from '../../server/process/read-ahead.ts'
@@ -91,7 +92,7 @@ async function fsyncLatency(
     await file.close()
     await rm(path, { force: true })
   }
-  const median = latenciesMs.sort((a, b) => a - b)[fsyncRounds / 2] ?? 0
+  const median = latenciesMs.sort(ascending)[fsyncRounds / 2] ?? 0
   const worst = Math.max(...latenciesMs)
   const finding = `median ${median.toFixed(2)} ms, worst of ${fsyncRounds} ${worst.toFixed(2)} ms`
   const advice =

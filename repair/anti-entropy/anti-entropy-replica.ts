@@ -1,5 +1,5 @@
 import { compareBytes } from '../../core/bytes.ts'
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
 import { inlineValueBytesMax, mebi } from '../../core/limits.ts'
 import { sumOf } from '../../core/sum.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
@@ -190,7 +190,7 @@ export class AntiEntropyReplica {
       await this.#awaitDisk(rows)
     const outcomes: PendingOutcome[] = []
     const take = (row: ShippedRow, index: number) => {
-      if (!isWanted()) throw new AnnealError('not_ready', 'the anti-entropy session was ended')
+      if (!isWanted()) throw notReady('the anti-entropy session was ended')
       if (!store.hasRoom) return
       const fits = refusal === null || this.#isDelete(row) || (catchesUp && this.#fitsReserve(row))
       // Fails the whole request, so that the peer stops sending values until the disk has room.

@@ -3,6 +3,7 @@
 import { asBuffer, equalBytes, latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { checksum64 } from '../../core/hash.ts'
 import { distinct } from '../../core/lists.ts'
+import { ascending } from '../../core/order.ts'
 import { sum } from '../../core/sum.ts'
 import type { DotLists, Rows } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
@@ -46,10 +47,7 @@ export function decodeDeltas(deltas: readonly number[]): number[] {
 }
 
 export function encodeRanges(partitions: readonly number[]): number[] {
-  const runs = leafRangesOf(
-    partitions.toSorted((a, b) => a - b),
-    0
-  )
+  const runs = leafRangesOf(partitions.toSorted(ascending), 0)
   return encodeDeltas(runs.flatMap(({ first, end }) => [first, end]))
 }
 

@@ -1,3 +1,4 @@
+import { ascending } from '../../core/order.ts'
 import type { TreeSnapshot } from '../../storage/merkle/tree-snapshot.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Versions } from '../../storage/versions/version.ts'
@@ -108,5 +109,5 @@ export async function exceptUnsettled<Proof extends PreparedProof>(
   )
   return [...groups]
     .flatMap(([isOneWay, partitions]) => record({ ...proof, partitions, isOneWay }))
-    .sort((a, b) => a - b)
+    .sort(ascending)
 }

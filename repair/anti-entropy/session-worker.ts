@@ -1,5 +1,5 @@
 import { assert } from '../../core/assert.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { notReady } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { type Deadline, tooLate, withTimeLimit } from '../../core/time-limit.ts'
@@ -67,7 +67,7 @@ export class SessionWorker {
 
   /** Errors: `not_ready` after `stop`. */
   checkRunning(): void {
-    if (this.#stopped) throw new AnnealError('not_ready', 'the anti-entropy session has ended')
+    if (this.#stopped) throw notReady('the anti-entropy session has ended')
   }
 
   /** Resolves in a later tick, when repair may use the processor. */

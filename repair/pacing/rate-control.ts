@@ -1,4 +1,5 @@
 import { mebi } from '../../core/limits.ts'
+import { ascending } from '../../core/order.ts'
 
 /** The load on a node, sampled four times a second. */
 export interface GovernorSample {
@@ -187,7 +188,7 @@ class LatencyBaseline {
 
   /** The upper quartile keeps the ordinary swings of a saturated node from counting against repair. */
   #measuredLimitMs(): number {
-    const sorted = this.#samples.toSorted((a, b) => a - b)
+    const sorted = this.#samples.toSorted(ascending)
     const baselineMs = sorted[Math.floor(0.75 * sorted.length)] ?? 0
     return baselineMs > this.#targetMs ? baselineMs * slowdownMax : this.#targetMs
   }

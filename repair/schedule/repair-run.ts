@@ -1,5 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { backoffMs } from '../../core/backoff.ts'
+import { idsOf } from '../../core/lists.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import { RecentRate } from '../../core/recent-rate.ts'
 import { sum, sumOf } from '../../core/sum.ts'
@@ -112,7 +113,7 @@ export class RepairRun {
       progress: this.#state === 'done' ? 1 : this.#fraction,
       underWay: inSessions - handled,
       counters: this.#counters,
-      peers: peers.map((peer) => peer.id),
+      peers: idsOf(peers),
       skipped: [...skipped],
       startedAtMs: this.#startedAtMs,
       finishedAtMs: this.#finishedAtMs,

@@ -1,5 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { idsOf } from '../../core/lists.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import type { OutgoingSessions } from './outgoing-sessions.ts'
 import { RepairRun, type RepairRunOptions, type RunStatus } from './repair-run.ts'
@@ -63,7 +64,7 @@ export class RepairRuns {
       ...request,
       id: id ?? toHex(random.bytes(idBytes)),
       peers: replicas.filter(({ up }) => up),
-      skipped: replicas.filter(({ up }) => !up).map(({ id }) => id),
+      skipped: idsOf(replicas.filter(({ up }) => !up)),
       onEnd: onRun
     })
     this.#runs.set(run.id, run)

@@ -1,4 +1,5 @@
 import { backoffMs } from '../../core/backoff.ts'
+import { ascending } from '../../core/order.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import type { SessionOutcome } from '../anti-entropy/session-outcome.ts'
 import { stagesPerInterval } from './round-planner.ts'
@@ -215,7 +216,7 @@ export class Scheduler {
     const wanted = new Set([...round, ...peer.priority, ...state.leftovers])
     const partitions = [...wanted]
       .filter((partition) => !peer.awaitsDelegates(partition))
-      .sort((a, b) => a - b)
+      .sort(ascending)
     // The session also gets the partitions that another session holds, so that they become leftovers.
     const start = () => {
       // The round stays due until it succeeds. Rows that arrive from now on need another round.

@@ -1,4 +1,4 @@
-import { asBuffer, latin1Of, ownBytes } from '../../core/bytes.ts'
+import { asBuffer, latin1Bytes, latin1Of, ownBytes } from '../../core/bytes.ts'
 import { checkInput, DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { type Incarnation, incarnationLength } from '../../storage/versions/version-vector.ts'
@@ -85,7 +85,7 @@ export class IncarnationArchives {
 }
 
 export function encodeIds(ids: readonly Incarnation[]): Buffer {
-  return Buffer.from(ids.join(''), 'latin1')
+  return latin1Bytes(ids.join(''))
 }
 
 /** Splits concatenated 8-byte ids. Errors: DecodeError. */

@@ -2,7 +2,7 @@ import { create, toBinary } from '@bufbuild/protobuf'
 import { LRUCache } from 'lru-cache'
 import { ownBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
-import { AnnealError, checkInput, DecodeError } from '../../core/errors.ts'
+import { checkInput, DecodeError, notReady } from '../../core/errors.ts'
 import { getOrCreate } from '../../core/get-or-create.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
 import { RelayedProofsSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
@@ -220,11 +220,11 @@ export class WatermarkFacts {
   prepareProof({ peer, partitions, table: name, isOneWay }: PreparedProof): readonly number[] {
     const table = this.#tables.get(name)
     if (table === undefined) {
-      throw new AnnealError('not_ready', 'the session took too long to record its proof; retry')
+      throw notReady('the session took too long to record its proof; retry')
     }
     if (this.#watermarks.reports.missingArchives(table).length > 0) {
       mark('a table with missing archives is not proven')
-      throw new AnnealError('not_ready', `reports from node ${peer} are still incomplete; retry`)
+      throw notReady(`reports from node ${peer} are still incomplete; retry`)
     }
     const valid = this.#unvoided(partitions, peer)
     if (!isOneWay) this.#watermarks.prepareProof(valid, peer, table)

@@ -195,7 +195,7 @@ function recordOf(id: string, records: HostContext['records']): Member {
   const record = records.get(id)
   if (record !== undefined) return record
   const living = [...records.values()].filter(({ state }) => state !== 'removed')
-  const known = new HostNames(living).hostsOf(living.map((node) => node.id))
+  const known = new HostNames(living).hostsOf(idsOf(living))
   return refuseChange(
     `there is no node ${id}; the cluster knows ${known.sort().join(', ')}. Start a new node with a member among its seeds first. If it runs, its log says why it was refused`
   )

@@ -1,3 +1,4 @@
+import { ascending } from '../../core/order.ts'
 import type { Clock } from '../../core/ports.ts'
 import { majority } from '../../ring/quorum.ts'
 import { timeMsMax } from '../../storage/versions/timestamp.ts'
@@ -124,7 +125,7 @@ export class ClusterClock implements Clock {
     const heard = hosts.flatMap((ids) => ids.flatMap((id) => this.#readings.get(id) ?? [])[0] ?? [])
     const askedMs = this.monotonic()
     const readings = [this.#readingOf(system.now(), askedMs), ...heard]
-    const votes = readings.map((one) => corrected(this.#offsetMs, one)).sort((a, b) => a - b)
+    const votes = readings.map((one) => corrected(this.#offsetMs, one)).sort(ascending)
     // Whatever the silent hosts say, the median lies between these two votes. It takes two hosts to move the time.
     const minMs = votes.at(-Math.max(2, majority(hosts.length + 1)))
     const maxMs = votes[Math.max(1, Math.floor(hosts.length / 2))]

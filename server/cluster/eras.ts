@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { notReady } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { ballotAt, ballotMax, checkedBallot } from '../../storage/versions/acceptance.ts'
 import type { ClusterClock } from './cluster-clock.ts'
@@ -76,7 +76,7 @@ export class Eras {
     if (this.#clock.isAgreed) return
     const message =
       "this node does not know the cluster's time, which new revisions need: check the clocks, and retry"
-    throw new AnnealError('not_ready', message)
+    throw notReady(message)
   }
 
   /** Begins an era because this node has started on a lost or restored disk. The nodes and partitions of one restore share it. */

@@ -1,4 +1,4 @@
-import { AnnealError, withDetails } from '../../core/errors.ts'
+import { AnnealError, notReady, withDetails } from '../../core/errors.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { isFencingQuorum, type TableQuorum } from '../../ring/table-quorums.ts'
 import { checkBucketLimits } from '../cluster/buckets/bucket-limits.ts'
@@ -96,8 +96,7 @@ class BucketCall {
 
   async run(work: () => Promise<void>): Promise<BucketRecord> {
     try {
-      if (!this.#node.lifecycle.servesData)
-        throw new AnnealError('not_ready', 'the node is not ready; retry')
+      if (!this.#node.lifecycle.servesData) throw notReady('the node is not ready; retry')
       await work()
       return this.#record
     } catch (thrown) {

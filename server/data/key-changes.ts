@@ -2,7 +2,7 @@
  * The change functions of put, delete, increment and touch. Each argument starts with the conditions. Each result is one
  * byte for its verdict and then a text, because a lost compare-and-set is too common to be thrown.
  */
-import { asBuffer, ByteReader, ByteWriter, latin1Of } from '../../core/bytes.ts'
+import { asBuffer, ByteReader, ByteWriter, latin1Bytes, latin1Of } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { ChangeFunction, Command, CurrentValue, Effect, Value } from '../paxos/command.ts'
 import { type Conditions, unmetCondition } from './conditions.ts'
@@ -128,7 +128,7 @@ function expiryOf(ttlMs: number, nowMs: number): number {
 }
 
 function resultOf(verdict: (typeof verdicts)[number], text = ''): Buffer {
-  return Buffer.from(String.fromCharCode(verdicts.indexOf(verdict)) + text, 'latin1')
+  return latin1Bytes(String.fromCharCode(verdicts.indexOf(verdict)) + text)
 }
 
 /** Defines a change function that runs only if its conditions hold. */

@@ -1,6 +1,6 @@
 import { setImmediate, setTimeout } from 'node:timers/promises'
 import { assert } from '../../core/assert.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, notReady } from '../../core/errors.ts'
 import { isoTime } from '../../core/iso-time.ts'
 import { redact } from '../../core/redaction.ts'
 import { parseTraceparent, type Span, type Trace } from '../../core/trace.ts'
@@ -138,7 +138,7 @@ export class Ticket implements Trace {
     const why = lifecycle.unreadiness
     if (why === '') return
     const detail = `node ${id} does not serve data yet (${why}); try again in a second, or use another node`
-    throw new AnnealError('not_ready', detail)
+    throw notReady(detail)
   }
 
   /**
@@ -275,7 +275,7 @@ export class Ticket implements Trace {
 }
 
 function abandoned(node: string): AnnealError {
-  return new AnnealError('not_ready', `node ${node} did not apply this: the client disconnected`)
+  return notReady(`node ${node} did not apply this: the client disconnected`)
 }
 
 export function overloaded(why: string): AnnealError {

@@ -26,11 +26,15 @@ const rejection = (message: string, name: string | null = null): Rejection => ({
 })
 const missing = rejection('this needs a token: send the header Authorization: Bearer TOKEN')
 const wrong = rejection('the token is not valid: check it, or ask an administrator for a new one')
-const notReady = (message: string): Rejection => ({ code: 'not_ready', message, name: null })
-const notYet = notReady(
+const rejectAsNotReady = (message: string): Rejection => ({
+  code: 'not_ready',
+  message,
+  name: null
+})
+const notYet = rejectAsNotReady(
   'this node has just started and has not compared its tokens with a peer; retry, use another node, or use the root token'
 )
-const refusedByPeers = notReady(
+const refusedByPeers = rejectAsNotReady(
   'the other nodes refuse this node, so it does not learn of revoked tokens; use another node, or the root token'
 )
 /** An unknown token is compared with this hash, so that it takes as long to refuse as a wrong secret. */
@@ -85,7 +89,7 @@ export class Authenticator {
   /** Why this node cannot tell whether a token is valid; null if it can. */
   get #doubt(): Rejection | null {
     const notice = this.formerMemberNotice
-    if (notice !== null) return notReady(notice)
+    if (notice !== null) return rejectAsNotReady(notice)
     if (this.#node.peers.isolationReason !== null) return refusedByPeers
     return this.#knowsTokens ? null : notYet
   }

@@ -1,4 +1,4 @@
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, notReady } from '../../core/errors.ts'
 import { tokensMax } from '../../core/limits.ts'
 import { type TokenRecord, tokenStateOf } from '../cluster/access/token-record.ts'
 import type { Node } from '../node/node.ts'
@@ -13,7 +13,7 @@ import { spread } from '../peers/spread-records.ts'
 export async function addToken(node: Node, token: TokenRecord): Promise<string[]> {
   const { id: clusterId, tokens } = node.cluster
   if (clusterId === null) {
-    throw new AnnealError('not_ready', 'this node belongs to no cluster; `anneal init` founds one')
+    throw notReady('this node belongs to no cluster; `anneal init` founds one')
   }
   if (tokens.size >= tokensMax) {
     const problem = `this cluster has created ${tokens.size} tokens, which is the limit`

@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http'
-import { AnnealError } from '../../core/errors.ts'
+import { notReady } from '../../core/errors.ts'
 import type { Node } from '../node/node.ts'
 import type { SupervisorLink } from '../process/supervisor-link.ts'
 import { connectionOf } from './connections/http-connection.ts'
@@ -74,5 +74,5 @@ export class HostProcesses {
 export function ofAllProcesses<Result>({ results, silent }: HostResults<Result>) {
   if (silent.length === 0) return results
   const message = `${silent.join(', ')} did not confirm the change; the other processes of this host applied it. Retry once \`anneal status\` shows all processes up`
-  throw new AnnealError('not_ready', message)
+  throw notReady(message)
 }

@@ -1,5 +1,11 @@
 import type { FastifyReply } from 'fastify'
-import { AnnealError, type ErrorCode, type ErrorDetails, errorStatus } from '../../core/errors.ts'
+import {
+  AnnealError,
+  badBody,
+  type ErrorCode,
+  type ErrorDetails,
+  errorStatus
+} from '../../core/errors.ts'
 import { capitalized } from '../../core/wording.ts'
 import type { Config } from '../config/schema.ts'
 import { discardBody } from './connections/unread-body.ts'
@@ -104,10 +110,7 @@ function toFailure(thrown: unknown, { maxKeyBytes }: Config['limits']): RequestF
         'the path is not percent-encoded UTF-8: encode the bucket and the key with encodeURIComponent'
       )
     case 'FST_ERR_CTP_INVALID_MEDIA_TYPE':
-      return new AnnealError(
-        'bad_body',
-        'the body must be JSON: send it with Content-Type: application/json'
-      )
+      return badBody('the body must be JSON: send it with Content-Type: application/json')
     default:
       return statusCode < 500 ? new AnnealError('bad_request', message) : AnnealError.from(thrown)
   }
@@ -115,9 +118,4 @@ function toFailure(thrown: unknown, { maxKeyBytes }: Config['limits']): RequestF
 
 function isPlainFailure(thrown: unknown): thrown is RequestFailure {
   return !(thrown instanceof Error) && Object.hasOwn(errorStatus, Object(thrown).code)
-}
-
-/** The error for a query parameter or a header that has an unusable value. */
-export function badParameter(parameter: string, message: string): AnnealError {
-  return new AnnealError('bad_parameter', message, { parameter })
 }

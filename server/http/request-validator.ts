@@ -1,8 +1,8 @@
 import type { FastifyInstance } from 'fastify'
 import { Check, Compile } from 'typebox/schema'
-import { AnnealError } from '../../core/errors.ts'
+import type { AnnealError } from '../../core/errors.ts'
+import { badBody, badParameter } from '../../core/errors.ts'
 import { optionalFields } from '../../core/schema-parts.ts'
-import { badParameter } from './problem.ts'
 import { withReplicas } from './schemas/data.ts'
 import { keyPath } from './schemas/keys.ts'
 
@@ -118,7 +118,7 @@ function bodyError({ path, value, schema, isUnknown }: Violation): AnnealError {
   const problem = isUnknown
     ? `not a field of this call: ${takes(schema)}`
     : (excess(value, schema) ?? `${show(value)}: it must be ${allowed(schema)}`)
-  return new AnnealError('bad_body', `${field || '""'} is ${problem}`, { field })
+  return badBody(`${field || '""'} is ${problem}`, { field })
 }
 
 function excess(value: unknown, { maxProperties = Infinity }: Schema): string | null {

@@ -1,5 +1,5 @@
 import { toHex } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, notReady } from '../../core/errors.ts'
 import { idsOf, mapById } from '../../core/lists.ts'
 import { pause } from '../../core/pause.ts'
 import type { TimerHandle } from '../../core/ports.ts'
@@ -305,5 +305,5 @@ function describe(nodes: readonly Member[]): string[] {
 }
 
 function notYet(problem: string): AnnealError {
-  return new AnnealError('not_ready', `cannot found a cluster: ${problem}`)
+  return notReady(`cannot found a cluster: ${problem}`)
 }

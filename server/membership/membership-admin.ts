@@ -1,5 +1,5 @@
 import type { Static } from 'typebox'
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, notReady } from '../../core/errors.ts'
 import { membersMax } from '../../core/limits.ts'
 import { type ChangeStep, setStep } from '../../ring/layout.ts'
 import { refuseChange } from '../../ring/membership/region-steps.ts'
@@ -229,14 +229,14 @@ export class MembershipAdmin {
     await this.#gossip()
     this.#checkInCluster()
     if (cluster.self === undefined || peers.awaited.length > 0 || peers.isolationReason !== null) {
-      throw notReady('this node has not found its cluster yet; retry, or use another node')
+      throw cannotChange('this node has not found its cluster yet; retry, or use another node')
     }
   }
 
   #checkInCluster(): void {
     const { id, self } = this.#parts.cluster
-    if (id === null) throw notReady('this node belongs to no cluster; `anneal init` founds one')
-    if (self?.state === 'removed') throw notReady(removedNotice)
+    if (id === null) throw cannotChange('this node belongs to no cluster; `anneal init` founds one')
+    if (self?.state === 'removed') throw cannotChange(removedNotice)
   }
 
   /** Resolves once the metadata is on this disk and with the reachable nodes. */
@@ -254,8 +254,8 @@ export class MembershipAdmin {
   }
 }
 
-function notReady(problem: string): AnnealError {
-  return new AnnealError('not_ready', `cannot change the members: ${problem}`)
+function cannotChange(problem: string): AnnealError {
+  return notReady(`cannot change the members: ${problem}`)
 }
 
 /** The new peer addresses, by node id. Errors: `impossible_change` if the request has steps as well. */

@@ -1,4 +1,5 @@
 import { isoTime, optionalIsoTime } from '../../core/iso-time.ts'
+import { ascending } from '../../core/order.ts'
 import { hasReached, type Layout } from '../../ring/layout.ts'
 import { pastChangesOf } from '../../ring/membership/history.ts'
 import { replicaCount } from '../../ring/replication.ts'
@@ -62,7 +63,7 @@ function describeChange(parts: MembershipParts, layout: Layout, survey: Survey) 
     changes: layout.steps,
     started: isoTime(layout.startedMs),
     phase,
-    partitions: { done: total - waiting.size, total, waiting: [...waiting].sort((a, b) => a - b) },
+    partitions: { done: total - waiting.size, total, waiting: [...waiting].sort(ascending) },
     rowsMoved: Math.max(moved.rowsMoved, layout.rowsMoved),
     bytesMoved: Math.max(moved.bytesMoved, layout.bytesMoved),
     ...estimateChange(ring, phase, survey, { total, waiting: waiting.size }),

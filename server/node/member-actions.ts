@@ -1,4 +1,4 @@
-import { AnnealError, checkInput } from '../../core/errors.ts'
+import { AnnealError, checkInput, notReady } from '../../core/errors.ts'
 import { hasBucket } from '../cluster/access/permissions.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { Node } from './node.ts'
@@ -44,7 +44,7 @@ const actions = {
   },
   listBackups: (node) => node.backup.jobs.list({}),
   startBackup(node) {
-    if (!node.lifecycle.isReady) throw new AnnealError('not_ready', `node ${node.id} is not ready`)
+    if (!node.lifecycle.isReady) throw notReady(`node ${node.id} is not ready`)
     return node.backup.jobs.create({ verify: node.config.backup.verify }).status()
   }
 } satisfies Record<string, (node: Node, given: Arguments) => unknown>

@@ -11,7 +11,7 @@ import type { NodeBackup } from '../../backup/node-backup.ts'
 import type { Destination } from '../../backup/read/destination.ts'
 import { type BackupTimes, Schedule } from '../../backup/schedule.ts'
 import { noBytes } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, notReady } from '../../core/errors.ts'
 import { idsOf } from '../../core/lists.ts'
 import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
 import { modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
@@ -207,11 +207,11 @@ async function ask(
   id: string,
   request: SourceRequest
 ): Promise<SourceResponse> {
-  if (!peers.isUp(id)) throw new AnnealError('not_ready', 'it is down')
+  if (!peers.isUp(id)) throw notReady('it is down')
   const outcome = await peers.ask(id, 'bulk', request, readTimeoutMs)
   const { kind } = outcome
   if (kind === 'leavesSummed' || kind === 'leavesRead' || kind === 'hintsListed') return outcome
-  if (kind !== 'failure') throw new AnnealError('not_ready', 'it did not answer')
+  if (kind !== 'failure') throw notReady('it did not answer')
   throw new AnnealError(outcome.code === 'epoch' ? 'not_ready' : outcome.code, outcome.message)
 }
 

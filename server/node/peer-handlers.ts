@@ -1,6 +1,6 @@
 import type { SourceRequest } from '../../backup/create/cluster-source.ts'
 import { noBytes } from '../../core/bytes.ts'
-import { AnnealError, checkInput } from '../../core/errors.ts'
+import { checkInput, notReady } from '../../core/errors.ts'
 import { traceDisk } from '../../core/trace.ts'
 import { decodeRequest } from '../../repair/anti-entropy/messages.ts'
 import { compareLeaves } from '../../repair/membership/handover.ts'
@@ -37,7 +37,7 @@ export function peerHandlersOf(
     node.backup.leaves.answer(request, nodeId)
   const coordinators = () => {
     if (node.lifecycle.isReady) return node.requests
-    throw new AnnealError('not_ready', 'this node is starting or stopping')
+    throw notReady('this node is starting or stopping')
   }
   return {
     ...consistentHandlersOf(node),
@@ -165,7 +165,7 @@ function afterBacklog(
   const { epoch } = node.cluster.ring
   return node.store.written().then(() => {
     if (node.cluster.ring.epoch === epoch) return afterBacklog(node, request, store)
-    throw new AnnealError('not_ready', 'the members changed before the object was stored; retry')
+    throw notReady('the members changed before the object was stored; retry')
   })
 }
 
@@ -180,6 +180,5 @@ export function callHandler<Kind extends PeerRequestKind>(
 }
 
 export function checkNotRemoved({ cluster }: Node, id: string): void {
-  if (cluster.isRemoved(id))
-    throw new AnnealError('not_ready', `node ${id} was removed from the cluster`)
+  if (cluster.isRemoved(id)) throw notReady(`node ${id} was removed from the cluster`)
 }

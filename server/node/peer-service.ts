@@ -1,4 +1,4 @@
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
 import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'
 import type { Fence } from '../cluster/buckets/transition.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
@@ -116,14 +116,10 @@ export class PeerService implements PeerHandler {
    */
   #checkGeneration(kind: PeerRequestKind, bucket: Uint8Array): void {
     const { generations, standing, isAbsentee } = this.#node.cluster
-    if (isAbsentee)
-      throw new AnnealError('not_ready', `node ${this.#node.id} has missed a recovery`)
+    if (isAbsentee) throw notReady(`node ${this.#node.id} has missed a recovery`)
     if (generations.isDropped(bucket)) throw notStored(bucketDropped(bucketNameOf(bucket)))
     if (!keyRequests.has(kind) || (standing.isWhole && !generations.isUnknown(bucket))) return
-    throw new AnnealError(
-      'not_ready',
-      `node ${this.#node.id} has not heard of the bucket's generation`
-    )
+    throw notReady(`node ${this.#node.id} has not heard of the bucket's generation`)
   }
 
   /** Holds back the confirmation of a stored write during a transition, whose search for keys may have missed the write. */
@@ -143,7 +139,7 @@ export class PeerService implements PeerHandler {
     try {
       const { cluster } = this.#node
       if (cluster.id === null && !servedWhileEmpty.has(request.kind)) {
-        throw new AnnealError('not_ready', `node ${this.#node.id} belongs to no cluster yet`)
+        throw notReady(`node ${this.#node.id} belongs to no cluster yet`)
       }
       const { epoch } = requestTable[request.kind]
       if (epoch !== 'any') {

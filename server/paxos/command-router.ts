@@ -1,5 +1,5 @@
 import { assert } from '../../core/assert.ts'
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
 import { getOrCreate } from '../../core/get-or-create.ts'
 import { pause } from '../../core/pause.ts'
 import type { Trace } from '../../core/trace.ts'
@@ -113,8 +113,7 @@ export class CommandRouter {
     })
     this.#forwarded.add(routing)
     const outcome = await routing.finally(() => this.#forwarded.delete(routing))
-    if (outcome === 'declined')
-      throw new AnnealError('not_ready', `node ${selfId} does not propose now`)
+    if (outcome === 'declined') throw notReady(`node ${selfId} does not propose now`)
     if (outcome instanceof AnnealError) throw outcome
     const { result: object, ...reply } = outcome
     return { ...reply, kind: 'proposed', object }

@@ -1,5 +1,5 @@
 import { equalBytes, noBytes, toHex } from '../../core/bytes.ts'
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { type EncodedRecord, isMetadata } from '../cluster/table/records.ts'
 import type { Body } from './codec/frames.ts'
@@ -168,7 +168,7 @@ export async function answerGossip(
   if (request.records.length > 0) {
     if (!cluster.sharesTableWith(sender) && !request.records.every(isMetadata)) {
       const problem = `node ${senderId} is not in the cluster of this node, so its records are refused`
-      throw new AnnealError('not_ready', problem)
+      throw notReady(problem)
     }
     if (!cluster.receive(request.records, sender)) {
       throw new AnnealError(

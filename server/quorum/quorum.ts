@@ -1,4 +1,4 @@
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, badParameter } from '../../core/errors.ts'
 import { type Placement, regionIn } from '../../ring/layout.ts'
 import { majority, type Quorum, type ReplicaFilter } from '../../ring/quorum.ts'
 import { type QuorumSpec, replicaCount, unnamedRegion } from '../../ring/replication.ts'
@@ -36,7 +36,7 @@ export function resolveQuorum(
     const total = replicaCount(context.cluster.ring.replication)
     if (!(spec >= 1 && spec <= total)) {
       const message = `${parameter} is ${spec}, and a key has ${total} replicas: give a number from 1 to ${total}`
-      throw new AnnealError('bad_parameter', message, { parameter })
+      throw badParameter(parameter, message)
     }
   }
   return quorumOf(context, spec, partition, localRegion)

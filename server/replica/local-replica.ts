@@ -1,6 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { noBytes } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
+import type { AnnealError } from '../../core/errors.ts'
+import { notReady } from '../../core/errors.ts'
 import type { ShippedRow } from '../../repair/anti-entropy/session-replica.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import { DamagedRowError, unlessDamaged } from '../../storage/rows/damage.ts'
@@ -150,5 +151,5 @@ export function beforeIngest(store: Store, versions: Versions): void {
 export function behindError(): AnnealError {
   const message =
     'this node is new or behind its peers in this partition, and serves reads again after an anti-entropy session'
-  return new AnnealError('not_ready', message)
+  return notReady(message)
 }

@@ -1,5 +1,5 @@
 import { equalBytes, noBytes } from '../../core/bytes.ts'
-import { AnnealError, checkInput, DecodeError } from '../../core/errors.ts'
+import { AnnealError, checkInput, DecodeError, notReady } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
 import { traceDisk } from '../../core/trace.ts'
 import type { Ingest, ReceiveOutcome } from '../../repair/ingest/ingest.ts'
@@ -114,7 +114,7 @@ export class ReplicaService {
     await handoff.local.store(target, keyOf(bucket, key), versions, () => {
       // A node that has left the ring meanwhile may have reported that it holds no more hints.
       if (cluster.ring.epoch !== epoch) {
-        throw new AnnealError('not_ready', 'the members changed before the hint was stored; retry')
+        throw notReady('the members changed before the hint was stored; retry')
       }
       this.#checkWritable(() => kindOfObject(versions))
     })
@@ -184,10 +184,10 @@ export function reservedVersions({ versions }: Row, reservedBytes: number): Vers
 
 function acknowledge(outcome: ReceiveOutcome): Response {
   if (outcome.kind === 'taken') return acknowledged
-  if (outcome.kind === 'refused') throw new AnnealError('not_ready', outcome.reason)
+  if (outcome.kind === 'refused') throw notReady(outcome.reason)
   return { kind: 'acknowledged', quarantined: encodeDots(outcome.dots) }
 }
 
 function hintsDisabled(): AnnealError {
-  return new AnnealError('not_ready', 'this node is not a fallback: hints.enabled is false')
+  return notReady('this node is not a fallback: hints.enabled is false')
 }

@@ -1,6 +1,7 @@
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { distinct } from '../../core/lists.ts'
+import { distinct, idsOf } from '../../core/lists.ts'
+import { ascending } from '../../core/order.ts'
 import { refuseContradictions } from '../config/config-error.ts'
 import {
   hasOnlyOwnSeeds,
@@ -30,7 +31,7 @@ export function processNumbers(config: Config): number[] {
     .flatMap((name) => processOfDirectory(name) ?? [])
     .filter((number) => number > count)
     .filter((number) => !existsSync(join(processDirectory(data, number), leftMark)))
-  return [...Array.from({ length: count }, (_, i) => i + 1), ...surplus.sort((a, b) => a - b)]
+  return [...Array.from({ length: count }, (_, i) => i + 1), ...surplus.sort(ascending)]
 }
 
 /** Lists a directory. An unreadable one counts as empty, because the first process reports that error. */
@@ -61,7 +62,7 @@ export async function planHost(config: Config, numbers: readonly number[]): Prom
     seeds: distinct([...seeds, ...siblings.slice(0, count)])
   }
   const expectedNodes = cluster.expectedNodes || (hasOnlyOwnSeeds(seeds, nodes) ? 1 : 0)
-  const surplus = nodes.slice(count).map(({ id }) => id)
+  const surplus = idsOf(nodes.slice(count))
   const advertiseSharedHttp = config.node.advertiseHttp ?? reachable(sharedHttp)
   return nodes.map((node) => {
     // A surplus process must never join again. With `processes: 1`, it does not join along with its siblings.

@@ -1,6 +1,7 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
+import { idsOf } from '../../core/lists.ts'
 import type { SettingsInForce, SettingsLoader } from '../config/settings-loader.ts'
 import { type AdjustableLog, createLog } from '../process/log.ts'
 import { onParentPipeEnd } from '../process/node-thread.ts'
@@ -140,7 +141,7 @@ class Supervisor implements ChildEvents {
 
   #giveOrders(): void {
     const listeners = chooseListeners([...this.#children])
-    const starting = [...this.#starting].map(({ id }) => id)
+    const starting = idsOf([...this.#starting])
     for (const child of this.#children) {
       if (child.report === null) continue
       child.send({ kind: 'orders', takesClients: listeners.has(child), starting })

@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, noBytes } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, latin1Bytes, noBytes } from '../../core/bytes.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 
 /** A moment in the life of a watching node's process. A cursor's bookmark is later than the reads of all its events. */
@@ -25,7 +25,7 @@ export class Bookmarks {
 
   constructor(context: CoordinatorContext) {
     this.#context = context
-    this.run = Buffer.from(context.store.dotGenerator.incarnation, 'latin1').readUIntBE(0, 6)
+    this.run = latin1Bytes(context.store.dotGenerator.incarnation).readUIntBE(0, 6)
     const reader = new ByteReader(context.store.readMeta(rowName) ?? noBytes)
     while (reader.remaining > 0) this.#counts.set(reader.varint(), reader.varint())
   }

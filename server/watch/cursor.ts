@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError, badParameter, DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { acceptedKeys, equalDigests, type SecretKeys } from '../../core/secrets.ts'
 import {
@@ -127,7 +127,7 @@ function checksumOf({ bucket, prefix }: Scope, signed: Uint8Array): Uint8Array {
 function badCursor(): AnnealError {
   const message =
     'the cursor is not the id of an event of this bucket and prefix: omit it to start over'
-  return new AnnealError('bad_parameter', message, { parameter: 'since' })
+  return badParameter('since', message)
 }
 
 export function cursorExpired(why: string): AnnealError {

@@ -1,5 +1,5 @@
 import { latin1Of } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, notReady } from '../../core/errors.ts'
 import { getOrCreate } from '../../core/get-or-create.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import { withTimeLimit } from '../../core/time-limit.ts'
@@ -297,5 +297,5 @@ export class Subscriptions {
 }
 
 function stopping(node: string): AnnealError {
-  return new AnnealError('not_ready', `node ${node} is stopping; continue on another node`)
+  return notReady(`node ${node} is stopping; continue on another node`)
 }

@@ -1,4 +1,4 @@
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, notReady } from '../../core/errors.ts'
 import type { Timers } from '../../core/ports.ts'
 import type { Sleeper } from '../../core/sleeper.ts'
 import { createSleeper } from '../../core/sleeper.ts'
@@ -20,7 +20,7 @@ export class Alarm {
 
   constructor(timers: Timers, client: WatchClient) {
     this.#sleeper = createSleeper(timers)
-    client.onGone(() => this.end(new AnnealError('not_ready', 'the client has disconnected')))
+    client.onGone(() => this.end(notReady('the client has disconnected')))
   }
 
   /** Whether the loop sleeps, and has been given no work since. */

@@ -1,4 +1,4 @@
-import { AnnealError } from '../../core/errors.ts'
+import { badParameter } from '../../core/errors.ts'
 import { noWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import type { Requests } from '../data/open-requests.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
@@ -52,7 +52,7 @@ export class Watches {
     this.#data.checkName('bucket', bucket)
     if (Buffer.byteLength(prefix) > config.limits.maxKeyBytes) {
       const message = `the prefix is longer than a key may be: use at most ${config.limits.maxKeyBytes} bytes`
-      throw new AnnealError('bad_parameter', message, { parameter: 'prefix' })
+      throw badParameter('prefix', message)
     }
     const start =
       typeof from === 'object'

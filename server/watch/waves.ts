@@ -1,4 +1,5 @@
 /** Decides which keys a stream reads at once. Small values are read together, and large ones one at a time. */
+import { latin1Of } from '../../core/bytes.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { liveVersions } from '../../storage/versions/version.ts'
 import type { KeyPage } from '../quorum/list/listings.ts'
@@ -14,7 +15,7 @@ export function wantedGroups(cursor: WatchCursor, { entries }: KeyPage, nowMs: n
     const isPresent = isOwed(cursor, key) && liveVersions(versions, nowMs).length > 0
     return isPresent || isAfterCursor(cursor, versions, nowMs)
   })
-  const keys = wanted.map(({ key }) => key.toString('latin1'))
+  const keys = wanted.map(({ key }) => latin1Of(key))
   const hasLarge = wanted.some(({ versions }) => valueBytesOf(versions) > waveBytes)
   return hasLarge ? keys.map((key) => [key]) : [keys]
 }

@@ -1,4 +1,4 @@
-import { AnnealError, checkInput } from '../../core/errors.ts'
+import { AnnealError, badBody, checkInput } from '../../core/errors.ts'
 import { incremented, valueOfCounter } from './counter.ts'
 import { type Document, emptyField, type Field, factCodes, isVacant } from './document.ts'
 import {
@@ -89,7 +89,7 @@ export class DocumentEdit {
     const value = valueOfCounter(field.counter) + by
     if ((by > 0n && value > counterMax) || (by < 0n && value < -counterMax)) {
       const message = `the counter ${shown(path)} would be ${value} and must stay within ±${counterMax}: nothing was written`
-      throw new AnnealError('bad_body', message)
+      throw badBody(message)
     }
     this.#addToCounter(field, by)
   }
@@ -116,7 +116,7 @@ export class DocumentEdit {
     if (field === undefined) return
     if (this.#copiedEntries > copiedEntriesMax) {
       const message = `the deletes of this patch go through more than ${copiedEntriesMax} fields and elements: nothing was written; delete each field only once, or split the patch`
-      throw new AnnealError('bad_body', message)
+      throw badBody(message)
     }
     const parent = this.#find(path.slice(0, -1)) ?? field
     for (const name of path.length === 0 ? [...field.children.keys()] : path.slice(-1)) {

@@ -1,5 +1,5 @@
 /** The JSON of documents: the canonical text of values, the type of a field, and the document as a client sees it. */
-import { AnnealError } from '../../core/errors.ts'
+import { badBody } from '../../core/errors.ts'
 import { documentDepthMax } from '../../core/limits.ts'
 import { compareByKey, compareText, sortedByKey } from '../../core/order.ts'
 import { valueOfCounter } from './counter.ts'
@@ -14,11 +14,11 @@ export type FieldType = 'object' | 'set' | 'counter' | 'register'
 export function canonicalJson(value: unknown, depth = 0): string {
   if (typeof value === 'number' && !(Math.abs(value) <= Number.MAX_SAFE_INTEGER)) {
     const message = `a value has a number beyond ±${Number.MAX_SAFE_INTEGER}, which cannot be stored exactly: send it as a string`
-    throw new AnnealError('bad_body', message)
+    throw badBody(message)
   }
   if (typeof value !== 'object' || value === null) return JSON.stringify(value)
   if (depth >= documentDepthMax) {
-    throw new AnnealError('bad_body', `a value nests more than ${documentDepthMax} levels deep`)
+    throw badBody(`a value nests more than ${documentDepthMax} levels deep`)
   }
   if (Array.isArray(value)) return `[${value.map((one) => canonicalJson(one, depth + 1)).join()}]`
   const members = Object.entries(value)

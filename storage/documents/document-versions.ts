@@ -2,7 +2,7 @@
 
 import { assert } from '../../core/assert.ts'
 import { latin1Of } from '../../core/bytes.ts'
-import { AnnealError, checkInput, DecodeError } from '../../core/errors.ts'
+import { badBody, checkInput, DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { documentBytesMax, documentFieldsMax } from '../../core/limits.ts'
 import {
@@ -124,7 +124,7 @@ export function importOf(
   } catch (thrown) {
     if (!(thrown instanceof DecodeError || thrown instanceof SyntaxError)) throw thrown
     const message = `the value is not the state of a document (${thrown.message}): export the document again`
-    throw new AnnealError('bad_body', message)
+    throw badBody(message)
   }
   return { writer, state: encodeDocument(state), expiresAtMs }
 }

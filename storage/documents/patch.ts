@@ -1,7 +1,7 @@
 /** The operations on a document: their JSON, their limits, and their form between nodes. */
 
 import { ByteReader, ByteWriter, noBytes } from '../../core/bytes.ts'
-import { AnnealError, checkInput } from '../../core/errors.ts'
+import { AnnealError, badBody, checkInput } from '../../core/errors.ts'
 import { documentDepthMax, patchOperationsMax } from '../../core/limits.ts'
 import { decodeActor } from '../versions/version-vector.ts'
 import { canonicalJson } from './document-json.ts'
@@ -69,7 +69,7 @@ export function bytesOfPatch({ operations, imported }: Patch): number {
 /** Reads the `ops` of a request. Errors: `bad_body`. */
 export function parseOperations(ops: unknown): PatchOperation[] {
   if (!Array.isArray(ops) || ops.length === 0 || ops.length > patchOperationsMax) {
-    throw refuse(
+    throw badBody(
       `ops must be a list of 1 to ${patchOperationsMax} operations, such as {"op":"increment","path":"/visits","by":1}`
     )
   }
@@ -78,7 +78,7 @@ export function parseOperations(ops: unknown): PatchOperation[] {
       return parseOperation(one)
     } catch (thrown) {
       if (!(thrown instanceof AnnealError)) throw thrown
-      throw new AnnealError('bad_body', `ops[${index}]: ${thrown.message}`, { operation: index })
+      throw badBody(`ops[${index}]: ${thrown.message}`, { operation: index })
     }
   })
 }
@@ -86,41 +86,37 @@ export function parseOperations(ops: unknown): PatchOperation[] {
 function parseOperation(given: unknown): PatchOperation {
   const fields = new Map(typeof given === 'object' && given !== null ? Object.entries(given) : [])
   const op = operationNames.find((name) => name === fields.get('op'))
-  if (op === undefined) throw refuse(`op must be one of ${operationNames.join(', ')}`)
+  if (op === undefined) throw badBody(`op must be one of ${operationNames.join(', ')}`)
   const path = parsePointer(fields.get('path'))
   const known = ['op', 'path', ...(op === 'delete' ? [] : [op === 'increment' ? 'by' : 'value'])]
   if (fields.keys().some((name) => !known.includes(name))) {
-    throw refuse(`${op} takes only ${known.join(', ')}`)
+    throw badBody(`${op} takes only ${known.join(', ')}`)
   }
   if (op === 'delete') return { op, path, argument: '' }
   if (op !== 'increment') {
-    if (!fields.has('value')) throw refuse(`${op} needs a value`)
+    if (!fields.has('value')) throw badBody(`${op} needs a value`)
     return { op, path, argument: canonicalJson(fields.get('value')) }
   }
   const by = fields.has('by') ? fields.get('by') : 1
   if (Number.isSafeInteger(by)) return { op, path, argument: String(by) }
-  throw refuse(`by must be an integer within ±${Number.MAX_SAFE_INTEGER}`)
+  throw badBody(`by must be an integer within ±${Number.MAX_SAFE_INTEGER}`)
 }
 
 /** Parses a JSON Pointer (RFC 6901). */
 function parsePointer(pointer: unknown): string[] {
   const isText = typeof pointer === 'string' && pointer.isWellFormed()
   if (!isText || !pointer.startsWith('/') || /~(?![01])/.test(pointer)) {
-    throw refuse(
+    throw badBody(
       'path must be the JSON Pointer of a field, such as /cart/milk, with ~1 for / and ~0 for ~ in a name'
     )
   }
   const names = pointer.slice(1).split('/', documentDepthMax + 1)
-  if (names.length > documentDepthMax) throw refuse(`path has more than ${documentDepthMax} levels`)
+  if (names.length > documentDepthMax) throw badBody(`path has more than ${documentDepthMax} levels`)
   return names.map((name) => name.replaceAll('~1', '/').replaceAll('~0', '~'))
 }
 
 export function formatPointer(path: readonly string[]): string {
   return path.map((name) => `/${name.replaceAll('~', '~0').replaceAll('/', '~1')}`).join('')
-}
-
-function refuse(message: string): AnnealError {
-  return new AnnealError('bad_body', message)
 }
 
 export function encodePatch({

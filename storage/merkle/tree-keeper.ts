@@ -1,5 +1,6 @@
 import { getOrCreate } from '../../core/get-or-create.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
+import { ascending } from '../../core/order.ts'
 import type { Clock, Log, Timers } from '../../core/ports.ts'
 import { sumOf } from '../../core/sum.ts'
 import { allPartitions } from '../../ring/ring.ts'
@@ -183,7 +184,7 @@ export class TreeKeeper {
     // The running pass may have checked a table before its damage, so a whole pass must follow it.
     await this.#checkTables(rows, leavesPerPartition, 2)
     await this.ready(partition)
-    return [...faulty].sort((a, b) => a - b)
+    return [...faulty].sort(ascending)
   }
 
   async #scrub(range: LeafRange) {

@@ -1,4 +1,4 @@
-import { AnnealError, messageOf } from '../../core/errors.ts'
+import { AnnealError, messageOf, notReady } from '../../core/errors.ts'
 import { getOrCreate } from '../../core/get-or-create.ts'
 import type { Log, Timers } from '../../core/ports.ts'
 import { createSleeper, type Sleeper } from '../../core/sleeper.ts'
@@ -34,7 +34,7 @@ export class TreeRestorer {
   }
 
   async stop(): Promise<void> {
-    this.#end(new AnnealError('not_ready', 'this node is stopping; try another one'))
+    this.#end(notReady('this node is stopping; try another one'))
     await this.#running
   }
 

@@ -22,7 +22,7 @@ export function absentRowsOf(scan: Scan, loader: RowLoader, damage: DamageList) 
     await scan({ from: first.row, to }, ({ rows, next }) => {
       const held = new Set(rows.map(([key]) => latin1Of(key)))
       // Ids sort like row keys.
-      const endId = (next ?? to).toString('latin1')
+      const endId = latin1Of(next ?? to)
       for (const [index, item] of items.entries()) {
         const { id } = item.key
         const isAbsent = id >= first.id && id < endId && !held.has(id) && !damage.get(id)

@@ -1,5 +1,5 @@
 import { latin1Bytes, latin1Of, toHex } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { notReady } from '../../core/errors.ts'
 import { batchBytesMax, sliceRowsMax } from '../../core/limits.ts'
 import { DotGenerator, type Identity } from '../versions/dot-generator.ts'
 import { encodeObject, isLargeValue, isPlainObject } from '../versions/object-codec.ts'
@@ -366,7 +366,7 @@ export class Store {
   #checkOpen(): void {
     const { failure } = this.#commit
     if (failure !== null) throw failure
-    if (this.#closing) throw new AnnealError('not_ready', 'this node is stopping; try another one')
+    if (this.#closing) throw notReady('this node is stopping; try another one')
   }
 
   #missing(key: ObjectKey, needs: Needs): readonly WantedRow[] {

@@ -1,6 +1,7 @@
 import { mark } from '../../../core/coverage-marks.ts'
 import { treeFanOut } from '../../../core/limits.ts'
 import { distinct } from '../../../core/lists.ts'
+import { ascending } from '../../../core/order.ts'
 import { type OpenResponse, RootStatus } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { allows } from '../../standings.ts'
 import { decodeDeltas, encodeDeltas, encodeRanges } from '../column-codec.ts'
@@ -135,5 +136,5 @@ async function descend(context: SessionContext, trees: SnapshotTrees, upper: rea
     const settled = settledLeaves(below, theirs, current)
     leaves.push(differing.filter((leaf) => !settled.has(leaf)))
   })
-  return leaves.flat().sort((a, b) => a - b)
+  return leaves.flat().sort(ascending)
 }

@@ -1,5 +1,6 @@
 import { mark } from '../../../core/coverage-marks.ts'
 import { leavesPerPartition } from '../../../core/limits.ts'
+import { ascending } from '../../../core/order.ts'
 import { hasDot } from '../../../storage/versions/version.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
 import { decodeDeltas, encodeDeltas } from '../column-codec.ts'
@@ -58,7 +59,7 @@ export class LeafRepair {
 
   #revisit(leaves: number[], round: Round): Promise<void> {
     this.#context.counters.leavesToCompare += leaves.length
-    const chunks = this.#chunks(leaves.sort((a, b) => a - b))
+    const chunks = this.#chunks(leaves.sort(ascending))
     return inLanes(chunks, (chunk) => this.#repair(chunk, round))
   }
 
@@ -73,7 +74,7 @@ export class LeafRepair {
     const { counters } = context
     const leaves = chunk.filter((leaf) => this.#progressOf(leaf).phase === 'comparing')
     if (leaves.length === 0) return
-    leaves.sort((a, b) => a - b)
+    leaves.sort(ascending)
     // The time is taken first, so that a write between the two listings counts as young.
     const nowMs = context.clock.now()
     const differences = await compareLeaves(context, leaves, round === 'wide')

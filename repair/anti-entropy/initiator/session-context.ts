@@ -1,6 +1,7 @@
 import { assert } from '../../../core/assert.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { distinct } from '../../../core/lists.ts'
+import { ascending } from '../../../core/order.ts'
 import type { Clock } from '../../../core/ports.ts'
 import { sumOf } from '../../../core/sum.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
@@ -99,7 +100,7 @@ export class SessionContext {
     this.clock = options.clock
     this.worker = new SessionWorker(options, spec.peer)
     this.facts = new PeerFacts(options.replica)
-    for (const partition of locked.toSorted((a, b) => a - b)) {
+    for (const partition of locked.toSorted(ascending)) {
       this.partitions.set(partition, new PartitionProgress(partition, this.counters))
     }
   }

@@ -1,6 +1,6 @@
 /** Reads the values of a batch request. Errors: `bad_body`, `bad_parameter`. */
 
-import { AnnealError } from '../../../core/errors.ts'
+import { badBody } from '../../../core/errors.ts'
 import type { GivenSibling } from '../../quorum/write/set-siblings.ts'
 import type { SiblingJson } from '../schemas/batch.ts'
 import { metaOfJson } from './meta-headers.ts'
@@ -28,13 +28,13 @@ function timeOf(field: string, text: string): number {
   const timeMs = timeWithZone.test(text) ? Date.parse(text) : NaN
   if (!Number.isNaN(timeMs)) return timeMs
   const message = `${field} is ${JSON.stringify(text.slice(0, 64))}: it must be a time such as 2030-01-31T12:00:00Z`
-  throw new AnnealError('bad_body', message)
+  throw badBody(message)
 }
 
 export function decodeValue(base64: string, what: string): Buffer {
   const bytes = Buffer.from(base64, 'base64')
   if (withoutPadding(bytes.toString('base64')) === withoutPadding(base64)) return bytes
-  throw new AnnealError('bad_body', `the value of ${what} is not base64`)
+  throw badBody(`the value of ${what} is not base64`)
 }
 
 /** Removes the padding of base64. The expression `/=+$/` would take quadratic time on hostile input. */

@@ -1,10 +1,9 @@
 import type { IncomingHttpHeaders } from 'node:http'
-import { AnnealError } from '../../../core/errors.ts'
+import { AnnealError, badParameter } from '../../../core/errors.ts'
 import { metaBytesMax, metaEntriesMax } from '../../../core/limits.ts'
 import { compareByKey } from '../../../core/order.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
 import { headerValue } from '../../quorum/write/value-limits.ts'
-import { badParameter } from '../problem.ts'
 
 const prefix = 'x-meta-'
 

@@ -1,5 +1,5 @@
 import { Check } from 'typebox/schema'
-import { AnnealError } from '../../../core/errors.ts'
+import { badBody } from '../../../core/errors.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
 import type { PatchRequest } from '../../data/data-request.ts'
@@ -14,14 +14,14 @@ const itemsMax = 100_000
 export function patchRequestOf(call: HttpCall, query: DataQuery, body: Uint8Array): PatchRequest {
   const parsed = parseJsonBody(body, itemsMax)
   if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed)) {
-    throw new AnnealError('bad_body', 'the body must be a JSON object with the list ops')
+    throw badBody('the body must be a JSON object with the list ops')
   }
   const { ops, ttl = query.ttl, ...others }: Record<string, unknown> = { ...parsed }
   if (Object.keys(others).length > 0) {
-    throw new AnnealError('bad_body', 'a patch has only the fields ops and ttl')
+    throw badBody('a patch has only the fields ops and ttl')
   }
   if (ttl !== undefined && !Check(ttlSchema, ttl)) {
-    throw new AnnealError('bad_body', `ttl must be a number of seconds from 0 to ${ttlSecondsMax}`)
+    throw badBody(`ttl must be a number of seconds from 0 to ${ttlSecondsMax}`)
   }
   return {
     ...writeRequestOf(call, query),

@@ -1,6 +1,6 @@
+import { badParameter } from '../../../core/errors.ts'
 import type { PutRequest } from '../../data/data-request.ts'
 import type { HttpCall } from '../http-call.ts'
-import { badParameter } from '../problem.ts'
 import { metaOf } from './meta-headers.ts'
 import { type DataQuery, writeRequestOf } from './request-options.ts'
 import { defaultContentType } from './value-formats.ts'

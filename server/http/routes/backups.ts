@@ -1,7 +1,7 @@
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { Type } from 'typebox'
 import type { Job } from '../../../backup/job.ts'
-import { AnnealError } from '../../../core/errors.ts'
+import { notReady } from '../../../core/errors.ts'
 import { jsonResponse, text } from '../../../core/schema-parts.ts'
 import type { App, HttpContext } from '../http-context.ts'
 import * as schemas from '../schemas/backup.ts'
@@ -29,10 +29,7 @@ export function registerBackupRoutes(app: App, { node, host }: HttpContext): voi
   const { jobs } = node.backup
   const whenReady = () => {
     if (node.lifecycle.isReady) return jobs
-    throw new AnnealError(
-      'not_ready',
-      `this node is not ready (${node.lifecycle.unreadiness || 'stopping'})`
-    )
+    throw notReady(`this node is not ready (${node.lifecycle.unreadiness || 'stopping'})`)
   }
 
   app.post('/admin/backups', starting('Start a backup', schemas.createBody), ({ body }, reply) =>

@@ -1,5 +1,5 @@
 import { totalLength } from '../../../core/bytes.ts'
-import { AnnealError, type ErrorCode } from '../../../core/errors.ts'
+import { AnnealError, badBody, type ErrorCode } from '../../../core/errors.ts'
 import { optionalIsoTime } from '../../../core/iso-time.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import type { KeyView, WriteReceipt, WriteRequest } from '../../data/data-request.ts'
@@ -130,13 +130,12 @@ async function runOne(
   const isCommand = op === 'increment' || op === 'touch'
   try {
     if (operation.by !== undefined && op !== 'increment')
-      throw new AnnealError('bad_body', `a ${op} takes no by: use an increment`)
+      throw badBody(`a ${op} takes no by: use an increment`)
     if (isCommand) return resultOf(await incrementOrTouch(node, operation, options))
     if (op === 'set') return resultOf(await set(node, operation, shared))
     if (op === 'patch') return await patch(node, operation, options, hold)
     if (op !== 'get') return resultOf(await write(node, operation, options))
-    if (conditions !== undefined)
-      throw new AnnealError('bad_body', 'a get takes no ifMatch or ifNoneMatch')
+    if (conditions !== undefined) throw badBody('a get takes no ifMatch or ifNoneMatch')
     // `hold(0)` throws if the response is already full or the client has disconnected.
     hold(0)
     const view = await node.data.get(operation.bucket, operation.key, options)
@@ -157,16 +156,12 @@ async function write(node: Node, operation: BatchOperation, options: WriteReques
   if (
     (operation.siblings ?? operation.ifPresent ?? operation.copies ?? operation.type) !== undefined
   ) {
-    throw new AnnealError(
-      'bad_body',
-      `a ${op} takes no siblings, ifPresent, copies or type: use a set`
-    )
+    throw badBody(`a ${op} takes no siblings, ifPresent, copies or type: use a set`)
   }
-  if (operation.ops !== undefined)
-    throw new AnnealError('bad_body', `a ${op} takes no ops: use a patch`)
+  if (operation.ops !== undefined) throw badBody(`a ${op} takes no ops: use a patch`)
   if (op === 'delete')
     return { ...writeResult(await node.data.delete(bucket, key, options)), expires: undefined }
-  if (value === undefined) throw new AnnealError('bad_body', 'a put needs a value, in base64')
+  if (value === undefined) throw badBody('a put needs a value, in base64')
   const ttlSeconds = ttl ?? undefined
   const put = { ...options, value: decodeValue(value, 'a put'), contentType, meta: [], ttlSeconds }
   return writeResult(await node.data.put(bucket, key, put))
@@ -201,10 +196,7 @@ function checkFields(operation: BatchOperation, own: readonly (keyof BatchOperat
   const allowed: readonly string[] = ['op', 'bucket', 'key', ...own]
   const stray = Object.keys(operation).find((field) => !allowed.includes(field))
   if (stray !== undefined)
-    throw new AnnealError(
-      'bad_body',
-      `the operation ${operation.op} takes no ${stray}: leave it out`
-    )
+    throw badBody(`the operation ${operation.op} takes no ${stray}: leave it out`)
 }
 
 /** Returns the document like a get, or only the receipt if the response has no room for it. */
@@ -241,8 +233,7 @@ async function set(node: Node, operation: BatchOperation, options: WriteRequest)
     ...others
   } = operation
   if (siblings.length === 0 || Object.keys(others).length > 0) {
-    throw new AnnealError(
-      'bad_body',
+    throw badBody(
       'a set needs at least one sibling, and takes no field but bucket, key, siblings, ifPresent, copies and type'
     )
   }

@@ -1,4 +1,5 @@
 import { compareBytes, noBytes } from '../../../core/bytes.ts'
+import { badParameter } from '../../../core/errors.ts'
 import { mebi } from '../../../core/limits.ts'
 import { type Count, noCount } from '../../../storage/counts/count-table.ts'
 import { rowAfter } from '../../../storage/rows/keys.ts'
@@ -6,7 +7,6 @@ import { type Grant, hasBucket } from '../../cluster/access/permissions.ts'
 import { isDefault } from '../../cluster/buckets/bucket-record.ts'
 import type { Node } from '../../node/node.ts'
 import { lackingIn } from '../../status/assess/replicas.ts'
-import { badParameter } from '../problem.ts'
 
 /** A page ends once its names have this many bytes. */
 const nameBytesMax = 4 * mebi

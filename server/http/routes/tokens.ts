@@ -1,5 +1,5 @@
 import { asBuffer, toHex } from '../../../core/bytes.ts'
-import { AnnealError } from '../../../core/errors.ts'
+import { AnnealError, badBody, notReady } from '../../../core/errors.ts'
 import { isoTime, optionalIsoTime } from '../../../core/iso-time.ts'
 import { allBuckets, type Grant } from '../../cluster/access/permissions.ts'
 import {
@@ -41,10 +41,7 @@ export function registerTokenRoutes(app: App, node: Node): void {
     const { name, role = 'read', buckets = allBuckets, expiresInSeconds } = request.body
     checkNewToken(request.grant, name, buckets)
     if (node.cluster.self !== undefined && !isPresent(node.cluster.self)) {
-      throw new AnnealError(
-        'not_ready',
-        `node ${node.id} is no longer a member: create the token on one`
-      )
+      throw notReady(`node ${node.id} is no longer a member: create the token on one`)
     }
     await request.call.ticket.checkStillWanted()
     const id = toHex(node.random.bytes(idBytes))
@@ -114,7 +111,7 @@ function checkNewToken(creator: Grant, name: string, buckets: readonly string[])
     throw new AnnealError('token_exists', problem)
   }
   if (areBucketPatterns(buckets)) return
-  throw new AnnealError('bad_body', `buckets must be ${bucketPatternsTake}`, { field: 'buckets' })
+  throw badBody(`buckets must be ${bucketPatternsTake}`, { field: 'buckets' })
 }
 
 function describeGrant(grant: Grant) {

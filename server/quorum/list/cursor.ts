@@ -1,4 +1,4 @@
-import { AnnealError } from '../../../core/errors.ts'
+import { badParameter } from '../../../core/errors.ts'
 import {
   acceptedKeys,
   type ClusterKeys,
@@ -45,7 +45,7 @@ export function decodeListingCursor(keys: ClusterKeys, text: string, listing: Li
     return { last: content.subarray(tagBytes), isCurrent: beginsWithTag(content, listing.bucket) }
   const message =
     'cursor does not belong to this bucket, prefix and direction: omit it to start over'
-  throw new AnnealError('bad_parameter', message, { parameter: 'cursor' })
+  throw badParameter('cursor', message)
 }
 
 function tagOf(

@@ -1,5 +1,5 @@
-import { asBuffer, equalBytes } from '../../../core/bytes.ts'
-import { AnnealError } from '../../../core/errors.ts'
+import { asBuffer, equalBytes, latin1Of } from '../../../core/bytes.ts'
+import { AnnealError, notReady } from '../../../core/errors.ts'
 import { getOrCreate } from '../../../core/get-or-create.ts'
 import { listLimitMax } from '../../../core/limits.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
@@ -127,7 +127,7 @@ export class Listings {
         if (cluster.ring === ring) throw thrown
       }
     }
-    throw new AnnealError('not_ready', 'the membership changed during the listing; retry')
+    throw notReady('the membership changed during the listing; retry')
   }
 
   async #strictOrSloppy(request: ListingRoundRequest): Promise<ListingRoundResult> {
@@ -155,7 +155,7 @@ export class Listings {
       for (const listed of answer.keys) {
         const key = asBuffer(listed.key)
         if (!isInRange(range, key) || (bound !== null && order(key, bound) > 0)) continue
-        const id = key.toString('latin1')
+        const id = latin1Of(key)
         const known = getOrCreate(byKey, id, () => ({ key, copies: new Map() }))
         known.copies.set(answer, listed)
       }

@@ -1,6 +1,6 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
-import { AnnealError } from '../../../core/errors.ts'
+import { notReady } from '../../../core/errors.ts'
 import { logIfBug } from '../../../core/log-if-bug.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import type { Conclusions } from '../../../repair/ingest/resurrection-rule.ts'
@@ -36,7 +36,7 @@ export class ResurrectionFilter {
       if (suspects.some(({ version }) => this.#conclusionOf(version.dot) === 'refuse')) {
         const message =
           'cannot tell whether a version of this key was deleted: a replica is unreachable or not ready; retry later'
-        throw new AnnealError('not_ready', message)
+        throw notReady(message)
       }
       versions = this.#tally.merged(({ dot }) => this.#conclusionOf(dot) !== 'quarantine')
     }

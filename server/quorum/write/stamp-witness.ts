@@ -6,7 +6,7 @@
 
 import { asBuffer, equalBytes, noBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
-import { AnnealError } from '../../../core/errors.ts'
+import { notReady } from '../../../core/errors.ts'
 import { getOrCreate } from '../../../core/get-or-create.ts'
 import { smallMessageBytesMax } from '../../../core/limits.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
@@ -51,7 +51,7 @@ export class StampWitness {
       !equalBytes(writeId.subarray(randomBytes), peers.processOf(selfId)) ||
       this.#stamps.size >= writesMax
     )
-      throw new AnnealError('not_ready', `node ${selfId} has restarted, or keeps too many stamps`)
+      throw notReady(`node ${selfId} has restarted, or keeps too many stamps`)
     const id = asBuffer(writeId).toString('latin1', 0, randomBytes)
     const first = getOrCreate(this.#stamps, id, () => {
       // Neither of the two nodes acts on an answer after the write's deadline. The margin covers the drift of the clocks.

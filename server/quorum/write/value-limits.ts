@@ -1,4 +1,4 @@
-import { AnnealError } from '../../../core/errors.ts'
+import { AnnealError, badParameter } from '../../../core/errors.ts'
 import { contentTypeBytesMax, metaEntriesMax } from '../../../core/limits.ts'
 import { sumOf } from '../../../core/sum.ts'
 import type { Sibling } from '../../../storage/versions/apply-write.ts'
@@ -52,5 +52,5 @@ export function checkContentType(contentType: string): void {
   const message = isTooLong
     ? `the content type has ${contentType.length} characters and may have ${contentTypeBytesMax}`
     : 'the content type is empty or not a valid header value: give one such as text/plain'
-  throw new AnnealError('bad_parameter', message, { parameter: 'Content-Type' })
+  throw badParameter('Content-Type', message)
 }

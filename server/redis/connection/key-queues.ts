@@ -1,5 +1,5 @@
 import { assert } from '../../../core/assert.ts'
-import { AnnealError } from '../../../core/errors.ts'
+import { AnnealError, notReady } from '../../../core/errors.ts'
 import { getOrCreate } from '../../../core/get-or-create.ts'
 import { sumOf } from '../../../core/sum.ts'
 import { overloaded, type Ticket } from '../../gateway/admission-ticket.ts'
@@ -170,7 +170,7 @@ export class KeyQueues {
       ticket.checkReady()
       // A closed connection no longer slows its commands down, and they could read gigabytes or run for minutes in vain.
       if ((isReadOnly || scriptLists > 0) && session.socket.destroyed)
-        throw new AnnealError('not_ready', 'the client has disconnected')
+        throw notReady('the client has disconnected')
       await ticket.start(bytes, lists.length)
       const { gateway, node } = session.server
       if (!(await memory.reserve(bytes, node.config.http.requestTimeoutMs / 2)))
@@ -260,7 +260,7 @@ export class KeyQueues {
   #fail({ queue, jobs, sender }: List, error: AnnealError): void {
     if (sender !== null) this.#scriptWindow = 1
     const message = `an earlier command on this key has failed (${error.code}), so this one was not sent; retry`
-    const skipped = new AnnealError('not_ready', message, { applied: false })
+    const skipped = notReady(message, { applied: false })
     for (const [i, { reject }] of queue.jobs.entries()) reject(i < jobs.length ? error : skipped)
     this.length -= queue.jobs.length
     this.#queues.delete(queue.id)
