@@ -38,7 +38,7 @@ const order = [
 /** These folders get time, randomness and I/O through `core/ports.ts`, so that the simulator can run them. */
 const pureFolders = /^(core|proto|ring|repair|storage(?!\/leveldb)|server\/peers\/codec)\//
 const purePackages =
-  /^(@bufbuild\/protobuf|@noble\/hashes|hash-wasm|lru-cache|typebox|node:zlib)(\/|$)/
+  /^(@bufbuild\/protobuf|@noble\/hashes|hash-wasm|lru-cache|tinyqueue|typebox|node:zlib)(\/|$)/
 
 const folderOf = (path: string) => order.findLast((folder) => path.startsWith(`${folder}/`))
 
