@@ -4,10 +4,7 @@ import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../deploy/release/manifest.ts'
 
-/**
- * The commit of the last release. The present code must be able to share a cluster with it. Until the first release the
- * protocol may still change, so the test replaces the last commit by the working tree.
- */
+/** The commit of the last release. The present code must be able to share a cluster with it. */
 export const releaseCommit = 'HEAD'
 
 export function hasReleaseCommit(): boolean {
