@@ -75,7 +75,13 @@ function check(session: Session, words: ParsedCommand) {
     session.command = name
     checkAccess(session, handler)
     const keyCount = keys ? checkKeys(session, keys, words) : 0
-    if (keys || scanningCommands.has(name)) session.charge(Math.max(1, keyCount))
+    const { transaction } = session
+    if (transaction === null) {
+      if (keys || scanningCommands.has(name)) session.charge(Math.max(1, keyCount))
+    } else if (name === 'exec') {
+      // Like a batch, a transaction is admitted as a whole. Otherwise one that is larger than the rate could never run.
+      session.charge(transaction.keys + transaction.keyless)
+    }
     if (session.protocol === 2 && session.subscriptionCount > 0 && !whileSubscribed.test(name))
       fail(
         `Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`

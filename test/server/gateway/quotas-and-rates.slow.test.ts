@@ -93,11 +93,19 @@ test('a batch counts by its operations, over HTTP and for Redis, and other token
   const send = await redisClient(t, n1, token)
   assert.match(
     (await send('MULTI', 'SET k 1', 'EXEC')).join(),
-    /^\+OK,-NOTAPPLIED .*rate limit.*,-EXECABORT/
+    /^\+OK,\+QUEUED,-EXECABORT .*rate limit.*retry in/
   )
   assert.equal((await ask(n1, rootToken, 'GET /kv/rated/k')).status, 404)
   const client = new AnnealClient({ nodes: [n1.url], token, ringAware: false })
   await assert.rejects(client.put('rated', 'k', 'v'), { code: 'rate_limited', mayBeApplied: false })
+})
+
+test('a Redis transaction may be larger than the rate, and is paid for afterwards', async (t) => {
+  const token = await createToken(n1, 'atomic', { role: 'write', requestsPerSecond: 2 })
+  const send = await redisClient(t, n1, token)
+  const replies = await send('MULTI', ...Array(300).fill('DEL absent'), 'EXEC')
+  assert.doesNotMatch(replies.join(), /rate limit|EXECABORT/)
+  assert.match((await send('GET absent')).join(), /^-NOTAPPLIED .*rate limit/)
 })
 
 test('a backup keeps the quotas, and restores a bucket that was above them', async () => {
