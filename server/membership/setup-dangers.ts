@@ -91,8 +91,8 @@ function needed(spec: QuorumSpec, copies: number): number {
 }
 
 /**
- * Names the hosts that are set to run fewer processes than before. It warns while the others are still members. Once they
- * have left, a note remains if another host runs more.
+ * Names the hosts that are set to run fewer processes than before. It warns if the others stay in the layout. Once they
+ * are leaving, a note remains, unless all the other hosts run as few.
  */
 function* fewerProcesses(
   { cluster }: Setup,
@@ -117,7 +117,7 @@ function* fewerProcesses(
       const effect = `${text}, and the layout still counts on ${names(members)}`
       const orLeave = `${advice}. A surplus process leaves by itself only if it has its directory, and the plan has no warning`
       yield { severity: 'warning', kind: 'processes', text: effect, advice: orLeave }
-    } else if (count < most) {
+    } else if (count < most || byHost.size === 1) {
       yield {
         severity: 'info',
         kind: 'processes',

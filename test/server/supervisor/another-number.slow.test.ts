@@ -28,6 +28,10 @@ test('a larger and a smaller number of processes are one membership change each'
   await restartWith(1)
   assert.equal(host.pids.size, 0, 'the node runs without a supervisor again')
   assert.equal(await layout(), 2)
+  const { overview } = await host.json<{ overview: Overview }>('/admin/status')
+  assert.partialDeepStrictEqual(overview.findings, [
+    { severity: 'info', text: 'host n1 has returned with fewer processes: 1 instead of 3' }
+  ])
   await host.assertKeys()
 })
 
