@@ -8,9 +8,10 @@ import pytest
 from anneal_client.testing import temporary_node
 
 COMMAND = json.loads(os.environ["COMMAND"])
+SETTINGS = {"hints.enabled": False, "http.allowedHosts": ["a.example", "b.example"]}
 
 
-@pytest.mark.anneal(redis=True, command=COMMAND, settings={"hints.enabled": False})
+@pytest.mark.anneal(redis=True, command=COMMAND, settings=SETTINGS)
 def test_the_node_serves(anneal_node):
     anneal_node.client.put("carts", "ada", "milk")
     assert anneal_node.client.get("carts", "ada").one().text() == "milk"

@@ -36,7 +36,8 @@ def temporary_node(
     if redis:
         arguments.append("--redis=127.0.0.1:0")
     for path, value in settings.items():
-        arguments.append(f"--set={path}={value if isinstance(value, str) else json.dumps(value)}")
+        text = ",".join(value) if isinstance(value, list) else value
+        arguments.append(f"--set={path}={text if isinstance(text, str) else json.dumps(text)}")
     inherited = {name: value for name, value in os.environ.items() if not name.startswith("ANNEAL_")}
     # In its own session, the node outlives a signal to the process group of the tests, and can clean up.
     with subprocess.Popen(
