@@ -23,7 +23,6 @@ export function MembersView({ snapshot }: { snapshot: ClusterSnapshot }) {
         id="nodes"
         kind="tall"
         heading="Members"
-        aside={<Note>A deleted key counts until its tombstone is collected.</Note>}
       >
         <MemberTable hosts={hosts} isListed={isNotable} />
       </ScrollCard>

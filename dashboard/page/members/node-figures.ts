@@ -54,7 +54,7 @@ export const nodeCards: Record<string, Record<string, NodeFigure>> = {
     'Certificate expires in': least((node) => node.certificateSeconds, durationText)
   },
   Storage: {
-    'Keys and tombstones': memberColumns.Keys,
+    Keys: memberColumns.Keys,
     'On disk': memberColumns['On disk'],
     'Live data': summed((node) => node.storage?.liveBytes, showSize),
     'Dead data': summed((node) => node.storage?.deadBytes, showSize),
