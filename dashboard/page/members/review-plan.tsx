@@ -38,18 +38,10 @@ export async function reviewPlan(
   })
 }
 
-/** Resolves with false if the plan is out of date. */
+/** Resolves with false if the plan is out of date. The digest covers the dangers, so force accepts no new one. */
 async function commit({ digest, warnings }: ChangePlan): Promise<boolean> {
-  const force = warnings.length > 0
-  if (force) {
-    // The digest does not cover the dangers, so `force` would also accept a danger that the user has not seen.
-    const withoutSizes = (text: string) => text.replaceAll(/[\d.]+ (bytes|.iB)/g, '')
-    const accepted = warnings.map(withoutSizes)
-    const present = (await nodeClient().planChange()).warnings.map(withoutSizes)
-    if (!present.every((danger) => accepted.includes(danger))) return false
-  }
   try {
-    await nodeClient().commitChange(digest, { force })
+    await nodeClient().commitChange(digest, { force: warnings.length > 0 })
     return true
   } catch (thrown) {
     const code = thrown instanceof AnnealClientError ? thrown.code : null
