@@ -183,7 +183,7 @@ describe('a real Prometheus that watches a real cluster', { skip }, () => {
     await prometheus.until('all clear', async () => (await firingNow()).length === 0)
   })
 
-  it('gains no series from arbitrary keys, clients or invalid requests', async () => {
+  it('gains no series from arbitrary keys, clients or invalid requests, and a bounded number from buckets', async () => {
     const url = cluster.node(1).url
     const series = async () => {
       const lines = (await (await fetch(`${url}/metrics`)).text()).split('\n')
@@ -192,8 +192,11 @@ describe('a real Prometheus that watches a real cluster', { skip }, () => {
         .map((line) => line.slice(0, line.lastIndexOf(' ')))
     }
     // Divergence estimates and percentiles appear and disappear with sessions and requests, and so do the runtime's resources.
+    // The sizes are those of the largest buckets, which change too.
     const isLasting = (name: string) =>
-      !/^anneal_(repair_divergence_ratio|foreground_latency_seconds|nodejs_active_\w+)\{/.test(name)
+      !/^anneal_(repair_divergence_ratio|foreground_latency_seconds|nodejs_active_\w+|bucket_(keys|bytes))\{/.test(
+        name
+      )
     const visit = async (round: number) => {
       for (let i = 0; i < 50; i++) {
         const name = `${round}-${i}`
@@ -206,14 +209,22 @@ describe('a real Prometheus that watches a real cluster', { skip }, () => {
         await fetch(`${url}/kv/b/k?r=${name}`, { headers })
       }
     }
+    // These names use up the series for buckets that have no properties.
+    for (let i = 0; i < 100; i++) await fetch(`${url}/kv/bucket-${i}/k`)
     await visit(0)
     const before = await series()
     await visit(1)
     const after = await series()
     assert.deepEqual(after.filter(isLasting), before.filter(isLasting))
     assert.deepEqual(
-      after.filter((name) => /bucket-|key-|agent|id-/.test(name)),
+      after.filter((name) => /^(?!anneal_bucket_).*bucket-|key-|agent|id-/.test(name)),
       []
     )
+    for (const family of ['requests_total', 'keys', 'bytes']) {
+      const named = after.filter((name) =>
+        name.startsWith(`anneal_bucket_${family}{bucket="bucket-`)
+      )
+      assert.ok(named.length <= 100, `${family} has ${named.length} series`)
+    }
   })
 })
