@@ -1,7 +1,7 @@
 import { InvalidArgumentError, Option } from 'commander'
 import type { Role } from '../client/index.ts'
-import { roles } from '../server/cluster/access/permissions.ts'
 import { requestsPerSecondMax } from '../core/limits.ts'
+import { roles } from '../server/cluster/access/permissions.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { printable, showIsoTime, table } from './common/format.ts'
 import { timeToLive, wholeNumber } from './common/options.ts'

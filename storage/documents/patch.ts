@@ -111,7 +111,8 @@ function parsePointer(pointer: unknown): string[] {
     )
   }
   const names = pointer.slice(1).split('/', documentDepthMax + 1)
-  if (names.length > documentDepthMax) throw badBody(`path has more than ${documentDepthMax} levels`)
+  if (names.length > documentDepthMax)
+    throw badBody(`path has more than ${documentDepthMax} levels`)
   return names.map((name) => name.replaceAll('~1', '/').replaceAll('~0', '~'))
 }
 

@@ -66,7 +66,11 @@ describe('a node joins through the dashboard', { skip: noBrowser }, () => {
     await untilText(page, '#waiting', /n4 \(down\)/)
     await press('Commit')
     await untilText(page, '#confirm-error', /Nothing was committed/)
-    await untilText(page, '.plan .alarms li', /Danger.*n4 would get partitions, but does not answer/)
+    await untilText(
+      page,
+      '.plan .alarms li',
+      /Danger.*n4 would get partitions, but does not answer/
+    )
     await press('Commit anyway')
     await page.locator('#acknowledged:focus').waitFor()
     assert.equal((await membership()).layout, 0)

@@ -3,11 +3,7 @@ import { AnnealClientError } from '../../../client/client-error.ts'
 import { sleep } from '../../../client/sleep.ts'
 import { messageOf } from '../../../core/errors.ts'
 import { clientOptions } from '../api/session.ts'
-import {
-  fetchKeyPage,
-  type KeySelection,
-  type ShownKeyPage
-} from './key-page.ts'
+import { fetchKeyPage, type KeySelection, type ShownKeyPage } from './key-page.ts'
 
 export interface KeyListState {
   /** Null until the first listing has arrived. */

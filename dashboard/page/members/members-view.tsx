@@ -2,7 +2,6 @@ import type { ClusterSnapshot } from '../../api-types.ts'
 import { ScrollCard } from '../components/card.tsx'
 import { HistoryCard } from '../components/history-card.tsx'
 import { DataTable, TableRow } from '../components/table.tsx'
-import { Note } from '../components/text.tsx'
 import { groupByHost, type NodeGroup } from '../host-groups.ts'
 import { isUnusualNode, MemberTable } from './member-table.tsx'
 import { StagingCard } from './staging-card.tsx'
@@ -19,11 +18,7 @@ export function MembersView({ snapshot }: { snapshot: ClusterSnapshot }) {
   const hosts = [...all.filter(isNotable), ...all.filter((host) => !isNotable(host))]
   return (
     <>
-      <ScrollCard
-        id="nodes"
-        kind="tall"
-        heading="Members"
-      >
+      <ScrollCard id="nodes" kind="tall" heading="Members">
         <MemberTable hosts={hosts} isListed={isNotable} />
       </ScrollCard>
       {groups.length > 1 && (

@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { anyText, jsonResponse, operation, text, anyInteger } from '../../../core/schema-parts.ts'
+import { anyInteger, anyText, jsonResponse, operation, text } from '../../../core/schema-parts.ts'
 import type { Node } from '../../node/node.ts'
 import { clientRingOf } from '../client-ring.ts'
 import type { App } from '../http-context.ts'

@@ -1,4 +1,5 @@
 import { Type } from 'typebox'
+import { requestsPerSecondMax } from '../../../core/limits.ts'
 import {
   anyText,
   dateTime,
@@ -9,7 +10,6 @@ import {
   text,
   yesOrNo
 } from '../../../core/schema-parts.ts'
-import { requestsPerSecondMax } from '../../../core/limits.ts'
 import { roles } from '../../cluster/access/permissions.ts'
 import {
   bucketPatternCharactersMax,
