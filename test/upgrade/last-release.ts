@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../deploy/release/manifest.ts'
 
 /** The commit of the last release. The present code must be able to share a cluster with it. */
-export const releaseCommit = '11a47232a75b0b8de7d0c9edb8d1f6854da00e55'
+export const releaseCommit = '44c66e0b7dc3ffdf7669f482a85fdadcabf5bbb1'
 
 export function hasReleaseCommit(): boolean {
   return spawnSync('git', ['cat-file', '-e', releaseCommit], { cwd: root }).status === 0
