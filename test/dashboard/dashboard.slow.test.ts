@@ -244,13 +244,13 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await write('a')
     await untilKeys(/^ao100.*o198$/)
     await request('DELETE', keyPath('orders', 'o100'))
-    await untilKeys(/^ao101.*o198$/)
+    await untilKeys(/^ao101.*o199$/)
     assert.equal(await page.locator(':focus').textContent(), 'o150')
 
     await page.click('#next-keys')
-    await untilKeys(/^o199o200o201$/)
+    await untilKeys(/^o200o201$/)
     for (const key of ['b', 'o😀', 'o～']) await write(key)
-    await untilKeys(/^o199o200o201o～o😀$/)
+    await untilKeys(/^o200o201o～o😀$/)
     await page.click('#previous-keys')
     await untilKeys(/^abo101.*o198$/)
 
