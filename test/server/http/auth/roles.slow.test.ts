@@ -226,7 +226,10 @@ test('the command line creates, lists and revokes tokens', async () => {
   const refused = await runAnneal(['put', 'a', 'k', 'v'], { env: { ...env, ANNEAL_TOKEN: token } })
   assert.match(refused.stderr, /the token cli has the role read, and this needs the role write/)
   const listed = await runAnneal(['token', 'list'], { env })
-  assert.match(String(listed.stdout), /^cli +[0-9a-f]{16} +read +a\* +active +2\S+Z +2\S+Z +root$/m)
+  assert.match(
+    String(listed.stdout),
+    /^cli +[0-9a-f]{16} +read +a\* +active +2\S+Z +2\S+Z +root +-$/m
+  )
   assert.match(
     String((await runAnneal(['token', 'revoke', token], { env })).stdout),
     /^revoked cli/
