@@ -6,7 +6,7 @@ import { showCount } from '../common/format.ts'
 import { showChangeProgress, showSteps } from '../node/wording.ts'
 import { fetchReport, isMember, type StatusReport } from '../status/report.ts'
 import { showRepairs, showReplicaHealth } from '../status/wording.ts'
-import { type DoctorCheck, doctorCheck, grade } from './check.ts'
+import { type DoctorCheck, doctorCheck } from './check.ts'
 
 /** The name of each check, and what it says if nothing is wrong. */
 const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) => string]> = {
@@ -56,6 +56,8 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   backups: ['backups', () => 'none is overdue']
 }
 
+const outcomes = { problem: 'fail', warning: 'warn', info: 'note' } as const
+
 /** Sorts the findings of the cluster's overview into checks. */
 export async function checkCluster(client: AnnealClient) {
   let report: StatusReport
@@ -70,8 +72,8 @@ export async function checkCluster(client: AnnealClient) {
   }
   const all = Object.entries(checks).map(([kind, [name, ok]]): DoctorCheck => {
     const found = report.findings.filter((each) => each.kind === kind)
-    const has = (severity: Finding['severity']) => found.some((each) => each.severity === severity)
-    const outcome = grade({ warn: has('warning'), fail: has('problem') })
+    // The overview lists the gravest findings first.
+    const outcome = found[0] ? outcomes[found[0].severity] : 'ok'
     const text = found.map((each) => each.text).join('; ') || ok(report)
     const advice = distinct(found.flatMap((each) => each.advice || []))
     return { ...doctorCheck(name, outcome, text, advice.join('; ')), isAboutCluster: true }

@@ -1,6 +1,6 @@
 import { type ExitCode, exitCodes } from '../common/exit.ts'
 
-export type CheckOutcome = 'ok' | 'warn' | 'fail'
+export type CheckOutcome = 'ok' | 'note' | 'warn' | 'fail'
 
 export interface DoctorCheck {
   readonly name: string

@@ -6,7 +6,7 @@ import { exitCodeFor } from './check.ts'
 import { checkCluster } from './check-cluster.ts'
 import { checkMachine } from './check-machine.ts'
 
-const tones = { ok: 'good', warn: 'warning', fail: 'bad' } as const
+const tones = { ok: 'good', note: 'warning', warn: 'warning', fail: 'bad' } as const
 
 export function registerDoctor(program: CliCommand): void {
   addCommand(program, 'doctor', {

@@ -155,6 +155,16 @@ test('findings become warnings and failures with advice, and a missing node is a
   assert.deepEqual([unreached?.outcome, unreached?.isAboutCluster], ['fail', false])
 })
 
+test('a note is not called ok, keeps its advice, and does not change the exit code', async (t) => {
+  const note = { severity: 'info', kind: 'quorums', text: 'r=1', advice: 'use quorum' } as const
+  const node = await startDescribedCluster(t, [{}], { dangers: [note] })
+  const { stdout } = await run(['doctor', '--node', node.url])
+  assert.match(stdout, /^note +quorums +r=1$/m)
+  assert.match(stdout, /^ {2}quorums: use quorum$/m)
+  const checks = checksOf(await run(['doctor', '--json', '--node', node.url]))
+  assert.equal(exitCodeFor([...checks.values()].filter((check) => check.isAboutCluster)), 0)
+})
+
 test('the exit code of doctor is 1 for this machine, else 3 for the cluster, else 0', () => {
   const check = (outcome: DoctorCheck['outcome'], isAboutCluster: boolean): DoctorCheck => {
     return { name: '', outcome, finding: '', advice: '', isAboutCluster }
