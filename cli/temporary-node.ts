@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { ConfigFlags } from '../server/config/config-layers.ts'
 import { withAnyPorts } from '../server/process/any-port.ts'
+import { usageExit } from './common/exit.ts'
 import type { Terminal } from './common/terminal.ts'
 import { waitFor } from './common/wait-for.ts'
 
@@ -23,6 +24,13 @@ export async function runTemporaryNode(
   terminal: Terminal,
   start: (flags: ConfigFlags, terminal: Terminal) => Promise<number>
 ): Promise<number> {
+  const { set: given = [] } = flags
+  const isGiven = (path: string) => given.some((one) => one.startsWith(`${path}=`))
+  if (isGiven('cluster.expectedNodes')) {
+    throw usageExit(
+      'a temporary node runs alone and cannot wait for others; remove cluster.expectedNodes'
+    )
+  }
   const [http, peer, redis] = await withAnyPorts([anyPort, anyPort].concat(flags.redis ?? []))
   const addresses = { url: `http://${http}`, redisUrl: redis ? `redis://${redis}` : null }
   const data = await mkdtemp(join(tmpdir(), 'anneal-temporary-'))
@@ -37,9 +45,8 @@ export async function runTemporaryNode(
     .then(() => terminal.out(`${JSON.stringify(addresses)}\n`))
     .catch(() => {})
   try {
-    const { set: given = [] } = flags
     const defaults = Object.entries(temporarySettings)
-      .filter(([path]) => !given.some((one) => one.startsWith(`${path}=`)))
+      .filter(([path]) => !isGiven(path))
       .map((setting) => setting.join('='))
     const set = [...defaults, ...given]
     return await start({ ...flags, http, peer, redis, data, set, processes: '1' }, terminal)

@@ -42,6 +42,8 @@ test('two nodes serve at once, apart, and leave nothing behind', async () => {
 
 test('a node that cannot start says why', async () => {
   await assert.rejects(startTestNode({ command, settings: { colour: 1 } }), /colour/)
+  const waiting = { command, settings: { 'cluster.expectedNodes': 3 } }
+  await assert.rejects(startTestNode(waiting), /runs alone/)
   await assert.rejects(startTestNode({ command: ['no-such-program'] }), /install the package/)
   assert.deepEqual(await leftOver(), [])
 })
