@@ -46,6 +46,8 @@ export function errorReplyOf(
   metrics.countProblem(code)
   if (code === 'internal') log.error({ protocol: 'redis', error: thrown }, 'a request failed')
   if (details['applied'] === 'unknown') return error(`UNKNOWN ${text}`)
+  // Client libraries know Valkey's prefix for a full server.
+  if (code === 'quota_exceeded') return error(`OOM ${text}`)
   if (code === 'unauthenticated') return error(`NOAUTH ${text}`)
   return error(`${status > 500 || code === 'rate_limited' ? 'NOTAPPLIED' : 'ERR'} ${text}`)
 }

@@ -7,7 +7,7 @@ import { increaseCount } from '../../../core/increase-count.ts'
 import { inlineValueBytesMax, redisWordsMax, valueBytesCeiling } from '../../../core/limits.ts'
 import type { QuotaName } from '../../cluster/buckets/bucket-record.ts'
 import { quotaExceeded } from '../../data/quotas.ts'
-import type { ChangeFunction, Command } from '../../paxos/command.ts'
+import type { ChangeFunction, Command, Value } from '../../paxos/command.ts'
 import { encodeReply, error, type Protocol } from '../reply.ts'
 import type { ScriptSender } from '../scripts/script-job.ts'
 import { scriptRunner } from '../scripts/script-runner.ts'
@@ -33,7 +33,7 @@ export interface CommandListOptions {
   readonly watchedRevision?: bigint | undefined
   /** The lists of one connection share a limit of work in each tick. A list without a sender never waits for the event loop. */
   readonly sender?: ScriptSender | null
-  /** The quota that the bucket has reached. A command that adds to it fails alone. */
+  /** The quota that the bucket has reached. A command that adds to it fails alone, but a transaction fails as a whole. */
   readonly reachedQuota?: QuotaName | undefined
 }
 
@@ -125,8 +125,9 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
       const words = reader.list(() => reader.latin1(reader.varint()), redisWordsMax)
       if (isReadOnly && !isReadOnlyCommand(words))
         throw new DecodeError('a list of reads has a Redis command that writes')
-      // In a full bucket each command works on a copy, which is kept unless it adds.
-      const target = quota === '' ? key : new OpenKey(key.handOver(), nowMs, valueBytesMax)
+      // In a full bucket each command of a pipeline works on a copy, which is kept unless it adds.
+      const target =
+        quota === '' || isTransaction ? key : new OpenKey(key.handOver(), nowMs, valueBytesMax)
       let reply: Uint8Array
       if (isScript(words)) {
         // Replies without reserved memory must not wait for the worker. The margin saves further attempts.
@@ -152,6 +153,8 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
       )
     if (replies.length > replyBytesMax) return tooLarge(replies.length)
     const [next, result] = [key.close(), replies.finish()]
+    // If only the command that adds were refused, DEL and HSET would lose the value that they replace.
+    if (isTransaction && adds(current, next, quota)) throw quotaExceeded('this database', quota)
     if (scriptMs > pipelineCostMax.scriptMs) result[0] = resultKind.repliesOfSlowScripts
     return next === undefined ? { result } : { next, result }
   }
@@ -162,13 +165,17 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
 function keepUnlessAdding(key: OpenKey, copy: OpenKey, quota: string): boolean {
   const [before, next] = [key.handOver(), copy.close()]
   key.steps += copy.steps + (before?.bytes.length ?? 0) * valueByteSteps
-  if (next && (!before || (quota === 'maxBytes' && next.bytes.length > before.bytes.length)))
-    return false
+  if (adds(before, next, quota)) return false
   if (next !== undefined) key.setValue(next)
   return true
 }
 
-/** Valkey's prefix for a full server, which client libraries know. */
+/** Whether a change adds what a reached quota limits. `quota` is empty if none is reached. */
+function adds(before: Value | null, next: Value | null | undefined, quota: string): boolean {
+  if (quota === '' || !next) return false
+  return !before || (quota === 'maxBytes' && next.bytes.length > before.bytes.length)
+}
+
 function quotaReply(quota: string, protocol: Protocol): Buffer {
   return encodeReply(error(`OOM ${quotaExceeded('this database', quota).message}`), protocol)
 }
