@@ -13,7 +13,6 @@ import {
   storedBucket,
   typeOf
 } from '../../storage/rows/stored-bucket.ts'
-import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { notApplied } from '../paxos/command.ts'
 import { spread } from '../peers/spread-records.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
@@ -95,8 +94,9 @@ export class DataService {
     return this.#write('any', bucket, name, request, (key) => {
       checkValueSize(request, this.#context.config.limits)
       checkContentType(request.contentType)
+      // The limit is the longest sibling. With their sum, each round of concurrent puts would multiply it.
       const grows = ({ context, siblings }: KeyView) =>
-        request.value.length > valueBytesOf(siblings) ||
+        siblings.every(({ size }) => request.value.length > size) ||
         (typeOf(key) !== 'lww' && typeOf(key) !== 'consistent' && request.context !== context)
       return this.#withinQuota(bucket, key, request, grows, () =>
         this.#serviceOf(key).put(bucket, key, request)

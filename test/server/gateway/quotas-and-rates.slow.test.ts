@@ -81,6 +81,34 @@ test('in a full database, only the Redis commands that add fail', async (t) => {
   assert.equal(await statusOf('PUT /kv/redis-0/new', 1), 507)
 })
 
+test('in a full database, a transaction on a key is judged as a whole', async (t) => {
+  const send = await redisClient(t, n2, rootToken)
+  await call('PATCH /buckets/redis-0', { maxBytes: null })
+  await send('DEL whole', 'HSET whole field medium')
+  await call('PATCH /buckets/redis-0', { maxBytes: 1 })
+  await n2.until('is full', async () => (await send('APPEND t 1')).join().startsWith('-OOM'))
+  // Each node is asked, because only one of them is the key's proposer.
+  for (const node of [n1, n2, cluster.node(3)]) {
+    const ask = await redisClient(t, node, rootToken)
+    await node.until('is full', async () => (await ask('APPEND t 1')).join().startsWith('-OOM'))
+    const replace = async (value: string) =>
+      (await ask('MULTI', 'DEL whole', `HSET whole field ${value}`, 'EXEC')).at(-1) ?? ''
+    assert.doesNotMatch(await replace('short'), /OOM/)
+    assert.match(await replace('much-longer'), /^-OOM .*nothing was stored/)
+    assert.match((await ask('HGET whole field')).join(), /short/)
+  }
+})
+
+test('siblings do not raise the length that a put may have in a full bucket', async () => {
+  // Concurrent puts with one context leave such siblings, although each has passed the check.
+  for (const value of ['aaaa', 'bbbb']) await call('PUT /kv/raced/k?w=3', value)
+  await call('PUT /buckets/raced', { maxBytes: 1 })
+  const client = new AnnealClient({ nodes: [n2.url], token: rootToken, ringAware: false })
+  const { context } = await client.get('raced', 'k')
+  await assert.rejects(client.put('raced', 'k', '"aaaaa"', { context }), { code: 'quota_exceeded' })
+  await client.put('raced', 'k', '"cccc"', { context })
+})
+
 test('a batch counts by its operations, over HTTP and for Redis, and other tokens go on', async (t) => {
   const token = await createToken(n1, 'slow', { role: 'admin', requestsPerSecond: 2 })
   assert.equal((await ask(n2, token, 'POST /admin/tokens', { name: 'child' })).status, 403)
