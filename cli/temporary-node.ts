@@ -10,6 +10,8 @@ import { waitFor } from './common/wait-for.ts'
 const anyPort = '127.0.0.1:0'
 const temporarySettings = {
   'replication.n': 1,
+  // The directory and the ports are new, so the node has no former cluster.
+  'cluster.foundingDelayMs': 0,
   durability: 'os',
   'http.drainMs': 0,
   'log.level': 'warn'

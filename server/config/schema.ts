@@ -132,6 +132,12 @@ export const configSchema = {
       0,
       'The number of initial hosts. The cluster is founded once the empty nodes of this many hosts have met. A silent seed prevents that, unless this many seeds answer and are a majority. With 0, a node waits for `anneal init` or a join, unless its seeds name no other node: then it founds a cluster of one.'
     ),
+    // A cluster dials a missing member every two seconds at least, and then gives it the metadata.
+    foundingDelayMs: setting(
+      durationMs(0, 600_000),
+      3000,
+      'How long an empty node waits for its former cluster to dial it, before it founds a cluster of one. With less than the default, a member that has lost its disk and has no seeds may found a second cluster.'
+    ),
     maxFeatureLevel: optional(
       integer(1, 1_000_000),
       'The highest feature level that this node follows. Set it to the present level on any node before an upgrade, so that all nodes can go back to the old release until you remove it.'

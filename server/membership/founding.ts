@@ -7,7 +7,6 @@ import type { Member } from '../../ring/member.ts'
 import { announce, propose } from '../../ring/membership/transitions.ts'
 import { objectsRange } from '../../storage/rows/keys.ts'
 import { hasOnlyOwnSeeds } from '../config/processes.ts'
-import { backoffMsMax } from '../peers/peer-link.ts'
 import { type MembershipParts, missingSiblings } from './membership-parts.ts'
 
 type FoundingParts = Pick<
@@ -33,8 +32,6 @@ const foundTimeoutMs = 10_000
 const retryMs = 100
 /** How long `init` gives nodes that have just started to meet. */
 const patienceMs = 3000
-/** A cluster dials a missing member, and gives it the metadata, within this time. */
-const listenMs = backoffMsMax + 1000
 const lostMetadata =
   'has data but has lost its cluster metadata: start the other members, or run `anneal init` if there are none'
 
@@ -75,9 +72,10 @@ export class Founding {
    * node loses its disk, founds a second cluster, and answers "not found" for every key.
    */
   async #listenForCluster(): Promise<void> {
-    const { cluster, clock, timers, log } = this.#parts
-    const untilMs = clock.monotonic() + listenMs
-    this.#lastRefusal = `it founds a new one unless an existing cluster dials it within ${listenMs / 1000} seconds`
+    const { cluster, config, clock, timers, log } = this.#parts
+    const { foundingDelayMs } = config.cluster
+    const untilMs = clock.monotonic() + foundingDelayMs
+    this.#lastRefusal = `it founds a new one unless an existing cluster dials it within ${foundingDelayMs / 1000} seconds`
     log.info({}, `this node belongs to no cluster: ${this.#lastRefusal}`)
     while (cluster.id === null && !this.#isStopped && clock.monotonic() < untilMs)
       await pause(timers, retryMs)

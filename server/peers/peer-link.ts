@@ -44,8 +44,7 @@ type LinkState =
   | { kind: 'handshaking' | 'refused'; connection: Connection; timer: TimerHandle }
   | { kind: 'ready'; connection: Connection; peer: Greeting; requests: LinkRequests }
 
-export const backoffMsMax = 2000
-const backoffLimits = { minMs: 100, maxMs: backoffMsMax }
+const backoffLimits = { minMs: 100, maxMs: 2000 }
 
 /** An outgoing link to a peer. It dials with backoff, shakes hands, and then carries requests until it has to dial again. */
 export class PeerLink {

@@ -40,6 +40,12 @@ test('two nodes serve at once, apart, and leave nothing behind', async () => {
   await assert.rejects(fetch(plain.url))
 })
 
+test('a node does not listen for an earlier cluster before it serves', async () => {
+  await using node = await startTestNode({ command })
+  const config = await (await fetch(`${node.url}/admin/config`)).text()
+  assert.match(config, /"cluster\.foundingDelayMs","value":0,/)
+})
+
 test('a node that cannot start says why', async () => {
   await assert.rejects(startTestNode({ command, settings: { colour: 1 } }), /colour/)
   const waiting = { command, settings: { 'cluster.expectedNodes': 3 } }
