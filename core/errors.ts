@@ -101,6 +101,16 @@ export function checkInput(holds: boolean, violation: string): asserts holds {
   if (!holds) throw new DecodeError(violation)
 }
 
+/** Runs a decoder, and returns null if it finds its input invalid. */
+export function tryDecode<T>(decode: () => T): T | null {
+  try {
+    return decode()
+  } catch (thrown) {
+    if (thrown instanceof DecodeError) return null
+    throw thrown
+  }
+}
+
 /** The error for a query parameter or a header that has an unusable value. */
 export function badParameter(parameter: string, message: string): AnnealError {
   return new AnnealError('bad_parameter', message, { parameter })

@@ -1,6 +1,7 @@
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
 import { ByteReader, ByteWriter, noBytes, varintRoom } from '../../core/bytes.ts'
-import { DecodeError, type ErrorCode } from '../../core/errors.ts'
+import type { ErrorCode } from '../../core/errors.ts'
+import { checkInput } from '../../core/errors.ts'
 import { mebi } from '../../core/limits.ts'
 import { decodeMessage, type FieldLimits } from '../../core/protobuf.ts'
 import * as schema from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
@@ -144,5 +145,5 @@ export function fetchesRows(step: RequestStep): boolean {
 
 /** Checks a rule that the schema cannot express. Errors: DecodeError. */
 export function checkMessage(holds: boolean, violation: string): asserts holds {
-  if (!holds) throw new DecodeError(`invalid anti-entropy message: ${violation}`)
+  checkInput(holds, `invalid anti-entropy message: ${violation}`)
 }

@@ -1,5 +1,5 @@
 import { mark } from '../../core/coverage-marks.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { tryDecode } from '../../core/errors.ts'
 import type { Plain } from '../../core/protobuf.ts'
 import type { PeerCheckReply, PeerCheckRequest } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -103,13 +103,8 @@ export class PeerCheck {
     const { request, reports } = this.#options
     const answer = await request(id, { bucket, key, dots: encodeDots(dots), ballot })
     if (answer === null) return null
-    try {
-      const votes = Array.from(answer.votes, (code) => voteCodes[code] ?? 'unknown')
-      return { votes, floor: decodeWatermark(answer.watermark, reports.archives) }
-    } catch (thrown) {
-      if (thrown instanceof DecodeError) return null
-      throw thrown
-    }
+    const votes = Array.from(answer.votes, (code) => voteCodes[code] ?? 'unknown')
+    return tryDecode(() => ({ votes, floor: decodeWatermark(answer.watermark, reports.archives) }))
   }
 
   /** Downgrades the votes of a holder whose disk may be an old copy. */

@@ -1,5 +1,5 @@
 import { ByteWriter, equalBytes } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { tryDecode } from '../../core/errors.ts'
 import { featureLevelProblem } from '../../core/feature-level.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import { type ClusterKeys, equalDigests } from '../../core/secrets.ts'
@@ -100,7 +100,7 @@ export class DialerHandshake {
   }
 
   receive(message: Uint8Array): HandshakeOutcome {
-    const step = decode(message)
+    const step = tryDecode(() => decodeHandshake(message))
     if (step?.case === 'welcome' && step.value.hello && this.#agreed === null)
       return this.#onWelcome(step.value.hello, step.value.proof)
     if (step?.case !== 'accepted' || this.#agreed === null) return unexpected(step)
@@ -136,7 +136,7 @@ export class AcceptorHandshake {
   }
 
   receive(message: Uint8Array): HandshakeOutcome {
-    const step = decode(message)
+    const step = tryDecode(() => decodeHandshake(message))
     if (this.#agreed !== null) {
       return step?.case === 'proof'
         ? this.#onProof(this.#agreed, step.value.proof)
@@ -279,15 +279,5 @@ function refuse(code: RefusalCode, detail: string): Refusal {
     code,
     detail,
     send: encodeHandshake({ case: 'refused', value: { code, detail } })
-  }
-}
-
-/** Returns null for a malformed message. */
-function decode(message: Uint8Array): HandshakeStep | null {
-  try {
-    return decodeHandshake(message)
-  } catch (thrown) {
-    if (thrown instanceof DecodeError) return null
-    throw thrown
   }
 }

@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter, latin1Of } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { tryDecode } from '../../core/errors.ts'
 import { checksum64 } from '../../core/hash.ts'
 import type { Log } from '../../core/ports.ts'
 import { ballotRows } from '../rows/ballot-store.ts'
@@ -104,7 +104,7 @@ function encodeLink({ number, synced, digest, isLossPending }: Link): DatabaseOp
 
 /** Returns null if the link is damaged. */
 function decodeLink(key: Buffer, bytes: Buffer): Link | null {
-  try {
+  return tryDecode(() => {
     const content = new ByteReader(decodeSealed(key, bytes))
     const number = new ByteReader(key, chainRange.from.length).uint48()
     return {
@@ -113,10 +113,7 @@ function decodeLink(key: Buffer, bytes: Buffer): Link | null {
       digest: content.uint32(),
       isLossPending: content.uint8() === 1
     }
-  } catch (thrown) {
-    if (thrown instanceof DecodeError) return null
-    throw thrown
-  }
+  })
 }
 
 const recordRanges = [ballotRows, tableRange, metaRange]

@@ -1,6 +1,6 @@
 /** The sender of the request that passes a whole read to a replica (docs/decisions/0099-one-message.md). */
 
-import { DecodeError } from '../../../core/errors.ts'
+import { tryDecode } from '../../../core/errors.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import { noteWait } from '../../../core/trace.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
@@ -55,13 +55,8 @@ export async function forwardRead(
   const outcome = await withTimeLimit(deadlines, patienceMs, reading)
   if (outcome === tooLate) slowPeers.add(reader)
   if (outcome === tooLate || outcome.kind !== 'readCoordinated' || outcome.isSloppy) return null
-  try {
-    return {
-      ...outcome,
-      versions: outcome.object.length === 0 ? [] : decodeForeignObject(outcome.object)
-    }
-  } catch (thrown) {
-    if (thrown instanceof DecodeError) return null
-    throw thrown
-  }
+  return tryDecode(() => ({
+    ...outcome,
+    versions: outcome.object.length === 0 ? [] : decodeForeignObject(outcome.object)
+  }))
 }
