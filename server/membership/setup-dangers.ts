@@ -21,6 +21,8 @@ type ProcessesOf = (id: string) => number | undefined
 
 /** A backup is overdue after this many intervals. The Prometheus alert uses the same value. */
 const overdueIntervals = 1.5
+/** A membership change counts as recent for a day. */
+const recentMs = 86_400_000
 
 /**
  * Lists the dangers of a cluster that has this layout, even while all its nodes work. The status, and with it `anneal
@@ -92,16 +94,17 @@ function needed(spec: QuorumSpec, copies: number): number {
 
 /**
  * Names the hosts that are set to run fewer processes than before. It warns if the others stay in the layout. Once they
- * are leaving, a note remains, unless all the other hosts run as few.
+ * are leaving, a note remains for a day, and after that for as long as another host runs more.
  */
 function* fewerProcesses(
-  { cluster }: Setup,
+  { cluster, clock }: Setup,
   layout: Placement,
   processesOf: ProcessesOf
 ): Iterable<SetupDanger> {
   const records = cluster.members.filter(({ state }) => state !== 'removed')
   const byHost = Map.groupBy(records, ({ host }) => host)
   const most = Math.max(...records.map(({ id }) => processesOf(id) ?? 0))
+  const isRecent = clock.now() - (cluster.newestLayout?.startedMs ?? 0) < recentMs
   for (const { id: first, host } of layout.members) {
     const count = processesOf(first) ?? Infinity
     // The first process is `n1`, and the others are `n1.2`, `n1.3` and so on.
@@ -117,7 +120,7 @@ function* fewerProcesses(
       const effect = `${text}, and the layout still counts on ${names(members)}`
       const orLeave = `${advice}. A surplus process leaves by itself only if it has its directory, and the plan has no warning`
       yield { severity: 'warning', kind: 'processes', text: effect, advice: orLeave }
-    } else if (count < most || byHost.size === 1) {
+    } else if (count < most || isRecent) {
       yield {
         severity: 'info',
         kind: 'processes',

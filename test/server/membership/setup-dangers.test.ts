@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { setupDangers } from '../../../server/membership/setup-dangers.ts'
 import { limitedView } from '../../../server/status/describe-cluster.ts'
 import type { Finding } from '../../../server/status/schemas.ts'
 import { agreedOverview, describeFrom, wait } from '../status/watched-cluster.ts'
@@ -104,4 +105,22 @@ test('the status counts no tombstones as keys, also after a restart', async () =
   const { replicas, nodes } = (await describeFrom(cluster, 'n1')).overview
   assert.equal(cluster.rowsOn('n2'), 10)
   assert.deepEqual([replicas.keys, ...nodes.map(({ keys }) => keys)], [6, 6, 6, 6])
+})
+
+test('a host that has lost a process is named for a day, even if the others never had more', async () => {
+  const cluster = await OperatedCluster.start({ keys: 0 })
+  const node = cluster.node('n1')
+  const { id, buckets, self, newestLayout } = node.cluster
+  assert.ok(self && newestLayout)
+  const members = [...node.cluster.members, { ...self, id: 'n1.2', state: 'left' as const }]
+  const dangersAfter = (hours: number) => {
+    const setup = {
+      ...node,
+      cluster: { id, buckets, members, newestLayout } as unknown as typeof node.cluster,
+      clock: { monotonic: () => 0, now: () => newestLayout.startedMs + hours * 3_600_000 }
+    }
+    return setupDangers(setup, newestLayout, () => 1).filter(({ kind }) => kind === 'processes')
+  }
+  assert.match(dangersAfter(23)[0]?.text ?? '', /^host n1 has returned with fewer processes: 1 /)
+  assert.deepEqual(dangersAfter(25), [])
 })
