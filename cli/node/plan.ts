@@ -44,7 +44,8 @@ export function planSummary({
 }
 
 function formatPlan(plan: ChangePlan, options: ClusterOptions, paint: Paint): string {
-  if (plan.changes.length === 0) return 'nothing is staged; `anneal node --help` lists the steps\n'
+  if (plan.changes.length === 0)
+    return `nothing is staged; \`anneal node --help\` lists the steps\n${showWarnings(plan, paint)}`
   const force = plan.warnings.length === 0 ? '' : ' --force'
   const commit = nodeCommand(`commit --digest ${plan.digest}${force}`, options)
   const next = `${force === '' ? 'next' : 'to accept the warnings'}: ${commit}\n`

@@ -56,8 +56,10 @@ test('plan shows totals, nodes, moves, dangers and the command that commits it',
   assert.match(stdout, /\nn4 +a +0 -> 12 +4000 rows, 8\.0 KiB +- +1\.0 GiB\n/)
   assert.match(stdout, /\nn1 +n4 +12 +4000 +8\.0 KiB\n/)
   assert.match(stdout, /\nwarning: only 2 zones.*\n.*`anneal node commit --digest d1 --force`\n$/)
-  const empty = await runNode(t, 'plan', { plan: [{ ...plan, changes: [] }] })
-  assert.match(empty.stdout, /^nothing is staged/)
+  const empty = await runNode(t, 'plan', {
+    plan: [{ ...plan, changes: [], notes: ['there is no backup'] }]
+  })
+  assert.match(empty.stdout, /^nothing is staged.*\nnote: there is no backup\n$/)
 })
 
 test('commit sends the digest of the current plan, or the one that was given', async (t) => {
