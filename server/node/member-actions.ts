@@ -7,6 +7,8 @@ import { backgroundReport } from './repair-report.ts'
 type Arguments = Omit<Body<'act'>, 'kind' | 'action'>
 
 const timeoutMs = 20_000
+/** An operator asks for the slow requests when a member is frozen, and the answer is in memory. */
+const slowRequestsTimeoutMs = 2000
 const quarantinedMax = 100
 
 /**
@@ -83,7 +85,12 @@ export async function actOn(
   try {
     const reply = await (member === node.id
       ? answerAction(node, request)
-      : node.peers.ask(member, 'bulk', request, timeoutMs))
+      : node.peers.ask(
+          member,
+          'bulk',
+          request,
+          action === 'listSlowRequests' ? slowRequestsTimeoutMs : timeoutMs
+        ))
     if (reply.kind === 'acted') return { node: member, result: JSON.parse(reply.json), error: null }
     if (reply.kind === 'failure') return failed(reply.code, reply.message)
     return failed('unreachable', `node ${member} did not answer, and may still do this`)

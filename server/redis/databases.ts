@@ -84,7 +84,8 @@ export class Databases {
     database: number,
     prefix: string,
     after: Buffer | null,
-    limit: number
+    limit: number,
+    trace: Trace
   ): Promise<KeysPage> {
     const { requests, config } = this.#node
     const { entries, last } = await this.#inBucket(client, database, 'read', async (bucket) => {
@@ -95,6 +96,7 @@ export class Databases {
       return requests.listings.page({
         range,
         limit,
+        trace,
         withDead: false,
         r: 'quorum',
         sloppy: false,

@@ -68,6 +68,7 @@ async function listKeys(bucket: string, query: ListQuery, reply: FastifyReply) {
       range: after === null || isBefore(whole, after.last) ? whole : keysAfter(whole, after.last),
       limit: query.limit ?? listLimitDefault,
       withDead: false,
+      trace: options.trace,
       r: node.data.quorum.readQuorum(bucket, options),
       sloppy: options.sloppy ?? node.config.replication.sloppy,
       timeoutMs: options.timeoutMs ?? node.config.http.defaultTimeoutMs

@@ -5,6 +5,7 @@ import { increaseCount } from '../../../core/increase-count.ts'
 import { distinct } from '../../../core/lists.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
+import { noteWait, type Trace } from '../../../core/trace.ts'
 import { isMetBy } from '../../../ring/quorum.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
 import { allPartitions } from '../../../ring/ring.ts'
@@ -36,6 +37,7 @@ export interface ListingOptions {
   readonly timeoutMs: number
   /** Nodes that do not count towards the quorum. */
   readonly without?: readonly string[]
+  readonly trace?: Trace | undefined
 }
 
 export interface PageRequest extends ListingOptions {
@@ -212,6 +214,7 @@ export class ListingRound {
       this.#send(id, this.#message(limit, []), (answer) => {
         if (!poll.pending.delete(id)) return
         poll.answers.set(id, answer)
+        noteWait(this.#request.trace, id)
         decide()
       })
     }

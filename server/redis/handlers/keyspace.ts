@@ -3,6 +3,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { asBuffer, latin1Bytes, latin1Of } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import type { Trace } from '../../../core/trace.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
 import { matchesGlob } from '../commands/glob.ts'
 import { fail, failSyntax, integerOf, optionOf } from '../commands/key-command.ts'
@@ -29,8 +30,8 @@ export const keyspaceHandlers: readonly Handler[] = [
     1,
     ({ session }) => {
       const bucket = bucketOf(session.database)
-      return session.admit('list', async () => {
-        const { keys, last } = await matchingPage(session, '*', null, pageKeysMax)
+      return session.admit('list', async (ticket) => {
+        const { keys, last } = await matchingPage(session, '*', null, pageKeysMax, ticket)
         if (last === null) return keys.length
         return (await session.server.databases.sizes(true)).get(bucket)?.keys ?? 0
       })
@@ -53,14 +54,15 @@ async function matchingPage(
   session: Session,
   pattern: string,
   after: Buffer | null,
-  limit: number
+  limit: number,
+  trace: Trace
 ) {
   const { server, database } = session
   const { clock, config } = server.node
   if (pattern.length > 4 * config.limits.maxKeyBytes)
     fail('the pattern is much longer than any key: use a shorter one')
   const [prefix = ''] = pattern.slice(0, config.limits.maxKeyBytes).split(/[*?[\\]/, 1)
-  const page = await server.databases.list(session, database, prefix, after, limit)
+  const page = await server.databases.list(session, database, prefix, after, limit, trace)
   if (pattern === `${prefix}*`)
     return { keys: page.keys.filter((key) => key.startsWith(prefix)), last: page.last }
   const keys: string[] = []
@@ -89,7 +91,7 @@ async function scan(call: CommandCall, [given = '', ...args]: readonly string[])
   }
   const { keys: secrets, requests } = session.server.node
   const idOf = (cursor: bigint) => `${session.database} ${cursor}`
-  const { keys, cursor } = await session.admit('list', async () => {
+  const { keys, cursor } = await session.admit('list', async (ticket) => {
     const after =
       BigInt(given) === 0n
         ? null
@@ -98,7 +100,8 @@ async function scan(call: CommandCall, [given = '', ...args]: readonly string[])
       session,
       pattern,
       after === null ? null : latin1Bytes(after),
-      count
+      count,
+      ticket
     )
     if (last === null) return { keys, cursor: 0n }
     const cursor =
@@ -121,8 +124,8 @@ async function allKeys(
   try {
     for (let after: Buffer | null = null; ; ) {
       const from: Buffer | null = after
-      const page: KeysPage = await session.admit('list', () =>
-        matchingPage(session, pattern, from, pageKeysMax)
+      const page: KeysPage = await session.admit('list', (ticket) =>
+        matchingPage(session, pattern, from, pageKeysMax, ticket)
       )
       if (!memory.tryKeep(bytesOfWords(page.keys)))
         throw overloaded(`requests hold ${gateway.memory.used} bytes`)

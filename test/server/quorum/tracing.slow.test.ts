@@ -4,6 +4,7 @@ import { createServer } from 'node:http'
 import { json, text } from 'node:stream/consumers'
 import { after, before, test } from 'node:test'
 import { ClusterProcess, freePorts } from '../../support/cluster-process.ts'
+import { runAnneal } from '../../support/run-anneal.ts'
 
 type Attributes = readonly { key: string; value: { stringValue?: string } }[]
 interface ExportedSpan {
@@ -105,18 +106,25 @@ test('a command on a consistent key shows the votes, wherever its proposer is', 
     )
 })
 
-test('a slow request is one line that names the frozen replica', async () => {
-  const { log, until } = cluster.node(1)
+test('a slow request is one line that names the frozen replica, which does not hold up the list of them', async () => {
+  const node = cluster.node(1)
   await send('PUT', '/kv/b/k?w=3', '1')
   cluster.node(3).signal('SIGSTOP')
-  const traceId = await send('PUT', '/kv/b/k?w=3&timeout=1500', '2')
-  const lines = () => log.filter((line) => line['traceId'] === traceId)
-  await until.call(cluster.node(1), 'logs the request', async () => lines().length > 0)
-  assert.deepEqual(
-    lines().map(({ msg, operation }) => [msg, operation]),
-    [['slow request', 'put']]
-  )
-  assert.match(String(lines()[0]?.['waitedFor']), /n3/)
+  const [put, list, command] = await Promise.all([
+    send('PUT', '/kv/b/k?w=3&timeout=1500', '2'),
+    send('GET', '/kv/b?r=3&timeout=1500'),
+    runAnneal(['slow', '--node', node.url])
+  ])
+  for (const [name, traceId] of Object.entries({ put, list })) {
+    const lines = () => node.log.filter((line) => line['traceId'] === traceId)
+    await node.until('logs the request', async () => lines().length > 0)
+    assert.deepEqual(
+      lines().map(({ msg, operation }) => [msg, operation]),
+      [['slow request', name]]
+    )
+    assert.match(String(lines()[0]?.['waitedFor']), /n3/)
+  }
+  assert.match(command.stdout + command.stderr, /no answer from n3/)
 })
 
 test('the standard variable exports a forwarded write as protobuf, and the collector may die', async (t) => {
