@@ -174,7 +174,8 @@ function heldFeatureLevel({ members, featureLevel }: ClusterView, hosts: HostNam
   const behind = idsOf(members.filter(({ featureLevelMax }) => featureLevelMax <= featureLevel))
   if (behind.length === 0 || behind.length === members.length) return []
   const text = `the feature level stays at ${featureLevel} because of ${names(hosts.shorten(behind))}, so nodes can still go back to the old release`
-  const advice = 'to raise it, run the new release on all nodes, without cluster.maxFeatureLevel'
+  const advice =
+    'to raise it, run the new release on all nodes, without cluster.maxFeatureLevel. If a node is gone for good, use `anneal node remove`'
   return [finding('info', 'versions', text, advice)]
 }
 
