@@ -56,6 +56,9 @@ export function guardRoutes(app: App, http: HttpContext): void {
     request.call = call
     // A browser sends no access token with a preflight.
     if (reply.hasHeader('access-control-allow-methods')) return reply.code(204).send()
+    // A new node without seeds founds its cluster within seconds, so the first requests of an application wait instead of failing.
+    if (!node.cluster.id && role !== 'none' && !url.startsWith('/admin'))
+      await node.lifecycle.started.promise
     const isAction = role === 'admin' && request.method !== 'GET' && request.method !== 'HEAD'
     const scope = scopeOf(request, buckets)
     if (isAction && call.ticket.refusal(role, scope) === null) auditWhenClosed(request)

@@ -23,6 +23,8 @@ const guessAfterMs = 2000
 
 /** Tells whether a node is starting, ready or stopping, and why it is not ready. */
 export class Lifecycle {
+  /** Resolved at the end of `startNode`. A node that founds a cluster of one has done so by then. */
+  readonly started = Promise.withResolvers<void>()
   readonly #sources: Sources
   readonly #startedMs: number
   #isStopping = false

@@ -56,6 +56,7 @@ export async function startNode(node: Node): Promise<void> {
   node.backup.schedule.start()
   node.reclaim.start()
   await founding.start()
+  lifecycle.started.resolve()
 }
 
 /** Reports the node as not ready, so that new requests go elsewhere while it drains. */

@@ -240,6 +240,24 @@ test('with a budget of 1 GiB, the young heap stays small under load', async () =
   assert.ok(Number(bytes) <= 32 * 2 ** 20, `${bytes} bytes`)
 })
 
+test('a new node without seeds serves the first request that reaches its port', async () => {
+  const node = new ServerProcess(settings('plain'))
+  node.spawn()
+  try {
+    let statuses: number[] = []
+    await node.until('answers', async () => {
+      statuses = await Promise.all([put(node.url, '/kv/b/k', 'v'), get(node.url, '/buckets')]).then(
+        (answers) => answers.map(({ status }) => status),
+        () => []
+      )
+      return statuses.length > 0
+    })
+    assert.deepEqual(statuses, [204, 200])
+  } finally {
+    await node.end('SIGKILL')
+  }
+})
+
 test('with port 0, the chosen ports are advertised', async () => {
   const any = { http: '127.0.0.1:0', peer: '127.0.0.1:0', seeds: [running.settings.peer] }
   const node = new ServerProcess({ ...settings('any'), ...any })
