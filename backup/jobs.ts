@@ -1,4 +1,5 @@
 import { AnnealError, notReady } from '../core/errors.ts'
+import { findById } from '../core/lists.ts'
 import type { Log } from '../core/ports.ts'
 import type { BackupChoices } from './create/backup-run.ts'
 import type { ClusterSource } from './create/cluster-source.ts'
@@ -61,7 +62,7 @@ export class Jobs {
 
   /** Returns the job with this id. Errors: `not_found`. */
   get(id: string): Job {
-    const job = this.all.find((one) => one.id === id)
+    const job = findById(this.all, id)
     if (job !== undefined) return job
     const message = 'this node has no such job: it has restarted since, or another node runs it'
     throw new AnnealError('not_found', message)

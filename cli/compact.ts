@@ -2,11 +2,11 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { AnnealClientError, type Compaction } from '../client/index.ts'
 import { showSize } from '../core/show-size.ts'
 import { addCommand, type CliCommand } from './common/command.ts'
-import { CliExit, exitCodes, failedExit } from './common/exit.ts'
+import { failedExit } from './common/exit.ts'
 import { printable } from './common/format.ts'
 import {
   askDataHolders,
-  isDegraded,
+  exitIfDegraded,
   type MemberReply,
   repliesDocument,
   replyTable
@@ -50,7 +50,7 @@ export function registerCompact(program: CliCommand): void {
         if (answer?.state !== 'failed') continue
         throw failedExit(printable(`${member.id} did not finish: ${answer.reason}`))
       }
-      if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
+      exitIfDegraded(replies)
     })
 }
 

@@ -1,10 +1,9 @@
 import { showSize } from '../core/show-size.ts'
 import { addCommand, type CliCommand } from './common/command.ts'
-import { CliExit, exitCodes } from './common/exit.ts'
 import { showDuration } from './common/format.ts'
 import {
   askDataHolders,
-  isDegraded,
+  exitIfDegraded,
   repliesDocument,
   replyTable
 } from './connection/data-holders.ts'
@@ -28,6 +27,6 @@ export function registerHints(program: CliCommand): void {
       (paint) =>
         replyTable(head, rows, replies, paint) || 'no hints: no node keeps writes for another\n'
     )
-    if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
+    exitIfDegraded(replies)
   })
 }

@@ -7,6 +7,7 @@ import { CliExit, exitCodes, failedExit, hasCode, usageExit } from './common/exi
 import { printable } from './common/format.ts'
 import {
   askDataHolders,
+  exitIfDegraded,
   isDegraded,
   type MemberReply,
   repliesDocument,
@@ -71,7 +72,7 @@ async function list(invocation: Invocation): Promise<void> {
     const head = ['id', 'key', 'came from', 'kept by', 'since', 'value']
     return replyTable(head, rows, replies, paint) || 'nothing is in quarantine\n'
   })
-  if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
+  exitIfDegraded(replies)
 }
 
 async function apply(

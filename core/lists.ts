@@ -2,6 +2,13 @@ export function idsOf(items: readonly { readonly id: string }[]): string[] {
   return items.map(({ id }) => id)
 }
 
+export function findById<Item extends { readonly id: string }>(
+  items: readonly Item[],
+  id: string
+): Item | undefined {
+  return items.find((item) => item.id === id)
+}
+
 /** Of the items that have the same id, the map keeps the last. */
 export function mapById<Item extends { readonly id: string }>(
   items: readonly Item[]

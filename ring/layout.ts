@@ -1,4 +1,4 @@
-import { mapById } from '../core/lists.ts'
+import { findById, mapById } from '../core/lists.ts'
 import { compareById } from '../core/order.ts'
 import type { Claimant } from './claim/claimant.ts'
 import { type ReplicaRequest, type Replication, unnamedRegion } from './replication.ts'
@@ -139,7 +139,7 @@ export function includesMember({ members }: Placement, id: string): boolean {
 /** The region in which a member holds its replicas in this layout. */
 export function regionIn({ members, replication }: Placement, id: string): string {
   if (replication.has(unnamedRegion)) return unnamedRegion
-  return members.find((member) => member.id === id)?.region ?? unnamedRegion
+  return findById(members, id)?.region ?? unnamedRegion
 }
 
 /** The number of partitions of which the node is a replica. */

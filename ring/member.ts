@@ -107,3 +107,7 @@ export function isPlainText(text: unknown): boolean {
 function isCount(value: unknown): boolean {
   return Number.isSafeInteger(value) && Number(value) >= 0
 }
+
+export function countHosts(members: readonly { readonly host: string }[]): number {
+  return new Set(members.map(({ host }) => host)).size
+}

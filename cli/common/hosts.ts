@@ -1,4 +1,5 @@
 import { maxBy } from '../../core/order.ts'
+import { countHosts } from '../../ring/member.ts'
 import { type Hosted, HostNames } from '../../ring/membership/host-names.ts'
 import { printable, showCount } from './format.ts'
 
@@ -7,7 +8,7 @@ export const shortListMax = 16
 
 /** Formats "3 members", or "3 hosts, 12 members" if a host has several. */
 export function countMembers(members: readonly Hosted[]): string {
-  const hosts = new Set(members.map(({ host }) => host)).size
+  const hosts = countHosts(members)
   const all = showCount(members.length, 'member')
   return hosts === members.length ? all : `${showCount(hosts, 'host')}, ${all}`
 }

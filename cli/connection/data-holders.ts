@@ -1,6 +1,8 @@
 /** Asks every member that may hold data, for the calls that concern one node: hints, quarantine and repair. */
+
 import { type AnnealClient, AnnealClientError, type MemberStatus } from '../../client/index.ts'
 import type { Invocation } from '../common/command.ts'
+import { CliExit, exitCodes } from '../common/exit.ts'
 import { joinLines, printable, table } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 
@@ -60,6 +62,11 @@ export function repliesDocument(replies: readonly MemberReply<unknown>[], field:
     failure
   }))
   return { nodes }
+}
+
+/** Ends the command with the exit code of a degraded cluster, if a member is down or has failed. */
+export function exitIfDegraded(replies: readonly MemberReply<unknown>[]): void {
+  if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
 }
 
 /** Whether a member is down or has failed. */

@@ -1,4 +1,4 @@
-import { idsOf } from '../../core/lists.ts'
+import { findById, idsOf } from '../../core/lists.ts'
 import { commandName } from '../../server/process/package-root.ts'
 import { removeOpeningMark } from '../../storage/leveldb/salvage/open-or-salvage.ts'
 import { usageExit } from '../common/exit.ts'
@@ -46,7 +46,7 @@ export class DemoCluster {
   }
 
   node(id: string): NodeProcess {
-    const found = this.nodes.find((node) => node.id === id)
+    const found = findById(this.nodes, id)
     if (found !== undefined) return found
     const problem = `the demo has no node ${JSON.stringify(id)}`
     throw usageExit(`${problem}; it has ${showNodeIds(this.nodes)}`)

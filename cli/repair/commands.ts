@@ -2,12 +2,12 @@ import type { BackgroundRepair, ClusterStatus, RepairStatus } from '../../client
 import { showSize } from '../../core/show-size.ts'
 import { asSentence } from '../../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
-import { CliExit, exitCodes, failedExit } from '../common/exit.ts'
+import { failedExit } from '../common/exit.ts'
 import { joinLines, printable, table } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 import {
   askDataHolders,
-  isDegraded,
+  exitIfDegraded,
   repliesDocument,
   showFailures
 } from '../connection/data-holders.ts'
@@ -62,7 +62,7 @@ async function switchAll(invocation: Invocation, to: 'pause' | 'resume'): Promis
     )
     return lines.join('') + showFailures(replies, paint)
   })
-  if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
+  exitIfDegraded(replies)
   if (replies.some(({ failure }) => failure !== null)) throw failedExit()
 }
 

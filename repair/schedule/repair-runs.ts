@@ -1,6 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { idsOf } from '../../core/lists.ts'
+import { findById, idsOf } from '../../core/lists.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import type { OutgoingSessions } from './outgoing-sessions.ts'
 import { RepairRun, type RepairRunOptions, type RunStatus } from './repair-run.ts'
@@ -118,7 +118,7 @@ export class RepairRuns {
           work.session.counters = live.counters
           work.session.progress = live.progress()
         }
-        const peer = peers.find(({ id }) => id === work.peer)
+        const peer = findById(peers, work.peer)
         work.keepOnly(peer?.partitions ?? [])
         work.observe(peer?.up === true)
         if (peer?.incompatibility) work.giveUp(peer.incompatibility)

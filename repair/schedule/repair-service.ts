@@ -1,4 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
+import { findById } from '../../core/lists.ts'
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { IncomingSessions, ResponderOptions } from '../anti-entropy/responder/responder.ts'
@@ -240,7 +241,7 @@ export class RepairService {
   responded(peer: string, proven: readonly number[], since: number): void {
     const { clock } = this.#options
     const outcomes = new Map(proven.map((partition) => [partition, equal]))
-    const shared = this.peers.find(({ id }) => id === peer)?.partitions ?? []
+    const shared = findById(this.peers, peer)?.partitions ?? []
     if (this.#planner.isWholeRound(peer, shared, outcomes)) {
       this.#scheduler.coveredByPeer(peer, clock.monotonic())
     }

@@ -1,5 +1,5 @@
 import { formatCounts } from '../../core/change-steps.ts'
-import { idsOf, mapById } from '../../core/lists.ts'
+import { findById, idsOf, mapById } from '../../core/lists.ts'
 import { compareById } from '../../core/order.ts'
 import { type Claimant, claimantOf } from '../claim/claimant.ts'
 import { type ChangeStep, includesMember, type Placement, setStep } from '../layout.ts'
@@ -213,7 +213,7 @@ function newcomer(id: string, records: HostContext['records']): Claimant {
 
 /** A replacement takes over the weight, and the zone and the region unless it names its own. */
 function successor({ members, replication }: Placement, id: string, node: Claimant): Claimant {
-  const old = members.find((member) => member.id === id)
+  const old = findById(members, id)
   if (old === undefined) refuseChange(`node ${id} is not a member, so ${node.id} cannot replace it`)
   if (id === node.id)
     refuseChange(`node ${id} cannot replace itself: start it with an empty directory`)

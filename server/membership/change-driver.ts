@@ -1,7 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
 import { formatChangeSteps } from '../../core/change-steps.ts'
-import { idsOf } from '../../core/lists.ts'
+import { findById, idsOf } from '../../core/lists.ts'
 import { sumOf } from '../../core/sum.ts'
 import { type ChangeStep, includesMember, layoutStates } from '../../ring/layout.ts'
 import {
@@ -197,7 +197,7 @@ export class ChangeDriver {
     const isOwnLeave = (step: ChangeStep) => step.action === 'leave' && step.node === selfId
     return layouts
       .filter((layout) => layout.number > this.#leavers.sinceLayout && isCancel(layout))
-      .some(({ parent }) => layouts.find(({ id }) => id === parent)?.steps.some(isOwnLeave))
+      .some(({ parent }) => findById(layouts, parent)?.steps.some(isOwnLeave))
   }
 
   #describeNewest(): string {

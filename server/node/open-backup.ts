@@ -12,7 +12,7 @@ import type { Destination } from '../../backup/read/destination.ts'
 import { type BackupTimes, Schedule } from '../../backup/schedule.ts'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
-import { idsOf } from '../../core/lists.ts'
+import { findById, idsOf } from '../../core/lists.ts'
 import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
 import { modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import type { Versions } from '../../storage/versions/version.ts'
@@ -122,7 +122,7 @@ function knownTargetsOf({ history, clock }: NodeParts): KnownTargets {
   return {
     get(target) {
       const id = idOf(target)
-      const entry = history.entries.find((one) => one.id === id)
+      const entry = findById(history.entries, id)
       return entry ? { backup: entry.detail, isEncrypted: entry.subject !== 'plain' } : null
     },
     set(target, { backup, isEncrypted }) {

@@ -2,6 +2,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify'
 import { Type } from 'typebox'
 import type { Job } from '../../../backup/job.ts'
 import { notReady } from '../../../core/errors.ts'
+import { findById } from '../../../core/lists.ts'
 import { jsonResponse, text } from '../../../core/schema-parts.ts'
 import type { App, HttpContext } from '../http-context.ts'
 import * as schemas from '../schemas/backup.ts'
@@ -65,7 +66,7 @@ export function registerBackupRoutes(app: App, { node, host }: HttpContext): voi
   })
 
   const visitJob = host.share('backupJob', (call: { id: string; cancels: boolean }) => {
-    const found = jobs.all.find(({ id }) => id === call.id)
+    const found = findById(jobs.all, call.id)
     if (call.cancels) found?.cancel('it was cancelled')
     return found?.status() ?? null
   })

@@ -1,3 +1,4 @@
+import { findById } from '../../../core/lists.ts'
 import type { Member } from '../../../ring/member.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'
 import type { RequestCounts } from '../../peers/traffic.ts'
@@ -59,7 +60,7 @@ export function peerMetrics({ cluster, peers, requests }: Node): MetricTable {
 
 /** The host of a member, or null if no other member runs there. */
 export function sharedHostOf(members: readonly Member[], id: string): string | null {
-  const host = members.find((member) => member.id === id)?.host
+  const host = findById(members, id)?.host
   const isSibling = (other: Member) => other.host === host && other.id !== id && isPresent(other)
   return host !== undefined && members.some(isSibling) ? host : null
 }

@@ -141,8 +141,9 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
         checkInput(command !== undefined, 'a list has an unknown Redis command')
         reply = encodeReply(execute(command, target, words), protocol)
       }
-      const isKept = target === key || keepUnlessAdding(key, target, quota)
-      replies.lengthPrefixed(isKept ? reply : quotaReply(quota, protocol))
+      if (target !== key && !keepUnlessAdding(key, target, quota))
+        reply = encodeReply(error(`OOM ${quotaExceeded('this database', quota).message}`), protocol)
+      replies.lengthPrefixed(reply)
       if (replies.length > max.replyBytes || key.steps > max.steps || scriptMs > max.scriptMs) break
     }
     countSteps(sender, key.steps)
@@ -174,10 +175,6 @@ function keepUnlessAdding(key: OpenKey, copy: OpenKey, quota: string): boolean {
 function adds(before: Value | null, next: Value | null | undefined, quota: string): boolean {
   if (quota === '' || !next) return false
   return !before || (quota === 'maxBytes' && next.bytes.length > before.bytes.length)
-}
-
-function quotaReply(quota: string, protocol: Protocol): Buffer {
-  return encodeReply(error(`OOM ${quotaExceeded('this database', quota).message}`), protocol)
 }
 
 function tooLarge(replyBytes: number) {

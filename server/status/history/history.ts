@@ -1,6 +1,7 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { compareBytes, toHex } from '../../../core/bytes.ts'
 import { checkInput } from '../../../core/errors.ts'
+import { findById } from '../../../core/lists.ts'
 import { compareById } from '../../../core/order.ts'
 import type { Clock, RandomSource } from '../../../core/ports.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
@@ -93,7 +94,7 @@ export class History {
     const { selfId: node, clock, random } = this.#options
     const { kind, id = toHex(random.bytes(8)), subject, outcome, detail = '' } = event
     const nowMs = clock.now()
-    const startedMs = event.startedMs ?? this.entries.find((e) => e.id === id)?.startedMs ?? nowMs
+    const startedMs = event.startedMs ?? findById(this.entries, id)?.startedMs ?? nowMs
     const finishedMs = outcome === 'running' || outcome === 'raised' ? 0 : Math.max(1, nowMs)
     if (outcome === 'running') this.#running.add(id)
     else this.#running.delete(id)
