@@ -337,9 +337,12 @@ class Life {
   async #liveness(): Promise<void> {
     const { time } = this.#cluster
     if (!(await this.#cluster.untilReady(readyLimitMs))) {
+      const reasons = this.#cluster.present.flatMap(({ id, node }) =>
+        node?.lifecycle.isReady ? [] : `${id}: ${node?.lifecycle.unreadiness ?? 'not running'}`
+      )
       return this.#violate(
         'liveness',
-        `not all nodes are ready ${readyLimitMs} ms after the last fault`
+        `not all nodes are ready ${readyLimitMs} ms after the last fault (${reasons.join('; ')})`
       )
     }
     for (const detail of (await this.#other?.judge()) ?? []) this.#violate('clusters', detail)

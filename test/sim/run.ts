@@ -60,7 +60,10 @@ async function main(): Promise<number> {
   try {
     if (values.seed !== undefined) {
       const seed = wholeNumber('seed', values.seed)
-      const task = { seed, override: { ...situation(drawParameters(seed)), ...override } }
+      // A printed override is complete. The default situation would add parameters that the failed life did not have.
+      const isComplete = values.situation === undefined && Object.keys(override).length > 0
+      const biased = isComplete ? {} : situation(drawParameters(seed))
+      const task = { seed, override: { ...biased, ...override } }
       return await replay(pool, task, values.json)
     }
     const { seeds = String(seedsDefault), minutes, shrink, json } = values
