@@ -82,7 +82,12 @@ function lostMajorities(
   ].filter((danger) => typeof danger === 'string')
 }
 
-/** The partitions that a removal leaves without a majority of intact disks. A forced commit accepts their loss. */
+/**
+ * The partitions that a removal leaves without a majority of intact disks. A forced commit accepts their loss.
+ *
+ * A partition with a silent replica is left to `anneal recover`. Otherwise: a node is cut off, and the other members drop a
+ * bucket. An operator removes one dead member on that node, which makes all others absentees. They are never admitted again.
+ */
 export function lostByRemoval(
   parts: MembershipParts,
   proposal: Proposal,
@@ -90,9 +95,11 @@ export function lostByRemoval(
 ): number[] {
   const { ring } = parts.cluster
   const dead = new Set([...ring.dead, ...proposal.dead])
-  return withoutIntactMajority(parts, answers, dead).filter((partition) =>
-    ring.replicas(partition).some((id) => dead.has(id))
-  )
+  return withoutIntactMajority(parts, answers, dead).filter((partition) => {
+    const replicas = ring.replicas(partition)
+    const survivors = replicas.filter((id) => !dead.has(id))
+    return survivors.length < replicas.length && survivors.every((id) => answers.has(id))
+  })
 }
 
 function nodeDangers(

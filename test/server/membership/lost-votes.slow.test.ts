@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { noBytes } from '../../../core/bytes.ts'
-import { changeBucket } from '../../../server/data/change-bucket.ts'
+import { changeBucket, dropBucket } from '../../../server/data/change-bucket.ts'
 import { watermarkReport } from '../../../server/node/watermark-report.ts'
 import type { ChangeFunction } from '../../../server/paxos/command.ts'
 import { describeFrom, wait } from '../status/watched-cluster.ts'
@@ -31,8 +31,8 @@ async function appendToAll(cluster: OperatedCluster) {
   return [...new Set(await cluster.sim.settle(Promise.all(outcomes)))]
 }
 
-async function startCluster(): Promise<OperatedCluster> {
-  const cluster = await OperatedCluster.start({ keys: 0, partitions: 8 })
+async function startCluster(initialMembers = 3): Promise<OperatedCluster> {
+  const cluster = await OperatedCluster.start({ initialMembers, keys: 0, partitions: 8 })
   cluster.sim.onNodeUp = ({ node }) => node?.requests.commands.register([append])
   for (const host of cluster.sim.nodes) cluster.sim.onNodeUp(host)
   await cluster.sim.settle(changeBucket(cluster.node('n1'), 'c', { type: 'consistent' }))
@@ -94,6 +94,21 @@ test('a dead minority is replaced without force', async () => {
   await cluster.startNodes('n4')
   await cluster.commit({ replace: { n2: 'n4' } })
   await cluster.settled()
+  assert.deepEqual(await appendToAll(cluster), [2])
+})
+
+test('a forced removal on a node that is cut off does not give up the members that it cannot reach', async () => {
+  const cluster = await startCluster(4)
+  await cluster.put('n1', 'all')
+  for (const id of ['n2', 'n3', 'n4']) cluster.sim.network.cut('n1', id)
+  await wait(cluster, 10_000)
+  // Members that were given up would never be admitted again, because they know of this drop.
+  await cluster.sim.settle(dropBucket(cluster.node('n3'), 'b'))
+  await cluster.kill('n2')
+  await cluster.commit({ remove: ['n2'] }, { force: true })
+  cluster.sim.network.healAll()
+  await cluster.settled()
+  await cluster.until('all are ready', () => cluster.running.every((one) => one.lifecycle.isReady))
   assert.deepEqual(await appendToAll(cluster), [2])
 })
 
