@@ -16,6 +16,10 @@ export function mapById<Item extends { readonly id: string }>(
   return new Map(items.map((item) => [item.id, item]))
 }
 
+export function except<Item>(items: readonly Item[], unwanted: Item): Item[] {
+  return items.filter((item) => item !== unwanted)
+}
+
 /** Removes the repetitions, and keeps the order. */
 export function distinct<Item>(items: readonly Item[]): Item[] {
   return [...new Set(items)]

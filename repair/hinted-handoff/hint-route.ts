@@ -1,3 +1,4 @@
+import { except } from '../../core/lists.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { HintContent, HintKey } from '../../storage/hints/hint-row.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -67,7 +68,7 @@ export function routeHint(
     const isHere = able.includes(selfId) && isHeldHere(key, versions)
     return {
       kind: isForTarget ? 'handOver' : 'deliver',
-      to: isHere ? able.filter((id) => id !== selfId) : able,
+      to: isHere ? except(able, selfId) : able,
       isEnough: (ids) => isMajority(key, isHere ? [selfId, ...ids] : ids)
     }
   }

@@ -1,5 +1,6 @@
 import { mark } from '../../core/coverage-marks.ts'
 import { tryDecode } from '../../core/errors.ts'
+import { except } from '../../core/lists.ts'
 import type { Plain } from '../../core/protobuf.ts'
 import type { PeerCheckReply, PeerCheckRequest } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -70,7 +71,7 @@ export class PeerCheck {
   ): Promise<Conclusions> {
     if (this.isBusy) return new Map(dots.map((dot) => [formatDot(dot), 'refuse']))
     const { selfId, replicasOf } = this.#options
-    const peers = replicasOf(key).filter((id) => id !== selfId)
+    const peers = except(replicasOf(key), selfId)
     const asked = peers.map(async (id) =>
       this.#weigh(await this.askOne(id, key, dots, ballot), watermark)
     )

@@ -1,6 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { getOrCreate } from '../../core/get-or-create.ts'
-import { distinct } from '../../core/lists.ts'
+import { distinct, except } from '../../core/lists.ts'
 import {
   joinWatermarks,
   meetWatermarks,
@@ -100,7 +100,7 @@ export class RegionChain {
     const gathered = new Map<string, WatermarkVector>()
     const complete = new Map<string, WatermarkVector>()
     for (const [region, ids] of others) {
-      const peers = ids.filter((id) => id !== selfId)
+      const peers = except(ids, selfId)
       others.set(region, peers)
       const direct = provenWith(peers, partition)
       gathered.set(region, joinWatermarks(direct, heard?.gathered.get(region) ?? noWatermark))

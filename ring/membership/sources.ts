@@ -1,3 +1,4 @@
+import { except } from '../../core/lists.ts'
 import type { Claimant } from '../claim/claimant.ts'
 import { type Placement, regionIn } from '../layout.ts'
 import { type Ring, rotate } from '../ring.ts'
@@ -29,7 +30,7 @@ export function firstFilledFor(
  * replicas take turns over the partitions.
  */
 export function sourcesFor(ring: Ring, partition: number, node: Claimant): string[] {
-  const others = ring.replicas(partition).filter((id) => id !== node.id)
+  const others = except(ring.replicas(partition), node.id)
   const byDistance = Map.groupBy(others.sort(), (id) => {
     const source = ring.inForce.flatMap(({ members }) => members).findLast((one) => one.id === id)
     if (source?.region !== node.region) return 3

@@ -1,4 +1,4 @@
-import { distinct } from '../../core/lists.ts'
+import { distinct, except } from '../../core/lists.ts'
 import { sum, sumOf } from '../../core/sum.ts'
 import { allPartitions, type Ring, targetOf } from '../../ring/ring.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
@@ -106,7 +106,7 @@ function ballotProblem({ membershipCatchUps, ballotCatchUps }: MembershipParts):
 /** Why the handover of this node does not advance; empty if it does. */
 function handoverProblem({ selfId, cluster, handover, hints, peers }: MembershipParts): string {
   const { memberIds } = cluster.ring
-  const awaited = memberIds.includes(selfId) ? [] : hints.targets.filter((id) => id !== selfId)
+  const awaited = memberIds.includes(selfId) ? [] : except(hints.targets, selfId)
   const problem =
     handover.problem || (awaited.length > 0 ? `it has hints for ${awaited.join(', ')}` : '')
   const full = memberIds.filter((id) => peers.fullDisk(id) !== null)

@@ -1,5 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../core/limits.ts'
+import { except } from '../../core/lists.ts'
 import { deadlinesOf } from '../../core/time-limit.ts'
 import { HintDelivery } from '../../repair/hinted-handoff/hint-delivery.ts'
 import type { HintPassOptions } from '../../repair/hinted-handoff/hint-pass.ts'
@@ -81,7 +82,7 @@ function senderOf({ selfId, relays }: NodeCore, { local }: Replica): HintPassOpt
       })
     }
     const object = encodeObject(versions, 'whole')
-    relays.send(to.filter((id) => id !== selfId).map(replicaReceiver), {
+    relays.send(except(to, selfId).map(replicaReceiver), {
       write: {
         kind: 'replicate',
         bucket: key.bucket,

@@ -1,4 +1,4 @@
-import { idsOf } from '../../core/lists.ts'
+import { except, idsOf } from '../../core/lists.ts'
 import { sumOf } from '../../core/sum.ts'
 import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
 import { allPartitions } from '../../ring/ring.ts'
@@ -85,7 +85,7 @@ export class OwnStatus {
     const node = this.#node
     const { cluster, peers, replica } = node
     const members = cluster.ring.memberIds
-    const others = members.filter((id) => id !== node.id)
+    const others = except(members, node.id)
     const down = others.filter((id) => !peers.isUp(id))
     if (!node.lifecycle.isReady || (down.length > 0 && node.lifecycle.uptimeMs < startMs))
       return null

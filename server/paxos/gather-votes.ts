@@ -1,5 +1,6 @@
 import { backoffMs } from '../../core/backoff.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
+import { except } from '../../core/lists.ts'
 import { logIfBug } from '../../core/log-if-bug.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import { noteWait, type Trace, traceDisk } from '../../core/trace.ts'
@@ -72,11 +73,7 @@ class VoteGathering {
     const { unasked } = tally
     if (unasked.length === 0) return this.#decide()
     for (const id of unasked) tally.ask(id)
-    this.#askPeers(
-      tally,
-      unasked.filter((id) => id !== selfId),
-      leftMs
-    )
+    this.#askPeers(tally, except(unasked, selfId), leftMs)
     if (unasked.includes(selfId)) this.#voteHere(tally)
   }
 
@@ -114,7 +111,7 @@ class VoteGathering {
   #newTally(): VoteTally {
     const { selfId, cluster, ballots, clock } = this.#context
     const { partition, onRow } = this.#request
-    const others = cluster.ring.replicas(partition).filter((id) => id !== selfId)
+    const others = except(cluster.ring.replicas(partition), selfId)
     if (onRow) this.#unheard = { peers: new Set(others), untilMs: clock.monotonic() + reachMs }
     return new VoteTally(cluster.ring, partition, (id) => ballots.starts.of(id))
   }

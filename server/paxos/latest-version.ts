@@ -1,4 +1,5 @@
 import { equalBytes } from '../../core/bytes.ts'
+import { except } from '../../core/lists.ts'
 import { concludeLone } from '../../repair/ingest/resurrection-rule.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { isLater } from '../../storage/versions/merge.ts'
@@ -64,7 +65,7 @@ async function checkLoneValue(
     const answer = await peerCheck.askOne(peer, key, [dot], acceptance?.ballot)
     return answer?.votes[0] ?? 'unknown'
   }
-  const peers = replicasOf(key).filter((id) => id !== selfId)
+  const peers = except(replicasOf(key), selfId)
   const conclusion = concludeLone(await Promise.all(peers.map(voteOf)))
   if (conclusion === 'quarantine') await ingest.quarantine(key, [dot])
   return conclusion === 'take'

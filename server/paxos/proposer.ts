@@ -1,6 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { backoffMs } from '../../core/backoff.ts'
 import { getOrCreate } from '../../core/get-or-create.ts'
+import { except } from '../../core/lists.ts'
 import { logIfBug } from '../../core/log-if-bug.ts'
 import { withTimeLimit } from '../../core/time-limit.ts'
 import type { Trace } from '../../core/trace.ts'
@@ -173,7 +174,7 @@ export class Proposer {
       const outcome = peers.isResponsive(peer) ? await asking : null
       if (outcome?.kind === 'vote') ballots.raisePromise(partition, outcome.promise)
     }
-    const others = cluster.ring.replicas(partition).filter((id) => id !== selfId)
+    const others = except(cluster.ring.replicas(partition), selfId)
     const resigning = Promise.allSettled([...others.map(ask), former && roundsOf(former)])
     await withTimeLimit(deadlines, resignMs, resigning)
   }

@@ -1,3 +1,4 @@
+import { except } from '../../../core/lists.ts'
 import type { BucketType } from '../../../storage/rows/stored-bucket.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
@@ -44,7 +45,7 @@ export function mayHaveHints(
   const listed = ring.isLarge ? ring.preferenceList(partition) : ring.memberIds
   const isFallback = (id: string) => id !== selfId && !replicas.includes(id)
   const down = listed.filter((id) => isFallback(id) && !peers.isUp(id))
-  const others = replicas.filter((id) => id !== selfId)
+  const others = except(replicas, selfId)
   const mayBeOutOfReach = mayFallbackCoordinate(ring, type)
     ? down.length > 0
     : watermarks.reports.hasHintsIn(partition) ||

@@ -1,3 +1,4 @@
+import { except } from '../../../core/lists.ts'
 import { ReadRepair, type ReadRepairPolicy } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { encodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
@@ -30,7 +31,7 @@ async function pushObject(
   stored.get(selfId)?.resolve(local.tryReceive(objectKey, versions))
   const { bucket, key } = objectKey
   const object = encodeObject(versions, 'whole')
-  relays.send(replicas.filter((id) => id !== selfId).map(replicaReceiver), {
+  relays.send(except(replicas, selfId).map(replicaReceiver), {
     write: { kind: 'replicate', bucket, key, object, synced: false, sender: '' },
     cause: 'read_repair',
     channel: 'bulk',
