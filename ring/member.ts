@@ -108,6 +108,6 @@ function isCount(value: unknown): boolean {
   return Number.isSafeInteger(value) && Number(value) >= 0
 }
 
-export function countHosts(members: readonly { readonly host: string }[]): number {
+export function hostCountOf(members: readonly { readonly host: string }[]): number {
   return new Set(members.map(({ host }) => host)).size
 }

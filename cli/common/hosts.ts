@@ -1,5 +1,5 @@
 import { maxBy } from '../../core/order.ts'
-import { countHosts } from '../../ring/member.ts'
+import { hostCountOf } from '../../ring/member.ts'
 import { type Hosted, HostNames } from '../../ring/membership/host-names.ts'
 import { printable, showCount } from './format.ts'
 
@@ -8,7 +8,7 @@ export const shortListMax = 16
 
 /** Formats "3 members", or "3 hosts, 12 members" if a host has several. */
 export function countMembers(members: readonly Hosted[]): string {
-  const hosts = countHosts(members)
+  const hosts = hostCountOf(members)
   const all = showCount(members.length, 'member')
   return hosts === members.length ? all : `${showCount(hosts, 'host')}, ${all}`
 }

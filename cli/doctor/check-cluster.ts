@@ -1,7 +1,7 @@
 import { type AnnealClient, AnnealClientError } from '../../client/index.ts'
 import { distinct } from '../../core/lists.ts'
 import { showSize } from '../../core/show-size.ts'
-import { countHosts } from '../../ring/member.ts'
+import { hostCountOf } from '../../ring/member.ts'
 import type { Finding } from '../../server/status/schemas.ts'
 import { showCount } from '../common/format.ts'
 import { showChangeProgress, showSteps } from '../node/wording.ts'
@@ -84,7 +84,7 @@ export async function checkCluster(client: AnnealClient) {
 
 function showAnswers({ members }: StatusReport): string {
   const counted = members.filter(isMember)
-  const hosts = countHosts(counted)
+  const hosts = hostCountOf(counted)
   const where = hosts < counted.length ? `, on ${showCount(hosts, 'host')}` : ''
   return `${counted.filter(({ reachable }) => reachable).length} of ${counted.length} members answer${where}`
 }

@@ -1,7 +1,7 @@
 import { AnnealClientError } from '../../client/index.ts'
 import { sleep } from '../../client/sleep.ts'
 import { asSentence } from '../../core/wording.ts'
-import { countHosts } from '../../ring/member.ts'
+import { hostCountOf } from '../../ring/member.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, usageExit } from '../common/exit.ts'
 import { joinLines, printable } from '../common/format.ts'
@@ -109,7 +109,7 @@ function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions
     ),
     ...(advice === '' ? [] : [`  ${printable(advice)}`])
   ])
-  const isShort = options.all || countHosts(members) <= shortListMax
+  const isShort = options.all || hostCountOf(members) <= shortListMax
   const notable = new Set(members.filter(needsAttention).map(({ host }) => host))
   const listed = members.filter(({ host }) => isShort || notable.has(host))
   const sections = [

@@ -4,7 +4,7 @@ import { idsOf, mapById } from '../../core/lists.ts'
 import { pause } from '../../core/pause.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import type { Member } from '../../ring/member.ts'
-import { countHosts } from '../../ring/member.ts'
+import { hostCountOf } from '../../ring/member.ts'
 import { announce, propose } from '../../ring/membership/transitions.ts'
 import { objectsRange } from '../../storage/rows/keys.ts'
 import { hasOnlyOwnSeeds } from '../config/processes.ts'
@@ -246,7 +246,7 @@ export class Founding {
   }
 
   get #metHosts(): number {
-    return countHosts(this.#met)
+    return hostCountOf(this.#met)
   }
 
   /**

@@ -2,7 +2,7 @@ import { aheadMsMax } from '../../backup/schedule.ts'
 import { idsOf } from '../../core/lists.ts'
 import { names, roughDuration } from '../../core/wording.ts'
 import { includesMember, type Placement } from '../../ring/layout.ts'
-import { countHosts } from '../../ring/member.ts'
+import { hostCountOf } from '../../ring/member.ts'
 import { majority } from '../../ring/quorum.ts'
 import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
 import type { MembershipParts } from './membership-parts.ts'
@@ -48,7 +48,7 @@ export function setupDangers(
 function* singleCopy({ members, replicas, replication }: Placement): Iterable<SetupDanger> {
   // Every partition has the same number of replicas.
   if (replicas[0]?.length !== 1) return
-  const isSpread = countHosts(members) > 1
+  const isSpread = hostCountOf(members) > 1
   const text = `each key has a single copy${isSpread ? ', although there are several hosts' : ''}: the loss of one disk loses data`
   const advice =
     replicaCount(replication) === 1
