@@ -38,7 +38,8 @@ export class RowFaults {
       // A key filter that was built after the collection would hide the row.
       if (reverts && bytes === undefined) node?.trees.filters.discard(history.partition)
     }
-    if (this.#random.chance(ballotStrikesPerCommand)) this.#strikeBallots()
+    if (this.#random.chance(ballotStrikesPerCommand) && this.#faults.hasStarted)
+      this.#strikeBallots()
   }
 
   /** A node reads these rows only when it starts. */

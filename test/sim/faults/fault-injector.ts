@@ -31,6 +31,8 @@ export class FaultInjector {
   readonly #calls: SeededRandom
   readonly #victim: SimNode
   #oldImage: DiskImage | null = null
+  /** False while the clients must not see any failure. */
+  hasStarted = false
   #stopped = false
   #lostUnsynced = false
   /** A disk has lost data that was synced. */
@@ -62,6 +64,7 @@ export class FaultInjector {
   start(): void {
     const { faults, loseProbability } = this.#parameters
     const { pausesPerMinute, scarcePerMinute } = this.#parameters
+    this.hasStarted = true
     this.#cluster.network.faults.lose = loseProbability
     if (this.#parameters.streamCrashProbability > 0) this.#interruptStreams()
     this.#repeat(faults.crash, () => this.#crash(this.#anyNode()))
