@@ -246,11 +246,10 @@ test('a new node without seeds serves the first request that reaches its port', 
   try {
     let statuses: number[] = []
     await node.until('answers', async () => {
-      statuses = await Promise.all([put(node.url, '/kv/b/k', 'v'), get(node.url, '/buckets')]).then(
-        (answers) => answers.map(({ status }) => status),
-        () => []
-      )
-      return statuses.length > 0
+      const answers = await Promise.all([put(node.url, '/kv/b/k', 'v'), get(node.url, '/buckets')])
+      statuses = answers.map(({ status }) => status)
+      // The status is 0 while the port refuses connections.
+      return !statuses.includes(0)
     })
     assert.deepEqual(statuses, [204, 200])
   } finally {
