@@ -1,6 +1,6 @@
 import { noWatermark, type WatermarkVector } from '../../../repair/tombstones/watermark-vector.ts'
 import { majority } from '../../../ring/quorum.ts'
-import { type QuorumSpec, unnamedRegion } from '../../../ring/replication.ts'
+import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { ClusterState } from '../../../server/cluster/cluster-state.ts'
@@ -32,8 +32,6 @@ interface Epoch {
   /** For each layout in force, the oldest first. */
   readonly placements: readonly ReplicaPlacement[]
   readonly smallestMajority: number
-  /** The fewest replicas in a layout without regions. Too few hosts make that less than its count. */
-  readonly fewestPlaced: number
   readonly hasDead: boolean
 }
 
@@ -54,14 +52,7 @@ export class LayoutHistory {
   constructor(cluster: SimCluster, places: ReplicaPlacement) {
     this.#cluster = cluster
     const smallestMajority = majority(places.total)
-    this.#founding = {
-      index: 0,
-      era: 0,
-      placements: [places],
-      smallestMajority,
-      fewestPlaced: places.total,
-      hasDead: false
-    }
+    this.#founding = { index: 0, era: 0, placements: [places], smallestMajority, hasDead: false }
     this.#epochs.set(founding, this.#founding)
   }
 
@@ -145,11 +136,6 @@ export class LayoutHistory {
       era: ring.phase === 'settled' ? this.#eras++ : null,
       placements: ring.inForce.map(({ replication }) => ReplicaPlacement.of(replication)),
       smallestMajority: majority(Math.min(...lists.map(({ length }) => length))),
-      fewestPlaced: Math.min(
-        ...ring.inForce.flatMap(({ replication, replicas }) =>
-          replication.has(unnamedRegion) ? replicas.map(({ length }) => length) : []
-        )
-      ),
       hasDead: ring.dead.size > 0
     }
     this.#epochs.set(nameOf(state), epoch)
@@ -163,17 +149,12 @@ export class LayoutHistory {
     const placements = epochs.flatMap((epoch) => epoch.placements)
     // A quorum does not wait for the one node that may be dead.
     const dead = epochs.some(({ hasDead }) => hasDead) ? 1 : 0
-    // `all` means the replicas that exist. A number and a majority get no such allowance here.
-    const existing = Math.min(...epochs.map(({ fewestPlaced }) => fewestPlaced))
     return {
       era: era ?? this.#eras,
       isSettled: era !== null,
       places: last.placements.at(-1) ?? new ReplicaPlacement([]),
       needed: (quorum, region) =>
-        Math.min(
-          quorum === 'all' ? existing : Infinity,
-          ...placements.map((places) => places.needed(quorum, region))
-        ) - dead,
+        Math.min(...placements.map((places) => places.needed(quorum, region))) - dead,
       isMajority: (quorum, region) =>
         placements.every((places) => places.needed(quorum, region) >= majority(places.total)),
       copiesKept: () => {
