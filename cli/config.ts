@@ -1,6 +1,7 @@
 import type { ConfigFlags } from '../server/config/config-layers.ts'
-import { addCommand, type CliCommand } from './common/command.ts'
+import { addCommand, type CliCommand, type ClusterOptions } from './common/command.ts'
 import { joinLines, printable, table } from './common/format.ts'
+import { showJson } from './common/terminal.ts'
 import { addSettingFlags, configSourcesOf } from './start.ts'
 
 export function registerConfig(program: CliCommand): void {
@@ -32,11 +33,13 @@ export function registerConfig(program: CliCommand): void {
     details:
       'Give it the flags and ANNEAL_* variables of the node. It opens no port and no data directory.',
     examples: ['config check anneal.yaml']
-  }).argument('<file>', 'a YAML configuration file')
-  addSettingFlags(check).action(async (file: string, flags: ConfigFlags) => {
+  })
+    .argument('<file>', 'a YAML configuration file')
+    .option('--json', 'print one JSON document')
+  addSettingFlags(check).action(async (file: string, flags: ConfigFlags & ClusterOptions) => {
     const { terminal } = program
     const { checkConfig } = await import('../server/check-config.ts')
     await checkConfig(configSourcesOf({ ...flags, config: file }, terminal))
-    await terminal.out(`${file} is valid\n`)
+    await terminal.out(flags.json ? showJson({ file, valid: true }) : `${file} is valid\n`)
   })
 }

@@ -38,13 +38,12 @@ export async function runCommand(args: readonly string[], terminal: Terminal): P
     const isReported = thrown instanceof CommanderError || exit.message === ''
     // The output of a node ends up in its log, so secrets are removed.
     const readsSettings = args[0] === 'start' || args[0] === 'config'
-    if (!isReported)
-      terminal.err(`anneal: ${readsSettings ? redact(exit.message) : exit.message}\n`)
+    const detail = readsSettings ? redact(exit.message) : exit.message
+    if (!isReported) terminal.err(`anneal: ${detail}\n`)
     const isFailure = exit.exitCode !== exitCodes.ok && exit.message !== ''
     if (isFailure && args.includes('--json') && !hasOutput) {
       const code = exit.exitCode === exitCodes.usage ? 'usage' : 'failed'
-      const error =
-        thrown instanceof AnnealClientError ? thrown.problem : { code, detail: exit.message }
+      const error = thrown instanceof AnnealClientError ? thrown.problem : { code, detail }
       await terminal.out(showJson({ error }))
     }
     return exit.exitCode

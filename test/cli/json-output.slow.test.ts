@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
+import { writeFile } from 'node:fs/promises'
 import { after, before, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { ClusterProcess } from '../support/cluster-process.ts'
@@ -33,9 +34,9 @@ function readReference(text: string): Documented {
 
 /** Runs the command and compares its output with the reference. */
 async function assertAsDocumented(command: string, ...args: readonly string[]): Promise<void> {
-  const node = cluster.node(1).url
+  const node = command === 'config check' ? [] : ['--node', cluster.node(1).url]
   const words = command.split(' ')
-  const run = await runAnneal([...words, ...args, '--json', '--node', node])
+  const run = await runAnneal([...words, ...args, '--json', ...node])
   const document: unknown = JSON.parse(run.stdout.toString())
   const places = [...documented.keys()].filter((at) => at.slice(0, at.lastIndexOf(' ')) === command)
   assert.ok(places.length > 0, `the reference omits ${command}`)
@@ -114,6 +115,8 @@ test('every command prints with --json the fields that the reference names', asy
   await assertAsDocumented('slow')
   await assertAsDocumented('compact')
   await assertAsDocumented('config show')
+  await writeFile(`${cluster.directory}/checked.yaml`, 'log: {level: warn}')
+  await assertAsDocumented('config check', `${cluster.directory}/checked.yaml`)
   // This cluster is founded already, so init.slow.test.ts checks the output of `init`.
   seen.add('init  0')
   const unseen = [...documented].flatMap(([at, sets]) =>

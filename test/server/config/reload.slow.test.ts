@@ -86,6 +86,7 @@ test('`config check` fails as a start does, shows no secret, and creates nothing
   assert.deepEqual(await readdir(directory), ['anneal.yaml'])
   for (const fault of [
     'cluster: {secret:hunter2}\ntracing: {headers: x=hunter2, endpoint: "http://a:hunter2@b"}',
+    `log: {hunter2${'aB'.repeat(20)}: 1}`,
     `tls: {cert: ${file}, key: ${file}, ca: ${file}}`,
     `http: {auth: {rootTokenFile: ${directory}/missing}}`
   ]) {
@@ -95,5 +96,7 @@ test('`config check` fails as a start does, shows no secret, and creates nothing
     assert.notEqual(checked.exitCode, 0)
     assert.deepEqual([checked.exitCode, checked.stderr], [started.exitCode, started.stderr])
     assert.doesNotMatch(checked.stderr, /hunter2/)
+    const { stdout } = await runAnneal(['config', 'check', file, '--json'])
+    assert.equal(`anneal: ${JSON.parse(stdout.toString()).error.detail}\n`, checked.stderr)
   }
 })
