@@ -1,5 +1,6 @@
 import { AnnealError } from '../../../core/errors.ts'
-import type { QuorumSpec } from '../../../ring/replication.ts'
+import { type QuorumSpec, unnamedRegion } from '../../../ring/replication.ts'
+import { targetOf } from '../../../ring/ring.ts'
 import type { KeyView, WriteReceipt } from '../../../server/data/data-request.ts'
 import type { Node } from '../../../server/node/node.ts'
 import type { KeyHistory, WriteId, WriteRecord } from '../checks/key-history.ts'
@@ -66,7 +67,7 @@ export class ClientRequests {
   async read(
     node: Node,
     history: KeyHistory,
-    r = this.#quorum(),
+    r = this.#quorum(node),
     contextProbability = 0.2
   ): Promise<Shown | null> {
     const asked = this.#reads.ask(node, history, r)
@@ -108,7 +109,7 @@ export class ClientRequests {
       false,
       ttlSeconds
     )
-    await this.put(node, history, record, known?.token, this.#quorum(), ttlSeconds)
+    await this.put(node, history, record, known?.token, this.#quorum(node), ttlSeconds)
   }
 
   async put(
@@ -154,7 +155,7 @@ export class ClientRequests {
       known?.seen ?? new Set(),
       known === null
     )
-    const w = this.#quorum()
+    const w = this.#quorum(node)
     const started = this.writes.start(node)
     try {
       const request = { context: known?.token, w, sloppy: this.#sloppy() }
@@ -201,7 +202,7 @@ export class ClientRequests {
     const known = this.#contexts.pick(history, 0.2)
     const id = this.writes.nextId()
     const what = `${kind} ${id} if ${condition.text}`
-    const [r, w] = [this.#quorum(), this.#quorum()]
+    const [r, w] = [this.#quorum(node), this.#quorum(node)]
     const asked = this.#reads.ask(node, history, r)
     let record: WriteRecord | undefined
     const onConditionRead = (view: KeyView) => {
@@ -340,8 +341,18 @@ export class ClientRequests {
     )
   }
 
-  #quorum(): QuorumSpec {
-    return this.#random.pick(this.#places.quorums)
+  /**
+   * Draws a quorum. The checks take `all` for the configured number of replicas. Where a forced plan leaves fewer hosts than
+   * that, a client asks for all of them by their number, and `too-few-hosts.slow.test.ts` covers the name.
+   */
+  #quorum({ cluster: { ring } }: Node): QuorumSpec {
+    const quorum = this.#random.pick(this.#places.quorums)
+    if (quorum !== 'all') return quorum
+    const tooFew = [...ring.inForce, targetOf(ring)].flatMap(({ members, replication }) => {
+      const hosts = new Set(members.map(({ host }) => host)).size
+      return hosts > 0 && hosts < (replication.get(unnamedRegion) ?? 0) ? [hosts] : []
+    })
+    return tooFew.length === 0 ? quorum : Math.min(...tooFew)
   }
 
   get #nowMs(): number {
