@@ -78,7 +78,7 @@ export class HttpCaller {
     this.#nodes = nodes.map((node) => baseUrl(node, this.#scheme))
     this.#timeoutMs = timeoutMs
     this.#moreNodes = moreNodes
-    // A web page can reach only its own origin, because nodes send no CORS headers.
+    // A web page usually cannot reach the members at their own addresses.
     const mayRoute = ringAware === 'auto' ? !isBrowser : ringAware
     this.#router = mayRoute ? this.#createRouter(ringAware === true) : null
     this.#batcher = autoBatch ? batchedByTick((attempt) => this.#fetch(attempt)) : null

@@ -18,6 +18,8 @@ declare module 'fastify' {
     audited: object
   }
   interface FastifyContextConfig {
+    /** False keeps `@fastify/cors` away from the route. */
+    cors?: boolean
     access?: RouteAccess
     /** Returns the number of single requests that a body combines, or 0. The body has not been validated yet. */
     countParts?: (body: unknown) => number
@@ -43,7 +45,8 @@ export function guardRoutes(app: App, http: HttpContext): void {
     const isOpen = route.url === '/metrics' && !node.config.http.auth.metrics
     const needed = accessOfRoute(String(route.method), route.url)
     const access: RouteAccess = isOpen ? { ...needed, role: 'none' } : needed
-    route.config = { ...route.config, access }
+    // Metrics name buckets and tokens, so no page may read them while they need no token.
+    route.config = { ...route.config, access, cors: !isOpen }
     route.schema = { ...route.schema, ...documented(access, route.schema?.response) }
     // Probes bypass admission, because refusing one would get a busy node restarted.
     if (access.role !== 'none' && !route.config.startsInHandler)

@@ -56,6 +56,12 @@ test('other sites are refused as before, and unknown routes keep their errors', 
   assert.deepEqual(await ask('', 'OPTIONS', '/kv/b/k', { authorization }), [403, null])
 })
 
+test('a page cannot read metrics that need no token', async () => {
+  const answer = await fetch(`${cluster.node(1).url}/metrics`, { headers: { origin: named } })
+  assert.match(await answer.text(), /^anneal_/m)
+  assert.equal(answer.headers.get('access-control-allow-origin'), null)
+})
+
 test('a page of a named site reads headers, errors and a watch', { skip: noBrowser }, async (t) => {
   const browser = await openBrowser()
   t.after(() => browser.close())
