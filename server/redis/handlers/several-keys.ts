@@ -2,6 +2,7 @@
 
 import { AnnealError } from '../../../core/errors.ts'
 import { sumOf } from '../../../core/sum.ts'
+import type { Trace } from '../../../core/trace.ts'
 import { decodeObject } from '../../../storage/versions/object-codec.ts'
 import { checkApplied, deleteCommand, isApplied, putCommand } from '../../data/key-changes.ts'
 import { type Command, type CommandReply, readVersion } from '../../paxos/command.ts'
@@ -120,7 +121,7 @@ function rename(call: CommandCall, [from = '', to = '']: readonly string[]): Pro
   return call.session.admit('batch', async (ticket) => {
     for (let attempt = 0; attempt < renameAttemptsMax; attempt++) {
       await ticket.checkStillWanted()
-      if (await tryRename(call.session, from, to)) return ok
+      if (await tryRename(call.session, from, to, ticket)) return ok
     }
     throw new ReplyError(
       'NOTAPPLIED other clients keep changing the keys of this RENAME: send it again, or take the value in one step with GETDEL or a script'
@@ -132,9 +133,14 @@ function rename(call: CommandCall, [from = '', to = '']: readonly string[]): Pro
  * Copies the value, and then deletes the old key if that is unchanged. The opposite order would lose the value in a crash.
  * Resolves with false if another client has changed a key. The new key then has its former value again.
  */
-async function tryRename(session: Session, from: string, to: string): Promise<boolean> {
+async function tryRename(
+  session: Session,
+  from: string,
+  to: string,
+  trace: Trace
+): Promise<boolean> {
   const run = (key: string, command: Command) =>
-    session.server.databases.run(session, session.database, key, command)
+    session.server.databases.run(session, session.database, key, command, trace)
   // The new key is read first. Otherwise a rival could finish the same rename in between, and this one would overwrite later changes.
   const target = stateOf(await run(to, readVersion))
   const source = stateOf(await run(from, readVersion))
