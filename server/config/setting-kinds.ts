@@ -117,9 +117,12 @@ export const backupKey: ValueType<string> = {
   jsonSchema: { ...secret.jsonSchema, minLength: 32 }
 }
 export const keepRule = string(keepWords, { pattern: keepPattern })
-export const httpUrl = string('a URL, such as http://127.0.0.1:4318', {
-  pattern: '^https?://([A-Za-z0-9._-]+|\\[[0-9A-Fa-f:]+\\])(:[0-9]{1,5})?(/[A-Za-z0-9._/-]*)?$'
-})
+export const httpUrl = string(
+  'a URL without credentials or a query, such as http://127.0.0.1:4318',
+  {
+    pattern: '^https?://([A-Za-z0-9._-]+|\\[[0-9A-Fa-f:]+\\])(:[0-9]{1,5})?(/[A-Za-z0-9._/-]*)?$'
+  }
+)
 export const timeOfDay = string('hours and minutes, such as "02:30"', {
   pattern: '^([01][0-9]|2[0-3]):[0-5][0-9]$'
 })
