@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../deploy/release/manifest.ts'
 
 /** The commit of the last release. The present code must be able to share a cluster with it. */
-export const releaseCommit = '11cf62ce007e6366a5b3551dd1d58f6d096672b1'
+export const releaseCommit = '4960b06dce4a44b59690a0414228385fdbd09f99'
 
 export function hasReleaseCommit(): boolean {
   return spawnSync('git', ['cat-file', '-e', releaseCommit], { cwd: root }).status === 0
