@@ -17,6 +17,8 @@ export interface ArenaOptions {
   readonly say: (text: string) => void
 }
 
+type Replace = (node: LaunchedProcess) => Promise<unknown>
+
 const settleMs = 500
 const attemptsMax = 4
 
@@ -87,9 +89,13 @@ export class Arena {
    * before it reads all keys, because reads would repair them. If a node exits as its fault allows, `replace` restarts
    * it and the check starts over.
    */
-  async judge(
-    replace: (node: LaunchedProcess) => Promise<unknown> = async () => {}
-  ): Promise<void> {
+  async judge(replace?: Replace): Promise<void> {
+    await this.judgeAndStayQuiet(replace)
+    this.#load?.start()
+  }
+
+  /** Like `judge`, but the clients stay paused. So every replica is known to have every write. */
+  async judgeAndStayQuiet(replace: Replace = async () => {}): Promise<void> {
     for (let attempt = 1; ; attempt++) {
       if (await this.#isWhole()) break
       const ended = this.cluster.nodes.filter(({ isRunning }) => !isRunning)
@@ -101,7 +107,6 @@ export class Arena {
       for (const ending of node.unexpectedEndings.splice(0)) this.oracle.findings.surprise(ending)
       node.mayEnd = false
     }
-    this.#load?.start()
   }
 
   /** False if a node exited or timed out. */

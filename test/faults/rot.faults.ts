@@ -68,9 +68,7 @@ export const rotScenario: Scenario = {
       if (round === undefined) throw new RangeError('there is a case for each round')
       await arena.quiet()
       await bulk.write(cluster.nodes, largeShare)
-      // All three nodes have all rows, so two may lose them.
-      await arena.judge()
-      await arena.quiet()
+      await prepare(arena, round.victims)
       const first = arena.random.int(cluster.nodes.length)
       const victims = Array.from({ length: round.victims }, (_, i) =>
         cluster.node(1 + ((first + i) % cluster.nodes.length))
@@ -80,6 +78,16 @@ export const rotScenario: Scenario = {
       arena.roundDone(`${victims.map(({ id }) => id).join(' and ')}: ${round.rot}; ${done}`)
     }
   }
+}
+
+/**
+ * Checks the cluster and pauses the clients. One disk may be damaged at any moment, so each client first sends one more
+ * request. Two disks may not: they can lose a write that only they have, or outvote the third about a delete.
+ */
+async function prepare(arena: Arena, victims: number): Promise<void> {
+  if (victims > 1) return arena.judgeAndStayQuiet()
+  await arena.judge()
+  await arena.quiet()
 }
 
 async function rot(
@@ -94,8 +102,7 @@ async function rot(
     for (const victim of victims) saved.set(victim, await saveRows(databaseOf(victim)))
     await arena.cluster.start()
     await bulk.write(arena.cluster.nodes)
-    await arena.judge()
-    await arena.quiet()
+    await prepare(arena, victims.length)
   }
   await Promise.all(victims.map((victim) => victim.end(signal)))
   arena.oracle.copiesLost = victims.length
