@@ -2,8 +2,8 @@ import { readdirSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { run } from 'node:test'
-import { buildProgram } from './house/program.ts'
 import { ProgressReport } from './house/progress-report.ts'
+import { buildProgram } from './processes/harness/program.ts'
 
 /**
  * `node test/run.ts fast|slow|all`: runs the selected test files. `npm test` runs the fast

@@ -1,6 +1,6 @@
 /**
  * The state of a document in a `crdt` bucket, and the join of concurrent states. docs/internals/documents.md explains
- * the design, and test/oracle/document-model.ts is its specification.
+ * the design, and test/models/documents/document-model.ts is its specification.
  */
 import type { Dot } from '../versions/version-vector.ts'
 import {

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { freePorts } from '../support/free-ports.ts'
+import { freePorts } from '../processes/harness/free-ports.ts'
 
 const help = spawnSync('rclone', ['serve', 's3', '--help'], { encoding: 'utf8' })
 

@@ -5,7 +5,7 @@ import { getOrCreate } from '../../core/get-or-create.ts'
 import { sumOf } from '../../core/sum.ts'
 import type { Node } from '../../server/node/node.ts'
 import { topicOf } from '../../server/watch/topics.ts'
-import { SimCluster } from '../sim/world/sim-cluster.ts'
+import { SimCluster } from '../simulator/world/sim-cluster.ts'
 
 /** What one member sends in a second, on average. A request and its response are two messages. */
 interface Rate {

@@ -5,7 +5,7 @@ import { wholeNumber } from '../../cli/common/options.ts'
 import { onStopSignal, showJson } from '../../cli/common/terminal.ts'
 import { messageOf } from '../../core/errors.ts'
 import { valueBytesCeiling } from '../../core/limits.ts'
-import { program } from '../house/program.ts'
+import { program } from '../processes/harness/program.ts'
 import type { Watcher } from './cluster.ts'
 import type { Proof } from './repair/prove-equal.ts'
 

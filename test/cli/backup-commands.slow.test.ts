@@ -10,8 +10,8 @@ import { S3Target } from '../../backup/target/s3-target.ts'
 import { AnnealClient, type BackupJob, type BatchOperation } from '../../client/index.ts'
 import { filesIn } from '../backup/backed-up-cluster.ts'
 import { skipWithoutS3, startS3 } from '../backup/s3-server.ts'
-import { ClusterProcess } from '../support/cluster-process.ts'
-import { runAnneal, spawnAnneal } from '../support/run-anneal.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
+import { runAnneal, spawnAnneal } from '../processes/harness/run-anneal.ts'
 
 const keys = Array.from({ length: 300 }, (_, i) => `k${i}`)
 let cluster: ClusterProcess

@@ -4,9 +4,9 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { freePorts } from '../support/free-ports.ts'
-import { runAnneal } from '../support/run-anneal.ts'
-import { ServerProcess } from '../support/server-process.ts'
+import { freePorts } from '../processes/harness/free-ports.ts'
+import { runAnneal } from '../processes/harness/run-anneal.ts'
+import { ServerProcess } from '../processes/harness/server-process.ts'
 
 test('`anneal compact --watch` returns when the dead bytes that the status shows are gone', async (t) => {
   const data = await mkdtemp(join(tmpdir(), 'anneal-compact-'))

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { after, before, test } from 'node:test'
-import { ClusterProcess } from '../support/cluster-process.ts'
-import { runAnneal } from '../support/run-anneal.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
+import { runAnneal } from '../processes/harness/run-anneal.ts'
 import { type Outcome, run } from './fake-terminal.ts'
 
 let cluster: ClusterProcess

@@ -3,10 +3,10 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { freePorts } from '../support/free-ports.ts'
+import { freePorts } from '../processes/harness/free-ports.ts'
+import { runAnneal } from '../processes/harness/run-anneal.ts'
+import { ServerProcess } from '../processes/harness/server-process.ts'
 import { put } from '../support/kv-client.ts'
-import { runAnneal } from '../support/run-anneal.ts'
-import { ServerProcess } from '../support/server-process.ts'
 
 test('empty nodes serve nothing until `anneal init`, which succeeds only once', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-init-'))

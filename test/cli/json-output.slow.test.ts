@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { after, before, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { ClusterProcess } from '../support/cluster-process.ts'
-import { runAnneal } from '../support/run-anneal.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
+import { runAnneal } from '../processes/harness/run-anneal.ts'
 
 /** The documented fields by command and path, one set for each row of the reference. */
 type Documented = Map<string, string[][]>

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { AnnealClient } from '../../client/index.ts'
-import { ClusterProcess } from '../support/cluster-process.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { run } from './fake-terminal.ts'
 
 test('a backup moves every type of bucket into a cluster with more partitions', async (t) => {

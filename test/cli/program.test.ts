@@ -9,8 +9,8 @@ import { test } from 'node:test'
 import { printable, showDuration, table } from '../../cli/common/format.ts'
 import { demoEnvironment, planDemo } from '../../cli/demo/plan.ts'
 import { showSize } from '../../core/show-size.ts'
-import { program } from '../house/program.ts'
-import { freePorts } from '../support/free-ports.ts'
+import { freePorts } from '../processes/harness/free-ports.ts'
+import { program } from '../processes/harness/program.ts'
 import { run } from './fake-terminal.ts'
 
 const groups = {

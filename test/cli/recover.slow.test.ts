@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { AnnealClient } from '../../client/index.ts'
 import { followFlags, setFlag, setUp } from '../../examples/feature-flags.ts'
-import { ClusterProcess } from '../support/cluster-process.ts'
-import { runAnneal } from '../support/run-anneal.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
+import { runAnneal } from '../processes/harness/run-anneal.ts'
 
 test('an application goes on after `anneal recover`, and after a restore into a new cluster', async (t) => {
   const cluster = await ClusterProcess.start({ partitions: 8 })

@@ -3,7 +3,7 @@ import http from 'node:http'
 import { test } from 'node:test'
 import { AnnealClient } from '../../client/index.ts'
 import { retry } from '../../examples/anneal.ts'
-import { ClusterProcess } from '../support/cluster-process.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 
 const writers = 12
 const rounds = 24

@@ -7,7 +7,7 @@ import { basename, join } from 'node:path'
 import { after, before, test } from 'node:test'
 import { promisify } from 'node:util'
 import { noBrowser, openBrowser } from '../dashboard/browser.ts'
-import { ClusterProcess } from '../support/cluster-process.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 
 const root = join(import.meta.dirname, '../..')
 const application = await mkdtemp(join(tmpdir(), 'anneal-application-'))

@@ -6,7 +6,7 @@ import {
   type ByteRange,
   type RangeOptions
 } from '../../client/index.ts'
-import { ClusterProcess } from '../support/cluster-process.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 
 let cluster: ClusterProcess
 let clients: readonly AnnealClient[]

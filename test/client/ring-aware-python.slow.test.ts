@@ -7,9 +7,9 @@ import fc from 'fast-check'
 import { AnnealClient } from '../../client/index.ts'
 import { partitionOf, ringPositionOf } from '../../ring/ring-position.ts'
 import { startFakeNode } from '../cli/fake-node.ts'
-import { ClusterProcess } from '../support/cluster-process.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
+import { bearer, rootToken as token } from '../processes/harness/root-token.ts'
 import { send } from '../support/http-request.ts'
-import { bearer, rootToken as token } from '../support/root-token.ts'
 import { type Ask, pythonAdapter } from './adapters.ts'
 
 const python = join(import.meta.dirname, '../../node_modules/.cache/python-client/bin/python')

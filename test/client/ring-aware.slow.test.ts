@@ -7,8 +7,8 @@ import { AnnealClient } from '../../client/index.ts'
 import { loadPartitionOf } from '../../client/ring-position.ts'
 import * as server from '../../ring/ring-position.ts'
 import { startFakeNode } from '../cli/fake-node.ts'
-import { ClusterProcess } from '../support/cluster-process.ts'
-import { rootToken } from '../support/root-token.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
+import { rootToken } from '../processes/harness/root-token.ts'
 
 const partitionOf = await loadPartitionOf()
 const cluster = await ClusterProcess.start({ nodes: 4, needsTokens: true })

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { type EventEmitter, once } from 'node:events'
 import { AnnealClient } from '../../client/index.ts'
-import { startCuttingProxy } from '../support/cutting-proxy.ts'
-import { rootToken } from '../support/root-token.ts'
+import { startCuttingProxy } from '../processes/harness/cutting-proxy.ts'
+import { rootToken } from '../processes/harness/root-token.ts'
 import type { Ask } from './adapters.ts'
 
 export interface Stage {

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { after, before, describe, test } from 'node:test'
 import type { Browser, Page } from 'playwright-core'
-import { ClusterProcess, freePorts } from '../support/cluster-process.ts'
+import { ClusterProcess, freePorts } from '../processes/harness/cluster-process.ts'
+import { ServerProcess } from '../processes/harness/server-process.ts'
 import { jsonOf, keyPath, send } from '../support/http-request.ts'
-import { ServerProcess } from '../support/server-process.ts'
 import { noBrowser, openBrowser, openDashboard, untilText } from './browser.ts'
 
 const changeMs = 120_000

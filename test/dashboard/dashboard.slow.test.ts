@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, test } from 'node:test'
 import type { Browser } from 'playwright-core'
-import { ClusterProcess } from '../support/cluster-process.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { keyPath, send } from '../support/http-request.ts'
 import {
   activate,

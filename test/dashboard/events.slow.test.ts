@@ -5,7 +5,7 @@ import { Check, Errors } from 'typebox/value'
 import { eventSchemas } from '../../dashboard/event-schemas.ts'
 import { streamsMax } from '../../server/gateway/gateway.ts'
 import type { ClusterLoad } from '../../server/status/schemas.ts'
-import { ClusterProcess } from '../support/cluster-process.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { jsonOf, keyPath, send } from '../support/http-request.ts'
 
 /** How long a stopping node would wait for an open stream. */

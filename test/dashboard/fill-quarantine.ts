@@ -2,8 +2,8 @@ import { join } from 'node:path'
 import { Level } from 'level'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
+import type { ServerProcess } from '../processes/harness/server-process.ts'
 import { memoryDatabase, openStore, put, rowsUnder, writeOf } from '../storage/open-store.ts'
-import type { ServerProcess } from '../support/server-process.ts'
 
 /** Stops the nodes, and puts the same version of each key into their quarantines. Its value is "old". */
 export async function fillQuarantine(

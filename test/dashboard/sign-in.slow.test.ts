@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, test } from 'node:test'
 import type { Browser, Page } from 'playwright-core'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
+import { rootToken } from '../processes/harness/root-token.ts'
 import { ask, createToken } from '../server/http/auth/secured-cluster.ts'
-import { ClusterProcess } from '../support/cluster-process.ts'
-import { rootToken } from '../support/root-token.ts'
 import { activate, noBrowser, openBrowser, untilText } from './browser.ts'
 
 describe('the dashboard of a node that needs tokens', { skip: noBrowser }, () => {

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import type { TestContext } from 'node:test'
-import { program } from '../house/program.ts'
+import { program } from '../processes/harness/program.ts'
 import { type CommandOutcome, runCommand, tryCommand } from './container-command.ts'
 
 const hook = join(import.meta.dirname, '../../deploy/helm/anneal/files/pre-stop.ts')

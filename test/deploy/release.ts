@@ -11,7 +11,7 @@ import { join, resolve } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { fileNames, nodeVersion, root, version } from '../../deploy/release/manifest.ts'
 import { codeBlocks } from '../docs/code-blocks.ts'
-import { freePorts } from '../support/free-ports.ts'
+import { freePorts } from '../processes/harness/free-ports.ts'
 import { tryCommand } from './container-command.ts'
 
 const release = resolve(process.argv[2] ?? join(root, 'release'))

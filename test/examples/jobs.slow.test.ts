@@ -15,7 +15,7 @@ import * as limits from '../../examples/rate-limit.ts'
 import * as sessions from '../../examples/sessions.ts'
 import * as accounts from '../../examples/sign-up.ts'
 import * as names from '../../examples/unique-name.ts'
-import { ClusterProcess } from '../support/cluster-process.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { outputs } from './outputs.ts'
 import { UnluckyClient } from './unlucky-client.ts'
 

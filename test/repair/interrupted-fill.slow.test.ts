@@ -5,11 +5,11 @@ import { after, before, describe, it } from 'node:test'
 import { differingPartitions } from '../../cli/demo/differing-partitions.ts'
 import { AnnealClient } from '../../client/index.ts'
 import { sum } from '../../core/sum.ts'
-import { ClusterProcess, freePorts } from '../support/cluster-process.ts'
+import { ClusterProcess, freePorts } from '../processes/harness/cluster-process.ts'
+import { ServerProcess } from '../processes/harness/server-process.ts'
 import { call, contextOf, get, put } from '../support/kv-client.ts'
 import { parseMetrics } from '../support/parse-metrics.ts'
 import { treesOf } from '../support/repair-calls.ts'
-import { ServerProcess } from '../support/server-process.ts'
 
 const partitions = 8
 const loadedKeys = 4800

@@ -3,10 +3,10 @@ import { cp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import { Level } from 'level'
-import { ClusterProcess } from '../support/cluster-process.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
+import type { ServerProcess } from '../processes/harness/server-process.ts'
 import { jsonOf, send, sendJson } from '../support/http-request.ts'
 import { read, treesOf } from '../support/repair-calls.ts'
-import type { ServerProcess } from '../support/server-process.ts'
 
 const keys = Array.from({ length: 120 }, (_, i) => `k${i}`)
 const healSeconds = 40

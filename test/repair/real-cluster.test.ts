@@ -3,10 +3,10 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { RepairRunStatus, RepairStatus } from '../../client/index.ts'
-import { ClusterProcess } from '../support/cluster-process.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
+import { runAnneal } from '../processes/harness/run-anneal.ts'
 import { parseMetrics } from '../support/parse-metrics.ts'
 import { read, repairFrom, treesOf } from '../support/repair-calls.ts'
-import { runAnneal } from '../support/run-anneal.ts'
 
 async function expectProblem(answer: Response, status: number, code: string): Promise<void> {
   const problem = (await answer.json()) as { code: string; detail: string }

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { RepairStatus } from '../../client/index.ts'
-import { ClusterProcess } from '../support/cluster-process.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
+import type { ServerProcess } from '../processes/harness/server-process.ts'
 import { jsonOf, sendJson } from '../support/http-request.ts'
 import { parseMetrics } from '../support/parse-metrics.ts'
 import { ended, read, runOf, startRepair, treesOf } from '../support/repair-calls.ts'
-import type { ServerProcess } from '../support/server-process.ts'
 
 const valueBytes = 1000
 const keysPerBatch = 300

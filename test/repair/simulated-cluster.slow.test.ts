@@ -5,8 +5,8 @@ import type { Node } from '../../server/node/node.ts'
 import { pairReports, summarizePairs } from '../../server/node/repair-report.ts'
 import { partitionsHeld } from '../../storage/merkle/trees-report.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
-import { SimCluster } from '../sim/world/sim-cluster.ts'
-import { atOnce } from '../sim/world/sim-disk.ts'
+import { SimCluster } from '../simulator/world/sim-cluster.ts'
+import { atOnce } from '../simulator/world/sim-disk.ts'
 
 const settings = [
   'hints.enabled=false',

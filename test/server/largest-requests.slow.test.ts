@@ -1,6 +1,6 @@
 /** Sends every request at the largest count of each thing that it accepts. The node must live, and serve other clients meanwhile. */
 import { after, test } from 'node:test'
-import { ClusterProcess } from '../support/cluster-process.ts'
+import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { sendLargestHttpRequests } from './largest-requests/http.ts'
 import { testRedisCommands } from './largest-requests/redis.ts'
 

@@ -17,7 +17,7 @@ import type { RowBeforeWrite } from '../../storage/versions/dot-generator.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
-import { seededRandom } from '../oracle/seeded-random.ts'
+import { seededRandom } from '../support/seeded-random.ts'
 import { silentLog } from '../support/silent-log.ts'
 
 /** The events that a store has emitted. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import type { RepairOptions, RepairRunStatus } from '../../client/index.ts'
-import type { ServerProcess } from './server-process.ts'
+import type { ServerProcess } from '../processes/harness/server-process.ts'
 
 export interface Tree {
   readonly partition: number

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
-import { Watcher } from '../../sim/workload/watcher.ts'
+import { Watcher } from '../../simulator/workload/watcher.ts'
 import { create, succeed, temporaryTarget } from '../backed-up-cluster.ts'
 
 test('a new cluster gets every key of a backup', async (t) => {

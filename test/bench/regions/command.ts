@@ -7,7 +7,7 @@ import {
   mayCreateNamespaces,
   runInNamespaces,
   settleInNamespaces
-} from '../../support/network/namespaces.ts'
+} from '../../processes/harness/network/namespaces.ts'
 import { succeeds } from '../../support/run-command.ts'
 import { row } from '../figures.ts'
 import { benchOptions, runBenchmark } from '../run-benchmark.ts'

@@ -1,7 +1,12 @@
 import { join } from 'node:path'
 import { waitForMembers } from '../../../cli/common/wait-for.ts'
 import { NodeProcess } from '../../../cli/demo/node-process.ts'
-import { addressesIn, launcherIn, Network, type Path } from '../../support/network/network.ts'
+import {
+  addressesIn,
+  launcherIn,
+  Network,
+  type Path
+} from '../../processes/harness/network/network.ts'
 import type { ClusterOptions, Watcher } from '../cluster.ts'
 
 export const regionNames = ['eu', 'us', 'ap', 'sa', 'af']

@@ -3,8 +3,8 @@ import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { after, before, test } from 'node:test'
 import { AnnealClient, type NewSibling } from '../../../client/index.ts'
-import { ClusterProcess } from '../../support/cluster-process.ts'
-import { runAnneal, spawnAnneal } from '../../support/run-anneal.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { runAnneal, spawnAnneal } from '../../processes/harness/run-anneal.ts'
 
 let cluster: ClusterProcess
 let client: AnnealClient

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
 import { lacksValkey, openPipeline, startValkey } from '../../server/redis/differential/valkey.ts'
 import { redisPortOf } from '../../server/redis/redis-client.ts'
-import { ClusterProcess } from '../../support/cluster-process.ts'
-import { runAnneal } from '../../support/run-anneal.ts'
 
 const keys = [
   'plain',

@@ -6,7 +6,7 @@ import { createServer } from 'node:net'
 import { test } from 'node:test'
 import { promisify } from 'node:util'
 import { requireFree } from '../../../cli/common/free-ports.ts'
-import { freePorts } from '../../support/free-ports.ts'
+import { freePorts } from '../../processes/harness/free-ports.ts'
 
 const run = promisify(execFile)
 const host = '127.0.0.1'
@@ -45,7 +45,7 @@ test('addresses that are in use or not local are reported with their purpose', a
 
 test('test processes never get the same port twice', async () => {
   const own = await freePorts(600)
-  const module = new URL('../../support/free-ports.ts', import.meta.url).href
+  const module = new URL('../../processes/harness/free-ports.ts', import.meta.url).href
   const script = `const { freePorts } = await import('${module}')
     console.log(JSON.stringify(await freePorts(600)))`
   const { stdout } = await run(process.execPath, ['--input-type=module', '-e', script])

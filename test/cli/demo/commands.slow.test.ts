@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { portsInARow } from '../../support/free-ports.ts'
+import { portsInARow } from '../../processes/harness/free-ports.ts'
+import { runAnneal, spawnAnneal } from '../../processes/harness/run-anneal.ts'
 import { jsonOf, send } from '../../support/http-request.ts'
-import { runAnneal, spawnAnneal } from '../../support/run-anneal.ts'
 import { printed } from './demo-process.ts'
 
 test('kill, revive, diverge and repair control a demo from another terminal', async () => {

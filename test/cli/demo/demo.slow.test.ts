@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { isFree, portsInARow } from '../../support/free-ports.ts'
+import { isFree, portsInARow } from '../../processes/harness/free-ports.ts'
+import { runAnneal, spawnAnneal } from '../../processes/harness/run-anneal.ts'
 import { jsonOf, send } from '../../support/http-request.ts'
-import { runAnneal, spawnAnneal } from '../../support/run-anneal.ts'
 import { printed } from './demo-process.ts'
 
 function ended(child: ChildProcess): Promise<number | NodeJS.Signals | null> {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import type { DoctorCheck } from '../../../cli/doctor/check.ts'
-import { ClusterProcess } from '../../support/cluster-process.ts'
-import { runAnneal } from '../../support/run-anneal.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
 
 let cluster: ClusterProcess
 

@@ -6,7 +6,7 @@ import {
   encodeResponse,
   type RequestFrame
 } from '../../../repair/anti-entropy/messages.ts'
-import { SeededRandom } from '../../sim/world/seeded-random.ts'
+import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { keyOf, MemoryReplica, tableName, version } from './memory-replica.ts'
 import { type Fate, Pair, stepOf } from './pair.ts'
 

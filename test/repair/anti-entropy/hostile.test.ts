@@ -8,8 +8,8 @@ import {
   type RequestStep,
   type ResponseFrame
 } from '../../../repair/anti-entropy/messages.ts'
-import { mutateFields } from '../../fuzz/field-mutations.ts'
-import { SeededRandom } from '../../sim/world/seeded-random.ts'
+import { mutateFields } from '../../simulator/fuzz/field-mutations.ts'
+import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { MemoryReplica, replicaWith } from './memory-replica.ts'
 import { Pair } from './pair.ts'
 

@@ -20,7 +20,7 @@ import {
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import { decodeFrame, encodeFrame } from '../../../server/peers/codec/frame-codec.ts'
 import { encodeBatch } from '../../../server/peers/codec/link-codec.ts'
-import { SeededRandom } from '../../sim/world/seeded-random.ts'
+import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { timeBudget } from '../pacing/time-budget.ts'
 import { tableName } from './memory-replica.ts'
 

@@ -12,8 +12,7 @@ import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Store } from '../../../storage/rows/store.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import { formatDot } from '../../../storage/versions/version-vector.ts'
-import { seededRandom } from '../../oracle/seeded-random.ts'
-import { VirtualTime } from '../../sim/world/virtual-time.ts'
+import { VirtualTime } from '../../simulator/world/virtual-time.ts'
 import {
   keyOf,
   memoryDatabase,
@@ -22,6 +21,7 @@ import {
   put,
   writeOf
 } from '../../storage/open-store.ts'
+import { seededRandom } from '../../support/seeded-random.ts'
 import { silentLog } from '../../support/silent-log.ts'
 import { timeBudget } from '../pacing/time-budget.ts'
 

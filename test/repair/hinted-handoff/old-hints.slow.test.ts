@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
-import { atOnce } from '../../sim/world/sim-disk.ts'
-import type { SimNode } from '../../sim/world/sim-node.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
+import { atOnce } from '../../simulator/world/sim-disk.ts'
+import type { SimNode } from '../../simulator/world/sim-node.ts'
 
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
 const put = { contentType: 'text/plain', meta: [], value: Buffer.from('x'), w: 1 }

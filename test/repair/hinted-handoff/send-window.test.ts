@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import { type DeliveryVerdict, SendWindow } from '../../../repair/hinted-handoff/send-window.ts'
 import { lawRuns } from '../../core/law-runs.ts'
-import { seededRandom } from '../../oracle/seeded-random.ts'
+import { seededRandom } from '../../support/seeded-random.ts'
 
 const verdicts = fc.array(
   fc.constantFrom<DeliveryVerdict>('acknowledged', 'acknowledged', 'refused', 'backpressure'),

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { Node } from '../../../server/node/node.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 const healing = ['repair.intervalMs=1000', 'storage.rowCacheBytes=0']
 

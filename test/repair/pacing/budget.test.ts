@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { VirtualTime } from '../../sim/world/virtual-time.ts'
+import { VirtualTime } from '../../simulator/world/virtual-time.ts'
 import { timeBudget } from './time-budget.ts'
 
 /** Works in ticks of `tickMs` and returns the fraction of the time spent working. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { ForegroundLatency } from '../../../repair/pacing/foreground-latency.ts'
-import { VirtualTime } from '../../sim/world/virtual-time.ts'
+import { VirtualTime } from '../../simulator/world/virtual-time.ts'
 
 describe('the foreground latency', () => {
   it('has no percentile for fewer than ten requests', () => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 const text = { contentType: 'text/plain', meta: [], timeoutMs: 30_000 }
 const settings = [

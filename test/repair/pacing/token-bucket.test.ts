@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { TokenBucket } from '../../../repair/pacing/token-bucket.ts'
 import { lawRuns } from '../../core/law-runs.ts'
-import { VirtualTime } from '../../sim/world/virtual-time.ts'
+import { VirtualTime } from '../../simulator/world/virtual-time.ts'
 
 function setUp(bytesPerSecond: number) {
   const time = new VirtualTime()

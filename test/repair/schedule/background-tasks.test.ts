@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { BackgroundTasks } from '../../../repair/schedule/background-tasks.ts'
-import { SeededRandom } from '../../sim/world/seeded-random.ts'
-import { VirtualTime } from '../../sim/world/virtual-time.ts'
+import { SeededRandom } from '../../simulator/world/seeded-random.ts'
+import { VirtualTime } from '../../simulator/world/virtual-time.ts'
 
 function setUp(run: () => Promise<void>) {
   const time = new VirtualTime()

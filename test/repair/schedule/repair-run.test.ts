@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { noCounters, type SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import { RepairRun, type RepairRunOptions } from '../../../repair/schedule/repair-run.ts'
-import { SeededRandom } from '../../sim/world/seeded-random.ts'
+import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { doneOutcome, failedOutcome, partitionOutcome } from './outcomes.ts'
 
 function setUp(partitions: Record<string, number[]>, options: Partial<RepairRunOptions> = {}) {

@@ -4,7 +4,7 @@ import { Ledger } from '../../../repair/schedule/ledger.ts'
 import { RoundPlanner } from '../../../repair/schedule/round-planner.ts'
 import { withoutRegions } from '../../../ring/replication.ts'
 import { foundedRing, memberOf } from '../../ring/arbitraries.ts'
-import { VirtualTime } from '../../sim/world/virtual-time.ts'
+import { VirtualTime } from '../../simulator/world/virtual-time.ts'
 import { silentLog } from '../../support/silent-log.ts'
 import { doneOutcome } from './outcomes.ts'
 

@@ -9,7 +9,7 @@ import {
 } from '../../../repair/schedule/scheduler.ts'
 import { startDueSessions } from '../../../repair/schedule/session-queue.ts'
 import { lawRuns } from '../../core/law-runs.ts'
-import { SeededRandom } from '../../sim/world/seeded-random.ts'
+import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { doneOutcome, failedOutcome, partitionOutcome } from './outcomes.ts'
 
 const intervalMs = 60_000

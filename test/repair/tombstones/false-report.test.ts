@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 it('writes survive a false report that their incarnation has ended', async () => {
   const settings = ['repair.intervalMs=1000']

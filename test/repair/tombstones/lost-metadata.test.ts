@@ -4,7 +4,7 @@ import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { metadataId } from '../../../server/cluster/table/gossiped-table.ts'
 import { tableRowKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 interface Circumstances {
   readonly replicas?: number

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
-import type { SimNode } from '../../sim/world/sim-node.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
+import type { SimNode } from '../../simulator/world/sim-node.ts'
 
 /** A simulated cluster that collects tombstones at once, and whose last node restarts. */
 export class RestartedCluster extends SimCluster {

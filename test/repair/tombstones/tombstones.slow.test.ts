@@ -3,9 +3,9 @@ import { describe, it } from 'node:test'
 import { toHex } from '../../../core/bytes.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { partitionsHeld } from '../../../storage/merkle/trees-report.ts'
-import { quarantineKey } from '../../sim/checks/quarantine-check.ts'
-import { bucket } from '../../sim/workload/written-values.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { quarantineKey } from '../../simulator/checks/quarantine-check.ts'
+import { bucket } from '../../simulator/workload/written-values.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 import { listPage } from '../../support/list-page.ts'
 
 const settings = (graceMs = 1000) => [

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { copysetsOf } from '../../../ring/claim/copysets.ts'
-import { SeededRandom } from '../../sim/world/seeded-random.ts'
+import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { initialMembersOf, memberOf } from '../arbitraries.ts'
 import { ChangingCluster, meanOf } from './changing-cluster.ts'
 

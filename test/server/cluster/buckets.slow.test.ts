@@ -3,7 +3,7 @@ import { it } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
 import type { BucketRecord } from '../../../server/cluster/buckets/bucket-record.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 const count = 3000
 const lww = { type: 'lww', ttlSeconds: null, r: null, w: null } as const

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { SimCluster, type SimClusterOptions } from '../../sim/world/sim-cluster.ts'
+import { SimCluster, type SimClusterOptions } from '../../simulator/world/sim-cluster.ts'
 
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }
 const later = (cluster: SimCluster, ms: number) => cluster.time.run(cluster.time.nowMs + ms)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
-import type { SimNode } from '../../sim/world/sim-node.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
+import type { SimNode } from '../../simulator/world/sim-node.ts'
 
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [], w: 'all' } as const
 const later = (cluster: SimCluster, ms: number) => cluster.time.run(cluster.time.nowMs + ms)

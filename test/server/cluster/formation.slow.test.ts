@@ -7,8 +7,8 @@ import {
   defaultProperties
 } from '../../../server/cluster/buckets/bucket-record.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
-import { atOnce } from '../../sim/world/sim-disk.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
+import { atOnce } from '../../simulator/world/sim-disk.ts'
 
 // A node that reaches no peer for 1.5 s announces itself and refreshes its links. At some of these latencies only one
 // of the two links to a peer is open by then.

@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import type { Member } from '../../../ring/member.ts'
 import type { ClusterState } from '../../../server/cluster/cluster-state.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
-import { SimCluster, type SimClusterOptions } from '../../sim/world/sim-cluster.ts'
+import { SimCluster, type SimClusterOptions } from '../../simulator/world/sim-cluster.ts'
 
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }
 

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import type { DoctorCheck } from '../../../cli/doctor/check.ts'
-import { ClusterProcess, membersOf } from '../../support/cluster-process.ts'
+import { ClusterProcess, membersOf } from '../../processes/harness/cluster-process.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
+import { ServerProcess } from '../../processes/harness/server-process.ts'
 import { describe, get, put } from '../../support/kv-client.ts'
-import { runAnneal } from '../../support/run-anneal.ts'
-import { ServerProcess } from '../../support/server-process.ts'
 
 let clusters: readonly ClusterProcess[] = []
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { AnnealClient } from '../../../client/index.ts'
-import { runAnneal } from '../../support/run-anneal.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
 import { HostProcess } from '../supervisor/host-process.ts'
 
 const secrets = ['the first secret', 'the second secret'] as const

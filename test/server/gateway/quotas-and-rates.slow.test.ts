@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
 import { AnnealClient } from '../../../client/index.ts'
-import { ClusterProcess } from '../../support/cluster-process.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { rootToken } from '../../processes/harness/root-token.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
 import { jsonOf } from '../../support/http-request.ts'
-import { rootToken } from '../../support/root-token.ts'
-import { runAnneal } from '../../support/run-anneal.ts'
 import { ask, createToken } from '../http/auth/secured-cluster.ts'
 import { redisClient } from '../redis/redis-client.ts'
 

@@ -4,7 +4,7 @@ import { setImmediate } from 'node:timers/promises'
 import { dropBucket } from '../../../server/data/change-bucket.ts'
 import { Ticket } from '../../../server/gateway/admission-ticket.ts'
 import { Gateway } from '../../../server/gateway/gateway.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 /** Returns a cluster whose third node is paused, and has missed the drop of a bucket. */
 async function withMissedDrop() {

@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
 import { AnnealClient } from '../../../client/index.ts'
-import { ClusterProcess } from '../../support/cluster-process.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
 import { expectProblem } from '../../support/expect-problem.ts'
 import { jsonOf, send, sendJson } from '../../support/http-request.ts'
-import { runAnneal } from '../../support/run-anneal.ts'
 
 const cluster = await ClusterProcess.start({ partitions: 32 })
 after(() => cluster.stop())

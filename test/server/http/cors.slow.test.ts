@@ -5,8 +5,8 @@ import type { AddressInfo } from 'node:net'
 import { after, before, test } from 'node:test'
 import { loadConfig } from '../../../server/config/load-config.ts'
 import { noBrowser, openBrowser } from '../../dashboard/browser.ts'
-import { ClusterProcess } from '../../support/cluster-process.ts'
-import { rootToken } from '../../support/root-token.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { rootToken } from '../../processes/harness/root-token.ts'
 
 const site = createServer((_request, response) => response.end('a page'))
 await once(site.listen(0, '127.0.0.1'), 'listening')

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { after, before, type TestContext, test } from 'node:test'
 import { streamsMax } from '../../../server/gateway/gateway.ts'
-import { ClusterProcess } from '../../support/cluster-process.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { bearer, rootToken } from '../../processes/harness/root-token.ts'
+import type { ServerProcess } from '../../processes/harness/server-process.ts'
 import { describe, heldBytes, send } from '../../support/http-request.ts'
 import { RawConnection } from '../../support/raw-connection.ts'
-import { bearer, rootToken } from '../../support/root-token.ts'
-import type { ServerProcess } from '../../support/server-process.ts'
 import { ask, createToken } from './auth/secured-cluster.ts'
 
 const mebi = 1024 * 1024

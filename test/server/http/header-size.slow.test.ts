@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import { answerHeadBytesMax, contextCharactersMax, metaBytesMax } from '../../../core/limits.ts'
-import { SeededRandom } from '../../sim/world/seeded-random.ts'
-import { ClusterProcess } from '../../support/cluster-process.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { expectProblem } from '../../support/expect-problem.ts'
 import {
   contextOf,

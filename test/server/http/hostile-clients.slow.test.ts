@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { after, before, test } from 'node:test'
-import { ClusterProcess } from '../../support/cluster-process.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import type { ServerProcess } from '../../processes/harness/server-process.ts'
 import { jsonOf, sendJson } from '../../support/http-request.ts'
 import { call, contextOf, describe, get, problemOf, put } from '../../support/kv-client.ts'
 import { residentMib } from '../../support/process-memory.ts'
 import { RawConnection } from '../../support/raw-connection.ts'
-import type { ServerProcess } from '../../support/server-process.ts'
 
 const mebi = 1024 * 1024
 const residentMibMax = 500

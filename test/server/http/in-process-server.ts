@@ -5,7 +5,7 @@ import { Gateway } from '../../../server/gateway/gateway.ts'
 import { startHttpServer } from '../../../server/http/http-server.ts'
 import { RequestMemory } from '../../../server/process/request-memory.ts'
 import { systemClock, systemTimers } from '../../../server/process/system-ports.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 /** A server in this process. `get` implements reads, and `clock` times the transfers. */
 export async function serve(

@@ -5,7 +5,7 @@ import { Agent } from 'node:http'
 import { availableParallelism } from 'node:os'
 import { after, before, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ClusterProcess } from '../../support/cluster-process.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
 import {
   call,
   describe,

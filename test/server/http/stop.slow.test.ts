@@ -6,12 +6,12 @@ import { after, before, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Gateway } from '../../../server/gateway/gateway.ts'
 import { type HttpServer, startHttpServer } from '../../../server/http/http-server.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { freePorts } from '../../processes/harness/free-ports.ts'
+import { ServerProcess } from '../../processes/harness/server-process.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 import { expectProblem } from '../../support/expect-problem.ts'
-import { freePorts } from '../../support/free-ports.ts'
 import { heldBytes, send, sendJson } from '../../support/http-request.ts'
 import { RawConnection } from '../../support/raw-connection.ts'
-import { ServerProcess } from '../../support/server-process.ts'
 
 let directory: string
 

@@ -4,10 +4,10 @@ import { connect } from 'node:net'
 import { createInterface } from 'node:readline'
 import { after, before, describe, it } from 'node:test'
 import { AnnealClient, type WatchEvent } from '../../../client/index.ts'
-import { ClusterProcess } from '../../support/cluster-process.ts'
-import { startCuttingProxy } from '../../support/cutting-proxy.ts'
-import { bearer, rootToken } from '../../support/root-token.ts'
-import { spawnAnneal } from '../../support/run-anneal.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { startCuttingProxy } from '../../processes/harness/cutting-proxy.ts'
+import { bearer, rootToken } from '../../processes/harness/root-token.ts'
+import { spawnAnneal } from '../../processes/harness/run-anneal.ts'
 
 let cluster: ClusterProcess
 let client: AnnealClient

@@ -13,9 +13,9 @@ import {
   bucketPatternCharactersMax,
   bucketPatternsMax
 } from '../../../server/cluster/access/token-record.ts'
-import type { ClusterProcess } from '../../support/cluster-process.ts'
+import type { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { bearer } from '../../processes/harness/root-token.ts'
 import { jsonOf } from '../../support/http-request.ts'
-import { bearer } from '../../support/root-token.ts'
 import {
   documentKeys,
   documentLevels,

@@ -6,8 +6,8 @@ import {
   metaEntriesMax,
   patchOperationsMax
 } from '../../../core/limits.ts'
+import { bearer, rootToken } from '../../processes/harness/root-token.ts'
 import { describe, jsonOf, type Received, send } from '../../support/http-request.ts'
-import { bearer, rootToken } from '../../support/root-token.ts'
 
 /** The defaults of `limits`. */
 export const longestName = 'n'.repeat(1024)

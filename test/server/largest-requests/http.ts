@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
-import { ClusterProcess } from '../../support/cluster-process.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
 import { jsonOf } from '../../support/http-request.ts'
 import { httpCases, useLargestDocument } from './http-cases.ts'
 import { fillBuckets, HttpCaller, longestName } from './http-data.ts'

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseProcStat } from '../../../server/process/proc-stat.ts'
-import { bearer, rootToken } from '../../support/root-token.ts'
-import type { ServerProcess } from '../../support/server-process.ts'
+import { bearer, rootToken } from '../../processes/harness/root-token.ts'
+import type { ServerProcess } from '../../processes/harness/server-process.ts'
 
 /** The most CPU time that a node may spend while a small read waits. Unlike elapsed time, it does not grow on a busy machine. */
 const usualStallCpuMsMax = 1000

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { atOnce } from '../../sim/world/sim-disk.ts'
+import { atOnce } from '../../simulator/world/sim-disk.ts'
 import { expectMarks } from '../../support/expect-marks.ts'
 import { key, partition, ScriptedCluster } from './scripted-cluster.ts'
 

@@ -4,10 +4,10 @@ import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { differingPartitions } from '../../../cli/demo/differing-partitions.ts'
 import { AnnealClient, type ChangeRequest } from '../../../client/index.ts'
-import { ClusterProcess, freePorts } from '../../support/cluster-process.ts'
+import { ClusterProcess, freePorts } from '../../processes/harness/cluster-process.ts'
+import { ServerProcess } from '../../processes/harness/server-process.ts'
 import { call, get, put, valuesOf } from '../../support/kv-client.ts'
 import { treesOf } from '../../support/repair-calls.ts'
-import { ServerProcess } from '../../support/server-process.ts'
 
 /** `ANNEAL_TEST_KILLS=20` runs longer. */
 const kills = Number(process.env['ANNEAL_TEST_KILLS'] ?? 4)

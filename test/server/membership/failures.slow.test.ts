@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { applyWrite, type Held, type WriteRules } from '../../../storage/versions/apply-write.ts'
-import { atOnce } from '../../sim/world/sim-disk.ts'
+import { atOnce } from '../../simulator/world/sim-disk.ts'
 import { OperatedCluster } from './operated-cluster.ts'
 
 test('a node leaves under writes, ends empty, and joins again', async () => {

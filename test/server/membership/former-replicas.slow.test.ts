@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { isAtOrBelow } from '../../../repair/tombstones/watermark-vector.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
-import { atOnce } from '../../sim/world/sim-disk.ts'
+import { atOnce } from '../../simulator/world/sim-disk.ts'
 import { expectMarks } from '../../support/expect-marks.ts'
 import { key, noRepair, partition, ScriptedCluster } from './scripted-cluster.ts'
 

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { metadataId } from '../../../server/cluster/table/gossiped-table.ts'
 import { tableRowKey } from '../../../storage/rows/keys.ts'
-import { SimCluster, type SimClusterOptions } from '../../sim/world/sim-cluster.ts'
-import { atOnce } from '../../sim/world/sim-disk.ts'
+import { SimCluster, type SimClusterOptions } from '../../simulator/world/sim-cluster.ts'
+import { atOnce } from '../../simulator/world/sim-disk.ts'
 
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [], w: 'all' } as const
 const idsOf = ({ nodes }: SimCluster) => nodes.map(({ node }) => node?.cluster.id ?? null)

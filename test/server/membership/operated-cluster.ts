@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import type { StageRequest } from '../../../server/membership/membership-admin.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { SimCluster, type SimClusterOptions } from '../../sim/world/sim-cluster.ts'
-import type { SimNode } from '../../sim/world/sim-node.ts'
+import { SimCluster, type SimClusterOptions } from '../../simulator/world/sim-cluster.ts'
+import type { SimNode } from '../../simulator/world/sim-node.ts'
 
 interface Options extends Partial<SimClusterOptions> {
   readonly initialMembers?: number

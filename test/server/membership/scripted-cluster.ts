@@ -4,7 +4,7 @@ import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { StageRequest } from '../../../server/membership/membership-admin.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { atOnce } from '../../sim/world/sim-disk.ts'
+import { atOnce } from '../../simulator/world/sim-disk.ts'
 import { OperatedCluster } from './operated-cluster.ts'
 
 const partitions = 8

@@ -7,9 +7,9 @@ import { NodeMetrics } from '../../../server/node/metrics/node-metrics.ts'
 import { type NodeStorage, openNodeStorage } from '../../../server/node/open-storage.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import { filtersRange, isObjectRowKey } from '../../../storage/rows/keys.ts'
-import { seededRandom } from '../../oracle/seeded-random.ts'
 import { noBallots } from '../../repair/no-ballots.ts'
 import { keyOf, memoryDatabase, put, rowsUnder, writeOf } from '../../storage/open-store.ts'
+import { seededRandom } from '../../support/seeded-random.ts'
 import { silentLog } from '../../support/silent-log.ts'
 
 async function open(

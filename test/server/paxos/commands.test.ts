@@ -3,8 +3,8 @@ import { test } from 'node:test'
 import { noBytes } from '../../../core/bytes.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { ChangeFunction } from '../../../server/paxos/command.ts'
-import { reportedFullDisk } from '../../sim/consistent/replica-checks.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { reportedFullDisk } from '../../simulator/consistent/replica-checks.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 const count: ChangeFunction = {
   name: 'count',

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
-import { Watcher } from '../../sim/workload/watcher.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { Watcher } from '../../simulator/workload/watcher.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 const text = (value: string) => ({ value: Buffer.from(value), contentType: 'text/plain', meta: [] })
 

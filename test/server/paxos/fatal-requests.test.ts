@@ -4,8 +4,8 @@ import { test } from 'node:test'
 import { noBytes } from '../../../core/bytes.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
-import type { SimNode } from '../../sim/world/sim-node.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
+import type { SimNode } from '../../simulator/world/sim-node.ts'
 
 /** Starts five replicas of the key `k`, and one node that forwards its requests. */
 async function startCluster(type: 'consistent' | 'siblings') {

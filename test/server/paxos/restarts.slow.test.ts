@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { after, before, beforeEach, type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ClusterProcess } from '../../support/cluster-process.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import type { ServerProcess } from '../../processes/harness/server-process.ts'
 import { describe, send, sendJson } from '../../support/http-request.ts'
-import type { ServerProcess } from '../../support/server-process.ts'
 
 /** The confirmed value of each counter. There are enough of them for every node to be a proposer. */
 const counts = Array<number>(24).fill(0)

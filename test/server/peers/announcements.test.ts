@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { linkRequestsInFlightMax } from '../../../core/limits.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 test('an announcement on an overloaded link ends only once the peer has it', async () => {
   const cluster = new SimCluster({ seed: 1, nodes: 3 })

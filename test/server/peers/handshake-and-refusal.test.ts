@@ -13,7 +13,7 @@ import {
 import { hasOtherSecret } from '../../../server/peers/handshake-digests.ts'
 import { spokenVersions } from '../../../server/peers/protocol-versions.ts'
 import { lawRuns } from '../../core/law-runs.ts'
-import { withoutData } from '../../fuzz/handshake-targets.ts'
+import { withoutData } from '../../simulator/fuzz/handshake-targets.ts'
 import { ownCluster } from './own-cluster.ts'
 
 const keys = await deriveKeys('anneal', 'secret')

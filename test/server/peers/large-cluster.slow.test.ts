@@ -4,7 +4,7 @@ import { allPartitions } from '../../../ring/ring.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { measureBackground, totalsOf } from '../../bench/background.ts'
-import { atOnce } from '../../sim/world/sim-disk.ts'
+import { atOnce } from '../../simulator/world/sim-disk.ts'
 import { OperatedCluster } from '../membership/operated-cluster.ts'
 
 const value = { value: Buffer.from('value'), contentType: 'text/plain', meta: [] }

@@ -9,7 +9,7 @@ import { ClusterState } from '../../../server/cluster/cluster-state.ts'
 import type { Body } from '../../../server/peers/codec/frames.ts'
 import { answerGossip, pullRecords, pushRecords } from '../../../server/peers/metadata-gossip.ts'
 import { layoutOf, memberOf } from '../../ring/arbitraries.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 import { silentLog } from '../../support/silent-log.ts'
 import { memoryTable } from '../cluster/table/memory-table.ts'
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 const put = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }
 

@@ -8,7 +8,7 @@ import { encodeFrame } from '../../../server/peers/codec/frame-codec.ts'
 import type { Frame, Request, Response } from '../../../server/peers/codec/frames.ts'
 import { encodeBatch, LinkDecoder } from '../../../server/peers/codec/link-codec.ts'
 import { PeerAcceptor } from '../../../server/peers/peer-acceptor.ts'
-import { acceptorOptions, dialedBy } from '../../fuzz/handshake-targets.ts'
+import { acceptorOptions, dialedBy } from '../../simulator/fuzz/handshake-targets.ts'
 import { ampleMemory } from '../../support/request-memory.ts'
 import { decodeLinkMessage } from './codec/link-messages.ts'
 

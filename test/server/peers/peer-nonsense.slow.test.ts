@@ -8,11 +8,11 @@ import {
   encodeHandshake
 } from '../../../server/peers/codec/handshake-codec.ts'
 import { exchangePath, passThrough } from '../../../server/peers/grpc/options.ts'
-import { ClusterProcess, membersOf } from '../../support/cluster-process.ts'
+import { ClusterProcess, membersOf } from '../../processes/harness/cluster-process.ts'
+import type { ServerProcess } from '../../processes/harness/server-process.ts'
 import { describe, get, put } from '../../support/kv-client.ts'
 import { residentMib } from '../../support/process-memory.ts'
 import { RawConnection } from '../../support/raw-connection.ts'
-import type { ServerProcess } from '../../support/server-process.ts'
 
 const residentMibMax = 400
 const linesPerMinuteMax = 100

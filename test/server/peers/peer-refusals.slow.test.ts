@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
-import { ClusterProcess, membersOf } from '../../support/cluster-process.ts'
-import { freePorts } from '../../support/free-ports.ts'
+import { ClusterProcess, membersOf } from '../../processes/harness/cluster-process.ts'
+import { freePorts } from '../../processes/harness/free-ports.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
+import { type LogLine, ServerProcess } from '../../processes/harness/server-process.ts'
 import { describe, get, put } from '../../support/kv-client.ts'
 import { repairFrom } from '../../support/repair-calls.ts'
-import { runAnneal } from '../../support/run-anneal.ts'
-import { type LogLine, ServerProcess } from '../../support/server-process.ts'
 
 let cluster: ClusterProcess
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 test('a node that cannot be reached is down, even while its own messages arrive', async () => {
   for (const seed of [1, 2, 3, 4]) {

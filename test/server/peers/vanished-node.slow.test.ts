@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }
 const toAll = { ...write, w: 'all', timeoutMs: 1000 } as const

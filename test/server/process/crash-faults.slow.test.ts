@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { SeededRandom } from '../../sim/world/seeded-random.ts'
-import { ClusterProcess } from '../../support/cluster-process.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import type { ServerProcess } from '../../processes/harness/server-process.ts'
+import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { call, contextOf, get, type KvAnswer, put, valuesOf } from '../../support/kv-client.ts'
-import type { ServerProcess } from '../../support/server-process.ts'
 import { type AttemptedWrite, KeyHistory } from './crash-history.ts'
 
 // ANNEAL_TEST_SEED repeats a run as far as real processes can; ANNEAL_TEST_CRASHES makes it longer.

@@ -5,12 +5,12 @@ import { after, before, beforeEach, test } from 'node:test'
 import { Level } from 'level'
 import { checkTable } from '../../../storage/leveldb/files/check-table.ts'
 import { readLevelManifest } from '../../../storage/leveldb/files/manifest.ts'
-import { SeededRandom } from '../../sim/world/seeded-random.ts'
-import { ClusterProcess } from '../../support/cluster-process.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import type { ServerProcess } from '../../processes/harness/server-process.ts'
+import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { sendJson } from '../../support/http-request.ts'
 import { call, describe, get, put } from '../../support/kv-client.ts'
 import { treesOf } from '../../support/repair-calls.ts'
-import type { ServerProcess } from '../../support/server-process.ts'
 
 // Small tables, so that there are some to damage beside the log.
 const settings = ['storage.writeBufferBytes=64KiB', 'readRepair.probability=1']

@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import { promisify } from 'node:util'
-import { freePorts } from '../../support/free-ports.ts'
+import { freePorts } from '../../processes/harness/free-ports.ts'
+import { ServerProcess } from '../../processes/harness/server-process.ts'
 import { call, describe, get, problemOf, put } from '../../support/kv-client.ts'
-import { ServerProcess } from '../../support/server-process.ts'
 
 const run = promisify(execFile)
 const mebi = 1024 * 1024

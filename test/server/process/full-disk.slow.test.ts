@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
-import { atOnce } from '../../sim/world/sim-disk.ts'
-import type { SimNode } from '../../sim/world/sim-node.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
+import { atOnce } from '../../simulator/world/sim-disk.ts'
+import type { SimNode } from '../../simulator/world/sim-node.ts'
 
 const request = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
 const settings = ['repair.intervalMs=2000', 'hints.enabled=false', 'readRepair.mode=off']

@@ -6,7 +6,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import type { Log } from '../../../core/ports.ts'
 import { createLog, type LogLevel, rateLimitedLog } from '../../../server/process/log.ts'
 import { anyText } from '../../core/any-text.ts'
-import { VirtualTime } from '../../sim/world/virtual-time.ts'
+import { VirtualTime } from '../../simulator/world/virtual-time.ts'
 
 class Lines extends Writable {
   #text = ''

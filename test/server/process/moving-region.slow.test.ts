@@ -2,11 +2,11 @@ import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { ClusterProcess, freePorts } from '../../support/cluster-process.ts'
+import { ClusterProcess, freePorts } from '../../processes/harness/cluster-process.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
+import { ServerProcess } from '../../processes/harness/server-process.ts'
 import { put } from '../../support/kv-client.ts'
 import { MixedLoad } from '../../support/mixed-load.ts'
-import { runAnneal } from '../../support/run-anneal.ts'
-import { ServerProcess } from '../../support/server-process.ts'
 
 /** On a busy machine, repair would otherwise yield to the clients. */
 const settings = ['repair.latencyTargetMs=60000']

@@ -3,11 +3,11 @@ import { cp, mkdtemp, readdir, rm, truncate, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
-import { freePorts } from '../../support/free-ports.ts'
+import { freePorts } from '../../processes/harness/free-ports.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
+import { type Ending, ServerProcess } from '../../processes/harness/server-process.ts'
 import { describe, get, put } from '../../support/kv-client.ts'
 import { RawConnection } from '../../support/raw-connection.ts'
-import { runAnneal } from '../../support/run-anneal.ts'
-import { type Ending, ServerProcess } from '../../support/server-process.ts'
 
 /** The tests share one running node and the data directory of a stopped one. */
 const keys = Array.from({ length: 20 }, (_, i) => `/kv/start/${i}`)

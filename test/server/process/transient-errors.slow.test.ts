@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 const settings = ['storage.rowCacheBytes=0', 'repair.intervalMs=2000']
 const largeBytes = 10_000

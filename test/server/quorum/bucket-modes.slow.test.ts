@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import type { BucketProperties } from '../../../server/cluster/buckets/bucket-record.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
-import type { SimNode } from '../../sim/world/sim-node.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
+import type { SimNode } from '../../simulator/world/sim-node.ts'
 
 const settings = [
   ...['repair.intervalMs=2000', 'cluster.heartbeatMs=500', 'tombstones.graceMs=1000'],

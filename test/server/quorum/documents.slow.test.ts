@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import type { WriteRequest } from '../../../server/data/data-request.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
-import type { SimNode } from '../../sim/world/sim-node.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
+import type { SimNode } from '../../simulator/world/sim-node.ts'
 
 const settings = ['repair.intervalMs=1000', 'tombstones.graceMs=0', 'cluster.heartbeatMs=500']
 const increment = (by = 1) => ({ op: 'increment', path: '/n', by })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { changeBucket, dropBucket } from '../../../server/data/change-bucket.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 import { learnDrop } from '../cluster/decided-records.ts'
 
 const text = (value: string) => ({ contentType: 'text/plain', meta: [], value: Buffer.from(value) })

@@ -4,8 +4,8 @@ import type { AnnealError } from '../../../core/errors.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { listCommand, repliesOf } from '../../../server/redis/commands/command-list.ts'
-import { Watcher } from '../../sim/workload/watcher.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { Watcher } from '../../simulator/workload/watcher.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 const kibi = 1024
 const valueBytes = 300 * kibi

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, beforeEach, test } from 'node:test'
-import { ClusterProcess, membersOf } from '../../support/cluster-process.ts'
+import { ClusterProcess, membersOf } from '../../processes/harness/cluster-process.ts'
+import type { ServerProcess } from '../../processes/harness/server-process.ts'
 import {
   call,
   describe,
@@ -10,7 +11,6 @@ import {
   put,
   valuesOf
 } from '../../support/kv-client.ts'
-import type { ServerProcess } from '../../support/server-process.ts'
 
 /** A response faster than this did not wait for the request timeout. */
 const promptMs = 4500

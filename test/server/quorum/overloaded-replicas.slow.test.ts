@@ -3,9 +3,9 @@ import { describe, it } from 'node:test'
 import { linkRequestsInFlightMax } from '../../../core/limits.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
-import { atOnce } from '../../sim/world/sim-disk.ts'
-import type { SimNode } from '../../sim/world/sim-node.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
+import { atOnce } from '../../simulator/world/sim-disk.ts'
+import type { SimNode } from '../../simulator/world/sim-node.ts'
 
 const settings = ['repair.enabled=false', 'readRepair.mode=off']
 const put = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }

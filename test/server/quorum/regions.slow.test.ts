@@ -4,8 +4,8 @@ import { partitionOf } from '../../../ring/ring-position.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { beginDrain, stopNode } from '../../../server/node/node.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
-import type { SimNode } from '../../sim/world/sim-node.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
+import type { SimNode } from '../../simulator/world/sim-node.ts'
 
 const put = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
 

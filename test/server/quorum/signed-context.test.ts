@@ -4,7 +4,7 @@ import { deriveKeys } from '../../../core/secrets.ts'
 import { decodeContext, encodeContext } from '../../../server/quorum/signed-context.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { contextOfShown } from '../../../storage/versions/shortened-context.ts'
-import { sampleObjects } from '../../fuzz/samples.ts'
+import { sampleObjects } from '../../simulator/fuzz/samples.ts'
 
 const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
 const [versions = []] = sampleObjects('secrets', 1)

@@ -3,8 +3,8 @@ import { describe, test } from 'node:test'
 import { batchBytesMax } from '../../../core/limits.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
-import { atOnce } from '../../sim/world/sim-disk.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
+import { atOnce } from '../../simulator/world/sim-disk.ts'
 
 const body = { value: Buffer.from('x'), contentType: 'text/plain', meta: [], w: 'all' } as const
 const key = keyOf(Buffer.from('b'), Buffer.from('cached'))

@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { json, text } from 'node:stream/consumers'
 import { after, before, test } from 'node:test'
-import { ClusterProcess, freePorts } from '../../support/cluster-process.ts'
-import { runAnneal } from '../../support/run-anneal.ts'
+import { ClusterProcess, freePorts } from '../../processes/harness/cluster-process.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
 
 type Attributes = readonly { key: string; value: { stringValue?: string } }[]
 interface ExportedSpan {

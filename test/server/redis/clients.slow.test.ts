@@ -12,8 +12,8 @@ import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { type Address, formatAddress, parseAddress } from '../../../server/config/address.ts'
-import { ClusterProcess } from '../../support/cluster-process.ts'
-import { rootToken } from '../../support/root-token.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { rootToken } from '../../processes/harness/root-token.ts'
 import { lacksValkey } from './differential/valkey.ts'
 
 interface Setup {

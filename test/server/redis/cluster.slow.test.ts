@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { after, type TestContext, test } from 'node:test'
-import { ClusterProcess } from '../../support/cluster-process.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { bearer, rootToken } from '../../processes/harness/root-token.ts'
 import { RawConnection } from '../../support/raw-connection.ts'
-import { bearer, rootToken } from '../../support/root-token.ts'
 import { redisClient, type Send } from './redis-client.ts'
 import { lacksExporter, scrapeExporter } from './redis-exporter.ts'
 

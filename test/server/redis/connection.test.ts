@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { findHandler } from '../../../server/redis/handlers/table.ts'
-import { ClusterProcess } from '../../support/cluster-process.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { rootToken } from '../../processes/harness/root-token.ts'
 import { RawConnection } from '../../support/raw-connection.ts'
-import { rootToken } from '../../support/root-token.ts'
 import { lacksValkey, startValkey } from './differential/valkey.ts'
 import { redisPortOf } from './redis-client.ts'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
 import { parseAddress } from '../../../server/config/address.ts'
-import type { ServerProcess } from '../../support/server-process.ts'
+import type { ServerProcess } from '../../processes/harness/server-process.ts'
 import { openPipeline } from './differential/valkey.ts'
 
 export function redisPortOf({ settings }: ServerProcess): number {

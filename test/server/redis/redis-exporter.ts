@@ -1,7 +1,7 @@
 import { spawn, spawnSync } from 'node:child_process'
 import type { TestContext } from 'node:test'
-import { freePorts } from '../../support/free-ports.ts'
-import type { ServerProcess } from '../../support/server-process.ts'
+import { freePorts } from '../../processes/harness/free-ports.ts'
+import type { ServerProcess } from '../../processes/harness/server-process.ts'
 
 const program = 'prometheus-redis-exporter'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 test('a node that recounts its rows shows no number of keys and no difference', async () => {
   const cluster = new SimCluster({ seed: 1, nodes: 3, settings: ['repair.enabled=false'] })

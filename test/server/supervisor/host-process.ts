@@ -4,9 +4,9 @@ import { Agent } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
-import { portsInARow } from '../../support/free-ports.ts'
+import { portsInARow } from '../../processes/harness/free-ports.ts'
+import { ServerProcess } from '../../processes/harness/server-process.ts'
 import { call, describe, type KvAnswer, type KvCall } from '../../support/kv-client.ts'
-import { ServerProcess } from '../../support/server-process.ts'
 
 const portStep = 10
 const processesMax = 4

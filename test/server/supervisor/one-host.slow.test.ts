@@ -3,10 +3,10 @@ import http from 'node:http'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { AnnealClient } from '../../../client/index.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
 import { sendJson } from '../../support/http-request.ts'
 import { get } from '../../support/kv-client.ts'
 import { parseMetrics } from '../../support/parse-metrics.ts'
-import { runAnneal } from '../../support/run-anneal.ts'
 import { bodyOf, HostProcess } from './host-process.ts'
 
 test('a host of two processes', async (t) => {

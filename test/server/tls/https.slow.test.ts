@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { test } from 'node:test'
 import { connect } from 'node:tls'
-import { freePorts } from '../../support/free-ports.ts'
+import { freePorts } from '../../processes/harness/free-ports.ts'
 import { newAuthority, nodeTexts, writeTexts } from './certificates.ts'
 import { SecureNode } from './secure-cluster.ts'
 

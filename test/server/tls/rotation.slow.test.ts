@@ -11,7 +11,7 @@ import {
 } from '../../../server/peers/codec/handshake-codec.ts'
 import { createGrpcTransport } from '../../../server/peers/grpc/transport.ts'
 import { spokenVersions } from '../../../server/peers/protocol-versions.ts'
-import { runAnneal } from '../../support/run-anneal.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
 import {
   brokenTexts,
   dayMs,

@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { AnnealClient, type TlsOptions } from '../../../client/index.ts'
 import { transportFor } from '../../../client/transport.ts'
-import { freePorts } from '../../support/free-ports.ts'
-import { ServerProcess } from '../../support/server-process.ts'
+import { freePorts } from '../../processes/harness/free-ports.ts'
+import { ServerProcess } from '../../processes/harness/server-process.ts'
 import { pathsIn } from './certificates.ts'
 
 /** How clients reach the cluster. A test changes it as it goes. */

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it, mock } from 'node:test'
 import type { KeyView } from '../../../server/data/data-request.ts'
-import { Watcher } from '../../sim/workload/watcher.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { Watcher } from '../../simulator/workload/watcher.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 const eagerRepair = ['repair.intervalMs=1000', 'tombstones.graceMs=0']
 

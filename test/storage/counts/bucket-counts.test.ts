@@ -5,9 +5,9 @@ import { indexRowKey } from '../../../storage/rows/key-index.ts'
 import { countRowKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { encodeSealed } from '../../../storage/rows/row-codec.ts'
-import { derivedErrors } from '../../sim/checks/index-and-counts.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
-import { atOnce, type DiskImage } from '../../sim/world/sim-disk.ts'
+import { derivedErrors } from '../../simulator/checks/index-and-counts.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
+import { atOnce, type DiskImage } from '../../simulator/world/sim-disk.ts'
 import { put, writeOf } from '../open-store.ts'
 
 const keyIn = (bucket: string, key: string) => keyOf(Buffer.from(bucket), Buffer.from(key))

@@ -8,7 +8,7 @@ import { importOf } from '../../../storage/documents/document-versions.ts'
 import { type PatchGroup, parseOperations } from '../../../storage/documents/patch.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { DotGenerator } from '../../../storage/versions/dot-generator.ts'
-import { SeededRandom } from '../../sim/world/seeded-random.ts'
+import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 
 /** Applies the patches to a new document as one group, and returns the error code of each, or `ok`. */
 function outcomesOf(...lists: object[][]): string[] {

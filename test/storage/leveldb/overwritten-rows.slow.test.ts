@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { partitionRange, rowAfter } from '../../../storage/rows/keys.ts'
 import { rowOnly } from '../../../storage/rows/row-loader.ts'
 import type { Store } from '../../../storage/rows/store.ts'
-import { seededRandom } from '../../oracle/seeded-random.ts'
+import { seededRandom } from '../../support/seeded-random.ts'
 import { keyOf, openStore, put, writeOf } from '../open-store.ts'
 import { onEventLoop, temporaryLevel } from '../temporary-level.ts'
 

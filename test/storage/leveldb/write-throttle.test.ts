@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { compactionDebt, WriteThrottle } from '../../../storage/leveldb/write-throttle.ts'
 import type { Database, LevelStats, Levels } from '../../../storage/rows/database.ts'
-import { SimCluster } from '../../sim/world/sim-cluster.ts'
-import { VirtualTime } from '../../sim/world/virtual-time.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
+import { VirtualTime } from '../../simulator/world/virtual-time.ts'
 
 const mebi = 1024 * 1024
 

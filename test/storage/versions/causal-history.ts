@@ -13,7 +13,7 @@ import {
   type Versions
 } from '../../../storage/versions/version.ts'
 import { type Actor, formatDot } from '../../../storage/versions/version-vector.ts'
-import { seededRandom } from '../../oracle/seeded-random.ts'
+import { seededRandom } from '../../support/seeded-random.ts'
 
 /** The states of one key's replicas during a history, and its true causality. */
 export interface CausalHistory {

@@ -11,7 +11,7 @@ import { type CausalContext, contextOfShown } from '../../../storage/versions/sh
 import { contextOf, type Versions } from '../../../storage/versions/version.ts'
 import { type Actor, condensed, emptyVector } from '../../../storage/versions/version-vector.ts'
 import { lawRuns } from '../../core/law-runs.ts'
-import { seededRandom } from '../../oracle/seeded-random.ts'
+import { seededRandom } from '../../support/seeded-random.ts'
 import { keyOf, writeOf } from '../open-store.ts'
 
 const key = keyOf('key')

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { cp, rename, rm } from 'node:fs/promises'
 import { after, before, test } from 'node:test'
-import { ClusterProcess } from '../../../support/cluster-process.ts'
+import { ClusterProcess } from '../../../processes/harness/cluster-process.ts'
+import { rootToken } from '../../../processes/harness/root-token.ts'
+import type { ServerProcess } from '../../../processes/harness/server-process.ts'
 import { jsonOf } from '../../../support/http-request.ts'
-import { rootToken } from '../../../support/root-token.ts'
-import type { ServerProcess } from '../../../support/server-process.ts'
 import { ask, createToken, statusWith } from './secured-cluster.ts'
 
 let cluster: ClusterProcess

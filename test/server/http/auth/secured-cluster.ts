@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import type { CreatedToken, TokenOptions } from '../../../../client/index.ts'
+import { bearer, rootToken } from '../../../processes/harness/root-token.ts'
+import type { ServerProcess } from '../../../processes/harness/server-process.ts'
 import { describe, jsonOf, type Received, send } from '../../../support/http-request.ts'
-import { bearer, rootToken } from '../../../support/root-token.ts'
-import type { ServerProcess } from '../../../support/server-process.ts'
 
 /** Sends `call`, such as "GET /buckets", with a token and perhaps a JSON body. */
 export function ask(

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import fc from 'fast-check'
 import { Compile } from 'typebox/compile'
-import { ClusterProcess } from '../../../support/cluster-process.ts'
+import { ClusterProcess } from '../../../processes/harness/cluster-process.ts'
 import { describe, jsonOf, type Received, send } from '../../../support/http-request.ts'
 
 /** The JSON Schema keywords that parameters and bodies use. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { SimCluster } from '../../../sim/world/sim-cluster.ts'
-import type { SimNode } from '../../../sim/world/sim-node.ts'
+import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
+import type { SimNode } from '../../../simulator/world/sim-node.ts'
 import { parseMetrics } from '../../../support/parse-metrics.ts'
 
 const request = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
-import { SeededRandom } from '../../../sim/world/seeded-random.ts'
-import { SimNetwork } from '../../../sim/world/sim-network.ts'
-import { VirtualTime } from '../../../sim/world/virtual-time.ts'
+import { SeededRandom } from '../../../simulator/world/seeded-random.ts'
+import { SimNetwork } from '../../../simulator/world/sim-network.ts'
+import { VirtualTime } from '../../../simulator/world/virtual-time.ts'
 import type { TransportHarness } from './transport-bench.ts'
 import { transportSuite } from './transport-suite.ts'
 

@@ -1,5 +1,5 @@
 import { createGrpcTransport } from '../../../../server/peers/grpc/transport.ts'
-import { freePorts } from '../../../support/free-ports.ts'
+import { freePorts } from '../../../processes/harness/free-ports.ts'
 import { peerEndpoint } from '../../tls/certificates.ts'
 import type { TransportHarness } from './transport-bench.ts'
 import { transportSuite } from './transport-suite.ts'

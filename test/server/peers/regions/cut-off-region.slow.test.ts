@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { toHex } from '../../../../core/bytes.ts'
-import { atOnce } from '../../../sim/world/sim-disk.ts'
+import { atOnce } from '../../../simulator/world/sim-disk.ts'
 import { decodeLinkMessage } from '../codec/link-messages.ts'
 import { FarCluster } from './far-cluster.ts'
 

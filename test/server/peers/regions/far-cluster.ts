@@ -3,7 +3,7 @@ import { toHex } from '../../../../core/bytes.ts'
 import { partitionOf } from '../../../../ring/ring-position.ts'
 import type { PutRequest } from '../../../../server/data/data-request.ts'
 import type { Cause } from '../../../../server/peers/codec/request-table.ts'
-import { atOnce } from '../../../sim/world/sim-disk.ts'
+import { atOnce } from '../../../simulator/world/sim-disk.ts'
 import { OperatedCluster } from '../../membership/operated-cluster.ts'
 
 interface Options {

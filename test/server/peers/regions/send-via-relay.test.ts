@@ -14,7 +14,7 @@ import { Relays } from '../../../../server/peers/regions/relays.ts'
 import { RoundTrip } from '../../../../server/peers/round-trip.ts'
 import { systemTimers } from '../../../../server/process/system-ports.ts'
 import { foundedRing, memberOf } from '../../../ring/arbitraries.ts'
-import { VirtualTime } from '../../../sim/world/virtual-time.ts'
+import { VirtualTime } from '../../../simulator/world/virtual-time.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
 import { ampleMemory } from '../../../support/request-memory.ts'
 

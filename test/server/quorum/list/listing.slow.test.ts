@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { keyOf } from '../../../../storage/rows/object-key.ts'
-import { SimCluster } from '../../../sim/world/sim-cluster.ts'
-import { atOnce } from '../../../sim/world/sim-disk.ts'
+import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
+import { atOnce } from '../../../simulator/world/sim-disk.ts'
 import { put as putRow, writeOf } from '../../../storage/open-store.ts'
 import { type ListedPage, listPage, type PageQuery } from '../../../support/list-page.ts'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
 
 const body = { value: Buffer.from('x'), contentType: 'text/plain', meta: [], w: 'all' } as const
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
 
 test('a read that searches the replicas for its context stops at its timeout', async () => {
   const settings = ['replication.n=7', 'repair.enabled=false', 'readRepair.mode=off']

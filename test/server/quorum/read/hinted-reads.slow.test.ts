@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
-import { ClusterProcess } from '../../../support/cluster-process.ts'
+import { ClusterProcess } from '../../../processes/harness/cluster-process.ts'
+import type { ServerProcess } from '../../../processes/harness/server-process.ts'
 import {
   describe,
   jsonOf,
@@ -8,7 +9,6 @@ import {
   send,
   withContext
 } from '../../../support/http-request.ts'
-import type { ServerProcess } from '../../../support/server-process.ts'
 
 const bucket = '/kv/returned'
 /** The expected value of each key that is written while two of its replicas are down. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { atOnce } from '../../../sim/world/sim-disk.ts'
+import { atOnce } from '../../../simulator/world/sim-disk.ts'
 import { key, partition, ScriptedCluster } from '../../membership/scripted-cluster.ts'
 
 test('a write survives the death of its fallback in reads, while a replica has it', async () => {

@@ -5,9 +5,9 @@ import type { Node } from '../../../../server/node/node.ts'
 import type { ObjectKey } from '../../../../storage/rows/keys.ts'
 import { keyOf } from '../../../../storage/rows/object-key.ts'
 import { hashContent, type Version } from '../../../../storage/versions/version.ts'
-import { SimCluster } from '../../../sim/world/sim-cluster.ts'
-import { atOnce } from '../../../sim/world/sim-disk.ts'
-import type { SimNode } from '../../../sim/world/sim-node.ts'
+import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
+import { atOnce } from '../../../simulator/world/sim-disk.ts'
+import type { SimNode } from '../../../simulator/world/sim-node.ts'
 
 const settings = ['hints.enabled=false', 'repair.intervalMs=2000', 'tombstones.graceMs=1000']
 const put = { contentType: 'text/plain', meta: [], w: 'all' } as const

@@ -4,8 +4,8 @@ import type { Node } from '../../../../server/node/node.ts'
 import { keyOf } from '../../../../storage/rows/object-key.ts'
 import { merge } from '../../../../storage/versions/merge.ts'
 import type { Versions } from '../../../../storage/versions/version.ts'
-import { SimCluster } from '../../../sim/world/sim-cluster.ts'
-import { atOnce } from '../../../sim/world/sim-disk.ts'
+import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
+import { atOnce } from '../../../simulator/world/sim-disk.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
 
 const key = keyOf(Buffer.from('b'), Buffer.from('k'))

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { AnnealError } from '../../../../core/errors.ts'
 import { partitionOf } from '../../../../ring/ring-position.ts'
-import { SimCluster } from '../../../sim/world/sim-cluster.ts'
-import { atOnce } from '../../../sim/world/sim-disk.ts'
+import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
+import { atOnce } from '../../../simulator/world/sim-disk.ts'
 
 /** Starts a cluster in which the first replica of b/k has missed the put that the other two hold. */
 async function withStaleReplica(nodes: number) {

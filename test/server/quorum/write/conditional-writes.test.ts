@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
 import type { KeyView } from '../../../../server/data/data-request.ts'
 import { keyOf } from '../../../../storage/rows/object-key.ts'
-import { SimCluster } from '../../../sim/world/sim-cluster.ts'
-import { atOnce } from '../../../sim/world/sim-disk.ts'
+import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
+import { atOnce } from '../../../simulator/world/sim-disk.ts'
 
 const put = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
 const latencyMs = { minMs: 150, maxMs: 150 }

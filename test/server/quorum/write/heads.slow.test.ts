@@ -3,9 +3,9 @@ import { describe, it } from 'node:test'
 import { partitionOf } from '../../../../ring/ring-position.ts'
 import type { Node } from '../../../../server/node/node.ts'
 import { keyOf } from '../../../../storage/rows/object-key.ts'
-import { SimCluster } from '../../../sim/world/sim-cluster.ts'
-import { atOnce } from '../../../sim/world/sim-disk.ts'
-import type { SimNode } from '../../../sim/world/sim-node.ts'
+import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
+import { atOnce } from '../../../simulator/world/sim-disk.ts'
+import type { SimNode } from '../../../simulator/world/sim-node.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
 
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))

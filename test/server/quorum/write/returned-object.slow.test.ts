@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
 
 const put = { contentType: 'text/plain', meta: [] }
 

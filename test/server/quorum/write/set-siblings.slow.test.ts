@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { before, test } from 'node:test'
 import { changeBucket } from '../../../../server/data/change-bucket.ts'
 import type { GivenSibling, IfPresent } from '../../../../server/quorum/write/set-siblings.ts'
-import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
 
 // With five nodes, some nodes coordinate a key themselves and others forward it.
 const cluster = new SimCluster({ seed: 1, nodes: 5, settings: ['limits.maxSiblings=3'] })

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { changeBucket } from '../../../../server/data/change-bucket.ts'
-import { SimCluster, type SimClusterOptions } from '../../../sim/world/sim-cluster.ts'
+import { SimCluster, type SimClusterOptions } from '../../../simulator/world/sim-cluster.ts'
 
 const putOf = (text: string) => ({ contentType: 'text/plain', meta: [], value: Buffer.from(text) })
 

@@ -8,9 +8,9 @@ import { failureReasonOf } from '../../../../server/quorum/peer-outcome.ts'
 import { keyOf } from '../../../../storage/rows/object-key.ts'
 import { hashContent, type Version } from '../../../../storage/versions/version.ts'
 import { makeActor } from '../../../../storage/versions/version-vector.ts'
-import { SimCluster } from '../../../sim/world/sim-cluster.ts'
-import { atOnce } from '../../../sim/world/sim-disk.ts'
-import type { SimNode } from '../../../sim/world/sim-node.ts'
+import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
+import { atOnce } from '../../../simulator/world/sim-disk.ts'
+import type { SimNode } from '../../../simulator/world/sim-node.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
 
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))

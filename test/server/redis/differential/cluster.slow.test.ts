@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { ClusterProcess } from '../../../support/cluster-process.ts'
+import { ClusterProcess } from '../../../processes/harness/cluster-process.ts'
 import { redisPortOf } from '../redis-client.ts'
 import { firstDifference, valkeyFlags } from './compare.ts'
 import { scripts } from './scripts.ts'

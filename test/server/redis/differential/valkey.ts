@@ -4,7 +4,7 @@ import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import type { TestContext } from 'node:test'
 import { encodeReply } from '../../../../server/redis/reply.ts'
-import { freePorts } from '../../../support/free-ports.ts'
+import { freePorts } from '../../../processes/harness/free-ports.ts'
 
 /** The reason to skip, or false. The texts of errors differ between releases. */
 export const lacksValkey = /v=9\.1\./.test(

@@ -1,0 +1,28 @@
+import { execFileSync, spawnSync } from 'node:child_process'
+import { symlink } from 'node:fs/promises'
+import { join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
+import { readManifest, root } from '../../../deploy/release/manifest.ts'
+
+/** The commit of the last release. The present code must be able to share a cluster with it. */
+export const releaseCommit = '4960b06dce4a44b59690a0414228385fdbd09f99'
+
+export function hasReleaseCommit(): boolean {
+  return spawnSync('git', ['cat-file', '-e', releaseCommit], { cwd: root }).status === 0
+}
+
+/** Builds the last release from the Git history in an empty folder, and returns the path of its program. */
+export async function buildLastRelease(folder: string): Promise<string> {
+  const run = (program: string, ...args: string[]) => execFileSync(program, args, { cwd: folder })
+  run('git', '-C', root, 'archive', '--output', join(folder, 'source.tar'), releaseCommit)
+  run('tar', '-xf', 'source.tar')
+  if (isDeepStrictEqual(readManifest(folder).dependencies, readManifest(root).dependencies)) {
+    await symlink(join(root, 'node_modules'), join(folder, 'node_modules'))
+  } else {
+    run('npm', 'ci', '--ignore-scripts', '--prefer-offline', '--no-audit')
+  }
+  const program = join(folder, 'bin/anneal.js')
+  // The first run builds the bundle.
+  run(process.execPath, program, '--version')
+  return program
+}

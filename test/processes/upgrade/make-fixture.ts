@@ -1,0 +1,50 @@
+/**
+ * `node test/processes/upgrade/make-fixture.ts`: saves a data directory and backups of the present version, and points the test of a
+ * rolling upgrade at the present commit. Run it once for each release, when all of its code is committed.
+ */
+
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { cp, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { root, version } from '../../../deploy/release/manifest.ts'
+import { assertContent, clientOf, fixtures, nodeIn, runBackup, writeContent } from './fixture.ts'
+
+const archive = join(fixtures, `${version}.tar.gz`)
+assert.ok(!existsSync(archive), `${archive} exists, and the fixture of a release must not change`)
+
+const commit = execFileSync('git', ['rev-parse', 'HEAD'], { cwd: root, encoding: 'utf8' }).trim()
+const folder = await mkdtemp(join(tmpdir(), 'anneal-fixture-'))
+const saved = join(folder, 'saved')
+const node = await nodeIn(folder)
+try {
+  await node.start()
+  await writeContent(node)
+  // The restart moves the content into a table of LevelDB. The token then stays in the write-ahead log.
+  assert.equal(await node.end('SIGTERM'), 0)
+  await node.start()
+  const { token } = await clientOf(node).createToken('reader', { role: 'read', buckets: ['lww'] })
+  assert.equal(await node.end('SIGTERM'), 0)
+  // The copy comes before the backups, because a node remembers their paths.
+  await cp(node.settings.data, join(saved, 'data'), { recursive: true })
+  await writeFile(join(saved, 'token'), token)
+
+  await node.start()
+  await assertContent(node)
+  const keyFile = join(saved, 'backup.key')
+  await writeFile(keyFile, randomBytes(32).toString('hex'))
+  await runBackup(node, 'create', join(saved, 'backup'))
+  await runBackup(node, 'create', join(saved, 'encrypted-backup'), '--key-file', keyFile)
+  // LevelDB's files named LOG hold only messages.
+  execFileSync('tar', ['-czf', archive, '--exclude=LOG*', '--numeric-owner', '-C', saved, '.'])
+  const pin = join(import.meta.dirname, 'last-release.ts')
+  const source = await readFile(pin, 'utf8')
+  await writeFile(pin, source.replace(/releaseCommit = '\w+'/, `releaseCommit = '${commit}'`))
+  console.log(`saved ${archive}, and set the last release to ${commit}`)
+} finally {
+  await node.end('SIGKILL')
+  await rm(folder, { recursive: true })
+}
