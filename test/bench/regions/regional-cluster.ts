@@ -121,7 +121,7 @@ function createNodes(options: RegionalOptions, regions: readonly string[]): Regi
         data: join(directory, id),
         ...addressesIn(index + 1, number)
       }
-      const launcher = launcherIn(index + 1).split(' ')
+      const launcher = launcherIn(index + 1)
       return { region, process: new NodeProcess({ program, flags, env, launcher }) }
     })
   )

@@ -2,11 +2,11 @@ import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { SeededRandom } from '../../simulator/world/seeded-random.ts'
+import { ClusterProcess, type ClusterSettings } from '../harness/cluster-process.ts'
+import type { ServerProcess } from '../harness/server-process.ts'
 import { ClientLoad } from './client-load.ts'
 import { evidenceOf } from './evidence.ts'
-import { FaultCluster, type FaultClusterOptions } from './fault-cluster.ts'
-import { watchHealing } from './healing.ts'
-import type { LaunchedProcess } from './launched-process.ts'
+import { watchHealing, withHealingSettings } from './healing.ts'
 import { lwwBucket, Oracle } from './oracle.ts'
 
 export interface ArenaOptions {
@@ -17,8 +17,10 @@ export interface ArenaOptions {
   readonly say: (text: string) => void
 }
 
-type Replace = (node: LaunchedProcess) => Promise<unknown>
+type Replace = (node: ServerProcess) => Promise<unknown>
 
+/** The default of a real cluster. */
+const defaultPartitions = 256
 const settleMs = 500
 const attemptsMax = 4
 
@@ -36,7 +38,7 @@ export class Arena {
   /** The clients of a scenario that does not call `begin`. */
   ownClients: Pick<ClientLoad, 'longestGapMs'> | null = null
   readonly #undo: (() => Promise<void> | void)[] = []
-  #cluster: FaultCluster | null = null
+  #cluster: ClusterProcess | null = null
   #load: ClientLoad | null = null
 
   constructor(options: ArenaOptions) {
@@ -48,7 +50,7 @@ export class Arena {
     mkdirSync(this.directory, { recursive: true })
   }
 
-  get cluster(): FaultCluster {
+  get cluster(): ClusterProcess {
     if (this.#cluster === null) throw new Error('the cluster has not been planned')
     return this.#cluster
   }
@@ -58,16 +60,22 @@ export class Arena {
   }
 
   /** Names the nodes and makes their directories; `begin` starts them. */
-  async plan(options: Omit<FaultClusterOptions, 'directory'> = {}): Promise<FaultCluster> {
-    const directory = join(this.directory, 'nodes')
-    this.#cluster = await FaultCluster.plan({ ...options, directory })
+  async plan(options: Omit<ClusterSettings, 'directory'> = {}): Promise<ClusterProcess> {
+    this.#cluster = await ClusterProcess.plan({
+      ...options,
+      partitions: options.partitions ?? defaultPartitions,
+      set: withHealingSettings(options.set ?? []),
+      directory: join(this.directory, 'nodes'),
+      // A scenario may mount a file system on the node's folder.
+      dataOf: (id) => join(id, 'data')
+    })
     return this.#cluster
   }
 
   /** Starts the cluster and the clients. `lwwShare` is the fraction of calls on `lww` keys. */
   async begin(lwwShare = 0): Promise<void> {
     const { nodes } = this.cluster
-    await this.cluster.start()
+    await this.cluster.startAll()
     if (lwwShare > 0) await makeLwwBucket(this.cluster.node(1))
     this.#load = new ClientLoad(nodes, this.oracle, this.random.fork('clients'), lwwShare)
     this.#load.start()
@@ -114,7 +122,7 @@ export class Arena {
     const { nodes } = this.cluster
     const { findings } = this.oracle
     try {
-      await this.cluster.start()
+      await this.cluster.startAll()
     } catch (error) {
       if (nodes.every(({ isRunning }) => isRunning)) throw error
       return false
@@ -159,7 +167,7 @@ export class Arena {
 
   async close(): Promise<void> {
     // End the processes first, so that no client waits for a paused one.
-    await this.#cluster?.stop()
+    await this.#cluster?.killAll()
     await this.#load?.stop()
     for (const action of this.#undo.reverse()) await action()
   }
@@ -170,7 +178,7 @@ export class Arena {
   }
 }
 
-async function makeLwwBucket(node: LaunchedProcess): Promise<void> {
+async function makeLwwBucket(node: ServerProcess): Promise<void> {
   const answer = await fetch(`${node.url}/buckets/${lwwBucket}`, {
     method: 'PUT',
     headers: { 'Content-Type': 'application/json' },

@@ -24,7 +24,7 @@ export const clockScenario: Scenario = {
     const offsetFile = `${arena.directory}/offset`
     setClock(offsetFile, '+0')
     await arena.plan({
-      launcherOf: (node) => (node === victimNumber ? fakeTime(offsetFile) : null)
+      launcherOf: (node) => (node === victimNumber ? fakeTime(offsetFile) : [])
     })
     await arena.begin(lwwShare)
     for (const type of types) await send(arena, 2, `/buckets/timed-${type}`, { type })
@@ -113,12 +113,12 @@ function setClock(offsetFile: string, offset: string): void {
 }
 
 /** Fake only the wall clock. Timers need the monotonic one. */
-function fakeTime(offsetFile: string): string {
+function fakeTime(offsetFile: string): readonly string[] {
   const settings = [
     `LD_PRELOAD=${libfaketimePath()}`,
     `FAKETIME_TIMESTAMP_FILE=${offsetFile}`,
     'FAKETIME_NO_CACHE=1',
     'FAKETIME_DONT_FAKE_MONOTONIC=1'
   ]
-  return `env ${settings.join(' ')}`
+  return ['env', ...settings]
 }

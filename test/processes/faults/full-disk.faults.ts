@@ -3,8 +3,8 @@ import { closeSync, mkdirSync, openSync, rmSync, statfsSync, writeSync } from 'n
 import { join } from 'node:path'
 import { call, describe, get, type KvAnswer } from '../../support/kv-client.ts'
 import { runCommand } from '../../support/run-command.ts'
+import type { ServerProcess } from '../harness/server-process.ts'
 import type { Arena } from './arena.ts'
-import type { LaunchedProcess } from './launched-process.ts'
 import { bucket } from './oracle.ts'
 import type { Scenario } from './scenario.ts'
 
@@ -48,7 +48,7 @@ export const fullDiskScenario: Scenario = {
   }
 }
 
-async function mountSmallDisk(arena: Arena, node: LaunchedProcess): Promise<string> {
+async function mountSmallDisk(arena: Arena, node: ServerProcess): Promise<string> {
   const disk = join(arena.cluster.directory, node.id)
   mkdirSync(disk, { recursive: true })
   await runCommand('mount', '-t', 'tmpfs', '-o', `size=${diskMib}m`, 'tmpfs', disk)
@@ -58,7 +58,7 @@ async function mountSmallDisk(arena: Arena, node: LaunchedProcess): Promise<stri
   return disk
 }
 
-async function refusedEarly(arena: Arena, victim: LaunchedProcess, disk: string): Promise<string> {
+async function refusedEarly(arena: Arena, victim: ServerProcess, disk: string): Promise<string> {
   const from = victim.log.length
   const before = await put(victim, 'all', 'written-before')
   arena.expect(before.status === 204, `the disk has room, and yet: ${describe(before)}`)
@@ -81,7 +81,7 @@ async function refusedEarly(arena: Arena, victim: LaunchedProcess, disk: string)
   return 'writes refused early, reads went on, writes went on once there was room'
 }
 
-async function metByDatabase(arena: Arena, victim: LaunchedProcess, disk: string): Promise<string> {
+async function metByDatabase(arena: Arena, victim: ServerProcess, disk: string): Promise<string> {
   const from = victim.log.length
   victim.mayEnd = true
   fill(disk, 0)
@@ -106,7 +106,7 @@ async function metByDatabase(arena: Arena, victim: LaunchedProcess, disk: string
 }
 
 /** How the process ended, or `running` after a minute. */
-async function endOf(node: LaunchedProcess): Promise<number | string> {
+async function endOf(node: ServerProcess): Promise<number | string> {
   const untilMs = performance.now() + endSeconds * 1000
   while (node.isRunning && performance.now() < untilMs) {
     if (await node.isReady()) await put(node, 'one')
@@ -115,7 +115,7 @@ async function endOf(node: LaunchedProcess): Promise<number | string> {
 }
 
 /** Random keys, so that blind writes create no siblings. */
-function put(node: LaunchedProcess, w: string, key: string = randomUUID()): Promise<KvAnswer> {
+function put(node: ServerProcess, w: string, key: string = randomUUID()): Promise<KvAnswer> {
   const value = 'x'.repeat(valueBytes)
   return call(node.url, `/kv/${bucket}-disk/${key}?w=${w}`, { method: 'PUT', value })
 }

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { TreeStatus } from '../../../client/index.ts'
-import type { LaunchedProcess } from './launched-process.ts'
+import type { ServerProcess } from '../harness/server-process.ts'
 import { type MetricsReading, metricsOf, repairOn, treesOf } from './node-admin.ts'
 
 /**
@@ -40,7 +40,7 @@ export type HealingOutcome =
  * Waits without client traffic. Within 90 seconds all trees must be equal and match their rows. Further sessions must
  * ship no row.
  */
-export async function watchHealing(nodes: readonly LaunchedProcess[]): Promise<HealingOutcome> {
+export async function watchHealing(nodes: readonly ServerProcess[]): Promise<HealingOutcome> {
   const sinceMs = performance.now()
   let leavesFound = 0
   const judged = (wrong: string | null): HealingOutcome => {
@@ -77,7 +77,7 @@ export async function watchHealing(nodes: readonly LaunchedProcess[]): Promise<H
  * Null if every pair completes another session without shipping a row. Sessions are counted when they end, so those in
  * progress must end first.
  */
-async function noiseAmong(nodes: readonly LaunchedProcess[]): Promise<string | null> {
+async function noiseAmong(nodes: readonly ServerProcess[]): Promise<string | null> {
   try {
     const before = await compareAll(nodes)
     const after = await compareAll(nodes)
@@ -93,7 +93,7 @@ async function noiseAmong(nodes: readonly LaunchedProcess[]): Promise<string | n
  * Has each node compare all partitions with its peers, and returns the metrics. Background repair would take too long,
  * because it compares unchanged partitions only once in 15 intervals.
  */
-async function compareAll(nodes: readonly LaunchedProcess[]): Promise<readonly MetricsReading[]> {
+async function compareAll(nodes: readonly ServerProcess[]): Promise<readonly MetricsReading[]> {
   for (const node of nodes) {
     const isThrough = async () => {
       const { state, skipped } = await repairOn(node, roundSeconds)

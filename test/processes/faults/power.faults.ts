@@ -1,6 +1,6 @@
 import { join } from 'node:path'
+import type { ServerProcess } from '../harness/server-process.ts'
 import type { Arena } from './arena.ts'
-import type { LaunchedProcess } from './launched-process.ts'
 import { PowerSwitch } from './power-switch.ts'
 import type { Scenario } from './scenario.ts'
 
@@ -56,10 +56,10 @@ export const unsyncedPowerScenario: Scenario = {
 async function begin(
   arena: Arena,
   durability: 'fsync' | 'os'
-): Promise<ReadonlyMap<LaunchedProcess, PowerSwitch>> {
+): Promise<ReadonlyMap<ServerProcess, PowerSwitch>> {
   const set = [`durability=${durability}`, 'storage.writeBufferBytes=65536']
   const cluster = await arena.plan({ nodes, set })
-  const disks = new Map<LaunchedProcess, PowerSwitch>()
+  const disks = new Map<ServerProcess, PowerSwitch>()
   for (const node of cluster.nodes) {
     const image = join(arena.directory, `${node.id}.ext4`)
     const disk = await PowerSwitch.create(image, join(cluster.directory, node.id))
@@ -76,8 +76,8 @@ async function begin(
  */
 async function cutPower(
   arena: Arena,
-  disks: ReadonlyMap<LaunchedProcess, PowerSwitch>,
-  victims: readonly LaunchedProcess[],
+  disks: ReadonlyMap<ServerProcess, PowerSwitch>,
+  victims: readonly ServerProcess[],
   waits: boolean
 ): Promise<void> {
   for (const victim of victims) victim.mayEnd = true
@@ -89,7 +89,7 @@ async function cutPower(
   for (const victim of victims) await disks.get(victim)?.recover()
 }
 
-async function noticed(arena: Arena, victim: LaunchedProcess): Promise<void> {
+async function noticed(arena: Arena, victim: ServerProcess): Promise<void> {
   victim.signal('SIGCONT')
   const watchdog = setTimeout(() => victim.signal('SIGKILL'), noticeSeconds * 1000)
   const ending = await victim.ended

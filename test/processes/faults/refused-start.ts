@@ -1,8 +1,8 @@
 import { renameSync } from 'node:fs'
 import { AnnealClient } from '../../../client/index.ts'
 import { send } from '../../support/http-request.ts'
+import type { ServerProcess } from '../harness/server-process.ts'
 import type { Arena } from './arena.ts'
-import type { LaunchedProcess } from './launched-process.ts'
 import { databaseOf } from './row-damage.ts'
 
 const startSeconds = 60
@@ -10,7 +10,7 @@ const startSeconds = 60
 /** Starts a node with damaged files, follows its advice if it refuses, and describes the outcome. */
 export async function startDamaged(
   arena: Arena,
-  node: LaunchedProcess,
+  node: ServerProcess,
   before = ''
 ): Promise<string> {
   node.spawn()
@@ -34,7 +34,7 @@ export async function startDamaged(
 }
 
 /** Accepts the loss of a majority's disks if the node asks for that, which it must not do for a single disk. */
-async function recoverIfAdvised(arena: Arena, node: LaunchedProcess): Promise<boolean> {
+async function recoverIfAdvised(arena: Arena, node: ServerProcess): Promise<boolean> {
   const readiness = await send(node.url, 'GET', '/readyz?verbose').catch(() => null)
   if (!readiness?.text.includes('a majority has lost its disks')) return false
   arena.expect(arena.oracle.copiesLost > 1, `${node.id} asks for a recovery after one lost disk`)
@@ -43,7 +43,7 @@ async function recoverIfAdvised(arena: Arena, node: LaunchedProcess): Promise<bo
 }
 
 /** Checks that the node advised moving its directory away, does so, and restarts the node empty. */
-export async function replaceDatabase(arena: Arena, node: LaunchedProcess): Promise<void> {
+export async function replaceDatabase(arena: Arena, node: ServerProcess): Promise<void> {
   const ending = await node.end('SIGKILL')
   arena.expect(
     (ending === 1 || ending === 'SIGABRT') &&

@@ -1,8 +1,8 @@
 import { rmSync } from 'node:fs'
+import type { ServerProcess } from '../harness/server-process.ts'
 import type { Arena } from './arena.ts'
 import { BulkKeys } from './bulk-keys.ts'
 import { damageFiles } from './file-damage.ts'
-import type { LaunchedProcess } from './launched-process.ts'
 import { metricsOf } from './node-admin.ts'
 import { replaceDatabase, startDamaged } from './refused-start.ts'
 import {
@@ -93,14 +93,14 @@ async function prepare(arena: Arena, victims: number): Promise<void> {
 async function rot(
   arena: Arena,
   bulk: BulkKeys,
-  victims: readonly LaunchedProcess[],
+  victims: readonly ServerProcess[],
   { rot: what, signal }: Case
 ): Promise<string> {
-  const saved = new Map<LaunchedProcess, SavedRows>()
+  const saved = new Map<ServerProcess, SavedRows>()
   if (what === 'turned old') {
     await Promise.all(victims.map((victim) => victim.end('SIGTERM')))
     for (const victim of victims) saved.set(victim, await saveRows(databaseOf(victim)))
-    await arena.cluster.start()
+    await arena.cluster.startAll()
     await bulk.write(arena.cluster.nodes)
     await prepare(arena, victims.length)
   }
@@ -123,7 +123,7 @@ async function rot(
 
 async function rotOne(
   arena: Arena,
-  victim: LaunchedProcess,
+  victim: ServerProcess,
   what: Rot,
   old: SavedRows
 ): Promise<string> {
@@ -146,7 +146,7 @@ function isOfRows(what: Rot): what is RowDamageKind {
 }
 
 /** The first round may have started earlier. After the second, `verify` must find nothing. */
-async function scrubbed(arena: Arena, victim: LaunchedProcess): Promise<void> {
+async function scrubbed(arena: Arena, victim: ServerProcess): Promise<void> {
   const rounds = async () => (await metricsOf(victim)).sum('anneal_scrub_rounds_total')
   const before = await rounds()
   await victim.until(

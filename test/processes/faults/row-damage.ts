@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { Level } from 'level'
 import type { SeededRandom } from '../../simulator/world/seeded-random.ts'
-import type { LaunchedProcess } from './launched-process.ts'
+import type { ServerProcess } from '../harness/server-process.ts'
 
 const rowDamageKinds = ['removed', 'flipped', 'turned old'] as const
 export type RowDamageKind = (typeof rowDamageKinds)[number]
@@ -16,7 +16,7 @@ const dataRows = [
 ]
 const share = 0.5
 
-export function databaseOf(node: LaunchedProcess): string {
+export function databaseOf(node: ServerProcess): string {
   return join(node.settings.data, 'db')
 }
 

@@ -1,14 +1,13 @@
 import assert from 'node:assert/strict'
-import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { MembershipStatus } from '../../../client/index.ts'
 import { copysetsOf } from '../../../ring/claim/copysets.ts'
 import type { clientRingOf } from '../../../server/http/client-ring.ts'
 import { MixedLoad } from '../../support/mixed-load.ts'
-import { ClusterProcess, freePorts } from '../harness/cluster-process.ts'
+import { ClusterProcess } from '../harness/cluster-process.ts'
 import { runAnneal } from '../harness/run-anneal.ts'
-import { ServerProcess } from '../harness/server-process.ts'
+import type { ServerProcess } from '../harness/server-process.ts'
 
 /** On a busy machine, repair would otherwise yield to the clients. */
 const settings = ['repair.latencyTargetMs=60000']
@@ -34,22 +33,15 @@ async function groupSizes({ url }: ServerProcess): Promise<number[]> {
 test('a cluster grows from 3 to 24 members and shrinks to 6, under load and with kills', {
   timeout: 900_000
 }, async (t) => {
-  const cluster = await ClusterProcess.start({ partitions, set: settings })
-  const nodes = [...cluster.nodes]
-  let serving = [...nodes]
+  const cluster = await ClusterProcess.start({ spares: 21, partitions, set: settings })
+  let serving = cluster.nodes
   const load = await MixedLoad.start({ urls: () => serving.map(({ url }) => url), pauseMs: 100 })
   t.after(async () => {
     await load.stop()
-    await Promise.all(nodes.map((node) => node.end('SIGKILL')))
     await cluster.stop()
   })
   const startNode = async () => {
-    const [http = '', peer = ''] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
-    const id = `n${nodes.length + 1}`
-    const data = join(cluster.directory, id)
-    const set = [...settings, `cluster.partitions=${partitions}`]
-    const node = new ServerProcess({ id, data, http, peer, seeds: cluster.seeds, set })
-    nodes.push(node)
+    const node = cluster.add()
     await node.start()
     return node
   }
@@ -70,18 +62,18 @@ test('a cluster grows from 3 to 24 members and shrinks to 6, under load and with
   // The first group grows, splits, and gets neighbours that take whole partitions.
   for (const size of [5, 7, 24]) {
     const joiners = []
-    while (nodes.length < size) joiners.push(await startNode())
+    while (cluster.nodes.length < size) joiners.push(await startNode())
     await change('join', joiners, size === 24 ? cluster.node(2) : undefined)
-    serving = [...nodes]
+    serving = cluster.nodes
     await load.progress(30)
   }
   const sizes = await groupSizes(first)
   assert.ok(sizes.length >= 7 && Math.max(...sizes) <= 5, `the groups have ${sizes} members`)
 
   // Every fourth member stays, so that most groups dissolve.
-  const leavers = nodes.filter((_, at) => at % 4 !== 0)
+  const leavers = cluster.nodes.filter((_, at) => at % 4 !== 0)
   await change('leave', leavers, leavers.at(-1))
-  serving = nodes.filter((node) => !leavers.includes(node))
+  serving = cluster.nodes.filter((node) => !leavers.includes(node))
   await Promise.all(leavers.map((node) => node.end('SIGKILL')))
   await load.progress(30)
   assert.deepEqual(await groupSizes(first), [3, 3])

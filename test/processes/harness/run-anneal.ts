@@ -18,11 +18,9 @@ export function spawnAnneal(
   args: readonly string[],
   env: Readonly<Record<string, string>> = {},
   file = program,
-  openFilesMax: number | null = null
+  launcher: readonly string[] = []
 ): ChildProcessByStdio<Writable, Readable, Readable> {
-  const limited =
-    openFilesMax === null ? [] : ['prlimit', `--nofile=${openFilesMax}:${openFilesMax}`]
-  const [command = '', ...rest] = [...limited, process.execPath, file, ...args]
+  const [command = '', ...rest] = [...launcher, process.execPath, file, ...args]
   return spawn(command, rest, {
     env: { PATH: process.env['PATH'], ...env },
     stdio: ['pipe', 'pipe', 'pipe']

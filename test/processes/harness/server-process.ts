@@ -1,4 +1,5 @@
 import type { ChildProcess } from 'node:child_process'
+import { readdirSync, readFileSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { program } from './program.ts'
@@ -8,6 +9,7 @@ const pollMs = 50
 const lastLinesShown = 20
 /** A busy machine can be ten times slower than an idle one. */
 const waitSeconds = 120
+const lethalSignals: readonly NodeJS.Signals[] = ['SIGKILL', 'SIGTERM']
 
 /** A log line. One that is not JSON has only `msg`. */
 export interface LogLine {
@@ -27,8 +29,8 @@ export interface ServerSettings {
   /** As after `--set`: `limits.maxInFlightRequests=8`. */
   readonly set?: readonly string[]
   readonly env?: Readonly<Record<string, string>>
-  /** How many files and connections the process may have open. */
-  readonly openFilesMax?: number
+  /** A command that runs Node.js, such as `ip netns exec NAME`. It must `exec` it, so that signals reach the node. */
+  readonly launcher?: readonly string[]
 }
 
 /** How a process ended: an exit code, or the signal that ended it. */
@@ -36,8 +38,6 @@ export type Ending = number | NodeJS.Signals
 
 /** One real `anneal start` process. It can be ended in any way and started again with the same settings. */
 export class ServerProcess {
-  /** Settings for every node that this test process starts, as after `--set`. */
-  static readonly sharedSettings: string[] = []
   readonly settings: ServerSettings
   /** Everything that was logged since the process was first started. */
   readonly log: LogLine[] = []
@@ -45,6 +45,11 @@ export class ServerProcess {
   program: string
   /** The file that the next start gets as `--config`. */
   configFile: string | null = null
+  /** Whether the present fault allows the process to exit by itself. */
+  mayEnd = false
+  /** The exits that neither a signal of the test nor `mayEnd` explains, each with the end of the log. */
+  readonly unexpectedEndings: string[] = []
+  #wasToldToEnd = false
   #child: ChildProcess | null = null
   #ended: Promise<Ending> = Promise.resolve(0)
   #ending: Ending | null = 0
@@ -88,29 +93,34 @@ export class ServerProcess {
       ...(redis && { redis })
     })
     const args = flags.flatMap(([name, value]) => [`--${name}`, value])
-    const all = [...ServerProcess.sharedSettings, ...(this.settings.set ?? []), ...set]
+    const all = [...(this.settings.set ?? []), ...set]
     const sets = all.flatMap((setting) => ['--set', setting])
     // The pipe stops the node if the test dies. The long timeout allows for a busy machine.
     const env = { ANNEAL_PARENT_PIPE: '1', ANNEAL_HTTP__DEFAULT_TIMEOUT_MS: '30000' }
-    const command = ['start', ...args, ...sets]
-    const child = spawnAnneal(
-      command,
-      { ...env, ...this.settings.env },
-      this.program,
-      this.settings.openFilesMax
-    )
+    const child = this.launch(['start', ...args, ...sets], { ...env, ...this.settings.env })
     this.#child = child
     this.#ending = null
-    child.stdin.on('error', () => {})
-    for (const stream of [child.stdout, child.stderr]) {
-      createInterface({ input: stream }).on('line', (line) => this.log.push(parseLine(line)))
-    }
+    this.#wasToldToEnd = false
+    child.stdin?.on('error', () => {})
     this.#ended = new Promise((resolve) => {
       child.once('close', (code, signal) => {
         this.#ending = signal ?? code ?? -1
+        if (!this.#wasToldToEnd && !this.mayEnd) {
+          const report = `${this.id} ended by itself (${this.#ending})\n${this.lastLines()}`
+          this.unexpectedEndings.push(report)
+        }
         resolve(this.#ending)
       })
     })
+  }
+
+  /** Creates the process, and collects its output in `log`. */
+  protected launch(args: readonly string[], env: Readonly<Record<string, string>>): ChildProcess {
+    const child = spawnAnneal(args, env, this.program, this.settings.launcher)
+    for (const stream of [child.stdout, child.stderr]) {
+      createInterface({ input: stream }).on('line', (line) => this.log.push(parseLine(line)))
+    }
+    return child
   }
 
   /** Starts the process and resolves once it says that it is ready. */
@@ -171,7 +181,18 @@ export class ServerProcess {
   }
 
   signal(signal: NodeJS.Signals): void {
+    if (lethalSignals.includes(signal)) this.#wasToldToEnd = true
     if (this.isRunning) this.#child?.kill(signal)
+  }
+
+  /** Pauses the process, and resolves once none of its threads is in a system call. Needs Linux. */
+  async freeze(): Promise<void> {
+    this.signal('SIGSTOP')
+    const threads = `/proc/${this.pid}/task`
+    // The state follows the thread's name, which is in brackets and may contain any character.
+    const isStopped = (thread: string) =>
+      /\) T [^)]*$/.test(readFileSync(`${threads}/${thread}/stat`, 'utf8'))
+    await this.until('is frozen', () => readdirSync(threads).every(isStopped))
   }
 
   /** Sends a signal and resolves with how the process ended. */

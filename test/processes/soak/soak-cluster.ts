@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { AnnealClient } from '../../../client/index.ts'
 import { freePorts } from '../harness/free-ports.ts'
 import { rootToken } from '../harness/root-token.ts'
+import { ServerProcess, type ServerSettings } from '../harness/server-process.ts'
 import type { SoakJournal } from './journal.ts'
 
 /** Small caches and a short grace period fill within minutes, so that any later growth is a leak. */
@@ -21,11 +22,36 @@ const settings = [
   'http.defaultTimeoutMs=10000'
 ]
 const stopMsMax = 120_000
+const restartDelayMs = 10_000
 
 /**
- * A node that runs from the unpacked archive. Unlike a `ServerProcess`, it uses the archive's Node.js, logs straight to a
- * file, and has its own process group, so that Ctrl-C leaves it running for the final checks.
+ * A process of the unpacked archive. It uses the archive's Node.js, logs straight to a file, and has its own process
+ * group, so that Ctrl-C leaves it running for the final checks.
  */
+class ArchiveProcess extends ServerProcess {
+  readonly #logFile: string
+
+  constructor(settings: ServerSettings, folder: string) {
+    super(settings, join(folder, 'work/bin/anneal'))
+    this.#logFile = join(folder, `${settings.id}.log`)
+  }
+
+  protected override launch(
+    args: readonly string[],
+    env: Readonly<Record<string, string>>
+  ): ChildProcess {
+    const log = openSync(this.#logFile, 'a')
+    const child = spawn(this.program, args, {
+      env: { PATH: process.env['PATH'], ...env },
+      detached: true,
+      stdio: ['pipe', log, log]
+    })
+    closeSync(log)
+    return child
+  }
+}
+
+/** A node of the long run. If its process ends by itself, that is a problem, and the process is started again. */
 export class SoakNode {
   readonly id: string
   readonly url: string
@@ -36,72 +62,48 @@ export class SoakNode {
   isInService = true
   /** True from the start of a fault until the node serves again. */
   isDisturbed = false
-  readonly #command: readonly string[]
-  readonly #logFile: string
+  readonly #process: ServerProcess
   readonly #journal: SoakJournal
-  #child: ChildProcess | null = null
-  #ended: Promise<void> = Promise.resolve()
   #isWanted = false
 
-  constructor(
-    id: string,
-    ports: { http: number; peer: number; redis: number },
-    folder: string,
-    flags: readonly string[],
-    journal: SoakJournal
-  ) {
-    this.id = id
-    this.url = `http://127.0.0.1:${ports.http}`
-    this.redisPort = ports.redis
-    this.data = join(folder, 'work', id)
+  constructor(process: ServerProcess, redisPort: number, journal: SoakJournal) {
+    this.id = process.id
+    this.url = process.url
+    this.redisPort = redisPort
+    this.data = process.settings.data
     this.client = new AnnealClient({ nodes: [this.url], token: rootToken, timeoutMs: 60_000 })
-    const listen = Object.entries(ports).map(([name, port]) => `--${name}=127.0.0.1:${port}`)
-    const program = join(folder, 'work/bin/anneal')
-    this.#command = [program, 'start', '--id', id, '--data', this.data, ...listen, ...flags]
-    this.#logFile = join(folder, `${id}.log`)
+    this.#process = process
     this.#journal = journal
   }
 
   get pid(): number | undefined {
-    return this.#child?.pid
+    return this.#process.isRunning ? this.#process.pid : undefined
   }
 
-  /** Starts the process unless it runs. If it ends by itself, that is a problem, and it is started again. */
+  /** Starts the process unless it runs. */
   start(): void {
     this.#isWanted = true
-    if (this.#child !== null) return
-    const [program = '', ...args] = this.#command
-    const log = openSync(this.#logFile, 'a')
-    // The pipe stops the node if this process dies.
-    const env = { PATH: process.env['PATH'], ANNEAL_PARENT_PIPE: '1' }
-    const child = spawn(program, args, { env, detached: true, stdio: ['pipe', log, log] })
-    closeSync(log)
-    this.#child = child
-    child.on('error', (error) => this.#journal.event('note', `${this.id}: ${error}`))
-    this.#ended = new Promise((resolve) => {
-      child.once('close', (code, signal) => {
-        this.#child = null
-        resolve()
-        if (!this.#isWanted) return
-        this.#journal.event('problem', `${this.id} ended by itself with ${signal ?? code}`)
-        setTimeout(() => this.#isWanted && this.start(), 10_000)
-      })
+    if (this.#process.isRunning) return
+    this.#process.spawn()
+    void this.#process.ended.then((ending) => {
+      if (!this.#isWanted) return
+      this.#journal.event('problem', `${this.id} ended by itself with ${ending}`)
+      setTimeout(() => this.#isWanted && this.start(), restartDelayMs)
     })
   }
 
   signal(signal: NodeJS.Signals): void {
-    this.#child?.kill(signal)
+    this.#process.signal(signal)
   }
 
   /** Resolves when the process is gone. It is killed if it takes two minutes to stop. */
   async end(signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
     this.#isWanted = false
-    this.signal(signal)
     const timer = setTimeout(() => {
       this.#journal.event('problem', `${this.id} did not stop within two minutes of ${signal}`)
       this.signal('SIGKILL')
     }, stopMsMax)
-    await this.#ended
+    await this.#process.end(signal)
     clearTimeout(timer)
   }
 
@@ -131,18 +133,26 @@ export async function installCluster(
   mkdirSync(backups, { recursive: true })
   execFileSync('tar', ['-xzf', archive, '--strip-components=1', '-C', join(folder, 'work')])
   writeFileSync(tokenFile, rootToken)
-  const peers = await freePorts(3)
-  const flags = [
+  const seeds = (await freePorts(3)).map((port) => `127.0.0.1:${port}`)
+  const set = [
     ...settings,
-    `seeds=${peers.map((port) => `127.0.0.1:${port}`)}`,
     `http.auth.rootTokenFile=${tokenFile}`,
     `backup.target=${backups}`,
     `backup.intervalMs=${Math.round(backupSeconds * 1000)}`
-  ].flatMap((setting) => ['--set', setting])
+  ]
   const create = async (index: number) => {
-    const [http = 0, redis = 0] = await freePorts(2)
-    const ports = { http, peer: peers[index] ?? 0, redis }
-    return new SoakNode(`n${index + 1}`, ports, folder, flags, journal)
+    const id = `n${index + 1}`
+    const [httpPort = 0, redisPort = 0] = await freePorts(2)
+    const server = {
+      id,
+      data: join(folder, 'work', id),
+      http: `127.0.0.1:${httpPort}`,
+      peer: seeds[index] ?? '',
+      redis: `127.0.0.1:${redisPort}`,
+      seeds,
+      set
+    }
+    return new SoakNode(new ArchiveProcess(server, folder), redisPort, journal)
   }
   return { nodes: [await create(0), await create(1), await create(2)], backups }
 }

@@ -279,7 +279,7 @@ test('with port 0, the chosen ports are advertised', async () => {
 test('connections leave the database the files that it needs', async () => {
   const node = new ServerProcess({
     ...settings('few-files'),
-    openFilesMax: 512,
+    launcher: ['prlimit', '--nofile=512:512'],
     set: ['replication.n=1']
   })
   await node.start()

@@ -18,7 +18,7 @@ import { Workload } from './workload.ts'
 /** Three nodes, and a place for a successor. */
 const sites = 4
 const roundMs = 60_000
-const settings = ['cluster.partitions=16', 'repair.intervalMs=3000', 'repair.scrubPeriodMs=600000']
+const settings = ['repair.intervalMs=3000', 'repair.scrubPeriodMs=600000']
 const inNamespaces = {
   set: [...settings, 'cluster.secret=of the fault suite', 'http.auth.open=true'],
   launcherOf: launcherIn,
@@ -115,10 +115,11 @@ async function begin(arena: Arena, edits: readonly Edit[], network: Network | nu
   const cluster = await arena.plan({
     program,
     spares: 1,
+    partitions: 16,
     set: settings,
     ...(network && inNamespaces)
   })
-  await cluster.start()
+  await cluster.startAll()
   const created = await sendJson(cluster.node(1).url, 'PUT', `/buckets/${bucket}`, {
     type: 'consistent'
   })
@@ -151,7 +152,7 @@ async function suffer(arena: Arena, fault: Fault): Promise<void> {
  * each other, because TCP's backoff can keep a link silent for seconds after a cut has ended.
  */
 async function recover(arena: Arena): Promise<void> {
-  await arena.cluster.start()
+  await arena.cluster.startAll()
   for (const node of arena.cluster.nodes) {
     await node.until('voting', async () =>
       (await send(node.url, 'GET', '/readyz?verbose')).text.includes('in all partitions')

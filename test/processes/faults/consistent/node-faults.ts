@@ -3,11 +3,11 @@ import { AnnealClient } from '../../../../client/index.ts'
 import type { WatermarkReport } from '../../../../server/node/watermark-report.ts'
 import { jsonOf, send } from '../../../support/http-request.ts'
 import type { Network, Path } from '../../harness/network/network.ts'
+import type { ServerProcess } from '../../harness/server-process.ts'
 import type { Arena } from '../arena.ts'
-import type { LaunchedProcess } from '../launched-process.ts'
 
 /** The three nodes, in a random order. */
-type Victims = Readonly<Record<'a' | 'b' | 'c', LaunchedProcess>>
+type Victims = Readonly<Record<'a' | 'b' | 'c', ServerProcess>>
 
 /** A fault that consistent keys must survive. The scenario starts the nodes that it leaves stopped. */
 export interface Fault {
@@ -49,7 +49,7 @@ export const processFaults: readonly Fault[] = [
   {
     name: 'all killed, two restarted',
     async inject(arena, { a, b }) {
-      await arena.cluster.stop()
+      await arena.cluster.killAll()
       await Promise.all([a.start(), b.start()])
       await arena.pass(2000)
     }
@@ -84,13 +84,13 @@ export function networkFaults(network: Network): Fault[] {
   ]
 }
 
-async function wipe(node: LaunchedProcess): Promise<void> {
+async function wipe(node: ServerProcess): Promise<void> {
   await node.end('SIGKILL')
   rmSync(node.settings.data, { recursive: true })
 }
 
 /** Until a wiped disk has proofs of its own, those of the old disk can make it stop voting again, and the plan would warn. */
-function untilProven(node: LaunchedProcess): Promise<void> {
+function untilProven(node: ServerProcess): Promise<void> {
   const report = async () =>
     jsonOf<{ watermarks: WatermarkReport }>(await send(node.url, 'GET', '/admin/repair'))
   return node.until('proven', async () => (await report()).watermarks.unproven === 0)

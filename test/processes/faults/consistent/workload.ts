@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { SeededRandom } from '../../../simulator/world/seeded-random.ts'
-import type { FaultCluster } from '../fault-cluster.ts'
+import type { ClusterProcess } from '../../harness/cluster-process.ts'
 import type { Call, RecordedClient } from './recorded-client.ts'
 
 /** A key that receives all kinds of request. */
@@ -39,7 +39,7 @@ const kinds = [
 export class Workload {
   /** For each finished race, the number of clients that have won its name. */
   readonly winners = new Map<string, number>()
-  readonly #cluster: FaultCluster
+  readonly #cluster: ClusterProcess
   readonly #client: RecordedClient
   readonly #random: SeededRandom
   readonly #keys: string[] = []
@@ -50,7 +50,7 @@ export class Workload {
   #lastValue = 0
   #isAbandoned = false
 
-  constructor(cluster: FaultCluster, client: RecordedClient, random: SeededRandom) {
+  constructor(cluster: ClusterProcess, client: RecordedClient, random: SeededRandom) {
     this.#cluster = cluster
     this.#client = client
     this.#random = random

@@ -111,8 +111,8 @@ export class Network {
 }
 
 /** The command that starts a process in the namespace of this site. */
-export function launcherIn(site: number): string {
-  return `ip netns exec ${namespaceOf(site)}`
+export function launcherIn(site: number): readonly string[] {
+  return ['ip', 'netns', 'exec', namespaceOf(site)]
 }
 
 /** The addresses of one of a site's nodes, counted from 0. */
