@@ -1,4 +1,4 @@
-# `npm run generate` writes proto/gen, which is committed; `npm run check:generated` fails if it is stale.
+# `npm run generate` writes proto/gen, which is committed; `npm run lint` fails if it is stale.
 version: v2
 clean: true
 plugins:

@@ -1,5 +1,5 @@
 import { bundleServer } from './bundle.ts'
 import { root } from './release/manifest.ts'
 
-// `npm run build`: creates `dist`, which `bin/anneal.js` runs.
+// Creates `dist`, which `bin/anneal.js` runs. `npm pack` calls this program.
 await bundleServer(root)

@@ -1,39 +1,42 @@
 import { readdirSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
-import { join } from 'node:path'
+import { join, relative, resolve, sep } from 'node:path'
 import { run } from 'node:test'
 import { ProgressReport } from './house/progress-report.ts'
 import { buildProgram } from './processes/harness/program.ts'
 
-/**
- * `node test/run.ts fast|slow|all`: runs the selected test files. `npm test` runs the fast
- * files; slow files are named `*.slow.test.ts`.
- */
+const usage = `npm test [-- SELECTION | FILE_OR_FOLDER...]
+
+  fast   The files that are neither slow nor long. This is the default.
+  slow   The files named *.slow.test.ts, which .ci/run runs.
+  long   The files named *.long.test.ts, which only .ci/full runs.
+  all    All three.`
 
 const root = join(import.meta.dirname, '..')
 const cache = join(root, 'node_modules/.cache')
 const testTimeoutMs = 600_000
+const usageCode = 2
 
-const isSlow = (file: string) => file.endsWith('.slow.test.ts')
-const selections: Readonly<Record<string, (file: string) => boolean>> = {
-  fast: (file) => !isSlow(file),
-  slow: isSlow,
-  all: () => true
-}
-
-const [selection = ''] = process.argv.slice(2)
-const isSelected = selections[selection]
-if (isSelected === undefined) {
-  console.error(
-    `unknown test selection "${selection}"; use one of: ${Object.keys(selections).join(', ')}`
-  )
-  process.exit(2)
-}
-
-const files = readdirSync(join(root, 'test'), { recursive: true, encoding: 'utf8' })
-  .filter((file) => file.endsWith('.test.ts') && isSelected(file))
+const testFiles = readdirSync(join(root, 'test'), { recursive: true, encoding: 'utf8' })
+  .filter((file) => file.endsWith('.test.ts'))
   .map((file) => join('test', file))
   .sort()
+
+/** Whether an argument selects a file, as the name of its selection, or as its path or one of its folders. */
+function selects(argument: string, file: string): boolean {
+  const selection = /\.(slow|long)\.test\.ts$/.exec(file)?.[1] ?? 'fast'
+  if (argument === 'all' || argument === selection) return true
+  const path = relative(root, resolve(root, argument))
+  return file === path || file.startsWith(`${path}${sep}`)
+}
+
+const wanted = process.argv.length > 2 ? process.argv.slice(2) : ['fast']
+const unknown = wanted.find((argument) => !testFiles.some((file) => selects(argument, file)))
+if (unknown !== undefined) {
+  console.error(`"${unknown}" selects no test file.\n\n${usage}`)
+  process.exit(usageCode)
+}
+const files = testFiles.filter((file) => wanted.some((argument) => selects(argument, file)))
 
 buildProgram()
 const events = run({

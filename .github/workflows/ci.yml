@@ -1,22 +1,25 @@
-# Runs all checks for each push and each pull request.
+# Runs the quick checks for each push and each pull request, and the full checks every night.
 name: CI
 
 on:
   push:
     branches: ['**']
   pull_request:
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
   check:
     runs-on: ubuntu-24.04
-    timeout-minutes: 70
+    timeout-minutes: 240
     # The checks install Debian's packages as root, create network namespaces and mount file systems.
     container:
       image: node:24-bookworm
@@ -32,4 +35,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: bash .ci/run
+      - if: github.event_name == 'push' || github.event_name == 'pull_request'
+        run: bash .ci/run
+        timeout-minutes: 45
+      - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+        run: bash .ci/full

@@ -26,7 +26,7 @@ jobs:
       - run: npm ci
       # The runner has Docker, Helm and pip. Naming the artifacts makes a missing tool an error.
       - run: npm run release -- archive server client wheel image chart materials
-      - run: npm run test:release
+      - run: npm run suite -- release
       - uses: actions/upload-artifact@v4
         with:
           name: release

@@ -1,4 +1,4 @@
-// Part of `npm run check:deploy`, and not of `npm test`, because it needs Helm.
+// `npm run suite -- chart`. It is no part of `npm test`, because it needs Helm.
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { dirname, join } from 'node:path'

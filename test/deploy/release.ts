@@ -1,5 +1,5 @@
 /**
- * `npm run test:release [-- FOLDER]`: installs the files of `npm run release` outside the checkout and uses them.
+ * `npm run suite -- release [FOLDER]`: installs the files of `npm run release` outside the checkout and uses them.
  * It follows docs/how-to/install.md as written, which takes ports 8801 and 9801 of three loopback addresses.
  */
 

@@ -2,7 +2,7 @@ import { composeSuite } from './compose-suite.ts'
 import { findPrerequisites } from './prerequisites.ts'
 
 /**
- * `npm run test:deploy`: builds the image and runs the cluster of docker-compose.yml for real, once with every Compose
+ * `npm run suite -- compose`: builds the image and runs the cluster of docker-compose.yml for real, once with every Compose
  * that is installed. Not part of `npm test`, because it needs a Docker engine and the base image.
  */
 const missingPrerequisitesCode = 2

@@ -7,7 +7,7 @@ interface NotRun {
 }
 
 const started = 'the run has started a cluster already'
-const container = 'needs a container engine; `npm run test:deploy` does it'
+const container = 'needs a container engine; `npm run suite -- compose` does it'
 const kubernetes = 'needs a Kubernetes cluster'
 const long = 'takes minutes'
 const packs = 'builds and packs the project'
@@ -32,7 +32,7 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/write-an-application.md', command: 'cd ../', why: application },
   { page: 'docs/how-to/write-an-application.md', command: 'npm install', why: application },
   { page: 'docs/how-to/write-an-application.md', command: 'npm pkg', why: application },
-  { page: 'docs/how-to/install.md', command: '', why: '`npm run test:release` follows it' },
+  { page: 'docs/how-to/install.md', command: '', why: '`npm run suite -- release` follows it' },
   { page: rotate, command: 'anneal cert', why: 'needs the package' },
   { page: rotate, command: 'cat', why: 'needs the package' },
   { page: 'docs/how-to/operate.md', command: 'anneal node set', why: 'needs a copy of a node' },

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
 /**
- * `npm run check:generated`: regenerates the protobuf code and the client's types in a temporary directory, and compares
+ * Part of `npm run lint`. Regenerates the protobuf code and the client's types in a temporary directory, and compares
  * them with the committed files. Exits with 1 if the code is stale or generation fails.
  */
 
@@ -50,7 +50,7 @@ process.on('exit', () => rmSync(directory, { recursive: true, force: true }))
 // npm puts node_modules/.bin on the path of its scripts: buf and its plugin are found there.
 const buf = spawnSync('buf', ['generate', '--output', directory], { cwd: root, encoding: 'utf8' })
 if (buf.error !== undefined) {
-  fail(`buf did not start (${buf.error.message}); run this as \`npm run check:generated\``)
+  fail(`buf did not start (${buf.error.message}); run this as \`npm run lint\``)
 }
 if (buf.status !== 0) fail(`buf generate failed:\n${buf.stderr}`)
 

@@ -9,7 +9,7 @@ test('every folder of tests has fast ones, so that `npm test` covers every part'
   const files = readdirSync(tests, { recursive: true, encoding: 'utf8' })
   const testFiles = files.filter((file) => file.endsWith('.test.ts'))
   const fast = new Set(
-    testFiles.filter((file) => !file.endsWith('.slow.test.ts')).map((file) => dirname(file))
+    testFiles.filter((file) => !/\.(slow|long)\.test\.ts$/.test(file)).map((file) => dirname(file))
   )
   const lacking = new Set(testFiles.map((file) => dirname(file)).filter((name) => !fast.has(name)))
   assert.deepEqual([...lacking], [])

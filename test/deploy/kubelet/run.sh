@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `npm run test:kubernetes [-- HELM_OPTION...]`: runs the chart on a real Kubernetes of one machine, which lives in
+# `npm run suite -- kubernetes [HELM_OPTION...]`: runs the chart on a real Kubernetes of one machine, which lives in
 # namespaces of its own and needs no network. Needs root, the programs below, the CNI plugins in $CNI_PATH or
 # /usr/lib/cni, and the image that `npm run release -- image` builds.
 set -euo pipefail

@@ -11,7 +11,7 @@ import { scenarios } from './scenarios.ts'
 
 const interruptedCode = 130
 const usageCode = 2
-const help = `npm run test:faults [-- --only NAME[,NAME] --rounds N --quick --seed TEXT]
+const help = `npm run suite -- faults [--only NAME[,NAME] --rounds N --quick --seed TEXT]
 
 Real processes under real faults. As root on Linux, everything; otherwise what a plain user may do.
 
@@ -64,9 +64,9 @@ async function runAll(
     )
   }
   report(results)
-  const isNamedButSkipped =
-    commandLine.only.length > 0 && results.some(({ notTried }) => notTried !== null)
-  return results.every(isAsItShould) && !isNamedButSkipped ? 0 : 1
+  const maySkip = commandLine.only.length === 0 && !('TEST_FORBID_SKIPS' in process.env)
+  const areAllTried = results.every(({ notTried }) => notTried === null)
+  return results.every(isAsItShould) && (areAllTried || maySkip) ? 0 : 1
 }
 
 function report(results: readonly ScenarioResult[]): void {

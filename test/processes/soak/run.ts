@@ -12,7 +12,7 @@ import { installCluster, type SoakCluster } from './soak-cluster.ts'
 import { injectSoakFaults } from './soak-faults.ts'
 import { SoakLoad } from './soak-load.ts'
 
-const help = `npm run test:soak -- [OPTIONS]
+const help = `npm run suite -- soak [OPTIONS]
 
 Runs three nodes from the release archive under load and faults, and judges whether their use of resources levels off.
 Ctrl-C ends the load early; the checks and the report still follow. It needs Linux.

@@ -4,7 +4,7 @@ import { ClusterProcess } from '../harness/cluster-process.ts'
 import { faults } from './file-faults.ts'
 import { Sweep } from './sweep.ts'
 
-// npm run test:sweep -- [--trials N] [--seed S] [--only PATTERN]. See docs/internals/testing.md.
+// npm run suite -- sweep [--trials N] [--seed S] [--only PATTERN]. See docs/internals/testing.md.
 
 const { values } = parseArgs({
   options: {

@@ -4,7 +4,7 @@ import { examine, fuzz } from './fuzz-run.ts'
 import { regressions } from './regressions.ts'
 import { targetOf, targets } from './targets.ts'
 
-// A fixed seed keeps the suite deterministic. `npm run fuzz` tries new seeds.
+// A fixed seed keeps the suite deterministic. `npm run suite -- fuzz` tries new seeds.
 const seed = '20261121'
 const inputsPerTarget = 1500
 const untimed = { timeMsMax: null }

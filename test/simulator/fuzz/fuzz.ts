@@ -6,7 +6,7 @@ import { type FuzzJob, runJobs } from './worker-pool.ts'
 
 const about = `Mutates valid inputs for every parser of external data, on all cores.
 
-  npm run fuzz [-- --inputs 1000000] [--seed N] [--only TARGET]... [--replay HEX]
+  npm run suite -- fuzz [--inputs 1000000] [--seed N] [--only TARGET]... [--replay HEX]
 
 The same seed gives the same inputs. Exit codes: 0 every rule held, 1 one was broken, 2 the arguments are wrong.`
 
@@ -122,7 +122,7 @@ function report({ target, index, input, rule }: Finding): void {
   console.log(`\n${target}, input ${index}: ${rule}`)
   console.log(`  input   ${Buffer.from(input).toString('hex')}`)
   console.log(`  shrunk  ${hex}`)
-  console.log(`  replay  npm run fuzz -- --only ${target} --seed ${seed} --replay ${hex}`)
+  console.log(`  replay  npm run suite -- fuzz --only ${target} --seed ${seed} --replay ${hex}`)
 }
 
 if (options.replay !== undefined) replay(options.replay)

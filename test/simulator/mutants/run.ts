@@ -7,13 +7,16 @@ import { mutants } from './mutant-list.ts'
 
 const usage = `Applies each mutant to the program, and checks that a life violates the invariant that the mutant names.
 
-  npm run sim:mutants -- [NAME...] [--lives 100] [--workers N]
+  npm run suite -- mutants [NAME... | --every N] [--lives 100] [--workers N]
+
+--every takes a sample: every Nth mutant of the list.
 
 Exit codes: 0 all mutants killed, 1 a mutant survived, 2 invalid arguments.`
 
 async function main(): Promise<number> {
   const { values, positionals } = parseArgs({
     options: {
+      every: { type: 'string', default: '1' },
       lives: { type: 'string', default: '100' },
       workers: { type: 'string', default: String(availableParallelism()) },
       help: { type: 'boolean', default: false }
@@ -26,7 +29,9 @@ async function main(): Promise<number> {
   }
   const livesMax = wholeNumber('lives', values.lives)
   const workers = Math.max(1, wholeNumber('workers', values.workers))
-  const chosen = positionals.length === 0 ? mutants : positionals.map(mutantNamed)
+  const every = Math.max(1, wholeNumber('every', values.every))
+  const sample = mutants.filter((_, index) => index % every === 0)
+  const chosen = positionals.length === 0 ? sample : positionals.map(mutantNamed)
   const hunter = new MutantHunter(workers)
   const left = chosen.values()
   let survivors = 0
