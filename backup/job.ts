@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../core/errors.ts'
-import { isoTime, optionalIsoTime } from '../core/iso-time.ts'
 import { RecentRate } from '../core/recent-rate.ts'
+import { isoTime, optionalIsoTime } from '../core/wording.ts'
 
 export type Action = 'create' | 'verify' | 'restore'
 

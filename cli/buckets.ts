@@ -1,6 +1,6 @@
 import { InvalidArgumentError, Option } from 'commander'
 import type { BucketProperties, NamedBucket } from '../client/index.ts'
-import { showSize } from '../core/show-size.ts'
+import { showSize } from '../core/wording.ts'
 import { parseByteSize } from '../server/config/byte-size.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { printable, showDuration, table } from './common/format.ts'

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { AnnealClientError, type Compaction } from '../client/index.ts'
-import { showSize } from '../core/show-size.ts'
+import { showSize } from '../core/wording.ts'
 import { addCommand, type CliCommand } from './common/command.ts'
 import { failedExit } from './common/exit.ts'
 import { printable } from './common/format.ts'

@@ -1,4 +1,4 @@
-import { showSize } from '../core/show-size.ts'
+import { showSize } from '../core/wording.ts'
 import { addCommand, type CliCommand } from './common/command.ts'
 import { showDuration } from './common/format.ts'
 import {

@@ -1,5 +1,5 @@
 import { checkInput, DecodeError } from './errors.ts'
-import { sumOf } from './sum.ts'
+import { sumOf } from './lists.ts'
 
 /** Compares byte strings in the order in which the database sorts its keys. */
 export const compareBytes = Buffer.compare

@@ -1,3 +1,5 @@
+import type { Log } from './ports.ts'
+
 /** All error codes with their HTTP status. A test checks them against docs/reference/errors.md. */
 export const errorStatus = {
   bad_key: 400,
@@ -122,4 +124,16 @@ export function badBody(message: string, details?: ErrorDetails): AnnealError {
 
 export function notReady(message: string, details?: ErrorDetails): AnnealError {
   return new AnnealError('not_ready', message, details)
+}
+
+/**
+ * Logs an error that its caller survives, if it is a failed assertion or another mistake of the program. The failures of
+ * peers and of quorums are expected, and are not logged.
+ */
+export function logIfBug(log: Log, thrown: unknown): void {
+  const isBug =
+    thrown instanceof AnnealError
+      ? thrown.code === 'internal'
+      : thrown instanceof TypeError || thrown instanceof RangeError
+  if (isBug) log.error({ error: thrown }, 'a part of a request has failed unexpectedly')
 }

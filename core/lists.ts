@@ -1,3 +1,5 @@
+/** Operations on lists that the standard library lacks. None of them changes its argument. */
+
 export function idsOf(items: readonly { readonly id: string }[]): string[] {
   return items.map(({ id }) => id)
 }
@@ -28,4 +30,13 @@ export function distinct<Item>(items: readonly Item[]): Item[] {
 /** Splits the items into groups with equal keys, in the order in which the keys first appear. */
 export function splitBy<Item>(items: readonly Item[], keyOf: (item: Item) => string): Item[][] {
   return [...Map.groupBy(items, keyOf).values()]
+}
+
+export function sum(numbers: readonly number[]): number {
+  return numbers.reduce((total, number) => total + number, 0)
+}
+
+/** Adds up one amount of each item. */
+export function sumOf<Item>(items: readonly Item[], amountOf: (item: Item) => number): number {
+  return items.reduce((total, item) => total + amountOf(item), 0)
 }

@@ -1,4 +1,6 @@
-export const ascending = (a: number, b: number) => a - b
+export function ascending(a: number, b: number): number {
+  return a - b
+}
 
 /** Compares by UTF-16 code units. Unlike `localeCompare`, it gives the same order on every node. */
 export function compareText(a: string, b: string): number {

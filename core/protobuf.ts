@@ -7,7 +7,7 @@ import {
 } from '@bufbuild/protobuf'
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
 import { DecodeError, messageOf } from './errors.ts'
-import { increaseCount } from './increase-count.ts'
+import { increaseCount } from './maps.ts'
 
 /** The fields of a generated message as read-only data, without the library's bookkeeping. */
 export type Plain<T> = T extends Uint8Array | string | number | bigint | boolean | undefined

@@ -45,8 +45,16 @@ export function traceDisk<T>(trace: Trace | undefined, done: Promise<T>): Promis
 const traceparentFormat =
   /^(?!ff|00.{54})[\da-f]{2}-(?!0{32})([\da-f]{32})-(?!0{16})([\da-f]{16})-([\da-f]{2})(?:-[^,]{0,200})?$/
 
-/** Parses a `traceparent` header. Returns null if it is invalid. */
-export function parseTraceparent(header = '') {
+/** The span of a caller, as a W3C `traceparent` header names it. */
+interface TraceParent {
+  readonly traceId: string
+  readonly spanId: string
+  /** 1 if the caller samples the request, otherwise 0. */
+  readonly traceFlags: number
+}
+
+/** Parses a `traceparent` header. Returns null if it is absent or invalid. */
+export function parseTraceparent(header = ''): TraceParent | null {
   const [, traceId, spanId, flags = ''] = traceparentFormat.exec(header) ?? []
   if (traceId === undefined || spanId === undefined) return null
   return { traceId, spanId, traceFlags: Number.parseInt(flags, 16) & 1 }

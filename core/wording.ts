@@ -1,3 +1,5 @@
+/** Formats names, amounts, sizes and times as text. The node, the command line and the dashboard share these forms. */
+
 const namesMax = 6
 
 /** Formats "n1", "n1 and n2" or "n1, n2 and n3". A long list ends with the number of the others. */
@@ -29,6 +31,7 @@ export function roughDuration(seconds: number): string {
     : `${Math.round(seconds / 86_400)} days`
 }
 
+/** Names a run of repair by its kind, as in "full repair" or "dry run". */
 export function repairName(kind: string): string {
   return kind === 'dry run' ? kind : `${kind} repair`
 }
@@ -45,4 +48,25 @@ export function asSentence(text: string): string {
   const words =
     /^(all|no|the|there|a(?! is | and )|stored|consistent|connections|any|host|process|processes|divergence|between|within) /
   return `${text.replace(words, capitalized)}.`
+}
+
+const sizeUnits = ['bytes', 'KiB', 'MiB', 'GiB', 'TiB']
+
+/** Formats a size with about three digits. */
+export function showSize(bytes: number): string {
+  const exponent = bytes < 1 ? 0 : Math.min(Math.floor(Math.log2(bytes) / 10), sizeUnits.length - 1)
+  const value = bytes / 1024 ** exponent
+  const digits = exponent === 0 || value >= 99.95 ? 0 : 1
+  return `${value.toFixed(digits)} ${sizeUnits[exponent] ?? ''}`
+}
+
+/** Formats Unix milliseconds as in `2031-03-09T14:05:00.000Z`, the form of every time in JSON. */
+export function isoTime(ms: number): string {
+  // biome-ignore lint/style/noRestrictedGlobals: this formats a given time, and reads no clock
+  return new Date(ms).toISOString()
+}
+
+/** Like `isoTime`, for a time that may be absent. Stored records use 0 for that, and other values use null. */
+export function optionalIsoTime(ms: number | null): string | null {
+  return ms === null || ms === 0 ? null : isoTime(ms)
 }

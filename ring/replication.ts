@@ -1,4 +1,4 @@
-import { sum } from '../core/sum.ts'
+import { sum } from '../core/lists.ts'
 
 /** The number of replicas of each key, by region. A cluster without regions has only the `unnamedRegion`. */
 export type Replication = ReadonlyMap<string, number>

@@ -1,7 +1,7 @@
 import { asBuffer, noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError, messageOf, notReady } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/get-or-create.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { leafOf } from '../../ring/ring-position.ts'
 import { LeafSums, leafBytes } from '../../storage/merkle/leaf-sums.ts'

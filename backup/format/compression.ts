@@ -4,7 +4,7 @@ import { promisify } from 'node:util'
 import { constants, zstdCompress, zstdDecompress } from 'node:zlib'
 import { DecodeError } from '../../core/errors.ts'
 import { mebi } from '../../core/limits.ts'
-import { showSize } from '../../core/show-size.ts'
+import { showSize } from '../../core/wording.ts'
 
 /** The largest output chunk. The default of 16 KiB would return to the event loop for every few rows. */
 const chunkBytesMax = 2 * mebi

@@ -1,6 +1,6 @@
-import { getOrCreate } from '../../core/get-or-create.ts'
 import { keyBytes } from '../../core/key-text.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import { leafOf, partitionOf } from '../../ring/ring-position.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'

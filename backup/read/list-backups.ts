@@ -1,4 +1,4 @@
-import { isoTime } from '../../core/iso-time.ts'
+import { isoTime } from '../../core/wording.ts'
 import { readCatalog } from '../format/catalog.ts'
 import type { Archive } from '../format/pack.ts'
 

@@ -1,5 +1,5 @@
 import { mebi } from '../../core/limits.ts'
-import { sumOf } from '../../core/sum.ts'
+import { sumOf } from '../../core/lists.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { type BackedUpKey, type BackupJobContext, pace } from './backup-reader.ts'
 

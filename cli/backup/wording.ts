@@ -1,5 +1,5 @@
 import type { BackupJob, BackupListing } from '../../client/index.ts'
-import { showSize } from '../../core/show-size.ts'
+import { showSize } from '../../core/wording.ts'
 import {
   joinLines,
   printable,

@@ -1,7 +1,7 @@
 import type { BatchResult } from '../../client/index.ts'
 import { latin1Of } from '../../core/bytes.ts'
-import { increaseCount } from '../../core/increase-count.ts'
 import { keyText } from '../../core/key-text.ts'
+import { increaseCount } from '../../core/maps.ts'
 import { bucketOf, databaseCount, storedKeyOf } from '../../server/redis/databases.ts'
 import type { Invocation } from '../common/command.ts'
 import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'

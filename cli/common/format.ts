@@ -1,5 +1,5 @@
 import { stripVTControlCharacters } from 'node:util'
-import { isoTime } from '../../core/iso-time.ts'
+import { isoTime } from '../../core/wording.ts'
 
 /** Escapes control and invisible characters, so that untrusted text cannot move the cursor or forge a line. */
 export function printable(text: string): string {

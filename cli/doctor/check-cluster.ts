@@ -1,6 +1,6 @@
 import { type AnnealClient, AnnealClientError } from '../../client/index.ts'
 import { distinct } from '../../core/lists.ts'
-import { showSize } from '../../core/show-size.ts'
+import { showSize } from '../../core/wording.ts'
 import { hostCountOf } from '../../ring/member.ts'
 import type { Finding } from '../../server/status/schemas.ts'
 import { showCount } from '../common/format.ts'

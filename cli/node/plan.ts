@@ -1,6 +1,6 @@
 import type { ChangePlan } from '../../client/index.ts'
-import { showSize } from '../../core/show-size.ts'
-import { sumOf } from '../../core/sum.ts'
+import { sumOf } from '../../core/lists.ts'
+import { showSize } from '../../core/wording.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { addCommand, type CliCommand, type ClusterOptions } from '../common/command.ts'
 import { joinLines, printable, showCount, showDuration, table } from '../common/format.ts'

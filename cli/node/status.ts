@@ -1,6 +1,5 @@
 import type { MembershipStatus, PastChange, RingMember } from '../../client/index.ts'
-import { idsOf } from '../../core/lists.ts'
-import { sumOf } from '../../core/sum.ts'
+import { idsOf, sumOf } from '../../core/lists.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { addCommand, type CliCommand, type ClusterOptions } from '../common/command.ts'
 import {

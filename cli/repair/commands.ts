@@ -1,6 +1,5 @@
 import type { BackgroundRepair, ClusterStatus, RepairStatus } from '../../client/index.ts'
-import { showSize } from '../../core/show-size.ts'
-import { asSentence } from '../../core/wording.ts'
+import { asSentence, showSize } from '../../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { failedExit } from '../common/exit.ts'
 import { joinLines, printable, table } from '../common/format.ts'

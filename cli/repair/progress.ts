@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { AnnealClient, RepairRunStatus } from '../../client/index.ts'
 import { RecentRate } from '../../core/recent-rate.ts'
-import { showSize } from '../../core/show-size.ts'
+import { showSize } from '../../core/wording.ts'
 import { printable, secondsSince, showCount, timeLeft } from '../common/format.ts'
 
 const barCells = 16

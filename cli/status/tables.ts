@@ -1,5 +1,5 @@
-import { showSize } from '../../core/show-size.ts'
-import { sum, sumOf } from '../../core/sum.ts'
+import { sum, sumOf } from '../../core/lists.ts'
+import { showSize } from '../../core/wording.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { printable, showDuration, table } from '../common/format.ts'
 import { hostColumns, linesByHost } from '../common/hosts.ts'

@@ -1,5 +1,4 @@
-import { showSize } from '../../core/show-size.ts'
-import { amount } from '../../core/wording.ts'
+import { amount, showSize } from '../../core/wording.ts'
 import type { BucketPageJson } from '../api-types.ts'
 import { callNode, nodeClient } from './api/call-node.ts'
 import { ScrollCard } from './components/card.tsx'

@@ -1,5 +1,5 @@
 import type { QuarantineEntry } from '../../client/gen/admin-types.ts'
-import { showSize } from '../../core/show-size.ts'
+import { showSize } from '../../core/wording.ts'
 import { callMembers, type MemberAnswers } from './api/call-members.ts'
 import { ScrollCard } from './components/card.tsx'
 import { ConfirmButton } from './components/confirm-button.tsx'

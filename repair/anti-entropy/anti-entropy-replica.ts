@@ -1,7 +1,7 @@
 import { compareBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
 import { inlineValueBytesMax, mebi } from '../../core/limits.ts'
-import { sumOf } from '../../core/sum.ts'
+import { sumOf } from '../../core/lists.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import { unlessDamaged } from '../../storage/rows/damage.ts'

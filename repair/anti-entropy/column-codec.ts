@@ -2,9 +2,8 @@
 
 import { asBuffer, equalBytes, latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { checksum64 } from '../../core/hash.ts'
-import { distinct } from '../../core/lists.ts'
+import { distinct, sum } from '../../core/lists.ts'
 import { ascending } from '../../core/order.ts'
-import { sum } from '../../core/sum.ts'
 import type { DotLists, Rows } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
 import { leafRangesOf } from '../../storage/merkle/leaf-ranges.ts'

@@ -1,6 +1,6 @@
 import { asBuffer } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
-import { sumOf } from '../../core/sum.ts'
+import { sumOf } from '../../core/lists.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { type Version, type Versions, withoutCollectable } from '../../storage/versions/version.ts'
 import type { SessionFacts } from '../tombstones/watermark-facts.ts'

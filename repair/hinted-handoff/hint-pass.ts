@@ -1,5 +1,5 @@
 import { assert } from '../../core/assert.ts'
-import { increaseCount } from '../../core/increase-count.ts'
+import { increaseCount } from '../../core/maps.ts'
 import type { Log, RandomSource } from '../../core/ports.ts'
 import { hintRowKey } from '../../storage/hints/hint-row.ts'
 import type { Hint, HintStore } from '../../storage/hints/hint-store.ts'

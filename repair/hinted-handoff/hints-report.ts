@@ -1,5 +1,5 @@
+import { sumOf } from '../../core/lists.ts'
 import { compareText } from '../../core/order.ts'
-import { sumOf } from '../../core/sum.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 
 type HintsSource = Pick<HintStore, 'backlog'>

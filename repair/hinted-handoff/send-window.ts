@@ -1,6 +1,6 @@
-import { backoffMs } from '../../core/backoff.ts'
 import { mebi } from '../../core/limits.ts'
 import type { RandomSource } from '../../core/ports.ts'
+import { backoffMs } from '../../core/waiting.ts'
 
 /** `refused` concerns one hint. `backpressure`: the receiver is overloaded, full or unreachable. */
 export type DeliveryVerdict = 'acknowledged' | 'refused' | 'backpressure'

@@ -1,6 +1,6 @@
 import { LatencyHistogram } from '../../core/latency-histogram.ts'
+import { sumOf } from '../../core/lists.ts'
 import type { Clock } from '../../core/ports.ts'
-import { sumOf } from '../../core/sum.ts'
 
 const slotMs = 250
 const slots = 4

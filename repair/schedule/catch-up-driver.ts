@@ -1,6 +1,6 @@
 import { assert } from '../../core/assert.ts'
-import { backoffMs } from '../../core/backoff.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
+import { backoffMs } from '../../core/waiting.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { SessionOutcome } from '../anti-entropy/session-outcome.ts'
 import type { OutgoingSessions, SessionRequest } from './outgoing-sessions.ts'

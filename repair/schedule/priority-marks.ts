@@ -1,4 +1,4 @@
-import { increaseCount } from '../../core/increase-count.ts'
+import { increaseCount } from '../../core/maps.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
 import type { RepairService } from './repair-service.ts'
 

@@ -1,9 +1,8 @@
 import { assert } from '../../core/assert.ts'
-import { backoffMs } from '../../core/backoff.ts'
-import { idsOf } from '../../core/lists.ts'
+import { idsOf, sum, sumOf } from '../../core/lists.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import { RecentRate } from '../../core/recent-rate.ts'
-import { sum, sumOf } from '../../core/sum.ts'
+import { backoffMs } from '../../core/waiting.ts'
 import {
   addCounters,
   noCounters,

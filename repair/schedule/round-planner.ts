@@ -1,4 +1,4 @@
-import { getOrCreate } from '../../core/get-or-create.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import type { Clock } from '../../core/ports.ts'
 import { counterpart } from '../../ring/counterpart.ts'
 import type { Ring } from '../../ring/ring.ts'

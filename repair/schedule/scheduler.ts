@@ -1,6 +1,6 @@
-import { backoffMs } from '../../core/backoff.ts'
 import { ascending } from '../../core/order.ts'
 import type { RandomSource } from '../../core/ports.ts'
+import { backoffMs } from '../../core/waiting.ts'
 import type { SessionOutcome } from '../anti-entropy/session-outcome.ts'
 import { stagesPerInterval } from './round-planner.ts'
 import { type QueueEntry, type SessionReason, waitingForSession } from './session-queue.ts'

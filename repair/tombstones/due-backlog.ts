@@ -1,5 +1,5 @@
 import { assert } from '../../core/assert.ts'
-import { getOrCreate } from '../../core/get-or-create.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import { type Dot, type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
 import type { CollectionVerdict } from './collection-rule.ts'
 

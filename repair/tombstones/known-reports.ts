@@ -1,5 +1,5 @@
-import { getOrCreate } from '../../core/get-or-create.ts'
 import { vectorEntriesMax } from '../../core/limits.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import type { Version } from '../../storage/versions/version.ts'
 import { type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
 import type { IncarnationArchives } from './incarnation-archives.ts'

@@ -1,5 +1,5 @@
 import { DecodeError } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/get-or-create.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import type { Log, Timers } from '../../core/ports.ts'
 import type {
   ListChange,

@@ -1,6 +1,6 @@
 import { assert } from '../../core/assert.ts'
-import { getOrCreate } from '../../core/get-or-create.ts'
 import { distinct, except } from '../../core/lists.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import {
   joinWatermarks,
   meetWatermarks,

@@ -1,5 +1,5 @@
-import { getOrCreate } from '../../core/get-or-create.ts'
-import type { Deadline } from '../../core/time-limit.ts'
+import { getOrCreate } from '../../core/maps.ts'
+import type { Deadline } from '../../core/waiting.ts'
 import { type Dot, type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
 
 /** The least counters that hints hold, by partition and incarnation. */

@@ -1,7 +1,7 @@
 import { latin1Of } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
-import { getOrCreate } from '../../core/get-or-create.ts'
 import { hash64 } from '../../core/hash.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import type { DotGenerator } from '../../storage/versions/dot-generator.ts'
 import type { Incarnation } from '../../storage/versions/version-vector.ts'
 import { archiveLevelMax } from './incarnation-archives.ts'

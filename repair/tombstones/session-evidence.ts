@@ -1,5 +1,4 @@
-import { getOrCreate } from '../../core/get-or-create.ts'
-import { increaseCount } from '../../core/increase-count.ts'
+import { getOrCreate, increaseCount } from '../../core/maps.ts'
 /** Records, in memory, what the sessions since the start have shown about each partition. */
 export class SessionEvidence {
   /** The peers that each partition has been equal with. */

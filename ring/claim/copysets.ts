@@ -3,10 +3,9 @@
  * group. See docs/decisions/0098-copysets.md.
  */
 
-import { getOrCreate } from '../../core/get-or-create.ts'
-import { distinct } from '../../core/lists.ts'
+import { distinct, sumOf } from '../../core/lists.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import { maxBy } from '../../core/order.ts'
-import { sumOf } from '../../core/sum.ts'
 import { type Claimant, tieBreaker } from './claimant.ts'
 import { type SpreadRule, weightOf } from './shares.ts'
 

@@ -1,7 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { hash64 } from '../../core/hash.ts'
-import { idsOf, mapById } from '../../core/lists.ts'
-import { sumOf } from '../../core/sum.ts'
+import { idsOf, mapById, sumOf } from '../../core/lists.ts'
 import { type Claimant, tieBreaker } from './claimant.ts'
 import type { ReplicaTable } from './copysets.ts'
 import type { MemberShare, SpreadRule } from './shares.ts'

@@ -1,5 +1,4 @@
-import { splitBy } from '../../core/lists.ts'
-import { sumOf } from '../../core/sum.ts'
+import { splitBy, sumOf } from '../../core/lists.ts'
 import type { Claimant } from './claimant.ts'
 
 /** A member and the number of copies it should hold. */

@@ -1,5 +1,5 @@
 import { Check } from 'typebox/schema'
-import { getOrCreate } from '../../core/get-or-create.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import { formatByteSize, parseByteSize } from './byte-size.ts'
 import { type Config, configSchema } from './schema.ts'
 import { isDefinition, type SettingDefinition, type SettingTree } from './setting-kinds.ts'

@@ -1,7 +1,7 @@
 import { toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { isoTime, optionalIsoTime } from '../../core/iso-time.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
+import { isoTime, optionalIsoTime } from '../../core/wording.ts'
 import { leafOf } from '../../ring/ring-position.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { decodeObject } from '../../storage/versions/object-codec.ts'

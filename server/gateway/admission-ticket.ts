@@ -1,9 +1,9 @@
 import { setImmediate, setTimeout } from 'node:timers/promises'
 import { assert } from '../../core/assert.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
-import { isoTime } from '../../core/iso-time.ts'
 import { redact } from '../../core/redaction.ts'
 import { parseTraceparent, type Span, type Trace } from '../../core/trace.ts'
+import { isoTime } from '../../core/wording.ts'
 import {
   checkAllBuckets,
   checkGrant,

@@ -1,7 +1,7 @@
 import type { AnnealError } from '../../core/errors.ts'
-import { increaseCount } from '../../core/increase-count.ts'
+import { sumOf } from '../../core/lists.ts'
+import { increaseCount } from '../../core/maps.ts'
 import type { Clock, Log, Timers } from '../../core/ports.ts'
-import { sumOf } from '../../core/sum.ts'
 
 export interface AuditedCaller {
   readonly address: string

@@ -1,4 +1,4 @@
-import { pause } from '../../core/pause.ts'
+import { pause } from '../../core/waiting.ts'
 import type { Node } from '../node/node.ts'
 import { spread } from '../peers/spread-records.ts'
 

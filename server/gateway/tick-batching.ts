@@ -1,4 +1,4 @@
-import { increaseCount } from '../../core/increase-count.ts'
+import { increaseCount } from '../../core/maps.ts'
 import { openGroup, strangers } from '../process/fair-share.ts'
 import type { Party } from '../process/party-usage.ts'
 import { scheduleEndOfTick } from '../process/system-ports.ts'

@@ -1,5 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/get-or-create.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { Grant } from '../cluster/access/permissions.ts'
 

@@ -1,6 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
-import { getOrCreate } from '../../core/get-or-create.ts'
 import { hash64 } from '../../core/hash.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import type { ClusterMetadata } from '../cluster/cluster-metadata.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 

@@ -1,8 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
 import { formatChangeSteps } from '../../core/change-steps.ts'
-import { findById, idsOf } from '../../core/lists.ts'
-import { sumOf } from '../../core/sum.ts'
+import { findById, idsOf, sumOf } from '../../core/lists.ts'
 import { type ChangeStep, includesMember, layoutStates } from '../../ring/layout.ts'
 import {
   advance,

@@ -1,5 +1,5 @@
 import { mark } from '../../core/coverage-marks.ts'
-import { getOrCreate } from '../../core/get-or-create.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import { copiesOn, hasReached, includesMember, layoutsSince } from '../../ring/layout.ts'
 import { isMetBy, regionalMajorities } from '../../ring/quorum.ts'
 import { allPartitions, isMoving, type Ring, targetOf } from '../../ring/ring.ts'

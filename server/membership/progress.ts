@@ -1,5 +1,4 @@
-import { distinct, except } from '../../core/lists.ts'
-import { sum, sumOf } from '../../core/sum.ts'
+import { distinct, except, sum, sumOf } from '../../core/lists.ts'
 import { allPartitions, type Ring, targetOf } from '../../ring/ring.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import { partitionRange } from '../../storage/rows/keys.ts'

@@ -1,5 +1,5 @@
-import { isoTime, optionalIsoTime } from '../../core/iso-time.ts'
 import { ascending } from '../../core/order.ts'
+import { isoTime, optionalIsoTime } from '../../core/wording.ts'
 import { hasReached, type Layout } from '../../ring/layout.ts'
 import { pastChangesOf } from '../../ring/membership/history.ts'
 import { replicaCount } from '../../ring/replication.ts'

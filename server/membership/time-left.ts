@@ -1,5 +1,5 @@
+import { sum, sumOf } from '../../core/lists.ts'
 import { secondsLeft } from '../../core/recent-rate.ts'
-import { sum, sumOf } from '../../core/sum.ts'
 import { waitsForTurn } from '../../repair/membership/membership-catch-ups.ts'
 import { allPartitions, type Ring, targetOf } from '../../ring/ring.ts'
 import type { Survey } from './phase-conditions.ts'

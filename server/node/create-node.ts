@@ -1,4 +1,4 @@
-import { deadlinesOf } from '../../core/time-limit.ts'
+import { deadlinesOf } from '../../core/waiting.ts'
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
 import { openRequests } from '../data/open-requests.ts'

@@ -1,8 +1,7 @@
 /** Combines the reports of a host's processes into one of the same shape. A single report stays as it is. */
 
-import { distinct } from '../../core/lists.ts'
+import { distinct, sum, sumOf } from '../../core/lists.ts'
 import { maxBy } from '../../core/order.ts'
-import { sum, sumOf } from '../../core/sum.ts'
 import type { runReport } from './repair-report.ts'
 import type { compactionReport } from './storage-report.ts'
 

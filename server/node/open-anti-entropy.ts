@@ -1,4 +1,4 @@
-import { increaseCount } from '../../core/increase-count.ts'
+import { increaseCount } from '../../core/maps.ts'
 import { AntiEntropyReplica } from '../../repair/anti-entropy/anti-entropy-replica.ts'
 import { InitiatorSession } from '../../repair/anti-entropy/initiator/initiator.ts'
 import type { InitiatorOptions } from '../../repair/anti-entropy/initiator/request-retry.ts'

@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../core/limits.ts'
 import { except } from '../../core/lists.ts'
-import { deadlinesOf } from '../../core/time-limit.ts'
+import { deadlinesOf } from '../../core/waiting.ts'
 import { HintDelivery } from '../../repair/hinted-handoff/hint-delivery.ts'
 import type { HintPassOptions } from '../../repair/hinted-handoff/hint-pass.ts'
 import type { DeliveryOutcome } from '../../repair/hinted-handoff/send-window.ts'

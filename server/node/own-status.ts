@@ -1,5 +1,4 @@
-import { except, idsOf } from '../../core/lists.ts'
-import { sumOf } from '../../core/sum.ts'
+import { except, idsOf, sumOf } from '../../core/lists.ts'
 import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
 import { allPartitions } from '../../ring/ring.ts'
 import { processCount } from '../config/processes.ts'

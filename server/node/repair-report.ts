@@ -1,4 +1,4 @@
-import { optionalIsoTime } from '../../core/iso-time.ts'
+import { optionalIsoTime } from '../../core/wording.ts'
 import type { SessionCounters } from '../../repair/anti-entropy/session-outcome.ts'
 import type { Governor } from '../../repair/pacing/governor.ts'
 import type { Pace } from '../../repair/pacing/rate-control.ts'

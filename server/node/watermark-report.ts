@@ -1,4 +1,4 @@
-import { getOrCreate } from '../../core/get-or-create.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import { sortedByKey } from '../../core/order.ts'
 import type { ReplicaPair } from '../../repair/tombstones/pair-proofs.ts'
 import { partitionsHeld } from '../../storage/merkle/trees-report.ts'

@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
-import { pause } from '../../core/pause.ts'
 import { noteWait, type Trace } from '../../core/trace.ts'
+import { pause } from '../../core/waiting.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { decodeDetails } from '../peers/codec/failure-details.ts'
 import type { Body } from '../peers/codec/frames.ts'

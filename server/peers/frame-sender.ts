@@ -1,6 +1,6 @@
 import { batchFramesMax, lingerMsMax, linkPayloadBytesMax, mebi } from '../../core/limits.ts'
+import { sumOf } from '../../core/lists.ts'
 import type { Connection, TimerHandle, Timers } from '../../core/ports.ts'
-import { sumOf } from '../../core/sum.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { EncodedFrame } from './codec/frame-codec.ts'
 import { compressMessage, encodeBatch, encodePieces } from './codec/link-codec.ts'

@@ -1,4 +1,3 @@
-import { backoffMs } from '../../core/backoff.ts'
 import type {
   Channel,
   Clock,
@@ -8,6 +7,7 @@ import type {
   Timers,
   Transport
 } from '../../core/ports.ts'
+import { backoffMs } from '../../core/waiting.ts'
 import type { Request } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
 import { LinkDecoder } from './codec/link-codec.ts'

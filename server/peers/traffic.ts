@@ -1,4 +1,4 @@
-import { getOrCreate } from '../../core/get-or-create.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import type { Cause } from './codec/request-table.ts'
 import { RoundTrip } from './round-trip.ts'
 

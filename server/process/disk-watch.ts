@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { mebi } from '../../core/limits.ts'
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
-import { showSize } from '../../core/show-size.ts'
+import { showSize } from '../../core/wording.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 
 export interface DiskSpace {

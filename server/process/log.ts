@@ -1,7 +1,7 @@
 import { isatty } from 'node:tty'
 import { type DestinationStream, pino, stdTimeFunctions } from 'pino'
 import { prettyFactory } from 'pino-pretty'
-import { getOrCreate } from '../../core/get-or-create.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { logFields, logText } from './log-fields.ts'
 import { descriptors, openOutput } from './output.ts'

@@ -1,6 +1,6 @@
 import type { Log, RandomSource, Timers } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
-import type { Deadlines } from '../../core/time-limit.ts'
+import type { Deadlines } from '../../core/waiting.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'

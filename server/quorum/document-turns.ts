@@ -1,5 +1,5 @@
-import { pause } from '../../core/pause.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
+import { pause } from '../../core/waiting.ts'
 
 /** Work on this many bytes takes a few milliseconds, and a request starts only a few dozen keys in one tick. */
 const smallBytesMax = 16 * 1024

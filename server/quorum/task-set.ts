@@ -1,5 +1,5 @@
 import { assert } from '../../core/assert.ts'
-import { type Deadlines, tooLate, withTimeLimit } from '../../core/time-limit.ts'
+import { type Deadlines, tooLate, withTimeLimit } from '../../core/waiting.ts'
 
 /** Concurrent tasks whose results one caller takes in the order in which the tasks finish. */
 export class TaskSet<T> {

@@ -1,6 +1,6 @@
 import { mark } from '../../core/coverage-marks.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/get-or-create.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import type { Log } from '../../core/ports.ts'
 import type { HintPeriod } from '../../storage/hints/hint-places.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'

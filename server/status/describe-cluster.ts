@@ -1,5 +1,4 @@
-import { distinct, idsOf, mapById } from '../../core/lists.ts'
-import { sum, sumOf } from '../../core/sum.ts'
+import { distinct, idsOf, mapById, sum, sumOf } from '../../core/lists.ts'
 import { namesThat } from '../../core/wording.ts'
 import { clusterHistory, runningRepairs, waitsOf } from './assess/activity.ts'
 import { type Availability, assessAvailability } from './assess/availability.ts'

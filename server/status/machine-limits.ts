@@ -1,5 +1,5 @@
 import { mebi } from '../../core/limits.ts'
-import { showSize } from '../../core/show-size.ts'
+import { showSize } from '../../core/wording.ts'
 
 /** Enough for about 9,600 clients, the peers and the database. */
 export const openFilesWanted = 16_000

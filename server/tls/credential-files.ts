@@ -1,8 +1,8 @@
 import { duplexPair } from 'node:stream'
 import { checkServerIdentity, connect, createServer } from 'node:tls'
 import { isDeepStrictEqual } from 'node:util'
-import { isoTime } from '../../core/iso-time.ts'
 import type { Log } from '../../core/ports.ts'
+import { isoTime } from '../../core/wording.ts'
 import type { TlsFiles } from '../config/tls-settings.ts'
 import { judgePath, nameIn, type PathReport } from './certificate-path.ts'
 import {

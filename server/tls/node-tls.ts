@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
-import { isoTime } from '../../core/iso-time.ts'
 import type { Log } from '../../core/ports.ts'
+import { isoTime } from '../../core/wording.ts'
 import { parseAddress } from '../config/address.ts'
 import { ConfigError } from '../config/config-error.ts'
 import { reachable } from '../config/processes.ts'

@@ -1,8 +1,8 @@
 import { latin1Of } from '../../core/bytes.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/get-or-create.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import type { TimerHandle } from '../../core/ports.ts'
-import { withTimeLimit } from '../../core/time-limit.ts'
+import { withTimeLimit } from '../../core/waiting.ts'
 import {
   joinWatermarks,
   meetWatermarks,

@@ -1,6 +1,6 @@
 import { latin1Of } from '../../core/bytes.ts'
 import { checkInput } from '../../core/errors.ts'
-import { increaseCount } from '../../core/increase-count.ts'
+import { increaseCount } from '../../core/maps.ts'
 import { nameBytesOf } from '../../storage/rows/stored-bucket.ts'
 
 /**

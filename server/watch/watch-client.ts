@@ -1,7 +1,6 @@
 import { AnnealError, notReady } from '../../core/errors.ts'
 import type { Timers } from '../../core/ports.ts'
-import type { Sleeper } from '../../core/sleeper.ts'
-import { createSleeper } from '../../core/sleeper.ts'
+import { createSleeper, type Sleeper } from '../../core/waiting.ts'
 
 /** What a watch needs to know about its client. Each protocol implements it. */
 export interface WatchClient {

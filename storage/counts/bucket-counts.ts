@@ -8,8 +8,8 @@ import {
   noBytes
 } from '../../core/bytes.ts'
 import { checksum64 } from '../../core/hash.ts'
-import { increaseCount } from '../../core/increase-count.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
+import { increaseCount } from '../../core/maps.ts'
 import type { MerkleTrees, RowFollower } from '../merkle/merkle-trees.ts'
 import {
   countChangesKey,

@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter, latin1Of, noBytes } from '../../core/bytes.ts'
-import { getOrCreate } from '../../core/get-or-create.ts'
+import { getOrCreate } from '../../core/maps.ts'
 
 /** Live keys and the bytes of their values, or a change of both. */
 export interface Count {

@@ -1,5 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
-import { sumOf } from '../../core/sum.ts'
+import { sumOf } from '../../core/lists.ts'
 import { expiryOf, type Lifetime } from '../versions/lifetime.ts'
 import { nextTimestamp } from '../versions/timestamp.ts'
 import { latestTimeOf, type Payload } from '../versions/version.ts'

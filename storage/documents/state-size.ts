@@ -1,6 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import { documentBytesMax, documentFieldsMax, largestValuesPerObject } from '../../core/limits.ts'
-import { sumOf } from '../../core/sum.ts'
+import { sumOf } from '../../core/lists.ts'
 import { type Document, type Field, withoutDeletedCounters } from './document.ts'
 import { encodeDocument } from './document-codec.ts'
 import { bytesOfPatch, isRemoval, type Patch } from './patch.ts'

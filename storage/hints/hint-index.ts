@@ -1,5 +1,4 @@
-import { getOrCreate } from '../../core/get-or-create.ts'
-import { increaseCount } from '../../core/increase-count.ts'
+import { getOrCreate, increaseCount } from '../../core/maps.ts'
 import type { Versions } from '../versions/version.ts'
 import { type Incarnation, incarnationOf } from '../versions/version-vector.ts'
 import { groupOf } from './hint-places.ts'

@@ -1,4 +1,4 @@
-import { getOrCreate } from '../../core/get-or-create.ts'
+import { getOrCreate } from '../../core/maps.ts'
 
 /** The number of partition groups. It is fixed, which keeps the announcement to peers short. */
 const groupCount = 256

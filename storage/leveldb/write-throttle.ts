@@ -1,7 +1,7 @@
 import { mebi } from '../../core/limits.ts'
+import { sumOf } from '../../core/lists.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
-import { createSleeper, type Sleeper } from '../../core/sleeper.ts'
-import { sumOf } from '../../core/sum.ts'
+import { createSleeper, type Sleeper } from '../../core/waiting.ts'
 import {
   type Database,
   type DatabaseOperation,

@@ -2,7 +2,7 @@ import { ByteReader, ByteWriter, equalBytes, totalLength } from '../../core/byte
 import { mark } from '../../core/coverage-marks.ts'
 import type { Hasher } from '../../core/hash.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
-import { sumOf } from '../../core/sum.ts'
+import { sumOf } from '../../core/lists.ts'
 import { filterRowKey, filtersRange, hashOfRowKey, pieceOf } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
 import { deletionsOf, type SystemRow } from '../rows/system-rows.ts'

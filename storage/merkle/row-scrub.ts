@@ -1,5 +1,5 @@
-import { pause } from '../../core/pause.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
+import { pause } from '../../core/waiting.ts'
 import { unlessDamaged } from '../rows/damage.ts'
 import { dueKinds, dueTimeOf } from '../rows/due-index.ts'
 import { type DueEntry, dueRowKey, type ObjectKey } from '../rows/keys.ts'

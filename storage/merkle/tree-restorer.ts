@@ -1,7 +1,7 @@
 import { AnnealError, messageOf, notReady } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/get-or-create.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import type { Log, Timers } from '../../core/ports.ts'
-import { createSleeper, type Sleeper } from '../../core/sleeper.ts'
+import { createSleeper, type Sleeper } from '../../core/waiting.ts'
 import { isTransient } from '../rows/damage.ts'
 import { type RecountContext, recountLeaves } from './leaf-recount.ts'
 

@@ -1,5 +1,5 @@
 import { mebi, sliceRowsMax } from '../../core/limits.ts'
-import { sumOf } from '../../core/sum.ts'
+import { sumOf } from '../../core/lists.ts'
 import { throwIfTransient } from './damage.ts'
 import { fenceRowKeys, type RowRange, rowAfter } from './keys.ts'
 

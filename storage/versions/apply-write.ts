@@ -1,6 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { sumOf } from '../../core/sum.ts'
+import { sumOf } from '../../core/lists.ts'
 import { bytesOfPatch, type PatchGroup } from '../documents/patch.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 import type { DotGenerator } from './dot-generator.ts'

@@ -1,6 +1,5 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
-import { showSize } from '../../../core/show-size.ts'
-import { amount } from '../../../core/wording.ts'
+import { amount, showSize } from '../../../core/wording.ts'
 import type { BucketPageJson } from '../../api-types.ts'
 import { fetchBucketPage } from '../buckets-view.tsx'
 import { Card } from '../components/card.tsx'

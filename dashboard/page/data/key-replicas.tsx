@@ -1,6 +1,5 @@
 import type { KeyStatus } from '../../../client/gen/admin-types.ts'
-import { showSize } from '../../../core/show-size.ts'
-import { amount } from '../../../core/wording.ts'
+import { amount, showSize } from '../../../core/wording.ts'
 import { Mark, type MarkProps } from '../components/mark.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'

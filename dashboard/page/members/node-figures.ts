@@ -1,5 +1,5 @@
-import { showSize } from '../../../core/show-size.ts'
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
+import { showSize } from '../../../core/wording.ts'
 import type { NodeJson } from '../../api-types.ts'
 import { commaList, countText, durationText, percentText } from '../format.ts'
 

@@ -1,6 +1,5 @@
 import { formatChangeSteps } from '../../../core/change-steps.ts'
-import { showSize } from '../../../core/show-size.ts'
-import { amount, asSentence, capitalized, repairName } from '../../../core/wording.ts'
+import { amount, asSentence, capitalized, repairName, showSize } from '../../../core/wording.ts'
 import type { SummaryJson } from '../../api-types.ts'
 import { nodeClient } from '../api/call-node.ts'
 import { Card } from '../components/card.tsx'

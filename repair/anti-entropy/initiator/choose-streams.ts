@@ -1,5 +1,5 @@
 import { leavesPerPartition, treeFanOut } from '../../../core/limits.ts'
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
 import { leafRangesOf } from '../../../storage/merkle/leaf-ranges.ts'
 import { allows } from '../../standings.ts'
 import { split } from '../column-codec.ts'

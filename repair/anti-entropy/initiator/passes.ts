@@ -1,6 +1,6 @@
 import { assert } from '../../../core/assert.ts'
 import { noBytes } from '../../../core/bytes.ts'
-import { sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/lists.ts'
 import { decodeRanges, encodeDotLists, encodeRanges } from '../column-codec.ts'
 import { exceptUnsettled } from '../session-replica.ts'
 import { partitionOfLeaf } from '../tree-nodes.ts'

@@ -2,7 +2,7 @@ import { equalBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../../core/limits.ts'
 import type { Channel, RandomSource } from '../../../core/ports.ts'
-import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
+import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import type { Frame } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import {
   type FailureFrame,

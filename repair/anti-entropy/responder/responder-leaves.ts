@@ -1,7 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { asBuffer } from '../../../core/bytes.ts'
 import { leavesPerPartition } from '../../../core/limits.ts'
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
 import type {
   CompareRequest,
   TransferRequest

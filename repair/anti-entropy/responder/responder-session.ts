@@ -1,6 +1,6 @@
 import { asBuffer, equalBytes, noBytes, toHex } from '../../../core/bytes.ts'
 import { leavesPerPartition } from '../../../core/limits.ts'
-import { sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/lists.ts'
 import {
   type CloseRequest,
   type OpenRequest,

@@ -1,5 +1,5 @@
 import { toHex } from '../../../core/bytes.ts'
-import type { Deadline } from '../../../core/time-limit.ts'
+import type { Deadline } from '../../../core/waiting.ts'
 import { type AntiEntropyRequest, encodeResponse, fetchesRows, type Respond } from '../messages.ts'
 import type { SessionPorts } from '../session-worker.ts'
 import { ResponderSession } from './responder-session.ts'

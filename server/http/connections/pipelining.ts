@@ -1,8 +1,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { totalLength } from '../../../core/bytes.ts'
-import { getOrCreate } from '../../../core/get-or-create.ts'
 import { mebi } from '../../../core/limits.ts'
+import { getOrCreate } from '../../../core/maps.ts'
 import type { FairShare, Hold } from '../../process/fair-share.ts'
 import { connectionOf } from './http-connection.ts'
 

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { assert } from '../../../core/assert.ts'
 import { asBuffer, latin1Bytes } from '../../../core/bytes.ts'
-import { isoTime, optionalIsoTime } from '../../../core/iso-time.ts'
+import { isoTime, optionalIsoTime } from '../../../core/wording.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import { etagOf } from '../../data/data-request.ts'
 

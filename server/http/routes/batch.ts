@@ -1,6 +1,6 @@
 import { totalLength } from '../../../core/bytes.ts'
 import { AnnealError, badBody, type ErrorCode } from '../../../core/errors.ts'
-import { optionalIsoTime } from '../../../core/iso-time.ts'
+import { optionalIsoTime } from '../../../core/wording.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import type { KeyView, WriteReceipt, WriteRequest } from '../../data/data-request.ts'
 import { joinBatch, requestsPerTick } from '../../gateway/tick-batching.ts'

@@ -1,6 +1,6 @@
 import { asBuffer, toHex } from '../../../core/bytes.ts'
 import { AnnealError, badBody, notReady } from '../../../core/errors.ts'
-import { isoTime, optionalIsoTime } from '../../../core/iso-time.ts'
+import { isoTime, optionalIsoTime } from '../../../core/wording.ts'
 import { allBuckets, type Grant } from '../../cluster/access/permissions.ts'
 import {
   areBucketPatterns,

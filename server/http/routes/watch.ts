@@ -1,6 +1,6 @@
 import type { FastifyReply } from 'fastify'
 import { AnnealError } from '../../../core/errors.ts'
-import { getOrCreate } from '../../../core/get-or-create.ts'
+import { getOrCreate } from '../../../core/maps.ts'
 import { operation, optionalFields, text, yesOrNo } from '../../../core/schema-parts.ts'
 import type { KeyView } from '../../data/data-request.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'

@@ -1,4 +1,4 @@
-import { sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/lists.ts'
 import type { Node } from '../node.ts'
 import type { MetricEntry, MetricTable } from './node-metrics.ts'
 

@@ -1,4 +1,4 @@
-import { increaseCount } from '../../../core/increase-count.ts'
+import { increaseCount } from '../../../core/maps.ts'
 import type { Count } from '../../../storage/counts/count-table.ts'
 
 const namesMax = 100

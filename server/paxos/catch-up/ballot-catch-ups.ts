@@ -1,6 +1,6 @@
-import { backoffMs } from '../../../core/backoff.ts'
-import { getOrCreate } from '../../../core/get-or-create.ts'
+import { getOrCreate } from '../../../core/maps.ts'
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../../core/ports.ts'
+import { backoffMs } from '../../../core/waiting.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import {
   type CatchUpGoals,

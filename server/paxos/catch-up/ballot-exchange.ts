@@ -1,5 +1,4 @@
-import { checkInput } from '../../../core/errors.ts'
-import { logIfBug } from '../../../core/log-if-bug.ts'
+import { checkInput, logIfBug } from '../../../core/errors.ts'
 import type { Plain } from '../../../core/protobuf.ts'
 import type * as schema from '../../../proto/gen/anneal/peer/v1/consistent_pb.ts'
 import { checkedBallot } from '../../../storage/versions/acceptance.ts'

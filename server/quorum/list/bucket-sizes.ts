@@ -1,7 +1,7 @@
 import { asBuffer, compareBytes, equalBytes, noBytes } from '../../../core/bytes.ts'
+import { logIfBug } from '../../../core/errors.ts'
 import { listLimitMax } from '../../../core/limits.ts'
 import { distinct } from '../../../core/lists.ts'
-import { logIfBug } from '../../../core/log-if-bug.ts'
 import { allPartitions } from '../../../ring/ring.ts'
 import type { NameRange } from '../../../storage/counts/bucket-counts.ts'
 import { addCount, type Count, noCount } from '../../../storage/counts/count-table.ts'

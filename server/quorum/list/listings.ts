@@ -1,7 +1,7 @@
 import { asBuffer, equalBytes, latin1Of } from '../../../core/bytes.ts'
 import { AnnealError, notReady } from '../../../core/errors.ts'
-import { getOrCreate } from '../../../core/get-or-create.ts'
 import { listLimitMax } from '../../../core/limits.ts'
+import { getOrCreate } from '../../../core/maps.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'

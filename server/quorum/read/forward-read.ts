@@ -1,8 +1,8 @@
 /** The sender of the request that passes a whole read to a replica (docs/decisions/0099-one-message.md). */
 
 import { tryDecode } from '../../../core/errors.ts'
-import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import { noteWait } from '../../../core/trace.ts'
+import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'

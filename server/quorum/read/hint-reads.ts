@@ -1,6 +1,6 @@
 import { mark } from '../../../core/coverage-marks.ts'
-import { getOrCreate } from '../../../core/get-or-create.ts'
-import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
+import { getOrCreate } from '../../../core/maps.ts'
+import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { maySkipHolder, patienceMsFor } from './hint-holders.ts'
 import type { NodeReads } from './node-reads.ts'

@@ -1,4 +1,4 @@
-import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
+import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { KeyRead } from './key-read.ts'

@@ -1,6 +1,5 @@
-import { AnnealError } from '../../../core/errors.ts'
-import { logIfBug } from '../../../core/log-if-bug.ts'
-import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
+import { AnnealError, logIfBug } from '../../../core/errors.ts'
+import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'

@@ -1,6 +1,6 @@
 /** The read before a patch, by which a coordinator learns that its row is no old copy. See docs/internals/documents.md. */
 
-import { logIfBug } from '../../../core/log-if-bug.ts'
+import { logIfBug } from '../../../core/errors.ts'
 import { isMetBy } from '../../../ring/quorum.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { Confirmation } from '../../../storage/documents/apply-patches.ts'

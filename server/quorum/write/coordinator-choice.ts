@@ -1,6 +1,6 @@
-import { increaseCount } from '../../../core/increase-count.ts'
 import { peerBytesPerMsMin } from '../../../core/limits.ts'
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
+import { increaseCount } from '../../../core/maps.ts'
 import { typeOf } from '../../../storage/rows/stored-bucket.ts'
 import { bytesOfWrite } from '../../../storage/versions/apply-write.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'

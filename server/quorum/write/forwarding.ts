@@ -1,6 +1,6 @@
 import { AnnealError } from '../../../core/errors.ts'
-import { tooLate } from '../../../core/time-limit.ts'
 import { noteWait } from '../../../core/trace.ts'
+import { tooLate } from '../../../core/waiting.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { Cancellation, type Outcome } from '../../peers/link-requests.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'

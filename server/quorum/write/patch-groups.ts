@@ -1,5 +1,5 @@
 import { patchOperationsMax } from '../../../core/limits.ts'
-import { withTimeLimit } from '../../../core/time-limit.ts'
+import { withTimeLimit } from '../../../core/waiting.ts'
 import type { PatchGroup } from '../../../storage/documents/patch.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { CoordinatorRole } from './fitness.ts'

@@ -1,6 +1,6 @@
 import { AnnealError, badParameter } from '../../../core/errors.ts'
 import { contentTypeBytesMax, metaEntriesMax } from '../../../core/limits.ts'
-import { sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/lists.ts'
 import type { Sibling } from '../../../storage/versions/apply-write.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
 import { objectBytesOf } from '../../config/object-bytes.ts'

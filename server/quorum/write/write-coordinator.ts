@@ -1,7 +1,7 @@
 import { assert } from '../../../core/assert.ts'
 import { checkInput } from '../../../core/errors.ts'
-import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import type { Trace } from '../../../core/trace.ts'
+import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import { typeOf } from '../../../storage/rows/stored-bucket.ts'
 import type { CoordinateRequest, Response } from '../../peers/codec/frames.ts'
 import type { Hold } from '../../process/fair-share.ts'

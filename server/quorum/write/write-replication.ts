@@ -1,5 +1,5 @@
 import { assert } from '../../../core/assert.ts'
-import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
+import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { StagedWrite } from '../../replica/local-replica.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'

@@ -1,5 +1,5 @@
 import { inlineValueBytesMax } from '../../../core/limits.ts'
-import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
+import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import { bytesOfWrite } from '../../../storage/versions/apply-write.ts'
 import { isLargeValue, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import type { Versions } from '../../../storage/versions/version.ts'

@@ -1,4 +1,4 @@
-import { sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/lists.ts'
 import { parseInt64 } from '../../data/key-changes.ts'
 import { error, type Reply, ReplyError } from '../reply.ts'
 import type { OpenKey } from './open-key.ts'

@@ -1,7 +1,7 @@
 /** What hashes, sets and sorted sets have in common: scanning, and choosing members at random. */
 
 import { randomInt } from 'node:crypto'
-import { sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/lists.ts'
 import { parseInt64 } from '../../data/key-changes.ts'
 import { double, pairs, type Reply } from '../reply.ts'
 import type { CollectionType, Entry } from './collection.ts'

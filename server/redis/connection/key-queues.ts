@@ -1,7 +1,7 @@
 import { assert } from '../../../core/assert.ts'
 import { AnnealError, notReady } from '../../../core/errors.ts'
-import { getOrCreate } from '../../../core/get-or-create.ts'
-import { sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/lists.ts'
+import { getOrCreate } from '../../../core/maps.ts'
 import { overloaded, type Ticket } from '../../gateway/admission-ticket.ts'
 import { notApplied } from '../../paxos/command.ts'
 import {

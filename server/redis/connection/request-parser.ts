@@ -1,7 +1,7 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { checkInput, DecodeError } from '../../../core/errors.ts'
 import { mebi, redisWordsMax } from '../../../core/limits.ts'
-import { sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/lists.ts'
 
 export interface ParserLimits {
   readonly wordBytesMax: number

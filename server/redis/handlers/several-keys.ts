@@ -1,7 +1,7 @@
 /** The commands that may name several keys. They are atomic for each key, and not across keys. */
 
 import { AnnealError } from '../../../core/errors.ts'
-import { sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/lists.ts'
 import type { Trace } from '../../../core/trace.ts'
 import { decodeObject } from '../../../storage/versions/object-codec.ts'
 import { checkApplied, deleteCommand, isApplied, putCommand } from '../../data/key-changes.ts'

@@ -3,7 +3,7 @@ import { extname } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import { LRUCache } from 'lru-cache'
 import { AnnealError, codeOf } from '../../../core/errors.ts'
-import { getOrCreate } from '../../../core/get-or-create.ts'
+import { getOrCreate } from '../../../core/maps.ts'
 import { type ScriptJob, type ScriptResult, stoppedResult } from './script-job.ts'
 
 const scriptMsMax = 1000

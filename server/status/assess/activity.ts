@@ -1,8 +1,13 @@
 import { formatChangeSteps } from '../../../core/change-steps.ts'
-import { isoTime, optionalIsoTime } from '../../../core/iso-time.ts'
 import { distinct } from '../../../core/lists.ts'
-import { showSize } from '../../../core/show-size.ts'
-import { amount, names, repairName } from '../../../core/wording.ts'
+import {
+  amount,
+  isoTime,
+  names,
+  optionalIsoTime,
+  repairName,
+  showSize
+} from '../../../core/wording.ts'
 import type { ClusterView, RunningRepair } from '../cluster-view.ts'
 import type { Overview } from '../schemas.ts'
 import { type NodeBacklog, secondsToConverge } from './entropy.ts'

@@ -1,4 +1,4 @@
-import { sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/lists.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { CopyState } from '../schemas.ts'
 import type { AnsweredMember, Liveness } from './liveness.ts'

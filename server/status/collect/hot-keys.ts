@@ -1,6 +1,6 @@
 import { latin1Bytes, latin1Of } from '../../../core/bytes.ts'
-import { getOrCreate } from '../../../core/get-or-create.ts'
 import { keyBytes, keyText } from '../../../core/key-text.ts'
+import { getOrCreate } from '../../../core/maps.ts'
 import type { Clock, RandomSource } from '../../../core/ports.ts'
 import { type Grant, hasBucket } from '../../cluster/access/permissions.ts'
 import type { NodeFigures } from '../cluster-view.ts'

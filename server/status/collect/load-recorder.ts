@@ -1,5 +1,5 @@
-import { getOrCreate } from '../../../core/get-or-create.ts'
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
+import { getOrCreate } from '../../../core/maps.ts'
 import type { LoadStep } from '../cluster-view.ts'
 import type { ClusterLoad } from '../schemas.ts'
 

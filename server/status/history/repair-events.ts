@@ -1,5 +1,4 @@
-import { showSize } from '../../../core/show-size.ts'
-import { amount, names, repairName } from '../../../core/wording.ts'
+import { amount, names, repairName, showSize } from '../../../core/wording.ts'
 import type { SessionCounters } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { EndedSession } from '../../../repair/schedule/outgoing-sessions.ts'
 import type { RunStatus } from '../../../repair/schedule/repair-run.ts'

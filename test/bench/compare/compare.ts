@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
 import { type Watcher, withCluster } from '../cluster.ts'
 import { spread } from '../figures.ts'
 import { addErrors, type RunReport, summarizeRuns } from '../measure-run.ts'

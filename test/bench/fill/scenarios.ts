@@ -6,7 +6,7 @@ import { type LoadPlan, runLoad } from '../../../cli/bench/run-load.ts'
 import { waitForMembers } from '../../../cli/common/wait-for.ts'
 import { readTrees } from '../../../cli/demo/differing-partitions.ts'
 import { NodeProcess } from '../../../cli/demo/node-process.ts'
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
 import { type Watcher, waitForEqualTrees } from '../cluster.ts'
 import { proveEqual, sampleKeys } from '../repair/prove-equal.ts'
 import {

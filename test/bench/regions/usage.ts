@@ -1,4 +1,4 @@
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
 import { readCpuMicros } from '../process-cpu.ts'
 import type { RegionalCluster } from './regional-cluster.ts'
 

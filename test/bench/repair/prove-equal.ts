@@ -1,7 +1,7 @@
 import { keyName } from '../../../cli/bench/keys.ts'
 import { differingPartitions, treesTimeoutMs } from '../../../cli/demo/differing-partitions.ts'
 import type { AnnealClient, TreeStatus } from '../../../client/index.ts'
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
 
 const sampledKeysMax = 300
 const findingsMax = 10

@@ -4,7 +4,7 @@ import { fillBucket, prepareBucket } from '../../../cli/bench/fill-bucket.ts'
 import { type LoadPlan, runLoad } from '../../../cli/bench/run-load.ts'
 import { waitForMembers } from '../../../cli/common/wait-for.ts'
 import { readTrees } from '../../../cli/demo/differing-partitions.ts'
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
 import {
   type Cluster,
   type ClusterOptions,

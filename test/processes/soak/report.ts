@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
 import { showNumber } from '../../bench/figures.ts'
 import { readSoakJournal } from './journal.ts'
 import { judgeLevelling } from './levelling.ts'

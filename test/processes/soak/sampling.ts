@@ -1,7 +1,7 @@
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { loadavg } from 'node:os'
 import { join } from 'node:path'
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
 import { readCpuMicros } from '../../bench/process-cpu.ts'
 import { metricsOf } from '../faults/node-admin.ts'
 import { rest, type SoakJournal } from './journal.ts'

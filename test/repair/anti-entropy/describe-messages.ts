@@ -1,6 +1,6 @@
 // Renders anti-entropy messages for transcripts. A tree node is written as partition/index, and a dot as node:counter.
 
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
 import { RootStatusSchema } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import {
   decodeDeltas,

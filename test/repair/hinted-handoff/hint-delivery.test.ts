@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { deadlinesOf } from '../../../core/time-limit.ts'
+import { deadlinesOf } from '../../../core/waiting.ts'
 import {
   HintDelivery,
   type HintDeliveryOptions

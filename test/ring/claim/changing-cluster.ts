@@ -1,4 +1,4 @@
-import { sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/lists.ts'
 import type { Claimant } from '../../../ring/claim/claimant.ts'
 import type { ReplicaTable } from '../../../ring/claim/copysets.ts'
 import { rebalance } from '../../../ring/claim/rebalance.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/lists.ts'
 import type { Claimant } from '../../../ring/claim/claimant.ts'
 import { copysetsOf } from '../../../ring/claim/copysets.ts'
 import { rebalance } from '../../../ring/claim/rebalance.ts'

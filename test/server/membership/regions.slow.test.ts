@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/lists.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import { OperatedCluster } from './operated-cluster.ts'

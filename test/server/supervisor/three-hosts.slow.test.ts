@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
 import { sendJson } from '../../support/http-request.ts'
 import { describe, get, type KvAnswer } from '../../support/kv-client.ts'
 import { parseMetrics } from '../../support/parse-metrics.ts'

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/lists.ts'
 import { deliver } from './rule-scripts.ts'
 import type { Script, Stage } from './stage.ts'
 

@@ -1,5 +1,5 @@
 import fc from 'fast-check'
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
 import {
   decodeDotLists,
   decodeRanges,

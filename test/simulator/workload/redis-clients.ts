@@ -1,5 +1,5 @@
 import { AnnealError } from '../../../core/errors.ts'
-import { sum } from '../../../core/sum.ts'
+import { sum } from '../../../core/lists.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { listCommand, repliesOf } from '../../../server/redis/commands/command-list.ts'
 import { Databases } from '../../../server/redis/databases.ts'

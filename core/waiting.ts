@@ -1,0 +1,95 @@
+/** Ways to wait on the `Timers` port: pauses, backoff between attempts, and time limits. */
+import type { RandomSource, Timers } from './ports.ts'
+
+/** Resolves after at least `delayMs`. */
+export function pause(timers: Timers, delayMs: number): Promise<void> {
+  return new Promise((resume) => timers.set(resume, delayMs))
+}
+
+/** Sleeps that can be cut short. */
+export interface Sleeper {
+  /** Resolves after `delayMs`, or earlier after `wake` or `close`. */
+  sleep(delayMs: number): Promise<void>
+  /** Ends the present sleeps. */
+  wake(): void
+  /** Ends the present sleeps, and makes later ones return at once. */
+  close(): void
+}
+
+/** Creates a sleeper. A timer does not keep the process alive, so a stopping node must close the sleeper before it awaits a sleep. */
+export function createSleeper(timers: Timers): Sleeper {
+  const sleeping = new Set<() => void>()
+  let isClosed = false
+  const wake = () => {
+    for (const end of sleeping) end()
+  }
+  return {
+    sleep(delayMs: number): Promise<void> {
+      if (isClosed) return Promise.resolve()
+      return new Promise((resolve) => {
+        const end = () => {
+          sleeping.delete(end)
+          timers.clear(timer)
+          resolve()
+        }
+        const timer = timers.set(end, delayMs)
+        sleeping.add(end)
+      })
+    },
+    wake,
+    close(): void {
+      isClosed = true
+      wake()
+    }
+  }
+}
+
+export interface BackoffLimits {
+  readonly minMs: number
+  readonly maxMs: number
+}
+
+/** Returns an exponentially growing delay. It has jitter, so that nodes that failed together do not retry together. */
+export function backoffMs(failures: number, limits: BackoffLimits, random: RandomSource): number {
+  const exponent = Math.min(Math.max(failures, 1) - 1, 30)
+  const fullMs = Math.min(limits.maxMs, limits.minMs * 2 ** exponent)
+  return fullMs * (0.5 + random.fraction() / 2)
+}
+
+/** A callback that waits for its time, until it has run or is cancelled. */
+export interface Deadline {
+  cancel(): void
+}
+
+export interface Deadlines {
+  deadline(callback: () => void, delayMs: number): Deadline
+}
+
+/** Creates deadlines with one timer each. It rounds delays up to whole milliseconds, because Node keeps a list of timers for each delay. */
+export function deadlinesOf(timers: Timers): Deadlines {
+  return {
+    deadline(callback, delayMs) {
+      const timer = timers.set(callback, Math.ceil(delayMs))
+      return { cancel: () => timers.clear(timer) }
+    }
+  }
+}
+
+/** The result of a wait that has reached its time limit. */
+export const tooLate = Symbol('too late')
+
+/** Waits for `work`, but for at most `limitMs`, which may be infinite. The work goes on after the limit. */
+export async function withTimeLimit<T>(
+  deadlines: Deadlines,
+  limitMs: number,
+  work: Promise<T>
+): Promise<T | typeof tooLate> {
+  if (limitMs === Infinity) return work
+  const limit = Promise.withResolvers<typeof tooLate>()
+  const timer = deadlines.deadline(() => limit.resolve(tooLate), Math.max(0, limitMs))
+  try {
+    return await Promise.race([work, limit.promise])
+  } finally {
+    timer.cancel()
+  }
+}
