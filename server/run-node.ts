@@ -20,6 +20,7 @@ import { Gateway } from './gateway/gateway.ts'
 import { type ExtraRoutes, type HttpServer, startHttpServer } from './http/http-server.ts'
 import { createNode } from './node/create-node.ts'
 import { beginDrain, type Node, startNode, stopNode } from './node/node.ts'
+import { gatewayApiOf } from './node/node-api.ts'
 import type { NodePorts } from './node/node-ports.ts'
 import { logStartup } from './node/startup-log.ts'
 import { createGrpcTransport } from './peers/grpc/transport.ts'
@@ -160,7 +161,7 @@ async function serve(
   let http: HttpServer
   let redis: RedisListener
   try {
-    const gateway = new Gateway(node, connectionsMax(config), parts.tracer)
+    const gateway = new Gateway(gatewayApiOf(node), connectionsMax(config), parts.tracer)
     http = await startHttpServer(node, gateway, extraRoutes, supervisor)
     redis = new RedisListener(node, gateway)
     if (supervisor === null) await redis.listen()

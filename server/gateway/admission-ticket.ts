@@ -1,9 +1,7 @@
 import { setImmediate, setTimeout } from 'node:timers/promises'
 import { assert } from '../../core/assert.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
-import { redact } from '../../core/redaction.ts'
-import { parseTraceparent, type Span, type Trace } from '../../core/trace.ts'
-import { isoTime } from '../../core/wording.ts'
+import type { Span, Trace } from '../../core/trace.ts'
 import {
   checkAllBuckets,
   checkGrant,
@@ -17,6 +15,7 @@ import { isRejection, type Rejection } from './authenticator.ts'
 import type { Credential } from './credential.ts'
 import type { Gateway } from './gateway.ts'
 import { type GatewayOperation, requestTreatments } from './request-treatments.ts'
+import { reportSlowRequest } from './slow-request.ts'
 import { joinBatch, loadOf } from './tick-batching.ts'
 
 /** What the gateway needs to know about the sender of a request. Each protocol implements it. */
@@ -29,19 +28,18 @@ export interface Caller extends AuditedCaller {
   readonly traceparent?: string | undefined
 }
 
-/** The scope of a request that names no bucket, or itself hides the buckets that its access token does not match. */
+/** The scope of a request that names no bucket, or whose handler hides the buckets that the access token does not match. */
 export const noBucket = Symbol('no bucket')
-/** The scope of a request that an access token with bucket patterns may not make. */
+/** The scope of a request that concerns all buckets. An access token with bucket patterns may not make it. */
 export const everyBucket = Symbol('every bucket')
 
+/** The buckets that a request touches: one bucket by its name, none, or all. */
 export type Scope = string | typeof noBucket | typeof everyBucket
 
 /** How long the node needs to read everything that arrived during a process pause. */
 const catchUpMs = 100
 /** How many buckets the record of a slow request names. */
 const notedBucketsMax = 8
-/** The record leaves out a longer name, so that a client cannot choose its size. */
-const bucketCharactersMax = 256
 
 /**
  * Takes one request through the gateway. A protocol calls `refusal` and `checkReady` when the request begins,
@@ -58,11 +56,14 @@ export class Ticket implements Trace {
   #operation: GatewayOperation
   readonly #arrivedMs: number
   #identity: Grant | Rejection
+  /** The monotonic time of the admission; null until then. */
   #startedMs: number | null = null
+  /** The request's share of the limit on running requests; null before `start`. */
   #running: Hold | null = null
+  /** The turn of a scan or a batch, of which only a few run at once. */
   #turn: Hold | null = null
-  /** The number of single requests that this request combines, or 0. */
-  #parts = 0
+  /** The number of single requests that this request combines; null if it is one request. */
+  #parts: number | null = null
   #recordedParts = 0
   #isFinished = false
   readonly #buckets: string[] = []
@@ -76,7 +77,7 @@ export class Ticket implements Trace {
     this.#caller = caller
     this.#operation = operation
     this.#identity = identity
-    this.#arrivedMs = gateway.node.clock.monotonic()
+    this.#arrivedMs = gateway.environment.clock.monotonic()
   }
 
   /** What the client may do. Read it only after `refusal` has returned null. */
@@ -123,21 +124,21 @@ export class Ticket implements Trace {
   charge(count: number, paid = 0): void {
     const { grant } = this
     if (grant.name === null) return
-    const { usage } = this.#gateway.node.metrics
-    const refusal = this.#gateway.rates.take(grant, count, paid)
-    usage.tokenRequests.add(grant.name, count - paid)
+    const { rates, statistics } = this.#gateway
+    const refusal = rates.take(grant, count, paid)
+    statistics.countTokenRequests(grant.name, count - paid)
     if (refusal === null) return
-    usage.tokenRefusals.add(grant.name, count)
+    statistics.countTokenRefusals(grant.name, count)
     throw refusal
   }
 
-  /** Errors: `not_ready`. */
+  /** Refuses a request that needs a ready node while this node is not ready. Errors: `not_ready`. */
   checkReady(): void {
-    const { id, lifecycle } = this.#gateway.node
-    if (!requestTreatments[this.#operation].needsReadyNode || lifecycle.servesData) return
-    const why = lifecycle.unreadiness
-    if (why === '') return
-    const detail = `node ${id} does not serve data yet (${why}); try again in a second, or use another node`
+    if (!requestTreatments[this.#operation].needsReadyNode) return
+    const { admission, environment } = this.#gateway
+    const why = admission.unreadiness()
+    if (why === null) return
+    const detail = `node ${environment.nodeId} does not serve data yet (${why}); try again in a second, or use another node`
     throw notReady(detail)
   }
 
@@ -153,60 +154,63 @@ export class Ticket implements Trace {
    * - `unauthenticated` or `not_ready` if the access token is no longer valid.
    * - `not_ready` if the client of a write has disconnected during a process pause.
    */
-  async start(bodyBytes: number, parts = 0): Promise<void> {
+  async start(bodyBytes: number, parts: number | null = null): Promise<void> {
     if (this.#running !== null) return
     const gateway = this.#gateway
+    const { nodeId, config, clock } = gateway.environment
     const { isData, isRead, isWatch, isPipelined, turns } = requestTreatments[this.#operation]
     const requests = isData ? gateway.dataRequests : gateway.adminRequests
     this.#running = requests.hold(this.party)
     this.#parts = parts
-    if (this.tokenName !== null)
-      gateway.node.metrics.usage.tokenBytes.add(this.tokenName, bodyBytes)
-    const count = Math.max(1, parts)
+    if (this.tokenName !== null) gateway.statistics.countTokenBytes(this.tokenName, bodyBytes)
+    const count = parts ?? 1
     if (!isWatch && !this.#running.tryGrow(count)) {
-      const waitMs = gateway.node.config.http.defaultTimeoutMs
-      if (!isPipelined || !(await this.#running.reserve(count, waitMs)))
-        throw overloaded(`${requests.used} requests are in progress`)
+      const waitMs = config.http.defaultTimeoutMs
+      const isAdmitted = isPipelined && (await this.#running.reserve(count, waitMs))
+      if (!isAdmitted) throw overloaded(`${requests.used} requests are in progress`)
     }
-    this.#startedMs = gateway.node.clock.monotonic()
-    // The request is authorised and admitted by now, so a stranger cannot cause spans.
+    this.#startedMs = clock.monotonic()
+    // The request is authorised and admitted by now, so a client without a token cannot create spans.
     if (isData && !isWatch)
       this.span = gateway.tracer?.forClient(this.#operation, this.#caller.traceparent) ?? null
     const resumed = gateway.resumeGate.opened(this.#startedMs)
     if (resumed !== null) {
       await resumed
       // After this wait, `checkStillWanted` may no longer notice the pause, so the client is checked here.
-      if (!isRead && !this.#caller.isConnected) throw abandoned(gateway.node.id)
+      if (!isRead && !this.#caller.isConnected) throw abandoned(nodeId)
     }
     if (turns !== null && !this.hasParts) {
       this.#turn = gateway[turns].hold(this.party)
-      const hasTurn = await this.#turn.reserve(1, gateway.node.config.http.requestTimeoutMs)
+      const hasTurn = await this.#turn.reserve(1, config.http.requestTimeoutMs)
       if (!hasTurn || !this.#caller.isConnected)
         throw overloaded(`too many ${turns} are in progress`)
     }
     await joinBatch(this.party, loadOf(bodyBytes, count))
-    // Otherwise a thief could hold a body back, even an empty one, and have the request applied after the revocation.
+    // The token is checked again, because a client with a stolen token could delay the body until after the revocation.
     this.checkToken()
   }
 
-  /** Turns a get into a waiting one. Call it before `start`. */
+  /** Treats the get as a watch, because it will wait for its key to change. Call it before `start`. */
   expectWait(): void {
     this.#operation = 'wait'
   }
 
+  /** Whether `start` has admitted the request as several single requests. */
   get hasParts(): boolean {
-    return this.#parts > 0
+    return this.#parts !== null
   }
 
   /** Records the outcome of one part. `finish` records the remaining parts with the outcome of the whole. */
   finishPart(operation: GatewayOperation, status: number): void {
     this.#recordedParts++
+    assert(this.#parts !== null, 'only a combined request has parts')
     assert(this.#recordedParts <= this.#parts, 'each part is recorded at most once')
-    const { metrics, node } = this.#gateway
-    metrics.record(operation, status, this.#arrivedMs, this.#startedMs, node.clock.monotonic())
+    const { metrics, environment } = this.#gateway
+    const nowMs = environment.clock.monotonic()
+    metrics.record(operation, status, this.#arrivedMs, this.#startedMs, nowMs)
   }
 
-  /** Errors: `unauthenticated` or `not_ready` if the access token is no longer valid. */
+  /** Authenticates the request again. Errors: `unauthenticated` or `not_ready` if the access token is no longer valid. */
   checkToken(): void {
     const rejection = this.reauthenticate()
     if (rejection !== null) throw new AnnealError(rejection.code, rejection.message)
@@ -220,16 +224,15 @@ export class Ticket implements Trace {
    * Resolves with the monotonic time at which the client was known to be waiting. Errors: `not_ready`.
    */
   async checkStillWanted(): Promise<number> {
-    const { clock, peers, id } = this.#gateway.node
-    let wantedMs = clock.monotonic()
-    if (peers.wasPaused) {
-      await setTimeout(catchUpMs)
-      wantedMs = clock.monotonic()
-      // The event loop polls the sockets between a timer and an immediate.
-      await setImmediate()
-    } else if (this.#operation !== 'batch') return wantedMs
-    if (this.#caller.isConnected) return wantedMs
-    throw abandoned(id)
+    const { admission, environment } = this.#gateway
+    const wasPaused = admission.wasPaused()
+    if (wasPaused) await setTimeout(catchUpMs)
+    const wantedMs = environment.clock.monotonic()
+    // The event loop polls the sockets between a timer and an immediate.
+    if (wasPaused) await setImmediate()
+    const mustBeConnected = wasPaused || this.#operation === 'batch'
+    if (mustBeConnected && !this.#caller.isConnected) throw abandoned(environment.nodeId)
+    return wantedMs
   }
 
   /** Ends the request, records its outcome as an HTTP status, and reports it if it was slow. A second call does nothing. */
@@ -238,38 +241,34 @@ export class Ticket implements Trace {
     this.#isFinished = true
     this.#running?.release()
     this.#turn?.release()
-    const { metrics, node } = this.#gateway
-    const nowMs = node.clock.monotonic()
-    for (let i = this.#recordedParts; i < Math.max(1, this.#parts); i++)
+    const { metrics, environment } = this.#gateway
+    const nowMs = environment.clock.monotonic()
+    for (let i = this.#recordedParts; i < (this.#parts ?? 1); i++)
       metrics.record(this.#operation, status, this.#arrivedMs, this.#startedMs, nowMs)
     this.span?.end(status >= 500 ? String(status) : null, {
       'http.response.status_code': status,
       'anneal.waited_for': String(this.waitedFor)
     })
+    this.#reportIfSlow(status, nowMs)
+  }
+
+  #reportIfSlow(status: number, nowMs: number): void {
+    const { environment, statistics } = this.#gateway
     const { isData, isWatch } = requestTreatments[this.#operation]
-    const { slowRequestMs } = node.config.log
+    const { slowRequestMs } = environment.config.log
     if (!isData || isWatch || this.#startedMs === null || slowRequestMs === 0) return
     // The time of the upload does not count, because the client chooses it.
     const durationMs = Math.round(nowMs - this.#startedMs)
     if (durationMs < slowRequestMs) return
-    const fields = {
+    reportSlowRequest(environment, statistics, {
       requestId: this.#caller.id,
       operation: this.#operation,
       status,
       durationMs,
-      waitedFor: String(this.waitedFor) || undefined,
-      traceId: parseTraceparent(this.span?.traceparent ?? this.#caller.traceparent)?.traceId
-    }
-    node.log.info(fields, 'slow request')
-    node.overview.slowRequests.add({
-      at: isoTime(node.clock.now()),
-      node: node.id,
-      ...fields,
-      requestId: redact(String(fields.requestId)),
-      buckets: this.#buckets.filter(({ length }) => length <= bucketCharactersMax),
-      token: this.tokenName,
-      waitedFor: fields.waitedFor ?? null,
-      traceId: fields.traceId ?? null
+      waitedFor: String(this.waitedFor) || null,
+      traceparent: this.span?.traceparent ?? this.#caller.traceparent,
+      buckets: this.#buckets,
+      tokenName: this.tokenName
     })
   }
 }
@@ -278,6 +277,7 @@ function abandoned(node: string): AnnealError {
   return notReady(`node ${node} did not apply this: the client disconnected`)
 }
 
+/** Returns the error for a request that exceeds a limit of this node. Nothing of the request has been stored. */
 export function overloaded(why: string): AnnealError {
   const detail = `this node is overloaded: ${why}; try again in a second, or use another node`
   return new AnnealError('overloaded', detail, { stored: false })

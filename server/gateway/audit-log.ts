@@ -99,6 +99,6 @@ export class AuditLog {
   }
 }
 
-function describe(caller: AuditedCaller, tokenName: string | null) {
+function describe(caller: AuditedCaller, tokenName: string | null): object {
   return { tokenName, address: caller.address, ...caller.describe() }
 }

@@ -1,6 +1,8 @@
 import type { Tracer } from '../../core/trace.ts'
-import type { Node } from '../node/node.ts'
+import type { NodeEnvironment } from '../api/environment.ts'
+import type { AdmissionApi, GatewayApi, StatisticsApi } from '../api/gateway-api.ts'
 import { FairShare, type Hold } from '../process/fair-share.ts'
+import type { RequestMemory } from '../process/request-memory.ts'
 import { AuditLog } from './audit-log.ts'
 import { Authenticator } from './authenticator.ts'
 import { RequestMetrics } from './request-metrics.ts'
@@ -23,7 +25,9 @@ const never = Infinity
  * the audit log and the bounded resources. Each request passes through it with a `Ticket`.
  */
 export class Gateway {
-  readonly node: Node
+  readonly environment: NodeEnvironment
+  readonly admission: AdmissionApi
+  readonly statistics: StatisticsApi
   /** Null if tracing is off. */
   readonly tracer: Tracer | null
   readonly authenticator: Authenticator
@@ -46,51 +50,65 @@ export class Gateway {
   readonly #pausedUploads: FairShare
 
   /** Errors: AnnealError if the root token cannot be read. */
-  constructor(node: Node, connectionsMax: number, tracer: Tracer | null = null) {
-    const { clock, timers } = node
-    const { maxInFlightRequests } = node.config.limits
-    const share = (limit: number, reserve: number, patienceMs: number, ownPatienceMs: number) =>
-      new FairShare({ limit, reserve, patienceMs, ownPatienceMs }, clock, timers)
-    // A request that is running is never evicted.
-    const running = (limit: number) => share(limit, Math.max(2, limit), never, never)
-    this.node = node
+  constructor(api: GatewayApi, connectionsMax: number, tracer: Tracer | null = null) {
+    const { environment, admission, statistics } = api
+    const { config, clock, timers } = environment
+    this.environment = environment
+    this.admission = admission
+    this.statistics = statistics
     this.tracer = tracer
-    this.authenticator = new Authenticator(node)
-    this.audit = new AuditLog(node.auditLog, clock, timers)
-    this.metrics = new RequestMetrics(node)
+    this.authenticator = new Authenticator(environment, admission)
+    this.audit = new AuditLog(api.auditLog, clock, timers)
+    this.metrics = new RequestMetrics(statistics)
     this.rates = new TokenRates(clock)
-    this.resumeGate = new ResumeGate(node)
-    this.dataRequests = running(maxInFlightRequests)
+    this.resumeGate = new ResumeGate(environment, admission)
+
+    const share = (rules: FairShare['rules']) => new FairShare(rules, clock, timers)
+    // A request that is running is never evicted.
+    const running = (limit: number) =>
+      share({ limit, reserve: Math.max(2, limit), patienceMs: never, ownPatienceMs: never })
+    this.dataRequests = running(config.limits.maxInFlightRequests)
     this.adminRequests = running(adminRequestsMax)
-    this.memory = node.memory.clients
+    this.memory = api.memory.clients
     this.#pausedUploads = running(
       Math.max(pausedUploadsMin, Math.floor(this.memory.rules.limit / pausedUploadBytes))
     )
     this.pipelinedKeys = running(this.memory.rules.limit / pipelinedKeyBytes)
-    this.connections = share(connectionsMax, Math.ceil(connectionsMax / 20), 0, 0)
-    this.streams = share(streamsMax, 0, 0, never)
+    this.connections = share({
+      limit: connectionsMax,
+      reserve: Math.ceil(connectionsMax / 20),
+      patienceMs: 0,
+      ownPatienceMs: 0
+    })
+    this.streams = share({ limit: streamsMax, reserve: 0, patienceMs: 0, ownPatienceMs: never })
     // A `FairShare` lets one waiting request exceed its limit.
     this.scans = running(concurrentScans - 1)
     this.batches = running(concurrentBatches - 1)
-    const { forwarded, rounds, replica } = node.memory
-    node.metrics.expose(() => ({
+    this.#exposeGauges(api.memory)
+  }
+
+  #exposeGauges({ clients, forwarded, rounds, replica }: RequestMemory): void {
+    this.statistics.exposeGauges(() => ({
+      anneal_root_token_reload_failed: [
+        '1 if the root token file is unusable, so the previous root token is in force',
+        Number(this.authenticator.isRootTokenFileBroken)
+      ],
       anneal_http_requests_in_flight: ['Running data requests', this.dataRequests.used],
-      anneal_http_bytes_in_flight: ['Bytes that requests of clients hold', this.memory.used],
+      anneal_http_bytes_in_flight: ['Bytes that requests of clients hold', clients.used],
       anneal_peer_bytes_in_flight: [
         'Bytes that requests of peers hold',
         forwarded.used + replica.used
       ],
       anneal_memory_waits: [
         'Reservations that wait for memory',
-        this.memory.waiting + forwarded.waiting + rounds.waiting + replica.waiting
+        clients.waiting + forwarded.waiting + rounds.waiting + replica.waiting
       ]
     }))
   }
 
   /** Counts requests to a bucket, for the metrics. */
   countBucket(bucket: string, count = 1): void {
-    const { metrics, cluster } = this.node
-    metrics.usage.bucketRequests.add(bucket, count, cluster.buckets.get(bucket) !== undefined)
+    this.statistics.countBucketRequests(bucket, count)
   }
 
   /**

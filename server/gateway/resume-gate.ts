@@ -1,6 +1,6 @@
 import { pause } from '../../core/waiting.ts'
-import type { Node } from '../node/node.ts'
-import { spread } from '../peers/spread-records.ts'
+import type { NodeEnvironment } from '../api/environment.ts'
+import type { AdmissionApi } from '../api/gateway-api.ts'
 
 /** A node that reaches no majority for this long after a pause is cut off, and serves what it has. */
 const waitMsMax = 2000
@@ -13,18 +13,20 @@ const retryMs = 20
  * accept an access token that was revoked.
  */
 export class ResumeGate {
-  readonly #node: Node
+  readonly #environment: NodeEnvironment
+  readonly #admission: AdmissionApi
   /** The monotonic time at which the latest successful fetch began. */
   #fetchedMs = -Infinity
   #opened: Promise<void> | null = null
 
-  constructor(node: Node) {
-    this.#node = node
+  constructor(environment: NodeEnvironment, admission: AdmissionApi) {
+    this.#environment = environment
+    this.#admission = admission
   }
 
   /** Resolves when requests may run, and never rejects. Null if they may run now. `nowMs` is monotonic. */
   opened(nowMs: number): Promise<void> | null {
-    if (!this.#node.peers.wasPausedSince(Math.max(this.#fetchedMs, nowMs - waitMsMax))) return null
+    if (!this.#admission.wasPausedSince(Math.max(this.#fetchedMs, nowMs - waitMsMax))) return null
     this.#opened ??= this.#fetch(nowMs + waitMsMax).then(() => {
       this.#opened = null
     })
@@ -32,10 +34,9 @@ export class ResumeGate {
   }
 
   async #fetch(deadlineMs: number): Promise<void> {
-    const { clock, timers } = this.#node
+    const { clock, timers } = this.#environment
     for (let nowMs = clock.monotonic(); nowMs < deadlineMs; nowMs = clock.monotonic()) {
-      const timeoutMs = deadlineMs - nowMs
-      if ((await spread(this.#node, [], { until: 'majority', timeoutMs })).isEnough) {
+      if (await this.#admission.fetchRecords(deadlineMs - nowMs)) {
         this.#fetchedMs = nowMs
         return
       }

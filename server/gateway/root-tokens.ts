@@ -1,8 +1,8 @@
 import { timingSafeEqual } from 'node:crypto'
 import { readFileSync, statSync } from 'node:fs'
 import { AnnealError, messageOf } from '../../core/errors.ts'
+import type { Clock, Log } from '../../core/ports.ts'
 import { registerSecret, shownSecretFile } from '../../core/redaction.ts'
-import type { Node } from '../node/node.ts'
 import { hashOfToken } from './credential.ts'
 
 const rereadMs = 250
@@ -25,16 +25,18 @@ export function readRootTokens(path: string): readonly Buffer[] {
  */
 export class RootTokens {
   readonly #path: string
-  readonly #node: Node
+  readonly #clock: Clock
+  readonly #log: Log
   #hashes: readonly Buffer[]
   #readMs: number
   #problem: string | null = null
 
   /** Errors: AnnealError if the file is unusable. */
-  constructor(path: string, node: Node) {
+  constructor(path: string, clock: Clock, log: Log) {
     this.#path = path
-    this.#node = node
-    this.#readMs = node.clock.monotonic()
+    this.#clock = clock
+    this.#log = log
+    this.#readMs = clock.monotonic()
     this.#hashes = readRootTokens(path)
   }
 
@@ -49,14 +51,13 @@ export class RootTokens {
   }
 
   #refresh(): void {
-    const { clock, log } = this.#node
-    const nowMs = clock.monotonic()
+    const nowMs = this.#clock.monotonic()
     if (nowMs - this.#readMs < rereadMs) return
     this.#readMs = nowMs
     try {
       const hashes = readHashes(this.#path)
       if (this.#problem !== null || !Buffer.concat(hashes).equals(Buffer.concat(this.#hashes))) {
-        log.info({ file: this.#path, count: hashes.length }, 'read the root token again')
+        this.#log.info({ file: this.#path, count: hashes.length }, 'read the root token again')
       }
       this.#hashes = hashes
       this.#problem = null
@@ -64,7 +65,7 @@ export class RootTokens {
       const reason = messageOf(thrown)
       if (reason === this.#problem) return
       this.#problem = reason
-      log.error({ reason }, 'cannot read the root token: the previous one stays in force')
+      this.#log.error({ reason }, 'cannot read the root token: the previous one stays in force')
     }
   }
 }

@@ -21,8 +21,8 @@ declare module 'fastify' {
     /** False keeps `@fastify/cors` away from the route. */
     cors?: boolean
     access?: RouteAccess
-    /** Returns the number of single requests that a body combines, or 0. The body has not been validated yet. */
-    countParts?: (body: unknown) => number
+    /** Returns the number of single requests that a body combines, or null if it is one request. The body has not been validated yet. */
+    countParts?: (body: unknown) => number | null
     /** The handler itself reads the body, and then calls `HttpCall.start`. */
     startsInHandler?: boolean
   }

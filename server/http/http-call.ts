@@ -76,7 +76,7 @@ export class HttpCall implements Caller, WatchClient {
   }
 
   /** Admits the request as `Ticket.start` does, and protects its connection from being displaced. */
-  start(bodyBytes: number, parts = 0): Promise<void> {
+  start(bodyBytes: number, parts: number | null = null): Promise<void> {
     this.#connection.slot.waitForNode()
     return this.ticket.start(bodyBytes, parts)
   }

@@ -15,6 +15,8 @@ const order = [
   'server/redis',
   'server/gateway',
   'server/node',
+  'server/admin',
+  'server/api',
   'server/status',
   'server/membership',
   'server/watch',

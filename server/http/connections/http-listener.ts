@@ -54,7 +54,7 @@ export class HttpListener {
   async listen(address: string): Promise<string> {
     const bound = await listenOn(this.#ownPort, address, 'HTTP')
     this.#ownPort.on('error', ({ message }) =>
-      this.#gateway.node.log.warn({ reason: message }, 'cannot accept an HTTP client')
+      this.#gateway.environment.log.warn({ reason: message }, 'cannot accept an HTTP client')
     )
     // An HTTP server enforces its request timeouts only after this event.
     this.#server.emit('listening')

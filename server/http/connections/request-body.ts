@@ -25,7 +25,8 @@ export function receiveBody(
   const announced = isChunked ? bytesMax : Number(request.headers['content-length'] ?? 0)
   if (announced === 0) return Promise.resolve(Buffer.alloc(0))
   if (announced > bytesMax) return Promise.reject(tooLarge(gateway))
-  const { node, memory } = gateway
+  const { memory } = gateway
+  const { config, clock } = gateway.environment
   const { promise, resolve, reject } = Promise.withResolvers<Buffer>()
   const chunks: Buffer[] = []
   let bytes = 0
@@ -41,8 +42,8 @@ export function receiveBody(
   }
   const onStalled = () => fail(overloaded('the body arrived too slowly'))
   const pause = async () => {
-    const nowMs = node.clock.monotonic()
-    deadlineMs ??= nowMs + Math.min(waitMs, node.config.http.requestTimeoutMs / 2)
+    const nowMs = clock.monotonic()
+    deadlineMs ??= nowMs + Math.min(waitMs, config.http.requestTimeoutMs / 2)
     request.pause()
     const hasRoom = await gateway.waitForMemory(hold, bytes, announced, deadlineMs - nowMs)
     paused = null
@@ -78,8 +79,8 @@ export function receiveBody(
   return promise
 }
 
-function tooLarge({ node }: Gateway): AnnealError {
-  const { maxValueBytes } = node.config.limits
+function tooLarge({ environment }: Gateway): AnnealError {
+  const { maxValueBytes } = environment.config.limits
   const detail = `the body is too large: a value may have up to ${maxValueBytes} bytes; split it, or raise limits.maxValueBytes`
   return new AnnealError('value_too_large', detail, { maxValueBytes })
 }

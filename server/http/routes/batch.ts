@@ -67,14 +67,14 @@ export function registerBatchRoute(app: App, { node, gateway }: HttpContext): vo
 }
 
 /**
- * Returns the number of operations if all of them start at once and exist as requests of their own, and otherwise 0. Each
+ * Returns the number of operations if all of them start at once and exist as requests of their own, and otherwise null. Each
  * then has the cost and the latency of such a request. Clients combine their calls into these batches (decision 0082).
  */
-function countParts(body: unknown, partsMax: number): number {
+function countParts(body: unknown, partsMax: number): number | null {
   const { ops } = Object(body)
-  if (!Array.isArray(ops) || ops.length > partsMax) return 0
+  if (!Array.isArray(ops) || ops.length === 0 || ops.length > partsMax) return null
   const singles = ops.map((operation) => Object(operation)).filter(({ op }) => op !== 'set')
-  return new Set(singles.map(keyOf)).size === ops.length ? ops.length : 0
+  return new Set(singles.map(keyOf)).size === ops.length ? ops.length : null
 }
 
 function keyOf({ bucket, key }: BatchOperation): string {

@@ -4,6 +4,7 @@ import { setImmediate } from 'node:timers/promises'
 import { dropBucket } from '../../../server/data/change-bucket.ts'
 import { Ticket } from '../../../server/gateway/admission-ticket.ts'
 import { Gateway } from '../../../server/gateway/gateway.ts'
+import { gatewayApiOf } from '../../../server/node/node-api.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 /** Returns a cluster whose third node is paused, and has missed the drop of a bucket. */
@@ -11,7 +12,7 @@ async function withMissedDrop() {
   const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8 })
   assert.ok(await cluster.start())
   const node = cluster.nodeAt(2)
-  const gateway = new Gateway(node, 10)
+  const gateway = new Gateway(gatewayApiOf(node), 10)
   const value = { contentType: 'text/plain', meta: [], value: Buffer.from('old') }
   await cluster.settle(node.data.put('b', 'k', { ...value, w: 'all' }))
   cluster.nodes[2]?.pause()

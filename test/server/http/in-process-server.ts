@@ -3,6 +3,7 @@ import type { TestContext } from 'node:test'
 import type { KeyView } from '../../../server/data/data-request.ts'
 import { Gateway } from '../../../server/gateway/gateway.ts'
 import { startHttpServer } from '../../../server/http/http-server.ts'
+import { gatewayApiOf } from '../../../server/node/node-api.ts'
 import { RequestMemory } from '../../../server/process/request-memory.ts'
 import { systemClock, systemTimers } from '../../../server/process/system-ports.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
@@ -20,7 +21,8 @@ export async function serve(
   const limits = { ...node.config.limits, maxInFlightBytes }
   const config = { ...node.config, limits, node: { ...node.config.node, http: '127.0.0.1:0' } }
   const memory = new RequestMemory(config, clock, systemTimers)
-  const gateway = new Gateway(Object.assign(node, { config, memory, data: { get } }), 100)
+  Object.assign(node, { config, memory, data: { get } })
+  const gateway = new Gateway(gatewayApiOf(node), 100)
   const server = await startHttpServer(node, gateway)
   t.after(() => server.close(0))
   return { gateway, url: `http://${server.address}` }

@@ -1,10 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Registry } from 'prom-client'
-import {
-  RequestMetrics,
-  type RequestMetricsParts
-} from '../../../server/gateway/request-metrics.ts'
+import { RequestMetrics, type RequestStatistics } from '../../../server/gateway/request-metrics.ts'
 import { FairShare } from '../../../server/process/fair-share.ts'
 import { systemTimers } from '../../../server/process/system-ports.ts'
 
@@ -147,10 +144,11 @@ test('a wait ends without a grant when its hold is released', async () => {
 
 test('listings, batches and the time of an upload do not pace repair', () => {
   const observed: number[] = []
-  const parts: RequestMetricsParts = {
-    metrics: { registry: new Registry(), countResponse: () => {} },
-    foreground: { observe: (ms) => observed.push(ms) },
-    overview: { load: { observe: () => {} } }
+  const parts: RequestStatistics = {
+    registry: new Registry(),
+    countResponse: () => {},
+    observeForeground: (ms) => observed.push(ms),
+    observeLoad: () => {}
   }
   const metrics = new RequestMetrics(parts)
   for (const operation of ['list', 'batch', 'other', 'put'] as const)
