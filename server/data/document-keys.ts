@@ -1,4 +1,4 @@
-import { noBytes, totalLength } from '../../core/bytes.ts'
+import { totalLength } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { contextEntriesMax } from '../../core/limits.ts'
 import type { QuorumSpec } from '../../ring/replication.ts'
@@ -11,6 +11,7 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { latestTimeOf, liveVersions, type Versions } from '../../storage/versions/version.ts'
 import { covers, incarnationOf, makeActor } from '../../storage/versions/version-vector.ts'
+import type { PatchWrite } from '../../storage/versions/write.ts'
 import type { ReplicaCounts } from '../quorum/quorum.ts'
 import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
@@ -27,7 +28,7 @@ import {
   type WriteReceipt,
   type WriteRequest
 } from './data-request.ts'
-import { asShownAt, checkConditions, etagOfAll, tombstone, writeOf } from './quorum-access.ts'
+import { asShownAt, checkConditions, etagOfAll, writeContextOf } from './quorum-access.ts'
 import { QuorumKeys } from './quorum-keys.ts'
 
 type ShownKey = Omit<KeyView, keyof ReplicaCounts>
@@ -113,7 +114,7 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
       answered,
       asked,
       hinted,
-      view: write.value === null ? null : view
+      view: write.deletesDocument ? null : view
     }
   }
 
@@ -193,13 +194,14 @@ function wholeObservationOf(versions: Versions, nowMs: number): Buffer {
 }
 
 /** The coordinator of a removal must know the versions that were `found` before it. */
-function writeOfPatch(patch: Patch, found: Versions) {
+function writeOfPatch(patch: Patch, found: Versions): PatchWrite {
   const { operations, imported } = patch
-  const value = operations.includes(deleteKey) && !imported ? null : noBytes
   const heads = operations.some(isRemoval) ? headsOf(found) : null
   return {
-    ...writeOf({ ...tombstone, value }, 0, heads),
-    group: { patches: [patch], refusals: new Map() }
+    kind: 'patch',
+    group: { patches: [patch], refusals: new Map() },
+    deletesDocument: operations.includes(deleteKey) && !imported,
+    ...writeContextOf(heads)
   }
 }
 

@@ -1,11 +1,11 @@
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { bucketNameOf } from '../../storage/rows/stored-bucket.ts'
-import { superseding } from '../../storage/versions/apply-write.ts'
 import { isState, liveStates } from '../../storage/versions/lifetime.ts'
 import { sameVersions } from '../../storage/versions/version.ts'
+import { superseding } from '../../storage/versions/write.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { canReadAllCopies } from '../quorum/write/confirm-document.ts'
-import { type QuorumAccess, tombstone, writeOf } from './quorum-access.ts'
+import { deleteWriteOf, type QuorumAccess } from './quorum-access.ts'
 
 /**
  * Supersedes the states of a deleted or expired document with a plain tombstone, which is collected like any other. Only
@@ -26,7 +26,7 @@ export async function endDocument(
   if (!versions.some(isState) || liveStates(versions, nowMs).length > 0) return
   const again = await quorum.readStable(key, 'all', false)
   if (!sameVersions(versions, again.versions) || !canReadAllCopies(context, key)) return
-  const write = superseding({ ...writeOf(tombstone, 0, null), coversAllHeld: false }, versions)
+  const write = superseding({ ...deleteWriteOf(null), coversAllHeld: false }, versions)
   await quorum.coordinate(
     bucketNameOf(key.bucket),
     key,

@@ -2,8 +2,6 @@ import { AnnealError } from '../../core/errors.ts'
 import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { modeOf } from '../../storage/rows/stored-bucket.ts'
-import type { Write } from '../../storage/versions/apply-write.ts'
-import { superseding } from '../../storage/versions/apply-write.ts'
 import { contextOfShown } from '../../storage/versions/shortened-context.ts'
 import {
   isLive,
@@ -11,6 +9,12 @@ import {
   liveVersions,
   type Versions
 } from '../../storage/versions/version.ts'
+import {
+  expiryAfter,
+  expiryAt,
+  type PlainWrite,
+  superseding
+} from '../../storage/versions/write.ts'
 import { chooseReader } from '../quorum/read/forward-read.ts'
 import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
@@ -27,7 +31,13 @@ import {
   type WriteReceipt,
   type WriteRequest
 } from './data-request.ts'
-import { asShownAt, checkConditions, etagOfAll, tombstone, writeOf } from './quorum-access.ts'
+import {
+  asShownAt,
+  checkConditions,
+  deleteWriteOf,
+  etagOfAll,
+  putWriteOf
+} from './quorum-access.ts'
 import { QuorumKeys } from './quorum-keys.ts'
 
 /** Serves the keys of `siblings` and `lww` buckets. */
@@ -36,11 +46,16 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     const seen = this.quorum.decodeContext(key, request)
     const ttlSeconds =
       request.ttlSeconds ?? this.context.cluster.propertiesOf(bucket).ttlSeconds ?? 0
-    return this.#write(bucket, key, writeOf(request, ttlSeconds * 1000, seen), request)
+    return this.#write(
+      bucket,
+      key,
+      putWriteOf(request, expiryAfter(ttlSeconds * 1000), seen),
+      request
+    )
   }
 
   delete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<WriteReceipt> {
-    const write = writeOf(tombstone, 0, this.quorum.decodeContext(key, request))
+    const write = deleteWriteOf(this.quorum.decodeContext(key, request))
     return this.#write(bucket, key, write, request)
   }
 
@@ -57,14 +72,11 @@ export class PlainKeys extends QuorumKeys implements KeyService {
       expiresAtMs: sibling.expiresAtMs ?? (ttlSeconds ? nowMs + ttlSeconds * 1000 : 0)
     }))
     if (first === undefined) return { outcome: 'kept', written: 0 }
-    const { expiresAtMs } = first
-    const ttlMs = expiresAtMs === 0 ? 0 : Math.max(1, expiresAtMs - nowMs)
     const isReplacing = request.ifPresent === 'replace'
     const seen = isReplacing || held.length === 0 ? this.#seenByClient(versions) : []
     // An earlier attempt may have reached only the coordinator, where the read did not find it.
     const write = {
-      ...writeOf(first, ttlMs, null),
-      expiresAtMs,
+      ...putWriteOf(first, expiryAt(first.expiresAtMs), null),
       siblings,
       coversAllHeld: isReplacing
     }
@@ -75,7 +87,7 @@ export class PlainKeys extends QuorumKeys implements KeyService {
   async #write(
     bucket: string,
     key: ObjectKey,
-    given: Write,
+    given: PlainWrite,
     request: WriteRequest
   ): Promise<WriteReceipt> {
     const startedMs = this.context.clock.monotonic()
@@ -85,7 +97,7 @@ export class PlainKeys extends QuorumKeys implements KeyService {
       const found = await this.quorum.readBeforeWrite(bucket, key, request)
       checkConditions(request, this.viewOf(key, found))
       const replaces = replacesChecked(request.conditions)
-      if (request.context === undefined && (given.value === null || replaces)) {
+      if (request.context === undefined && (given.kind === 'delete' || replaces)) {
         // A delete that names a version must not remove versions that the check did not see.
         const coversAllHeld = given.coversAllHeld && !replaces
         write = { ...superseding(given, this.#seenByClient(found.versions)), coversAllHeld }

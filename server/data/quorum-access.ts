@@ -3,10 +3,18 @@ import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { QuorumSpec } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { bytesOfWrite, type Write } from '../../storage/versions/apply-write.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import { latestTimeOf, type Version, type Versions } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
+import {
+  bytesOfWrite,
+  type Content,
+  type DeleteWrite,
+  type Expiry,
+  type PutWrite,
+  type Write,
+  type WriteContext
+} from '../../storage/versions/write.ts'
 import { transferMs } from '../process/request-memory.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { KeyReadResult } from '../quorum/read/key-read.ts'
@@ -164,23 +172,32 @@ export function etagOfAll(siblings: Versions): string {
   return toHex(hash64(...siblings.map((version) => version.contentHash)))
 }
 
-type Content = Pick<Write, 'value' | 'contentType' | 'meta'>
-
-export const tombstone: Content = { value: null, contentType: '', meta: [] }
-
-export function writeOf(
-  { value, contentType, meta }: Content,
-  ttlMs: number,
-  seen: ClientContext | null
-) {
+/** Returns the context of a write. `seen` is null if the client has sent none. */
+export function writeContextOf(seen: ClientContext | null): WriteContext {
   return {
+    context: seen?.context ?? emptyVector,
+    contextTimeMs: seen?.timeMs ?? 0,
+    contextExtent: seen?.headsOnly ? 'heads' : 'whole'
+  }
+}
+
+export function putWriteOf(
+  { value, contentType, meta }: Content,
+  expiry: Expiry,
+  seen: ClientContext | null
+): PutWrite {
+  return {
+    kind: 'put',
     value,
     contentType,
     meta,
-    ttlMs,
-    context: seen?.context ?? emptyVector,
-    headsOnly: seen?.headsOnly ?? false,
-    contextTimeMs: seen?.timeMs ?? 0,
-    coversAllHeld: value === null && seen === null
+    expiry,
+    siblings: [],
+    coversAllHeld: false,
+    ...writeContextOf(seen)
   }
+}
+
+export function deleteWriteOf(seen: ClientContext | null): DeleteWrite {
+  return { kind: 'delete', coversAllHeld: seen === null, ...writeContextOf(seen) }
 }

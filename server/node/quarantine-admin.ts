@@ -6,10 +6,10 @@ import { isoTime } from '../../core/wording.ts'
 import { joinForRestore } from '../../storage/documents/document-versions.ts'
 import type { Quarantined } from '../../storage/rows/quarantine-store.ts'
 import { bucketNameOf, modeOf, typeOf } from '../../storage/rows/stored-bucket.ts'
-import type { Write } from '../../storage/versions/apply-write.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import { hashContent, liveVersions, type Version } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
+import { expiryAfter, type Write, type WriteContext } from '../../storage/versions/write.ts'
 import { etagOf } from '../data/data-request.ts'
 import type { Requests } from '../data/open-requests.ts'
 import type { NodeCore } from './open-core.ts'
@@ -171,14 +171,18 @@ function writeOf({ version }: Quarantined, nowMs: number): Write {
   if (expiresAtMs !== 0 && expiresAtMs <= nowMs) {
     throw new AnnealError('bad_request', 'the value has expired and cannot be restored; drop it')
   }
+  const seen: WriteContext = { context: emptyVector, contextTimeMs: 0, contextExtent: 'whole' }
+  if (value === null) return { kind: 'delete', coversAllHeld: false, ...seen }
+  const expiry = expiryAfter(expiresAtMs === 0 ? 0 : expiresAtMs - nowMs)
   return {
+    kind: 'put',
     value,
     contentType,
     meta,
-    ttlMs: expiresAtMs === 0 ? 0 : expiresAtMs - nowMs,
-    context: emptyVector,
-    contextTimeMs: 0,
-    coversAllHeld: false
+    expiry,
+    siblings: [],
+    coversAllHeld: false,
+    ...seen
   }
 }
 

@@ -1,6 +1,6 @@
 import { batchBytesMax, inlineValueBytesMax } from '../../core/limits.ts'
 import type { TimerHandle, Timers } from '../../core/ports.ts'
-import { bytesOfWrite } from '../../storage/versions/apply-write.ts'
+import { bytesOfValues } from '../../storage/versions/write.ts'
 import type { FairShare, Hold } from '../process/fair-share.ts'
 import type { Party } from '../process/party-usage.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
@@ -11,7 +11,7 @@ const waitMsMax = 120_000
 
 /** The bytes of values that a request brings. Repair and backup bound their own messages. */
 function carriedBytes(request: Request): number {
-  if (request.kind === 'coordinate') return bytesOfWrite(request)
+  if (request.kind === 'coordinate') return bytesOfValues(request)
   return 'object' in request ? request.object.length : 0
 }
 

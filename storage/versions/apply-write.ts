@@ -1,7 +1,5 @@
 import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { sumOf } from '../../core/lists.ts'
-import { bytesOfPatch, type PatchGroup } from '../documents/patch.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 import type { DotGenerator } from './dot-generator.ts'
 import { isKnown, merge } from './merge.ts'
@@ -16,7 +14,6 @@ import {
   hashContent,
   isLive,
   latestTimeOf,
-  type Meta,
   type Payload,
   type Version,
   type Versions
@@ -37,51 +34,19 @@ import {
   type VersionVector,
   without
 } from './version-vector.ts'
-
-/** One of several values that a single write stores side by side. */
-export interface Sibling {
-  readonly value: Uint8Array
-  readonly contentType: string
-  readonly meta: Meta
-  /** The time of expiry, or 0 for never. */
-  readonly expiresAtMs: number
-}
-
-/** A client's put or delete. */
-export interface Write {
-  /** Null writes a tombstone, which ignores content type, meta and expiry. */
-  readonly value: Uint8Array | null
-  readonly contentType: string
-  readonly meta: Meta
-  /** The time to live, or 0 for never. */
-  readonly ttlMs: number
-  /** An absolute expiry. Unless it is 0, it replaces `ttlMs`. */
-  readonly expiresAtMs?: number
-  /** Further values. A replica stores all of them with `value`, or none. */
-  readonly siblings?: readonly Sibling[]
-  /** The client's causal context. `contextTimeMs` is the latest time in it. */
-  readonly context: VersionVector
-  /** See `CausalContext`. */
-  readonly headsOnly?: boolean
-  /**
-   * Whether the row has just merged the heads, or they have been collected. The row then holds nothing that they
-   * superseded.
-   */
-  readonly headsFetched?: boolean
-  readonly contextTimeMs: number
-  /** A delete without a context supersedes all versions that the coordinator holds. */
-  readonly coversAllHeld: boolean
-  /** Set if a replica has stamped the write. The stamp then replaces the context and the times. */
-  readonly stamp?: WriteStamp | undefined
-  /** Set for a document. The coordinator computes the value, and `context` names the heads that it must know. */
-  readonly group?: PatchGroup | undefined
-}
+import {
+  type Content,
+  type Expiry,
+  expiryAt,
+  type PlainWrite,
+  type StampedWrite,
+  type WriteContext
+} from './write.ts'
 
 /** The row after a write, and the client's next causal context, which includes that write. */
 export interface AppliedWrite extends Held, CausalContext {
-  /** The new version. The versions of `Write.siblings` have higher counters of the same incarnation. */
+  /** The new version. The versions of `PutWrite.siblings` have higher counters of the same incarnation. */
   readonly version: Version
-
   readonly contextTimeMs: number
 }
 
@@ -95,13 +60,16 @@ export interface WriteRules extends SiblingLimits {
   readonly mode: ConflictMode
   readonly contextEntriesMax: number
   readonly nowMs: number
-  /** The time for expiry, or 0 if it is unconfirmed. Superseding is final, so a guess must not decide it. */
+  /**
+   * Returns the latest time that the cluster has confirmed, or 0 if it has confirmed none. A write supersedes the values
+   * that had expired by then. That is final, so the clock of one node must not decide it.
+   */
   readonly expiryMs: () => number
   /** Whether a dot is at or below the watermark. By default, none is. */
   readonly isProven?: (dot: Dot) => boolean
 }
 
-const nothing: Held = { versions: [], localActor: null }
+const emptyRow: Held = { versions: [], localActor: null }
 /** While the watermark does not rise, a context keeps this many of a coordinator's earlier gaps. */
 const unprovenGapsMax = 8
 
@@ -115,7 +83,7 @@ const unprovenGapsMax = 8
 export function applyWrite(
   key: ObjectKey,
   held: Held | null,
-  write: Write,
+  write: PlainWrite,
   dotGenerator: DotGenerator,
   rules: WriteRules
 ): AppliedWrite {
@@ -125,11 +93,14 @@ export function applyWrite(
   return applied
 }
 
-/** Like `applyWrite`, but the caller stores nothing, and the write needs no values. */
+/**
+ * Fixes the versions of a write as `applyWrite` would, and returns them as a stamp. The caller stores nothing, so the
+ * values of the write may be empty.
+ */
 export function stampWrite(
   key: ObjectKey,
   held: Held | null,
-  write: Write,
+  write: PlainWrite,
   dotGenerator: DotGenerator,
   rules: WriteRules
 ): AppliedWrite & { readonly stamp: WriteStamp } {
@@ -148,24 +119,19 @@ export function stampWrite(
 export function applyStamped(
   key: ObjectKey,
   held: Held,
-  write: Write,
+  stamped: StampedWrite,
   dotGenerator: DotGenerator,
   rules: WriteRules
 ): AppliedWrite {
   const { mode } = rules
-  const added = [write, ...(write.siblings ?? [])].map((content, i): Version => {
-    const stamp = write.stamp?.versions[i]
-    assert(stamp !== undefined, 'each value of a stamped write has a stamp')
-    const { dot, causalContext, timeMs, expiresAtMs } = stamp
-    const payload = payloadOf({ ...write, ...content, ttlMs: 0, expiresAtMs }, timeMs, 0)
-    return { ...payload, dot, causalContext, contentHash: hashContent(dot, payload) }
-  })
+  const added = versionsOfStamped(stamped)
   const versions = added.reduce((merged, one) => merge(merged, [one], mode), held.versions)
   checkSiblingLimits(held.versions, versions, rules)
-  const [version, last] = [added[0], added.at(-1)]
+  const version = added[0]
+  const last = added.at(-1)
   assert(version !== undefined && last !== undefined, 'a write has a version')
   const row = {
-    ...held,
+    localActor: held.localActor,
     context: contextOf(held.versions),
     timeMs: latestTimeOf(held.versions),
     mode
@@ -177,18 +143,33 @@ export function applyStamped(
   return { versions, localActor, version, context: emptyVector, headsOnly: false, contextTimeMs: 0 }
 }
 
+function versionsOfStamped({ write, stamp }: StampedWrite): Version[] {
+  const contents = write.kind === 'put' ? [write, ...write.siblings] : [null]
+  return contents.map((content, i) => {
+    const fixed = stamp.versions[i]
+    assert(fixed !== undefined, 'each value of a stamped write has a stamp')
+    const { dot, causalContext, timeMs, expiresAtMs } = fixed
+    const payload =
+      content === null ? tombstonePayload(timeMs) : valuePayload(content, timeMs, expiresAtMs)
+    return { ...payload, dot, causalContext, contentHash: hashContent(dot, payload) }
+  })
+}
+
+/** Adds the version of a write and those of its further siblings. */
 function addVersions(
   key: ObjectKey,
   held: Held | null,
-  write: Write,
+  write: PlainWrite,
   dotGenerator: DotGenerator,
   rules: WriteRules
 ): { applied: AppliedWrite; added: Versions } {
   let applied = addVersion(key, held, write, dotGenerator, rules)
   const added = [applied.version]
-  for (const sibling of write.siblings ?? []) {
+  if (write.kind === 'delete') return { applied, added }
+  for (const { value, contentType, meta, expiresAtMs } of write.siblings) {
     // With the same context, a sibling supersedes nothing that this write has added.
-    const next = { ...write, ...sibling, ttlMs: 0, coversAllHeld: false }
+    const expiry = expiryAt(expiresAtMs)
+    const next = { ...write, value, contentType, meta, expiry, coversAllHeld: false }
     const { versions, localActor, version } = addVersion(key, applied, next, dotGenerator, rules)
     applied = { ...applied, versions, localActor }
     added.push(version)
@@ -199,11 +180,11 @@ function addVersions(
 function addVersion(
   key: ObjectKey,
   held: Held | null,
-  write: Write,
+  write: PlainWrite,
   dotGenerator: DotGenerator,
   rules: WriteRules
 ): AppliedWrite {
-  const { versions, localActor } = held ?? nothing
+  const { versions, localActor } = held ?? emptyRow
   const { mode } = rules
   const known = contextOf(versions)
   if (dotGenerator.isAheadOfMe(write.context) || dotGenerator.isAheadOfMe(known))
@@ -221,21 +202,19 @@ function addVersion(
   )
   const { dot } = generated
   // Stamps that were never stored leave gaps between the intervals. Below the oldest open stamp, the row lacks no write.
-  const [oldest] = dotGenerator.openStampsOf(key)
-  const counter = Math.min(epochOf(dot.actor), oldest?.dot.counter ?? dot.counter) - 1
-  let actor = generated.localActor
-  if (epochMin > epochOf(actor)) {
-    closeProvenGaps(known, { actor, counter }, rules)
-    actor = makeActor(incarnationOf(actor), epochMin)
-  }
-  if (counter >= epochOf(actor)) addDot(known, { actor, counter })
+  const [oldestOpen] = dotGenerator.openStampsOf(key)
+  const counter = Math.min(epochOf(dot.actor), oldestOpen?.dot.counter ?? dot.counter) - 1
+  addEarlierWrites(known, { actor: generated.localActor, counter }, epochMin, rules)
   addVector(known, write.context)
   const unseenDots = unseen.map((version) => version.dot)
   const causalContext = without(condensed(known), unseenDots)
   const coversUnseen = unseenDots.some((sibling) => covers(causalContext, sibling))
   assert(!coversUnseen, 'a write supersedes no sibling that its client has not seen')
   const timeMs = nextTimestamp(rules.nowMs, Math.max(write.contextTimeMs, rowTimeMs))
-  const payload = payloadOf(write, timeMs, rules.nowMs)
+  const payload =
+    write.kind === 'delete'
+      ? tombstonePayload(timeMs)
+      : valuePayload(write, timeMs, expiryTimeOf(write.expiry, rules.nowMs))
   if (Math.max(timeMs, payload.expiresAtMs) > timeMsMax) {
     throw new AnnealError('bad_request', 'the time or expiry of the write is out of range')
   }
@@ -247,6 +226,7 @@ function addVersion(
   }
 
   const merged = merge(versions, [version], mode)
+  assert(merged.length > 0, 'a row has a version after a write')
   checkSiblingLimits(versions, merged, rules)
   return {
     versions: merged,
@@ -255,6 +235,24 @@ function addVersion(
     ...contextOfWriter(write, version, merged, versions, rules.contextEntriesMax),
     contextTimeMs: Math.max(write.contextTimeMs, timeMs)
   }
+}
+
+/**
+ * Adds this node's earlier writes of the key, up to `last`, to the context of a new version. The node vouches only for
+ * the counters from `epochMin` on, because it does not remember whether the row has lost a write before that.
+ */
+function addEarlierWrites(
+  known: Map<Actor, number>,
+  last: Dot,
+  epochMin: number,
+  rules: WriteRules
+): void {
+  let { actor } = last
+  if (epochMin > epochOf(actor)) {
+    closeProvenGaps(known, last, rules)
+    actor = makeActor(incarnationOf(actor), epochMin)
+  }
+  if (last.counter >= epochOf(actor)) addDot(known, { actor, counter: last.counter })
 }
 
 /**
@@ -280,18 +278,11 @@ function closeProvenGaps(
  * Throws `stale` unless the row knows the heads of the context. Otherwise the versions that they superseded would
  * survive.
  */
-export function checkHeads(known: VersionVector, write: Write): void {
-  const { context, headsOnly, headsFetched } = write
-  if (headsOnly !== true || headsFetched === true) return
-  if (!descends(known, context)) throw staleContext()
+export function checkHeads(known: VersionVector, write: WriteContext): void {
+  if (write.contextExtent === 'heads' && !descends(known, write.context)) throw staleContext()
 }
 
-/** Gives the write the full causal context of `versions`, which may be too large for a header. */
-export function superseding(write: Write, versions: Versions): Write {
-  if (versions.length === 0) return write
-  return { ...write, context: contextOf(versions), contextTimeMs: latestTimeOf(versions) }
-}
-
+/** Returns the error for a write whose context names versions that this node cannot get. */
 export function staleContext(): AnnealError {
   return new AnnealError(
     'stale',
@@ -301,18 +292,19 @@ export function staleContext(): AnnealError {
 }
 
 /**
- * The live versions that the client has not seen, which stay as siblings. If the key is full, this node's clock alone
+ * Returns the live versions that the client has not seen, which stay as siblings. If the key is full, this node's clock alone
  * decides what has expired.
  */
 function unseenBy(
-  { value, context, coversAllHeld }: Write,
+  write: PlainWrite,
   versions: Versions,
   { mode, nowMs, expiryMs, siblingsMax, objectBytesMax }: WriteRules
 ): Versions {
+  const { context, coversAllHeld } = write
   if (coversAllHeld || mode === 'lww') return []
   const unseen = versions.filter((one) => !covers(context, one.dot))
   if (unseen.every((version) => isLive(version, nowMs))) return unseen
-  const bytes = valueBytesOf(versions) + (value?.length ?? 0)
+  const bytes = valueBytesOf(versions) + (write.kind === 'put' ? write.value.length : 0)
   const hasRoom = versions.length < siblingsMax && bytes <= objectBytesMax
   return unseen.filter(
     (version) =>
@@ -321,11 +313,11 @@ function unseenBy(
 }
 
 /**
- * The client's next context. It must exclude versions that only unseen siblings superseded: it would delete them on
+ * Returns the client's next context. It must exclude versions that only unseen siblings superseded: it would delete them on
  * replicas that may never receive those siblings.
  */
 function contextOfWriter(
-  { context, headsOnly }: Write,
+  { context, contextExtent }: WriteContext,
   { dot, causalContext }: Version,
   merged: Versions,
   held: Versions,
@@ -334,7 +326,7 @@ function contextOfWriter(
   if (merged.length === 1) return contextOfShown(merged, entriesMax)
   const own = { actor: makeActor(incarnationOf(dot.actor), dot.counter), counter: dot.counter }
   const hasSeen = (version: Version) => merged.includes(version) || covers(context, version.dot)
-  const isWhole = headsOnly !== true && held.every(hasSeen)
+  const isWhole = contextExtent === 'whole' && held.every(hasSeen)
   if (isWhole || entriesMax === Infinity) {
     const seen = new Map(isWhole ? context : causalContext)
     addDot(seen, own)
@@ -343,25 +335,31 @@ function contextOfWriter(
   return { context: new Map([[own.actor, own.counter]]), headsOnly: true }
 }
 
-/**
- * Builds the payload of a write. `timeMs` follows causality and may be ahead of the clock, so the expiry counts from
- * `nowMs`.
- */
-function payloadOf(write: Write, timeMs: number, nowMs: number): Payload {
-  const { value, contentType, meta, ttlMs } = write
-  if (value === null) {
-    return { tombstone: true, contentType: '', meta: [], timeMs, expiresAtMs: 0, size: 0, value }
+function tombstonePayload(timeMs: number): Payload {
+  return {
+    tombstone: true,
+    contentType: '',
+    meta: [],
+    timeMs,
+    expiresAtMs: 0,
+    size: 0,
+    value: null
   }
-  const expiresAtMs = write.expiresAtMs || (ttlMs === 0 ? 0 : nowMs + ttlMs)
+}
+
+function valuePayload(
+  { value, contentType, meta }: Content,
+  timeMs: number,
+  expiresAtMs: number
+): Payload {
   return { tombstone: false, contentType, meta, timeMs, expiresAtMs, size: value.length, value }
 }
 
-/** Returns the bytes of the values or patches in a write. */
-export function bytesOfWrite({
-  value,
-  siblings = [],
-  group
-}: Pick<Write, 'value' | 'siblings' | 'group'>): number {
-  if (group !== undefined) return sumOf(group.patches, bytesOfPatch)
-  return siblings.reduce((sum, sibling) => sum + sibling.value.length, value?.length ?? 0)
+/**
+ * Returns the `expiresAtMs` of a new version. A time to live counts from the clock, because the version's timestamp follows
+ * causality and may be far ahead.
+ */
+function expiryTimeOf(expiry: Expiry, nowMs: number): number {
+  if (expiry.kind === 'never') return 0
+  return expiry.kind === 'at' ? expiry.atMs : nowMs + expiry.ttlMs
 }

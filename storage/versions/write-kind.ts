@@ -1,5 +1,6 @@
 import { merge } from './merge.ts'
 import { type ConflictMode, hasDot, type Versions } from './version.ts'
+import { type Write, withoutStamp } from './write.ts'
 
 /**
  * The kinds of writes that a nearly full disk tells apart. It refuses a `value`. It accepts a `delete`, and a `move`,
@@ -7,8 +8,10 @@ import { type ConflictMode, hasDot, type Versions } from './version.ts'
  */
 export type WriteKind = 'value' | 'move' | 'delete'
 
-export function kindOfWrite({ value }: { readonly value: Uint8Array | null }): WriteKind {
-  return value === null ? 'delete' : 'value'
+export function kindOfWrite(given: Write): WriteKind {
+  const write = withoutStamp(given)
+  const isDelete = write.kind === 'delete' || (write.kind === 'patch' && write.deletesDocument)
+  return isDelete ? 'delete' : 'value'
 }
 
 export function kindOfObject(versions: Versions): WriteKind {

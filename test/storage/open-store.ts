@@ -12,11 +12,12 @@ import { wholeRow } from '../../storage/rows/row-loader.ts'
 import { Store } from '../../storage/rows/store.ts'
 import type { Mutation, StoreOptions } from '../../storage/rows/store-options.ts'
 import type { Generations } from '../../storage/rows/stored-bucket.ts'
-import { type AppliedWrite, applyWrite, type Write } from '../../storage/versions/apply-write.ts'
+import { type AppliedWrite, applyWrite } from '../../storage/versions/apply-write.ts'
 import type { RowBeforeWrite } from '../../storage/versions/dot-generator.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
+import { expiryAfter, type PlainWrite, type PutWrite } from '../../storage/versions/write.ts'
 import { seededRandom } from '../support/seeded-random.ts'
 import { silentLog } from '../support/silent-log.ts'
 
@@ -145,17 +146,33 @@ export function keyOf(name: string): ObjectKey {
   return makeObjectKey(Buffer.alloc(8), Buffer.from('bucket'), Buffer.from(name))
 }
 
+type WriteFields = Pick<
+  PutWrite,
+  'contentType' | 'meta' | 'context' | 'contextTimeMs' | 'coversAllHeld'
+> & {
+  readonly ttlMs: number
+  readonly headsOnly: boolean
+}
+
 /** A put, or a delete for null, with defaults. */
-export function writeOf(value: string | Uint8Array | null, fields: Partial<Write> = {}): Write {
+export function writeOf(
+  value: string | Uint8Array | null,
+  fields: Partial<WriteFields> = {}
+): PlainWrite {
+  const { contentType = '', meta = [], ttlMs = 0 } = fields
+  const { context = emptyVector, contextTimeMs = 0, coversAllHeld = false } = fields
+  const contextExtent = fields.headsOnly ? 'heads' : 'whole'
+  const seen = { context, contextTimeMs, contextExtent, coversAllHeld } as const
+  if (value === null) return { kind: 'delete', ...seen }
+  const bytes = typeof value === 'string' ? Buffer.from(value) : value
   return {
-    value: typeof value === 'string' ? Buffer.from(value) : value,
-    contentType: '',
-    meta: [],
-    ttlMs: 0,
-    context: emptyVector,
-    contextTimeMs: 0,
-    coversAllHeld: false,
-    ...fields
+    kind: 'put',
+    value: bytes,
+    contentType,
+    meta,
+    expiry: expiryAfter(ttlMs),
+    siblings: [],
+    ...seen
   }
 }
 
@@ -173,7 +190,7 @@ export const newRow: RowBeforeWrite = {
 export function put(
   store: Store,
   key: ObjectKey,
-  write: Write,
+  write: PlainWrite,
   siblingsMax = 64,
   nowMs = 1_000_000,
   expiryMs = nowMs

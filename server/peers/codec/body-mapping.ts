@@ -1,7 +1,7 @@
 import { DecodeError, errorCodes } from '../../../core/errors.ts'
 import { metaEntriesMax } from '../../../core/limits.ts'
 import type * as schema from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import type { Sibling } from '../../../storage/versions/apply-write.ts'
+import type { Sibling } from '../../../storage/versions/write.ts'
 import type { FullDisk } from '../../process/disk-watch.ts'
 import type { Request, Response } from './frames.ts'
 import { checkClock } from './handshake-codec.ts'

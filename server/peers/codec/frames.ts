@@ -1,8 +1,8 @@
 import type { ErrorCode } from '../../../core/errors.ts'
 import type { Plain } from '../../../core/protobuf.ts'
 import type * as schema from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import type { Sibling } from '../../../storage/versions/apply-write.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
+import type { Sibling } from '../../../storage/versions/write.ts'
 import type { FullDisk } from '../../process/disk-watch.ts'
 import {
   type BodyKind,

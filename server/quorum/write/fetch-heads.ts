@@ -1,9 +1,11 @@
 import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { typeOf } from '../../../storage/rows/stored-bucket.ts'
-import { staleContext, type Write } from '../../../storage/versions/apply-write.ts'
+import { staleContext } from '../../../storage/versions/apply-write.ts'
 import { contextOf, type Versions } from '../../../storage/versions/version.ts'
 import { addVector, covers, descends } from '../../../storage/versions/version-vector.ts'
+import { type Write, type WriteContext, withoutStamp } from '../../../storage/versions/write.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { mayHaveHints } from '../read/hint-holders.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
@@ -22,18 +24,19 @@ export async function fetchHeads(
   write: KeyWrite
 ): Promise<Write> {
   mark('a coordinator fetches the heads of a context')
-  const { key, change, timeoutMs, sloppy, memory } = write
+  const { key, timeoutMs, sloppy, memory } = write
+  const change = withoutStamp(write.change)
   // A later timestamp would satisfy a read in an `lww` bucket, but it does not tell what the heads superseded.
   const atLeast = { context: change.context, headsOnly: true, timeMs: Infinity }
   try {
     const { versions } = await reads.read(key, { r: 'one', timeoutMs, sloppy, atLeast, memory })
-    if (mayOutliveHeads(context, write, versions)) throw staleContext()
+    if (mayOutliveHeads(context, key, change, versions)) throw staleContext()
     const received = versions.length === 0 ? null : await context.local.receive(key, versions, null)
     if (received?.kind === 'refused') throw staleContext()
     // The row may still not know a head: it drops a tombstone that it has collected, and with `lww` a loser.
     const seen = new Map(change.context)
     for (const { causalContext } of versions) addVector(seen, causalContext)
-    return { ...change, context: seen, headsFetched: true }
+    return { ...change, context: seen, contextExtent: 'fetched heads' }
   } catch (thrown) {
     throw AnnealError.from(thrown).code === 'stale' ? staleContext() : notStored(thrown)
   }
@@ -45,7 +48,8 @@ export async function fetchHeads(
  */
 function mayOutliveHeads(
   context: CoordinatorContext,
-  { key, change }: KeyWrite,
+  key: ObjectKey,
+  change: WriteContext,
   found: Versions
 ): boolean {
   if (typeOf(key) !== 'siblings' || descends(contextOf(found), change.context)) return false

@@ -23,8 +23,7 @@ export function mayCoordinate(
   { key, change, returnObject }: KeyWrite
 ): boolean {
   if (!accepts(kindOfWrite(change)) || !standings.may('coordinate', key)) return false
-  if (change.group !== undefined && standings.standingOf(partitionOf(key)) === 'outside')
-    return true
+  if (change.kind === 'patch' && standings.standingOf(partitionOf(key)) === 'outside') return true
   return !returnObject || standings.may('serve', key)
 }
 

@@ -1,4 +1,6 @@
+import { assert } from '../../../core/assert.ts'
 import { noBytes } from '../../../core/bytes.ts'
+import { type PlainWrite, type Write, withoutStamp } from '../../../storage/versions/write.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { healthyReplicas } from './coordinator-choice.ts'
 import { Forwarding } from './forwarding.ts'
@@ -19,7 +21,7 @@ export async function forwardWrite(
   let write = given
   const deadlineMs = context.clock.monotonic() + write.timeoutMs
   const needsStamp = () =>
-    write.change.group === undefined &&
+    write.change.kind !== 'patch' &&
     context.replicasOf(write.key).length > 1 &&
     healthyReplicas(context, write).length > 0
   const { result, suspect } = needsStamp() ? await forwardOnce(context, write, deadlineMs) : {}
@@ -59,14 +61,23 @@ async function storeStamped(
   { stamp, coordinator, context, headsOnly, contextTimeMs }: WriteResult,
   store: (write: KeyWrite, stamper: string) => Promise<WriteResult>
 ): Promise<WriteResult> {
-  const stored = await store({ ...write, change: { ...write.change, stamp } }, coordinator)
+  assert(stamp !== undefined, 'the step that asks for a stamp returns one')
+  const change: Write = { kind: 'stamped', stamp, write: plainWriteOf(write) }
+  const stored = await store({ ...write, change }, coordinator)
   return { ...stored, context, headsOnly, contextTimeMs }
 }
 
 /** Returns the step that asks for a stamp. It carries no values. */
 function stampingOf(write: KeyWrite): KeyWrite {
-  const { change } = write
-  const empty = { value: change.value && noBytes, contentType: '', meta: [] }
-  const siblings = (change.siblings ?? []).map((one) => ({ ...one, ...empty, value: noBytes }))
+  const change = plainWriteOf(write)
+  if (change.kind === 'delete') return { ...write, change, onlyStamp: true }
+  const empty = { value: noBytes, contentType: '', meta: [] }
+  const siblings = change.siblings.map(({ expiresAtMs }) => ({ ...empty, expiresAtMs }))
   return { ...write, change: { ...change, ...empty, siblings }, onlyStamp: true }
+}
+
+function plainWriteOf({ change }: KeyWrite): PlainWrite {
+  const write = withoutStamp(change)
+  assert(write.kind !== 'patch', 'a patch is never stamped')
+  return write
 }

@@ -7,7 +7,6 @@ import { siblingsCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
 import type { Trace } from '../../../core/trace.ts'
 import { decodePatch, encodePatch } from '../../../storage/documents/patch.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { bytesOfWrite, type Write } from '../../../storage/versions/apply-write.ts'
 import {
   checkForeignContent,
   decodeForeignObject,
@@ -16,6 +15,17 @@ import {
 import { decodeStamp, encodeStamp } from '../../../storage/versions/stamp.ts'
 import { decodeTimestamp, encodeTimestamp } from '../../../storage/versions/timestamp.ts'
 import { decodeVector, encodeVector } from '../../../storage/versions/version-vector.ts'
+import {
+  bytesOfValues,
+  bytesOfWrite,
+  expiryAfter,
+  expiryAt,
+  type PlainWrite,
+  type Write,
+  type WriteContext,
+  withoutStamp
+} from '../../../storage/versions/write.ts'
+import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { decodeDetails } from '../../peers/codec/failure-details.ts'
 import type { Coordinated, CoordinateRequest } from '../../peers/codec/frames.ts'
 import type { Cancellation, Outcome } from '../../peers/link-requests.ts'
@@ -38,21 +48,23 @@ export function sendWrite(
   cancellation?: Cancellation
 ): Promise<Outcome> {
   const { key, change, w, timeoutMs, sloppy, returnObject, witness, trace } = write
-  const [patch] = change.group?.patches ?? []
+  const given = withoutStamp(change)
+  const put = given.kind === 'put' ? given : null
+  const patch = given.kind === 'patch' ? given.group.patches[0] : undefined
   const request: CoordinateRequest = {
     kind: 'coordinate',
     bucket: key.bucket,
     key: key.key,
-    tombstone: change.value === null,
-    value: change.value ?? noBytes,
-    contentType: change.contentType,
-    meta: change.meta,
-    ttlMs: change.ttlMs,
-    expiresAtMs: change.expiresAtMs ?? 0,
-    siblings: change.siblings ?? [],
-    context: contextToBytes(change),
-    headsOnly: change.headsOnly === true,
-    coversAllHeld: change.coversAllHeld,
+    tombstone: kindOfWrite(given) === 'delete',
+    value: put?.value ?? noBytes,
+    contentType: put?.contentType ?? '',
+    meta: put?.meta ?? [],
+    ttlMs: put?.expiry.kind === 'after' ? put.expiry.ttlMs : 0,
+    expiresAtMs: put?.expiry.kind === 'at' ? put.expiry.atMs : 0,
+    siblings: put?.siblings ?? [],
+    context: contextToBytes(given),
+    headsOnly: given.contextExtent !== 'whole',
+    coversAllHeld: given.kind !== 'patch' && given.coversAllHeld,
     writeQuorum: String(w),
     returnObject,
     strict: !sloppy,
@@ -61,7 +73,7 @@ export function sendWrite(
     timeoutMs,
     notAfterMs: Math.ceil(peers.clockOf(target) + timeoutMs),
     patch: patch === undefined ? noBytes : encodePatch(patch),
-    stamp: change.stamp ? encodeStamp(change.stamp) : noBytes,
+    stamp: change.kind === 'stamped' ? encodeStamp(change.stamp) : noBytes,
     onlyStamp: write.onlyStamp === true,
     readQuorum: String(write.readQuorum ?? ''),
     witness: witness?.node ?? '',
@@ -88,23 +100,7 @@ export function acceptForwarded(
     mark('a forwarded write arrives too late')
     throw startedTooLate(selfId)
   }
-  checkForeignContent(request)
-  if (request.siblings.length > (request.tombstone ? 0 : siblingsCeiling)) {
-    throw new DecodeError(`a write with ${request.siblings.length} further siblings`)
-  }
-  for (const sibling of request.siblings) checkForeignContent(sibling)
-  const value = request.tombstone ? null : request.value
-  const stamp =
-    request.stamp.length === 0 ? undefined : decodeStamp(request.stamp, 1 + request.siblings.length)
-  const group =
-    request.patch.length === 0
-      ? undefined
-      : { patches: [decodePatch(request.patch)], refusals: new Map() }
-  if (group && (stamp || request.onlyStamp || request.witness))
-    throw new DecodeError('a patch with a stamp')
-  if (request.onlyStamp && bytesOfWrite(request) > 0)
-    throw new DecodeError('a request for a stamp with a value')
-  const change: Write = { ...request, value, stamp, group, ...contextFromBytes(request.context) }
+  const change = changeOf(request)
   const key = keyOf(request.bucket, request.key)
   const write: KeyWrite = {
     key,
@@ -128,6 +124,35 @@ export function acceptForwarded(
   throw cannotCoordinate(selfId)
 }
 
+/** Errors: DecodeError. */
+function changeOf(request: CoordinateRequest): Write {
+  const { value, contentType, meta, siblings, tombstone, coversAllHeld } = request
+  checkForeignContent(request)
+  if (siblings.length > (tombstone ? 0 : siblingsCeiling)) {
+    throw new DecodeError(`a write with ${siblings.length} further siblings`)
+  }
+  for (const sibling of siblings) checkForeignContent(sibling)
+  if (request.onlyStamp && bytesOfValues(request) > 0)
+    throw new DecodeError('a request for a stamp with a value')
+  const seen: WriteContext = {
+    ...contextFromBytes(request.context),
+    contextExtent: request.headsOnly ? 'heads' : 'whole'
+  }
+  if (request.patch.length > 0) {
+    if (request.stamp.length > 0 || request.onlyStamp || request.witness)
+      throw new DecodeError('a patch with a stamp')
+    const group = { patches: [decodePatch(request.patch)], refusals: new Map() }
+    return { kind: 'patch', group, deletesDocument: tombstone, ...seen }
+  }
+  const expiry =
+    request.expiresAtMs === 0 ? expiryAfter(request.ttlMs) : expiryAt(request.expiresAtMs)
+  const write: PlainWrite = tombstone
+    ? { kind: 'delete', coversAllHeld, ...seen }
+    : { kind: 'put', value, contentType, meta, expiry, siblings, coversAllHeld, ...seen }
+  if (request.stamp.length === 0) return write
+  return { kind: 'stamped', stamp: decodeStamp(request.stamp, 1 + siblings.length), write }
+}
+
 export function toResponse(result: WriteResult): Coordinated {
   const object = result.versions === null ? noBytes : encodeObject(result.versions, 'whole')
   const stamp = result.stamp ? encodeStamp(result.stamp) : noBytes
@@ -137,7 +162,8 @@ export function toResponse(result: WriteResult): Coordinated {
 export function toResult(reply: Coordinated, coordinator: string, write: KeyWrite) {
   const isStamp = write.onlyStamp || reply.stamp.length > 0
   const versions = write.returnObject && !isStamp ? decodeForeignObject(reply.object) : null
-  const count = 1 + (write.change.siblings?.length ?? 0)
+  const given = withoutStamp(write.change)
+  const count = given.kind === 'put' ? 1 + given.siblings.length : 1
   const stamp = isStamp ? decodeStamp(reply.stamp, count) : undefined
   return { ...reply, ...contextFromBytes(reply.context), coordinator, versions, stamp }
 }
@@ -160,7 +186,7 @@ export function toError(
   return onlyStamp ? notStored(error) : error
 }
 
-type TimedContext = Pick<Write, 'context' | 'contextTimeMs'>
+type TimedContext = Pick<WriteContext, 'context' | 'contextTimeMs'>
 
 function contextToBytes({ context, contextTimeMs }: TimedContext): Uint8Array {
   const writer = new ByteWriter()

@@ -73,7 +73,7 @@ export class Forwarding {
     this.#replies = new TaskSet(context.deadlines)
     if (terms.suspect === undefined) return
     this.#choice.noteTry(terms.suspect)
-    this.#hasUnknownOutcome = write.change.stamp !== undefined
+    this.#hasUnknownOutcome = write.change.kind === 'stamped'
     this.#lostCoordinators = Number(!context.isUp(terms.suspect))
   }
 

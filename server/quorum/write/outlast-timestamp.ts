@@ -12,9 +12,9 @@ export async function outlastTimestamp(
   timeMs: number,
   deadlineMs: number
 ): Promise<void> {
-  const setsRegister = change.group?.patches.some(({ operations }) =>
-    operations.some(({ op }) => op === 'set')
-  )
+  const setsRegister =
+    change.kind === 'patch' &&
+    change.group.patches.some(({ operations }) => operations.some(({ op }) => op === 'set'))
   if (modeOf(key) !== 'lww' && !setsRegister) return
   while (clock.now() === Math.floor(timeMs) && clock.monotonic() < deadlineMs)
     await new Promise<void>((resolve) => deadlines.deadline(resolve, 1))

@@ -1,6 +1,8 @@
+import { assert } from '../../../core/assert.ts'
 import { patchOperationsMax } from '../../../core/limits.ts'
 import { withTimeLimit } from '../../../core/waiting.ts'
 import type { PatchGroup } from '../../../storage/documents/patch.ts'
+import { type PatchWrite } from '../../../storage/versions/write.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { CoordinatorRole } from './fitness.ts'
 import type { KeyWrite, WriteResult } from './key-write.ts'
@@ -41,7 +43,7 @@ export class PatchGroups {
     const waiting = { write, role, deadlineMs, result: Promise.withResolvers<WriteResult>() }
     const queue = this.#waiting.get(id)
     // A patch that needs certain versions may have to fetch them, or fail for lack of them.
-    if (write.change.context.size > 0) void this.#run(waiting, [waiting])
+    if (patchWriteOf(write).context.size > 0) void this.#run(waiting, [waiting])
     else if (queue !== undefined) queue.push(waiting)
     else void this.#serve(id, [waiting])
     return waiting.result.promise
@@ -62,7 +64,7 @@ export class PatchGroups {
     const timeoutMs = Math.ceil(least((one) => one.deadlineMs) - this.#context.clock.monotonic())
     const notAfterMs = least(({ write }) => write.notAfterMs ?? Infinity)
     const wantedMs = least(({ write }) => write.wantedMs)
-    const change = { ...first.change, group }
+    const change = { ...patchWriteOf(first), group }
     const write = { ...first, change, timeoutMs, notAfterMs, wantedMs }
     const writing =
       timeoutMs > 0
@@ -80,7 +82,12 @@ export class PatchGroups {
 }
 
 function patchOf({ write }: Waiting) {
-  return write.change.group?.patches ?? []
+  return patchWriteOf(write).group.patches
+}
+
+function patchWriteOf({ change }: KeyWrite): PatchWrite {
+  assert(change.kind === 'patch', 'only patches form groups')
+  return change
 }
 
 /** Removes the members of the next group from the queue. A group is applied in one step, so it has no more operations than one patch. */
@@ -95,8 +102,8 @@ function takeGroup(queue: Waiting[]): Waiting[] {
 
 /** A group has the shortest timeout of its members, so only similar timeouts share one. */
 function groupKeyOf(write: KeyWrite, role: CoordinatorRole): string {
-  const { key, change, w, sloppy, localRegion, timeoutMs } = write
+  const { key, w, sloppy, localRegion, timeoutMs } = write
   const timeoutClass = Math.round(Math.log2(timeoutMs))
-  const isDelete = change.value === null
+  const isDelete = patchWriteOf(write).deletesDocument
   return [role, w, sloppy, localRegion, timeoutClass, isDelete, key.id].join()
 }

@@ -1,7 +1,7 @@
 /** Decides what a `set` writes. Import and restore use it to give a key the siblings that it had elsewhere. */
 import { equalBytes } from '../../../core/bytes.ts'
-import type { Sibling } from '../../../storage/versions/apply-write.ts'
 import type { ConflictMode, Versions } from '../../../storage/versions/version.ts'
+import type { Sibling } from '../../../storage/versions/write.ts'
 
 /**
  * What happens if the key has a value.

@@ -37,15 +37,16 @@ function creatorOf(
   const { store, config } = context
   const { key, change, confirmation = null } = write
   const rules = rulesAtStart(context, write)
-  const { group, stamp } = change
-  if (stamp !== undefined) {
+  if (change.kind === 'stamped') {
     return (held) => {
-      if (!mayStoreStamped(context, key, held.versions, stamp))
+      if (!mayStoreStamped(context, key, held.versions, change.stamp))
         throw cannotCoordinate(context.selfId)
       return applyStamped(key, held, change, store.dotGenerator, rules)
     }
   }
-  if (group === undefined) return (held) => applyWrite(key, held, change, store.dotGenerator, rules)
+  if (change.kind !== 'patch')
+    return (held) => applyWrite(key, held, change, store.dotGenerator, rules)
+  const { group } = change
   if (role === 'fallback' && group.patches.some(({ operations }) => operations.some(isRemoval))) {
     const message =
       'no replica of the document is reachable, and a fallback cannot remove what it does not hold: nothing was written; retry when a replica is back'

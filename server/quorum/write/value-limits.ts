@@ -1,8 +1,8 @@
 import { AnnealError, badParameter } from '../../../core/errors.ts'
 import { contentTypeBytesMax, metaEntriesMax } from '../../../core/limits.ts'
 import { sumOf } from '../../../core/lists.ts'
-import type { Sibling } from '../../../storage/versions/apply-write.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
+import type { Sibling } from '../../../storage/versions/write.ts'
 import { objectBytesOf } from '../../config/object-bytes.ts'
 import type { Config } from '../../config/schema.ts'
 

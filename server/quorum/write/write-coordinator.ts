@@ -72,7 +72,7 @@ export class WriteCoordinator {
   /** Carries out a write on this node. The concurrent patches of a document share one put. */
   readonly #coordinate: Coordinate = (write) => {
     const role = roleFor(this.#context, write.key)
-    if (write.change.group !== undefined) return this.#patches.write(write, role)
+    if (write.change.kind === 'patch') return this.#patches.write(write, role)
     if (!write.onlyStamp) return this.#put(write, role)
     const preparation = new WritePreparation(this.#context, this.#reads, write, role)
     return preparation.whenReady((ready) => issueStamp(this.#context, ready))

@@ -4,7 +4,7 @@ import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
 import type { Needs } from '../../../storage/rows/row-loader.ts'
 import { bucketDropped, bucketNameOf } from '../../../storage/rows/stored-bucket.ts'
-import { superseding } from '../../../storage/versions/apply-write.ts'
+import { superseding, withoutStamp } from '../../../storage/versions/write.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -52,7 +52,7 @@ export class WritePreparation {
     this.#reads = reads
     this.#role = role
     // A patch may have waited for its group.
-    this.#hasWaited = write.change.group !== undefined
+    this.#hasWaited = write.change.kind === 'patch'
     this.#write = write
     this.#room = new WriteRoom(context, write)
     this.#deadlineMs = context.clock.monotonic() + write.timeoutMs
@@ -61,7 +61,7 @@ export class WritePreparation {
   /** Calls `start` while the rows of the write are in memory. After an error, nothing is stored and nothing will be. */
   async whenReady<T>(start: StartWrite<T>): Promise<T> {
     const { store, documentTurns } = this.#context
-    const isPatch = this.#write.change.group !== undefined
+    const isPatch = this.#write.change.kind === 'patch'
     const attempt = () => {
       const loading = store.withRows(this.#write.key, this.#needs(), () => this.#tryToStart(start))
       return loading instanceof Promise ? this.#waitForRows(loading) : loading
@@ -85,7 +85,9 @@ export class WritePreparation {
       this.#room.memory.release()
       const error = AnnealError.from(thrown)
       // After a refusal of a stamped write, its sender must still consider the other attempts.
-      throw error.code === 'overloaded' || this.#write.change.stamp ? notStored(error) : error
+      throw error.code === 'overloaded' || this.#write.change.kind === 'stamped'
+        ? notStored(error)
+        : error
     }
   }
 
@@ -104,7 +106,7 @@ export class WritePreparation {
     }
     if (role === 'fallback') {
       // A fallback can neither stamp a write nor tell whether a stamp is still valid.
-      if (write.onlyStamp || change.stamp) throw ringChanged(selfId)
+      if (write.onlyStamp || change.kind === 'stamped') throw ringChanged(selfId)
       this.#room.noteHeld(context.hintStore.heldFor(key))
     }
     if (!this.#room.tryTake()) return 'lacks room'
@@ -114,7 +116,8 @@ export class WritePreparation {
       return { started: start(write, this.#room.memory) }
     } catch (thrown) {
       // A fallback coordinates only if no replica is reachable, so it cannot fetch the heads.
-      const mayFetch = change.headsOnly && !change.headsFetched && role === 'replica'
+      const mayFetch =
+        change.kind !== 'stamped' && change.contextExtent === 'heads' && role === 'replica'
       if (mayFetch && AnnealError.from(thrown).code === 'stale') return 'lacks heads'
       throw thrown
     }
@@ -165,7 +168,7 @@ export class WritePreparation {
     const { versions } = await this.#reads
       .read(key, { r, timeoutMs, sloppy: false, atLeast: null, memory })
       .catch(() => Promise.reject(cannotCoordinate(this.#context.selfId)))
-    this.#write = { ...this.#write, change: superseding(change, versions) }
+    this.#write = { ...this.#write, change: superseding(withoutStamp(change), versions) }
   }
 
   async #fetchHeads(): Promise<void> {

@@ -1,5 +1,4 @@
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
-import type { Write } from '../../../storage/versions/apply-write.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import { type CausalContext, contextOfShown } from '../../../storage/versions/shortened-context.ts'
@@ -9,6 +8,7 @@ import {
   latestTimeOf,
   type Versions
 } from '../../../storage/versions/version.ts'
+import { writeOf } from '../../storage/open-store.ts'
 import { type SeededRandom, seededRandom } from '../../support/seeded-random.ts'
 import { type Rules, soundRules } from './mutants.ts'
 import { entriesMax, type Generated, ReplicaNode } from './replica-node.ts'
@@ -200,16 +200,13 @@ class Life {
     const text = Buffer.from(`written at ${this.#nowMs}`)
     const large = Buffer.concat([text, Buffer.alloc(largeValueBytes)])
     const isDelete = this.#random.below(3) === 0
-    const write: Write = {
-      value: isDelete ? null : this.#random.below(6) === 0 ? large : text,
-      contentType: isDelete ? '' : 'text/plain',
-      meta: [],
-      ttlMs: 0,
+    const write = writeOf(isDelete ? null : this.#random.below(6) === 0 ? large : text, {
+      contentType: 'text/plain',
       context,
       headsOnly: headsOnly && this.#rules.heads === 'completed',
       contextTimeMs: this.#rules.contextTime === 'kept' ? timeMs : 0,
       coversAllHeld: isDelete && this.#random.below(2) === 0
-    }
+    })
     const nowMs = this.#nowMs + (this.#clockSkewMs.get(coordinator) ?? 0)
     return this.#unlessRepeated(() => {
       const generated = coordinator.coordinate(write, seen, nowMs)

@@ -5,7 +5,7 @@ import { DamagedRowError } from '../../../storage/rows/damage.ts'
 import { makeObjectKey } from '../../../storage/rows/keys.ts'
 import { ReadRounds } from '../../../storage/rows/read-rounds.ts'
 import { Store } from '../../../storage/rows/store.ts'
-import { type AppliedWrite, applyWrite, type Write } from '../../../storage/versions/apply-write.ts'
+import { type AppliedWrite, applyWrite } from '../../../storage/versions/apply-write.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import { decodeForeignObject, encodeObject } from '../../../storage/versions/object-codec.ts'
 import {
@@ -15,6 +15,7 @@ import {
   type Versions
 } from '../../../storage/versions/version.ts'
 import { type Actor, isOfIncarnation } from '../../../storage/versions/version-vector.ts'
+import { type PlainWrite } from '../../../storage/versions/write.ts'
 import { newRow, withoutTrees } from '../../storage/open-store.ts'
 import type { SeededRandom } from '../../support/seeded-random.ts'
 import { silentLog } from '../../support/silent-log.ts'
@@ -78,7 +79,7 @@ export class ReplicaNode {
   }
 
   /** Applies a write whose writer has seen `seen`. Returns null if the row does not know its context. */
-  coordinate(write: Write, seen: ReadonlySet<WriteId>, nowMs: number): Generated | null {
+  coordinate(write: PlainWrite, seen: ReadonlySet<WriteId>, nowMs: number): Generated | null {
     try {
       return this.#coordinate(write, seen, nowMs)
     } catch (thrown) {
@@ -87,7 +88,7 @@ export class ReplicaNode {
     }
   }
 
-  #coordinate(write: Write, seen: ReadonlySet<WriteId>, nowMs: number): Generated {
+  #coordinate(write: PlainWrite, seen: ReadonlySet<WriteId>, nowMs: number): Generated {
     const { mode, rules, history } = this.#options
     const { dotGenerator } = this.#session.store
     const last = this.#lastActor

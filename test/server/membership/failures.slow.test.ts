@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { applyWrite, type Held, type WriteRules } from '../../../storage/versions/apply-write.ts'
 import { atOnce } from '../../simulator/world/sim-disk.ts'
+import { writeOf } from '../../storage/open-store.ts'
 import { OperatedCluster } from './operated-cluster.ts'
 
 test('a node leaves under writes, ends empty, and joins again', async () => {
@@ -185,8 +186,7 @@ test('rows on a node that is not their replica are handed over without any chang
   const names = Array.from({ length: 20 }, (_, i) => `stray-${i}`)
   for (const name of names) {
     const key = node.data.checkKey('b', name)
-    const content = { value: Buffer.from(name), contentType: 'text/plain', meta: [], ttlMs: 0 }
-    const write = { ...content, context: new Map(), contextTimeMs: 0, coversAllHeld: false }
+    const write = writeOf(name, { contentType: 'text/plain' })
     const limits = { siblingsMax: 8, contextEntriesMax: 8, objectBytesMax: 1000 }
     const rules: WriteRules = {
       ...limits,

@@ -28,7 +28,7 @@ export const serverMutants: readonly Mutant[] = [
       {
         file: 'server/quorum/write/stamps.ts',
         find: 'return write.onlyStamp === true',
-        replace: 'return write.change.group !== undefined || write.onlyStamp === true'
+        replace: "return write.change.kind === 'patch' || write.onlyStamp === true"
       }
     ]
   },
@@ -102,8 +102,9 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/quorum/write/stage-write.ts',
-        find: 'if (stamp !== undefined) {',
-        replace: 'if (false) {'
+        find: "if (change.kind === 'stamped') {",
+        replace:
+          "if (change.kind === 'stamped') return (held) => applyWrite(key, held, change.write, store.dotGenerator, rules)\n  if (false) {"
       }
     ]
   },
@@ -456,10 +457,10 @@ export const serverMutants: readonly Mutant[] = [
     situation: everyRequest,
     edits: [
       {
-        file: 'storage/versions/apply-write.ts',
+        file: 'storage/versions/write.ts',
         find: 'context: contextOf(versions), contextTimeMs:',
         replace:
-          'context: write.value === null ? contextOf(versions) : write.context, contextTimeMs:'
+          "context: write.kind === 'delete' ? contextOf(versions) : write.context, contextTimeMs:"
       }
     ]
   },

@@ -91,8 +91,8 @@ export const storageMutants: readonly Mutant[] = [
     edits: [
       {
         file: applyWrite,
-        find: 'if (headsOnly !== true ||',
-        replace: 'if (headsOnly !== false ||'
+        find: "if (write.contextExtent === 'heads' &&",
+        replace: "if (write.contextExtent === 'whole' &&"
       }
     ]
   },

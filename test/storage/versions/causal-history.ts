@@ -14,6 +14,7 @@ import {
 } from '../../../storage/versions/version.ts'
 import { type Actor, formatDot } from '../../../storage/versions/version-vector.ts'
 import { seededRandom } from '../../support/seeded-random.ts'
+import { writeOf } from '../open-store.ts'
 
 /** The states of one key's replicas during a history, and its true causality. */
 export interface CausalHistory {
@@ -94,8 +95,7 @@ function write(
   const made = applyWrite(
     key,
     node,
-    {
-      value: kind === 'delete' ? null : Buffer.alloc(kind === 'put' ? index : 4097 + index, index),
+    writeOf(kind === 'delete' ? null : Buffer.alloc(kind === 'put' ? index : 4097 + index, index), {
       contentType: isPlain ? '' : 'text/plain; charset=utf-8',
       meta: isPlain
         ? []
@@ -107,7 +107,7 @@ function write(
       context: contextOf(shown),
       contextTimeMs: latestTimeOf(shown),
       coversAllHeld: false
-    },
+    }),
     node.dotGenerator,
     {
       mode,
