@@ -6,7 +6,6 @@ import { Founding } from '../membership/founding.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { DocumentTurns } from '../quorum/document-turns.ts'
 import { SlowPeers } from '../quorum/slow-peers.ts'
-import { Watches } from '../watch/watches.ts'
 import { Lifecycle } from './lifecycle.ts'
 import { backupMetrics } from './metrics/backup-metrics.ts'
 import { clusterMetrics } from './metrics/cluster-metrics.ts'
@@ -30,6 +29,7 @@ import { openHistory, openOverview } from './open-overview.ts'
 import { openRepair } from './open-repair.ts'
 import { openReplica, type Replica } from './open-replica.ts'
 import { openNodeStorage } from './open-storage.ts'
+import { openWatches } from './open-watches.ts'
 import { PeerService } from './peer-service.ts'
 import { QuarantineAdmin } from './quarantine-admin.ts'
 
@@ -85,7 +85,7 @@ async function assemble(core: NodeCore): Promise<Node> {
     data: requests.data,
     membership: repair.membership,
     repair,
-    watches: new Watches(context, requests, () => repair.tombstoneCollector.expiredBeforeMs),
+    watches: openWatches(context, requests, () => repair.tombstoneCollector.expiredBeforeMs),
     reclaim: new SpaceReclaim({
       ...core,
       levels: core.database.levels,

@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter, latin1Bytes, noBytes } from '../../core/bytes.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { BookmarkRow, WatchedCluster } from './watch-ports.ts'
 
 /** A moment in the life of a watching node's process. A cursor's bookmark is later than the reads of all its events. */
 export interface Bookmark {
@@ -8,7 +8,8 @@ export interface Bookmark {
   readonly count: number
 }
 
-const rowName = 'watch-bookmarks'
+type Membership = Pick<WatchedCluster, 'selfId' | 'ring'>
+
 const storedRunsMax = 32
 const metRunsMax = 4096
 
@@ -18,28 +19,29 @@ const metRunsMax = 4096
  */
 export class Bookmarks {
   readonly run: number
-  readonly #context: CoordinatorContext
+  readonly #row: BookmarkRow
+  readonly #cluster: Membership
   /** The last count of each run of this node that has issued a bookmark, the oldest first. */
   readonly #counts = new Map<number, number>()
   readonly #met = new Set<number>()
 
-  constructor(context: CoordinatorContext) {
-    this.#context = context
-    this.run = latin1Bytes(context.store.dotGenerator.incarnation).readUIntBE(0, 6)
-    const reader = new ByteReader(context.store.readMeta(rowName) ?? noBytes)
+  constructor(row: BookmarkRow, cluster: Membership) {
+    this.#row = row
+    this.#cluster = cluster
+    this.run = latin1Bytes(row.incarnation).readUIntBE(0, 6)
+    const reader = new ByteReader(row.read() ?? noBytes)
     while (reader.remaining > 0) this.#counts.set(reader.varint(), reader.varint())
   }
 
-  /** Resolves with a new bookmark once it is on disk. A bookmark that a full disk lacks can only expire a cursor needlessly. */
+  /** Resolves with a new bookmark once it is on disk. A full disk skips the write, which at worst expires a cursor needlessly. */
   async issue(): Promise<Bookmark> {
-    const { store, accepts } = this.#context
     const bookmark = { run: this.run, count: (this.#counts.get(this.run) ?? 0) + 1 }
     this.#counts.set(bookmark.run, bookmark.count)
     const writer = new ByteWriter()
     for (const [run, count] of [...this.#counts].slice(-storedRunsMax))
       writer.varint(run).varint(count)
     try {
-      if (accepts('value')) await store.writeMeta(rowName, writer.finish())
+      if (this.#row.hasRoom()) await this.#row.write(writer.finish())
     } catch {
       // The store reports its own failure, which stops the node.
     }
@@ -48,14 +50,16 @@ export class Bookmarks {
 
   /** Notes that this process is alive at the same time as a watching node's run. */
   meet(run: number): void {
-    const [oldest = run] = this.#met
-    if (this.#met.add(run).size > metRunsMax) this.#met.delete(oldest)
+    this.#met.add(run)
+    const [oldest] = this.#met
+    if (oldest !== undefined && this.#met.size > metRunsMax) this.#met.delete(oldest)
   }
 
+  /** Whether this node can confirm that the cluster has not gone back behind the bookmark. */
   knows({ run, count }: Bookmark): boolean {
-    const { cluster, selfId } = this.#context
+    const cluster = this.#cluster
     // A node outside the ring holds no data, so it may outlive a restore.
-    if (!cluster.ring.memberIds.includes(selfId)) return false
+    if (!cluster.ring().memberIds.includes(cluster.selfId)) return false
     return this.#met.has(run) || count <= (this.#counts.get(run) ?? 0)
   }
 }

@@ -1,14 +1,20 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { AnnealError, badParameter, DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
-import { acceptedKeys, equalDigests, type SecretKeys } from '../../core/secrets.ts'
+import {
+  acceptedKeys,
+  type ClusterKeys,
+  equalDigests,
+  type SecretKeys
+} from '../../core/secrets.ts'
+import type { IncarnationArchives } from '../../repair/tombstones/incarnation-archives.ts'
 import {
   decodeWatermark,
   encodeWatermark,
-  makeWatermark
+  makeWatermark,
+  noWatermark
 } from '../../repair/tombstones/watermark-vector.ts'
 import { bucketTypes, type Generation } from '../../storage/rows/stored-bucket.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { Bookmark } from './bookmarks.ts'
 import type { Checkpoint } from './subscriptions.ts'
 
@@ -37,67 +43,97 @@ interface Scope {
   readonly prefix: string
 }
 
-type CursorContext = Pick<CoordinatorContext, 'keys' | 'cluster' | 'watermarks'>
-
 const checksumBytes = 8
 const tagBytes = 12
 /** Keeps a cursor with a key of 1 KiB under 8 KiB. A watermark that is cut to it repeats more events, but skips none. */
 const entriesMax = 160
 
-/** Encodes a cursor as base64url: a checksum, a keyed tag and its fields. The checksum tells a foreign cursor from a mistaken one. */
-export function encodeWatchCursor(
-  context: CursorContext,
-  scope: Scope,
-  cursor: WatchCursor
-): string {
-  const { generation, era, bookmark, scan } = cursor
-  const writer = new ByteWriter()
-    .varint(generation.number)
-    .uint8(bucketTypes.indexOf(generation.type))
-    .varint(era)
-    .varint(bookmark.run)
-    .varint(bookmark.count)
-  writeCheckpoint(writer, cursor)
-  if (scan !== null) {
-    writeCheckpoint(writer, scan.target)
-    writer.varint(scan.digest).uint8(Number(scan.isFirst)).bytes(scan.after)
-  }
-  const plain = writer.finish()
-  const signed = Buffer.concat([tagOf(context, context.keys, scope, plain), plain])
-  return Buffer.concat([checksumOf(scope, signed), signed]).toString('base64url')
+/** Returns the cursor of a client that has seen nothing of the bucket. Its bookmark precedes all that are ever issued. */
+export function initialCursor(generation: Generation, era: number): WatchCursor {
+  const bookmark = { run: 0, count: 0 }
+  return { generation, era, bookmark, watermark: noWatermark, timeMs: 0, scan: null }
 }
 
-/** Errors: `bad_parameter` unless a stream of this bucket and prefix has sent the cursor; `cursor_expired` if that was in another cluster. */
-export function decodeWatchCursor(context: CursorContext, scope: Scope, text: string): WatchCursor {
-  const bytes = Buffer.from(text, 'base64url')
-  const [checksum, signed] = [bytes.subarray(0, checksumBytes), bytes.subarray(checksumBytes)]
-  if (bytes.toString('base64url') !== text || !checksum.equals(checksumOf(scope, signed)))
-    throw badCursor()
-  const [tag, plain] = [signed.subarray(0, tagBytes), signed.subarray(tagBytes)]
-  const isGenuine = (keys: SecretKeys) => equalDigests(tag, tagOf(context, keys, scope, plain))
-  if (!acceptedKeys(context.keys).some(isGenuine)) {
-    throw cursorExpired('its cursor comes from another cluster or an earlier cluster secret')
+/**
+ * Converts cursors to and from base64url text: a checksum, a keyed tag and the fields. A wrong checksum shows a mistaken
+ * cursor, and a right checksum with a wrong tag shows a cursor of another cluster.
+ */
+export class WatchCursorCodec {
+  readonly #keys: ClusterKeys
+  readonly #clusterId: () => string | null
+  readonly #archives: IncarnationArchives
+
+  constructor(keys: ClusterKeys, clusterId: () => string | null, archives: IncarnationArchives) {
+    this.#keys = keys
+    this.#clusterId = clusterId
+    this.#archives = archives
   }
-  // A cluster without a secret has public keys, so even a cursor with a valid tag may be forged.
-  try {
-    const reader = new ByteReader(plain)
-    const [number, type] = [reader.varint(), bucketTypes[reader.uint8()]]
+
+  encode(scope: Scope, cursor: WatchCursor): string {
+    const { generation, era, bookmark, scan } = cursor
+    const writer = new ByteWriter()
+      .varint(generation.number)
+      .uint8(bucketTypes.indexOf(generation.type))
+      .varint(era)
+      .varint(bookmark.run)
+      .varint(bookmark.count)
+    writeCheckpoint(writer, cursor)
+    if (scan !== null) {
+      writeCheckpoint(writer, scan.target)
+      writer.varint(scan.digest).uint8(Number(scan.isFirst)).bytes(scan.after)
+    }
+    const plain = writer.finish()
+    const signed = Buffer.concat([this.#tagOf(this.#keys, scope, plain), plain])
+    return Buffer.concat([checksumOf(scope, signed), signed]).toString('base64url')
+  }
+
+  /** Errors: `bad_parameter` unless a stream of this bucket and prefix has sent the cursor; `cursor_expired` if that was in another cluster. */
+  decode(scope: Scope, text: string): WatchCursor {
+    const bytes = Buffer.from(text, 'base64url')
+    const checksum = bytes.subarray(0, checksumBytes)
+    const signed = bytes.subarray(checksumBytes)
+    if (bytes.toString('base64url') !== text || !checksum.equals(checksumOf(scope, signed)))
+      throw badCursor()
+    const tag = signed.subarray(0, tagBytes)
+    const plain = signed.subarray(tagBytes)
+    const isGenuine = (keys: SecretKeys) => equalDigests(tag, this.#tagOf(keys, scope, plain))
+    if (!acceptedKeys(this.#keys).some(isGenuine)) {
+      throw cursorExpired('its cursor comes from another cluster or an earlier cluster secret')
+    }
+    // A cluster without a secret has public keys, so even a cursor with a valid tag may be forged.
+    try {
+      return this.#readCursor(new ByteReader(plain))
+    } catch (thrown) {
+      throw thrown instanceof DecodeError ? badCursor() : thrown
+    }
+  }
+
+  #readCursor(reader: ByteReader): WatchCursor {
+    const number = reader.varint()
+    const type = bucketTypes[reader.uint8()]
+    if (type === undefined) throw badCursor()
     const era = reader.varint()
     const bookmark = { run: reader.varint(), count: reader.varint() }
-    if (type === undefined) throw badCursor()
-    const checkpoint = readCheckpoint(context, reader)
-    const scan =
-      reader.remaining === 0
-        ? null
-        : {
-            target: readCheckpoint(context, reader),
-            digest: reader.varint(),
-            isFirst: reader.uint8() === 1,
-            after: Buffer.from(reader.bytes(reader.remaining))
-          }
-    return { generation: { number, type }, era, bookmark, ...checkpoint, scan }
-  } catch (thrown) {
-    throw thrown instanceof DecodeError ? badCursor() : thrown
+    const { watermark, timeMs } = this.#readCheckpoint(reader)
+    const scan = reader.remaining === 0 ? null : this.#readScan(reader)
+    return { generation: { number, type }, era, bookmark, watermark, timeMs, scan }
+  }
+
+  #readScan(reader: ByteReader): Scan {
+    const target = this.#readCheckpoint(reader)
+    const digest = reader.varint()
+    const isFirst = reader.uint8() === 1
+    return { target, digest, isFirst, after: Buffer.from(reader.bytes(reader.remaining)) }
+  }
+
+  #readCheckpoint(reader: ByteReader): Checkpoint {
+    const timeMs = reader.varint()
+    return { watermark: decodeWatermark(reader.lengthPrefixed(), this.#archives), timeMs }
+  }
+
+  #tagOf(keys: SecretKeys, scope: Scope, plain: Uint8Array): Uint8Array {
+    const names = JSON.stringify(['watch', this.#clusterId(), scope.bucket, scope.prefix])
+    return keys.cursor(Buffer.from(names), plain).subarray(0, tagBytes)
   }
 }
 
@@ -107,17 +143,6 @@ function writeCheckpoint(writer: ByteWriter, { watermark, timeMs }: Checkpoint):
       ? watermark
       : makeWatermark([...watermark].slice(-entriesMax), watermark.archives)
   writer.varint(Math.floor(timeMs)).lengthPrefixed(encodeWatermark(kept))
-}
-
-function readCheckpoint({ watermarks }: CursorContext, reader: ByteReader): Checkpoint {
-  const timeMs = reader.varint()
-  const watermark = decodeWatermark(reader.lengthPrefixed(), watermarks.reports.archives)
-  return { watermark, timeMs }
-}
-
-function tagOf({ cluster }: CursorContext, keys: SecretKeys, scope: Scope, plain: Uint8Array) {
-  const names = JSON.stringify(['watch', cluster.id, scope.bucket, scope.prefix])
-  return keys.cursor(Buffer.from(names), plain).subarray(0, tagBytes)
 }
 
 function checksumOf({ bucket, prefix }: Scope, signed: Uint8Array): Uint8Array {

@@ -1,16 +1,19 @@
 import { latin1Bytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
+import type { IncarnationArchives } from '../../repair/tombstones/incarnation-archives.ts'
 import { decodeWatermark, type WatermarkVector } from '../../repair/tombstones/watermark-vector.ts'
 import type { Body } from '../peers/codec/frames.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import type { Notifier } from './notifier.ts'
+import type { Outcome } from '../peers/link-requests.ts'
 import { SharedWork } from './shared-work.ts'
 import { inMessages, type Topic } from './topics.ts'
 
+/** The watching node, as its feeds see it. */
 export interface FeedOwner {
-  readonly notifier: Notifier
+  readonly archives: IncarnationArchives
   /** See `Bookmark`. */
   readonly run: number
+  /** Sends a request to the notifier of a node. */
+  ask(node: string, request: Body<'subscribe'>): Promise<Outcome>
   isWanted(topic: Topic): boolean
   /** The node sends notices for these topics from now on. */
   onSubscribed(topics: readonly Topic[]): void
@@ -26,7 +29,10 @@ export interface FeedReport {
   readonly expiredBeforeMs: number
 }
 
-const subscribeTimeoutMs = 4000
+/** What a request asks of the node, besides renewing the subscription. */
+type FeedRequest =
+  | { readonly kind: 'report' }
+  | { readonly kind: 'change'; readonly add: readonly Topic[]; readonly remove: readonly Topic[] }
 
 /**
  * An unbroken subscription of this node to the notices of one node, which may be itself. Any failure ends the feed for
@@ -34,8 +40,8 @@ const subscribeTimeoutMs = 4000
  */
 export class Feed {
   readonly node: string
+  /** A random number of 32 bits that tells this feed from the earlier feeds of the same node. */
   readonly id: number
-  readonly #context: CoordinatorContext
   readonly #owner: FeedOwner
   /** The topics that the node has confirmed. */
   readonly #subscribed = new Set<Topic>()
@@ -44,10 +50,9 @@ export class Feed {
   readonly #requests = new SharedWork(1)
   #state: 'new' | 'open' | 'lost' = 'new'
 
-  constructor(context: CoordinatorContext, owner: FeedOwner, node: string) {
+  constructor(owner: FeedOwner, node: string, id: number) {
     this.node = node
-    this.id = Math.floor(context.random.fraction() * 2 ** 32)
-    this.#context = context
+    this.id = id
     this.#owner = owner
   }
 
@@ -64,10 +69,10 @@ export class Feed {
   /** Renews the subscription. Resolves with a report that was made after this call, or with null if the feed is lost. */
   report(): Promise<FeedReport | null> {
     return this.#requests.run('report', async () => {
-      const reply = await this.#ask([], [], true)
+      const reply = await this.#ask({ kind: 'report' })
       if (reply === null) return null
       const { epoch, watermark, expiredBeforeMs } = reply
-      const { archives } = this.#context.watermarks.reports
+      const { archives } = this.#owner
       // A malformed report ends the feed.
       if (!(expiredBeforeMs >= 0)) return this.#lose()
       try {
@@ -92,30 +97,27 @@ export class Feed {
       const remove = topics.filter((topic) => !this.#owner.isWanted(topic) && this.has(topic))
       for (const topic of remove) this.#subscribed.delete(topic)
       if (add.length + remove.length === 0) continue
-      if ((await this.#ask(add, remove, false)) === null) return
+      if ((await this.#ask({ kind: 'change', add, remove })) === null) return
       for (const topic of add) this.#subscribed.add(topic)
       this.#owner.onSubscribed(add)
     }
   }
 
   /** Resolves with the node's reply, or with null if the feed is lost. */
-  async #ask(add: readonly Topic[], remove: readonly Topic[], wantsCheckpoint: boolean) {
+  async #ask(wanted: FeedRequest): Promise<Body<'subscribed'> | null> {
     if (this.#state === 'lost') return null
-    const { selfId, peers } = this.#context
     const request: Body<'subscribe'> = {
       kind: 'subscribe',
       feed: this.id,
       run: this.#owner.run,
       isFirst: this.#state === 'new',
-      add: add.map(latin1Bytes),
-      remove: remove.map(latin1Bytes),
-      wantsCheckpoint
+      add: wanted.kind === 'change' ? wanted.add.map(latin1Bytes) : [],
+      remove: wanted.kind === 'change' ? wanted.remove.map(latin1Bytes) : [],
+      wantsCheckpoint: wanted.kind === 'report'
     }
     this.#state = 'open'
-    const outcome = await (this.node === selfId
-      ? this.#owner.notifier.answer(request, selfId)
-      : peers.ask(this.node, 'small', request, subscribeTimeoutMs))
-    return outcome.kind === 'subscribed' && outcome.isKnown ? outcome : this.#lose()
+    const reply = await this.#owner.ask(this.node, request)
+    return reply.kind === 'subscribed' && reply.isKnown ? reply : this.#lose()
   }
 
   #lose(): null {

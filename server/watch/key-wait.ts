@@ -1,12 +1,13 @@
+import { assert } from '../../core/assert.ts'
 import type { AnnealError } from '../../core/errors.ts'
-import { compareGenerations } from '../../storage/rows/stored-bucket.ts'
+import type { Clock, Timers } from '../../core/ports.ts'
+import { compareGenerations, type Generation } from '../../storage/rows/stored-bucket.ts'
 import { withoutValue } from '../../storage/versions/version.ts'
 import type { KeyView, RequestOptions } from '../data/data-request.ts'
-import type { DataService } from '../data/data-service.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { Subscriptions, Watcher } from './subscriptions.ts'
 import { type Topic, topicOf } from './topics.ts'
 import { Alarm, isTemporary, type WatchClient } from './watch-client.ts'
+import type { WatchedCluster, WatchedData } from './watch-ports.ts'
 
 export interface WaitRequest {
   readonly bucket: string
@@ -25,6 +26,14 @@ export interface WaitResult {
   readonly hasTimedOut: boolean
 }
 
+interface KeyWaitParts {
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly cluster: Pick<WatchedCluster, 'generationOf'>
+  readonly data: Pick<WatchedData, 'checkKey' | 'get'>
+  readonly subscriptions: Subscriptions
+}
+
 /** The delay before a failed read is repeated. */
 const retryMs = 500
 const expiryPollMs = 200
@@ -33,30 +42,21 @@ const expiryPollMs = 200
 export class KeyWait implements Watcher {
   readonly topic: Topic
   readonly alarm: Alarm
-  readonly #context: CoordinatorContext
-  readonly #data: DataService
-  readonly #subscriptions: Subscriptions
+  readonly #parts: KeyWaitParts
   readonly #request: WaitRequest
-  #generation
+  #generation: Generation
   /** The latest state without its values, or the error of the latest read. */
   #latest: KeyView | AnnealError | null = null
   #mayHaveChanged = false
 
   /** Errors: `bad_key`. */
-  constructor(
-    context: CoordinatorContext,
-    data: DataService,
-    subscriptions: Subscriptions,
-    request: WaitRequest
-  ) {
-    const { bucket, key } = data.checkKey(request.bucket, request.key)
+  constructor(parts: KeyWaitParts, request: WaitRequest) {
+    const { bucket, key } = parts.data.checkKey(request.bucket, request.key)
     this.topic = topicOf('key', bucket, key)
-    this.#context = context
-    this.#data = data
-    this.#subscriptions = subscriptions
+    this.#parts = parts
     this.#request = request
-    this.alarm = new Alarm(context.timers, request.client)
-    this.#generation = context.cluster.generationOf(request.bucket)
+    this.alarm = new Alarm(parts.timers, request.client)
+    this.#generation = parts.cluster.generationOf(request.bucket)
   }
 
   /**
@@ -64,16 +64,16 @@ export class KeyWait implements Watcher {
    * node stops or the client disconnects; `quorum_unavailable` if the node stays cut off.
    */
   async run(): Promise<WaitResult> {
-    const { clock } = this.#context
+    const { clock, subscriptions } = this.#parts
     const deadlineMs = clock.monotonic() + this.#request.waitMs
     const first = await this.#read()
     if (first !== null) return first
-    this.#subscriptions.add(this)
+    subscriptions.add(this)
     try {
       for (let leftMs = deadlineMs - clock.monotonic(); leftMs > 0; ) {
         const dueInMs = this.#dueInMs()
         await this.alarm.sleep(Math.min(leftMs, dueInMs))
-        await this.#subscriptions.turn()
+        await subscriptions.turn()
         // The wait ends with a read, because a node that has just been cut off gets no notices.
         const isDue = dueInMs < leftMs || clock.monotonic() >= deadlineMs
         const result = this.#mayHaveChanged || isDue ? await this.#read() : null
@@ -81,10 +81,11 @@ export class KeyWait implements Watcher {
         leftMs = deadlineMs - clock.monotonic()
       }
     } finally {
-      this.#subscriptions.delete(this)
+      subscriptions.delete(this)
     }
     const view = this.#latest
-    if (view === null || view instanceof Error) throw view
+    assert(view !== null, 'a wait begins with a read')
+    if (view instanceof Error) throw view
     return { view, hasTimedOut: true }
   }
 
@@ -99,7 +100,7 @@ export class KeyWait implements Watcher {
 
   onRound(): void {
     const { bucket, client } = this.#request
-    const generation = this.#context.cluster.generationOf(bucket)
+    const generation = this.#parts.cluster.generationOf(bucket)
     if (compareGenerations(generation, this.#generation) !== 0) this.onNotice()
     this.#generation = generation
     try {
@@ -119,8 +120,8 @@ export class KeyWait implements Watcher {
   async #read(): Promise<WaitResult | null> {
     const { bucket, key, options, isAwaited, client } = this.#request
     this.#mayHaveChanged = false
-    this.#subscriptions.beginRead(this)
-    const view = await this.#data.get(bucket, key, options).catch((thrown: unknown) => {
+    this.#parts.subscriptions.beginRead(this)
+    const view = await this.#parts.data.get(bucket, key, options).catch((thrown: unknown) => {
       if (this.#latest === null || !isTemporary(thrown)) throw thrown
       return thrown
     })
@@ -138,6 +139,6 @@ export class KeyWait implements Watcher {
     const times = latest.siblings.map(({ expiresAtMs }) => expiresAtMs || Infinity)
     // A consistent value expires by its proposer's clock, which may be far behind this one.
     const soonestMs = latest.revision === undefined ? 1 : expiryPollMs
-    return Math.max(soonestMs, Math.min(...times) - this.#context.clock.now())
+    return Math.max(soonestMs, Math.min(...times) - this.#parts.clock.now())
   }
 }

@@ -1,17 +1,19 @@
-import { latin1Bytes, noBytes } from '../../core/bytes.ts'
+import { assert } from '../../core/assert.ts'
+import { latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { AnnealError, codeOf } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
 import { mebi } from '../../core/limits.ts'
-import type { Clock } from '../../core/ports.ts'
 import { pause } from '../../core/waiting.ts'
+import type { Clock, Timers } from '../../core/ports.ts'
 import { descendsWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import { compareGenerations, modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
+import { liveVersions } from '../../storage/versions/version.ts'
 import type { StableView } from '../data/data-request.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { KeyPage } from '../quorum/list/listings.ts'
-import { cursorExpired, encodeWatchCursor, type Scan, type WatchCursor } from './cursor.ts'
+import { cursorExpired, type Scan, type WatchCursor, type WatchCursorCodec } from './cursor.ts'
 import {
   addToDigest,
   advanceCursor,
@@ -20,21 +22,45 @@ import {
   passKey,
   stayBeforeExpiry
 } from './cursor-progress.ts'
-import { SentKeys } from './sent-keys.ts'
-import type { StreamParts, StreamRequest, WatchEvent } from './stream-request.ts'
-import type { Checkpoint, Watcher } from './subscriptions.ts'
+import { deletedEtag, SentKeys } from './sent-keys.ts'
+import type { ReadQuorum, StreamReads } from './stream-reads.ts'
+import type { StreamRequest, WatchEvent } from './stream-request.ts'
+import type { Checkpoint, Subscriptions, Watcher } from './subscriptions.ts'
 import { type Topic, topicOf } from './topics.ts'
 import { Alarm, isTemporary } from './watch-client.ts'
-import { wantedGroups, waveBytes, waveKeysMax } from './waves.ts'
+import type { WatchedCluster, WatchedData } from './watch-ports.ts'
+
+/** The parts that all streams of a node share. */
+export interface StreamParts {
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly cluster: Pick<WatchedCluster, 'generationOf' | 'eraOf' | 'hasCollectedAfter'>
+  readonly data: Pick<WatchedData, 'allowsFallbacks' | 'holdFor'>
+  readonly subscriptions: Subscriptions
+  readonly reads: StreamReads
+  readonly cursors: WatchCursorCodec
+  /** How many sent keys a stream may remember now. */
+  readonly sentKeysMax: () => number
+}
+
+/** Why keys are read. The keys of a `scan` come in order, so the cursor's scan moves past them. A `change` can be any key. */
+type ReadCause = 'scan' | 'change'
 
 /** A stream with more changed keys waiting drops them, and scans instead. */
 const pendingBytesMax = mebi
+/** The memory that a waiting key takes beyond its characters. */
 const pendingKeyBytes = 64
+/** A *wave* is a group of keys that are read at once. Waves double in size up to this many keys. */
+const waveKeysMax = 32
+/** After a wave with more bytes of values than this, the next wave has a single key. */
+const waveBytes = 256 * 1024
+/** A stream ends if more keys than this wait for another read. */
 const retriesMax = 4096
 /** A stream ends if a key or a page cannot be read for this long. */
 const failingMsMax = 30_000
 const retryMsMin = 25
 const retryMsMax = 2000
+/** An idle stream sends a `progress` event at this interval. */
 const progressMs = 15_000
 
 /**
@@ -53,31 +79,34 @@ export class PrefixStream implements Watcher {
   readonly #unsent: Hold
   /** The keys that must be read again, each with the monotonic time since which its reads have failed. */
   readonly #retries = new Map<string, number>()
+  /** The keys that have had a notice since their last read. */
   #pending = new Set<string>()
   #pendingBytes = 0
   #cursor: WatchCursor
   /** Becomes the cursor once the pending keys are sent. */
   #checkpoint: Checkpoint | null = null
+  /** Whether the cursor was accepted, and the response to the client has begun. */
   #hasBegun = false
+  /** Whether notices may have been missed since the last scan began. */
   #needsScan = false
-  /** The client holds no state yet, so it needs no deletes. */
+  /** Whether the client is still receiving the present keys. It holds no state yet, so it needs no deletes. */
   #isFirstScan: boolean
   #waveKeys = 1
   #retryMs = retryMsMin
   #retryAtMs = 0
   #sentAtMs = 0
 
-  /** Without a cursor of the client, `start` names the bucket's generation, and `run` fills in the rest. */
+  /** `start` is the client's cursor, or the `initialCursor` if the client has given none. */
   constructor(parts: StreamParts, request: StreamRequest, start: WatchCursor) {
     this.#parts = parts
-    this.#clock = parts.context.clock
+    this.#clock = parts.clock
     this.#request = request
     this.#cursor = start
     this.#bucket = storedBucket(request.bucket, start.generation)
     this.topic = topicOf('prefix', this.#bucket, Buffer.from(request.prefix))
-    this.alarm = new Alarm(parts.context.timers, request.client)
+    this.alarm = new Alarm(parts.timers, request.client)
     this.#sent = new SentKeys(modeOf({ bucket: this.#bucket }))
-    this.#unsent = parts.context.memory.partOf(request.client.memory)
+    this.#unsent = parts.data.holdFor(request.client.memory)
     this.#isFirstScan = request.from === 'present'
   }
 
@@ -86,26 +115,27 @@ export class PrefixStream implements Watcher {
    * `quorum_unavailable` if it is cut off; `overloaded`; those of reads, listings and the client.
    */
   async run(): Promise<never> {
-    const { subscriptions, context } = this.#parts
+    const { subscriptions } = this.#parts
     const { from, client } = this.#request
     subscriptions.add(this)
     try {
-      if (typeof from === 'object') {
+      const isResumed = from !== 'present' && from !== 'now'
+      if (isResumed) {
         await this.#checkCursor()
         if (!(await this.#parts.reads.isKnown(this.#cursor.bookmark)))
           throw cursorExpired('the cluster may have been restored to a state before its cursor')
       }
       const start = await this.#beginRead()
       await this.#renewBookmark()
-      if (typeof from === 'string') this.#advance(start)
-      this.#check()
+      if (!isResumed) this.#advance(start)
+      this.#throwIfEnded()
       this.#hasBegun = true
       client.begin()
       if (from !== 'now') await this.#scan(start)
       this.#send({ type: 'synced', cursor: this.#encodedCursor() })
       for (;;) {
         const dueMs = this.#retries.size > 0 ? this.#retryAtMs : this.#sentAtMs + progressMs
-        await this.alarm.sleep(Math.max(1, dueMs - context.clock.monotonic()))
+        await this.alarm.sleep(Math.max(1, dueMs - this.#clock.monotonic()))
         await this.#catchUp()
       }
     } finally {
@@ -120,7 +150,7 @@ export class PrefixStream implements Watcher {
     this.#pendingBytes += key.length + pendingKeyBytes
     this.alarm.raise()
     if (this.#pendingBytes <= pendingBytesMax) return
-    this.#takePending()
+    this.#clearPending()
     this.onGap()
   }
 
@@ -134,7 +164,7 @@ export class PrefixStream implements Watcher {
     if (checkpoint !== null) this.#adopt(checkpoint)
     try {
       // A resumed stream may begin with a generation that this node has yet to learn.
-      if (this.#hasBegun) this.#check()
+      if (this.#hasBegun) this.#throwIfEnded()
     } catch (thrown) {
       this.alarm.end(thrown)
     }
@@ -144,7 +174,10 @@ export class PrefixStream implements Watcher {
     this.alarm.end(error)
   }
 
-  /** An idle stream moves only the time of its cursor and sleeps on, because a node may have thousands of them. */
+  /**
+   * Takes the checkpoint of a round. If the stream is idle and only the time has moved, the loop is not woken, because a
+   * node may have thousands of idle streams.
+   */
   #adopt(checkpoint: Checkpoint): void {
     const isIdle = this.alarm.isAsleep && this.#retries.size === 0
     if (isIdle && descendsWatermark(this.#cursor.watermark, checkpoint.watermark))
@@ -159,38 +192,45 @@ export class PrefixStream implements Watcher {
     if (this.#needsScan) await this.#scan(await this.#beginRead())
     const checkpoint = this.#needsScan ? null : this.#checkpoint
     this.#checkpoint = null
-    const keys = this.#takePending()
+    const keys = this.#pending
+    this.#clearPending()
     if (this.#clock.monotonic() >= this.#retryAtMs)
       for (const key of this.#retries.keys()) keys.add(key)
-    await this.#deliver([...keys])
+    await this.#deliver([...keys], 'change')
     if (checkpoint !== null && this.#retries.size === 0) this.#advance(checkpoint)
     const isQuiet = this.#clock.monotonic() - this.#sentAtMs >= progressMs
     if (isQuiet || this.#cursor.watermark !== watermark) await this.#sendProgress()
   }
 
-  /** Returns the checkpoint that a complete scan from now on will reach. */
+  /** Tells the subscriptions that a scan begins. Returns the checkpoint that the cursor reaches when that scan is complete. */
   async #beginRead(): Promise<Checkpoint> {
-    const { subscriptions, context } = this.#parts
+    const { subscriptions } = this.#parts
     const watermark = await subscriptions.round()
     this.#needsScan = false
     subscriptions.beginRead(this)
-    return { watermark, timeMs: context.clock.now() }
+    return { watermark, timeMs: this.#clock.now() }
   }
 
-  /** Brings the cursor to `start`. It first finishes a scan that was cut, which is enough if no key has changed behind it. */
+  /**
+   * Brings the cursor to `start` by listing the prefix. If the cursor holds an interrupted scan, the stream finishes that scan
+   * first. No second scan is needed if the digests show that the client has every change beyond that scan's target.
+   */
   async #scan(start: Checkpoint): Promise<void> {
-    const cut = this.#cursor.scan
-    if (cut !== null) {
+    const interrupted = this.#cursor.scan
+    if (interrupted !== null) {
       // The scan may have begun on a node with a faster clock.
-      const target = { ...cut.target, timeMs: Math.min(cut.target.timeMs, start.timeMs) }
-      const digest = await this.#finishScan({ ...cut, target })
+      const target = {
+        ...interrupted.target,
+        timeMs: Math.min(interrupted.target.timeMs, start.timeMs)
+      }
+      const digest = await this.#finishScan({ ...interrupted, target })
       await this.#sendProgress()
       if (digest === (await this.#digestAfter(target))) return this.#endScan(start)
     }
     await this.#finishScan({ target: start, after: noBytes, digest: 0, isFirst: this.#isFirstScan })
   }
 
-  /** Sends the keys after the scan's position that have changed since the cursor, or that the client lacks. Returns its digest. */
+  /** Sends the keys after the scan's position that have changed since the cursor, or that the client lacks. Returns the scan's digest. */
   async #finishScan(scan: Scan): Promise<number> {
     this.#cursor = { ...this.#cursor, scan }
     for await (const page of this.#pages(scan.after.length > 0 ? scan.after : null)) {
@@ -205,7 +245,7 @@ export class PrefixStream implements Watcher {
 
   async #endScan(target: Checkpoint): Promise<void> {
     // A tombstone that was collected during the scan has left no entry.
-    if (!this.#isFirstScan) await this.#persist(() => this.#checkCursor())
+    if (!this.#isFirstScan) await this.#withRetries(() => this.#checkCursor())
     this.#isFirstScan = false
     this.#advance(target)
   }
@@ -220,11 +260,13 @@ export class PrefixStream implements Watcher {
     return digest
   }
 
-  /** Sends the cursor between two pages, because many pages in a row may have no event. */
+  /** Lists the keys of the prefix after a key. Sends the cursor between two pages, because many pages in a row may have no event. */
   async *#pages(after: Buffer | null): AsyncGenerator<KeyPage> {
     const prefix = Buffer.from(this.#request.prefix)
     for (;;) {
-      const page = await this.#persist(() => this.#parts.reads.page(this.#bucket, prefix, after))
+      const page = await this.#withRetries(() =>
+        this.#parts.reads.page(this.#bucket, prefix, after)
+      )
       yield page
       if (page.last === null) return
       after = page.last
@@ -234,36 +276,94 @@ export class PrefixStream implements Watcher {
 
   /** Delivers the next keys of a scan, and returns only when no key waits for another read. */
   async #deliverAll(keys: readonly string[]): Promise<void> {
-    await this.#deliver(keys, true)
+    await this.#deliver(keys, 'scan')
     while (this.#retries.size > 0) {
-      await pause(this.#parts.context.timers, this.#retryMs)
-      await this.#deliver([...this.#retries.keys()])
+      await pause(this.#parts.timers, this.#retryMs)
+      await this.#deliver([...this.#retries.keys()], 'change')
     }
   }
 
   /** Reads the keys and sends their events. A key whose state is not certain yet joins the retries. */
-  async #deliver(keys: readonly string[], movesScan = false): Promise<void> {
-    const { reads, context, subscriptions, sentKeysMax } = this.#parts
+  async #deliver(keys: readonly string[], cause: ReadCause): Promise<void> {
+    const { reads, subscriptions, sentKeysMax } = this.#parts
     for (let at = 0; at < keys.length; ) {
       const wave = keys.slice(at, at + this.#waveKeys)
       at += wave.length
-      // Fallbacks lack the older writes, so only a stream that remembers all its events can use their answers.
-      const sloppy = context.config.replication.sloppy && this.#sent.isComplete
+      const quorum = this.#readQuorum()
       const read = (key: string) =>
-        reads.read(keyOf(this.#bucket, latin1Bytes(key)), sloppy, this.#unsent)
+        reads.read(keyOf(this.#bucket, latin1Bytes(key)), quorum, this.#unsent)
       const results = await Promise.allSettled(wave.map(read))
       await this.#renewBookmark()
       await Promise.all(wave.map(() => subscriptions.turn()))
-      this.#check()
-      const bytes = wave.reduce((sum, key, i) => sum + this.#handle(key, results[i], movesScan), 0)
+      this.#throwIfEnded()
+      const sentBytes = this.#handleWave(wave, results, cause)
       // The values must not stay in memory while the stream waits for a slow client.
       results.length = 0
       this.#unsent.release()
-      this.#waveKeys = bytes > waveBytes ? 1 : Math.min(2 * wave.length, waveKeysMax)
+      this.#waveKeys = sentBytes > waveBytes ? 1 : Math.min(2 * wave.length, waveKeysMax)
       this.#sent.trim(sentKeysMax(), this.#retries)
       await this.#request.client.drained()
     }
-    const nowMs = context.clock.monotonic()
+    this.#scheduleRetries()
+  }
+
+  /** Fallbacks lack the older writes, so only a stream that remembers all its events can use their answers. */
+  #readQuorum(): ReadQuorum {
+    return this.#parts.data.allowsFallbacks && this.#sent.isComplete ? 'sloppy' : 'strict'
+  }
+
+  /** Sends the events for the reads of a wave. Returns the bytes of the values in them. */
+  #handleWave(
+    wave: readonly string[],
+    results: readonly PromiseSettledResult<StableView>[],
+    cause: ReadCause
+  ): number {
+    let sentBytes = 0
+    for (const [index, key] of wave.entries()) {
+      const result = results[index]
+      assert(result !== undefined, 'each key of a wave was read')
+      if (result.status === 'fulfilled') sentBytes += this.#handleRead(key, result.value, cause)
+      else this.#retryFailed(key, result.reason)
+    }
+    return sentBytes
+  }
+
+  /** Sends the event for one read, unless the client already has that state. Returns the bytes of the values in the event. */
+  #handleRead(key: string, read: StableView, cause: ReadCause): number {
+    const { view, versions, isSloppy } = read
+    const keyBytes = latin1Bytes(key)
+    const nowMs = this.#clock.now()
+    const goesBack = this.#sent.goesBack(key, versions, nowMs)
+    // An answer that involves fallbacks may be incomplete, so the key is read again until its replicas answer.
+    if (isSloppy) this.#retry(key, this.#clock.monotonic())
+    else if (goesBack)
+      this.#retryFailed(key, cursorExpired('the replicas no longer hold a sent change'))
+    else this.#retries.delete(key)
+    if (goesBack || (isSloppy && versions.length === 0)) return 0
+
+    const sentEtag = this.#sent.etagOf(key)
+    const isUnchanged = versions.length > 0 && !isAfterCursor(this.#cursor, versions, nowMs)
+    const isCovered = sentEtag === undefined && isUnchanged && !isOwed(this.#cursor, keyBytes)
+    // The scan must not move beyond a key that waits for another read.
+    if (cause === 'scan' && this.#retries.size === 0)
+      this.#cursor = passKey(this.#cursor, keyBytes, versions)
+    if (isCovered) return 0
+    this.#sent.note(key, read, this.#cursor.watermark, nowMs)
+    if (sentEtag === view.etag) return 0
+
+    this.#cursor = stayBeforeExpiry(this.#cursor, versions, nowMs)
+    const name = keyText(keyBytes)
+    const cursor = this.#encodedCursor()
+    const hasSentValue = sentEtag !== undefined && sentEtag !== deletedEtag
+    const mayClientHoldKey = !this.#isFirstScan || hasSentValue
+    if (view.state === 'found') this.#send({ type: 'put', cursor, key: name, view })
+    else if (mayClientHoldKey) this.#send({ type: 'delete', cursor, key: name })
+    return valueBytesOf(view.siblings)
+  }
+
+  /** Sets the time of the next retries. The delay doubles while keys keep failing. */
+  #scheduleRetries(): void {
+    const nowMs = this.#clock.monotonic()
     if (this.#retries.size === 0) this.#retryMs = retryMsMin
     else if (nowMs >= this.#retryAtMs) {
       this.#retryAtMs = nowMs + this.#retryMs
@@ -271,45 +371,12 @@ export class PrefixStream implements Watcher {
     }
   }
 
-  /** Sends the event for one read, if it needs one. Returns the size of the values that were read. */
-  #handle(
-    key: string,
-    result: PromiseSettledResult<StableView> | undefined,
-    movesScan: boolean
-  ): number {
-    if (result?.status !== 'fulfilled') {
-      this.#retryFailed(key, result?.reason)
-      return 0
-    }
-    const { view, versions, isSloppy } = result.value
-    const nowMs = this.#clock.now()
-    const goesBack = this.#sent.goesBack(key, versions, nowMs)
-    if (isSloppy) this.#retry(key, this.#clock.monotonic())
-    else if (goesBack)
-      this.#retryFailed(key, cursorExpired('the replicas no longer hold a sent change'))
-    else this.#retries.delete(key)
-    if (goesBack || (isSloppy && versions.length === 0)) return 0
-    const sentEtag = this.#sent.etagOf(key)
-    const isOld = versions.length > 0 && !isAfterCursor(this.#cursor, versions, nowMs)
-    const isKnown = sentEtag === undefined && isOld && !isOwed(this.#cursor, latin1Bytes(key))
-    if (movesScan && this.#retries.size === 0)
-      this.#cursor = passKey(this.#cursor, latin1Bytes(key), versions)
-    if (isKnown) return 0
-    this.#sent.note(key, result.value, this.#cursor.watermark, nowMs)
-    if (sentEtag === view.etag) return 0
-    this.#cursor = stayBeforeExpiry(this.#cursor, versions, nowMs)
-    const [name, cursor] = [keyText(latin1Bytes(key)), this.#encodedCursor()]
-    if (view.state === 'found') this.#send({ type: 'put', cursor, key: name, view })
-    else if (!this.#isFirstScan || sentEtag) this.#send({ type: 'delete', cursor, key: name })
-    return valueBytesOf(view.siblings)
-  }
-
   /** Schedules another read after a failure. Throws the failure if it is permanent, or has lasted too long. */
   #retryFailed(key: string, failure: unknown): void {
     const nowMs = this.#clock.monotonic()
     const sinceMs = this.#retries.get(key) ?? nowMs
-    const mayPass = isTemporary(failure) || codeOf(failure) === 'cursor_expired'
-    if (!mayPass || nowMs - sinceMs > failingMsMax) throw failure
+    const isRetryable = isTemporary(failure) || codeOf(failure) === 'cursor_expired'
+    if (!isRetryable || nowMs - sinceMs > failingMsMax) throw failure
     this.#retry(key, sinceMs)
   }
 
@@ -321,17 +388,17 @@ export class PrefixStream implements Watcher {
   }
 
   /** Repeats a request until it succeeds, or has failed for too long. */
-  async #persist<T>(request: () => Promise<T>): Promise<T> {
+  async #withRetries<T>(request: () => Promise<T>): Promise<T> {
     const startedMs = this.#clock.monotonic()
     for (let delayMs = retryMsMin; ; delayMs = Math.min(2 * delayMs, retryMsMax)) {
       try {
-        this.#check()
+        this.#throwIfEnded()
         return await request()
       } catch (thrown) {
-        this.#check()
+        this.#throwIfEnded()
         if (!isTemporary(thrown) || this.#clock.monotonic() - startedMs > failingMsMax) throw thrown
       }
-      await pause(this.#parts.context.timers, delayMs)
+      await pause(this.#parts.timers, delayMs)
     }
   }
 
@@ -340,24 +407,28 @@ export class PrefixStream implements Watcher {
     this.#cursor = { ...this.#cursor, bookmark }
   }
 
-  /** Errors: `cursor_expired`; `quorum_unavailable` if too few nodes can tell what they have collected. */
+  /**
+   * Checks that no delete after the cursor has lost its tombstone, because a scan could not report that delete.
+   *
+   * Errors: `cursor_expired`; `quorum_unavailable` if too few nodes can tell what they have collected.
+   */
   async #checkCursor(): Promise<void> {
-    const { reads, context } = this.#parts
+    const { reads, cluster } = this.#parts
     await reads.fetchRecords()
-    this.#check()
+    this.#throwIfEnded()
     const { watermark, timeMs } = this.#cursor
-    if (!context.collected.hasAnyAfter(this.#bucket, watermark, timeMs)) return
+    if (!cluster.hasCollectedAfter(this.#bucket, watermark, timeMs)) return
     throw cursorExpired('a delete after its cursor may have been collected')
   }
 
-  /** Throws if the stream must end. */
-  #check(): void {
+  /** Throws if the stream was ended, the client has lost its access, or the bucket was restored or dropped. */
+  #throwIfEnded(): void {
     const { bucket, client } = this.#request
     this.alarm.check()
     client.checkAccess()
-    if (this.#parts.context.eras.of(bucket) !== this.#cursor.era)
+    if (this.#parts.cluster.eraOf(bucket) !== this.#cursor.era)
       throw cursorExpired('the data was restored')
-    const generation = this.#parts.context.cluster.generationOf(bucket)
+    const generation = this.#parts.cluster.generationOf(bucket)
     if (compareGenerations(generation, this.#cursor.generation) === 0) return
     throw cursorExpired('the bucket was dropped or has a new type')
   }
@@ -367,14 +438,12 @@ export class PrefixStream implements Watcher {
   }
 
   #encodedCursor(): string {
-    return encodeWatchCursor(this.#parts.context, this.#request, this.#cursor)
+    return this.#parts.cursors.encode(this.#request, this.#cursor)
   }
 
-  #takePending(): Set<string> {
-    const keys = this.#pending
+  #clearPending(): void {
     this.#pending = new Set()
     this.#pendingBytes = 0
-    return keys
   }
 
   #sendProgress(): Promise<void> {
@@ -386,4 +455,15 @@ export class PrefixStream implements Watcher {
     this.#sentAtMs = this.#clock.monotonic()
     this.#request.client.send(event)
   }
+}
+
+/** Returns the keys of a page that have changed since the cursor or that the client lacks, in groups that may be read together. */
+function wantedGroups(cursor: WatchCursor, { entries }: KeyPage, nowMs: number): string[][] {
+  const wanted = entries.filter(({ key, versions }) => {
+    const isPresent = isOwed(cursor, key) && liveVersions(versions, nowMs).length > 0
+    return isPresent || isAfterCursor(cursor, versions, nowMs)
+  })
+  const keys = wanted.map(({ key }) => latin1Of(key))
+  const hasLarge = wanted.some(({ versions }) => valueBytesOf(versions) > waveBytes)
+  return hasLarge ? keys.map((key) => [key]) : [keys]
 }

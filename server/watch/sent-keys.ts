@@ -10,8 +10,10 @@ import {
 } from '../../storage/versions/version.ts'
 import type { StableView } from '../data/data-request.ts'
 
+/** The ETag in the view of a key that has no value. */
+export const deletedEtag = ''
+
 interface Sent {
-  /** Empty for a delete. */
   readonly etag: string
   /** The merge of all versions that the stream has read, without their values. */
   readonly versions: Versions
@@ -55,7 +57,12 @@ export class SentKeys {
   }
 
   /** Records a read. Tombstones at or below the watermark are dropped, because every replica has applied them. */
-  note(key: string, { view, versions }: StableView, watermark: WatermarkVector, nowMs: number) {
+  note(
+    key: string,
+    { view, versions }: StableView,
+    watermark: WatermarkVector,
+    nowMs: number
+  ): void {
     const earlier = (this.#sent.get(key)?.versions ?? []).filter(
       ({ tombstone, dot }) => !tombstone || !isAtOrBelow(watermark, dot)
     )

@@ -4,15 +4,23 @@ import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import type { StableView } from '../data/data-request.ts'
-import type { Requests } from '../data/open-requests.ts'
-import { spread } from '../peers/spread-records.ts'
 import type { Hold } from '../process/fair-share.ts'
 import { outOfMemory } from '../process/request-memory.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { KeyPage } from '../quorum/list/listings.ts'
 import type { Bookmark } from './bookmarks.ts'
 import { SharedWork } from './shared-work.ts'
 import { type Subscriptions, watchQuorum } from './subscriptions.ts'
+import type { WatchedCluster, WatchedData, WatchPeers } from './watch-ports.ts'
+
+interface StreamReadsParts {
+  readonly cluster: Pick<WatchedCluster, 'ring' | 'otherIds' | 'fetchRecords'>
+  readonly peers: Pick<WatchPeers, 'ask'>
+  readonly data: Pick<WatchedData, 'getStable' | 'page'>
+  readonly subscriptions: Subscriptions
+}
+
+/** A `sloppy` quorum counts the answers of fallbacks, and a `strict` one only those of the replicas. */
+export type ReadQuorum = 'sloppy' | 'strict'
 
 const pageKeys = 256
 const concurrentReads = 128
@@ -25,27 +33,27 @@ const recordsTimeoutMs = 2000
  * that are ahead of it with their events can still join it.
  */
 export class StreamReads {
-  readonly #context: CoordinatorContext
-  readonly #requests: Requests
-  readonly #subscriptions: Subscriptions
+  readonly #parts: StreamReadsParts
   readonly #reads = new SharedWork(concurrentReads)
   readonly #pages = new SharedWork(concurrentPages)
   readonly #fetches = new SharedWork(1)
   readonly #bookmarks = new SharedWork(1)
   readonly #counted = new WeakSet<StableView>()
 
-  constructor(context: CoordinatorContext, requests: Requests, subscriptions: Subscriptions) {
-    this.#context = context
-    this.#requests = requests
-    this.#subscriptions = subscriptions
+  constructor(parts: StreamReadsParts) {
+    this.#parts = parts
   }
 
-  /** Adds large values to the `hold` of one of the streams that share them. Errors: `overloaded`, and as `DataService.getStable`. */
-  async read(key: ObjectKey, sloppy: boolean, hold: Hold): Promise<StableView> {
-    const name = `${sloppy} ${key.id}`
-    await this.#subscriptions.turn(name)
+  /**
+   * Reads a key. Large values count against the `hold` of the first stream that receives them.
+   *
+   * Errors: `overloaded`, and those of `DataService.getStable`.
+   */
+  async read(key: ObjectKey, quorum: ReadQuorum, hold: Hold): Promise<StableView> {
+    const name = `${quorum} ${key.id}`
+    await this.#parts.subscriptions.turn(name)
     const result = await this.#reads.run(name, () =>
-      this.#requests.data.getStable(key, watchQuorum, sloppy)
+      this.#parts.data.getStable(key, { r: watchQuorum, sloppy: quorum === 'sloppy' })
     )
     const bytes = valueBytesOf(result.versions)
     if (bytes <= inlineValueBytesMax || this.#counted.has(result)) return result
@@ -58,14 +66,13 @@ export class StreamReads {
   async page(bucket: Buffer, prefix: Buffer, after: Buffer | null): Promise<KeyPage> {
     const name = JSON.stringify([bucket, prefix, after].map((bytes) => bytes?.toString('latin1')))
     const all = keysWithPrefix(bucket, prefix)
-    await this.#subscriptions.turn(name)
+    await this.#parts.subscriptions.turn(name)
     return this.#pages.run(name, () =>
-      this.#requests.listings.page({
+      this.#parts.data.page({
         range: after === null ? all : keysAfter(all, after),
         limit: pageKeys,
         r: watchQuorum,
         sloppy: false,
-        timeoutMs: this.#context.config.http.defaultTimeoutMs,
         withDead: true
       })
     )
@@ -73,16 +80,16 @@ export class StreamReads {
 
   /** Resolves with a bookmark that was issued after this call. */
   bookmark(): Promise<Bookmark> {
-    return this.#bookmarks.run('', () => this.#subscriptions.bookmarks.issue())
+    return this.#bookmarks.run('bookmark', () => this.#parts.subscriptions.bookmarks.issue())
   }
 
   /** Whether a reachable member knows the bookmark. */
   async isKnown(bookmark: Bookmark): Promise<boolean> {
-    const { cluster, peers } = this.#context
-    if (this.#subscriptions.bookmarks.knows(bookmark)) return true
+    const { cluster, peers } = this.#parts
+    if (this.#parts.subscriptions.bookmarks.knows(bookmark)) return true
     const request = { kind: 'checkBookmark', ...bookmark } as const
     const answers = await Promise.all(
-      cluster.others.map(({ id }) => peers.ask(id, 'small', request, recordsTimeoutMs))
+      cluster.otherIds().map((id) => peers.ask(id, 'small', request, recordsTimeoutMs))
     )
     return answers.some((answer) => answer.kind === 'bookmarkChecked' && answer.isKnown)
   }
@@ -93,13 +100,11 @@ export class StreamReads {
    * Errors: `quorum_unavailable`.
    */
   fetchRecords(): Promise<void> {
-    return this.#fetches.run('', async () => {
-      const { unreached } = await spread(this.#context, [], {
-        until: 'all',
-        timeoutMs: recordsTimeoutMs
-      })
-      const reached = this.#context.cluster.ring.memberIds.filter((id) => !unreached.includes(id))
-      if (this.#subscriptions.isQuorum(reached)) return
+    return this.#fetches.run('records', async () => {
+      const { cluster } = this.#parts
+      const { unreached } = await cluster.fetchRecords(recordsTimeoutMs)
+      const reached = cluster.ring().memberIds.filter((id) => !unreached.includes(id))
+      if (this.#parts.subscriptions.isQuorum(reached)) return
       const message = `cannot tell whether the cursor has expired: ${unreached.join(', ')} did not answer; retry later`
       throw new AnnealError('quorum_unavailable', message)
     })

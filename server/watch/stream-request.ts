@@ -1,8 +1,5 @@
 import type { KeyView } from '../data/data-request.ts'
 import type { Hold } from '../process/fair-share.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import type { StreamReads } from './stream-reads.ts'
-import type { Subscriptions } from './subscriptions.ts'
 import type { WatchClient } from './watch-client.ts'
 
 /** `progress` carries only a newer cursor, and shows that the stream is alive. */
@@ -28,12 +25,4 @@ export interface StreamRequest {
   /** The cursor of an earlier event, or how to start without one. */
   readonly from: { readonly cursor: string } | 'present' | 'now'
   readonly client: StreamClient
-}
-
-export interface StreamParts {
-  readonly context: CoordinatorContext
-  readonly subscriptions: Subscriptions
-  readonly reads: StreamReads
-  /** How many sent keys a stream may remember now. */
-  readonly sentKeysMax: () => number
 }

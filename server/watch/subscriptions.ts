@@ -1,8 +1,8 @@
 import { latin1Of } from '../../core/bytes.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
 import { getOrCreate } from '../../core/maps.ts'
-import type { TimerHandle } from '../../core/ports.ts'
-import { withTimeLimit } from '../../core/waiting.ts'
+import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
+import { deadlinesOf, withTimeLimit } from '../../core/waiting.ts'
 import {
   joinWatermarks,
   meetWatermarks,
@@ -11,17 +11,15 @@ import {
 } from '../../repair/tombstones/watermark-vector.ts'
 import { countHosts } from '../../ring/hosts.ts'
 import { isMetBy, majority } from '../../ring/quorum.ts'
-import type { Ring } from '../../ring/ring.ts'
-import { allPartitions } from '../../ring/ring.ts'
+import { allPartitions, type Ring } from '../../ring/ring.ts'
 import type { Body } from '../peers/codec/frames.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import { quorumOf } from '../quorum/quorum.ts'
-import { Bookmarks } from './bookmarks.ts'
+import type { Bookmarks } from './bookmarks.ts'
 import { Feed, type FeedOwner, type FeedReport } from './feed.ts'
 import { Notifier, renewalSeconds } from './notifier.ts'
 import { SharedWork } from './shared-work.ts'
 import { keyIn, type Topic, TopicIndex } from './topics.ts'
 import type { Alarm } from './watch-client.ts'
+import type { WatchedCluster, WatchedReplica, WatchPeers } from './watch-ports.ts'
 
 /** A bound on the changes of a bucket: the writes at or below a watermark, and the expiries up to a time. */
 export interface Checkpoint {
@@ -52,25 +50,39 @@ interface Baseline {
   readonly feeds: readonly Feed[]
 }
 
+interface SubscriptionsParts {
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly random: RandomSource
+  readonly cluster: WatchedCluster
+  readonly peers: WatchPeers
+  readonly replica: WatchedReplica
+  readonly bookmarks: Bookmarks
+}
+
 /** The quorum of a watch. It is a majority of the replicas, in this node's region if there are regions. */
 export const watchQuorum = 'local_quorum'
 
-const roundMs = 1000
+/** The interval between two ticks. In a small cluster, each tick runs a round. */
+const tickMs = 1000
+const subscribeTimeoutMs = 4000
 /** How long a round waits for a silent node. */
 const roundPatienceMs = 1000
-/** The watchers are told after the node has been cut off for this many rounds in a row. */
-const cutOffRoundsMax = 10
+/** The watchers are told after the node has been cut off for this many ticks in a row. */
+const cutOffTicksMax = 10
+/** The most results of `isQuorum` that are cached. */
 const knownNodeSetsMax = 256
-const turnsPerTick = 32
+const concurrentTurns = 32
 
 /**
  * The watching node's side of a watch. It subscribes to the topics of its watchers on every node, passes the notices on,
- * and detects the gaps between them. See docs/internals/watch.md.
+ * and detects the gaps between them. In a *round*, it renews all its subscriptions and moves the watchers' checkpoint.
+ * See docs/internals/watch.md.
  */
 export class Subscriptions {
   readonly notifier: Notifier
   readonly bookmarks: Bookmarks
-  readonly #context: CoordinatorContext
+  readonly #parts: SubscriptionsParts
   readonly #owner: FeedOwner
   readonly #index = new TopicIndex<Watcher>()
   readonly #watchers = new Map<Watcher, Baseline>()
@@ -78,28 +90,36 @@ export class Subscriptions {
   /** The results of `isQuorum` in the current ring. */
   readonly #quorums = new Map<string, boolean>()
   readonly #rounds = new SharedWork(1)
-  readonly #turns = new SharedWork(turnsPerTick)
+  readonly #turns = new SharedWork(concurrentTurns)
+  /** The ring to which `#quorums` applies. */
   #ring: Ring
   /** The watermark of the latest round. */
   #watermark = noWatermark
   #timer: TimerHandle | null = null
   #ticks = 0
-  #cutOffRounds = 0
+  #cutOffTicks = 0
   #isStopping = false
 
-  constructor(context: CoordinatorContext, expiredBeforeMs: () => number) {
-    const { cluster } = context
-    this.#context = context
-    this.#ring = cluster.ring
-    this.bookmarks = new Bookmarks(context)
-    this.notifier = new Notifier(context, {
-      bookmarks: this.bookmarks,
-      expiredBeforeMs,
+  constructor(parts: SubscriptionsParts) {
+    const { timers, cluster, peers, replica, bookmarks } = parts
+    this.#parts = parts
+    this.#ring = cluster.ring()
+    this.bookmarks = bookmarks
+    this.notifier = new Notifier({
+      timers,
+      cluster,
+      peers,
+      replica,
+      bookmarks,
       notifySelf: (request) => this.receive(request)
     })
     this.#owner = {
-      notifier: this.notifier,
-      run: this.bookmarks.run,
+      archives: replica.archives,
+      run: bookmarks.run,
+      ask: (node, request) =>
+        node === cluster.selfId
+          ? this.notifier.answer(request, node)
+          : peers.ask(node, 'small', request, subscribeTimeoutMs),
       isWanted: (topic) => this.#index.has(topic),
       onSubscribed: (topics) => {
         for (const topic of topics) this.#findGaps(this.#index.followersOf(topic))
@@ -113,23 +133,24 @@ export class Subscriptions {
       this.#openFeeds()
       this.#findGaps()
     })
-    cluster.buckets.onChange(() => {
+    cluster.onBucketChange(() => {
       for (const watcher of this.#watchers.keys()) watcher.onRound(null)
     })
   }
 
   /** Adds a watcher. Its `onGap` is called once its topic is subscribed. Errors: `not_ready` if the node is stopping. */
   add(watcher: Watcher): void {
-    if (this.#isStopping) throw stopping(this.#context.selfId)
+    if (this.#isStopping) throw stopping(this.#parts.cluster.selfId)
     const isNew = !this.#index.has(watcher.topic)
     this.#index.add(watcher.topic, watcher)
-    this.#watchers.set(watcher, { ring: this.#context.cluster.ring, feeds: [] })
+    this.#watchers.set(watcher, { ring: this.#parts.cluster.ring(), feeds: [] })
     if (isNew) for (const feed of this.#feeds.values()) feed.update(watcher.topic)
     this.#openFeeds()
     this.#findGaps([watcher])
-    this.#scheduleRound()
+    this.#scheduleTick()
   }
 
+  /** Removes a watcher, and unsubscribes from its topic if no other watcher follows it. */
   delete(watcher: Watcher): void {
     if (!this.#watchers.delete(watcher)) return
     this.#index.delete(watcher.topic, watcher)
@@ -140,8 +161,8 @@ export class Subscriptions {
   /** Notes that the watcher begins to read all its keys, which makes up for the notices that it has missed so far. */
   beginRead(watcher: Watcher): void {
     if (!this.#watchers.has(watcher)) return
-    const feeds = [...this.#feeds.values()].filter((feed) => feed.has(watcher.topic))
-    this.#watchers.set(watcher, { ring: this.#context.cluster.ring, feeds })
+    const feeds = this.#feedsOf(watcher.topic)
+    this.#watchers.set(watcher, { ring: this.#parts.cluster.ring(), feeds })
   }
 
   /** Passes the notices of a node to the watchers. */
@@ -154,7 +175,7 @@ export class Subscriptions {
 
   /** Runs a round that begins after this call. Resolves with writes that have reached all replicas in every partition. */
   round(): Promise<WatermarkVector> {
-    return this.#rounds.run('', () => this.#runRound())
+    return this.#rounds.run('round', () => this.#runRound())
   }
 
   /**
@@ -162,32 +183,37 @@ export class Subscriptions {
    * requests get in between. Callers that give the same name while it waits share one turn.
    */
   turn(name: unknown = Symbol()): Promise<void> {
-    const { timers } = this.#context
+    const { timers } = this.#parts
     return this.#turns.run(name, () => new Promise<void>((resolve) => timers.atEndOfTick(resolve)))
   }
 
   /** Whether these nodes include the quorum of a watch in every partition. */
   isQuorum(nodes: readonly string[]): boolean {
-    const { ring } = this.#context.cluster
+    const { cluster } = this.#parts
+    const ring = cluster.ring()
     if (ring !== this.#ring || this.#quorums.size >= knownNodeSetsMax) this.#quorums.clear()
     this.#ring = ring
     const name = nodes.toSorted().join(' ')
     const isMetIn = (partition: number) =>
-      isMetBy(quorumOf(this.#context, watchQuorum, partition), (id) => nodes.includes(id))
+      isMetBy(cluster.quorumOf(watchQuorum, partition), (id) => nodes.includes(id))
     return getOrCreate(this.#quorums, name, () => allPartitions(ring).every(isMetIn))
   }
 
   /**
-   * Null unless this node is cut off. It then gets no notices, so no read fails, and its watchers would look healthy for
-   * ever. A majority of its region is enough if replicas are counted by region, because no other node there would serve
-   * them better. A host that is alone in its region is always such a majority, so it must reach one of the whole cluster.
+   * Returns an error if this node is cut off, and otherwise null. A node that is cut off gets no notices and starts no
+   * reads, so without this check its watchers would look healthy for ever.
+   *
+   * The node must reach a majority of the hosts in its region, because no other node there would serve its clients better.
+   * A host that is alone in its region is always such a majority, so it must reach a majority of the whole cluster instead.
    */
   cutOffError(): AnnealError | null {
-    const { cluster, selfId, isUp } = this.#context
-    const { ring } = cluster
+    const { cluster, peers } = this.#parts
+    const { selfId } = cluster
+    const ring = cluster.ring()
     const near = ring.memberIds.filter((id) => ring.regionOf(id) === ring.regionOf(selfId))
-    const region = countHosts(ring, near, isUp)
-    const { hosts, passing } = region.hosts > 1 ? region : countHosts(ring, ring.memberIds, isUp)
+    const region = countHosts(ring, near, peers.isRunning)
+    const { hosts, passing } =
+      region.hosts > 1 ? region : countHosts(ring, ring.memberIds, peers.isRunning)
     if (hosts === 0 || passing >= majority(hosts)) return null
     const message = `node ${selfId} reaches only ${passing} of ${hosts} hosts and may miss changes; continue on another node`
     return new AnnealError('quorum_unavailable', message)
@@ -196,15 +222,22 @@ export class Subscriptions {
   /** Ends all watchers, and refuses new ones. */
   stop(): void {
     this.#isStopping = true
-    for (const watcher of this.#watchers.keys()) watcher.alarm.end(stopping(this.#context.selfId))
+    for (const watcher of this.#watchers.keys())
+      watcher.alarm.end(stopping(this.#parts.cluster.selfId))
   }
 
+  /** Returns the feeds whose nodes have confirmed the topic. */
+  #feedsOf(topic: Topic): Feed[] {
+    return [...this.#feeds.values()].filter((feed) => feed.has(topic))
+  }
+
+  /** Opens a feed to each running member that has none. */
   #openFeeds(): void {
     if (this.#watchers.size === 0) return
-    const { cluster, selfId, isUp } = this.#context
-    for (const node of [selfId, ...cluster.ring.memberIds]) {
-      if (this.#feeds.has(node) || !isUp(node)) continue
-      const feed = new Feed(this.#context, this.#owner, node)
+    const { cluster, peers, random } = this.#parts
+    for (const node of [cluster.selfId, ...cluster.ring().memberIds]) {
+      if (this.#feeds.has(node) || !peers.isRunning(node)) continue
+      const feed = new Feed(this.#owner, node, Math.floor(random.fraction() * 2 ** 32))
       this.#feeds.set(node, feed)
       for (const topic of this.#index.topics) feed.update(topic)
     }
@@ -218,22 +251,27 @@ export class Subscriptions {
     for (const watcher of watchers) {
       const baseline = this.#watchers.get(watcher)
       if (baseline === undefined) continue
-      const current = [...this.#feeds.values()].filter((feed) => feed.has(watcher.topic))
+      const current = this.#feedsOf(watcher.topic)
       const unbroken = current.filter((feed) => baseline.feeds.includes(feed))
-      const mayGain = unbroken.length < current.length
-      const hasGap = mayGain && !this.isQuorum(unbroken.map(({ node }) => node))
-      if (hasGap || baseline.ring !== this.#context.cluster.ring) watcher.onGap()
+      const hasNewFeed = unbroken.length < current.length
+      const hasGap = hasNewFeed && !this.isQuorum(unbroken.map(({ node }) => node))
+      if (hasGap || baseline.ring !== this.#parts.cluster.ring()) watcher.onGap()
     }
   }
 
-  #scheduleRound(): void {
-    const scheduleNext = () => {
-      this.#timer = null
-      this.#detectCutOff()
-      if (this.#watchers.size > 0) this.#scheduleRound()
-      else this.#feeds.clear()
-    }
-    this.#timer ??= this.#context.timers.set(() => void this.#tick().then(scheduleNext), roundMs)
+  /** Schedules the next tick, unless one is scheduled or running. The ticks stop when the last watcher has gone. */
+  #scheduleTick(): void {
+    if (this.#timer !== null) return
+    this.#timer = this.#parts.timers.set(() => {
+      void this.#tick().then(() => this.#afterTick())
+    }, tickMs)
+  }
+
+  #afterTick(): void {
+    this.#timer = null
+    this.#detectCutOff()
+    if (this.#watchers.size > 0) this.#scheduleTick()
+    else this.#feeds.clear()
   }
 
   /**
@@ -241,21 +279,21 @@ export class Subscriptions {
    * are renewed, because those are probably lost.
    */
   async #tick(): Promise<void> {
-    const { cluster, peers } = this.#context
-    if (++this.#ticks % renewalSeconds(cluster.ring) === 0) {
+    const { cluster, peers } = this.#parts
+    this.#ticks++
+    if (this.#ticks % renewalSeconds(cluster.ring()) === 0) {
       await this.round()
       return
     }
-    for (const [node, feed] of this.#feeds)
-      if (peers.upForMs(node) < 2 * roundMs) void feed.report()
+    for (const [node, feed] of this.#feeds) if (peers.upForMs(node) < 2 * tickMs) void feed.report()
     this.#openFeeds()
     for (const watcher of this.#watchers.keys()) watcher.onRound(null)
   }
 
   #detectCutOff(): void {
     const error = this.#watchers.size > 0 ? this.cutOffError() : null
-    this.#cutOffRounds = error === null ? 0 : this.#cutOffRounds + 1
-    if (error === null || this.#cutOffRounds < cutOffRoundsMax) return
+    this.#cutOffTicks = error === null ? 0 : this.#cutOffTicks + 1
+    if (error === null || this.#cutOffTicks < cutOffTicksMax) return
     for (const watcher of this.#watchers.keys()) watcher.onCutOff(error)
   }
 
@@ -265,35 +303,38 @@ export class Subscriptions {
    */
   async #runRound(): Promise<WatermarkVector> {
     if (this.#watchers.size === 0) return this.#watermark
-    const { cluster, clock, deadlines } = this.#context
-    const { ring } = cluster
+    const { cluster, clock, timers } = this.#parts
+    const ring = cluster.ring()
     const startedMs = clock.now()
     this.#openFeeds()
-    const all: FeedReport[] = []
-    const asked = this.#feeds
-      .values()
-      .map((feed) => feed.report().then((report) => report && all.push(report)))
-    await withTimeLimit(deadlines, roundPatienceMs, Promise.all(asked))
-    const reports = all.filter(({ epoch }) => epoch === ring.epoch)
+    const arrived: FeedReport[] = []
+    const asked = this.#feeds.values().map(async (feed) => {
+      const report = await feed.report()
+      if (report !== null) arrived.push(report)
+    })
+    await withTimeLimit(deadlinesOf(timers), roundPatienceMs, Promise.all(asked))
+    const reports = arrived.filter(({ epoch }) => epoch === ring.epoch)
     const timeMs = Math.min(startedMs, ...reports.map((report) => report.expiredBeforeMs - 1))
     const checkpoint = { watermark: this.#watermark, timeMs }
-    // The minimum over all partitions of the highest watermark that a replica has reported.
-    const byNode = new Map(reports.map(({ feed, watermark }) => [feed.node, watermark]))
-    const highestIn = (partition: number) =>
-      ring
-        .replicas(partition)
-        .reduce(
-          (highest, id) => joinWatermarks(highest, byNode.get(id) ?? noWatermark),
-          noWatermark
-        )
-    this.#watermark = allPartitions(ring).map(highestIn).reduce(meetWatermarks)
+    this.#watermark = clusterWatermark(ring, reports)
     for (const [watcher, baseline] of this.#watchers) {
       const unbroken = reports.filter(({ feed }) => baseline.feeds.includes(feed))
-      const isWhole = baseline.ring === ring && this.isQuorum(unbroken.map(({ feed }) => feed.node))
-      watcher.onRound(isWhole && cluster.ring === ring ? checkpoint : null)
+      const isSameRing = baseline.ring === ring && cluster.ring() === ring
+      const hasAllNotices = isSameRing && this.isQuorum(unbroken.map(({ feed }) => feed.node))
+      watcher.onRound(hasAllNotices ? checkpoint : null)
     }
     return this.#watermark
   }
+}
+
+/** Returns the minimum, over all partitions, of the highest watermark that a replica of the partition has reported. */
+function clusterWatermark(ring: Ring, reports: readonly FeedReport[]): WatermarkVector {
+  const byNode = new Map(reports.map(({ feed, watermark }) => [feed.node, watermark]))
+  const highestIn = (partition: number): WatermarkVector => {
+    const reported = ring.replicas(partition).map((id) => byNode.get(id) ?? noWatermark)
+    return reported.reduce(joinWatermarks, noWatermark)
+  }
+  return allPartitions(ring).map(highestIn).reduce(meetWatermarks)
 }
 
 function stopping(node: string): AnnealError {

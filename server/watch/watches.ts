@@ -1,13 +1,33 @@
 import { badParameter } from '../../core/errors.ts'
-import { noWatermark } from '../../repair/tombstones/watermark-vector.ts'
-import type { Requests } from '../data/open-requests.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import { decodeWatchCursor } from './cursor.ts'
+import type { Clock, RandomSource, Timers } from '../../core/ports.ts'
+import type { ClusterKeys } from '../../core/secrets.ts'
+import { Bookmarks } from './bookmarks.ts'
+import { initialCursor, WatchCursorCodec } from './cursor.ts'
 import { KeyWait, type WaitRequest, type WaitResult } from './key-wait.ts'
-import { PrefixStream } from './prefix-stream.ts'
+import { PrefixStream, type StreamParts } from './prefix-stream.ts'
 import { StreamReads } from './stream-reads.ts'
-import type { StreamParts, StreamRequest } from './stream-request.ts'
+import type { StreamRequest } from './stream-request.ts'
 import { Subscriptions } from './subscriptions.ts'
+import type {
+  BookmarkRow,
+  WatchedCluster,
+  WatchedData,
+  WatchedReplica,
+  WatchPeers
+} from './watch-ports.ts'
+
+interface WatchesParts {
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly random: RandomSource
+  /** The keys that sign cursors. */
+  readonly keys: ClusterKeys
+  readonly cluster: WatchedCluster
+  readonly peers: WatchPeers
+  readonly replica: WatchedReplica
+  readonly bookmarkRow: BookmarkRow
+  readonly data: WatchedData
+}
 
 /** The streams of a node remember this many sent keys together, but each at least `sentKeysMin`. */
 const sentKeysMax = 32_768
@@ -18,53 +38,60 @@ export class Watches {
   /** The watches in progress. */
   readonly counts = { key: 0, prefix: 0 }
   readonly subscriptions: Subscriptions
-  readonly #context: CoordinatorContext
-  readonly #data: Requests['data']
+  readonly #parts: WatchesParts
   readonly #streamParts: StreamParts
 
-  /** `expiredBeforeMs` is that of this node's `Collection`. */
-  constructor(context: CoordinatorContext, requests: Requests, expiredBeforeMs: () => number) {
-    const subscriptions = new Subscriptions(context, expiredBeforeMs)
+  constructor(parts: WatchesParts) {
+    const { clock, timers, random, keys, cluster, peers, replica, bookmarkRow, data } = parts
+    const bookmarks = new Bookmarks(bookmarkRow, cluster)
+    const subscriptions = new Subscriptions({
+      clock,
+      timers,
+      random,
+      cluster,
+      peers,
+      replica,
+      bookmarks
+    })
     this.subscriptions = subscriptions
-    this.#context = context
-    this.#data = requests.data
+    this.#parts = parts
     this.#streamParts = {
-      context,
+      clock,
+      timers,
+      cluster,
+      data,
       subscriptions,
-      reads: new StreamReads(context, requests, subscriptions),
+      reads: new StreamReads({ cluster, peers, data, subscriptions }),
+      cursors: new WatchCursorCodec(keys, () => cluster.id(), replica.archives),
       sentKeysMax: () => Math.max(sentKeysMin, sentKeysMax / this.counts.prefix)
     }
   }
 
   /** Waits until a key is in the awaited state, or the time has run out. Errors: as `KeyWait`. */
   async waitForKey(request: WaitRequest): Promise<WaitResult> {
+    const { clock, timers, cluster, data } = this.#parts
+    const { subscriptions } = this
     this.counts.key++
     try {
-      return await new KeyWait(this.#context, this.#data, this.subscriptions, request).run()
+      return await new KeyWait({ clock, timers, cluster, data, subscriptions }, request).run()
     } finally {
       this.counts.key--
     }
   }
+
   /** Streams the changes under a prefix. Errors: `bad_key`, `bad_parameter`, and those of `PrefixStream.run`. */
   async stream(request: StreamRequest): Promise<never> {
     const { bucket, prefix, from } = request
-    const { cluster, config, eras } = this.#context
-    this.#data.checkName('bucket', bucket)
-    if (Buffer.byteLength(prefix) > config.limits.maxKeyBytes) {
-      const message = `the prefix is longer than a key may be: use at most ${config.limits.maxKeyBytes} bytes`
+    const { cluster, data } = this.#parts
+    data.checkBucketName(bucket)
+    if (Buffer.byteLength(prefix) > data.keyBytesMax) {
+      const message = `the prefix is longer than a key may be: use at most ${data.keyBytesMax} bytes`
       throw badParameter('prefix', message)
     }
     const start =
       typeof from === 'object'
-        ? decodeWatchCursor(this.#context, request, from.cursor)
-        : {
-            generation: cluster.generationOf(bucket),
-            era: eras.of(bucket),
-            bookmark: { run: 0, count: 0 },
-            watermark: noWatermark,
-            timeMs: 0,
-            scan: null
-          }
+        ? this.#streamParts.cursors.decode({ bucket, prefix }, from.cursor)
+        : initialCursor(cluster.generationOf(bucket), cluster.eraOf(bucket))
     const cutOff = this.subscriptions.cutOffError()
     if (cutOff !== null) throw cutOff
     this.counts.prefix++

@@ -79,7 +79,7 @@ export const restoreMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/watch/prefix-stream.ts',
-        find: 'this.#parts.context.eras.of(bucket) !== this.#cursor.era',
+        find: 'this.#parts.cluster.eraOf(bucket) !== this.#cursor.era',
         replace: 'false'
       }
     ]

@@ -486,8 +486,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/watch/prefix-stream.ts',
-        find: 'if (!context.collected.hasAnyAfter(this.#bucket, watermark, timeMs)) return',
-        replace: 'if (context.collected || watermark || timeMs) return'
+        find: 'if (!cluster.hasCollectedAfter(this.#bucket, watermark, timeMs)) return',
+        replace: 'if (cluster || watermark || timeMs) return'
       }
     ]
   },
