@@ -156,7 +156,7 @@ async function serve(
   }
   const node = await createNode(portsOf(config, opened, parts, onFailure))
   parts.settings.onReload = () => node.repair.governor.applyLimits()
-  followFeatureLevel(node)
+  followFeatureLevel(node, onFailure)
   for (const metric of processMetrics) node.metrics.registry.registerMetric(metric)
   let http: HttpServer
   let redis: RedisListener
@@ -193,7 +193,10 @@ async function serve(
  * Marks the data directory with the cluster's feature level, now and whenever that rises. Stops the node if it cannot follow.
  * That happens only if it has lost the mark, or has joined at the moment of the rise.
  */
-function followFeatureLevel({ cluster, config, log, onFailure }: Node): void {
+function followFeatureLevel(
+  { cluster, config, log }: Node,
+  onFailure: NodePorts['onFailure']
+): void {
   const follow = () => {
     const level = cluster.featureLevel
     markFeatureLevel(config.node.data, level).catch((error: unknown) =>
@@ -214,17 +217,26 @@ function portsOf(
   onFailure: NodePorts['onFailure']
 ): NodePorts {
   return {
-    ...parts,
     config,
+    settings: parts.settings,
+    keys: parts.keys,
+    tls: parts.tls,
+    log: parts.log,
+    auditLog: parts.auditLog,
+    directoryMark: parts.directoryMark,
+    usage: parts.usage,
+    tracer: parts.tracer,
+    eventLoopDelayMs: parts.eventLoopDelayMs,
     sharedHttp: parts.supervisor?.assignment.advertiseSharedHttp ?? '',
-    ...opened,
+    database: opened.database,
+    isSalvaged: opened.isSalvaged,
     onFailure,
     transport: createGrpcTransport({
       messageBytesMax: linkMessageBytesMax,
       keepaliveMs,
       tls: parts.tls.peer
     }),
-    clock: systemClock,
+    machineClock: systemClock,
     boot: systemBoot(),
     timers: systemTimers,
     random: systemRandom,

@@ -1,11 +1,16 @@
+import type { Quorum } from '../../ring/quorum.ts'
 import type { NameRange } from '../../storage/counts/bucket-counts.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import type { Ballots } from '../paxos/ballots.ts'
 import { CommandRouter } from '../paxos/command-router.ts'
-import { OpenReads } from '../paxos/open-reads.ts'
-import type { CountBucketsRequest, ListKeysRequest } from '../peers/codec/frames.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { PaxosContext } from '../paxos/paxos-context.ts'
+import type {
+  BucketsCounted,
+  CountBucketsRequest,
+  KeysListed,
+  ListKeysRequest
+} from '../peers/codec/frames.ts'
 import {
+  type BucketSizes,
   countBuckets,
   type IsLacking,
   localBucketSizes,
@@ -27,13 +32,45 @@ import { QuorumAccess } from './quorum-access.ts'
 import { Quotas } from './quotas.ts'
 import { RedisState } from './redis-state.ts'
 
-export type Requests = ReturnType<typeof openRequests>
+/** The parts of a node that coordinate the requests of clients. */
+export interface Requests {
+  /** Serves gets, puts and deletes, whatever the type of the bucket. */
+  readonly data: DataService
+  readonly reads: ReadCoordinator
+  readonly writes: WriteCoordinator
+  /** Brings the commands on consistent keys to the proposer of their partition. */
+  readonly commands: CommandRouter
+  readonly consistentKeys: ConsistentKeys
+  readonly listings: Listings
+  readonly quotas: Quotas
+  /** Fences a bucket while it is dropped or gets another type. */
+  readonly transitions: BucketTransitions
+  readonly redisState: RedisState
+  /** Sums the sizes of the named buckets over the cluster. */
+  readonly bucketSizes: (names: NameRange, isLacking: IsLacking) => Promise<BucketSizes>
+  /** Returns the sizes of this node's copies of the buckets. */
+  readonly localBucketSizes: () => Promise<BucketSizes['sizes']>
+  /** Answers a peer that lists keys. */
+  readonly listKeys: (request: ListKeysRequest, peer: string) => Promise<KeysListed>
+  /** Answers a peer that sums the sizes of buckets. */
+  readonly countBuckets: (request: CountBucketsRequest, peer: string) => Promise<BucketsCounted>
+  readonly endDocument: (key: ObjectKey) => Promise<void>
+  readonly inspectKey: (key: ObjectKey, localOnly: boolean) => ReturnType<typeof inspectKey>
+  /** Returns the quorum that the setting `replication.r` or `replication.w` demands of a coordinator in the region. */
+  readonly defaultQuorum: (name: 'r' | 'w', partition: number, region: string) => Quorum
+  /** Returns the nodes that may hold hints for each replica of the partition. */
+  readonly hintHoldersOf: (partition: number) => ReadonlyMap<string, readonly string[]>
+  /** Whether too few replicas are reachable from this node for its default quorums. */
+  readonly isCutOff: () => boolean
+  /** Says that the cluster has too few members for the default quorums; null if it has enough. */
+  readonly shortage: () => string | null
+}
 
 /** Assembles the parts that serve gets, puts, deletes and listings. */
-export function openRequests(context: CoordinatorContext, ballots: Ballots) {
+export function openRequests(context: PaxosContext): Requests {
   const reads = new ReadCoordinator(context)
   const writes = new WriteCoordinator(context, reads)
-  const commands = new CommandRouter({ ...context, ballots, openReads: new OpenReads() })
+  const commands = new CommandRouter(context)
   const consistentKeys = new ConsistentKeys(context, commands)
   const transitions = new BucketTransitions(context)
   const quorum = new QuorumAccess(context, reads, writes)
@@ -48,17 +85,15 @@ export function openRequests(context: CoordinatorContext, ballots: Ballots) {
     data: new DataService(context, quorum, consistentKeys, transitions, quotas),
     listings: new Listings(context, reads),
     redisState: new RedisState(context),
-    bucketSizes: (names: NameRange, isLacking: IsLacking) =>
-      sumBucketSizes(context, names, isLacking),
+    bucketSizes: (names, isLacking) => sumBucketSizes(context, names, isLacking),
     localBucketSizes: () => localBucketSizes(context),
-    listKeys: (request: ListKeysRequest, peer: string) => scanLocal(context, request, peer),
-    countBuckets: (request: CountBucketsRequest, peer: string) =>
-      countBuckets(context, request, peer),
-    endDocument: (key: ObjectKey) => endDocument(context, quorum, key),
-    inspectKey: (key: ObjectKey, localOnly: boolean) => inspectKey(context, key, localOnly),
-    defaultQuorum: (name: 'r' | 'w', partition: number, region: string) =>
+    listKeys: (request, peer) => scanLocal(context, request, peer),
+    countBuckets: (request, peer) => countBuckets(context, request, peer),
+    endDocument: (key) => endDocument(context, quorum, key),
+    inspectKey: (key, localOnly) => inspectKey(context, key, localOnly),
+    defaultQuorum: (name, partition, region) =>
       quorumOf(context, context.config.replication[name], partition, region),
-    hintHoldersOf: (partition: number) => hintHoldersOf(context, partition),
+    hintHoldersOf: (partition) => hintHoldersOf(context, partition),
     isCutOff: () => isCutOff(context),
     shortage: () => memberShortage(context)
   }

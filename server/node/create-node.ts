@@ -1,53 +1,62 @@
+import type { Tracer } from '../../core/trace.ts'
 import { deadlinesOf } from '../../core/waiting.ts'
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
-import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
-import { openRequests } from '../data/open-requests.ts'
-import { Founding } from '../membership/founding.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import { openRequests, type Requests } from '../data/open-requests.ts'
+import { OpenReads } from '../paxos/open-reads.ts'
+import type { PaxosContext } from '../paxos/paxos-context.ts'
 import { DocumentTurns } from '../quorum/document-turns.ts'
 import { SlowPeers } from '../quorum/slow-peers.ts'
-import { Lifecycle } from './lifecycle.ts'
-import { backupMetrics } from './metrics/backup-metrics.ts'
-import { clusterMetrics } from './metrics/cluster-metrics.ts'
-import { consistentMetrics } from './metrics/consistent-metrics.ts'
-import { entropyMetrics } from './metrics/entropy-metrics.ts'
-import { hintMetrics } from './metrics/hint-metrics.ts'
-import { membershipMetrics } from './metrics/membership-metrics.ts'
-import { type MetricTable, NodeMetrics } from './metrics/node-metrics.ts'
-import { peerMetrics, sharedHostOf } from './metrics/peer-metrics.ts'
-import { governorMetrics, ledgerMetrics, sessionMetrics } from './metrics/repair-metrics.ts'
-import { storageMetrics } from './metrics/storage-metrics.ts'
-import { tlsMetrics } from './metrics/tls-metrics.ts'
-import { tombstoneMetrics, watermarkMetrics } from './metrics/tombstone-metrics.ts'
-import type { Node, NodeParts } from './node.ts'
-import type { NodePorts } from './node-ports.ts'
-import { openNodeBackup } from './open-backup.ts'
-import { type NodeCore, openCore } from './open-core.ts'
-import { openGovernor } from './open-governor.ts'
-import { type HintedHandoff, openHints } from './open-hints.ts'
-import { openHistory, openOverview } from './open-overview.ts'
-import { openRepair } from './open-repair.ts'
-import { openReplica, type Replica } from './open-replica.ts'
-import { openNodeStorage } from './open-storage.ts'
-import { openWatches } from './open-watches.ts'
-import { PeerService } from './peer-service.ts'
-import { QuarantineAdmin } from './quarantine-admin.ts'
-
-const metricTables = [
-  backupMetrics,
-  storageMetrics,
-  peerMetrics,
-  tlsMetrics,
-  consistentMetrics,
-  hintMetrics,
-  sessionMetrics,
-  ledgerMetrics,
-  governorMetrics,
-  tombstoneMetrics,
-  watermarkMetrics,
+import type { History } from '../status/history/history.ts'
+import type { Watches } from '../watch/watches.ts'
+import { consistentMetrics, watchMetrics } from './metrics/client-metrics.ts'
+import {
+  clusterMetrics,
   membershipMetrics,
-  watchMetrics
-]
+  peerMetrics,
+  sharedHostOf,
+  tlsMetrics
+} from './metrics/cluster-metrics.ts'
+import { NodeMetrics } from './metrics/node-metrics.ts'
+import {
+  entropyMetrics,
+  governorMetrics,
+  hintMetrics,
+  ingestMetrics,
+  ledgerMetrics,
+  sessionMetrics,
+  tombstoneMetrics,
+  watermarkMetrics
+} from './metrics/repair-metrics.ts'
+import { backupMetrics, damageMetrics, storageMetrics } from './metrics/storage-metrics.ts'
+import type { Node } from './node.ts'
+import type { NodePorts } from './node-ports.ts'
+import { type HintedHandoff, openHints } from './open-hints.ts'
+import { type NodeNetwork, openNetwork } from './open-network.ts'
+import { type Operations, openHistory, openOperations } from './open-operations.ts'
+import { type NodeRepair, openGovernor, openRepair } from './open-repair.ts'
+import { openReplica, type Replica } from './open-replica.ts'
+import { abandonStorage, type NodeStorage, openNodeStorage } from './open-storage.ts'
+import { openWatches } from './open-watches.ts'
+import { peerHandlersOf } from './peer-handlers.ts'
+import { PeerService } from './peer-service.ts'
+import { watermarkReport } from './watermark-report.ts'
+
+/** The parts of a node, grouped as they are opened. */
+interface NodeParts {
+  readonly ports: NodePorts
+  readonly metrics: NodeMetrics
+  /** The partitions that anti-entropy must compare ahead of its schedule. */
+  readonly marks: PriorityMarks
+  readonly storage: NodeStorage
+  readonly network: NodeNetwork
+  readonly replica: Replica
+  readonly handoff: HintedHandoff
+  readonly requests: Requests
+  readonly history: History
+  readonly repair: NodeRepair
+  readonly watches: Watches
+  readonly operations: Operations
+}
 
 /**
  * Opens the storage, assembles the node and listens for peers. `startNode` then joins the cluster.
@@ -56,92 +65,235 @@ const metricTables = [
  * the database is unreadable. The caller then closes the database.
  */
 export async function createNode(ports: NodePorts): Promise<Node> {
-  const storage = await openNodeStorage(ports, {
-    metrics: new NodeMetrics(),
-    marks: new PriorityMarks()
-  })
+  const metrics = new NodeMetrics()
+  const marks = new PriorityMarks()
+  const storage = await openNodeStorage(ports, { metrics, marks })
   try {
-    return await assemble(await openCore(ports, storage))
+    const node = nodeOf(await openParts({ ports, metrics, marks, storage }))
+    exposeMetrics(node, ports)
+    await node.peers.listen(peerServiceOf(node, ports.tracer ?? null))
+    return node
   } catch (thrown) {
-    await storage.abandon()
+    await abandonStorage(storage)
     throw thrown
   }
 }
 
-async function assemble(core: NodeCore): Promise<Node> {
-  const replica = await openReplica(core)
-  const governor = openGovernor(core, replica)
-  const handoff = await openHints(core, replica, governor.budget)
-  const context = coordinatorContext(core, replica, handoff)
-  const requests = openRequests(context, replica.ballots)
-  requests.commands.register(core.changeFunctions)
-  const parts = { replica, governor, handoff, requests, history: openHistory(core) }
-  const repair = openRepair(core, parts)
-  const founding = new Founding(core)
-  const assembled: NodeParts = {
-    ...core,
-    ...parts,
-    id: core.selfId,
-    data: requests.data,
-    membership: repair.membership,
+/** Opens the parts above the storage, each from the parts that it needs. */
+async function openParts({
+  ports,
+  metrics,
+  marks,
+  storage
+}: Pick<NodeParts, 'ports' | 'metrics' | 'marks' | 'storage'>): Promise<NodeParts> {
+  const network = await openNetwork(ports, storage)
+  const replica = await openReplica({ ports, storage, network })
+  const governor = openGovernor({ ports, storage, network, replica })
+  const handoff = await openHints({
+    ports,
+    storage,
+    network,
+    marks,
+    replica,
+    budget: governor.budget
+  })
+  const context = coordinatorContextOf({
+    ports,
+    metrics,
+    marks,
+    storage,
+    network,
+    replica,
+    handoff
+  })
+  const requests = openRequests(context)
+  requests.commands.register(ports.changeFunctions)
+  const history = openHistory(ports, network)
+  const repair = openRepair({
+    ports,
+    storage,
+    network,
+    marks,
+    replica,
+    governor,
+    handoff,
+    requests,
+    history
+  })
+  const watches = openWatches(context, requests, () => repair.tombstoneCollector.expiredBeforeMs)
+  const operations = openOperations({
+    ports,
+    storage,
+    network,
+    marks,
+    replica,
+    handoff,
+    requests,
+    history,
+    repair
+  })
+  return {
+    ports,
+    metrics,
+    marks,
+    storage,
+    network,
+    replica,
+    handoff,
+    requests,
+    history,
     repair,
-    watches: openWatches(context, requests, () => repair.tombstoneCollector.expiredBeforeMs),
-    reclaim: new SpaceReclaim({
-      ...core,
-      levels: core.database.levels,
-      counters: core.space,
-      budget: governor.budget
-    }),
-    founding,
-    foreground: governor.foreground,
-    quarantine: new QuarantineAdmin({ ...core, ...requests, quarantine: replica.quarantine }),
-    lifecycle: new Lifecycle({ ...core, founding, replica, repair })
+    watches,
+    operations
   }
-  const node = {
-    ...assembled,
-    overview: openOverview(assembled),
-    backup: openNodeBackup(assembled)
-  }
-  core.metrics.labelHosts(node.config.node, (id) => sharedHostOf(node.cluster.members, id))
-  for (const table of metricTables) core.metrics.expose(() => table(node))
-  core.metrics.expose(clusterMetrics(node))
-  core.metrics.expose(entropyMetrics(node))
-  await core.peers.listen(new PeerService(node))
-  return node
 }
 
-function coordinatorContext(
-  core: NodeCore,
-  replica: Replica,
-  handoff: HintedHandoff
-): CoordinatorContext {
-  const { cluster, peers } = core
+/** Returns the context that the coordinators and the proposer share. */
+function coordinatorContextOf(
+  parts: Pick<
+    NodeParts,
+    'ports' | 'metrics' | 'marks' | 'storage' | 'network' | 'replica' | 'handoff'
+  >
+): PaxosContext {
+  const { ports, storage, network, replica, handoff } = parts
+  const { cluster, peers, clock, placement } = network
   return {
-    ...core,
-    ...replica,
-    deadlines: deadlinesOf(core.timers),
-    slowPeers: new SlowPeers(core.clock),
-    documentTurns: new DocumentTurns(core.clock, core.timers),
+    config: ports.config,
+    log: ports.log,
+    timers: ports.timers,
+    random: ports.random,
+    keys: ports.keys,
+    contextEntriesMax: ports.contextEntriesMax,
+    metrics: parts.metrics,
+    marks: parts.marks,
+    store: storage.store,
+    counts: storage.counts,
+    accepts: storage.health.accepts,
+    fullDisk: storage.health.fullDisk,
+    selfId: network.selfId,
+    cluster,
+    peers,
+    clock,
+    eras: network.eras,
+    relays: network.relays,
+    memory: network.memory,
+    partitionOf: placement.partitionOf,
+    replicasOf: placement.replicasOf,
     regionOf: cluster.regionOf,
     isUp: peers.isRunning,
+    local: replica.local,
+    ingest: replica.ingest,
+    standings: replica.standings,
+    peerCheck: replica.peerCheck,
+    watermarks: replica.watermarks,
+    collected: replica.collected,
+    ballots: replica.ballots,
     hints: handoff.local,
     hintStore: handoff.store,
-    remoteHints: handoff.remoteHints
+    remoteHints: handoff.remoteHints,
+    deadlines: deadlinesOf(ports.timers),
+    slowPeers: new SlowPeers(clock),
+    documentTurns: new DocumentTurns(clock, ports.timers),
+    openReads: new OpenReads()
   }
 }
 
-function watchMetrics({ watches }: Node): MetricTable {
-  const { notifier } = watches.subscriptions
+function nodeOf(parts: NodeParts): Node {
+  const { ports, storage, network, requests, repair, operations } = parts
   return {
-    anneal_watchers: [
-      'Clients that watch a key or a prefix through this node',
-      Object.entries(watches.counts),
-      'kind'
-    ],
-    anneal_watch_subscribers: ['Nodes that follow the changes of this node', notifier.subscribers],
-    anneal_watch_notices_total: [
-      'Notices of changed keys that this node has sent',
-      notifier.notices
-    ]
+    id: network.selfId,
+    selfId: network.selfId,
+    config: ports.config,
+    settings: ports.settings,
+    release: ports.release,
+    keys: ports.keys,
+    tls: ports.tls,
+    timers: ports.timers,
+    random: ports.random,
+    log: ports.log,
+    auditLog: ports.auditLog,
+    metrics: parts.metrics,
+    store: storage.store,
+    trees: storage.trees,
+    keeper: storage.keeper,
+    counts: storage.counts,
+    indexCheck: storage.indexCheck,
+    disk: storage.disk,
+    space: storage.space,
+    throttle: storage.throttle,
+    health: storage.health,
+    cluster: network.cluster,
+    peers: network.peers,
+    relays: network.relays,
+    clock: network.clock,
+    eras: network.eras,
+    backupTimes: network.backupTimes,
+    memory: network.memory,
+    partitions: network.placement.partitions,
+    partitionOf: network.placement.partitionOf,
+    isReplica: network.placement.isReplica,
+    replica: parts.replica,
+    foreground: repair.governor.foreground,
+    handoff: parts.handoff,
+    requests,
+    data: requests.data,
+    history: parts.history,
+    repair,
+    membership: repair.membership,
+    watches: parts.watches,
+    founding: operations.founding,
+    reclaim: operations.reclaim,
+    quarantine: operations.quarantine,
+    lifecycle: operations.lifecycle,
+    overview: operations.overview,
+    backup: operations.backup
   }
+}
+
+/** Adds the tables that a scrape reads. */
+function exposeMetrics(node: Node, { isSalvaged }: NodePorts): void {
+  const { metrics, config, cluster, peers, clock, replica, requests, repair, trees, isReplica } =
+    node
+  const { store, disk, space, throttle, lifecycle } = node
+  metrics.labelHosts(config.node, (id) => sharedHostOf(cluster.members, id))
+  const tables = [
+    () => backupMetrics(node.backup, config.backup.intervalMs),
+    () => storageMetrics({ store, disk, space, throttle }),
+    () => damageMetrics(repair.scrub, isSalvaged ? clock.now() - lifecycle.uptimeMs : null),
+    () => peerMetrics(cluster, peers, requests.reads),
+    () => tlsMetrics(node.tls, clock),
+    () => consistentMetrics(requests.commands, repair.ballots.catchUps),
+    () => hintMetrics(node.handoff),
+    () => sessionMetrics(repair.service, repair.requestFailures),
+    () => ledgerMetrics(repair.service, clock),
+    () => governorMetrics(repair.service, repair.governor),
+    () => tombstoneMetrics(repair.tombstoneCollector, repair.droppedRows, cluster),
+    () => ingestMetrics(replica.ingest, replica.quarantine),
+    () => watermarkMetrics(watermarkReport({ repair, replica, cluster, trees, isReplica })),
+    () => membershipMetrics(cluster, repair.service, repair.handover),
+    () => watchMetrics(node.watches),
+    clusterMetrics(node.overview, clock),
+    entropyMetrics(repair.entropy, cluster)
+  ]
+  for (const table of tables) metrics.expose(table)
+}
+
+function peerServiceOf(node: Node, tracer: Tracer | null): PeerService {
+  return new PeerService({
+    selfId: node.id,
+    log: node.log,
+    tracer,
+    epochMismatches: node.metrics.epochMismatches,
+    cluster: node.cluster,
+    peers: node.peers,
+    clock: node.clock,
+    health: node.health,
+    needsRepair: node.replica.needsRepair,
+    handoff: node.handoff,
+    repair: node.repair,
+    lifecycle: node.lifecycle,
+    transitions: node.requests.transitions,
+    fenceTimeoutMs: node.config.http.defaultTimeoutMs,
+    handlersOf: (service) => peerHandlersOf(node, service)
+  })
 }

@@ -1,9 +1,12 @@
+import type { AnnealError } from '../../core/errors.ts'
 import { absenteeNotice } from '../cluster/buckets/absentees.ts'
+import type { ClusterClock } from '../cluster/cluster-clock.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
 import { removedNotice } from '../cluster/own-record.ts'
 import type { Founding } from '../membership/founding.ts'
-import type { NodeCore } from './open-core.ts'
-import type { NodeRepair } from './open-repair.ts'
-import type { Replica } from './open-replica.ts'
+import type { Ballots } from '../paxos/ballots.ts'
+import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
+import type { Peers } from '../peers/peers.ts'
 
 /** One condition of `/readyz`, and its present state in words. */
 interface ReadinessCheck {
@@ -12,10 +15,16 @@ interface ReadinessCheck {
   readonly detail: string
 }
 
-interface Sources extends Pick<NodeCore, 'cluster' | 'peers' | 'clock' | 'failure'> {
-  readonly founding: Founding
-  readonly replica: Replica
-  readonly repair: NodeRepair
+/** The parts of a node that decide whether it is ready. */
+interface Sources {
+  readonly cluster: ClusterState
+  readonly peers: Peers
+  readonly clock: ClusterClock
+  /** The error with which the storage has failed; null while it works. */
+  readonly failure: () => AnnealError | null
+  readonly founding: Pick<Founding, 'waitingReason'>
+  readonly ballots: Pick<Ballots, 'isInUse'>
+  readonly ballotCatchUps: Pick<BallotCatchUps, 'abstentions' | 'hasWaited'>
 }
 
 /** A node that has only its own clock gives its peers this long to connect, even if its first attempts have failed. */
@@ -85,9 +94,9 @@ export class Lifecycle {
 
   /** A rolling restart must not stop the next node before this one can vote in its place. */
   #voteChecks(): ReadinessCheck[] {
-    const { replica, repair } = this.#sources
-    if (!replica.ballots.isInUse) return []
-    const { abstentions, hasWaited } = repair.ballots.catchUps
+    const { ballots, ballotCatchUps } = this.#sources
+    if (!ballots.isInUse) return []
+    const { abstentions, hasWaited } = ballotCatchUps
     const detail =
       abstentions.length === 0
         ? 'in all partitions'

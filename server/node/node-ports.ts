@@ -16,8 +16,8 @@ export interface NodePorts {
   /** `deriveKeys` of the cluster's name and secret. */
   readonly keys: ClusterKeys
   readonly tls: NodeTls
-  /** The clocks of this machine. Only `ClusterClock` may rely on the wall clock. */
-  readonly clock: Clock
+  /** The clocks of this machine. Only `ClusterClock` may rely on the wall clock. Elsewhere, `clock` is the cluster's. */
+  readonly machineClock: Clock
   readonly boot: Boot | null
   readonly timers: Timers
   readonly random: RandomSource

@@ -4,121 +4,201 @@ import { InitiatorSession } from '../../repair/anti-entropy/initiator/initiator.
 import type { InitiatorOptions } from '../../repair/anti-entropy/initiator/request-retry.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
 import { Responder, type ResponderOptions } from '../../repair/anti-entropy/responder/responder.ts'
+import type { Governor } from '../../repair/pacing/governor.ts'
 import type { SessionRequest } from '../../repair/schedule/outgoing-sessions.ts'
 import { RepairService } from '../../repair/schedule/repair-service.ts'
 import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
-
+import type { Peers } from '../peers/peers.ts'
+import type { History } from '../status/history/history.ts'
 import { repairEvents } from '../status/history/repair-events.ts'
-import type { NodeCore } from './open-core.ts'
-import type { RepairParts } from './repair-parts.ts'
+import type { NodePorts } from './node-ports.ts'
+import type { HintedHandoff } from './open-hints.ts'
+import type { NodeNetwork } from './open-network.ts'
+import type { Replica } from './open-replica.ts'
+import type { NodeStorage } from './open-storage.ts'
+
+/** The comparison of a node's Merkle trees with those of its peers. */
+interface AntiEntropy {
+  readonly service: RepairService
+  /** The requests of sessions that failed or got no response, by reason. */
+  readonly requestFailures: ReadonlyMap<string, number>
+}
+
+interface AntiEntropyNeeds {
+  readonly ports: Pick<NodePorts, 'config' | 'timers' | 'random' | 'log'>
+  readonly storage: NodeStorage
+  readonly network: NodeNetwork
+  readonly replica: Replica
+  readonly governor: Governor
+  readonly handoff: HintedHandoff
+  readonly history: History
+}
+
+/** The two sides of one kind of session. */
+interface SessionSides {
+  readonly createResponder: (onOpen: ResponderOptions['onOpen']) => Responder
+  readonly startSession: (session: SessionRequest) => InitiatorSession
+}
 
 const progressTimeoutMs = 5000
 
 /** Assembles anti-entropy: both sides of a session, and the service that schedules the sessions. */
 export function openAntiEntropy(
-  core: NodeCore,
-  parts: RepairParts,
+  needs: AntiEntropyNeeds,
   reports: ReportGossip,
-  ballots: BallotCatchUps
-) {
-  const { config, peers } = core
-  const { replica, governor, handoff } = parts
-  const { request, requestFailures } = countedRequests(core)
-  const open = sessionOpener(core, parts, request)
-  const events = repairEvents(core.selfId, parts.history)
-  const service = new RepairService({
-    ...core,
-    ...config.repair,
+  ballotCatchUps: BallotCatchUps
+): AntiEntropy {
+  const { request, requestFailures } = countedRequests(needs.network.peers)
+  const sessions = {
+    forAllKeys: openSessions(needs, request, 'allKeys'),
+    forVotes: openSessions(needs, request, 'consistentKeys')
+  }
+  return { service: createService(needs, sessions, reports, ballotCatchUps), requestFailures }
+}
+
+function createService(
+  needs: AntiEntropyNeeds,
+  sessions: Record<'forAllKeys' | 'forVotes', SessionSides>,
+  reports: ReportGossip,
+  ballotCatchUps: BallotCatchUps
+): RepairService {
+  const { replica, governor, handoff } = needs
+  const { config, random, log } = needs.ports
+  const { store, trees, disk, health } = needs.storage
+  const { selfId, cluster, peers, clock, placement, pollMs } = needs.network
+  const { onRun, onSessionEnd } = repairEvents(selfId, needs.history)
+  return new RepairService({
+    selfId,
+    clock,
+    timers: peers.polls,
+    random,
+    log,
+    pollMs,
+    enabled: config.repair.enabled,
+    concurrency: config.repair.concurrency,
     get intervalMs() {
       return config.repair.intervalMs
     },
-    ...events,
-    ...open(replica, false),
-    forVotes: open(replica.forVotes, true),
-    ballotCatchUps: ballots,
-    ...roundPrecedence(core, parts),
-    timers: peers.polls,
+    store,
+    disk,
+    trees,
+    keysIn: (partition) => trees.keysIn(partition),
+    changesIn: (partition) => trees.of(partition).changes,
+    refusal: () => health.writesRefused('value')?.message ?? null,
+    ring: placement.ring,
+    newestLayout: () => cluster.newestLayout,
+    regionOf: (id) => cluster.ring.regionOf(id),
+    isFar: (id) => cluster.isFar(id),
+    isUp: (id) => peers.isUp(id),
+    upForMs: (peer) => peers.upForMs(peer),
+    hasRoom: (id) => (id === selfId ? health.fullDisk() : peers.fullDisk(id)) === null,
+    isBehind: (id) => (id === selfId ? replica.needsRepair() : peers.isBehind(id)),
+    isPeerRepairing: (peer) => peers.isRepairing(peer),
+    incompatibility: (peer) => incompatibilityOf(peers, peer),
+    keysOf: (peer) => askKeyCounts(peers, peer),
+    copiesOf: (partition) => copiesOf(needs.network, partition),
     filled: replica.filled,
-    newestLayout: () => core.cluster.newestLayout,
-    refusal: () => core.writesRefused('value')?.message ?? null,
+    facts: replica.facts,
+    lag: replica.watermarks.lag,
     flushWatermarks: () => replica.watermarks.flush(),
-
-    incompatibility: (peer) =>
-      peers.hasOtherSecret(peer)
-        ? `${peer} has another cluster.secret; finish the change of the secret to resume anti-entropy`
-        : null,
-    async keysOf(peer) {
-      const body = { kind: 'askProgress', wantsSizes: false } as const
-      const outcome = await peers.ask(peer, 'small', body, progressTimeoutMs)
-      return outcome.kind === 'progress' ? outcome.rows : []
-    },
-    pace: () => governor.pace,
     refreshReports: (isBackground, peer) =>
       reports.refresh(isBackground ? config.repair.intervalMs : 0, peer),
-    upForMs: (peer) => peers.upForMs(peer),
-    hasRoom: (id) => (id === core.selfId ? core.fullDisk() : peers.fullDisk(id)) === null,
-    isBehind: (id) => (id === core.selfId ? replica.needsRepair() : peers.isBehind(id)),
-    isPeerRepairing: (peer) => peers.isRepairing(peer),
     hintsDelivered: () => handoff.delivery.counters.delivered,
-    lag: replica.watermarks.lag,
-    facts: replica.facts,
-    copiesOf: (partition) => copiesOf(core, partition)
+    hintsBetween: (peer) => hintsBetween(needs, peer),
+    awaitsVotes: (peer) => awaitsVotes(needs, peer),
+    pace: () => governor.pace,
+    createResponder: sessions.forAllKeys.createResponder,
+    startSession: sessions.forAllKeys.startSession,
+    forVotes: sessions.forVotes,
+    ballotCatchUps,
+    onRun,
+    onSessionEnd
   })
-  return { service, requestFailures }
 }
 
 /**
- * Decides which work goes before a background round with a peer. Hints and the catch-ups of consistent keys ship rows
- * that the round would ship again. A node that is behind waits for neither, because it needs the round to serve reads.
+ * Counts the hints that a background round with the peer waits for: those that any node holds for this node or the peer.
+ * The round would otherwise ship the same rows again. A node that is behind does not wait, because it needs the round to
+ * serve reads.
  */
-function roundPrecedence({ selfId, peers }: NodeCore, { replica, handoff }: RepairParts) {
-  return {
-    /** The number of hints that any node holds for this node or the peer, and that the round waits for. */
-    hintsBetween(peer: string): number {
-      if (replica.standings.isBehindAnywhere || peers.isBehind(peer)) return 0
-      const hintsFor = (id: string) => handoff.store.countFor(id) + peers.hintsFor(id)
-      return hintsFor(peer) + (peers.isUp(peer) ? hintsFor(selfId) : 0)
-    },
-
-    /** Whether the round waits for this node or the peer to regain its votes on consistent keys. */
-    awaitsVotes(peer: string): boolean {
-      if (!replica.ballots.isInUse || replica.standings.isBehindAnywhere) return false
-      return peers.isBehind(peer) || replica.needsRepair()
-    }
-  }
+function hintsBetween({ network, replica, handoff }: AntiEntropyNeeds, peer: string): number {
+  const { selfId, peers } = network
+  if (replica.standings.isBehindAnywhere || peers.isBehind(peer)) return 0
+  const hintsFor = (id: string) => handoff.store.countFor(id) + peers.hintsFor(id)
+  return hintsFor(peer) + (peers.isUp(peer) ? hintsFor(selfId) : 0)
 }
 
-/** Returns a function that builds both sides of one kind of session. They share the local replica and the partition locks. */
-function sessionOpener(core: NodeCore, parts: RepairParts, request: InitiatorOptions['request']) {
-  const { config, clock, peers } = core
-  const { budget } = parts.governor
-  return ({ facts, standings }: RepairParts['replica']['forVotes'], isForVotes: boolean) => {
-    const replica = new AntiEntropyReplica({
-      ...core,
-      ...parts.replica,
-      ...config.tombstones,
-      facts,
-      standings,
-      isForVotes
-    })
-    const ports = { ...core, replica, budget, request, locks: new PartitionLocks() }
-    return {
-      createResponder: (onOpen: ResponderOptions['onOpen']) =>
-        new Responder({ ...ports, concurrency: config.repair.concurrency, onOpen }),
-      startSession: (session: SessionRequest) =>
-        new InitiatorSession(ports, {
-          ...session,
-          partitions: session.partitions.toSorted((a, b) => copiesOf(core, a) - copiesOf(core, b)),
-          table: facts.offers([], '')[0]?.name ?? '',
-          connectedSinceMs: clock.now() - peers.upForMs(session.peer)
-        })
-    }
+/**
+ * Whether a background round waits for this node or the peer to regain its votes on consistent keys. Like hints, that
+ * catch-up ships rows that the round would ship again.
+ */
+function awaitsVotes({ network: { peers }, replica }: AntiEntropyNeeds, peer: string): boolean {
+  if (!replica.ballots.isInUse || replica.standings.isBehindAnywhere) return false
+  return peers.isBehind(peer) || replica.needsRepair()
+}
+
+/** Builds both sides of the sessions that compare the given keys. They share the local replica and the partition locks. */
+function openSessions(
+  { ports, storage, network, replica, governor }: AntiEntropyNeeds,
+  request: InitiatorOptions['request'],
+  scope: 'allKeys' | 'consistentKeys'
+): SessionSides {
+  const { config, timers, random } = ports
+  const { selfId, cluster, peers, clock } = network
+  const { budget } = governor
+  const isForVotes = scope === 'consistentKeys'
+  const { facts, standings } = isForVotes ? replica.forVotes : replica
+  const ownSide = new AntiEntropyReplica({
+    store: storage.store,
+    trees: storage.trees,
+    keeper: storage.keeper,
+    disk: storage.disk,
+    writesRefused: storage.health.writesRefused,
+    generations: cluster.generations,
+    graceMs: config.tombstones.graceMs,
+    local: replica.local,
+    ingest: replica.ingest,
+    ballots: replica.ballots,
+    facts,
+    standings,
+    isForVotes
+  })
+  const locks = new PartitionLocks()
+  const initiator: InitiatorOptions = {
+    replica: ownSide,
+    locks,
+    clock,
+    timers,
+    random,
+    budget,
+    request
+  }
+  const fewestCopiesFirst = (a: number, b: number) => copiesOf(network, a) - copiesOf(network, b)
+  return {
+    createResponder: (onOpen) =>
+      new Responder({
+        selfId,
+        replica: ownSide,
+        locks,
+        clock,
+        timers,
+        budget,
+        concurrency: config.repair.concurrency,
+        onOpen
+      }),
+    startSession: (session) =>
+      new InitiatorSession(initiator, {
+        ...session,
+        partitions: session.partitions.toSorted(fewestCopiesFirst),
+        table: facts.offers([], '')[0]?.name ?? '',
+        connectedSinceMs: clock.now() - peers.upForMs(session.peer)
+      })
   }
 }
 
 /** Sends the requests of sessions, and counts those that fail or get no response, by reason. */
-function countedRequests({ peers }: NodeCore) {
+function countedRequests(peers: Peers) {
   const requestFailures = new Map<string, number>()
   const request: InitiatorOptions['request'] = (peer, channel, body, timeoutMs, callback) =>
     peers.request(peer, channel, body, timeoutMs, (outcome) => {
@@ -130,6 +210,19 @@ function countedRequests({ peers }: NodeCore) {
 }
 
 /** Counts the replicas of a partition that are running. */
-function copiesOf({ cluster, peers }: NodeCore, partition: number): number {
+function copiesOf({ cluster, peers }: NodeNetwork, partition: number): number {
   return cluster.ring.replicas(partition).filter(peers.isRunning).length
+}
+
+/** Says why no session with the peer is possible; null if one is. */
+function incompatibilityOf(peers: Peers, peer: string): string | null {
+  if (!peers.hasOtherSecret(peer)) return null
+  return `${peer} has another cluster.secret; finish the change of the secret to resume anti-entropy`
+}
+
+/** Asks the peer how many rows it holds in each partition. The list is empty if the peer does not answer. */
+async function askKeyCounts(peers: Peers, peer: string): Promise<readonly number[]> {
+  const body = { kind: 'askProgress', wantsSizes: false } as const
+  const outcome = await peers.ask(peer, 'small', body, progressTimeoutMs)
+  return outcome.kind === 'progress' ? outcome.rows : []
 }

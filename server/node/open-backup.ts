@@ -13,34 +13,65 @@ import { type BackupTimes, Schedule } from '../../backup/schedule.ts'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
 import { findById, idsOf } from '../../core/lists.ts'
+import type { Clock, Timers } from '../../core/ports.ts'
+import type { Budget } from '../../repair/pacing/budget.ts'
 import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
+import type { HintStore } from '../../storage/hints/hint-store.ts'
 import { modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { checkBucketLimits } from '../cluster/buckets/bucket-limits.ts'
 import {
   type BucketProperties,
+  type BucketRecord,
   changedRecord,
   validateBucketRecord
 } from '../cluster/buckets/bucket-record.ts'
 import { readSmallFile } from '../config/small-file.ts'
 import { changeBucket } from '../data/change-bucket.ts'
+import type { Requests } from '../data/open-requests.ts'
+import type { Peers } from '../peers/peers.ts'
 import { spread } from '../peers/spread-records.ts'
 import { survivorsOf } from '../quorum/write/set-siblings.ts'
 import { checkSiblings } from '../quorum/write/value-limits.ts'
 import { behindError } from '../replica/local-replica.ts'
-import type { NodeParts } from './node.ts'
+import type { History } from '../status/history/history.ts'
+import type { Lifecycle } from './lifecycle.ts'
+import type { NodePorts } from './node-ports.ts'
+import type { NodeNetwork } from './open-network.ts'
+import type { Replica } from './open-replica.ts'
+import type { NodeStorage } from './open-storage.ts'
+
+interface BackupNeeds {
+  readonly ports: Pick<NodePorts, 'config' | 'timers' | 'log' | 'environment' | 'release'>
+  readonly storage: NodeStorage
+  readonly network: NodeNetwork
+  readonly replica: Replica
+  readonly hints: HintStore
+  /** Backups share the budget of background repair. */
+  readonly budget: Budget
+  readonly requests: Requests
+  readonly history: History
+  readonly lifecycle: Lifecycle
+}
 
 const readTimeoutMs = 60_000
 const exchangeTimeoutMs = 5000
 
 /** Connects backups and restores to the node. */
-export function openNodeBackup(node: NodeParts): NodeBackup {
-  const { config, replica, keeper, log } = node
-  const { budget } = node.repair.governor
+export function openNodeBackup(needs: BackupNeeds): NodeBackup {
+  const { replica, hints, budget, history } = needs
+  const { config, timers, log, environment } = needs.ports
+  const { store, trees, keeper } = needs.storage
+  const { selfId, cluster, clock } = needs.network
   const leaves = new LeafSource({
-    ...node,
+    selfId,
+    clock,
+    timers,
+    store,
+    trees,
+    generations: cluster.generations,
     budget,
-    hints: node.handoff.store,
+    hints,
     async checkReadable(partition, asking) {
       if (!(await replica.standings.mayServeAfterStartup(partition, asking))) throw behindError()
       await keeper.ready(partition)
@@ -49,26 +80,25 @@ export function openNodeBackup(node: NodeParts): NodeBackup {
   const jobs: Jobs = new Jobs({
     log,
     settings: config.backup,
-    environment: node.environment,
+    environment,
     readFile: (path) => readSmallFile(path, 'regular'),
-    knownTargets: knownTargetsOf(node),
-    source: sourceOf(node, leaves),
-    destination: destinationOf(node),
+    knownTargets: knownTargetsOf(history, clock),
+    source: sourceOf(needs, leaves),
+    destination: destinationOf(needs),
     courtesy: {
       isBusy: () => budget.isBusy,
       giveWay: (sinceMs) => budget.giveWay(sinceMs),
-      take: (bytes, signal) => budget.take(bytes, node.selfId, () => !signal.aborted)
+      take: (bytes, signal) => budget.take(bytes, selfId, () => !signal.aborted)
     },
     onChange(job) {
       const { id, action, state, startedMs, target, reason, backup } = job
       const subject = `backup ${action} ${target}`
       const detail = state === 'done' ? (backup ?? '') : (reason ?? '')
-      node.history.record({ kind: 'backup', id, subject, outcome: state, detail })
-      if (action === 'create' && state === 'done')
-        void schedule.record(node.clock.now() - startedMs)
+      history.record({ kind: 'backup', id, subject, outcome: state, detail })
+      if (action === 'create' && state === 'done') void schedule.record(clock.now() - startedMs)
     }
   })
-  const schedule = openSchedule(node, jobs)
+  const schedule = openSchedule(needs, jobs)
   return {
     leaves,
     jobs,
@@ -81,13 +111,17 @@ export function openNodeBackup(node: NodeParts): NodeBackup {
   }
 }
 
-function openSchedule(node: NodeParts, jobs: Jobs): Schedule {
-  const { cluster, peers } = node
-  const { target, keep, intervalMs, at, verify } = node.config.backup
+function openSchedule({ ports, network, lifecycle }: BackupNeeds, jobs: Jobs): Schedule {
+  const { config, timers, log } = ports
+  const { selfId, cluster, peers, clock } = network
+  const { target, keep, intervalMs, at, verify } = config.backup
   return new Schedule({
-    ...node,
+    selfId,
+    clock,
+    timers,
+    log,
     plan: target === null ? null : { intervalMs, at },
-    canRun: () => node.lifecycle.isReady && node.clock.isAgreed,
+    canRun: () => lifecycle.isReady && clock.isAgreed,
     async run() {
       // The first attempt of an interval may save an incomplete backup of the readable keys. A retry must be complete.
       const hasSaved = jobs.all.some(
@@ -95,7 +129,7 @@ function openSchedule(node: NodeParts, jobs: Jobs): Schedule {
           job.action === 'create' &&
           job.state === 'failed' &&
           job.backup !== null &&
-          node.clock.now() - job.startedMs < intervalMs
+          clock.now() - job.startedMs < intervalMs
       )
       const job = jobs.create({
         verify,
@@ -109,7 +143,7 @@ function openSchedule(node: NodeParts, jobs: Jobs): Schedule {
       const outcome = await peers.ask(peer, 'small', { kind: 'askSchedule' }, exchangeTimeoutMs)
       return outcome.kind === 'scheduleState' ? outcome : null
     },
-    times: backupTimesOf(node)
+    times: backupTimesOf(network, timers)
   })
 }
 
@@ -117,7 +151,7 @@ function openSchedule(node: NodeParts, jobs: Jobs): Schedule {
  * Stores the known targets in the history, which reaches every node and outlasts restarts. It has one entry for each
  * target.
  */
-function knownTargetsOf({ history, clock }: NodeParts): KnownTargets {
+function knownTargetsOf(history: History, clock: Clock): KnownTargets {
   const idOf = (target: string) => createHash('sha256').update(target).digest('hex')
   return {
     get(target) {
@@ -138,34 +172,42 @@ function knownTargetsOf({ history, clock }: NodeParts): KnownTargets {
   }
 }
 
-function backupTimesOf(node: NodeParts): BackupTimes {
-  const records = node.backupTimes
+/** Keeps the times of the backups in the gossiped table, so that every node knows when the next one is due. */
+function backupTimesOf(network: NodeNetwork, timers: Timers): BackupTimes {
+  const { selfId, cluster, peers, backupTimes: records } = network
+  const links = { cluster, peers, timers }
   const toAll = { until: 'all', timeoutMs: exchangeTimeoutMs } as const
   return {
     of: (series) =>
       [...records].flatMap(([key, { startedMs }]) => (key.startsWith(series) ? [startedMs] : [])),
     async set(series, startedMs) {
-      const key = `${series}/${node.selfId}`
+      const key = `${series}/${selfId}`
       const version = (records.get(key)?.version ?? 0) + 1
-      await spread(node, [records.put(key, { version, startedMs: Math.floor(startedMs) })], toAll)
+      await spread(links, [records.put(key, { version, startedMs: Math.floor(startedMs) })], toAll)
     },
     async refresh() {
-      await spread(node, [], toAll)
+      await spread(links, [], toAll)
     }
   }
 }
 
-function sourceOf(node: NodeParts, leaves: LeafSource): ClusterSource {
-  const { selfId, cluster, peers, requests, release } = node
+/** Returns the cluster as a backup reads it. */
+function sourceOf(
+  { ports, storage, network, requests }: BackupNeeds,
+  leaves: LeafSource
+): ClusterSource {
+  const { config, timers, release } = ports
+  const { selfId, cluster, peers } = network
+  const links = { cluster, peers, timers }
   return {
     selfId,
-    entryDigest: (...parts) => node.trees.entryDigest(...parts),
+    entryDigest: (...parts) => storage.trees.entryDigest(...parts),
     ring: () => cluster.ring,
     isFar: (id) => id !== selfId && cluster.isFar(id),
-    catchUp: () => spread(node, [], { until: 'majority', timeoutMs: exchangeTimeoutMs }),
+    catchUp: () => spread(links, [], { until: 'majority', timeoutMs: exchangeTimeoutMs }),
     describe: () => ({
       release,
-      cluster: { name: node.config.cluster.name, id: cluster.id ?? '' },
+      cluster: { name: config.cluster.name, id: cluster.id ?? '' },
       buckets: [...cluster.buckets].map(([name, { generation, properties }]) => ({
         name,
         generation,
@@ -174,21 +216,22 @@ function sourceOf(node: NodeParts, leaves: LeafSource): ClusterSource {
     }),
     smallestWriteQuorum() {
       const specs = [
-        node.config.replication.w,
+        config.replication.w,
         ...cluster.buckets.all.map(({ properties }) => properties.w)
       ]
       const counts = specs.map((w) => (w === 'one' ? 1 : w)).filter((w) => typeof w === 'number')
       return Math.min(...new Set(counts))
     },
     unreachableFallbacks: (partition) =>
-      node.config.replication.sloppy
+      config.replication.sloppy
         ? cluster.ring.preferenceList(partition).filter((id) => id !== selfId && !peers.isUp(id))
         : [],
     hintHolders: (partition) =>
       [...requests.hintHoldersOf(partition)]
         .filter(([replica]) => peers.isRunning(replica))
         .flatMap(([replica, holders]) => holders.map((holder) => [holder, replica] as const)),
-    ask: (id, request) => (id === selfId ? leaves.answer(request, null) : ask(node, id, request)),
+    ask: (id, request) =>
+      id === selfId ? leaves.answer(request, null) : askPeer(peers, id, request),
     async read(key, r) {
       const options = { r, sloppy: false, atLeast: null, timeoutMs: readTimeoutMs }
       const isDropped = () => cluster.generations.isDropped(key.bucket)
@@ -202,11 +245,7 @@ function sourceOf(node: NodeParts, leaves: LeafSource): ClusterSource {
   }
 }
 
-async function ask(
-  { peers }: NodeParts,
-  id: string,
-  request: SourceRequest
-): Promise<SourceResponse> {
+async function askPeer(peers: Peers, id: string, request: SourceRequest): Promise<SourceResponse> {
   if (!peers.isUp(id)) throw notReady('it is down')
   const outcome = await peers.ask(id, 'bulk', request, readTimeoutMs)
   const { kind } = outcome
@@ -215,16 +254,19 @@ async function ask(
   throw new AnnealError(outcome.code === 'epoch' ? 'not_ready' : outcome.code, outcome.message)
 }
 
-function destinationOf(node: NodeParts): Destination {
-  const { cluster, config } = node
-  const { data } = node.requests
+/** Returns the cluster as a restore writes to it. */
+function destinationOf(needs: BackupNeeds): Destination {
+  const { config } = needs.ports
+  const { disk } = needs.storage
+  const { cluster, clock, eras } = needs.network
+  const { data } = needs.requests
   return {
     clusterId: () => cluster.id ?? '',
-    nowMs: () => node.clock.now(),
+    nowMs: () => clock.now(),
     replicaCount: () => replicaCount(cluster.ring.replication),
     checkReady() {
-      node.eras.checkTime()
-      node.disk.checkRoom()
+      eras.checkTime()
+      disk.checkRoom()
     },
     generationOf: (bucket) => cluster.generationOf(bucket).number,
     propertiesOf: (bucket) => cluster.propertiesOf(bucket),
@@ -232,28 +274,13 @@ function destinationOf(node: NodeParts): Destination {
       const { properties, stamps } = cluster.bucketRecord(bucket)
       return properties.type !== 'siblings' || Object.keys(stamps).length > 0
     },
-    hasKeys(bucket) {
-      const options = { sloppy: false, timeoutMs: exchangeTimeoutMs }
-      const ask = (r: QuorumSpec) =>
-        data.listInCurrentGeneration(bucket, () =>
-          node.requests.listings.hasLiveKey(data.checkBucket(bucket), { ...options, r })
-        )
-      // A change of the type looks as far, so it finds no key that this call has missed.
-      return ask('all').catch(() => ask('quorum'))
-    },
-    prepareChange(bucket, saved) {
-      // The validation below refuses what this cast lets through.
-      const change = saved as Partial<BucketProperties>
-      const record = changedRecord(cluster.bucketRecord(bucket), change, node.selfId)
-      validateBucketRecord(bucket, record)
-      checkBucketLimits(cluster.buckets, bucket, record)
-      return () => changeBucket(node, bucket, change)
-    },
-    beginEra: (ballot, bucket) => node.eras.begin(ballot, bucket),
+    hasKeys: (bucket) => hasKeys(needs.requests, bucket),
+    prepareChange: (bucket, saved) => prepareChange(needs, bucket, saved),
+    beginEra: (ballot, bucket) => eras.begin(ballot, bucket),
     async rehearse({ bucket, key, versions }, { type, w }) {
       const mode = modeOf({ bucket: storedBucket(bucket, { number: 0, type }) })
       data.checkName('key', key, type === 'consistent')
-      checkSiblings(survivorsOf(siblingsOf(versions), mode, node.clock.now()), config.limits)
+      checkSiblings(survivorsOf(siblingsOf(versions), mode, clock.now()), config.limits)
       // Only a bucket without keys gets another type.
       if (type !== cluster.propertiesOf(bucket).type) return false
       // A read from as many replicas as the write needs fails where the write would.
@@ -268,6 +295,46 @@ function destinationOf(node: NodeParts): Destination {
       return (await data.set(bucket, key, { ...request, ignoresQuota: true })).outcome === 'written'
     }
   }
+}
+
+function hasKeys({ data, listings }: Requests, bucket: string): Promise<boolean> {
+  const ask = (r: QuorumSpec) =>
+    data.listInCurrentGeneration(bucket, () =>
+      listings.hasLiveKey(data.checkBucket(bucket), {
+        sloppy: false,
+        timeoutMs: exchangeTimeoutMs,
+        r
+      })
+    )
+  // A change of the bucket's type asks the same replicas, so it finds no key that this call has missed.
+  return ask('all').catch(() => ask('quorum'))
+}
+
+/** Checks the properties that a backup has saved for a bucket, and returns the function that applies them. */
+function prepareChange(
+  { ports, storage, network, requests, lifecycle }: BackupNeeds,
+  bucket: string,
+  saved: object
+): () => Promise<BucketRecord> {
+  const { config, timers } = ports
+  const { selfId, cluster, peers, clock } = network
+  // The validation below refuses what this cast lets through.
+  const change = saved as Partial<BucketProperties>
+  const record = changedRecord(cluster.bucketRecord(bucket), change, selfId)
+  validateBucketRecord(bucket, record)
+  checkBucketLimits(cluster.buckets, bucket, record)
+  const coordinator = {
+    selfId,
+    cluster,
+    peers,
+    config,
+    clock,
+    timers,
+    requests,
+    lifecycle,
+    disk: storage.disk
+  }
+  return () => changeBucket(coordinator, bucket, change)
 }
 
 function siblingsOf(versions: Versions) {

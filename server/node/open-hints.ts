@@ -6,11 +6,13 @@ import { HintDelivery } from '../../repair/hinted-handoff/hint-delivery.ts'
 import type { HintPassOptions } from '../../repair/hinted-handoff/hint-pass.ts'
 import type { DeliveryOutcome } from '../../repair/hinted-handoff/send-window.ts'
 import type { Budget } from '../../repair/pacing/budget.ts'
+import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import { handoverQuorum, isMetBy } from '../../ring/quorum.ts'
 import { HintStore } from '../../storage/hints/hint-store.ts'
 import { DamagedRowError } from '../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { Store } from '../../storage/rows/store.ts'
 import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { encodeObject } from '../../storage/versions/object-codec.ts'
@@ -18,59 +20,101 @@ import { sameVersions, type Versions } from '../../storage/versions/version.ts'
 import type { Outcome } from '../peers/link-requests.ts'
 import { replicaReceiver } from '../peers/regions/relay-protocol.ts'
 import { LocalHints } from '../replica/local-hints.ts'
-import type { NodeCore } from './open-core.ts'
+import type { NodePorts } from './node-ports.ts'
+import type { NodeNetwork } from './open-network.ts'
 import type { Replica } from './open-replica.ts'
+import type { NodeStorage } from './open-storage.ts'
 
-export type HintedHandoff = Awaited<ReturnType<typeof openHints>>
+/** The writes that a node keeps for replicas that missed them, and their delivery. */
+export interface HintedHandoff {
+  readonly store: HintStore
+  /** Stores new hints. Null if hints are disabled; hints stored earlier are still delivered. */
+  readonly local: LocalHints | null
+  /** What the peers have reported about their hints. */
+  readonly remoteHints: RemoteHints
+  readonly delivery: HintDelivery
+}
+
+interface HintNeeds {
+  readonly ports: Pick<NodePorts, 'config' | 'timers' | 'random' | 'log'>
+  readonly storage: NodeStorage
+  readonly network: NodeNetwork
+  readonly marks: PriorityMarks
+  readonly replica: Replica
+  readonly budget: Budget
+}
 
 const deliveryTimeoutMsMin = 10_000
 
 /** Opens the hint store and prepares the delivery of its hints. */
-export async function openHints(core: NodeCore, replica: Replica, budget: Budget) {
-  const { selfId, cluster, peers } = core
-  const settings = core.config.hints
-  const parts = {
-    ...core,
-    onRangeMissed: (partition: number, target: string) => core.marks.missed(partition, target)
-  }
+export async function openHints(needs: HintNeeds): Promise<HintedHandoff> {
+  const { config, log } = needs.ports
+  const { store, health } = needs.storage
+  const { selfId, peers, clock, placement } = needs.network
+  const onRangeMissed = (partition: number, target: string) => needs.marks.missed(partition, target)
   const hints = await HintStore.open({
-    ...parts,
-    bytesPerTargetMax: settings.maxBytesPerTarget,
-    onUnreadable: (thrown) => core.fail(AnnealError.from(thrown)),
-    followDamage: core.onSystemRowDamage
+    store,
+    clock,
+    log,
+    partitionOf: placement.partitionOf,
+    onRangeMissed,
+    bytesPerTargetMax: config.hints.maxBytesPerTarget,
+    onUnreadable: (thrown) => health.fail(AnnealError.from(thrown)),
+    followDamage: health.onSystemRowDamage
   })
   const local = new LocalHints({
-    ...parts,
+    selfId,
+    store,
+    log,
+    partitionOf: placement.partitionOf,
+    onRangeMissed,
     hints,
     announce: () => peers.announceCondition()
   })
-  const delivery = new HintDelivery({
-    ...parts,
-    hints,
-    budget,
-    timers: peers.polls,
-    deadlines: deadlinesOf(core.timers),
-    maxAgeMs: settings.maxAgeMs,
-    isMajority: (key, ids) =>
-      isMetBy(handoverQuorum(cluster.ring, parts.partitionOf(key)), (id) => ids.includes(id)),
-    ringEpoch: () => cluster.ring.epoch,
-    isLeaving: () => !cluster.ring.memberIds.includes(selfId),
-    canTake: (id, kind) => (id === selfId ? core.accepts(kind) : peers.accepts(id, kind)),
-
-    otherRegionOf: (id) => (cluster.isFar(id) ? cluster.regionOf(id) : null),
-    send: senderOf(core, replica),
-    isHeldHere: (key, versions) => isHeldHere(core, key, versions)
-  })
   return {
     store: hints,
-    /** Null if hints are disabled. Hints stored earlier are still delivered. */
-    local: settings.enabled ? local : null,
+    local: config.hints.enabled ? local : null,
     remoteHints: new RemoteHints(),
-    delivery
+    delivery: createDelivery(needs, hints)
   }
 }
 
-function senderOf({ selfId, relays }: NodeCore, { local }: Replica): HintPassOptions['send'] {
+function createDelivery(
+  { ports, storage, network, marks, replica, budget }: HintNeeds,
+  hints: HintStore
+): HintDelivery {
+  const { store, health } = storage
+  const { selfId, cluster, peers, placement } = network
+  return new HintDelivery({
+    selfId,
+    log: ports.log,
+    random: ports.random,
+    clock: network.clock,
+    timers: peers.polls,
+    deadlines: deadlinesOf(ports.timers),
+    pollMs: network.pollMs,
+    maxAgeMs: ports.config.hints.maxAgeMs,
+    store,
+    hints,
+    budget,
+    generations: cluster.generations,
+    partitionOf: placement.partitionOf,
+    replicasOf: placement.replicasOf,
+    isUp: (id) => peers.isUp(id),
+    onRangeMissed: (partition, target) => marks.missed(partition, target),
+    isMajority: (key, ids) =>
+      isMetBy(handoverQuorum(cluster.ring, placement.partitionOf(key)), (id) => ids.includes(id)),
+    ringEpoch: () => cluster.ring.epoch,
+    isLeaving: () => !cluster.ring.memberIds.includes(selfId),
+    canTake: (id, kind) => (id === selfId ? health.accepts(kind) : peers.accepts(id, kind)),
+    otherRegionOf: (id) => (cluster.isFar(id) ? cluster.regionOf(id) : null),
+    send: senderOf(network, replica),
+    isHeldHere: (key, versions) => isHeldHere(store, key, versions)
+  })
+}
+
+/** Returns the function that sends one hint to its targets. This node may be one of them. */
+function senderOf({ selfId, relays }: NodeNetwork, { local }: Replica): HintPassOptions['send'] {
   return (to, key, versions, bytesInFlight, done) => {
     if (to.includes(selfId)) {
       // No sync here: the deletion of the hint is a write barrier.
@@ -113,7 +157,7 @@ function classify(outcome: Outcome): DeliveryOutcome {
  * Whether the local row is in memory and contains the versions. The row may still be staged, but it reaches
  * the disk before the deletion of the hint does.
  */
-function isHeldHere({ store }: NodeCore, key: ObjectKey, versions: Versions): boolean {
+function isHeldHere(store: Store, key: ObjectKey, versions: Versions): boolean {
   if (!store.isLoaded(key)) return false
   try {
     const held = store.read(key)?.versions ?? []

@@ -23,20 +23,52 @@ import { ReadRounds } from '../../storage/rows/read-rounds.ts'
 import { Store } from '../../storage/rows/store.ts'
 import type { StoreEvents } from '../../storage/rows/store-options.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
+import { refuseContradictions } from '../config/config-error.ts'
 import { memoryBudget } from '../config/memory-budget.ts'
 import { processCount } from '../config/processes.ts'
-import { DiskWatch } from '../process/disk-watch.ts'
-import { checkFixedSettings } from './fixed-settings.ts'
+import type { Config } from '../config/schema.ts'
+import { DiskWatch, type FullDisk } from '../process/disk-watch.ts'
 import type { NodeMetrics } from './metrics/node-metrics.ts'
 import type { NodePorts } from './node-ports.ts'
 
-export type NodeStorage = Awaited<ReturnType<typeof openNodeStorage>>
+/** The rows of a node on its disk, and the parts that index, count and guard them. */
+export interface NodeStorage {
+  readonly store: Store
+  readonly trees: MerkleTrees
+  /** Loads, rebuilds and checkpoints the Merkle trees. */
+  readonly keeper: TreeKeeper
+  readonly counts: BucketCounts
+  readonly indexCheck: IndexCheck
+  readonly disk: DiskWatch
+  readonly space: SpaceCounters
+  readonly throttle: WriteThrottle
+  readonly health: StorageHealth
+  /** Timers whose tick ends after the disk reads that it began. */
+  readonly timersAfterReads: Timers
+  /** The most bytes that may wait to be written. */
+  readonly pendingBytesMax: number
+}
+
+/** Tells whether the storage can take writes, and reports its damage. */
+export interface StorageHealth {
+  /** Stops the node. If the database files are damaged, it then salvages them. */
+  readonly fail: (error: AnnealError) => void
+  /** The error with which the storage has failed; null while it works. */
+  readonly failure: () => AnnealError | null
+  /** Why the node refuses writes of this kind; null if it accepts them. */
+  readonly writesRefused: (kind: WriteKind) => AnnealError | null
+  readonly accepts: (kind: WriteKind) => boolean
+  /** Null while the disk has room for values. */
+  readonly fullDisk: () => FullDisk | null
+  /** Adds a listener for damaged rows that hold no object, such as hints and index entries. */
+  readonly onSystemRowDamage: (listener: DamageListener) => void
+}
 
 type StoragePorts = Pick<
   NodePorts,
   | 'config'
   | 'keys'
-  | 'clock'
+  | 'machineClock'
   | 'timers'
   | 'random'
   | 'log'
@@ -54,8 +86,11 @@ interface Observers {
 }
 
 /** Opens the store and its Merkle trees. Throws `ConfigError` for another node's directory. */
-export async function openNodeStorage(ports: StoragePorts, observers: Observers) {
-  const { config } = ports
+export async function openNodeStorage(
+  ports: StoragePorts,
+  observers: Observers
+): Promise<NodeStorage> {
+  const { config, machineClock, timers, database } = ports
   const budget = memoryBudget(config.storage)
   const { rowCacheBytes, stagedBytes: pendingBytesMax } = budget
   const trees = new MerkleTrees({
@@ -65,21 +100,22 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   })
   const space = new SpaceCounters()
   const memoryBytesMax = budget.writeBufferBytes + budget.flushOverlapBytes + budget.blockCacheBytes
-  const throttle = new WriteThrottle({ ...ports, disk: ports.database, memoryBytesMax })
+  const throttle = new WriteThrottle({
+    clock: machineClock,
+    timers,
+    disk: database,
+    memoryBytesMax
+  })
   let opened: Store | null = null
   const disk = watchDisk(ports, () => opened?.pendingBytes ?? 0)
   const counts = new BucketCounts(trees)
-  const { events, ...health } = watchStore(ports, observers, disk, space, counts)
-  const readRounds = new ReadRounds(ports.timers)
+  const { events, health } = watchStore(ports, observers, disk, space, counts)
+  const readRounds = new ReadRounds(timers)
   const store = await Store.open({
-    ...ports,
-    database: stackDatabase(ports.database, {
-      rowCacheBytes,
-      space,
-      throttle,
-      room: () => disk.room
-    }),
-    timers: afterSending(ports.timers, readRounds),
+    random: ports.random,
+    log: ports.log,
+    database: stackDatabase(database, { rowCacheBytes, space, throttle, room: () => disk.room }),
+    timers: afterSending(timers, readRounds),
     readRounds,
     durability: config.durability,
     pendingBytesMax,
@@ -95,8 +131,7 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     else if (kind === countsRange.from[0]) counts.doubtAll()
   })
   return {
-    ...observers,
-    ...health,
+    health,
     disk,
     space,
     throttle,
@@ -106,13 +141,14 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     counts,
     indexCheck,
     timersAfterReads: readRounds.timersAfterReads,
-    pendingBytesMax,
-    /** Closes the storage after a failed start, without hiding the original error. */
-    async abandon() {
-      await keeper.close().catch(() => {})
-      await store.close().catch(() => {})
-    }
+    pendingBytesMax
   }
+}
+
+/** Closes the storage after a failed start, without hiding the original error. */
+export async function abandonStorage({ keeper, store }: NodeStorage): Promise<void> {
+  await keeper.close().catch(() => {})
+  await store.close().catch(() => {})
 }
 
 /**
@@ -127,7 +163,7 @@ async function loadOrClose(
   counts: BucketCounts,
   trees: MerkleTrees,
   { marks }: Observers
-) {
+): Promise<Pick<NodeStorage, 'keeper' | 'indexCheck'>> {
   try {
     await checkFixedSettings(store, ports.config)
     await counts.load(store)
@@ -139,7 +175,9 @@ async function loadOrClose(
     const ready = (partition: number): Promise<void> => keeper.ready(partition)
     const indexCheck = new IndexCheck({ store, trees, log: ports.log, ready })
     const keeper = await TreeKeeper.open({
-      ...ports,
+      clock: ports.machineClock,
+      timers: ports.timers,
+      log: ports.log,
       store,
       trees,
       checkTables: tableCheck(ports),
@@ -152,7 +190,36 @@ async function loadOrClose(
   }
 }
 
-/** A damaged table ends this run of the node, which then salvages its database. */
+const identityRow = 'cluster-identity'
+const settingsByField = { id: 'node.id', cluster: 'cluster.name', partitions: 'cluster.partitions' }
+
+/**
+ * Records the settings with which a data directory was first used. Throws `ConfigError` if one of them differs from its
+ * recorded value.
+ */
+async function checkFixedSettings(store: Store, { node, cluster }: Config): Promise<void> {
+  const identity: Record<string, unknown> = {
+    id: node.id,
+    cluster: cluster.name,
+    partitions: cluster.partitions
+  }
+  const row = store.readMeta(identityRow)?.toString()
+  if (row === undefined) return store.writeMeta(identityRow, Buffer.from(JSON.stringify(identity)))
+  const recorded: Record<string, unknown> = Object(JSON.parse(row))
+  const changed = Object.entries(settingsByField).filter(
+    ([field]) => recorded[field] !== identity[field]
+  )
+  refuseContradictions(
+    `data directory ${node.data}`,
+    changed.map(([field, setting]) => [
+      setting,
+      `was ${JSON.stringify(recorded[field])} when the data was written and is now ${JSON.stringify(identity[field])}`,
+      'restore the old value, or give this node a directory of its own'
+    ])
+  )
+}
+
+/** Returns the check of the database's tables. A damaged table ends this run of the node, which then salvages its database. */
 function tableCheck({ database: { levels }, onFailure }: StoragePorts) {
   if (levels === null) return undefined
   return (passes: number) =>
@@ -164,10 +231,11 @@ function tableCheck({ database: { levels }, onFailure }: StoragePorts) {
 }
 
 /** Watches the free space of the data directory. */
-function watchDisk(ports: StoragePorts, pendingBytes: () => number) {
-  const { readDisk, config, database } = ports
+function watchDisk(ports: StoragePorts, pendingBytes: () => number): DiskWatch {
+  const { readDisk, config, database, timers, log } = ports
   return new DiskWatch({
-    ...ports,
+    timers,
+    log,
     read: readDisk,
     minFreeBytes: config.limits.minFreeDiskBytes,
     workingBytes: (database.levels?.workingBytes ?? 0) * processCount(config),
@@ -183,7 +251,7 @@ function watchStore(
   disk: DiskWatch,
   space: SpaceCounters,
   counts: BucketCounts
-) {
+): { events: StoreEvents; health: StorageHealth } {
   const { partitions } = ports.config.cluster
   const damageListeners: DamageListener[] = []
   let failure: AnnealError | null = null
@@ -223,23 +291,22 @@ function watchStore(
     }
   }
   const writesRefused = (kind: WriteKind) => failure ?? disk.refusal(kind)
-  return {
-    events,
-    /** Stops the node. If the database files are damaged, it then salvages them. */
+  const health: StorageHealth = {
     fail: events.onFailure,
     failure: () => failure,
-    /** Why the node refuses writes of this kind; null if it accepts them. */
     writesRefused,
-    accepts: (kind: WriteKind) => writesRefused(kind) === null,
+    accepts: (kind) => writesRefused(kind) === null,
     fullDisk: () => disk.full,
-    onSystemRowDamage: (listener: DamageListener) => damageListeners.push(listener)
+    onSystemRowDamage: (listener) => damageListeners.push(listener)
   }
+  return { events, health }
 }
 
 /** Delays a batch until the tick's peer messages are sent, so that replicas write in parallel. */
 function afterSending(timers: Timers, { timersAfterReads }: ReadRounds): Timers {
   return {
-    ...timersAfterReads,
+    set: timersAfterReads.set,
+    clear: timersAfterReads.clear,
     atEndOfTick: (callback) => timersAfterReads.atEndOfTick(() => timers.atEndOfTick(callback))
   }
 }

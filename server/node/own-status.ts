@@ -1,51 +1,78 @@
 import { except, idsOf, sumOf } from '../../core/lists.ts'
 import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
+import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { allPartitions } from '../../ring/ring.ts'
+import type { HintStore } from '../../storage/hints/hint-store.ts'
 import { processCount } from '../config/processes.ts'
 import { sharedSettingsOf } from '../config/settings.ts'
+import type { Founding } from '../membership/founding.ts'
 import type { NodeFacts, NodeLoad, NodeStatus } from '../status/cluster-view.ts'
 import type { Meters } from '../status/collect/load-recorder.ts'
 import { OwnRepairs } from '../status/collect/own-repairs.ts'
 import type { Vitals } from '../status/history/alarm-watch.ts'
 import { endpointsOf, hasFailedReload } from '../tls/node-tls.ts'
-import type { NodeParts } from './node.ts'
+import type { Lifecycle } from './lifecycle.ts'
+import type { NodePorts } from './node-ports.ts'
+import type { NodeNetwork } from './open-network.ts'
+import type { NodeRepair } from './open-repair.ts'
+import type { Replica } from './open-replica.ts'
+import type { NodeStorage } from './open-storage.ts'
 import { backgroundReport } from './repair-report.ts'
 import { storageReport } from './storage-report.ts'
 
+/** The parts of a node that its status describes. */
+interface StatusSources {
+  readonly ports: Pick<NodePorts, 'config' | 'release' | 'keys' | 'tls' | 'usage' | 'isSalvaged'>
+  readonly storage: Pick<NodeStorage, 'trees' | 'counts' | 'disk' | 'space' | 'throttle'>
+  readonly network: Pick<NodeNetwork, 'selfId' | 'cluster' | 'peers' | 'clock' | 'placement'>
+  readonly marks: Pick<PriorityMarks, 'hasFoundDamage'>
+  readonly replica: Pick<Replica, 'standings' | 'quarantine' | 'watermarks'>
+  readonly hints: HintStore
+  readonly repair: Pick<NodeRepair, 'service' | 'governor' | 'entropy' | 'ballots' | 'scrub'>
+  readonly founding: Pick<Founding, 'lacksSeeds'>
+  readonly lifecycle: Lifecycle
+}
+
+/** The reported time of the node's start changes only by more than this. */
+const startJitterMs = 1000
 /** The time that nodes need to find each other when they start together. */
 const startMs = 5000
 
 /** Collects the status that this node reports to its peers. */
 export class OwnStatus {
-  readonly #node: NodeParts
+  readonly #sources: StatusSources
   readonly #repairs: OwnRepairs
   #startedMs = 0
   #usage = { dataBytes: 0, memoryBytes: 0, openFiles: 0, openFilesMax: 0 }
 
-  constructor(node: NodeParts) {
-    this.#node = node
-    this.#repairs = new OwnRepairs(node.id, node.repair.service)
+  constructor(sources: StatusSources) {
+    this.#sources = sources
+    this.#repairs = new OwnRepairs(sources.network.selfId, sources.repair.service)
   }
 
-  readonly measure = async (): Promise<void> => {
-    this.#usage = (await this.#node.usage?.read()) ?? this.#usage
+  /** Updates the figures that need I/O. */
+  async measure(): Promise<void> {
+    this.#usage = (await this.#sources.ports.usage?.read()) ?? this.#usage
   }
 
-  readonly status = (load: NodeLoad): NodeStatus => {
-    const { repair, handoff, trees, disk, clock, lifecycle } = this.#node
+  /** Returns the answer to a peer that asks for this node's status. */
+  status(load: NodeLoad): NodeStatus {
+    const { storage, network, repair, hints, lifecycle } = this.#sources
+    const { trees, disk } = storage
+    const { cluster, clock } = network
     const { state, reason } = repair.governor.pace
     // The start follows a correction of the cluster's time. It ignores jitter, so that equal facts need not be sent again.
     const startedMs = Math.floor(clock.now() - lifecycle.uptimeMs)
-    if (Math.abs(startedMs - this.#startedMs) > 1000) this.#startedMs = startedMs
+    if (Math.abs(startedMs - this.#startedMs) > startJitterMs) this.#startedMs = startedMs
     const partitions = allPartitions(trees)
     // After a crash, the trees count too few rows until their leaves are recounted.
     const isCounted = partitions.every((partition) => trees.isTrusted(partition))
     const counts = isCounted ? partitions.map((id) => Math.max(0, trees.keysIn(id))) : []
-    const live = counts.map((_, id) => this.#node.counts.liveKeysIn(id))
+    const live = counts.map((_, id) => storage.counts.liveKeysIn(id))
     const figures = {
       ...this.#usage,
       ...load,
-      ...storageReport(this.#node),
+      ...storageReport(storage),
       ...clock.report,
       nowMs: clock.now(),
       diskFreeBytes: disk.space?.freeBytes ?? 0,
@@ -53,47 +80,48 @@ export class OwnStatus {
       entropy: repair.entropy
         .accounts()
         .filter((each) => each.backlog + each.divergingPerSecond + each.convergingPerSecond > 0),
-      hints: hintsReport(handoff.store)
+      hints: hintsReport(hints)
     }
     const repairs = this.#repairs.running(
       state === 'paused' ? `the node is too busy (${reason})` : ''
     )
     return {
       facts: this.#facts,
-      ledger: { peers: this.#repairs.ledger(this.#node.cluster.ring) },
+      ledger: { peers: this.#repairs.ledger(cluster.ring) },
       keys: { counts, live },
       figures,
       repairs
     }
   }
 
-  readonly meters = (): Meters => {
-    const { clock, usage, repair, handoff, disk } = this.#node
+  /** Returns the readings from which the history of the load is computed. */
+  meters(): Meters {
+    const { ports, storage, network, repair, hints } = this.#sources
+    const { disk } = storage
     const totals = [...repair.service.totals.byPeer.values()]
     return {
-      nowMs: clock.now(),
-      cpuMs: usage?.cpuMs() ?? 0,
+      nowMs: network.clock.now(),
+      cpuMs: ports.usage?.cpuMs() ?? 0,
       diskUsed: disk.space?.totalBytes ? 1 - disk.space.freeBytes / disk.space.totalBytes : 0,
       rowsRepaired: sumOf(totals, ({ counters }) => counters.rowsReceived),
-      hints: sumOf(handoff.store.targets, (id) => handoff.store.countFor(id))
+      hints: sumOf(hints.targets, (id) => hints.countFor(id))
     }
   }
 
-  /** Null while the node starts or stops, because an alarm would then be false. */
-  readonly vitals = (): Vitals | null => {
-    const node = this.#node
-    const { cluster, peers, replica } = node
+  /** Returns what the alarms watch. It is null while the node starts or stops, because an alarm would then be false. */
+  vitals(): Vitals | null {
+    const { ports, storage, network, replica, lifecycle } = this.#sources
+    const { selfId, cluster, peers } = network
     const members = cluster.ring.memberIds
-    const others = except(members, node.id)
+    const others = except(members, selfId)
     const down = others.filter((id) => !peers.isUp(id))
-    if (!node.lifecycle.isReady || (down.length > 0 && node.lifecycle.uptimeMs < startMs))
-      return null
+    if (!lifecycle.isReady || (down.length > 0 && lifecycle.uptimeMs < startMs)) return null
     return {
       members,
       down,
       full: others.filter((id) => peers.isUp(id) && !peers.accepts(id, 'value')),
-      isDiskFull: node.disk.full !== null,
-      hasUnusableTlsFiles: hasFailedReload(node.tls),
+      isDiskFull: storage.disk.full !== null,
+      hasUnusableTlsFiles: hasFailedReload(ports.tls),
       isBehind: replica.standings.isBehindAnywhere,
       isDamaged: this.#isDamaged,
       hasQuarantine: replica.quarantine.count > 0
@@ -101,10 +129,9 @@ export class OwnStatus {
   }
 
   get #facts(): NodeFacts {
-    const node = this.#node
-    const { cluster, peers, replica, repair } = node
-
-    const partitions = allPartitions(node).filter(node.isReplica)
+    const { ports, storage, network, replica, repair, founding, lifecycle } = this.#sources
+    const { selfId, cluster, peers, placement } = network
+    const partitions = allPartitions(placement).filter(placement.isReplica)
     const {
       behind = [],
       unfilled = [],
@@ -113,16 +140,15 @@ export class OwnStatus {
     const background = backgroundReport(repair.service, repair.governor)
     const votes = repair.ballots.catchUps.report
     return {
-      release: node.release,
-      state: node.lifecycle.state,
-      unreadiness: node.lifecycle.unreadiness,
+      release: ports.release,
+      state: lifecycle.state,
+      unreadiness: lifecycle.unreadiness,
       startedMs: this.#startedMs,
       epoch: cluster.ring.epoch,
       down: idsOf(cluster.others).filter((id) => !peers.isUp(id)),
-      diskRefusal: node.disk.refusal('value')?.message ?? '',
+      diskRefusal: storage.disk.refusal('value')?.message ?? '',
       refusals: peers.refusals.map(
-        ({ address, detail }) =>
-          `${node.id} and the node at ${address} refuse each other: ${detail}`
+        ({ address, detail }) => `${selfId} and the node at ${address} refuse each other: ${detail}`
       ),
       strangers: peers.foreignRefusals,
       behind,
@@ -133,10 +159,10 @@ export class OwnStatus {
       repairState: background.state,
       repairReason: background.reason ?? '',
       isPausedByOperator: repair.service.isPaused,
-      settings: sharedSettingsOf(node.config),
+      settings: sharedSettingsOf(ports.config),
       repairIntervalMs: repair.service.intervalMs,
       unreported: replica.watermarks.lag.withoutReport(cluster.ring.memberIds),
-      tls: endpointsOf(node.tls).map(({ options: { files, allowPlain } }) => ({
+      tls: endpointsOf(ports.tls).map(({ options: { files, allowPlain } }) => ({
         expiresMs: files.path.expiry.endMs,
         certificateName: files.path.expiry.name,
         caExpiresMs: files.path.caExpiry?.endMs ?? 0,
@@ -144,20 +170,20 @@ export class OwnStatus {
         allowPlain,
         reloadFailure: files.failure ?? ''
       })),
-      isChangingSecret: node.keys.previous !== null,
-      needsTokens: node.config.http.auth.rootTokenFile !== null,
-      processes: processCount(node.config),
-      lacksSeeds: node.founding.lacksSeeds,
+      isChangingSecret: ports.keys.previous !== null,
+      needsTokens: ports.config.http.auth.rootTokenFile !== null,
+      processes: processCount(ports.config),
+      lacksSeeds: founding.lacksSeeds,
       ...(votes && { votes })
     }
   }
 
   get #isDamaged(): boolean {
-    const { marks, repair, handoff, isSalvaged } = this.#node
+    const { ports, marks, repair, hints } = this.#sources
     return (
-      isSalvaged ||
+      ports.isSalvaged ||
       marks.hasFoundDamage ||
-      repair.scrub.counters.leaves + handoff.store.counters.damaged > 0
+      repair.scrub.counters.leaves + hints.counters.damaged > 0
     )
   }
 }

@@ -1,10 +1,14 @@
 import type { SourceRequest } from '../../backup/create/cluster-source.ts'
+import type { NodeBackup } from '../../backup/node-backup.ts'
 import { noBytes } from '../../core/bytes.ts'
 import { checkInput, notReady } from '../../core/errors.ts'
 import { traceDisk } from '../../core/trace.ts'
 import { decodeRequest } from '../../repair/anti-entropy/messages.ts'
 import { compareLeaves } from '../../repair/membership/handover.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
+import type { Store } from '../../storage/rows/store.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { Requests } from '../data/open-requests.ts'
 import { Acceptor } from '../paxos/acceptor.ts'
 import type { Body, Response } from '../peers/codec/frames.ts'
 import type { PeerRequestKind } from '../peers/codec/request-table.ts'
@@ -14,6 +18,8 @@ import type { PeerHandler } from '../peers/peer-mesh.ts'
 import { actAsRelay } from '../peers/regions/act-as-relay.ts'
 import { outOfMemory } from '../process/request-memory.ts'
 import { ReplicaService } from '../replica/replica-service.ts'
+import type { Subscriptions } from '../watch/subscriptions.ts'
+import type { Lifecycle } from './lifecycle.ts'
 import { answerAction } from './member-actions.ts'
 import type { Node } from './node.ts'
 
@@ -25,114 +31,130 @@ type Handler<Kind extends PeerRequestKind> = (
 
 export type PeerHandlers = { readonly [Kind in PeerRequestKind]: Handler<Kind> }
 
+type HandlersOf<Kind extends PeerRequestKind> = Pick<PeerHandlers, Kind>
+
 const acknowledged = { kind: 'acknowledged', quarantined: noBytes } as const
 
-/** Maps each request of the request table to the part of the node that answers it. */
+/** Maps each request of the request table to the part of the node that answers it. Each group declares the parts that it uses. */
 export function peerHandlersOf(
   node: Node,
   service: Pick<PeerHandler, 'handle' | 'condition'>
 ): PeerHandlers {
-  const replica = new ReplicaService({ ...node, ...node.replica })
-  const answerBackup = (request: SourceRequest, { nodeId }: RequestOrigin) =>
-    node.backup.leaves.answer(request, nodeId)
-  const coordinators = () => {
-    if (node.lifecycle.isReady) return node.requests
-    throw notReady('this node is starting or stopping')
-  }
   return {
+    ...clusterHandlersOf(node, service),
+    ...replicaHandlersOf(node),
+    ...coordinatorHandlersOf(node.requests, node.lifecycle),
     ...consistentHandlersOf(node),
-    ...operatorHandlersOf(node),
+    ...repairHandlersOf(node),
+    ...watchHandlersOf(node.watches.subscriptions),
+    ...backupHandlersOf(node.backup),
+    ...operatorHandlersOf(node, (request) => answerAction(node, request))
+  }
+}
+
+function clusterHandlersOf(
+  {
+    selfId,
+    cluster,
+    peers,
+    clock,
+    timers,
+    founding
+  }: Pick<Node, 'selfId' | 'cluster' | 'peers' | 'clock' | 'timers' | 'founding'>,
+  service: Pick<PeerHandler, 'handle' | 'condition'>
+): HandlersOf<'ping' | 'gossip' | 'init' | 'reserve' | 'relay'> {
+  const relay = { selfId, peers, clock, timers }
+  return {
     ping(request, { nodeId }) {
-      node.peers.receivePing(nodeId, request)
+      peers.receivePing(nodeId, request)
       return {
         kind: 'pong',
-        tableDigest: node.cluster.heartbeatDigest,
-        clockMs: node.clock.monotonic(),
-        ...node.clock.report,
+        tableDigest: cluster.heartbeatDigest,
+        clockMs: clock.monotonic(),
+        ...clock.report,
         ...service.condition()
       }
     },
-    gossip: (request, { nodeId }) => answerGossip(node.cluster, request, nodeId),
-    askSchedule: () => ({ kind: 'scheduleState', ...node.backup.schedule.state }),
+    gossip: (request, { nodeId }) => answerGossip(cluster, request, nodeId),
+    async init(request, { nodeId }) {
+      await founding.answer(request, nodeId)
+      return acknowledged
+    },
     async reserve(request, { linkMemory }) {
       if (await linkMemory.grant(request)) return acknowledged
       throw outOfMemory(request.bytes)
     },
-    read(request, origin) {
-      node.foreground.served()
-      return replica.read(request, origin)
-    },
-    replicate(request, { nodeId, trace }) {
-      node.foreground.served()
-      return afterBacklog(node, request, () =>
-        traceDisk(trace, replica.replicate(request, request.sender || nodeId))
-      )
-    },
-    relay: (request, origin) => actAsRelay(node, request, origin, service.handle),
-    coordinate: (request, { memory, trace }) =>
-      coordinators().writes.answerForwarded(request, memory, trace),
-    coordinateRead: (request, { trace }) => coordinators().reads.answerForwarded(request, trace),
-    settleStamp: (request) => node.requests.writes.witness.answer(request),
-    storeHint: (request) => afterBacklog(node, request, () => replica.storeHint(request)),
-    inspect: ({ bucket, key }) => node.replica.local.inspect(keyOf(bucket, key)),
-    listKeys: (request, { nodeId }) => node.requests.listKeys(request, nodeId),
-    redisState: (request) => node.requests.redisState.answer(request),
-    countBuckets: (request, { nodeId }) => node.requests.countBuckets(request, nodeId),
-    ...watchHandlersOf(node),
-    antiEntropy: (request, origin) =>
-      new Promise((respond) => node.repair.service.handle(decodeRequest(request), origin, respond)),
-    peerCheck: (request) => replica.vote(request),
-    report: (request, { nodeId }) => node.repair.reports.answer(request, nodeId),
-    async init(request, { nodeId }) {
-      await node.founding.answer(request, nodeId)
-      return acknowledged
-    },
-    askProgress: ({ wantsSizes }) => node.repair.membership.progress(wantsSizes),
-    async compareLeaves({ partition, digests }) {
-      checkInput(node.isReplica(partition), 'not a replica of the partition')
-      return { kind: 'leavesCompared', equal: await compareLeaves(node, partition, digests) }
-    },
-    sumLeaves: answerBackup,
-    readLeaves: answerBackup,
-    listHints: answerBackup
+    relay: (request, origin) => actAsRelay(relay, request, origin, service.handle)
   }
 }
 
-function watchHandlersOf({ watches: { subscriptions } }: Node) {
+function replicaHandlersOf(
+  parts: Pick<Node, 'cluster' | 'store' | 'health' | 'replica' | 'handoff' | 'foreground'>
+): HandlersOf<'read' | 'replicate' | 'storeHint' | 'inspect' | 'peerCheck'> {
+  const { cluster, store, health, handoff, foreground } = parts
+  const { local, ingest, standings } = parts.replica
+  const replica = new ReplicaService({
+    cluster,
+    store,
+    local,
+    ingest,
+    standings,
+    handoff,
+    writesRefused: health.writesRefused
+  })
   return {
-    subscribe: (request, { nodeId }) => subscriptions.notifier.answer(request, nodeId),
-    checkBookmark: (bookmark) => ({
-      kind: 'bookmarkChecked',
-      isKnown: subscriptions.bookmarks.knows(bookmark)
-    }),
-    notify(request) {
-      subscriptions.receive(request)
-      return acknowledged
-    }
-  } satisfies Partial<PeerHandlers>
-}
-
-function operatorHandlersOf(node: Node) {
-  return {
-    acceptLoss({ partitions, absent }, { nodeId }) {
-      checkNotRemoved(node, nodeId)
-      node.cluster.standing.trust()
-      node.repair.ballots.catchUps.acceptLoss(partitions, absent)
-      return acknowledged
+    read(request, origin) {
+      foreground.served()
+      return replica.read(request, origin)
     },
-    askStatus: (request) => node.overview.answer(request),
-    askLoad: (request) => node.overview.answer(request),
-    act(request, { nodeId }) {
-      checkNotRemoved(node, nodeId)
-      return answerAction(node, request)
-    }
-  } satisfies Partial<PeerHandlers>
+    replicate(request, { nodeId, trace }) {
+      foreground.served()
+      return afterBacklog(store, cluster, request, () =>
+        traceDisk(trace, replica.replicate(request, request.sender || nodeId))
+      )
+    },
+    storeHint: (request) => afterBacklog(store, cluster, request, () => replica.storeHint(request)),
+    inspect: ({ bucket, key }) => local.inspect(keyOf(bucket, key)),
+    peerCheck: (request) => replica.vote(request)
+  }
 }
 
-function consistentHandlersOf(node: Node) {
-  const { foreground } = node
-  const { commands } = node.requests
-  const acceptor = new Acceptor({ ...node, ...node.replica })
+function coordinatorHandlersOf(
+  requests: Requests,
+  lifecycle: Lifecycle
+): HandlersOf<
+  'coordinate' | 'coordinateRead' | 'settleStamp' | 'listKeys' | 'redisState' | 'countBuckets'
+> {
+  const coordinators = () => {
+    if (lifecycle.isReady) return requests
+    throw notReady('this node is starting or stopping')
+  }
+  return {
+    coordinate: (request, { memory, trace }) =>
+      coordinators().writes.answerForwarded(request, memory, trace),
+    coordinateRead: (request, { trace }) => coordinators().reads.answerForwarded(request, trace),
+    settleStamp: (request) => requests.writes.witness.answer(request),
+    listKeys: (request, { nodeId }) => requests.listKeys(request, nodeId),
+    redisState: (request) => requests.redisState.answer(request),
+    countBuckets: (request, { nodeId }) => requests.countBuckets(request, nodeId)
+  }
+}
+
+function consistentHandlersOf(
+  parts: Pick<
+    Node,
+    'cluster' | 'store' | 'health' | 'replica' | 'requests' | 'repair' | 'foreground'
+  >
+): HandlersOf<'propose' | 'resign' | 'prepare' | 'readAccepted' | 'accept' | 'askBallots'> {
+  const { cluster, store, health, replica, repair, foreground } = parts
+  const { commands } = parts.requests
+  const acceptor = new Acceptor({
+    ring: () => cluster.ring,
+    store,
+    writesRefused: health.writesRefused,
+    local: replica.local,
+    ballots: replica.ballots
+  })
   return {
     propose: (request, { nodeId, trace }) => commands.answerForwarded(request, nodeId, trace),
     async resign({ partition }, { nodeId }) {
@@ -146,25 +168,102 @@ function consistentHandlersOf(node: Node) {
     },
     accept(request, { nodeId, trace }) {
       foreground.served()
-      return afterBacklog(node, request, () => traceDisk(trace, acceptor.accept(request, nodeId)))
+      return afterBacklog(store, cluster, request, () =>
+        traceDisk(trace, acceptor.accept(request, nodeId))
+      )
     },
     askBallots: async (request) => ({
       kind: 'ballots',
-      ...(await node.repair.ballots.exchange.answer(request))
+      ...(await repair.ballots.exchange.answer(request))
     })
-  } satisfies Partial<PeerHandlers>
+  }
+}
+
+function repairHandlersOf({
+  repair,
+  store,
+  trees,
+  keeper,
+  isReplica
+}: Pick<Node, 'repair' | 'store' | 'trees' | 'keeper' | 'isReplica'>): HandlersOf<
+  'antiEntropy' | 'report' | 'askProgress' | 'compareLeaves'
+> {
+  return {
+    antiEntropy: (request, origin) =>
+      new Promise((respond) => repair.service.handle(decodeRequest(request), origin, respond)),
+    report: (request, { nodeId }) => repair.reports.answer(request, nodeId),
+    askProgress: ({ wantsSizes }) => repair.membership.progress(wantsSizes),
+    async compareLeaves({ partition, digests }) {
+      checkInput(isReplica(partition), 'not a replica of the partition')
+      return {
+        kind: 'leavesCompared',
+        equal: await compareLeaves({ store, trees, keeper }, partition, digests)
+      }
+    }
+  }
+}
+
+function watchHandlersOf(
+  subscriptions: Subscriptions
+): HandlersOf<'subscribe' | 'checkBookmark' | 'notify'> {
+  return {
+    subscribe: (request, { nodeId }) => subscriptions.notifier.answer(request, nodeId),
+    checkBookmark: (bookmark) => ({
+      kind: 'bookmarkChecked',
+      isKnown: subscriptions.bookmarks.knows(bookmark)
+    }),
+    notify(request) {
+      subscriptions.receive(request)
+      return acknowledged
+    }
+  }
+}
+
+function backupHandlersOf({
+  leaves,
+  schedule
+}: NodeBackup): HandlersOf<'askSchedule' | 'sumLeaves' | 'readLeaves' | 'listHints'> {
+  const answer = (request: SourceRequest, { nodeId }: RequestOrigin) =>
+    leaves.answer(request, nodeId)
+  return {
+    askSchedule: () => ({ kind: 'scheduleState', ...schedule.state }),
+    sumLeaves: answer,
+    readLeaves: answer,
+    listHints: answer
+  }
+}
+
+function operatorHandlersOf(
+  { cluster, repair, overview }: Pick<Node, 'cluster' | 'repair' | 'overview'>,
+  runAction: (request: Body<'act'>) => Promise<Body<'acted'>>
+): HandlersOf<'acceptLoss' | 'askStatus' | 'askLoad' | 'act'> {
+  return {
+    acceptLoss({ partitions, absent }, { nodeId }) {
+      checkNotRemoved(cluster, nodeId)
+      cluster.standing.trust()
+      repair.ballots.catchUps.acceptLoss(partitions, absent)
+      return acknowledged
+    },
+    askStatus: (request) => overview.answer(request),
+    askLoad: (request) => overview.answer(request),
+    act(request, { nodeId }) {
+      checkNotRemoved(cluster, nodeId)
+      return runAction(request)
+    }
+  }
 }
 
 /** Stores a large object once the disk has caught up. Its reservation bounds the requests that wait here. */
 function afterBacklog(
-  node: Node,
+  store: Store,
+  cluster: ClusterState,
   request: { readonly object: Uint8Array },
-  store: () => Promise<Response>
+  write: () => Promise<Response>
 ): Promise<Response> {
-  if (!node.store.mustWait(request.object.length)) return store()
-  const { epoch } = node.cluster.ring
-  return node.store.written().then(() => {
-    if (node.cluster.ring.epoch === epoch) return afterBacklog(node, request, store)
+  if (!store.mustWait(request.object.length)) return write()
+  const { epoch } = cluster.ring
+  return store.written().then(() => {
+    if (cluster.ring.epoch === epoch) return afterBacklog(store, cluster, request, write)
     throw notReady('the members changed before the object was stored; retry')
   })
 }
@@ -175,10 +274,11 @@ export function callHandler<Kind extends PeerRequestKind>(
   kind: Kind,
   request: Body<Kind>,
   origin: RequestOrigin
-) {
+): Response | Promise<Response> {
   return handlers[kind](request, origin)
 }
 
-export function checkNotRemoved({ cluster }: Node, id: string): void {
+/** Throws `not_ready` if the sender of a request was removed from the cluster. */
+export function checkNotRemoved(cluster: ClusterState, id: string): void {
   if (cluster.isRemoved(id)) throw notReady(`node ${id} was removed from the cluster`)
 }

@@ -1,17 +1,49 @@
 import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
+import type { Log } from '../../core/ports.ts'
+import type { Tracer } from '../../core/trace.ts'
 import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'
 import type { Fence } from '../cluster/buckets/transition.ts'
+import type { ClusterClock } from '../cluster/cluster-clock.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { BucketTransitions } from '../data/bucket-transitions.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
 import type { NodeCondition, Pong, Request, Response } from '../peers/codec/frames.ts'
 import { type PeerRequestKind, requestTable } from '../peers/codec/request-table.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peer-mesh.ts'
+import type { Peers } from '../peers/peers.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
-import type { Node } from './node.ts'
-import { callHandler, checkNotRemoved, type PeerHandlers, peerHandlersOf } from './peer-handlers.ts'
+import type { Lifecycle } from './lifecycle.ts'
+import type { HintedHandoff } from './open-hints.ts'
+import type { NodeRepair } from './open-repair.ts'
+import type { StorageHealth } from './open-storage.ts'
+import { callHandler, checkNotRemoved, type PeerHandlers } from './peer-handlers.ts'
 
 type Respond = (response: Response) => void
 
+interface PeerServiceParts {
+  readonly selfId: string
+  readonly log: Log
+  /** Null if tracing is off. */
+  readonly tracer: Tracer | null
+  /** Counts the requests that are refused because their sender has another ring. */
+  readonly epochMismatches: { inc(): void }
+  readonly cluster: ClusterState
+  readonly peers: Pick<Peers, 'gossipMetadata'>
+  readonly clock: Pick<ClusterClock, 'heard'>
+  readonly health: Pick<StorageHealth, 'accepts' | 'fullDisk'>
+  readonly needsRepair: () => boolean
+  readonly handoff: Pick<HintedHandoff, 'store' | 'delivery'>
+  readonly repair: Pick<NodeRepair, 'reports' | 'service' | 'ballots'>
+  readonly lifecycle: Pick<Lifecycle, 'isStopping'>
+  readonly transitions: Pick<BucketTransitions, 'passFence'>
+  /** How long a request waits at the fence of a bucket's transition. */
+  readonly fenceTimeoutMs: number
+  /** Builds the handlers. They get the service, because a relay passes its requests through the same checks. */
+  readonly handlersOf: (service: PeerService) => PeerHandlers
+}
+
+/** The requests that a node answers before it belongs to a cluster. */
 const servedWhileEmpty = new Set<PeerRequestKind>([
   'ping',
   'gossip',
@@ -41,39 +73,39 @@ const learnTimeoutMs = 2000
  * and turns an error into a failure.
  */
 export class PeerService implements PeerHandler {
-  readonly #node: Node
+  readonly #parts: PeerServiceParts
   readonly #handlers: PeerHandlers
 
-  constructor(node: Node) {
-    this.#node = node
-    this.#handlers = peerHandlersOf(node, this)
+  constructor(parts: PeerServiceParts) {
+    this.#parts = parts
+    this.#handlers = parts.handlersOf(this)
   }
 
   readonly onUp = (id: string): void => {
-    const { reports, service } = this.#node.repair
+    const { reports, service } = this.#parts.repair
     reports.cameUp(id)
-    this.#node.handoff.delivery.cameUp(id)
+    this.#parts.handoff.delivery.cameUp(id)
     service.cameUp(id)
-    this.#node.repair.ballots.catchUps.reconsider()
+    this.#parts.repair.ballots.catchUps.reconsider()
   }
 
   readonly onPong = (id: string, pong: Pong, askedMs: number): void =>
-    this.#node.clock.heard(id, pong, askedMs)
+    this.#parts.clock.heard(id, pong, askedMs)
 
   readonly condition = (): NodeCondition => {
-    const node = this.#node
-    const hints = node.handoff.store
+    const { health, handoff, repair, lifecycle, needsRepair } = this.#parts
+    const hints = handoff.store
     return {
-      acceptsWrites: node.accepts('value'),
-      fullDisk: node.fullDisk(),
-      behind: node.replica.needsRepair(),
-      repairing: node.repair.service.isRepairing,
+      acceptsWrites: health.accepts('value'),
+      fullDisk: health.fullDisk(),
+      behind: needsRepair(),
+      repairing: repair.service.isRepairing,
       hints: hints.targets.map((target) => ({
         target,
         count: hints.countFor(target),
         places: hints.places.encode(target)
       })),
-      stopping: node.lifecycle.isStopping
+      stopping: lifecycle.isStopping
     }
   }
 
@@ -81,7 +113,7 @@ export class PeerService implements PeerHandler {
     if (origin.traceparent !== undefined) return this.#handleSampled(request, origin, respond)
     if (!('bucket' in request && keyRequests.has(request.kind)))
       return this.#answer(request, origin, respond)
-    const { cluster, peers } = this.#node
+    const { cluster, peers } = this.#parts
     const fail = (thrown: unknown) => respond(this.#failure(request, origin, notStored(thrown)))
     const answer = () => {
       const fence = this.#passFence(request.bucket, 'reads')
@@ -97,7 +129,7 @@ export class PeerService implements PeerHandler {
     { traceparent = '', ...origin }: RequestOrigin,
     respond: Respond
   ): void {
-    const span = this.#node.tracer?.forPeer(request.kind, traceparent, origin.nodeId) ?? null
+    const span = this.#parts.tracer?.forPeer(request.kind, traceparent, origin.nodeId) ?? null
     this.handle(request, { ...origin, trace: { span, waitedFor: '' } }, (response) => {
       span?.end(response.kind === 'failure' ? response.code : null)
       respond(response)
@@ -106,8 +138,8 @@ export class PeerService implements PeerHandler {
 
   /** Resolves once a transition of the bucket has lifted the fence. Returns null if no such fence is up. */
   #passFence(bucket: Uint8Array, fence: Fence): Promise<void> | null {
-    const { requests, config } = this.#node
-    return requests.transitions.passFence(bucketNameOf(bucket), fence, config.http.defaultTimeoutMs)
+    const { transitions, fenceTimeoutMs } = this.#parts
+    return transitions.passFence(bucketNameOf(bucket), fence, fenceTimeoutMs)
   }
 
   /**
@@ -115,11 +147,11 @@ export class PeerService implements PeerHandler {
    * majority answers in the old one.
    */
   #checkGeneration(kind: PeerRequestKind, bucket: Uint8Array): void {
-    const { generations, standing, isAbsentee } = this.#node.cluster
-    if (isAbsentee) throw notReady(`node ${this.#node.id} has missed a recovery`)
+    const { generations, standing, isAbsentee } = this.#parts.cluster
+    if (isAbsentee) throw notReady(`node ${this.#parts.selfId} has missed a recovery`)
     if (generations.isDropped(bucket)) throw notStored(bucketDropped(bucketNameOf(bucket)))
     if (!keyRequests.has(kind) || (standing.isWhole && !generations.isUnknown(bucket))) return
-    throw notReady(`node ${this.#node.id} has not heard of the bucket's generation`)
+    throw notReady(`node ${this.#parts.selfId} has not heard of the bucket's generation`)
   }
 
   /** Holds back the confirmation of a stored write during a transition, whose search for keys may have missed the write. */
@@ -137,14 +169,14 @@ export class PeerService implements PeerHandler {
 
   #answer(request: Request, origin: RequestOrigin, respond: Respond): void {
     try {
-      const { cluster } = this.#node
+      const { cluster } = this.#parts
       if (cluster.id === null && !servedWhileEmpty.has(request.kind)) {
-        throw notReady(`node ${this.#node.id} belongs to no cluster yet`)
+        throw notReady(`node ${this.#parts.selfId} belongs to no cluster yet`)
       }
       const { epoch } = requestTable[request.kind]
       if (epoch !== 'any') {
         if (origin.epoch !== cluster.ring.epoch) return respond(this.#epochMismatch(origin))
-        checkNotRemoved(this.#node, origin.nodeId)
+        checkNotRemoved(cluster, origin.nodeId)
       }
       if ('bucket' in request) this.#checkGeneration(request.kind, request.bucket)
       let response = callHandler(this.#handlers, request.kind, request, origin)
@@ -165,13 +197,13 @@ export class PeerService implements PeerHandler {
   }
 
   #epochMismatch(origin: RequestOrigin): Response {
-    this.#node.metrics.epochMismatches.inc()
-    const message = `ring epoch mismatch: node ${origin.nodeId} has ${origin.epoch}, this node has ${this.#node.cluster.ring.epoch}`
+    this.#parts.epochMismatches.inc()
+    const message = `ring epoch mismatch: node ${origin.nodeId} has ${origin.epoch}, this node has ${this.#parts.cluster.ring.epoch}`
     return { kind: 'failure', code: 'epoch', message, details: '' }
   }
 
   #failure(request: Request, origin: RequestOrigin, thrown: unknown): Response {
-    const { log } = this.#node
+    const { log } = this.#parts
     const error = AnnealError.from(thrown)
     const { code, message } = error
     const fields = { peer: origin.nodeId, request: request.kind, reason: message }

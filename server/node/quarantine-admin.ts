@@ -12,10 +12,14 @@ import { emptyVector } from '../../storage/versions/version-vector.ts'
 import { expiryAfter, type Write, type WriteContext } from '../../storage/versions/write.ts'
 import { etagOf } from '../data/data-request.ts'
 import type { Requests } from '../data/open-requests.ts'
-import type { NodeCore } from './open-core.ts'
+import type { NodePorts } from './node-ports.ts'
+import type { NodeNetwork } from './open-network.ts'
 import type { Replica } from './open-replica.ts'
+import type { NodeStorage } from './open-storage.ts'
 
-type QuarantineParts = Pick<NodeCore, 'selfId' | 'clock' | 'config' | 'disk' | 'cluster'> &
+type QuarantineParts = Pick<NodeNetwork, 'selfId' | 'clock' | 'cluster'> &
+  Pick<NodePorts, 'config'> &
+  Pick<NodeStorage, 'disk'> &
   Pick<Replica, 'quarantine'> &
   Pick<Requests, 'reads' | 'writes' | 'consistentKeys' | 'data'>
 

@@ -1,9 +1,9 @@
 import { compactionDebt } from '../../storage/leveldb/write-throttle.ts'
 import type { Node } from './node.ts'
-import type { NodeCore } from './open-core.ts'
+import type { NodeStorage } from './open-storage.ts'
 
 /** The storage figures that the status, the metrics and `/admin/compact` show. All come from counters. */
-export function storageReport({ space, throttle }: Pick<NodeCore, 'space' | 'throttle'>) {
+export function storageReport({ space, throttle }: Pick<NodeStorage, 'space' | 'throttle'>) {
   const { stats, writtenBytes } = throttle
   // Each batch is also written to the log once.
   const amplification = 1 + (stats?.writtenBytes ?? 0) / Math.max(1, writtenBytes)

@@ -1,7 +1,18 @@
-import type { Overview } from '../../status/schemas.ts'
-import { findingKinds, healthStates } from '../../status/schemas.ts'
-import type { Node } from '../node.ts'
-import type { MetricTable } from './node-metrics.ts'
+import { findById } from '../../../core/lists.ts'
+import type { Clock } from '../../../core/ports.ts'
+import type { Handover } from '../../../repair/membership/handover.ts'
+import type { RepairService } from '../../../repair/schedule/repair-service.ts'
+import type { Member } from '../../../ring/member.ts'
+import type { ClusterClock } from '../../cluster/cluster-clock.ts'
+import { type ClusterState, isPresent } from '../../cluster/cluster-state.ts'
+import type { Peers } from '../../peers/peers.ts'
+import type { RequestCounts } from '../../peers/traffic.ts'
+import type { ReadCoordinator } from '../../quorum/read/read-coordinator.ts'
+import type { OverviewService } from '../../status/overview-service.ts'
+import { findingKinds, healthStates, type Overview } from '../../status/schemas.ts'
+import type { TlsEndpoint } from '../../tls/endpoint.ts'
+import { endpointsOf, hasFailedReload, type NodeTls } from '../../tls/node-tls.ts'
+import type { MetricEntry, MetricTable } from './node-metrics.ts'
 
 /** Scrapes share a description of the cluster for this long, because it is expensive. */
 const keepMs = 100
@@ -10,7 +21,7 @@ const keepMs = 100
  * The metrics of the cluster's health, as far as this node knows it. A scrape asks no peer, so an alert must take the
  * worst value of all nodes.
  */
-export function clusterMetrics({ overview, clock }: Node): () => MetricTable {
+export function clusterMetrics(overview: OverviewService, clock: ClusterClock): () => MetricTable {
   let latest: Overview
   let describedMs = -Infinity
   return () => {
@@ -50,5 +61,141 @@ export function clusterMetrics({ overview, clock }: Node): () => MetricTable {
         'kind'
       ]
     }
+  }
+}
+
+const phases = ['settled', 'filling', 'joint', 'handover'] as const
+
+/** The metrics of a change of the members. */
+export function membershipMetrics(
+  cluster: ClusterState,
+  service: RepairService,
+  handover: Handover
+): MetricTable {
+  return {
+    anneal_membership_layout: [
+      'The number of the newest layout',
+      cluster.newestLayout?.number ?? 0
+    ],
+    anneal_membership_phase: [
+      '1 for the phase of the membership change',
+      phases.map((phase) => [phase, Number(cluster.ring.phase === phase)]),
+      'phase'
+    ],
+    anneal_membership_partitions_waiting: [
+      'Partitions that this node has yet to fill, to catch up in, or to hand over',
+      service.membershipCatchUps.waiting.length + handover.leftovers.length
+    ],
+    anneal_membership_rows_moved_total: [
+      'Rows received for membership changes',
+      service.membershipCatchUps.rowsReceived
+    ],
+    anneal_membership_rows_handed_over_total: [
+      'Rows deleted here because this node is not their replica',
+      handover.rowsDeleted
+    ]
+  }
+}
+
+/** The metrics of the links to the peers. */
+export function peerMetrics(
+  cluster: ClusterState,
+  peers: Peers,
+  reads: ReadCoordinator
+): MetricTable {
+  // A joining node may have been started by mistake, and must not raise an alert.
+  const members = cluster.others.filter(({ state }) => state !== 'joining')
+  const { latency } = reads.reader
+  // Samples with equal labels add up, so the peers of a region form one series.
+  const byRegion = [...peers.traffic.byPeer].map(
+    ([id, traffic]) => [cluster.regionOf(id), traffic] as const
+  )
+  const byCause = (name: keyof RequestCounts) =>
+    byRegion.flatMap(([region, traffic]) =>
+      [...traffic.byCause].map(([cause, counts]) => [[cause, region], counts[name]] as const)
+    )
+  const sent = (name: 'messages' | 'bytes') =>
+    byRegion.map(([region, traffic]) => [region, traffic.sent[name]] as const)
+  return {
+    anneal_cluster_members: ['Members in the ring', cluster.ring.memberIds.length],
+    anneal_peer_requests_in_flight: ['Unanswered requests to peers', peers.inFlight],
+    anneal_peer_up: [
+      '1 if this node sees the peer as up',
+      members.map(({ id }) => [id, Number(peers.isUp(id))]),
+      'peer'
+    ],
+    anneal_peer_round_trip_seconds: [
+      'Smoothed round trip of heartbeats',
+      members.map(({ id }) => [
+        id,
+        peers.isUp(id) ? peers.roundTripTo(id).smoothedMs / 1000 : null
+      ]),
+      'peer'
+    ],
+    anneal_peer_read_latency_seconds: [
+      'Latency of recent reads from other replicas in this region',
+      [50, 95, 99].map((p) => [String(p), latency.percentileMs(p / 100) / 1000]),
+      'percentile'
+    ],
+    anneal_peer_requests_total: ['Requests to peers', byCause('requests'), 'cause', 'region'],
+    anneal_peer_request_bytes_total: [
+      'Bytes of requests to peers',
+      byCause('requestBytes'),
+      'cause',
+      'region'
+    ],
+    anneal_peer_response_bytes_total: [
+      'Bytes of responses from peers',
+      byCause('responseBytes'),
+      'cause',
+      'region'
+    ],
+    anneal_peer_sent_messages_total: ['Messages sent to peers', sent('messages'), 'region'],
+    anneal_peer_sent_bytes_total: ['Bytes of messages sent to peers', sent('bytes'), 'region']
+  }
+}
+
+/** The host of a member, or null if no other member runs there. */
+export function sharedHostOf(members: readonly Member[], id: string): string | null {
+  const host = findById(members, id)?.host
+  const isSibling = (other: Member) => other.host === host && other.id !== id && isPresent(other)
+  return host !== undefined && members.some(isSibling) ? host : null
+}
+
+/** The metrics of the certificates, and of the listeners that use them. */
+export function tlsMetrics(tls: NodeTls, clock: Clock): MetricTable {
+  const endpoints = endpointsOf(tls)
+  const byListener = (help: string, read: (one: TlsEndpoint) => number | null): MetricEntry => [
+    help,
+    endpoints.map((one) => [one.options.listener, read(one)]),
+    'listener'
+  ]
+  const secondsUntil = (ms: number | null) =>
+    ms === null ? null : Math.floor((ms - clock.now()) / 1000)
+  return {
+    anneal_tls_certificate_expiry_seconds: byListener(
+      'Time until the certificate in force, or a CA on its path, expires',
+      ({ options }) => secondsUntil(options.files.path.expiry.endMs)
+    ),
+    anneal_tls_ca_expiry_seconds: byListener(
+      'Time until a CA on the path of the certificate expires',
+      ({ options }) => secondsUntil(options.files.path.caExpiry?.endMs ?? null)
+    ),
+    anneal_tls_reload_failed: [
+      '1 if the TLS files on disk cannot be used, and earlier ones are in force',
+      Number(hasFailedReload(tls))
+    ],
+    anneal_tls_plain_connections: byListener(
+      'Open incoming connections without TLS',
+      ({ openPlain }) => openPlain
+    ),
+    anneal_tls_connections_total: [
+      'Incoming connections of listeners with TLS',
+      endpoints.flatMap(({ options, counts }) =>
+        Object.entries(counts).map(([outcome, n]) => [[options.listener, outcome], n] as const)
+      ),
+      'listener',
+      'outcome'
+    ]
   }
 }

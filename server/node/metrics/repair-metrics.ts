@@ -1,11 +1,27 @@
+import { sumOf } from '../../../core/lists.ts'
+import type { Clock } from '../../../core/ports.ts'
 import type { SessionCounters } from '../../../repair/anti-entropy/session-outcome.ts'
+import type { EntropyBudget } from '../../../repair/entropy-budget.ts'
+import { hintsReport } from '../../../repair/hinted-handoff/hints-report.ts'
+import type { Ingest } from '../../../repair/ingest/ingest.ts'
+import type { Governor } from '../../../repair/pacing/governor.ts'
+import type { RepairService } from '../../../repair/schedule/repair-service.ts'
 import type { RepairPeer } from '../../../repair/schedule/scheduler.ts'
 import type { PeerTotals } from '../../../repair/schedule/session-totals.ts'
-import type { Node } from '../node.ts'
+import type { DroppedRows } from '../../../repair/tombstones/dropped-rows.ts'
+import type { TombstoneCollector } from '../../../repair/tombstones/tombstone-collector.ts'
+import type { QuarantineStore } from '../../../storage/rows/quarantine-store.ts'
+import type { ClusterState } from '../../cluster/cluster-state.ts'
+import type { HintedHandoff } from '../open-hints.ts'
 import { backgroundReport, summarizePairs } from '../repair-report.ts'
+import type { WatermarkReport } from '../watermark-report.ts'
 import type { MetricEntry, MetricTable } from './node-metrics.ts'
 
-export function sessionMetrics({ repair: { service, requestFailures } }: Node): MetricTable {
+/** The metrics of the sessions of anti-entropy. */
+export function sessionMetrics(
+  service: RepairService,
+  requestFailures: ReadonlyMap<string, number>
+): MetricTable {
   const byPeer = (help: string, read: (totals: PeerTotals) => number | null): MetricEntry => [
     help,
     [...service.totals.byPeer].map(([peer, totals]) => [peer, read(totals)]),
@@ -50,7 +66,8 @@ export function sessionMetrics({ repair: { service, requestFailures } }: Node): 
   }
 }
 
-export function ledgerMetrics({ repair: { service }, clock }: Node): MetricTable {
+/** The metrics of when the partitions were last verified. */
+export function ledgerMetrics(service: RepairService, clock: Clock): MetricTable {
   const oldestSeconds = ({ id, partitions }: RepairPeer) =>
     partitions.reduce<number | null>((oldest, partition) => {
       const equalMs = service.ledger.entry(partition, id).lastEqualMs ?? -Infinity
@@ -75,7 +92,8 @@ export function ledgerMetrics({ repair: { service }, clock }: Node): MetricTable
   }
 }
 
-export function governorMetrics({ repair: { service, governor } }: Node): MetricTable {
+/** The metrics of the pace of background repair. */
+export function governorMetrics(service: RepairService, governor: Governor): MetricTable {
   const { state, eventLoopDelayMs, foregroundP99Ms } = backgroundReport(service, governor)
   const { all, acrossRegions } = governor.budget.takenBytes
 
@@ -93,12 +111,124 @@ export function governorMetrics({ repair: { service, governor } }: Node): Metric
     ],
     anneal_foreground_latency_seconds: [
       'Latency of single-key requests in the last second; absent if there were too few',
-      [['99', foregroundP99Ms && foregroundP99Ms / 1000]],
+      [['99', foregroundP99Ms === null ? null : foregroundP99Ms / 1000]],
       'percentile'
     ],
     anneal_event_loop_delay_seconds: [
       'Event-loop delay in the latest sample of the governor',
       eventLoopDelayMs / 1000
+    ]
+  }
+}
+
+/** The metrics of the copies that are missing, for each pair of regions. */
+export function entropyMetrics(entropy: EntropyBudget, cluster: ClusterState): () => MetricTable {
+  const values = new Map<string, number>()
+  const byPair = (help: string, field: 'backlog' | 'diverged' | 'converged'): MetricEntry => {
+    const accounts = entropy.accounts()
+    const pairs = Map.groupBy(accounts, (one) => `${one.region}\n${cluster.regionOf(one.node)}`)
+    const samples = [...pairs].map(([pair, group]) => {
+      // The totals of a removed peer disappear, but a counter must not fall.
+      const least = field === 'backlog' ? 0 : (values.get(field + pair) ?? 0)
+      const value = Math.max(
+        least,
+        sumOf(group, (one) => one[field])
+      )
+      values.set(field + pair, value)
+      return [pair.split('\n'), value] as const
+    })
+    return [help, samples, 'from_region', 'to_region']
+  }
+  return () => ({
+    anneal_entropy_backlog_rows: byPair('Copies of rows that are known to be missing', 'backlog'),
+    anneal_entropy_diverged_rows_total: byPair('Copies of rows that went missing', 'diverged'),
+    anneal_entropy_converged_rows_total: byPair('Missing copies that were delivered', 'converged')
+  })
+}
+
+/** The metrics of hinted handoff. */
+export function hintMetrics({ store, delivery }: HintedHandoff): MetricTable {
+  const { delivered, expired, overdue, failures } = delivery.counters
+  const backlog = (field: 'count' | 'bytes' | 'oldestSeconds') =>
+    hintsReport(store).map((hints) => [hints.target, hints[field]] as const)
+  return {
+    anneal_hints: ['Hints waiting on this node', backlog('count'), 'target'],
+    anneal_hints_bytes: ['Size of the waiting hints', backlog('bytes'), 'target'],
+    anneal_hints_oldest_age_seconds: ['Age of the oldest hint', backlog('oldestSeconds'), 'target'],
+    anneal_hints_stored_total: ['Hints stored', store.counters.stored],
+    anneal_hints_overflowed_total: ['Hints over the size limit', store.counters.overflowed],
+    anneal_hints_damaged_total: ['Hints found unreadable', store.counters.damaged],
+    anneal_hints_delivered_total: ['Hints delivered', delivered],
+    anneal_hints_expired_total: ['Hints over the age limit', expired],
+    anneal_hints_overdue: [
+      'Expired hints that have not reached a majority of the replicas yet',
+      overdue
+    ],
+    anneal_hints_delivery_failures_total: ['Failed attempts to deliver a hint', failures, 'reason']
+  }
+}
+
+/** The metrics of the collection of tombstones and of dropped buckets. */
+export function tombstoneMetrics(
+  { counts, counters }: TombstoneCollector,
+  droppedRows: DroppedRows,
+  cluster: ClusterState
+): MetricTable {
+  return {
+    anneal_tombstones: ['Keys that hold a tombstone', counts.held],
+    anneal_tombstones_waiting: [
+      'Tombstones that cannot be collected yet',
+      [
+        ['grace', counts.waitingForGrace],
+        ['not_proven', counts.notProven]
+      ],
+      'reason'
+    ],
+    anneal_tombstones_collected_total: ['Tombstones collected', counts.collected],
+    anneal_values_expired_total: ['Expired values dropped', counters.expired],
+    anneal_collection_rows_read_total: ['Rows read by collection', counters.visited],
+    anneal_dropped_rows_deleted_total: ['Rows of dropped buckets deleted', droppedRows.deleted],
+    anneal_bucket_records: [
+      'Buckets that were ever dropped or had properties',
+      cluster.buckets.size
+    ]
+  }
+}
+
+/** The metrics of the guard against deleted versions that come back. */
+export function ingestMetrics(ingest: Ingest, quarantine: QuarantineStore): MetricTable {
+  return {
+    anneal_quarantined_versions: ['Versions in quarantine', quarantine.count],
+    anneal_quarantined_bytes: ['Size of the versions in quarantine', quarantine.bytes],
+    anneal_resurrection_alarms_total: ['Resurrected versions', ingest.counters.resurrections],
+    anneal_ingest_peer_checks_total: ['Peer checks started', ingest.counters.peerChecks],
+    anneal_ingest_recovered_total: ['Lost versions recovered', ingest.counters.regained],
+    anneal_ingest_refused_total: [
+      'Incoming objects refused because a peer check could not reach all replicas',
+      ingest.counters.refused
+    ]
+  }
+}
+
+/** The metrics of what keeps the watermarks from rising. */
+export function watermarkMetrics(report: WatermarkReport): MetricTable {
+  return {
+    anneal_watermark_partitions_unproven: [
+      'Partitions in which a pair of replicas has no proof',
+      report.unproven
+    ],
+    anneal_watermark_partitions_lagging: [
+      'Partitions with writes above the watermark',
+      report.lagging
+    ],
+    anneal_watermark_lag_seconds: ['Longest lag of a watermark', report.oldestSeconds ?? 0],
+    anneal_watermark_members_unreported: [
+      'Members that have never sent a report',
+      report.membersUnreported.length
+    ],
+    anneal_watermark_partitions_behind: [
+      'Partitions for which this node serves no reads until it is repaired',
+      report.behind
     ]
   }
 }

@@ -1,24 +1,19 @@
-import type { Node } from '../node.ts'
+import type { NodeBackup } from '../../../backup/node-backup.ts'
+import type { PeriodicScrub } from '../../../repair/schedule/periodic-scrub.ts'
+import type { NodeStorage } from '../open-storage.ts'
 import { storageReport } from '../storage-report.ts'
 import type { MetricTable } from './node-metrics.ts'
 
-export function storageMetrics(node: Node): MetricTable {
-  const { store, repair, disk, throttle, isSalvaged, clock } = node
-  const report = storageReport(node)
-  const scrubbed = repair.scrub.counters
-  const salvagedSeconds = isSalvaged
-    ? Math.floor((clock.now() - node.lifecycle.uptimeMs) / 1000)
-    : 0
+/** The metrics of the database and its disk. */
+export function storageMetrics({
+  store,
+  disk,
+  space,
+  throttle
+}: Pick<NodeStorage, 'store' | 'disk' | 'space' | 'throttle'>): MetricTable {
+  const report = storageReport({ space, throttle })
   return {
     anneal_storage_pending_bytes: ['Bytes waiting to be written', store.pendingBytes],
-    anneal_storage_salvaged_timestamp_seconds: [
-      'When the node salvaged its database; 0 if it did not',
-      salvagedSeconds
-    ],
-    anneal_scrub_rows_total: ['Rows checked by the scrub', scrubbed.rows],
-    anneal_scrub_damaged_leaves_total: ['Damaged leaves found by the scrub', scrubbed.leaves],
-    anneal_scrub_progress_ratio: ['Progress of the current scrub', repair.scrub.progress],
-    anneal_scrub_rounds_total: ['Completed scrubs of all rows', scrubbed.rounds],
     anneal_storage_live_bytes: ['Size of the current rows and values', report.liveBytes],
     anneal_storage_dead_bytes: ['Size of dead rows that may be on disk', report.deadBytes],
     anneal_storage_compaction_debt_bytes: [
@@ -48,5 +43,34 @@ export function storageMetrics(node: Node): MetricTable {
       '1 while deletes are refused too',
       Number(disk.refusal('delete') !== null)
     ]
+  }
+}
+
+/** The metrics of the scrub and of salvage. `salvagedMs` is null unless this run of the node began with a salvage. */
+export function damageMetrics(scrub: PeriodicScrub, salvagedMs: number | null): MetricTable {
+  const scrubbed = scrub.counters
+  const salvagedSeconds = salvagedMs === null ? 0 : Math.floor(salvagedMs / 1000)
+  return {
+    anneal_storage_salvaged_timestamp_seconds: [
+      'When the node salvaged its database; 0 if it did not',
+      salvagedSeconds
+    ],
+    anneal_scrub_rows_total: ['Rows checked by the scrub', scrubbed.rows],
+    anneal_scrub_damaged_leaves_total: ['Damaged leaves found by the scrub', scrubbed.leaves],
+    anneal_scrub_progress_ratio: ['Progress of the current scrub', scrub.progress],
+    anneal_scrub_rounds_total: ['Completed scrubs of all rows', scrubbed.rounds]
+  }
+}
+
+/** The metrics of backups. `intervalMs` is the setting `backup.intervalMs`. */
+export function backupMetrics({ schedule, jobs }: NodeBackup, intervalMs: number): MetricTable {
+  const { ageMs } = schedule
+  return {
+    anneal_backup_age_seconds: [
+      'Time since the latest complete backup of the cluster began',
+      [[[], ageMs === null ? null : ageMs / 1000]]
+    ],
+    anneal_backup_interval_seconds: ['The expected time between two backups', intervalMs / 1000],
+    anneal_backup_failures_total: ['Failed backups, checks and restores', jobs.failures]
   }
 }

@@ -27,7 +27,7 @@ const patches = [
     `latestFeatureLevel = ${latestFeatureLevel}`,
     `latestFeatureLevel = ${nextFeatureLevel}`
   ],
-  ['server/node/open-core.ts', 'cluster.standing.load(store)', `$&${notes}`]
+  ['server/node/open-network.ts', 'cluster.standing.load(store)', `$&${notes}`]
 ] as const
 
 const patch: Plugin = {

@@ -18,7 +18,7 @@ async function start(initialMembers: number, regions: readonly string[] = [], mo
     regions: regions.flatMap((region) => Array(initialMembers / regions.length).fill(region))
   })
   const { running, sim } = cluster
-  const regionOf = (id: string) => running[0]?.regionOf(id)
+  const regionOf = (id: string) => running[0]?.cluster.ring.regionOf(id)
   const sum = (count: (node: (typeof running)[number]) => number) =>
     cluster.running.reduce((total, node) => total + count(node), 0)
   /** Counts what happens on the network and in anti-entropy during `ms`. */
@@ -131,7 +131,7 @@ describe('three regions', () => {
     await watch(2 * minuteMs)
     const { running, sim } = cluster
     const { inside = [], outside = [] } = Object.groupBy(running, (node) =>
-      node.regionOf(node.id) === 'eu' ? 'inside' : 'outside'
+      node.cluster.ring.regionOf(node.id) === 'eu' ? 'inside' : 'outside'
     )
     for (const a of inside) for (const b of outside) sim.network.cut(a.id, b.id)
     await watch(10_000)

@@ -18,7 +18,7 @@ async function open(
 ): Promise<NodeStorage> {
   return openNodeStorage(
     {
-      clock: { now: () => 0, monotonic: () => 0 },
+      machineClock: { now: () => 0, monotonic: () => 0 },
       timers: {
         set: (callback) => ({ timer: setImmediate(callback) }),
         clear() {},

@@ -98,7 +98,7 @@ export const fillScripts = {
       await writeBallast(s)
       await s.run('A', 'put')
       await s.restart('B', new Map())
-      for (const name of 'ABC') void s.node(name).governor.budget.take(2 ** 20, s.id('A'))
+      for (const name of 'ABC') void s.node(name).repair.governor.budget.take(2 ** 20, s.id('A'))
       await s.catchUp('ABC')
       assert.ok(s.votes('B'), 'B votes')
     }

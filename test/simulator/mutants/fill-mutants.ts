@@ -10,8 +10,8 @@ export const fillMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/node/open-anti-entropy.ts',
-        find: 'open(replica.forVotes, true)',
-        replace: 'open(replica.forVotes, false)'
+        find: '    standings,\n    isForVotes\n',
+        replace: '    standings,\n    isForVotes: false\n'
       }
     ]
   },

@@ -33,9 +33,7 @@ export const restoreMutants: readonly Mutant[] = [
     rule: 'A copied directory is evidence against the disk.',
     caughtBy: ['script'],
     script: 'a copy from the last run waits for a replica that is down',
-    edits: [
-      { file: 'server/node/open-replica.ts', find: 'core.directory.isCopy', replace: 'false' }
-    ]
+    edits: [{ file: 'server/node/open-replica.ts', find: 'directory.isCopy', replace: 'false' }]
   },
   {
     name: 'ballots-ignore-the-time',

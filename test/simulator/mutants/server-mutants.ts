@@ -353,7 +353,7 @@ export const serverMutants: readonly Mutant[] = [
         find: 'isUp: peers.isRunning,',
         replace: `isUp: peers.isRunning,
     replicasOf: (key) =>
-      cluster.ring.preferenceList(core.partitionOf(key)).filter(peers.isRunning).slice(0, 3),`
+      cluster.ring.preferenceList(placement.partitionOf(key)).filter(peers.isRunning).slice(0, 3),`
       },
       {
         file: 'server/quorum/write/route-write.ts',

@@ -109,7 +109,7 @@ export class SimNode {
       const node = await createNode({
         keys: simulatedKeys,
         tls: { http: null, peer: null },
-        clock: nodeTime.clock,
+        machineClock: nodeTime.clock,
         boot: { id: `${this.host}/${this.#boots}`, uptimeMs: nodeTime.startMs },
         timers: nodeTime.timers,
         random: lifeRandom,

@@ -1,9 +1,11 @@
-import type { Node } from '../node.ts'
+import type { BallotCatchUps } from '../../paxos/catch-up/ballot-catch-ups.ts'
+import type { CommandRouter } from '../../paxos/command-router.ts'
+import type { Watches } from '../../watch/watches.ts'
 import type { MetricTable } from './node-metrics.ts'
 
-export function consistentMetrics({ requests: { commands }, repair }: Node): MetricTable {
+/** The metrics of consistent buckets. */
+export function consistentMetrics(commands: CommandRouter, catchUps: BallotCatchUps): MetricTable {
   const { counters } = commands.proposer
-  const { catchUps } = repair.ballots
   return {
     anneal_consistent_takeovers_total: [
       'Terms that this node began as a proposer',
@@ -22,6 +24,23 @@ export function consistentMetrics({ requests: { commands }, repair }: Node): Met
     anneal_consistent_partitions_unsettled: [
       'Partitions whose watermark waits for the replicas to catch up',
       catchUps.report?.unsettled ?? 0
+    ]
+  }
+}
+
+/** The metrics of watches. */
+export function watchMetrics(watches: Watches): MetricTable {
+  const { notifier } = watches.subscriptions
+  return {
+    anneal_watchers: [
+      'Clients that watch a key or a prefix through this node',
+      Object.entries(watches.counts),
+      'kind'
+    ],
+    anneal_watch_subscribers: ['Nodes that follow the changes of this node', notifier.subscribers],
+    anneal_watch_notices_total: [
+      'Notices of changed keys that this node has sent',
+      notifier.notices
     ]
   }
 }

@@ -1,0 +1,231 @@
+import type { NodeBackup } from '../../backup/node-backup.ts'
+import { idsOf } from '../../core/lists.ts'
+import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
+import { pastChangesOf } from '../../ring/membership/history.ts'
+import { targetOf } from '../../ring/ring.ts'
+import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
+import { isPresent } from '../cluster/cluster-state.ts'
+import type { Requests } from '../data/open-requests.ts'
+import { Founding } from '../membership/founding.ts'
+import { setupDangers } from '../membership/setup-dangers.ts'
+import { spread } from '../peers/spread-records.ts'
+import { History } from '../status/history/history.ts'
+import { OverviewService, type OverviewSources } from '../status/overview-service.ts'
+import { Lifecycle } from './lifecycle.ts'
+import type { NodePorts } from './node-ports.ts'
+import { openNodeBackup } from './open-backup.ts'
+import type { HintedHandoff } from './open-hints.ts'
+import type { NodeNetwork } from './open-network.ts'
+import type { NodeRepair } from './open-repair.ts'
+import type { Replica } from './open-replica.ts'
+import type { NodeStorage } from './open-storage.ts'
+import { OwnStatus } from './own-status.ts'
+import { QuarantineAdmin } from './quarantine-admin.ts'
+
+/** The parts through which an operator starts, observes and maintains a node. */
+export interface Operations {
+  readonly founding: Founding
+  readonly lifecycle: Lifecycle
+  readonly reclaim: SpaceReclaim
+  readonly quarantine: QuarantineAdmin
+  readonly overview: OverviewService
+  readonly backup: NodeBackup
+}
+
+interface OperationsNeeds {
+  readonly ports: Pick<
+    NodePorts,
+    | 'config'
+    | 'timers'
+    | 'random'
+    | 'log'
+    | 'database'
+    | 'environment'
+    | 'release'
+    | 'keys'
+    | 'tls'
+    | 'usage'
+    | 'isSalvaged'
+  >
+  readonly storage: NodeStorage
+  readonly network: NodeNetwork
+  readonly marks: PriorityMarks
+  readonly replica: Replica
+  readonly handoff: HintedHandoff
+  readonly requests: Requests
+  readonly history: History
+  readonly repair: NodeRepair
+}
+
+const askTimeoutMs = 2000
+
+/** Opens the cluster's history, in which repair, membership changes and backups record their events. */
+export function openHistory(
+  { timers, random }: Pick<NodePorts, 'timers' | 'random'>,
+  { selfId, cluster, peers, clock }: NodeNetwork
+): History {
+  const toMajority = { until: 'majority', timeoutMs: askTimeoutMs } as const
+  return new History({
+    selfId,
+    clock,
+    random,
+    table: cluster.table,
+    spread: (record) => void spread({ cluster, peers, timers }, [record], toMajority)
+  })
+}
+
+/** Assembles the parts for the operator. They start no work before `startNode`. */
+export function openOperations(needs: OperationsNeeds): Operations {
+  const { ports, storage, network, replica, handoff, requests, history, repair } = needs
+  const { config, timers, random, log } = ports
+  const { store, disk } = storage
+  const { selfId, cluster, peers, clock } = network
+  const { budget } = repair.governor
+  const founding = new Founding({
+    selfId,
+    config,
+    clock,
+    timers,
+    random,
+    log,
+    cluster,
+    peers,
+    store,
+    disk
+  })
+  const reclaim = openReclaim(needs)
+  const quarantine = openQuarantineAdmin(needs)
+  const lifecycle = new Lifecycle({
+    cluster,
+    peers,
+    clock,
+    failure: storage.health.failure,
+    founding,
+    ballots: replica.ballots,
+    ballotCatchUps: repair.ballots.catchUps
+  })
+  const overview = openOverview(needs, openOwnStatus(needs, founding, lifecycle))
+  const backup = openNodeBackup({
+    ports,
+    storage,
+    network,
+    replica,
+    hints: handoff.store,
+    budget,
+    requests,
+    history,
+    lifecycle
+  })
+  return { founding, lifecycle, reclaim, quarantine, overview, backup }
+}
+
+function openReclaim({ ports, storage, network, repair }: OperationsNeeds): SpaceReclaim {
+  return new SpaceReclaim({
+    clock: network.clock,
+    timers: ports.timers,
+    log: ports.log,
+    levels: ports.database.levels,
+    store: storage.store,
+    throttle: storage.throttle,
+    disk: storage.disk,
+    counters: storage.space,
+    budget: repair.governor.budget
+  })
+}
+
+function openQuarantineAdmin({
+  ports,
+  storage,
+  network,
+  replica,
+  requests
+}: OperationsNeeds): QuarantineAdmin {
+  return new QuarantineAdmin({
+    config: ports.config,
+    disk: storage.disk,
+    selfId: network.selfId,
+    cluster: network.cluster,
+    clock: network.clock,
+    quarantine: replica.quarantine,
+    reads: requests.reads,
+    writes: requests.writes,
+    consistentKeys: requests.consistentKeys,
+    data: requests.data
+  })
+}
+
+function openOwnStatus(
+  { ports, storage, network, marks, replica, handoff, repair }: OperationsNeeds,
+  founding: Founding,
+  lifecycle: Lifecycle
+): OwnStatus {
+  return new OwnStatus({
+    ports,
+    storage,
+    network,
+    marks,
+    replica,
+    hints: handoff.store,
+    repair,
+    founding,
+    lifecycle
+  })
+}
+
+function openOverview(needs: OperationsNeeds, ownStatus: OwnStatus): OverviewService {
+  const { selfId, cluster, peers, clock } = needs.network
+  const others = () => idsOf(cluster.others)
+  return new OverviewService({
+    selfId,
+    clock,
+    timers: peers.polls,
+    random: needs.ports.random,
+    history: needs.history,
+    async ask(id, request) {
+      const outcome = await peers.ask(id, 'small', request, askTimeoutMs)
+      return outcome.kind === 'noResponse' ? null : outcome
+    },
+    others,
+    peers: () => others().filter((id) => peers.isUp(id)),
+    view: viewOf(needs),
+    measure: () => ownStatus.measure(),
+    status: (load) => ownStatus.status(load),
+    meters: () => ownStatus.meters(),
+    vitals: () => ownStatus.vitals(),
+    async change() {
+      if (cluster.ring.phase === 'settled') return null
+      const { change } = await needs.repair.membership.status()
+      return change === null ? null : { ...change, changes: [...change.changes] }
+    }
+  })
+}
+
+/** Returns the function that joins the members' answers with what this node knows about the cluster. */
+function viewOf({
+  ports: { config },
+  network,
+  requests
+}: OperationsNeeds): OverviewSources['view'] {
+  const { selfId, cluster, peers, clock, backupTimes } = network
+  const setup = { config, cluster, clock, backupTimes }
+  return (answers) => ({
+    nowMs: clock.now(),
+    ring: cluster.ring,
+    featureLevel: cluster.featureLevel,
+    members: cluster.members
+      .filter((member) => member.id === selfId || isPresent(member))
+      .map((member) => ({
+        ...member,
+        waiting: cluster.isWaiting(member.id),
+        isReachable: peers.isRunning(member.id),
+        acceptsWrites: peers.accepts(member.id, 'value'),
+        featureLevelMax: peers.featureLevelMaxOf(member.id),
+        answer: answers.get(member.id) ?? null
+      })),
+    quorumOf: requests.defaultQuorum,
+    hasFallbacks: config.replication.sloppy && config.hints.enabled,
+    dangers: setupDangers(setup, targetOf(cluster.ring), (id) => answers.get(id)?.facts.processes),
+    shortage: requests.shortage(),
+    pastChanges: pastChangesOf(cluster.metadata.layouts)
+  })
+}
