@@ -180,7 +180,7 @@ function coordinatorContextOf(
     partitionOf: placement.partitionOf,
     replicasOf: placement.replicasOf,
     regionOf: cluster.regionOf,
-    isUp: peers.isRunning,
+    isRunning: peers.isRunning,
     local: replica.local,
     ingest: replica.ingest,
     standings: replica.standings,

@@ -238,7 +238,7 @@ function openBallotRepair(
     onQueued,
     terms: proposer,
     standings: replica.forVotes.standings,
-    isUp: (id) => id === selfId || (peers.isUp(id) && !peers.isStopping(id)),
+    isAvailable: (id) => id === selfId || (peers.isUp(id) && !peers.isStopping(id)),
     declaredDead: () => new Set([...cluster.ring.dead, ...(cluster.newestLayout?.dead ?? [])]),
     onLoss: (promise) => eras.noteLoss(promise)
   })

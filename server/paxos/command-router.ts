@@ -136,7 +136,7 @@ export class CommandRouter {
   }
 
   async #route(routed: RoutedCommand): Promise<CommandOutcome> {
-    const { selfId, clock, timers, cluster, isUp } = this.#context
+    const { selfId, clock, timers, cluster, isRunning } = this.#context
     const { key, partition, command, deadlineMs, sender } = routed
     const lostPeers = new Set<string>()
     for (let forwards = 0; clock.monotonic() < deadlineMs; ) {
@@ -144,7 +144,7 @@ export class CommandRouter {
         return notApplied(bucketDropped(bucketNameOf(key.bucket)))
       if (sender !== null && !this.proposer.mayPropose(partition)) break
       const chosen = this.#choose(routed)
-      if (chosen === null && !isVotingMajority(cluster.ring, partition, isUp)) break
+      if (chosen === null && !isVotingMajority(cluster.ring, partition, isRunning)) break
       if (chosen !== null) {
         const outcome = await (chosen === selfId
           ? this.proposer.submit(key, command, deadlineMs, routed.trace)
@@ -190,12 +190,12 @@ export class CommandRouter {
 
 /** The error of a command that no replica could propose in time. */
 function noVotesError(
-  { cluster, isUp }: PaxosContext,
+  { cluster, isRunning }: PaxosContext,
   partition: number,
   timeoutMs: number
 ): AnnealError {
   const replicas = cluster.ring.replicas(partition)
-  const down = replicas.filter((id) => !isUp(id))
+  const down = replicas.filter((id) => !isRunning(id))
   const need = `a consistent key needs the votes of a majority of its replicas ${replicas.join(', ')}`
   const advice =
     'nothing was changed; retry, and run `anneal status` if this lasts. If a majority has lost its disks, see `anneal recover`'
@@ -206,7 +206,7 @@ function noVotesError(
   const asked = replicas.length
   const needed = majority(asked)
   // With a majority up, the missing votes are those of replicas that are catching up. `answered` is then an upper bound.
-  const isMajorityUp = isVotingMajority(cluster.ring, partition, isUp)
+  const isMajorityUp = isVotingMajority(cluster.ring, partition, isRunning)
   const answered = isMajorityUp ? needed - 1 : asked - down.length
   const message = isMajorityUp
     ? `${need}, but cannot reach ${down.join(', ')}, and another replica is slow or must catch up before it votes: ${advice}`

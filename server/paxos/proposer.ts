@@ -51,13 +51,13 @@ export class Proposer {
 
   /** Whether this node knows the cluster's time, votes in the partition, and reaches a majority of its replicas. */
   mayPropose(partition: number): boolean {
-    const { selfId, ballots, cluster, clock, isUp } = this.#context
+    const { selfId, ballots, cluster, clock, isRunning } = this.#context
     const { ring } = cluster
     return (
       clock.isAgreed &&
       ballots.votes(partition) &&
       ring.replicas(partition).includes(selfId) &&
-      isVotingMajority(ring, partition, isUp)
+      isVotingMajority(ring, partition, isRunning)
     )
   }
 

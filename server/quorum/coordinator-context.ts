@@ -69,8 +69,8 @@ export interface CoordinatorContext {
   readonly partitionOf: (key: ObjectKey) => number
   readonly replicasOf: (key: ObjectKey) => readonly string[]
   readonly regionOf: (node: string) => string
-  /** True for this node too. */
-  readonly isUp: (node: string) => boolean
+  /** Whether the node is this one, or a peer that is up. */
+  readonly isRunning: (node: string) => boolean
   /** A causal context with more entries than this is shortened to its heads. */
   readonly contextEntriesMax: number
 }

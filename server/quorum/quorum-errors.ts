@@ -28,7 +28,7 @@ export function quorumUnavailable(
   numbers: QuorumNumbers,
   behind: readonly string[] = []
 ): AnnealError {
-  const down = replicas.filter((id) => !context.isUp(id))
+  const down = replicas.filter((id) => !context.isRunning(id))
   const reasons: string[] = []
   if (replicas.length === 0) {
     reasons.push('no node is in a region that `replication.regions` names')
@@ -69,7 +69,7 @@ export function writeUnavailable(context: CoordinatorContext, write: FailedWrite
   const { replicas, quorum, counts, numbers = shortfall(quorum, counts) } = write
   const full = fullDisks(context, write)
   if (full.size === 0) return quorumUnavailable(context, 'write', replicas, numbers)
-  const down = replicas.filter((id) => !context.isUp(id))
+  const down = replicas.filter((id) => !context.isRunning(id))
   const disks = [...full].map(([id, disk]) => (disk ? `${id} (${describeSpace(disk)})` : id))
   const known = [...full.values()].filter((disk) => disk !== null)
   const acceptsDeletes = write.kind === 'value' && known.some((disk) => disk.acceptsDeletes)
@@ -113,7 +113,7 @@ export function isCutOff(context: CoordinatorContext): boolean {
   const { ring } = context.cluster
   const spec = context.config.replication.w === 'local_quorum' ? 'local_quorum' : 'quorum'
   const served = allPartitions(ring).filter((partition) =>
-    isMetBy(quorumOf(context, spec, partition), context.isUp)
+    isMetBy(quorumOf(context, spec, partition), context.isRunning)
   )
   return served.length < ring.partitions / 2
 }

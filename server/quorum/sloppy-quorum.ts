@@ -101,18 +101,18 @@ export interface FallbackPlan {
  */
 export function planFallbacks(
   replicas: readonly string[],
-  { acceptsWrites, isUp }: Record<'acceptsWrites' | 'isUp', ReplicaFilter>,
+  { acceptsWrites, isRunning }: Record<'acceptsWrites' | 'isRunning', ReplicaFilter>,
   unused: Fallbacks | null,
   coordinator: string | null
 ): FallbackPlan {
   const down = replicas.filter((replica) => !acceptsWrites(replica))
-  const upLast = [...down.filter((id) => !isUp(id)), ...replicas.filter(acceptsWrites)]
+  const upLast = [...down.filter((id) => !isRunning(id)), ...replicas.filter(acceptsWrites)]
   const own = coordinator === null || unused === null ? null : unused.takeNode(coordinator, upLast)
   const fallbacks = new Map<string, string>()
   const kept: string[] = []
   for (const replica of down) {
     if (replica === own) continue
-    const node = isUp(replica) ? null : (unused?.take(replica) ?? null)
+    const node = isRunning(replica) ? null : (unused?.take(replica) ?? null)
     if (node === null) kept.push(replica)
     else fallbacks.set(replica, node)
   }

@@ -201,12 +201,12 @@ export class BallotCatchUps implements CatchUpGoals {
   }
 
   #step(): void {
-    const { selfId, ballots, isUp, pollMs, onQueued } = this.#options
+    const { selfId, ballots, isAvailable, pollMs, onQueued } = this.#options
     const { hasWaited } = this
     for (const one of this.#followRing().values()) one.step(hasWaited)
     const open = this.#open
     for (const peer of this.#options.ring().memberIds)
-      if (peer !== selfId && isUp(peer)) void this.#ask(peer, open)
+      if (peer !== selfId && isAvailable(peer)) void this.#ask(peer, open)
     if (open.some(({ sources }) => sources.length > 0)) onQueued()
     this.#state = 'waiting'
     const hasGoals = open.length > 0

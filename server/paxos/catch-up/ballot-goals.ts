@@ -32,7 +32,7 @@ export interface ReplicaView {
   readonly declaredDead: ReadonlySet<string>
   /** See `Ballots.acceptedLossIn`. */
   readonly acceptedLoss: readonly string[] | null
-  readonly isUp: (id: string) => boolean
+  readonly isAvailable: (id: string) => boolean
   /** The latest answer of each peer. */
   readonly heard: ReadonlyMap<string, PeerBallots>
   /** The peers whose rows this node has received, with their answers from before the session. */
@@ -68,12 +68,12 @@ export function isSourceFor(goal: BallotGoal, view: ReplicaView, peer: string): 
  * brings back would wait for each other for ever.
  */
 export function hasCaughtUpToVote(view: ReplicaView): boolean {
-  const { selfId, ring, partition, caughtUp, heard, isUp } = view
+  const { selfId, ring, partition, caughtUp, heard, isAvailable } = view
   const isIntact = (id: string) =>
     caughtUp.get(id)?.isSound === true && !caughtUp.get(id)?.isDamaged
   const isUnsound = (id: string) => heard.get(id)?.isSound === false
   const isGone = (id: string) =>
-    ring.dead.has(id) || (isGivenUp(view, id) && (!isUp(id) || isUnsound(id)))
+    ring.dead.has(id) || (isGivenUp(view, id) && (!isAvailable(id) || isUnsound(id)))
   const hasTakenPart = (id: string) =>
     caughtUp.get(id)?.isSound === true || (caughtUp.has(id) && trustsAnyDisk(view))
   return ring.inForce.every(
@@ -108,11 +108,11 @@ export function isInLostMajority({ selfId, ring, partition, row, heard }: Replic
  * replica that is up has told its promise and its evidence, and a majority has stored this node's start counter.
  */
 export function mayVoteOnTrust(view: ReplicaView): boolean {
-  const { selfId, ring, partition, row, heard, isUp } = view
-  const sources = new Map([...heard].filter(([id, theirs]) => isUp(id) && !theirs.isDamaged))
+  const { selfId, ring, partition, row, heard, isAvailable } = view
+  const sources = new Map([...heard].filter(([id, theirs]) => isAvailable(id) && !theirs.isDamaged))
   return (
     row.disk === 'sound' &&
-    ring.replicas(partition).every((id) => id === selfId || heard.has(id) || !isUp(id)) &&
+    ring.replicas(partition).every((id) => id === selfId || heard.has(id) || !isAvailable(id)) &&
     !hasCaughtUpToVote({ ...view, caughtUp: sources }) &&
     isVotingMajority(ring, partition, (id) => id === selfId || heard.get(id)?.isSound === true)
   )

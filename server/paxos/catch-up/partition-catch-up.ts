@@ -20,8 +20,8 @@ export interface PartitionCatchUpOptions {
   readonly ballots: Ballots
   readonly terms: Pick<Proposer, 'activeIn' | 'proposes' | 'lead'>
   readonly standings: Pick<Standings, 'may'>
-  /** False for a peer that is down or stopping. */
-  readonly isUp: (id: string) => boolean
+  /** Whether the node is this one, or a peer that is up and not stopping. */
+  readonly isAvailable: (id: string) => boolean
   readonly declaredDead: () => ReadonlySet<string>
   /** Called, with the promise, when a partition goes on although it may have lost confirmed writes. */
   readonly onLoss: (promise: number) => void
@@ -176,14 +176,15 @@ export class PartitionCatchUp {
 
   /** Null if no catch-up would help now. */
   get #goal(): BallotGoal | null {
-    const { ballots, terms, isUp } = this.#options
+    const { ballots, terms, isAvailable } = this.#options
     const { partition } = this
     const votes = ballots.votes(partition)
     // Without a consistent bucket, a membership change does not depend on votes.
     if (this.#awaitsCompletion && (votes || !ballots.isInUse)) return 'complete'
     if (!votes) return 'vote'
     if (!ballots.isInUse || ballots.isSettled(partition)) return null
-    if (this.#ring.phase !== 'settled' || !this.#ring.replicas(partition).every(isUp)) return null
+    if (this.#ring.phase !== 'settled' || !this.#ring.replicas(partition).every(isAvailable))
+      return null
     if (terms.activeIn(partition) !== null) return 'term'
     // An exchange would bring the new ballot to the peers before its `prepare`, which they would then refuse.
     return terms.proposes(partition) ? null : 'adopt'
@@ -191,7 +192,7 @@ export class PartitionCatchUp {
 
   /** Returns what this replica knows now. The answers from before a peer's latest start do not count (rule 12). */
   #viewOf(attempt: CatchUpAttempt): ReplicaView {
-    const { selfId, ballots, isUp, declaredDead } = this.#options
+    const { selfId, ballots, isAvailable, declaredDead } = this.#options
     const { partition } = this
     const ofLatestStart = (answers: ReplicaView['heard']) =>
       new Map(answers.entries().filter(([peer, { start }]) => start >= ballots.starts.of(peer)))
@@ -206,7 +207,7 @@ export class PartitionCatchUp {
       isInUse,
       declaredDead: declaredDead(),
       acceptedLoss: ballots.acceptedLossIn(partition),
-      isUp,
+      isAvailable,
       heard,
       caughtUp: ofLatestStart(attempt.caughtUp)
     }
@@ -215,11 +216,11 @@ export class PartitionCatchUp {
 
 /** The sources for the goal with which this replica has yet to catch up. */
 function openSources(goal: BallotGoal, view: ReplicaView): string[] {
-  const { heard, caughtUp, isUp } = view
+  const { heard, caughtUp, isAvailable } = view
   return [...heard.keys()].filter((peer) => {
     // A damaged or unsound source may have recovered since, and then counts for more.
     const isDone = trustOf(caughtUp.get(peer)) >= trustOf(heard.get(peer))
-    return !isDone && isUp(peer) && isSourceFor(goal, view, peer)
+    return !isDone && isAvailable(peer) && isSourceFor(goal, view, peer)
   })
 }
 

@@ -32,14 +32,14 @@ export async function sumBucketSizes(
   names: NameRange,
   isLacking: IsLacking
 ): Promise<BucketSizes> {
-  const { cluster, isUp, slowPeers } = context
+  const { cluster, isRunning, slowPeers } = context
   const { ring } = cluster
   const failed = new Set<string>()
   /** For each partition that is not counted yet, the replicas that were not asked. */
   const spares = new Map<number, string[]>()
   for (const partition of allPartitions(ring)) {
     const costOf = (id: string) => 2 * Number(slowPeers.has(id)) + Number(isLacking(id, partition))
-    const running = ring.replicas(partition).filter(isUp)
+    const running = ring.replicas(partition).filter(isRunning)
     spares.set(
       partition,
       running.sort((a, b) => costOf(a) - costOf(b))

@@ -101,14 +101,14 @@ export class ListingRound {
 
   /** Errors: `quorum_unavailable`, `timeout`, `overloaded`. */
   async run(): Promise<ListingRoundResult> {
-    const isUp = this.#isUp
+    const isReachable = this.#isReachable
     for (const { replicas, quorum, fallbacks } of this.#parts) {
-      const canAnswer = (id: string) => isUp(id) || fallbacks.has(id)
-      if (isMetBy(quorum, canAnswer) && replicas.some(isUp)) continue
-      throw quorumUnavailable(this.#context, 'read', replicas, shortfall(quorum, isUp))
+      const canAnswer = (id: string) => isReachable(id) || fallbacks.has(id)
+      if (isMetBy(quorum, canAnswer) && replicas.some(isReachable)) continue
+      throw quorumUnavailable(this.#context, 'read', replicas, shortfall(quorum, isReachable))
     }
     const needsHints = ({ quorum, holders }: PartitionPlan) =>
-      !isMetBy(quorum, (id) => isUp(id) && !holders.has(id))
+      !isMetBy(quorum, (id) => isReachable(id) && !holders.has(id))
     if (this.#usesFallbacks || this.#parts.some(needsHints)) this.#askHolders()
     else {
       this.#poll()
@@ -123,7 +123,7 @@ export class ListingRound {
     }
   }
 
-  readonly #isUp = (id: string) => this.#context.isUp(id) && !this.unreachable.has(id)
+  readonly #isReachable = (id: string) => this.#context.isRunning(id) && !this.unreachable.has(id)
 
   #plan(partition: number): PartitionPlan {
     const context = this.#context
@@ -131,14 +131,15 @@ export class ListingRound {
     const quorum = resolveQuorum(context, 'r', this.#request.r, partition)
     const fallbacks = new Map<string, string>()
     if (this.#usesFallbacks) {
-      const unused = Fallbacks.of(context, partition, this.#isUp)
-      for (const replica of replicas.filter((id) => !this.#isUp(id))) {
+      const unused = Fallbacks.of(context, partition, this.#isReachable)
+      for (const replica of replicas.filter((id) => !this.#isReachable(id))) {
         const node = unused.take(replica)
         if (node !== null) fallbacks.set(replica, node)
       }
     }
     const all = hintHoldersOf(context, partition)
-    const counts = ([replica]: [string, unknown]) => this.#isUp(replica) || fallbacks.has(replica)
+    const counts = ([replica]: [string, unknown]) =>
+      this.#isReachable(replica) || fallbacks.has(replica)
     const holders = new Map([...all].filter(counts))
     return { partition, replicas, quorum, holders, fallbacks }
   }
@@ -271,7 +272,7 @@ export class ListingRound {
   /** Retries once after a ring epoch mismatch. */
   async #askPeer(node: string, message: ListKeysRequest): Promise<KeysListed | ReadFailure> {
     const { peers } = this.#context
-    if (!this.#isUp(node)) return 'unreachable'
+    if (!this.#isReachable(node)) return 'unreachable'
     for (let isRetry = false; ; isRetry = true) {
       if (this.#leftMs() === 0) return 'timeout'
       const outcome = await peers.ask(node, 'bulk', message, this.#leftMs())

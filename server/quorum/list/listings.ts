@@ -136,7 +136,7 @@ export class Listings {
     try {
       return await strict.run()
     } catch (thrown) {
-      const isDown = (id: string) => !context.isUp(id) || strict.unreachable.has(id)
+      const isDown = (id: string) => !context.isRunning(id) || strict.unreachable.has(id)
       const mayHelp =
         request.sloppy && context.hints !== null && context.cluster.ring.memberIds.some(isDown)
       if (!mayHelp || AnnealError.from(thrown).code === 'timeout') throw thrown

@@ -74,7 +74,7 @@ export class QuorumRead {
       if (decision.kind === 'fail') throw this.#missedQuorum(decision.timedOut)
       if (decision.kind === 'ask') this.#askIfInTime(decision.replicas)
       if (decision.kind !== 'answer') continue
-      if (this.tally.reliesOnLossyReplica(this.#context.isUp) && this.widen()) continue
+      if (this.tally.reliesOnLossyReplica(this.#context.isRunning) && this.widen()) continue
       return decision.versions
     }
   }
@@ -153,7 +153,8 @@ export class QuorumRead {
 
   /** Asks a fallback in place of an unreachable replica. That is the last resort, because any replica that is up knows more. */
   #tryFallback({ replica, answer }: Reply): boolean {
-    if (answer.kind !== 'unreachable' || this.tally.unasked().some(this.#context.isUp)) return false
+    if (answer.kind !== 'unreachable' || this.tally.unasked().some(this.#context.isRunning))
+      return false
     if (!this.#plan.assignFallback(replica)) return false
     this.#ask([replica])
     return true

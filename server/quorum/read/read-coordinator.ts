@@ -108,9 +108,9 @@ export class ReadCoordinator {
 
   /** Reads the key from all reachable replicas and waits for their repair. Errors: as `read`. */
   async repairKey(key: ObjectKey): Promise<void> {
-    const { cluster, isUp, partitionOf } = this.#context
+    const { cluster, isRunning, partitionOf } = this.#context
     const upByLayout = cluster.ring.inForce.map(
-      ({ replicas }) => replicas[partitionOf(key)]?.filter(isUp).length ?? 0
+      ({ replicas }) => replicas[partitionOf(key)]?.filter(isRunning).length ?? 0
     )
     const r = Math.max(1, Math.min(...upByLayout))
     // The shared read repair would skip this repair while it is busy.

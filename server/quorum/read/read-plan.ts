@@ -34,8 +34,8 @@ export class ReadPlan {
     const replicas = context.cluster.ring.replicas(partition)
     this.replicas = replicas.toSorted((a, b) => this.#costOf(a) - this.#costOf(b))
     this.quorum = resolveQuorum(context, 'r', r, partition)
-    for (const replica of replicas) if (!context.isUp(replica)) this.assignFallback(replica)
-    const canAnswer = (id: string) => context.isUp(id) || this.hasFallback(id)
+    for (const replica of replicas) if (!context.isRunning(replica)) this.assignFallback(replica)
+    const canAnswer = (id: string) => context.isRunning(id) || this.hasFallback(id)
     if (isMetBy(this.quorum, canAnswer)) return
     throw quorumUnavailable(context, 'read', this.replicas, shortfall(this.quorum, canAnswer))
   }
@@ -52,15 +52,15 @@ export class ReadPlan {
   /** Returns whether it has found one. */
   assignFallback(replica: string): boolean {
     if (!this.#sloppy || this.hasFallback(replica)) return false
-    this.#unused ??= Fallbacks.of(this.#context, this.#partition, this.#context.isUp)
+    this.#unused ??= Fallbacks.of(this.#context, this.#partition, this.#context.isRunning)
     this.#fallbackOf.set(replica, this.#unused.take(replica) ?? replica)
     return this.hasFallback(replica)
   }
 
   /** The reads of one tick prefer the same peers, because a message costs more than several reads in it. */
   #costOf(replica: string): number {
-    const { selfId, regionOf, peers, isUp } = this.#context
-    if (!isUp(replica)) return costs.down
+    const { selfId, regionOf, peers, isRunning } = this.#context
+    if (!isRunning(replica)) return costs.down
     const isNear = regionOf(replica) === regionOf(selfId)
     if (this.hintHolders.has(replica)) return isNear ? costs.nearHinted : costs.farHinted
     if (replica === selfId) return costs.self

@@ -163,12 +163,13 @@ export class ReadTally {
    * Whether the quorum counts a replica that has lost data, although another has yet to answer. A and B confirm a write,
    * A loses its disk, and A and C would answer "not found". A would also say that of every key to a read of one replica.
    */
-  reliesOnLossyReplica(isUp: ReplicaFilter): boolean {
+  reliesOnLossyReplica(isRunning: ReplicaFilter): boolean {
     const isLossy = (id: string) => {
       const answer = this.#answers.get(id)
       return answer?.kind === 'versions' && answer.mayLackWrites
     }
-    const isOpen = (id: string) => isUp(id) && ['unasked', 'awaited'].includes(this.#stateOf(id))
+    const isOpen = (id: string) =>
+      isRunning(id) && ['unasked', 'awaited'].includes(this.#stateOf(id))
     return (
       this.#replicas.some(isLossy) &&
       !isMetBy(this.#quorum, (id) => this.#counts(id) && !isLossy(id)) &&

@@ -25,8 +25,8 @@ const uncrowdedMax = 32
 
 /** Whether a read from all replicas finds every copy of the key: no hint and no former replica can hold another. */
 export function canReadAllCopies(context: CoordinatorContext, key: ObjectKey): boolean {
-  const { cluster, replicasOf, partitionOf, isUp } = context
-  if (cluster.ring.phase !== 'settled' || !replicasOf(key).every(isUp)) return false
+  const { cluster, replicasOf, partitionOf, isRunning } = context
+  if (cluster.ring.phase !== 'settled' || !replicasOf(key).every(isRunning)) return false
   return !mayHaveHints(context, partitionOf(key), 'crdt')
 }
 
@@ -83,7 +83,7 @@ export async function confirmDocument(
  * key, any replica may have the only copy of it, so the read includes all that are near.
  */
 function witnessesOf(
-  { store, replicasOf, isUp, cluster }: CoordinatorContext,
+  { store, replicasOf, isRunning, cluster }: CoordinatorContext,
   key: ObjectKey,
   held: Versions
 ): number {
@@ -94,7 +94,7 @@ function witnessesOf(
     .some((actor) => isOfIncarnation(actor, dotGenerator.incarnation))
   const near =
     hasWritten && !dotGenerator.remembers(key)
-      ? replicas.filter((id) => isUp(id) && !cluster.isFar(id))
+      ? replicas.filter((id) => isRunning(id) && !cluster.isFar(id))
       : []
   return Math.max(Math.min(2, replicas.length), near.length)
 }

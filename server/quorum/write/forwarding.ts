@@ -74,7 +74,7 @@ export class Forwarding {
     if (terms.suspect === undefined) return
     this.#choice.noteTry(terms.suspect)
     this.#hasUnknownOutcome = write.change.kind === 'stamped'
-    this.#lostCoordinators = Number(!context.isUp(terms.suspect))
+    this.#lostCoordinators = Number(!context.isRunning(terms.suspect))
   }
 
   /** Errors: those of `WriteCoordinator.write`. */

@@ -24,7 +24,7 @@ export function routeWrite(
   context: CoordinatorContext,
   { key, change, w, localRegion, sloppy }: KeyWrite
 ): WriteRoute {
-  const { selfId, peers, hints, isUp } = context
+  const { selfId, peers, hints, isRunning } = context
   const { ring } = context.cluster
   const partition = context.partitionOf(key)
   const replicas = ring.replicas(partition)
@@ -36,7 +36,7 @@ export function routeWrite(
   if (hints !== null && (role === 'fallback' || !replicas.every(acceptsWrites))) {
     const unused = sloppy ? Fallbacks.of(context, partition, acceptsWrites) : null
     const coordinator = role === 'fallback' ? selfId : null
-    handoff = planFallbacks(replicas, { acceptsWrites, isUp }, unused, coordinator)
+    handoff = planFallbacks(replicas, { acceptsWrites, isRunning }, unused, coordinator)
   }
   const counts = (id: string) =>
     acceptsWrites(id) || handoff?.fallbacks.has(id) || id === handoff?.own

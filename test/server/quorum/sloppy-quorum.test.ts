@@ -161,9 +161,9 @@ describe('a plan for replicas that are down', () => {
       const self = 'self'
       const candidates = asFallback ? [...healthy, self] : healthy
       const free = sloppy ? new Fallbacks(candidates, replicas, alone) : null
-      const isUp = (id: string) => up.includes(id)
-      const acceptsWrites = (id: string) => isUp(id) && !full.includes(id)
-      const states = { isUp, acceptsWrites }
+      const isRunning = (id: string) => up.includes(id)
+      const acceptsWrites = (id: string) => isRunning(id) && !full.includes(id)
+      const states = { isRunning, acceptsWrites }
       const plan = planFallbacks(replicas, states, free, asFallback ? self : null)
       const nodes = [...plan.fallbacks.values()]
       assert.equal(new Set(nodes).size, nodes.length)
@@ -173,7 +173,8 @@ describe('a plan for replicas that are down', () => {
       assert.equal(new Set(cared).size, cared.length)
       for (const replica of replicas) {
         if (!acceptsWrites(replica)) assert.ok(cared.includes(replica))
-        if (isUp(replica)) assert.ok(!plan.fallbacks.has(replica), 'reads ask the replica itself')
+        if (isRunning(replica))
+          assert.ok(!plan.fallbacks.has(replica), 'reads ask the replica itself')
       }
       if (asFallback) assert.ok(own.length + plan.kept.length > 0, 'it stores its own version')
       if (!sloppy) assert.equal(nodes.length + own.length, 0)
@@ -185,9 +186,9 @@ describe('a plan for replicas that are down', () => {
     const hostOf = (id: string) => id.charAt(0)
     const processes = ['d1', 'd2', 'e1', 'a2', 'a3', 'b2', 'c2']
     const law = fc.property(fc.subarray(replicas), fc.subarray(processes), (up, healthy) => {
-      const isUp = (id: string) => up.includes(id)
+      const isRunning = (id: string) => up.includes(id)
       const free = new Fallbacks(healthy, replicas, { ...alone, hostOf })
-      const plan = planFallbacks(replicas, { isUp, acceptsWrites: isUp }, free, null)
+      const plan = planFallbacks(replicas, { isRunning, acceptsWrites: isRunning }, free, null)
       const hosts = [...up, ...plan.fallbacks.values()].map(hostOf)
       assert.equal(new Set(hosts).size, hosts.length)
       for (const replica of plan.kept) assert.ok(!healthy.map(hostOf).includes(replica))
@@ -198,7 +199,7 @@ describe('a plan for replicas that are down', () => {
   it('uses no fallback from another region', () => {
     const region = (id: string) => (['a', 'd'].includes(id) ? 'eu' : 'us')
     const free = new Fallbacks(others, replicas, { ...alone, regionOf: region })
-    const states = { isUp: () => false, acceptsWrites: () => false }
+    const states = { isRunning: () => false, acceptsWrites: () => false }
     const plan = planFallbacks(replicas, states, free, null)
     assert.deepEqual(Object.fromEntries(plan.fallbacks), { a: 'd', b: 'e', c: 'f' })
     const few = new Fallbacks(['e', 'f'], replicas, { ...alone, regionOf: region })

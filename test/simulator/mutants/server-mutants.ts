@@ -350,8 +350,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/node/create-node.ts',
-        find: 'isUp: peers.isRunning,',
-        replace: `isUp: peers.isRunning,
+        find: 'isRunning: peers.isRunning,',
+        replace: `isRunning: peers.isRunning,
     replicasOf: (key) =>
       cluster.ring.preferenceList(placement.partitionOf(key)).filter(peers.isRunning).slice(0, 3),`
       },
@@ -363,7 +363,7 @@ export const serverMutants: readonly Mutant[] = [
       {
         file: 'server/quorum/quorum.ts',
         find: 'ring.replicas(partition)',
-        replace: 'ring.preferenceList(partition).filter(context.isUp).slice(0, 3)'
+        replace: 'ring.preferenceList(partition).filter(context.isRunning).slice(0, 3)'
       },
       {
         file: 'server/quorum/read/read-plan.ts',
