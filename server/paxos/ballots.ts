@@ -44,7 +44,8 @@ export class Ballots {
       this.markCopied()
       options.onOldDisk()
     }
-    this.starts = new StartCounters({ ...options, onOldDisk }, stored.starts)
+    const { selfId, random, store } = options
+    this.starts = new StartCounters({ selfId, random, store, onOldDisk }, stored.starts)
   }
 
   get isInUse(): boolean {

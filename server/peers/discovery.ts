@@ -173,8 +173,20 @@ export class Discovery {
         this.refresh()
       }
     }
+    const { transport, timers, random, epoch, routeTo } = this.#options
     const create = (channel: Channel) =>
-      new PeerLink({ ...this.#options, address, channel, events })
+      new PeerLink({
+        transport,
+        clock,
+        timers,
+        random,
+        handshake,
+        epoch,
+        routeTo,
+        address,
+        channel,
+        events
+      })
     const remote = new RemoteNode(create, silenceMs)
     this.dialed.set(address, remote)
     remote.small.start()

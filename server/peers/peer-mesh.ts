@@ -78,7 +78,7 @@ export class PeerMesh {
   #listener: Listener | null = null
 
   constructor(options: PeerMeshOptions, cluster: ClusterState) {
-    const { clock } = options
+    const { clock, random, log } = options
     this.#options = options
     this.#cluster = cluster
     this.#wasEmpty = cluster.id === null
@@ -92,10 +92,19 @@ export class PeerMesh {
       epoch: () => cluster.ring.epoch
     }
     this.silenceMs = options.heartbeatMs * silentHeartbeats
-    this.refusals = new RefusalLog(options.log, clock)
+    this.refusals = new RefusalLog(log, clock)
+    const { handshake, timers: linkTimers, routeTo, epoch } = this.#linkOptions
     this.discovery = new Discovery({
-      ...options,
-      ...this.#linkOptions,
+      directory: options.directory,
+      seeds: options.seeds,
+      transport: options.transport,
+      clock,
+      timers: linkTimers,
+      random,
+      log,
+      handshake,
+      routeTo,
+      epoch,
       cluster,
       silenceMs: this.silenceMs,
       refusals: this.refusals,
@@ -103,7 +112,10 @@ export class PeerMesh {
       onLinked: (id, remote) => this.#onLinked(id, remote)
     })
     this.heartbeats = new Heartbeats({
-      ...options,
+      heartbeatMs: options.heartbeatMs,
+      clock,
+      timers: options.timers,
+      random,
       cluster,
       silenceMs: this.silenceMs,
       linked: this.discovery.linked,
@@ -114,15 +126,7 @@ export class PeerMesh {
       },
       traffic: this.traffic
     })
-    this.startup = new StartupWait({
-      cluster,
-      clock,
-      discovery: this.discovery,
-      isUp: (id) => this.ifUp(id) !== undefined,
-      // The gossip is needed too, because this node may have missed the drop of a bucket.
-      isFullyLinked: (id) =>
-        this.ifUp(id)?.hasGossiped === true && this.#incomingChannels(id).size === 2
-    })
+    this.startup = this.#createStartupWait()
     cluster.onChange(() => this.#onClusterChange())
   }
 
@@ -130,8 +134,12 @@ export class PeerMesh {
   async listen(handler: PeerHandler): Promise<void> {
     this.#handler = handler
     const { transport, listenAddress, memory } = this.#options
+    const { handshake, timers, routeTo, epoch } = this.#linkOptions
     const options: PeerAcceptorOptions = {
-      ...this.#linkOptions,
+      handshake,
+      timers,
+      routeTo,
+      epoch,
       memory,
       handle: (request, origin, respond) => {
         if (request.kind === 'read' || request.kind === 'replicate') this.heartbeats.useRegion()
@@ -190,11 +198,26 @@ export class PeerMesh {
     return new Set(incoming.map(({ connection }) => connection.channel))
   }
 
+  #createStartupWait(): StartupWait {
+    return new StartupWait({
+      cluster: this.#cluster,
+      clock: this.#options.clock,
+      discovery: this.discovery,
+      isUp: (id) => this.ifUp(id) !== undefined,
+      // The gossip is needed too, because this node may have missed the drop of a bucket.
+      isFullyLinked: (id) =>
+        this.ifUp(id)?.hasGossiped === true && this.#incomingChannels(id).size === 2
+    })
+  }
+
   #handshakeOptions(): AcceptorHandshakeOptions {
     const cluster = this.#cluster
-    const { seeds, self } = this.#options
+    const { seeds, self, clock, keys, random } = this.#options
     return {
-      ...this.#options,
+      self,
+      clock,
+      keys,
+      random,
       cluster: {
         get id() {
           return cluster.id

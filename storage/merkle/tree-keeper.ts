@@ -64,7 +64,8 @@ export class TreeKeeper {
     this.#trees = options.trees
     this.checkpoints = new TreeCheckpoints(options.store, options.trees)
     this.#context = {
-      ...options,
+      store: options.store,
+      trees: options.trees,
       onDiffering: (partition, leaves) => this.#noteMismatch(partition, leaves)
     }
     this.#restorer = new TreeRestorer(this.#context, options.timers, options.log)

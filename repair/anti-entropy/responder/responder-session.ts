@@ -63,7 +63,17 @@ export class ResponderSession {
     this.worker = new SessionWorker(ports, peer)
     this.#ports = ports
     this.#facts = new PeerFacts(ports.replica)
-    this.#leaves = new ResponderLeaves({ ...ports, id, worker: this.worker, facts: this.#facts })
+    const { replica, locks, clock, timers, budget } = ports
+    this.#leaves = new ResponderLeaves({
+      replica,
+      locks,
+      clock,
+      timers,
+      budget,
+      id,
+      worker: this.worker,
+      facts: this.#facts
+    })
   }
 
   get isFinished(): boolean {

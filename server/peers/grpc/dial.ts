@@ -28,7 +28,8 @@ export function dialGrpc(
 ): Connection {
   const closed = new AbortController()
   const connection = new GrpcConnection({
-    ...options,
+    keepaliveMs: options.keepaliveMs,
+    messageBytesMax: options.messageBytesMax,
     channel,
     remote: address,
     hangUp: () => closed.abort()

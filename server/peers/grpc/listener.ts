@@ -155,7 +155,8 @@ export class GrpcListener implements Listener {
   #connect(stream: AcceptedStream, accepted: AcceptedSocket, channel: Channel): GrpcConnection {
     const { socket } = accepted
     const connection = new GrpcConnection({
-      ...this.#options,
+      keepaliveMs: this.#options.keepaliveMs,
+      messageBytesMax: this.#options.messageBytesMax,
       channel,
       remote: stream.getPeer(),
       hangUp: (reason) => {
