@@ -1,6 +1,27 @@
-import type { Node } from '../server/node/node.ts'
-import type { EventTexts } from './event-feed.ts'
-import type { StateEvent } from './event-schemas.ts'
+import type { MembershipApi } from '../server/api/cluster-api.ts'
+import type { NodeEnvironment } from '../server/api/environment.ts'
+import type { StatusApi } from '../server/api/status-api.ts'
+import { type Grant, hasAllBuckets } from '../server/cluster/access/permissions.ts'
+import { visibleHotKeys } from '../server/status/collect/hot-keys.ts'
+import { limitedView } from '../server/status/describe-cluster.ts'
+import type { eventSchemas, StateEvent } from './event-schemas.ts'
+
+/** The data of one event, as JSON. */
+export interface DashboardEvent {
+  /** All of the data. The feed compares it to find the events that have changed. */
+  readonly json: string
+  /** Returns the data without what an access token may not see. */
+  visibleTo(grant: Grant): string
+}
+
+type DashboardEvents = ReadonlyMap<string, DashboardEvent>
+type CollectedName = Exclude<keyof typeof eventSchemas, 'state'>
+
+interface DashboardSources {
+  readonly environment: NodeEnvironment
+  readonly status: StatusApi
+  readonly membership: Pick<MembershipApi, 'describe'>
+}
 
 /**
  * The refresh interval grows with the nodes beyond `nodesFree`, and with the partitions. Asking one node takes over a
@@ -16,21 +37,22 @@ const shareAfterChange = 0.1
  * cluster for new ones if they are due.
  */
 export function pollDashboardState(
-  node: Node,
-  onCollected: (events: EventTexts) => void
-): () => EventTexts {
-  const { clock, log } = node
-  let collected: EventTexts = new Map()
+  sources: DashboardSources,
+  onCollected: (events: DashboardEvents) => void
+): () => DashboardEvents {
+  const { status } = sources
+  const { clock, log } = sources.environment
+  let collected: DashboardEvents = new Map()
   let dueMs = 0
   let isCollecting = false
-  let lastOwnState = ''
-  const events = () => new Map(collected).set('state', JSON.stringify(stateEventOf(node)))
+  let lastFingerprint: string | null = null
+  const events = () => new Map(collected).set('state', openEvent(stateEventOf(sources)))
 
   async function collect(): Promise<void> {
-    dueMs = clock.monotonic() + waitMsOf(node)
+    dueMs = clock.monotonic() + waitMsOf(status)
     isCollecting = true
     try {
-      collected = await collectEvents(node)
+      collected = new Map(Object.entries(await collectEvents(sources)))
       onCollected(events())
     } catch (error) {
       log.warn({ err: error }, 'cannot describe the cluster for the dashboard')
@@ -40,42 +62,60 @@ export function pollDashboardState(
 
   return () => {
     const nowMs = clock.monotonic()
-    const ownState = describeOwnState(node)
-    if (ownState !== lastOwnState)
-      dueMs = Math.min(dueMs, nowMs + waitMsOf(node) * shareAfterChange)
-    lastOwnState = ownState
+    const fingerprint = status.fingerprint()
+    if (fingerprint !== lastFingerprint)
+      dueMs = Math.min(dueMs, nowMs + waitMsOf(status) * shareAfterChange)
+    lastFingerprint = fingerprint
     if (!isCollecting && nowMs >= dueMs) void collect()
     return events()
   }
 }
 
-function waitMsOf({ cluster: { others, ring } }: Node): number {
+function waitMsOf(status: StatusApi): number {
   const { perNode, nodesFree, perPartition, max } = refreshMs
-  const nodes = Math.max(0, others.length - nodesFree)
-  return Math.min(max, perNode * nodes + perPartition * ring.partitions)
+  const { otherNodes, partitions } = status.clusterSize()
+  return Math.min(max, perNode * Math.max(0, otherNodes - nodesFree) + perPartition * partitions)
 }
 
-/**
- * Summarises the state that this node knows without asking its peers. The text changes after a failure, an alarm or
- * an operator's action.
- */
-function describeOwnState({ cluster, peers, history, repair }: Node): string {
-  const up = cluster.others.filter(({ id }) => peers.isUp(id)).length
-  const events = history.entries.flatMap(({ kind, id, outcome }) =>
-    kind === 'background' ? [] : id + outcome
-  )
-  return `${up} ${cluster.digest} ${repair.service.isPaused} ${events}`
+function stateEventOf({ environment, status }: DashboardSources): StateEvent {
+  const { nodeId, config, clock } = environment
+  const refreshSeconds = Math.ceil(waitMsOf(status) / 1000)
+  return { at: clock.now(), node: nodeId, cluster: config.cluster.name, refreshSeconds }
 }
 
-function stateEventOf(node: Node): StateEvent {
-  const refreshSeconds = Math.ceil(waitMsOf(node) / 1000)
-  return { at: node.clock.now(), node: node.id, cluster: node.config.cluster.name, refreshSeconds }
-}
-
-async function collectEvents(node: Node): Promise<EventTexts> {
-  const { overview, map } = await node.overview.collect()
+/** Describes the cluster. Each event says here what an access token with bucket patterns may see of it. */
+async function collectEvents({
+  status,
+  membership
+}: DashboardSources): Promise<Record<CollectedName, DashboardEvent>> {
+  const { overview, map } = await status.describeCluster()
   // These parts change at different times, and only a part that has changed is sent.
   const { nodes, history, hotKeys, ...summary } = overview
-  const events = { summary, nodes, history, hotKeys, map, membership: node.membership.describe() }
-  return new Map(Object.entries(events).map(([name, data]) => [name, JSON.stringify(data)]))
+  return {
+    summary: limitedEvent(summary, () => ({
+      ...summary,
+      replicas: limitedView.replicas(summary.replicas),
+      findings: limitedView.findings(summary.findings)
+    })),
+    nodes: limitedEvent(nodes, () => limitedView.nodes(nodes)),
+    history: limitedEvent(history, () => limitedView.history(history)),
+    hotKeys: {
+      json: JSON.stringify(hotKeys),
+      visibleTo: (grant) => JSON.stringify(visibleHotKeys(hotKeys, grant))
+    },
+    map: openEvent(map),
+    membership: openEvent(membership.describe())
+  }
+}
+
+/** Returns an event that every access token may see in full. */
+function openEvent(data: object): DashboardEvent {
+  const json = JSON.stringify(data)
+  return { json, visibleTo: () => json }
+}
+
+/** Returns an event of which an access token with bucket patterns sees only the result of `limited`. */
+function limitedEvent(data: object, limited: () => object): DashboardEvent {
+  const json = JSON.stringify(data)
+  return { json, visibleTo: (grant) => (hasAllBuckets(grant) ? json : JSON.stringify(limited())) }
 }

@@ -9,29 +9,34 @@ export interface EventSink extends EventEmitter {
   destroy(): unknown
 }
 
-/** One line of JSON for each event name. */
-export type EventTexts = ReadonlyMap<string, string>
+/** The data of an event, as one line of JSON. */
+interface FeedEvent {
+  readonly json: string
+}
 
-interface EventFeedOptions {
+/** The latest event of each name. */
+type Events<Event> = ReadonlyMap<string, Event>
+
+interface EventFeedOptions<Event> {
   /**
    * Called when the first listener connects. Returns the function that the feed calls at each interval to get the latest
    * events. The source may also call `publish` to send events at once.
    */
-  readonly open: (publish: (events: EventTexts) => void) => () => EventTexts
+  readonly open: (publish: (events: Events<Event>) => void) => () => Events<Event>
   readonly isStopping: () => boolean
 }
 
 /** What a listener may receive. */
-export interface ListenerAccess {
+interface ListenerAccess<Event> {
   /** The stream ends once this is false. */
   isAllowed(): boolean
   /** Returns the part of an event's data that the listener may see. */
-  visible(name: string, data: string): string
+  visible(event: Event): string
 }
 
-interface Listener {
-  readonly access: ListenerAccess
-  sent: EventTexts
+interface Listener<Event> {
+  readonly access: ListenerAccess<Event>
+  sent: Events<Event>
   /** The intervals in a row in which the client had not read the earlier events. */
   skipped: number
 }
@@ -44,13 +49,13 @@ const skippedMax = 30
  * Sends each listener the events that have changed. A slow listener skips updates, so it never
  * holds more than one set of events in memory. No timer runs while there are no listeners.
  */
-export class EventFeed {
-  readonly #options: EventFeedOptions
-  readonly #listeners = new Map<EventSink, Listener>()
-  #latest: EventTexts = new Map()
+export class EventFeed<Event extends FeedEvent> {
+  readonly #options: EventFeedOptions<Event>
+  readonly #listeners = new Map<EventSink, Listener<Event>>()
+  #latest: Events<Event> = new Map()
   #timer: NodeJS.Timeout | undefined
 
-  constructor(options: EventFeedOptions) {
+  constructor(options: EventFeedOptions<Event>) {
     this.#options = options
   }
 
@@ -64,12 +69,12 @@ export class EventFeed {
   }
 
   /** Sends all events at once and then their changes. Throws like `checkRunning`. */
-  add(sink: EventSink, access: ListenerAccess): void {
+  add(sink: EventSink, access: ListenerAccess<Event>): void {
     this.checkRunning()
     if (this.listenerCount === 0) {
       const read = this.#options.open((events) => this.#publish(events, 0))
       this.#latest = read()
-      this.#timer = setInterval(() => this.#publish(read()), intervalMs)
+      this.#timer = setInterval(() => this.#publish(read(), 1), intervalMs)
     }
     sink.once('close', () => this.#remove(sink))
     sink.write(`retry: ${intervalMs}\n\n`)
@@ -85,8 +90,8 @@ export class EventFeed {
     }
   }
 
-  /** `intervals` is the number of intervals that have passed since the last call. */
-  #publish(events: EventTexts, intervals = 1): void {
+  /** Sends the changed events to the listeners that can take them. `intervals` is the number of intervals that have passed since the last call. */
+  #publish(events: Events<Event>, intervals: number): void {
     this.#latest = events
     for (const [sink, listener] of this.#listeners) {
       if (!listener.access.isAllowed()) {
@@ -102,13 +107,14 @@ export class EventFeed {
     if (this.#options.isStopping()) this.close()
   }
 
-  #send(sink: EventSink, listener: Listener): void {
+  #send(sink: EventSink, listener: Listener<Event>): void {
     const { sent, access } = listener
     listener.sent = this.#latest
     listener.skipped = 0
     let text = ''
-    for (const [name, data] of this.#latest) {
-      if (sent.get(name) !== data) text += `event: ${name}\ndata: ${access.visible(name, data)}\n\n`
+    for (const [name, event] of this.#latest) {
+      if (sent.get(name)?.json === event.json) continue
+      text += `event: ${name}\ndata: ${access.visible(event)}\n\n`
     }
     if (text !== '') sink.write(text)
   }

@@ -1,17 +1,19 @@
 import { overloaded } from '../server/gateway/admission-ticket.ts'
 import type { ExtraRoutes } from '../server/http/http-server.ts'
-import { pollDashboardState } from './dashboard-state.ts'
+import { type DashboardEvent, pollDashboardState } from './dashboard-state.ts'
 import { EventFeed } from './event-feed.ts'
 import { eventResponses } from './event-schemas.ts'
 import { registerPageRoutes } from './page-routes.ts'
-import { type EventName, visibleEvent } from './visible-event.ts'
 
 /** Adds the dashboard's page and its event stream to a node's HTTP server. */
-export const registerDashboard: ExtraRoutes = (app, http) => {
-  const { node, gateway } = http
-  const feed = new EventFeed({
-    open: (publish) => pollDashboardState(node, publish),
-    isStopping: () => node.lifecycle.isStopping
+export const registerDashboard: ExtraRoutes = (
+  app,
+  { environment, gateway },
+  { status, membership, health }
+) => {
+  const feed = new EventFeed<DashboardEvent>({
+    open: (publish) => pollDashboardState({ environment, status, membership }, publish),
+    isStopping: () => health.isStopping()
   })
   app.addHook('preClose', async () => feed.close())
   const schema = {
@@ -35,12 +37,12 @@ export const registerDashboard: ExtraRoutes = (app, http) => {
       'content-type': 'text/event-stream',
       'cache-control': 'no-store',
       'x-accel-buffering': 'no',
-      'x-coordinator': node.id,
+      'x-coordinator': environment.nodeId,
       'request-id': request.id
     })
     feed.add(reply.raw, {
       isAllowed: () => call.ticket.reauthenticate() === null,
-      visible: (name, data) => visibleEvent(name as EventName, data, request.grant)
+      visible: (event) => event.visibleTo(request.grant)
     })
   })
   registerPageRoutes(app)

@@ -20,7 +20,7 @@ import { Gateway } from './gateway/gateway.ts'
 import { type ExtraRoutes, type HttpServer, startHttpServer } from './http/http-server.ts'
 import { createNode } from './node/create-node.ts'
 import { beginDrain, type Node, startNode, stopNode } from './node/node.ts'
-import { gatewayApiOf } from './node/node-api.ts'
+import { gatewayApiOf, nodeApiOf, supervisedApiOf } from './node/node-api.ts'
 import type { NodePorts } from './node/node-ports.ts'
 import { logStartup } from './node/startup-log.ts'
 import { createGrpcTransport } from './peers/grpc/transport.ts'
@@ -158,11 +158,13 @@ async function serve(
   parts.settings.onReload = () => node.repair.governor.applyLimits()
   followFeatureLevel(node, onFailure)
   for (const metric of processMetrics) node.metrics.registry.registerMetric(metric)
+  const api = nodeApiOf(node)
+  const gatewayApi = gatewayApiOf(node)
   let http: HttpServer
   let redis: RedisListener
   try {
-    const gateway = new Gateway(gatewayApiOf(node), connectionsMax(config), parts.tracer)
-    http = await startHttpServer(node, gateway, extraRoutes, supervisor)
+    const gateway = new Gateway(gatewayApi, connectionsMax(config), parts.tracer)
+    http = await startHttpServer(api, gateway, { tls: parts.tls.http, supervisor, extraRoutes })
     redis = new RedisListener(node, gateway)
     if (supervisor === null) await redis.listen()
     await startNode(node)
@@ -171,7 +173,15 @@ async function serve(
     throw thrown
   }
   const shared = [http.sharedPort, redis.sharedPort].filter((port) => port !== null)
-  const supervised = supervisor && new SupervisedNode(node, supervisor, shared)
+  const supervised =
+    supervisor &&
+    new SupervisedNode(
+      gatewayApi.environment,
+      api.health,
+      supervisedApiOf(node),
+      supervisor,
+      shared
+    )
   const { peer, data } = config.node
   const { listen } = config.redis
   log.info(

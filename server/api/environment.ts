@@ -1,4 +1,4 @@
-import type { Clock, Log, Timers } from '../../core/ports.ts'
+import type { Clock, Log, RandomSource, Timers } from '../../core/ports.ts'
 import type { Config } from '../config/schema.ts'
 
 /** The identity, the settings and the ports of a node. It gives access to none of the node's state. */
@@ -10,5 +10,6 @@ export interface NodeEnvironment {
   /** The cluster's clock. */
   readonly clock: Clock
   readonly timers: Timers
+  readonly random: RandomSource
   readonly log: Log
 }

@@ -4,7 +4,7 @@ import type { IncomingMessage } from 'node:http'
 import { isIP } from 'node:net'
 import { hostname } from 'node:os'
 import { AnnealError } from '../../core/errors.ts'
-import type { Node } from '../node/node.ts'
+import type { Config } from '../config/schema.ts'
 
 /** Names that the public DNS cannot resolve, so that no web site can own them. */
 const privateName = /^[^.]+$|\.(localhost|internal|svc|cluster\.local|home\.arpa)$/
@@ -43,7 +43,10 @@ export function checkOrigin(
  * Returns the check of the `Host` header for a node without access tokens. A web site can resolve its own name to the
  * address of a node (DNS rebinding). The browser then takes the node for that site, and lets the page read and write.
  */
-export function hostCheck({ config, cluster }: Node): (request: IncomingMessage) => void {
+export function hostCheck(
+  config: Config,
+  memberAddresses: () => readonly string[]
+): (request: IncomingMessage) => void {
   if (config.http.auth.rootTokenFile !== null) return () => {}
   const { http, advertiseHttp } = config.node
   const patterns = [hostname(), http, advertiseHttp ?? http, ...config.http.allowedHosts].map(
@@ -53,7 +56,7 @@ export function hostCheck({ config, cluster }: Node): (request: IncomingMessage)
     isIP(name) !== 0 ||
     privateName.test(name) ||
     patterns.some((one) => one === name || (one.startsWith('*') && name.endsWith(one.slice(1)))) ||
-    cluster.members.some((member) => nameOf(member.http) === name)
+    memberAddresses().some((address) => nameOf(address) === name)
   return ({ headers: { host = '' }, url = '' }) => {
     if (host === '' || servedUnderAnyName.test(url)) return
     if (!isKnown(nameOf(host))) {

@@ -1,10 +1,11 @@
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { problems } from '../../core/schema-parts.ts'
+import type { HealthApi } from '../api/health-api.ts'
 import type { Grant } from '../cluster/access/permissions.ts'
 import { everyBucket, noBucket, type Scope } from '../gateway/admission-ticket.ts'
 import { HttpCall, largeBodyBytes } from './http-call.ts'
 import type { App, HttpContext } from './http-context.ts'
-import { sendError } from './problem.ts'
+import { sendCommandError, sendError } from './problem.ts'
 import { checkRequest, refusalOf } from './request-checks.ts'
 import { sendLargeBody } from './response.ts'
 import { accessOfRoute, type RouteAccess } from './schemas/route-roles.ts'
@@ -38,11 +39,11 @@ const recordRoutes = /^\/(buckets|admin\/(tokens|topology|ring))\b/
  * Passes the requests of every route registered later through the gateway, and shows the route's role in the OpenAPI
  * document.
  */
-export function guardRoutes(app: App, http: HttpContext): void {
-  const { node } = http
+export function guardRoutes(app: App, http: HttpContext, health: HealthApi): void {
+  const { auth } = http.environment.config.http
   for (const name of ['call', 'grant', 'audited']) app.decorateRequest(name)
   app.addHook('onRoute', (route) => {
-    const isOpen = route.url === '/metrics' && !node.config.http.auth.metrics
+    const isOpen = route.url === '/metrics' && !auth.metrics
     const needed = accessOfRoute(String(route.method), route.url)
     const access: RouteAccess = isOpen ? { ...needed, role: 'none' } : needed
     // Metrics name buckets and tokens, so no page may read them while they need no token.
@@ -60,8 +61,8 @@ export function guardRoutes(app: App, http: HttpContext): void {
     // A browser sends no access token with a preflight.
     if (reply.hasHeader('access-control-allow-methods')) return reply.code(204).send()
     // A new node without seeds founds its cluster within seconds, so the first requests of an application wait instead of failing.
-    if (!node.cluster.id && role !== 'none' && !url.startsWith('/admin'))
-      await node.lifecycle.started.promise
+    if (health.clusterId() === null && role !== 'none' && !url.startsWith('/admin'))
+      await health.started
     const isAction = role === 'admin' && request.method !== 'GET' && request.method !== 'HEAD'
     const scope = scopeOf(request, buckets)
     if (isAction && call.ticket.refusal(role, scope) === null) auditWhenClosed(request)
@@ -74,7 +75,7 @@ export function guardRoutes(app: App, http: HttpContext): void {
     }
     if (typeof scope === 'string') http.gateway.countBucket(scope)
     const showsRecords = request.method === 'GET' && recordRoutes.test(url)
-    if (showsRecords && node.requests.isCutOff()) reply.header('X-Cut-Off', 'true')
+    if (showsRecords && health.isCutOff()) reply.header('X-Cut-Off', 'true')
     return undefined
   })
   // `onResponse` would not run if the client has disconnected.
@@ -99,8 +100,8 @@ export function refuseUnrouted(http: HttpContext, reply: FastifyReply, error: Er
   const { request } = reply
   request.call = new HttpCall(http, request.id, reply.raw, 'other')
   // The path may be that of a consistent key.
-  const saysApplied = request.url.startsWith('/kv/')
-  sendError(reply, refusalOf(request.call, 'read', noBucket) ?? error, saysApplied)
+  const send = request.url.startsWith('/kv/') ? sendCommandError : sendError
+  send(reply, refusalOf(request.call, 'read', noBucket) ?? error)
 }
 
 function admit({ call }: FastifyRequest): Promise<void> {

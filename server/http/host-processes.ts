@@ -1,6 +1,5 @@
 import type { IncomingMessage } from 'node:http'
 import { notReady } from '../../core/errors.ts'
-import type { Node } from '../node/node.ts'
 import type { SupervisorLink } from '../process/supervisor-link.ts'
 import { connectionOf } from './connections/http-connection.ts'
 
@@ -17,12 +16,18 @@ export interface HostResults<Result> {
  * so a route whose state belongs to one process answers for the whole host there.
  */
 export class HostProcesses {
-  readonly #node: Node
+  readonly #nodeId: string
+  readonly #siblingMembers: () => readonly string[]
   readonly #supervisor: SupervisorLink | null
 
-  constructor(node: Node, supervisor: SupervisorLink | null) {
+  constructor(
+    nodeId: string,
+    siblingMembers: () => readonly string[],
+    supervisor: SupervisorLink | null
+  ) {
+    this.#nodeId = nodeId
+    this.#siblingMembers = siblingMembers
     this.#supervisor = supervisor
-    this.#node = node
   }
 
   /** The processes that have not been ready since the host was started. */
@@ -46,7 +51,7 @@ export class HostProcesses {
     answer: (argument: Argument) => Result | Promise<Result>
   ): (request: IncomingMessage, argument: Argument) => Promise<HostResults<Result>> {
     const callSiblings = this.#supervisor?.share(name, async (argument: Argument) => ({
-      id: this.#node.id,
+      id: this.#nodeId,
       result: await answer(argument)
     }))
     return async (request, argument) => {
@@ -63,15 +68,15 @@ export class HostProcesses {
 
   /** The other members of the ring that run on this host. */
   get siblingMembers(): readonly string[] {
-    const { others, ring, self } = this.#node.cluster
-    return others
-      .filter(({ id, host }) => host === self?.host && ring.memberIds.includes(id))
-      .map(({ id }) => id)
+    return this.#siblingMembers()
   }
 }
 
 /** Returns the results of a call that every process must follow. Errors: `not_ready` if one has not. */
-export function ofAllProcesses<Result>({ results, silent }: HostResults<Result>) {
+export function ofAllProcesses<Result>({
+  results,
+  silent
+}: HostResults<Result>): HostResults<Result>['results'] {
   if (silent.length === 0) return results
   const message = `${silent.join(', ')} did not confirm the change; the other processes of this host applied it. Retry once \`anneal status\` shows all processes up`
   throw notReady(message)

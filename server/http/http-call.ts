@@ -7,7 +7,6 @@ import type { GatewayOperation } from '../gateway/request-treatments.ts'
 import { SlicedWriter } from '../gateway/sliced-writer.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { WatchClient } from '../watch/watch-client.ts'
-import { clientRingOf } from './client-ring.ts'
 import { connectionOf, type HttpConnection } from './connections/http-connection.ts'
 import { receiveBody } from './connections/request-body.ts'
 import type { HttpContext } from './http-context.ts'
@@ -18,10 +17,12 @@ export const largeBodyBytes = 16 * 1024
  * The longest path in an audit line. The log limits only the number of lines, so a client must not choose their length.
  */
 const pathCharactersMax = 256
+/** Secrets are redacted in this much of a URL before it is shortened, because the part of a secret would not be recognised. */
+const redactedCharactersMax = 16 * pathCharactersMax
 /** A name that is long enough to be a mistyped root token. */
 const longTokenName = /(?<=^\/admin\/tokens\/).{16,}/
 
-/** One HTTP request and its response: the gateway's `Caller`, and the memory that its bodies hold. */
+/** One HTTP request and its response. It is the `Caller` for the gateway, and counts the memory of both bodies. */
 export class HttpCall implements Caller, WatchClient {
   readonly id: string
   readonly request: IncomingMessage
@@ -31,8 +32,10 @@ export class HttpCall implements Caller, WatchClient {
   readonly ticket: Ticket
   readonly http: HttpContext
   readonly #connection: HttpConnection
-  #body: Hold | null = null
-  #answer: Hold | null = null
+  /** The memory of the request's body, from `readBody` until the response is built. */
+  #bodyHold: Hold | null = null
+  /** The memory of a large response, until the client has read it. */
+  #responseHold: Hold | null = null
 
   constructor(
     http: HttpContext,
@@ -66,9 +69,9 @@ export class HttpCall implements Caller, WatchClient {
   }
 
   /** Describes the request for the audit log. It omits the query, in which a client may have put a secret. */
-  describe() {
+  describe(): { requestId: string; method: string | undefined; path: string } {
     const { method, url = '' } = this.request
-    const [given = ''] = url.slice(0, 16 * pathCharactersMax).split('?', 1)
+    const [given = ''] = url.slice(0, redactedCharactersMax).split('?', 1)
     const whole = redact(given.replace(longTokenName, redacted))
     const path =
       whole.length > pathCharactersMax ? `${whole.slice(0, pathCharactersMax)}...` : whole
@@ -86,10 +89,12 @@ export class HttpCall implements Caller, WatchClient {
     this.#connection.slot.waitForClient()
   }
 
+  /** Authenticates a long request again. Errors: as `Ticket.checkToken`. */
   checkAccess(): void {
     this.ticket.checkToken()
   }
 
+  /** Calls the listener when the response has ended or the client has disconnected. */
   onGone(listener: () => void): void {
     if (this.request.socket.destroyed) listener()
     else this.response.once('close', listener)
@@ -101,41 +106,41 @@ export class HttpCall implements Caller, WatchClient {
    * Errors: as `receiveBody`.
    */
   readBody(bytesMax: number, waitMs?: number): Promise<Buffer> {
-    this.#body = this.ticket.memory.part()
-    return receiveBody(this.http.gateway, this.request, this.#body, bytesMax, waitMs)
+    this.#bodyHold = this.ticket.memory.part()
+    return receiveBody(this.http.gateway, this.request, this.#bodyHold, bytesMax, waitMs)
   }
 
   /** Counts a large response before it is built, until the client has read it. Errors: `overloaded`. */
   holdResponse(bytes: number): void {
     if (bytes < largeBodyBytes) return
-    this.#body?.release()
+    this.#bodyHold?.release()
     this.growResponse(bytes)
   }
 
   /** Counts one more part of a response. Only its first part may exceed the limit. Errors: `overloaded`, also after a disconnect. */
   growResponse(bytes: number): void {
-    const answer = this.#answerHold()
-    if (answer === null) throw new AnnealError('overloaded', 'the client has disconnected')
+    const hold = this.#openResponseHold()
+    if (hold === null) throw new AnnealError('overloaded', 'the client has disconnected')
     if (bytes === 0) return
     const { rules, used } = this.http.gateway.memory
-    const isTooLong = answer.amount > 0 && answer.amount + bytes > rules.limit
-    if (isTooLong || !answer.tryKeep(bytes)) throw overloaded(`requests hold ${used} bytes`)
+    const isTooLong = hold.amount > 0 && hold.amount + bytes > rules.limit
+    if (isTooLong || !hold.tryKeep(bytes)) throw overloaded(`requests hold ${used} bytes`)
   }
 
-  /** Counts a response that is already built, and so cannot be refused. Stalled transfers still give way to it. */
+  /** Counts a response that is already built, and so cannot be refused. If memory is short, stalled transfers are still evicted for it. */
   countResponse(bytes: number): void {
-    const answer = bytes < largeBodyBytes ? null : this.#answerHold()
-    if (answer === null || bytes <= answer.amount) return
-    if (!answer.tryGrow(bytes - answer.amount)) answer.resize(bytes)
+    const hold = bytes < largeBodyBytes ? null : this.#openResponseHold()
+    if (hold === null || bytes <= hold.amount) return
+    if (!hold.tryGrow(bytes - hold.amount)) hold.resize(bytes)
   }
 
   /** Returns the headers that every response has, unless its route sets them. */
   commonHeaders(): Record<string, string> {
-    const { id, cluster } = this.http.node
-    const headers: Record<string, string> = { 'request-id': this.id, 'x-coordinator': id }
+    const { nodeId } = this.http.environment
+    const headers: Record<string, string> = { 'request-id': this.id, 'x-coordinator': nodeId }
     const theirs = this.request.headers['x-ring-version']
     if (theirs !== undefined) {
-      const { version } = clientRingOf(cluster)
+      const version = this.http.ringVersion()
       if (version !== theirs) headers['x-ring-version'] = version
     }
     if (this.isLast) headers['connection'] = 'close'
@@ -155,26 +160,26 @@ export class HttpCall implements Caller, WatchClient {
       response.end()
       return
     }
-    const writer = new SlicedWriter(response, (bytes) => this.#answer?.noteProgress(bytes))
+    const writer = new SlicedWriter(response, (bytes) => this.#responseHold?.noteProgress(bytes))
     writer.write(parts, () => response.end())
   }
 
   /** Ends the work on the request when its response begins. From then on, the node waits for the client. */
   finish(status: number): void {
-    this.#body?.release()
+    this.#bodyHold?.release()
     this.ticket.finish(status)
     this.#connection.slot.waitForClient()
-    this.#answer?.waitForClient(() => this.request.socket.destroy())
+    this.#responseHold?.waitForClient(() => this.request.socket.destroy())
   }
 
-  /** Returns the hold of the response, or null after a disconnect: no `close` event would release it then. */
-  #answerHold(): Hold | null {
+  /** Returns the hold of the response, and creates it on first use. Returns null after a disconnect, because no `close` event would release it. */
+  #openResponseHold(): Hold | null {
     if (this.request.socket.destroyed) return null
-    if (this.#answer !== null) return this.#answer
-    const answer = this.ticket.memory.part()
-    this.response.once('close', () => answer.release())
-    this.#answer = answer
-    return answer
+    if (this.#responseHold !== null) return this.#responseHold
+    const hold = this.ticket.memory.part()
+    this.response.once('close', () => hold.release())
+    this.#responseHold = hold
+    return hold
   }
 }
 

@@ -1,17 +1,19 @@
 import type { IncomingMessage } from 'node:http'
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox'
+import type { NodeEnvironment } from '../api/environment.ts'
 import type { Gateway } from '../gateway/gateway.ts'
-import type { Node } from '../node/node.ts'
 import type { HostProcesses } from './host-processes.ts'
 
 /** A Fastify instance that derives the types of requests from their schemas. */
 export type App = Parameters<FastifyPluginAsyncTypebox>[0]
 
-/** The parts that all routes share. */
+/** The parts of the HTTP server that every request needs. The operations of the node are in `server/api`. */
 export interface HttpContext {
-  readonly node: Node
+  readonly environment: NodeEnvironment
   readonly gateway: Gateway
   readonly host: HostProcesses
-  /** See `hostCheck`. */
+  /** Returns the version of the ring that clients cache. */
+  readonly ringVersion: () => string
+  /** Refuses a request whose `Host` header a web site could own. Errors: `forbidden`. */
   readonly checkHost: (request: IncomingMessage) => void
 }

@@ -1,12 +1,12 @@
 import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http'
 import Fastify from 'fastify'
 import { unescapePath } from '../../core/escaped-path.ts'
-import { replicaCount } from '../../ring/replication.ts'
+import type { NodeApi } from '../api/node-api.ts'
 import type { Gateway } from '../gateway/gateway.ts'
-import type { Node } from '../node/node.ts'
 import type { SharedPort } from '../process/shared-port.ts'
 import type { SupervisorLink } from '../process/supervisor-link.ts'
 import { givenContextCharactersMax } from '../quorum/signed-context.ts'
+import type { TlsEndpoint } from '../tls/endpoint.ts'
 import { parseJsonBodies } from './body-parsers.ts'
 import { HttpListener } from './connections/http-listener.ts'
 import { onClientError } from './connections/malformed-request.ts'
@@ -50,39 +50,54 @@ export interface HttpServer {
 }
 
 /** Registers routes of a higher layer, such as the dashboard. */
-export type ExtraRoutes = (app: App, http: HttpContext) => void
+export type ExtraRoutes = (app: App, http: HttpContext, api: NodeApi) => void
+
+interface HttpServerOptions {
+  /** Null if the node serves plain HTTP only. */
+  readonly tls: TlsEndpoint | null
+  /** Null if the node runs alone. */
+  readonly supervisor: SupervisorLink | null
+  readonly extraRoutes?: ExtraRoutes
+}
 
 /** Serves a node over HTTP. Errors: AnnealError if the address cannot be bound. */
 export async function startHttpServer(
-  node: Node,
+  api: NodeApi,
   gateway: Gateway,
-  extraRoutes?: ExtraRoutes,
-  supervisor: SupervisorLink | null = null
+  { tls, supervisor, extraRoutes }: HttpServerOptions
 ): Promise<HttpServer> {
-  const host = new HostProcesses(node, supervisor)
-  const http: HttpContext = { node, gateway, host, checkHost: hostCheck(node) }
+  const { environment } = gateway
+  const { nodeId, config } = environment
+  const { status } = api
+  const http: HttpContext = {
+    environment,
+    gateway,
+    host: new HostProcesses(nodeId, () => status.siblingMembers(), supervisor),
+    ringVersion: () => status.clientRing().version,
+    checkHost: hostCheck(config, () => status.memberAddresses())
+  }
   const app = createApp(http)
-  await registerRoutes(app, http)
-  extraRoutes?.(app, http)
+  await registerRoutes(app, http, api)
+  extraRoutes?.(app, http, api)
   await app.ready()
   const sharedAddress = supervisor?.assignment.sharedHttp ?? null
-  const listener = new HttpListener(app.server, gateway, node.tls.http, sharedAddress)
+  const listener = new HttpListener(app.server, gateway, tls, sharedAddress)
   return {
-    address: await listener.listen(node.config.node.http),
+    address: await listener.listen(config.node.http),
     sharedPort: listener.sharedPort,
     close: (drainMs) => listener.close(drainMs, () => app.close())
   }
 }
 
 function createApp(http: HttpContext): App {
-  const { id, config } = http.node
+  const { nodeId, config } = http.environment
   const noCompiler = (): never => {
     throw new Error('a route was registered without a schema compiler')
   }
   return Fastify({
     serverFactory: (route) => createNodeServer(http, route),
     rewriteUrl: ({ url = '' }) => unescapePath(url),
-    genReqId: requestIds(id),
+    genReqId: requestIds(nodeId),
     clientErrorHandler: onClientError,
     frameworkErrors: (error, _request, reply) => refuseUnrouted(http, reply, error),
     return503OnClosing: false,
@@ -96,8 +111,8 @@ function createApp(http: HttpContext): App {
 }
 
 /** Returns a server that passes the requests of each connection to `route`, one after the other. */
-function createNodeServer({ node, gateway }: HttpContext, route: RequestListener): Server {
-  const { limits, http } = node.config
+function createNodeServer({ environment, gateway }: HttpContext, route: RequestListener): Server {
+  const { limits, http } = environment.config
   const encodedKeyBytes = limits.maxKeyBytes * 3
   const options = {
     // `checkRequest` requires it, with a better error.
@@ -121,36 +136,38 @@ function createNodeServer({ node, gateway }: HttpContext, route: RequestListener
 }
 
 /** Registers the steps that every routed request passes, in order, and then the routes. */
-async function registerRoutes(app: App, http: HttpContext): Promise<void> {
-  const { node, gateway } = http
+async function registerRoutes(app: App, http: HttpContext, api: NodeApi): Promise<void> {
+  const { environment, gateway, host } = http
+  const { config, release } = environment
+  const replicaCount = () => api.status.replicaCount()
   // A route keeps the error handler that was set when it was registered, and CORS registers one.
   app.setErrorHandler((thrown, _request, reply) => sendError(reply, thrown))
-  await allowOrigins(app, node.config.http.cors.origins)
-  guardRoutes(app, http)
+  await allowOrigins(app, config.http.cors.origins)
+  guardRoutes(app, http, api.health)
   app.addHook('preClose', async () => gateway.audit.summarize())
   refuseUnknownRoutes(app)
-  parseJsonBodies(app, node.config.limits.maxValueBytes)
-  validateRequests(app, () => replicaCount(node.cluster.ring.replication))
+  parseJsonBodies(app, config.limits.maxValueBytes)
+  validateRequests(app, replicaCount)
   // Response schemas only document the API. They do not filter responses.
   app.setSerializerCompiler(() => (body) => JSON.stringify(body))
-  await registerOpenApi(app, node)
-  registerKeyRoutes(app, http)
-  registerListRoutes(app)
-  registerBatchRoute(app, http)
-  registerWatchRoute(app, http)
-  registerClientRingRoute(app, node)
-  registerBucketRoutes(app, node)
-  registerAdminRoutes(app, node)
-  registerTokenRoutes(app, node)
-  registerMembershipRoutes(app, node)
-  registerQuarantineRoutes(app, node)
-  registerRepairRoutes(app, http)
-  registerBackupRoutes(app, http)
-  registerHintAndTreeRoutes(app, node)
-  registerCompactRoutes(app, http)
-  registerConfigRoutes(app, node)
-  registerClusterRoutes(app, node)
-  registerHealthRoutes(app, http)
+  await registerOpenApi(app, release, replicaCount)
+  registerKeyRoutes(app, api.keys, api.watches)
+  registerListRoutes(app, api.keys)
+  registerBatchRoute(app, http, api.keys)
+  registerWatchRoute(app, api.watches, api.health)
+  registerClientRingRoute(app, api.status)
+  registerBucketRoutes(app, api.buckets)
+  registerAdminRoutes(app, api.status, api.storage)
+  registerTokenRoutes(app, environment, api.tokens)
+  registerMembershipRoutes(app, api.membership)
+  registerQuarantineRoutes(app, api.quarantine)
+  registerRepairRoutes(app, http, api.repair)
+  registerBackupRoutes(app, host, api.backups)
+  registerHintAndTreeRoutes(app, api.repair, api.storage)
+  registerCompactRoutes(app, host, api.storage)
+  registerConfigRoutes(app, api.status)
+  registerClusterRoutes(app, api.memberActions)
+  registerHealthRoutes(app, http, api.health)
 }
 
 /** Uses the client's request id if it is safe to log, and generates one otherwise. */

@@ -7,10 +7,9 @@ import {
   errorStatus
 } from '../../core/errors.ts'
 import { capitalized } from '../../core/wording.ts'
-import type { Config } from '../config/schema.ts'
 import { discardBody } from './connections/unread-body.ts'
 import type { HttpCall } from './http-call.ts'
-import type { ResponseHeaders } from './response.ts'
+import type { HttpResponse, ResponseHeaders } from './response.ts'
 
 export const problemType = 'application/problem+json'
 
@@ -21,8 +20,16 @@ export interface RequestFailure {
   readonly details?: ErrorDetails
 }
 
-/** The body of an error response (RFC 9457). */
-export function problemOf({ code, message, details }: RequestFailure) {
+/** The body of an error response (RFC 9457). The details of the error are further fields. */
+export interface ProblemDocument {
+  readonly type: string
+  readonly title: string
+  readonly status: number
+  readonly code: ErrorCode
+  readonly detail: string
+}
+
+export function problemOf({ code, message, details }: RequestFailure): ProblemDocument {
   return {
     type: 'about:blank',
     title: capitalized(code.replaceAll('_', ' ')),
@@ -50,33 +57,40 @@ export function problemResponse(
   { http }: HttpCall,
   failure: RequestFailure,
   given: ResponseHeaders = {}
-) {
+): HttpResponse & { readonly body: readonly [Buffer] } {
   const problem = problemOf(failure)
-  http.node.metrics.countProblem(failure.code)
+  http.gateway.statistics.countProblem(failure.code)
   const headers: ResponseHeaders = { ...given, 'content-type': `${problemType}; charset=utf-8` }
   if (problem.status === 401) headers['www-authenticate'] = 'Bearer'
   if (problem.status === 503 || problem.status === 429)
     headers['retry-after'] = String(failure.details?.['retryAfter'] ?? 1)
-  return { status: problem.status, headers, body: [Buffer.from(JSON.stringify(problem))] as const }
+  return { status: problem.status, headers, body: [Buffer.from(JSON.stringify(problem))] }
 }
 
 /**
  * Answers a request with an error, whether or not its body has been read. It takes the reply over, so that the headers
- * of the failed response are not sent. `saysApplied` completes the error as `withApplied` does.
+ * of the failed response are not sent.
  */
-export function sendError(reply: FastifyReply, thrown: unknown, saysApplied = false): void {
+export function sendError(reply: FastifyReply, thrown: unknown): void {
+  sendFailure(reply, toFailure(thrown, reply.request.call), thrown)
+}
+
+/** Answers like `sendError` for a key that may be consistent. The error also says whether the request was applied. */
+export function sendCommandError(reply: FastifyReply, thrown: unknown): void {
+  sendFailure(reply, withApplied(toFailure(thrown, reply.request.call)), thrown)
+}
+
+function sendFailure(reply: FastifyReply, failure: RequestFailure, thrown: unknown): void {
   const { call } = reply.hijack().request
-  const { node, gateway } = call.http
-  const plain = toFailure(thrown, node.config.limits)
-  const failure = saysApplied ? withApplied(plain) : plain
+  const { environment, gateway } = call.http
   const { code } = failure
   // The rest of the body may take long to arrive, and must not keep the request in flight.
   call.finish(errorStatus[code])
   if (code === 'unauthenticated' || code === 'forbidden')
     gateway.audit.refusal(call, call.ticket.tokenName, failure)
   else if (code === 'internal')
-    node.log.error({ ...call.describe(), error: thrown }, 'a request failed')
-  else node.log.debug({ requestId: call.id, code }, 'a request was refused')
+    environment.log.error({ ...call.describe(), error: thrown }, 'a request failed')
+  else environment.log.debug({ requestId: call.id, code }, 'a request was refused')
   void discardBody(call.response, call.isLast).then(() => {
     if (call.response.headersSent) {
       call.response.destroy()
@@ -92,7 +106,7 @@ export function sendError(reply: FastifyReply, thrown: unknown, saysApplied = fa
   })
 }
 
-function toFailure(thrown: unknown, { maxKeyBytes }: Config['limits']): RequestFailure {
+function toFailure(thrown: unknown, { http }: HttpCall): RequestFailure {
   if (thrown instanceof AnnealError || isPlainFailure(thrown)) return thrown
   const {
     code,
@@ -101,6 +115,7 @@ function toFailure(thrown: unknown, { maxKeyBytes }: Config['limits']): RequestF
   } = thrown as Error & { code?: string; statusCode?: number }
   switch (code) {
     case 'FST_ERR_MAX_PARAM_LENGTH': {
+      const { maxKeyBytes } = http.environment.config.limits
       const detail = `the bucket or the key is longer than the limit of ${maxKeyBytes} bytes`
       return new AnnealError('bad_key', detail, { maxKeyBytes })
     }

@@ -14,7 +14,7 @@ export function refusalOf(
   role: Role | 'none',
   scope: Scope
 ): RequestFailure | null {
-  const problem = http.node.config.http.tls.clientAuth
+  const problem = http.environment.config.http.tls.clientAuth
     ? clientCertificateProblem(request.socket)
     : null
   if (problem === null || probeUrl.test(request.url ?? ''))
@@ -44,7 +44,7 @@ export function checkRequest({ http, request, ticket }: HttpCall): void {
     throw new AnnealError('bad_parameter', 'the query is not percent-encoded UTF-8')
   }
   http.checkHost(request)
-  const { allowedHosts, cors } = http.node.config.http
+  const { allowedHosts, cors } = http.environment.config.http
   if (!cors.origins.includes(headers.origin ?? '')) checkOrigin(request, allowedHosts)
   ticket.checkReady()
 }

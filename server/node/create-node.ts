@@ -29,6 +29,7 @@ import {
 } from './metrics/repair-metrics.ts'
 import { backupMetrics, damageMetrics, storageMetrics } from './metrics/storage-metrics.ts'
 import type { Node } from './node.ts'
+import { watermarkReportOf } from './node-api.ts'
 import type { NodePorts } from './node-ports.ts'
 import { type HintedHandoff, openHints } from './open-hints.ts'
 import { type NodeNetwork, openNetwork } from './open-network.ts'
@@ -39,7 +40,6 @@ import { abandonStorage, type NodeStorage, openNodeStorage } from './open-storag
 import { openWatches } from './open-watches.ts'
 import { peerHandlersOf } from './peer-handlers.ts'
 import { PeerService } from './peer-service.ts'
-import { watermarkReport } from './watermark-report.ts'
 
 /** The parts of a node, grouped as they are opened. */
 interface NodeParts {
@@ -252,8 +252,7 @@ function nodeOf(parts: NodeParts): Node {
 
 /** Adds the tables that a scrape reads. */
 function exposeMetrics(node: Node, { isSalvaged }: NodePorts): void {
-  const { metrics, config, cluster, peers, clock, replica, requests, repair, trees, isReplica } =
-    node
+  const { metrics, config, cluster, peers, clock, replica, requests, repair } = node
   const { store, disk, space, throttle, lifecycle } = node
   metrics.labelHosts(config.node, (id) => sharedHostOf(cluster.members, id))
   const tables = [
@@ -269,7 +268,7 @@ function exposeMetrics(node: Node, { isSalvaged }: NodePorts): void {
     () => governorMetrics(repair.service, repair.governor),
     () => tombstoneMetrics(repair.tombstoneCollector, repair.droppedRows, cluster),
     () => ingestMetrics(replica.ingest, replica.quarantine),
-    () => watermarkMetrics(watermarkReport({ repair, replica, cluster, trees, isReplica })),
+    () => watermarkMetrics(watermarkReportOf(node)),
     () => membershipMetrics(cluster, repair.service, repair.handover),
     () => watchMetrics(node.watches),
     clusterMetrics(node.overview, clock),

@@ -1,9 +1,63 @@
 /** Builds the interfaces of `server/api` from the parts of a node. The front ends see nothing else of it. */
 
+import { summarizeHints } from '../../repair/hinted-handoff/hints-report.ts'
+import { includesMember } from '../../ring/layout.ts'
+import { HostNames } from '../../ring/membership/host-names.ts'
+import { replicaCount } from '../../ring/replication.ts'
+import { targetOf } from '../../ring/ring.ts'
+import { treesReport } from '../../storage/merkle/trees-report.ts'
+import { BackupAdmin } from '../admin/backup-admin.ts'
+import { BucketCatalog } from '../admin/bucket-catalog.ts'
+import { type ActionTargets, MemberActions } from '../admin/member-actions.ts'
 import { NodeAdmission } from '../admin/node-admission.ts'
+import { RepairAdmin } from '../admin/repair-admin.ts'
+import { repairStatusReport } from '../admin/repair-report.ts'
+import {
+  clientRingOf,
+  clusterFingerprint,
+  memberReports,
+  ringReport,
+  settingsReport,
+  siblingMembersOf
+} from '../admin/status-reports.ts'
+import { storageReport } from '../admin/storage-report.ts'
+import { TokenAdmin } from '../admin/token-admin.ts'
+import { watermarkReport } from '../admin/watermark-report.ts'
+import type { BackupsApi } from '../api/backups-api.ts'
+import type { MembershipApi } from '../api/cluster-api.ts'
+import type { BucketsApi, KeysApi } from '../api/data-api.ts'
 import type { NodeEnvironment } from '../api/environment.ts'
 import type { GatewayApi, StatisticsApi } from '../api/gateway-api.ts'
+import type { HealthApi, SupervisedApi } from '../api/health-api.ts'
+import type { NodeApi } from '../api/node-api.ts'
+import type { RepairApi, StorageApi, WatermarkReport } from '../api/repair-api.ts'
+import type { LocalStatus, StatusApi } from '../api/status-api.ts'
+import type { TokensApi } from '../api/tokens-api.ts'
+import { isPresent } from '../cluster/cluster-state.ts'
+import { changeBucket, dropBucket } from '../data/change-bucket.ts'
+import { listKeys } from '../data/list-keys.ts'
+import { spread } from '../peers/spread-records.ts'
+import { describeTls } from '../tls/node-tls.ts'
 import type { Node } from './node.ts'
+
+export function nodeApiOf(node: Node): NodeApi {
+  const { clock, cluster, peers } = node
+  const targets = actionTargetsOf(node)
+  return {
+    keys: keysOf(node),
+    buckets: bucketsOf(node),
+    watches: node.watches,
+    tokens: tokensOf(node),
+    health: healthOf(node),
+    status: statusOf(node),
+    membership: membershipOf(node),
+    memberActions: new MemberActions({ clock, cluster, peers, targets }),
+    repair: targets.repair,
+    quarantine: targets.quarantine,
+    storage: storageOf(node),
+    backups: targets.backups
+  }
+}
 
 export function gatewayApiOf(node: Node): GatewayApi {
   const { auditLog, memory, cluster, peers, timers, lifecycle } = node
@@ -17,8 +71,8 @@ export function gatewayApiOf(node: Node): GatewayApi {
   }
 }
 
-function environmentOf({ id, release, config, clock, timers, log }: Node): NodeEnvironment {
-  return { nodeId: id, release, config, clock, timers, log }
+function environmentOf({ id, release, config, clock, timers, random, log }: Node): NodeEnvironment {
+  return { nodeId: id, release, config, clock, timers, random, log }
 }
 
 function statisticsOf({ metrics, overview, foreground, cluster }: Node): StatisticsApi {
@@ -39,4 +93,213 @@ function statisticsOf({ metrics, overview, foreground, cluster }: Node): Statist
     observeKey: (kind, bucket, key) => overview.hotKeys.observe(bucket, key, kind === 'read'),
     addSlowRequest: (record) => overview.slowRequests.add(record)
   }
+}
+
+function keysOf({ config, keys, data, requests, cluster }: Node): KeysApi {
+  const { listings } = requests
+  return {
+    get: (bucket, key, request) => data.get(bucket, key, request),
+    put: (bucket, key, request) => data.put(bucket, key, request),
+    delete: (bucket, key, request) => data.delete(bucket, key, request),
+    patch: (bucket, key, request) => data.patch(bucket, key, request),
+    increment: (bucket, key, request) => data.increment(bucket, key, request),
+    touch: (bucket, key, request) => data.touch(bucket, key, request),
+    set: (bucket, key, request) => data.set(bucket, key, request),
+    list: (request, show) => listKeys({ config, keys, data, listings }, request, show),
+    typeOf: (bucket) => cluster.generationOf(bucket).type
+  }
+}
+
+function bucketsOf(node: Node): BucketsApi {
+  const { id, cluster, peers, config, clock, timers, requests, lifecycle, disk, data } = node
+  const coordinator = {
+    selfId: id,
+    cluster,
+    peers,
+    config,
+    clock,
+    timers,
+    requests,
+    lifecycle,
+    disk
+  }
+  const catalog = new BucketCatalog({
+    cluster,
+    overview: node.overview,
+    bucketSizes: (names, isLacking) => requests.bucketSizes(names, isLacking),
+    fetchRecords: (timeoutMs) =>
+      spread({ cluster, peers, timers }, [], { until: 'majority', timeoutMs })
+  })
+  return {
+    checkName: (bucket) => data.checkName('bucket', bucket),
+    describe: (bucket) => catalog.describe(bucket),
+    list: (grant, limit, cursor) => catalog.list(grant, limit, cursor),
+    change: async (bucket, change) => (await changeBucket(coordinator, bucket, change)).properties,
+    drop: async (bucket) => {
+      await dropBucket(coordinator, bucket)
+    }
+  }
+}
+
+export function tokensOf({ id, config, clock, timers, cluster, peers, disk }: Node): TokensApi {
+  return new TokenAdmin({ selfId: id, config, clock, timers, cluster, peers, disk })
+}
+
+function healthOf({ lifecycle, cluster, requests, metrics }: Node): HealthApi {
+  return {
+    started: lifecycle.started.promise,
+    clusterId: () => cluster.id,
+    ringEpoch: () => cluster.ring.epoch,
+    readiness: () => lifecycle.readiness(),
+    isStopping: () => lifecycle.isStopping,
+    isMember: () => cluster.self !== undefined && isPresent(cluster.self),
+    isCutOff: () => requests.isCutOff(),
+    async scrape() {
+      metrics.usage.sizes = await requests.localBucketSizes()
+      return metrics.scrape()
+    }
+  }
+}
+
+export function supervisedApiOf({ id, cluster, lifecycle, membership }: Node): SupervisedApi {
+  return {
+    isInLayout() {
+      const layouts = [...cluster.ring.inForce.slice(-1), targetOf(cluster.ring)]
+      return layouts.every((layout) => includesMember(layout, id))
+    },
+    isRemoved: () => cluster.self?.state === 'removed',
+    isDispensable: () => lifecycle.servesData && membership.driver.isDispensable,
+    leaveTogether: (ids) => membership.driver.leaveTogether(ids)
+  }
+}
+
+function statusOf(node: Node): StatusApi {
+  const { id, cluster, peers, overview, history, repair, settings } = node
+  return {
+    local: () => localStatusOf(node),
+    describeCluster: () => overview.collect(),
+    load(seconds, stepSeconds, nodeOrHost) {
+      const chosen = nodeOrHost === null ? null : new HostNames(cluster.members).idsOf(nodeOrHost)
+      return overview.collectLoad(seconds, stepSeconds, chosen)
+    },
+    ring: () => ringReport(cluster.ring),
+    clientRing: () => clientRingOf(cluster),
+    settings: () => settingsReport(id, settings),
+    replicaCount: () => replicaCount(cluster.ring.replication),
+    clusterSize: () => ({ otherNodes: cluster.others.length, partitions: cluster.ring.partitions }),
+    siblingMembers: () => siblingMembersOf(cluster),
+    memberAddresses: () => cluster.members.map(({ http }) => http),
+    fingerprint: () => `${clusterFingerprint(cluster, peers, history)} ${repair.service.isPaused}`
+  }
+}
+
+function localStatusOf(node: Node): LocalStatus {
+  const { id, cluster, peers, config, lifecycle, repair, clock } = node
+  return {
+    node: {
+      id,
+      version: node.release,
+      state: lifecycle.state,
+      reason: lifecycle.unreadiness || null,
+      uptimeSeconds: Math.floor(lifecycle.uptimeMs / 1000),
+      behind: node.replica.standings.partitionsBehind,
+      diskFull: node.disk.refusal('value')?.message ?? null,
+      tls: describeTls(node.tls)
+    },
+    cluster: {
+      name: config.cluster.name,
+      id: cluster.id,
+      epoch: cluster.ring.epoch,
+      partitions: cluster.ring.partitions,
+      members: memberReports(id, cluster, peers),
+      refused: peers.refusals,
+      strangers: peers.foreignRefusals,
+      shortage: node.requests.shortage()
+    },
+    hints: summarizeHints(node.handoff.store),
+    repair: repairStatusReport(repair.service, repair.governor, clock.now())
+  }
+}
+
+function membershipOf({ founding, membership }: Node): MembershipApi {
+  return {
+    init: () => founding.init(),
+    describe: () => membership.describe(),
+    status: () => membership.status(),
+    stage: (request) => membership.stage(request),
+    discard: () => membership.discard(),
+    plan: () => membership.plan(),
+    commit: (request) => membership.commit(request),
+    cancel: () => membership.cancel(),
+    planRecovery: () => membership.planRecovery(),
+    recover: (confirmation) => membership.recover(confirmation)
+  }
+}
+
+/** Returns the parts on which an operator's action works, whether this node or a peer has taken the call. */
+export function actionTargetsOf(node: Node): ActionTargets {
+  const { id, config, quarantine, overview, lifecycle } = node
+  return {
+    selfId: id,
+    backupSettings: config.backup,
+    repair: repairOf(node),
+    quarantine,
+    backups: backupsOf(node),
+    slowRequests: () => overview.slowRequests.recent,
+    isReady: () => lifecycle.isReady
+  }
+}
+
+function repairOf(node: Node): RepairApi {
+  const { clock, repair, handoff } = node
+  return new RepairAdmin({
+    clock,
+    service: repair.service,
+    governor: repair.governor,
+    hintStore: handoff.store,
+    hintDelivery: handoff.delivery,
+    watermarkReport: () => watermarkReportOf(node)
+  })
+}
+
+export function watermarkReportOf({
+  trees,
+  isReplica,
+  cluster,
+  replica,
+  repair
+}: Node): WatermarkReport {
+  return watermarkReport({
+    trees,
+    isReplica,
+    memberIds: cluster.ring.memberIds,
+    lag: replica.watermarks.lag,
+    watermarkAges: replica.watermarkAges,
+    standings: replica.standings,
+    ballotCatchUps: repair.ballots.catchUps
+  })
+}
+
+function storageOf(node: Node): StorageApi {
+  const { data, requests, trees, keeper, isReplica, reclaim, space, throttle } = node
+  return {
+    inspectKey: (bucket, name, asked) =>
+      requests.inspectKey(data.checkKey(bucket, name), asked === 'local'),
+    async repairKey(bucket, name) {
+      const key = data.checkKey(bucket, name)
+      await requests.reads.repairKey(key)
+      return requests.inspectKey(key, false)
+    },
+    trees: ({ verify }) => treesReport({ trees, keeper, isReplica }, verify),
+    compaction: () => ({ ...reclaim.requested, storage: storageReport({ space, throttle }) }),
+    requestCompaction: () => reclaim.request()
+  }
+}
+
+function backupsOf({ backup, lifecycle, data }: Node): BackupsApi {
+  return new BackupAdmin({
+    jobs: backup.jobs,
+    unreadiness: () => (lifecycle.isReady ? null : lifecycle.unreadiness || 'stopping'),
+    checkBucketName: (bucket) => data.checkName('bucket', bucket)
+  })
 }

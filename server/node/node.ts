@@ -11,6 +11,7 @@ import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
+import type { QuarantineAdmin } from '../admin/quarantine-admin.ts'
 import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Eras } from '../cluster/eras.ts'
@@ -35,7 +36,6 @@ import type { NodeNetwork } from './open-network.ts'
 import type { NodeRepair } from './open-repair.ts'
 import type { Replica } from './open-replica.ts'
 import type { StorageHealth } from './open-storage.ts'
-import type { QuarantineAdmin } from './quarantine-admin.ts'
 
 /**
  * One running node. Production and the simulator both build it with `createNode`, which shows what each part needs. The

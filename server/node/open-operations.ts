@@ -4,6 +4,7 @@ import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { pastChangesOf } from '../../ring/membership/history.ts'
 import { targetOf } from '../../ring/ring.ts'
 import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
+import { QuarantineAdmin } from '../admin/quarantine-admin.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import type { Requests } from '../data/open-requests.ts'
 import { Founding } from '../membership/founding.ts'
@@ -20,7 +21,6 @@ import type { NodeRepair } from './open-repair.ts'
 import type { Replica } from './open-replica.ts'
 import type { NodeStorage } from './open-storage.ts'
 import { OwnStatus } from './own-status.ts'
-import { QuarantineAdmin } from './quarantine-admin.ts'
 
 /** The parts through which an operator starts, observes and maintains a node. */
 export interface Operations {

@@ -3,6 +3,8 @@ import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
 import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { allPartitions } from '../../ring/ring.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
+import { backgroundReport } from '../admin/repair-report.ts'
+import { storageReport } from '../admin/storage-report.ts'
 import { processCount } from '../config/processes.ts'
 import { sharedSettingsOf } from '../config/settings.ts'
 import type { Founding } from '../membership/founding.ts'
@@ -17,8 +19,6 @@ import type { NodeNetwork } from './open-network.ts'
 import type { NodeRepair } from './open-repair.ts'
 import type { Replica } from './open-replica.ts'
 import type { NodeStorage } from './open-storage.ts'
-import { backgroundReport } from './repair-report.ts'
-import { storageReport } from './storage-report.ts'
 
 /** The parts of a node that its status describes. */
 interface StatusSources {

@@ -7,6 +7,7 @@ import { decodeRequest } from '../../repair/anti-entropy/messages.ts'
 import { compareLeaves } from '../../repair/membership/handover.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import type { Store } from '../../storage/rows/store.ts'
+import { answerAction } from '../admin/member-actions.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Requests } from '../data/open-requests.ts'
 import { Acceptor } from '../paxos/acceptor.ts'
@@ -20,8 +21,8 @@ import { outOfMemory } from '../process/request-memory.ts'
 import { ReplicaService } from '../replica/replica-service.ts'
 import type { Subscriptions } from '../watch/subscriptions.ts'
 import type { Lifecycle } from './lifecycle.ts'
-import { answerAction } from './member-actions.ts'
 import type { Node } from './node.ts'
+import { actionTargetsOf } from './node-api.ts'
 
 /** Answers one kind of peer request. If it throws or rejects, the sender gets a failure. */
 type Handler<Kind extends PeerRequestKind> = (
@@ -48,7 +49,7 @@ export function peerHandlersOf(
     ...repairHandlersOf(node),
     ...watchHandlersOf(node.watches.subscriptions),
     ...backupHandlersOf(node.backup),
-    ...operatorHandlersOf(node, (request) => answerAction(node, request))
+    ...operatorHandlersOf(node, (request) => answerAction(actionTargetsOf(node), request))
   }
 }
 

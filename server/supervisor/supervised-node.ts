@@ -1,7 +1,6 @@
 import { messageOf } from '../../core/errors.ts'
-import { includesMember } from '../../ring/layout.ts'
-import { targetOf } from '../../ring/ring.ts'
-import type { Node } from '../node/node.ts'
+import type { NodeEnvironment } from '../api/environment.ts'
+import type { HealthApi, SupervisedApi } from '../api/health-api.ts'
 import type { SharedPort } from '../process/shared-port.ts'
 import type { ProcessReport, ProcessStanding, SupervisorLink } from '../process/supervisor-link.ts'
 
@@ -10,7 +9,9 @@ const pollMs = { unready: 50, ready: 500 }
 
 /** Reports the standing of a node to its supervisor, and opens and closes the shared ports as the supervisor orders. */
 export class SupervisedNode {
-  readonly #node: Node
+  readonly #environment: NodeEnvironment
+  readonly #health: HealthApi
+  readonly #member: SupervisedApi
   readonly #link: SupervisorLink
   readonly #ports: readonly SharedPort[]
   #timer: NodeJS.Timeout | undefined
@@ -19,12 +20,20 @@ export class SupervisedNode {
   #reported = ''
   #isClosed = false
 
-  constructor(node: Node, link: SupervisorLink, ports: readonly SharedPort[]) {
-    this.#node = node
+  constructor(
+    environment: NodeEnvironment,
+    health: HealthApi,
+    member: SupervisedApi,
+    link: SupervisorLink,
+    ports: readonly SharedPort[]
+  ) {
+    this.#environment = environment
+    this.#health = health
+    this.#member = member
     this.#link = link
     this.#ports = ports
     link.onOrders = () => void this.update()
-    if (this.#isSurplus) node.membership.driver.leaveTogether(link.assignment.surplus)
+    if (this.#isSurplus) member.leaveTogether(link.assignment.surplus)
     void this.update()
   }
 
@@ -48,11 +57,7 @@ export class SupervisedNode {
       kind: 'report',
       standing: this.#standing,
       takesClients: this.#ports.every(({ isOpen }) => isOpen),
-      isFinished:
-        this.#node.cluster.self?.state === 'removed' ||
-        (this.#isSurplus &&
-          this.#node.lifecycle.servesData &&
-          this.#node.membership.driver.isDispensable)
+      isFinished: this.#member.isRemoved() || (this.#isSurplus && this.#member.isDispensable())
     }
     if (JSON.stringify(report) !== this.#reported) this.#link.send(report)
     this.#reported = JSON.stringify(report)
@@ -65,21 +70,20 @@ export class SupervisedNode {
   #open(port: SharedPort): Promise<void> {
     return port.open().catch((thrown: unknown) => {
       const fields = { address: port.address, reason: messageOf(thrown) }
-      this.#node.log.error(fields, 'cannot listen on the shared port: stop the program that has it')
+      this.#environment.log.error(
+        fields,
+        'cannot listen on the shared port: stop the program that has it'
+      )
     })
   }
 
   get #isSurplus(): boolean {
-    return this.#link.assignment.surplus.includes(this.#node.id)
+    return this.#link.assignment.surplus.includes(this.#environment.nodeId)
   }
 
   get #standing(): ProcessStanding {
-    const node = this.#node
-    if (node.lifecycle.isStopping) return 'stopping'
-    if (!node.lifecycle.readiness().every(({ ok }) => ok)) return 'unready'
-    const { ring } = node.cluster
-    const layouts = [...ring.inForce.slice(-1), targetOf(ring)]
-    const isMember = layouts.every((layout) => includesMember(layout, node.id))
-    return isMember && !this.#isSurplus ? 'member' : 'outside'
+    if (this.#health.isStopping()) return 'stopping'
+    if (!this.#health.readiness().every(({ ok }) => ok)) return 'unready'
+    return this.#member.isInLayout() && !this.#isSurplus ? 'member' : 'outside'
   }
 }

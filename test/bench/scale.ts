@@ -7,7 +7,7 @@ import { wholeNumber } from '../../cli/common/options.ts'
 import { waitForMembers } from '../../cli/common/wait-for.ts'
 import type { NodeProcess } from '../../cli/demo/node-process.ts'
 import { loadPartitionOf } from '../../client/ring-position.ts'
-import type { clientRingOf } from '../../server/http/client-ring.ts'
+import type { ClientRing } from '../../server/api/status-api.ts'
 import { type ClusterOptions, type Watcher, withNodes } from './cluster.ts'
 import { row, spread } from './figures.ts'
 import { readCpuMicros } from './process-cpu.ts'
@@ -98,7 +98,7 @@ async function prepare(bench: ScaleBench, nodes: readonly NodeProcess[]): Promis
   )
   await fillBucket({ ...bench, urls, bucket, operation: 'put' })
   const response = await fetch(`${urls[0]}/ring`)
-  const { members, partitions } = (await response.json()) as ReturnType<typeof clientRingOf>
+  const { members, partitions } = (await response.json()) as ClientRing
   const partitionOf = await loadPartitionOf()
   const any = Array.from({ length: bench.keys }, (_, key) => key)
   const byOwner = Map.groupBy(any, (key) => {

@@ -5,7 +5,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { EventFeed, type EventSink } from '../../dashboard/event-feed.ts'
 
 const intervalMs = 1000
-const everything = { isAllowed: () => true, visible: (_name: string, data: string) => data }
+const everything = { isAllowed: () => true, visible: ({ json }: { json: string }) => json }
 
 class FakeClient extends EventEmitter implements EventSink {
   writableLength = 0
@@ -44,7 +44,7 @@ function openFeed(context: TestContext) {
       world.awakenings++
       return () => {
         world.reads++
-        return new Map(world.events)
+        return new Map([...world.events].map(([name, json]) => [name, { json }]))
       }
     },
     isStopping: () => world.isStopping

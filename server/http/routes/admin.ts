@@ -1,22 +1,19 @@
 import { Type } from 'typebox'
 import { jsonResponse, optionalFields, text, yesOrNo } from '../../../core/schema-parts.ts'
-import { summarizeHints } from '../../../repair/hinted-handoff/hints-report.ts'
-import { HostNames } from '../../../ring/membership/host-names.ts'
-import { hasAllBuckets } from '../../cluster/access/permissions.ts'
-import { isPresent } from '../../cluster/cluster-state.ts'
-import type { Node } from '../../node/node.ts'
-import { repairStatusReport } from '../../node/repair-report.ts'
+import type { StorageApi } from '../../api/repair-api.ts'
+import type { StatusApi } from '../../api/status-api.ts'
+import { inspectionSchema, ringSchema, statusSchema } from '../../api/status-schemas.ts'
+import { type Grant, hasAllBuckets } from '../../cluster/access/permissions.ts'
 import { visibleHotKeys } from '../../status/collect/hot-keys.ts'
 import { loadKeptSeconds } from '../../status/collect/load-recorder.ts'
 import { limitedView } from '../../status/describe-cluster.ts'
+import type { Overview } from '../../status/schemas.ts'
 import { loadSchema } from '../../status/schemas.ts'
-import { describeTls } from '../../tls/node-tls.ts'
 import type { App } from '../http-context.ts'
-import { inspectionSchema, ringSchema, statusSchema } from '../schemas/admin.ts'
 import { keyParams } from '../schemas/data.ts'
 import { adminRoute } from './admin-route.ts'
 
-const status = adminRoute(
+const showStatus = adminRoute(
   'Show this node and the whole cluster',
   jsonResponse('The status', statusSchema),
   [],
@@ -55,89 +52,41 @@ const repairKey = adminRoute(
 )
 
 /** `/admin/status`, `/admin/load`, `/admin/ring` and `/admin/keys`. */
-export function registerAdminRoutes(app: App, node: Node): void {
-  app.get('/admin/status', status, async ({ query, grant }) => {
-    const collected = query.local === true ? null : await node.overview.collect()
-    if (collected === null) return describeStatus(node)
-    const { overview } = collected
-    const limited = !hasAllBuckets(grant) && {
-      replicas: limitedView.replicas(overview.replicas),
-      findings: limitedView.findings(overview.findings),
-      nodes: limitedView.nodes(overview.nodes),
-      history: limitedView.history(overview.history)
-    }
-    const hotKeys = visibleHotKeys(overview.hotKeys, grant)
-    return { ...describeStatus(node), overview: { ...overview, hotKeys, ...limited } }
+export function registerAdminRoutes(app: App, status: StatusApi, storage: StorageApi): void {
+  app.get('/admin/status', showStatus, async ({ query, grant }) => {
+    if (query.local === true) return status.local()
+    const { overview } = await status.describeCluster()
+    return { ...status.local(), overview: visibleOverview(overview, grant) }
   })
 
   app.get('/admin/load', load, async ({ query, grant }) => {
     const { seconds = 3600, step = 60 } = query
-    const chosen = query.node ? new HostNames(node.cluster.members).idsOf(query.node) : null
-    const collected = await node.overview.collectLoad(seconds, step, chosen)
+    const collected = await status.load(seconds, step, query.node || null)
     if (!hasAllBuckets(grant)) for (const sample of collected.samples) sample.diskPercent = null
     return collected
   })
 
-  app.get('/admin/ring', showRing, () => {
-    const { ring } = node.cluster
-    const partitions = Array.from({ length: ring.partitions }, (_, id) => ({
-      id,
-      replicas: ring.replicas(id),
-      pending: ring.pending(id)
-    }))
-    return { epoch: ring.epoch, partitions }
-  })
+  app.get('/admin/ring', showRing, () => status.ring())
 
-  app.get('/admin/keys/:bucket/:key', inspect, (request) => {
-    const key = node.data.checkKey(request.params.bucket, request.params.key)
-    return node.requests.inspectKey(key, request.query.local === true)
-  })
+  app.get('/admin/keys/:bucket/:key', inspect, ({ params, query }) =>
+    storage.inspectKey(params.bucket, params.key, query.local === true ? 'local' : 'all')
+  )
 
-  app.post('/admin/keys/:bucket/:key/repair', repairKey, async (request) => {
-    const key = node.data.checkKey(request.params.bucket, request.params.key)
-    await node.requests.reads.repairKey(key)
-    return node.requests.inspectKey(key, false)
-  })
+  app.post('/admin/keys/:bucket/:key/repair', repairKey, ({ params }) =>
+    storage.repairKey(params.bucket, params.key)
+  )
 }
 
-function describeStatus(node: Node) {
-  const { cluster, peers, config, release, repair, clock } = node
-  const members = cluster.members
-    .filter((member) => member.id === node.id || isPresent(member))
-    .map(({ id, host, http, peer, zone, region, weight, state }) => ({
-      id,
-      host,
-      http,
-      peer,
-      zone,
-      region,
-      weight,
-      state,
-      waiting: cluster.isWaiting(id),
-      up: id === node.id || peers.isUp(id)
-    }))
+/** Returns the overview without what an access token with bucket patterns may not see. */
+function visibleOverview(overview: Overview, grant: Grant): Overview {
+  const hotKeys = visibleHotKeys(overview.hotKeys, grant)
+  if (hasAllBuckets(grant)) return { ...overview, hotKeys }
   return {
-    node: {
-      id: node.id,
-      version: release,
-      state: node.lifecycle.state,
-      reason: node.lifecycle.unreadiness || null,
-      uptimeSeconds: Math.floor(node.lifecycle.uptimeMs / 1000),
-      behind: node.replica.standings.partitionsBehind,
-      diskFull: node.disk.refusal('value')?.message ?? null,
-      tls: describeTls(node.tls)
-    },
-    cluster: {
-      name: config.cluster.name,
-      id: cluster.id,
-      epoch: cluster.ring.epoch,
-      partitions: cluster.ring.partitions,
-      members,
-      refused: peers.refusals,
-      strangers: peers.foreignRefusals,
-      shortage: node.requests.shortage()
-    },
-    hints: summarizeHints(node.handoff.store),
-    repair: repairStatusReport(repair.service, repair.governor, clock.now())
+    ...overview,
+    hotKeys,
+    replicas: limitedView.replicas(overview.replicas),
+    findings: limitedView.findings(overview.findings),
+    nodes: limitedView.nodes(overview.nodes),
+    history: limitedView.history(overview.history)
   }
 }

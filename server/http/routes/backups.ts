@@ -1,17 +1,18 @@
-import type { FastifyReply, FastifyRequest } from 'fastify'
+import type { FastifyReply } from 'fastify'
 import { Type } from 'typebox'
-import type { Job } from '../../../backup/job.ts'
-import { notReady } from '../../../core/errors.ts'
+import type { JobStatus } from '../../../backup/job.ts'
 import { findById } from '../../../core/lists.ts'
 import { jsonResponse, text } from '../../../core/schema-parts.ts'
-import type { App, HttpContext } from '../http-context.ts'
+import type { BackupsApi } from '../../api/backups-api.ts'
+import type { HostProcesses, HostResults } from '../host-processes.ts'
+import type { App } from '../http-context.ts'
 import * as schemas from '../schemas/backup.ts'
 import { adminRoute, allowNoBody } from './admin-route.ts'
 
 const params = Type.Object({ id: text('From the request that started the job') })
 const job = jsonResponse('The job', schemas.jobSchema)
 const all = jsonResponse('Oldest first', Type.Object({ jobs: Type.Array(schemas.jobSchema) }))
-const backups = jsonResponse('The backups', schemas.listSchema)
+const stored = jsonResponse('The backups', schemas.listSchema)
 
 function starting<Body>(summary: string, body: Body) {
   const accepted = jsonResponse('The job has started', schemas.jobSchema, 202)
@@ -20,65 +21,57 @@ function starting<Body>(summary: string, body: Body) {
 }
 
 /** Answers with a job that has started. The audit line names the target as the job does, without its secrets. */
-function started(reply: FastifyReply, job: Job): FastifyReply {
-  reply.request.audited = { subject: { job: job.id, target: job.target } }
-  return reply.code(202).send(job.status())
+function started(reply: FastifyReply, status: JobStatus): FastifyReply {
+  reply.request.audited = { subject: { job: status.id, target: status.target } }
+  return reply.code(202).send(status)
 }
 
 /** `/admin/backups`. A target's secrets travel in a body, so even the listing is a POST. */
-export function registerBackupRoutes(app: App, { node, host }: HttpContext): void {
-  const { jobs } = node.backup
-  const whenReady = () => {
-    if (node.lifecycle.isReady) return jobs
-    throw notReady(`this node is not ready (${node.lifecycle.unreadiness || 'stopping'})`)
-  }
-
-  app.post('/admin/backups', starting('Start a backup', schemas.createBody), ({ body }, reply) =>
-    started(reply, whenReady().create(body))
-  )
+export function registerBackupRoutes(app: App, host: HostProcesses, backups: BackupsApi): void {
+  const create = starting('Start a backup', schemas.createBody)
+  app.post('/admin/backups', create, ({ body }, reply) => started(reply, backups.create(body)))
 
   const verify = starting('Start to check backups', schemas.verifyBody)
-  app.post('/admin/backups/verify', verify, ({ body }, reply) => started(reply, jobs.verify(body)))
+  app.post('/admin/backups/verify', verify, ({ body }, reply) =>
+    started(reply, backups.verify(body))
+  )
 
   const restore = starting('Start to restore a backup', schemas.restoreBody)
-  app.post('/admin/backups/restore', restore, ({ body }, reply) => {
-    if (body.into !== undefined) node.data.checkName('bucket', body.into)
-    return started(reply, whenReady().restore(body))
-  })
-
-  const list = adminRoute(
-    'List the backups of a target',
-    backups,
-    ['backup_failed', 'overloaded'],
-    {
-      body: schemas.listBody
-    }
+  app.post('/admin/backups/restore', restore, ({ body }, reply) =>
+    started(reply, backups.restore(body))
   )
+
+  const list = adminRoute('List the backups of a target', stored, ['backup_failed', 'overloaded'], {
+    body: schemas.listBody
+  })
   app.post('/admin/backups/list', { ...list, preValidation: allowNoBody }, ({ body }) =>
-    jobs.list(body)
+    backups.list(body)
   )
 
   const show = adminRoute('Show the recent backup jobs of this node', all)
-  const recentJobs = host.share('recentBackupJobs', () => jobs.all.map((one) => one.status()))
+  const recentJobs = host.share('recentBackupJobs', () => backups.recentJobs())
   app.get('/admin/backups', show, async ({ raw }) => {
     const { results } = await recentJobs(raw)
     return { jobs: results.flat().sort((a, b) => a.startedAt.localeCompare(b.startedAt)) }
   })
 
-  const visitJob = host.share('backupJob', (call: { id: string; cancels: boolean }) => {
-    const found = findById(jobs.all, call.id)
-    if (call.cancels) found?.cancel('it was cancelled')
-    return found?.status() ?? null
+  const ownJob = (id: string) => findById(backups.recentJobs(), id) ?? null
+  const findJob = host.share('findBackupJob', ownJob)
+  const cancelJob = host.share('cancelBackupJob', (id: string) => {
+    backups.cancelJob(id)
+    return ownJob(id)
   })
-  /** Errors: `not_found`. */
-  const statusOf = async ({ raw }: FastifyRequest, id: string, cancels: boolean) => {
-    const { results } = await visitJob(raw, { id, cancels })
-    return results.find((status) => status !== null) ?? jobs.get(id).status()
-  }
+  /** Returns the status from the process that has the job. If none has it, `describeJob` throws `not_found`. */
+  const statusIn = ({ results }: HostResults<JobStatus | null>, id: string) =>
+    results.find((status) => status !== null) ?? backups.describeJob(id)
 
   const progress = adminRoute('Show the progress of a backup job', job, ['not_found'], { params })
-  app.get('/admin/backups/:id', progress, (request) => statusOf(request, request.params.id, false))
+  app.get('/admin/backups/:id', progress, async ({ raw, params: { id } }) =>
+    statusIn(await findJob(raw, id), id)
+  )
 
   const cancel = adminRoute('Ask a backup job to stop', job, ['not_found'], { params })
-  app.delete('/admin/backups/:id', cancel, (request) => statusOf(request, request.params.id, true))
+  app.delete('/admin/backups/:id', cancel, async ({ raw, params: { id } }) =>
+    statusIn(await cancelJob(raw, id), id)
+  )
 }

@@ -2,9 +2,9 @@ import { totalLength } from '../../../core/bytes.ts'
 import { AnnealError, badBody, type ErrorCode } from '../../../core/errors.ts'
 import { optionalIsoTime } from '../../../core/wording.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
+import type { KeysApi } from '../../api/data-api.ts'
 import type { KeyView, WriteReceipt, WriteRequest } from '../../data/data-request.ts'
 import { joinBatch, requestsPerTick } from '../../gateway/tick-batching.ts'
-import type { Node } from '../../node/node.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { App, HttpContext } from '../http-context.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
@@ -14,61 +14,48 @@ import { defaultContentType, jsonWithList } from '../kv/value-formats.ts'
 import { problemOf, withApplied } from '../problem.ts'
 import { type BatchOperation, batchSchema } from '../schemas/batch.ts'
 
-interface OperationResult {
+/** The fields of a result that the metrics need. `code` is present if the operation has failed. */
+interface ResultStatus {
   readonly status: number
   readonly code?: ErrorCode | undefined
+}
+
+interface OperationResult extends ResultStatus {
+  /** The whole result as a JSON object, in parts. */
   readonly json: Buffer[]
 }
 
-/** `POST /kv/batch`: many operations in one request, each with its own result. Not atomic. */
-export function registerBatchRoute(app: App, { node, gateway }: HttpContext): void {
+/** The JSON of a write that has succeeded. */
+interface ReceiptJson {
+  readonly status: number
+  readonly context: string | null
+  readonly etag: string
+  readonly revision: string | undefined
+  readonly expires: string | null
+}
+
+const setFields: readonly (keyof BatchOperation)[] = ['siblings', 'ifPresent', 'copies', 'type']
+
+/** `POST /kv/batch`: many operations in one request, each with its own result. A batch is not atomic. */
+export function registerBatchRoute(app: App, { environment }: HttpContext, keys: KeysApi): void {
   // A batch that takes more of the limit might never be admitted.
-  const partsMax = Math.min(requestsPerTick, node.config.limits.maxInFlightRequests / 4)
+  const partsMax = Math.min(requestsPerTick, environment.config.limits.maxInFlightRequests / 4)
   const config = { countParts: (body: unknown) => countParts(body, partsMax) }
-  const route = { schema: batchSchema, config }
-  app.post('/kv/batch', route, async ({ query, body, call }, reply) => {
+  app.post('/kv/batch', { schema: batchSchema, config }, async ({ query, body, call }, reply) => {
     const { ticket } = call
     // The request has paid for one operation when it began.
     ticket.charge(Math.max(1, body.ops.length), 1)
     const options = { ...optionsOf(call, query), stillWanted: () => ticket.checkStillWanted() }
-    let noRoom: unknown = null
-    /** Counts the bytes of a result. Once a result did not fit, every call throws. */
-    const hold = (bytes: number) => {
-      if (noRoom !== null) throw noRoom
-      try {
-        call.growResponse(bytes)
-      } catch (thrown) {
-        noRoom = thrown
-        throw thrown
-      }
-    }
-    let isAudited = false
-    const runIfAllowed = (operation: BatchOperation) => {
-      const refusal = ticket.refusal(operation.op === 'get' ? 'read' : 'write', operation.bucket)
-      // If the operations shared the memory of the request, all of them could overdraw the limit at once.
-      const memory = gateway.memory.hold(ticket.party)
-      if (refusal === null) {
-        gateway.countBucket(operation.bucket.toWellFormed())
-        return runOne(node, operation, { ...options, memory }, hold)
-      }
-      if (!isAudited) gateway.audit.refusal(call, ticket.tokenName, refusal)
-      isAudited = true
-      return resultOf(problemOf(withApplied(refusal)))
-    }
-    const results = await runAll(node, call, body.ops, async (operation) => {
-      const { status, code, json } = await runIfAllowed(operation)
-      if (ticket.hasParts && operation.op !== 'set') ticket.finishPart(operation.op, status)
-      if (ticket.hasParts && code !== undefined) node.metrics.countProblem(code)
-      return json
-    })
+    const results = await new BatchRun(keys, call, options).runAll(body.ops)
     const parts = jsonWithList({ atomic: false }, 'results', results)
     return reply.type('application/json; charset=utf-8').send(Buffer.concat(parts))
   })
 }
 
 /**
- * Returns the number of operations if all of them start at once and exist as requests of their own, and otherwise null. Each
- * then has the cost and the latency of such a request. Clients combine their calls into these batches (decision 0082).
+ * Returns the number of operations if the batch only combines single requests, and otherwise null. That is so if it is
+ * small, names each key once, and has no `set`. Each operation then counts as a request of its own in the limits and
+ * the metrics. Clients combine their calls into such batches (decision 0082). The body has not been validated yet.
  */
 function countParts(body: unknown, partsMax: number): number | null {
   const { ops } = Object(body)
@@ -81,107 +68,234 @@ function keyOf({ bucket, key }: BatchOperation): string {
   return JSON.stringify([bucket, key])
 }
 
-/**
- * Starts a few operations per tick, so that other requests get in between. Operations on the same key run in order.
- * Reads are awaited before more operations start, because their values take memory. Every operation on a document reads it.
- */
-async function runAll(
-  node: Node,
-  { ticket }: HttpCall,
-  operations: readonly BatchOperation[],
-  run: (operation: BatchOperation) => Promise<Buffer[]>
-): Promise<Buffer[][]> {
-  const results: Promise<Buffer[]>[] = []
-  const lastByKey = new Map<string, Promise<Buffer[]>>()
-  for (let from = 0; from < operations.length; from += requestsPerTick) {
-    const reads: Promise<Buffer[]>[] = []
-    for (const operation of operations.slice(from, from + requestsPerTick)) {
-      const key = keyOf(operation)
-      const result = lastByKey.get(key)?.then(() => run(operation)) ?? run(operation)
-      lastByKey.set(key, result)
-      results.push(result)
-      const isDocument = node.cluster.generationOf(operation.bucket).type === 'crdt'
-      if (operation.op === 'get' || isDocument) reads.push(result)
-    }
-    if (from + requestsPerTick >= operations.length) break
-    await Promise.all([joinBatch(ticket.party, 1), ...reads])
-    // The remaining operations are refused if the access token has ended.
-    ticket.reauthenticate()
-  }
-  return Promise.all(results)
-}
+/** Runs the operations of one batch. */
+class BatchRun {
+  readonly #keys: KeysApi
+  readonly #call: HttpCall
+  /** The options of the request, which apply to all operations. */
+  readonly #options: WriteRequest
+  /** The error with which the first result did not fit into the response. All later reads fail with it. */
+  #noRoom: unknown = null
+  /** The audit log gets only the first refusal of a batch. */
+  #hasAuditedRefusal = false
 
-/** Runs one operation. An applied write is never reported as refused, even if `hold` throws. */
-async function runOne(
-  node: Node,
-  operation: BatchOperation,
-  shared: WriteRequest,
-  hold: (bytes: number) => void
-): Promise<OperationResult> {
-  const { op, ifMatch, ifNoneMatch } = operation
-  const conditions = (ifMatch ?? ifNoneMatch) === undefined ? undefined : { ifMatch, ifNoneMatch }
-  const options = {
-    ...shared,
-    conditions,
-    context: operation.context || undefined,
-    asState: operation.state
+  constructor(keys: KeysApi, call: HttpCall, options: WriteRequest) {
+    this.#keys = keys
+    this.#call = call
+    this.#options = options
   }
-  node.overview.hotKeys.observe(operation.bucket, operation.key, op === 'get')
-  const isCommand = op === 'increment' || op === 'touch'
-  try {
+
+  /**
+   * Resolves with the JSON of each result. It starts a few operations per tick, so that other requests can run in between.
+   * Operations on the same key run in order.
+   */
+  async runAll(operations: readonly BatchOperation[]): Promise<Buffer[][]> {
+    const { ticket } = this.#call
+    const results: Promise<Buffer[]>[] = []
+    const lastByKey = new Map<string, Promise<Buffer[]>>()
+    for (let from = 0; from < operations.length; from += requestsPerTick) {
+      const reads: Promise<Buffer[]>[] = []
+      for (const operation of operations.slice(from, from + requestsPerTick)) {
+        const key = keyOf(operation)
+        const run = () => this.#runAndRecord(operation)
+        const result = lastByKey.get(key)?.then(run) ?? run()
+        lastByKey.set(key, result)
+        results.push(result)
+        // Every operation on a document reads the document.
+        const isDocument = this.#keys.typeOf(operation.bucket) === 'crdt'
+        if (operation.op === 'get' || isDocument) reads.push(result)
+      }
+      if (from + requestsPerTick >= operations.length) break
+      // The reads finish before more operations start, because their values take memory.
+      await Promise.all([joinBatch(ticket.party, 1), ...reads])
+      // The remaining operations are refused if the access token has ended.
+      ticket.reauthenticate()
+    }
+    return Promise.all(results)
+  }
+
+  async #runAndRecord(operation: BatchOperation): Promise<Buffer[]> {
+    const { ticket, http } = this.#call
+    const { status, code, json } = await this.#runIfAllowed(operation)
+    if (ticket.hasParts) {
+      if (operation.op !== 'set') ticket.finishPart(operation.op, status)
+      if (code !== undefined) http.gateway.statistics.countProblem(code)
+    }
+    return json
+  }
+
+  /** Runs one operation if the access token allows it. An error becomes the result of the operation. */
+  async #runIfAllowed(operation: BatchOperation): Promise<OperationResult> {
+    const { op, bucket, key } = operation
+    const { ticket } = this.#call
+    const { gateway } = this.#call.http
+    const access = op === 'get' ? 'read' : 'write'
+    const refusal = ticket.refusal(access, bucket)
+    if (refusal !== null) {
+      if (!this.#hasAuditedRefusal) gateway.audit.refusal(this.#call, ticket.tokenName, refusal)
+      this.#hasAuditedRefusal = true
+      return resultOf(problemOf(withApplied(refusal)))
+    }
+    gateway.countBucket(bucket.toWellFormed())
+    gateway.statistics.observeKey(access, bucket, key)
+    // If the operations shared the memory of the request, all of them could overdraw the limit at once.
+    const memory = gateway.memory.hold(ticket.party)
+    try {
+      return await this.#run(operation, { ...this.#options, memory })
+    } catch (thrown) {
+      const error = AnnealError.from(thrown)
+      const isCommand =
+        op === 'increment' || op === 'touch' || this.#keys.typeOf(bucket) === 'consistent'
+      return resultOf(problemOf(isCommand ? withApplied(error) : error))
+    }
+  }
+
+  #run(operation: BatchOperation, shared: WriteRequest): Promise<OperationResult> {
+    const { op, ifMatch, ifNoneMatch } = operation
     if (operation.by !== undefined && op !== 'increment')
       throw badBody(`a ${op} takes no by: use an increment`)
-    if (isCommand) return resultOf(await incrementOrTouch(node, operation, options))
-    if (op === 'set') return resultOf(await set(node, operation, shared))
-    if (op === 'patch') return await patch(node, operation, options, hold)
-    if (op !== 'get') return resultOf(await write(node, operation, options))
-    if (conditions !== undefined) throw badBody('a get takes no ifMatch or ifNoneMatch')
-    // `hold(0)` throws if the response is already full or the client has disconnected.
-    hold(0)
-    const view = await node.data.get(operation.bucket, operation.key, options)
-    hold(0)
+    const hasConditions = ifMatch !== undefined || ifNoneMatch !== undefined
+    const options = {
+      ...shared,
+      conditions: hasConditions ? { ifMatch, ifNoneMatch } : undefined,
+      context: operation.context || undefined,
+      asState: operation.state
+    }
+    switch (op) {
+      case 'get':
+        return this.#get(operation, options)
+      case 'put':
+        return this.#put(operation, options)
+      case 'delete':
+        return this.#delete(operation, options)
+      case 'patch':
+        return this.#patch(operation, options)
+      case 'increment':
+        return this.#increment(operation, options)
+      case 'touch':
+        return this.#touch(operation, options)
+      case 'set':
+        return this.#set(operation, shared)
+    }
+  }
+
+  async #get({ bucket, key }: BatchOperation, options: WriteRequest): Promise<OperationResult> {
+    if (options.conditions !== undefined) throw badBody('a get takes no ifMatch or ifNoneMatch')
+    this.#checkRoom()
+    const view = await this.#keys.get(bucket, key, options)
+    this.#checkRoom()
     const result = resultOfView(view)
-    hold(totalLength(result.json))
+    this.#growResponse(totalLength(result.json))
     return result
-  } catch (thrown) {
-    const error = AnnealError.from(thrown)
-    const isConsistent =
-      isCommand || node.cluster.generationOf(operation.bucket).type === 'consistent'
-    return resultOf(problemOf(isConsistent ? withApplied(error) : error))
+  }
+
+  async #put(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
+    checkPlainWrite(operation)
+    const { bucket, key, value, contentType = defaultContentType, ttl } = operation
+    if (value === undefined) throw badBody('a put needs a value, in base64')
+    const receipt = await this.#keys.put(bucket, key, {
+      ...options,
+      value: decodeValue(value, 'a put'),
+      contentType,
+      meta: [],
+      ttlSeconds: ttl ?? undefined
+    })
+    return resultOf(receiptJson(receipt))
+  }
+
+  async #delete(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
+    checkPlainWrite(operation)
+    const receipt = await this.#keys.delete(operation.bucket, operation.key, options)
+    const { status, context, etag, revision } = receiptJson(receipt)
+    return resultOf({ status, context, etag, revision })
+  }
+
+  /** Returns the document like a get. If the response has no room for it, the patch is still applied, so it returns the receipt. */
+  async #patch(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
+    checkFields(operation, ['ops', 'ttl', 'context', 'ifMatch', 'ifNoneMatch'])
+    const { bucket, key, ops, ttl } = operation
+    const request = { ...options, operations: parseOperations(ops), ttlSeconds: ttl ?? undefined }
+    const { view, context, etag } = await this.#keys.patch(bucket, key, request)
+    const receipt = resultOf({ status: 204, context, etag })
+    if (view?.state !== 'found') return receipt
+    const result = resultOfView(view)
+    try {
+      this.#growResponse(totalLength(result.json))
+      return result
+    } catch {
+      return receipt
+    }
+  }
+
+  async #increment(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
+    checkFields(operation, ['by', 'ttl', 'ifMatch', 'ifNoneMatch'])
+    const { bucket, key, by, ttl } = operation
+    const request = { ...options, ttlSeconds: ttl ?? undefined, by: BigInt(by ?? 1) }
+    const receipt = await this.#keys.increment(bucket, key, request)
+    const value = btoa(String(receipt.value))
+    return resultOf({ ...receiptJson(receipt), status: 200, contentType: 'text/plain', value })
+  }
+
+  async #touch(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
+    checkFields(operation, ['ttl', 'ifMatch', 'ifNoneMatch'])
+    const { bucket, key, ttl } = operation
+    const request = { ...options, ttlSeconds: ttl ?? undefined }
+    return resultOf(receiptJson(await this.#keys.touch(bucket, key, request)))
+  }
+
+  async #set(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
+    const { bucket, key, siblings = [], ifPresent = 'replace', copies, type } = operation
+    if (siblings.length === 0 || strayFieldOf(operation, setFields) !== undefined) {
+      throw badBody(
+        'a set needs at least one sibling, and takes no field but bucket, key, siblings, ifPresent, copies and type'
+      )
+    }
+    const request = { ...options, siblings: siblings.map(siblingOfJson), ifPresent, copies, type }
+    return resultOf({ status: 200, ...(await this.#keys.set(bucket, key, request)) })
+  }
+
+  /** Fails if the response is already full or the client has disconnected. Errors: `overloaded`. */
+  #checkRoom(): void {
+    this.#growResponse(0)
+  }
+
+  /** Counts the bytes of a result. Once a result has not fit, every call fails. Errors: `overloaded`. */
+  #growResponse(bytes: number): void {
+    if (this.#noRoom !== null) throw this.#noRoom
+    try {
+      this.#call.growResponse(bytes)
+    } catch (thrown) {
+      this.#noRoom = thrown
+      throw thrown
+    }
   }
 }
 
-async function write(node: Node, operation: BatchOperation, options: WriteRequest) {
-  const { op, bucket, key, value, contentType = defaultContentType, ttl } = operation
-  if (
-    (operation.siblings ?? operation.ifPresent ?? operation.copies ?? operation.type) !== undefined
-  ) {
+/** Refuses a put or a delete that has the fields of a set or a patch. Errors: `bad_body`. */
+function checkPlainWrite(operation: BatchOperation): void {
+  const { op, ops } = operation
+  if (setFields.some((field) => operation[field] !== undefined))
     throw badBody(`a ${op} takes no siblings, ifPresent, copies or type: use a set`)
-  }
-  if (operation.ops !== undefined) throw badBody(`a ${op} takes no ops: use a patch`)
-  if (op === 'delete')
-    return { ...writeResult(await node.data.delete(bucket, key, options)), expires: undefined }
-  if (value === undefined) throw badBody('a put needs a value, in base64')
-  const ttlSeconds = ttl ?? undefined
-  const put = { ...options, value: decodeValue(value, 'a put'), contentType, meta: [], ttlSeconds }
-  return writeResult(await node.data.put(bucket, key, put))
+  if (ops !== undefined) throw badBody(`a ${op} takes no ops: use a patch`)
 }
 
-async function incrementOrTouch(node: Node, operation: BatchOperation, options: WriteRequest) {
-  checkFields(operation, ['by', 'ttl', 'ifMatch', 'ifNoneMatch'])
-  const { op, bucket, key, by, ttl } = operation
-  const request = { ...options, ttlSeconds: ttl ?? undefined }
-  if (op === 'touch') return writeResult(await node.data.touch(bucket, key, request))
-  const receipt = await node.data.increment(bucket, key, { ...request, by: BigInt(by ?? 1) })
-  return {
-    ...writeResult(receipt),
-    status: 200,
-    contentType: 'text/plain',
-    value: btoa(String(receipt.value))
-  }
+/** Refuses a field that the operation would ignore. Errors: `bad_body`. */
+function checkFields(operation: BatchOperation, own: readonly (keyof BatchOperation)[]): void {
+  const stray = strayFieldOf(operation, own)
+  if (stray !== undefined)
+    throw badBody(`the operation ${operation.op} takes no ${stray}: leave it out`)
 }
 
-function writeResult({ context, etag, revision, expiresAtMs }: WriteReceipt) {
+/** Returns the first field that is neither common to all operations nor one of `own`. */
+function strayFieldOf(
+  operation: BatchOperation,
+  own: readonly (keyof BatchOperation)[]
+): string | undefined {
+  const allowed: readonly string[] = ['op', 'bucket', 'key', ...own]
+  return Object.keys(operation).find((field) => !allowed.includes(field))
+}
+
+function receiptJson({ context, etag, revision, expiresAtMs }: WriteReceipt): ReceiptJson {
   return {
     status: 204,
     context: context || null,
@@ -191,56 +305,6 @@ function writeResult({ context, etag, revision, expiresAtMs }: WriteReceipt) {
   }
 }
 
-/** Refuses a field that the operation would ignore. Errors: `bad_body`. */
-function checkFields(operation: BatchOperation, own: readonly (keyof BatchOperation)[]): void {
-  const allowed: readonly string[] = ['op', 'bucket', 'key', ...own]
-  const stray = Object.keys(operation).find((field) => !allowed.includes(field))
-  if (stray !== undefined)
-    throw badBody(`the operation ${operation.op} takes no ${stray}: leave it out`)
-}
-
-/** Returns the document like a get, or only the receipt if the response has no room for it. */
-async function patch(
-  node: Node,
-  operation: BatchOperation,
-  options: WriteRequest,
-  hold: (bytes: number) => void
-) {
-  checkFields(operation, ['ops', 'ttl', 'context', 'ifMatch', 'ifNoneMatch'])
-  const { bucket, key, ops, ttl } = operation
-  const request = { ...options, operations: parseOperations(ops), ttlSeconds: ttl ?? undefined }
-  const { view, context, etag } = await node.data.patch(bucket, key, request)
-  const receipt = resultOf({ status: 204, context, etag })
-  if (view?.state !== 'found') return receipt
-  const result = resultOfView(view)
-  try {
-    hold(totalLength(result.json))
-    return result
-  } catch {
-    return receipt
-  }
-}
-
-async function set(node: Node, operation: BatchOperation, options: WriteRequest) {
-  const {
-    op: _,
-    bucket,
-    key,
-    siblings = [],
-    ifPresent = 'replace',
-    copies,
-    type,
-    ...others
-  } = operation
-  if (siblings.length === 0 || Object.keys(others).length > 0) {
-    throw badBody(
-      'a set needs at least one sibling, and takes no field but bucket, key, siblings, ifPresent, copies and type'
-    )
-  }
-  const request = { ...options, siblings: siblings.map(siblingOfJson), ifPresent, copies, type }
-  return { status: 200, ...(await node.data.set(bucket, key, request)) }
-}
-
 function resultOfView(view: KeyView): OperationResult {
   const json = readResult(view)
   const { length } = view.siblings
@@ -248,6 +312,6 @@ function resultOfView(view: KeyView): OperationResult {
   return { status: length === 1 ? 200 : 300, json }
 }
 
-function resultOf<T extends Omit<OperationResult, 'json'>>(fields: T): OperationResult {
+function resultOf<Fields extends ResultStatus>(fields: Fields): OperationResult {
   return { status: fields.status, code: fields.code, json: [Buffer.from(JSON.stringify(fields))] }
 }

@@ -8,11 +8,8 @@ import {
   optionalFields,
   text
 } from '../../../core/schema-parts.ts'
-import type { Count } from '../../../storage/counts/count-table.ts'
+import type { BucketsApi, SizedBucket } from '../../api/data-api.ts'
 import type { BucketProperties } from '../../cluster/buckets/bucket-record.ts'
-import { changeBucket, dropBucket } from '../../data/change-bucket.ts'
-import type { Node } from '../../node/node.ts'
-import { spread } from '../../peers/spread-records.ts'
 import type { App } from '../http-context.ts'
 import { quorumSpecOf } from '../kv/request-options.ts'
 import {
@@ -22,14 +19,12 @@ import {
   bucketSizeFields
 } from '../schemas/buckets.ts'
 import { bucketParams as params } from '../schemas/data.ts'
-import { listBuckets, sizeOfBucket } from './bucket-list.ts'
 
 const one = jsonResponse('The properties', Type.Object(bucketPropertyFields))
 const withSize = jsonResponse('The properties and the size', bucketSchema)
 const all = jsonResponse('The buckets, in the order of their bytes', bucketPageSchema)
 /** All buckets with properties fit on one page. */
 const pageBucketsMax = 20_000
-const catchUpMs = 500
 const pageQuery = optionalFields({
   limit: Type.Integer({
     minimum: 1,
@@ -66,38 +61,27 @@ const body = optionalFields({
 })
 
 /** `/buckets`: the properties of the buckets, which every node holds, their sizes, and drops. */
-export function registerBucketRoutes(app: App, node: Node): void {
-  const describeWithSize = (bucket: string, { keys, bytes }: Count) => ({
-    ...describe(bucket, node.cluster.propertiesOf(bucket)),
-    keys,
-    bytes
-  })
-  // This node may have missed a drop. If it is cut off, it shows what it has.
-  const catchUp = () => spread(node, [], { until: 'majority', timeoutMs: catchUpMs })
-
+export function registerBucketRoutes(app: App, buckets: BucketsApi): void {
   app.get('/buckets', { schema: { ...list, querystring: pageQuery } }, async ({ grant, query }) => {
-    const { limit = pageBucketsMax, cursor = '' } = query
-    await catchUp()
-    const page = await listBuckets(node, grant, limit, cursor)
+    const page = await buckets.list(grant, query.limit ?? pageBucketsMax, query.cursor || null)
     return {
-      buckets: page.buckets.map(([name, size]) => describeWithSize(name, size)),
-      cursor: page.cursor,
+      buckets: page.buckets.map(describeWithSize),
+      cursor: page.cursor ?? undefined,
       isEstimate: page.isEstimate || undefined
     }
   })
   app.get('/buckets/:bucket', { schema: { ...get, params } }, async (request) => {
     const { bucket } = request.params
-    node.data.checkName('bucket', bucket)
-    await catchUp()
-    return describeWithSize(bucket, await sizeOfBucket(node, bucket))
+    buckets.checkName(bucket)
+    return describeWithSize(await buckets.describe(bucket))
   })
 
   const change = async (request: FastifyRequest, bucket: string, given: GivenProperties) => {
-    node.data.checkName('bucket', bucket)
+    buckets.checkName(bucket)
     const named = namedIn(given)
     request.audited = { subject: named }
     await request.call.ticket.checkStillWanted()
-    return describe(bucket, (await changeBucket(node, bucket, named)).properties)
+    return describe(bucket, await buckets.change(bucket, named))
   }
 
   app.put('/buckets/:bucket', { schema: { ...put, params, body } }, (request) =>
@@ -110,16 +94,16 @@ export function registerBucketRoutes(app: App, node: Node): void {
 
   app.delete('/buckets/:bucket', { schema: { ...drop, params } }, async (request, reply) => {
     const { bucket } = request.params
-    node.data.checkName('bucket', bucket)
+    buckets.checkName(bucket)
     await request.call.ticket.checkStillWanted()
-    await dropBucket(node, bucket)
+    await buckets.drop(bucket)
     return reply.code(204).send()
   })
 }
 
 type GivenProperties = Static<typeof body>
 
-/** Null selects the default of a property, except that it keeps the type. */
+/** Returns the properties that a request names. Null selects the default of a property, except that it keeps the type. */
 function namedIn({
   type,
   ttl,
@@ -138,6 +122,11 @@ function namedIn({
   }
 }
 
-function describe(bucket: string, { type, ttlSeconds, ...others }: BucketProperties) {
-  return { bucket, type, ttl: ttlSeconds, ...others }
+function describe(bucket: string, properties: BucketProperties): object {
+  const { type, ttlSeconds, r, w, maxKeys, maxBytes } = properties
+  return { bucket, type, ttl: ttlSeconds, r, w, maxKeys, maxBytes }
+}
+
+function describeWithSize({ name, properties, size }: SizedBucket): object {
+  return { ...describe(name, properties), keys: size.keys, bytes: size.bytes }
 }

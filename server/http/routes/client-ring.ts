@@ -1,7 +1,6 @@
 import { Type } from 'typebox'
 import { anyInteger, anyText, jsonResponse, operation, text } from '../../../core/schema-parts.ts'
-import type { Node } from '../../node/node.ts'
-import { clientRingOf } from '../client-ring.ts'
+import type { StatusApi } from '../../api/status-api.ts'
 import type { App } from '../http-context.ts'
 
 const member = Type.Object({
@@ -25,6 +24,6 @@ const schema = operation(
 )
 
 /** `GET /ring`. */
-export function registerClientRingRoute(app: App, { cluster }: Node): void {
-  app.get('/ring', { schema }, () => clientRingOf(cluster))
+export function registerClientRingRoute(app: App, status: StatusApi): void {
+  app.get('/ring', { schema }, () => status.clientRing())
 }

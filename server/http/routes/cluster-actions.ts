@@ -1,7 +1,5 @@
 import type { FastifySchema } from 'fastify'
 import { Type } from 'typebox'
-import { AnnealError } from '../../../core/errors.ts'
-import { idsOf } from '../../../core/lists.ts'
 import {
   anyBoolean,
   anyText,
@@ -10,15 +8,11 @@ import {
   optionalFields,
   text
 } from '../../../core/schema-parts.ts'
-import { actOn, type MemberAction } from '../../node/member-actions.ts'
-import type { Node } from '../../node/node.ts'
-import { sharedResult } from '../../status/collect/shared-result.ts'
-import { type SlowRecord, visibleSlowRequests } from '../../status/collect/slow-requests.ts'
+import type { MemberAction, MemberActionsApi } from '../../api/cluster-api.ts'
+import { visibleSlowRequests } from '../../status/collect/slow-requests.ts'
 import { slowRequestsSchema } from '../../status/schemas.ts'
 import type { App } from '../http-context.ts'
 import { adminRoute } from './admin-route.ts'
-
-const slowKeepMsPerPeer = 20
 
 const outcome = Type.Object({
   node: anyText,
@@ -48,31 +42,14 @@ function routeOf<Parts extends FastifySchema>(summary: string, parts: Parts) {
   return adminRoute(summary, outcomes, ['not_found'], parts)
 }
 
-/** Returns the function that runs an action on all members, or on the one that the query names. */
-function actorOf(node: Node) {
-  return async (
-    action: MemberAction,
-    query: { readonly node?: string },
-    given: Parameters<typeof actOn>[3] = {}
-  ) => {
-    const all = [node.id, ...idsOf(node.cluster.others)].sort()
-    const chosen = all.filter((id) =>
-      query.node === undefined ? !node.cluster.isWaiting(id) : id === query.node
-    )
-    if (query.node !== undefined && chosen.length === 0) {
-      const message = '?node= names no member: GET /admin/status lists the members'
-      throw new AnnealError('not_found', message)
-    }
-    return { nodes: await Promise.all(chosen.map((id) => actOn(node, id, action, given))) }
-  }
-}
-
 /**
  * `/admin/cluster` and `/admin/slow`: this node passes a call on to the members over its peer links, so a client needs
  * only one address.
  */
-export function registerClusterRoutes(app: App, node: Node): void {
-  const act = actorOf(node)
+export function registerClusterRoutes(app: App, actions: MemberActionsApi): void {
+  const act = async (action: MemberAction, query: { readonly node?: string }) => ({
+    nodes: await actions.run(action, query.node ?? null)
+  })
 
   const start = routeOf('Start a repair on every member', {
     querystring: optionalFields({
@@ -82,15 +59,18 @@ export function registerClusterRoutes(app: App, node: Node): void {
     })
   })
   app.post('/admin/cluster/repair', start, ({ query }) =>
-    act('startRepair', query, { isFull: query.mode === 'full', isDryRun: query.dryRun === true })
+    act(
+      { name: 'startRepair', isFull: query.mode === 'full', isDryRun: query.dryRun === true },
+      query
+    )
   )
 
-  for (const [method, path, action, querystring, summary] of plainRoutes) {
+  for (const [method, path, name, querystring, summary] of plainRoutes) {
     app.route({
       ...routeOf(summary, { querystring }),
       method,
       url: `/admin/cluster/${path}`,
-      handler: ({ query }) => act(action, query)
+      handler: ({ query }) => act({ name }, query)
     })
   }
 
@@ -98,24 +78,16 @@ export function registerClusterRoutes(app: App, node: Node): void {
     querystring: onAll
   })
   app.get('/admin/cluster/quarantine', list, ({ query, grant }) =>
-    act('listQuarantine', query, { buckets: grant.buckets })
+    act({ name: 'listQuarantine', buckets: grant.buckets }, query)
   )
 
   const slow = adminRoute(
     'List the recent slow requests of all members',
     jsonResponse('The slow requests that the access token may see', slowRequestsSchema)
   )
-  // Callers share a result, so that many dashboards do not cost more than one.
-  const askForSlow = sharedResult(
-    node.clock,
-    () => slowKeepMsPerPeer * node.cluster.others.length,
-    () => act('listSlowRequests', {})
-  )
   app.get('/admin/slow', slow, async ({ grant }) => {
-    const { nodes } = await askForSlow()
-    const all = nodes.flatMap(({ result }) => (result ?? []) as SlowRecord[])
-    const missing = nodes.flatMap(({ node, error }) => (error === null ? [] : node))
-    return { requests: visibleSlowRequests(all, grant), missing }
+    const { records, missing } = await actions.slowRequests()
+    return { requests: visibleSlowRequests(records, grant), missing }
   })
 
   const restore = routeOf('Restore a quarantined version through one member', {
@@ -124,7 +96,7 @@ export function registerClusterRoutes(app: App, node: Node): void {
   })
   app.post('/admin/cluster/quarantine/:id/restore', restore, async (request) => {
     await request.call.ticket.checkStillWanted()
-    return act('restoreQuarantined', request.query, { id: request.params.id })
+    return act({ name: 'restoreQuarantined', id: request.params.id }, request.query)
   })
 
   const drop = routeOf('Delete a quarantined version on every member', {
@@ -132,6 +104,6 @@ export function registerClusterRoutes(app: App, node: Node): void {
     params
   })
   app.delete('/admin/cluster/quarantine/:id', drop, (request) =>
-    act('dropQuarantined', request.query, { id: request.params.id })
+    act({ name: 'dropQuarantined', id: request.params.id }, request.query)
   )
 }

@@ -1,9 +1,9 @@
 import { jsonResponse } from '../../../core/schema-parts.ts'
-import { combineCompactions } from '../../node/host-reports.ts'
-import { compactionReport } from '../../node/storage-report.ts'
+import type { StorageApi } from '../../api/repair-api.ts'
 import { compactionSchema } from '../../status/schemas.ts'
-import { ofAllProcesses } from '../host-processes.ts'
-import type { App, HttpContext } from '../http-context.ts'
+import { type HostProcesses, ofAllProcesses } from '../host-processes.ts'
+import { combineCompactions } from '../host-reports.ts'
+import type { App } from '../http-context.ts'
 import { adminRoute } from './admin-route.ts'
 
 const description = 'The compaction that was requested last, and the storage of this node'
@@ -17,17 +17,18 @@ const start = adminRoute(
 )
 
 /** `/admin/compact`. */
-export function registerCompactRoutes(app: App, { node, host }: HttpContext): void {
-  const visit = host.share('compaction', (starts: boolean) => {
-    if (starts) node.reclaim.request()
-    return compactionReport(node)
+export function registerCompactRoutes(app: App, host: HostProcesses, storage: StorageApi): void {
+  const describe = host.share('describeCompaction', () => storage.compaction())
+  const compact = host.share('requestCompaction', () => {
+    storage.requestCompaction()
+    return storage.compaction()
   })
 
   app.get('/admin/compact', show, async ({ raw }) =>
-    combineCompactions(ofAllProcesses(await visit(raw, false)))
+    combineCompactions(ofAllProcesses(await describe(raw)))
   )
 
   app.post('/admin/compact', start, async ({ raw }, reply) =>
-    reply.code(202).send(combineCompactions(ofAllProcesses(await visit(raw, true))))
+    reply.code(202).send(combineCompactions(ofAllProcesses(await compact(raw))))
   )
 }

@@ -1,7 +1,6 @@
-import { redact } from '../../../core/redaction.ts'
 import { jsonResponse } from '../../../core/schema-parts.ts'
+import type { StatusApi } from '../../api/status-api.ts'
 import { configReportSchema } from '../../config/config-report.ts'
-import type { Node } from '../../node/node.ts'
 import type { App } from '../http-context.ts'
 import { adminRoute } from './admin-route.ts'
 
@@ -10,17 +9,7 @@ const show = adminRoute(
   jsonResponse('The settings, without secrets', configReportSchema)
 )
 
-/** `/admin/config`. Texts are redacted like those of the log, because a secret may be in the wrong setting. */
-export function registerConfigRoutes(app: App, node: Node): void {
-  app.get('/admin/config', show, () => {
-    const { settings = [], needsRestart = [], reloadFailure = null } = node.settings?.report ?? {}
-    return {
-      node: node.id,
-      settings: settings.map((each) =>
-        typeof each.value === 'string' ? { ...each, value: redact(each.value) } : each
-      ),
-      needsRestart,
-      reloadFailure: reloadFailure && redact(reloadFailure)
-    }
-  })
+/** `/admin/config`. */
+export function registerConfigRoutes(app: App, status: StatusApi): void {
+  app.get('/admin/config', show, () => status.settings())
 }

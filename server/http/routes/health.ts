@@ -1,7 +1,7 @@
 import { AggregatorRegistry } from 'prom-client'
 import { Type } from 'typebox'
 import { anyText, operation, text } from '../../../core/schema-parts.ts'
-import { isPresent } from '../../cluster/cluster-state.ts'
+import type { HealthApi } from '../../api/health-api.ts'
 import type { App, HttpContext } from '../http-context.ts'
 
 const plain = (description: string) => ({
@@ -33,16 +33,20 @@ const readiness = operation('health', 'Readiness probe', {
 const metrics = operation('health', 'Prometheus metrics', { 200: plain('The exposition format') })
 
 /** `/livez`, `/readyz` and `/metrics`. */
-export function registerHealthRoutes(app: App, { node, gateway, host }: HttpContext): void {
+export function registerHealthRoutes(
+  app: App,
+  { gateway, host }: HttpContext,
+  health: HealthApi
+): void {
   app.get('/livez', { schema: { ...liveness, querystring } }, (request, reply) => {
-    const { id, ring } = node.cluster
+    const id = health.clusterId()
     if (host.isShared(request.raw)) reply.header('X-Shared-Port', 'true')
     if (id !== null) reply.header('X-Cluster-Id', id)
-    return reply.header('X-Ring-Epoch', ring.epoch).type('text/plain').send('ok\n')
+    return reply.header('X-Ring-Epoch', health.ringEpoch()).type('text/plain').send('ok\n')
   })
 
   app.get('/readyz', { schema: { ...readiness, querystring } }, (request, reply) => {
-    const checks = [...node.lifecycle.readiness()]
+    const checks = [...health.readiness()]
     const notice = gateway.authenticator.formerMemberNotice
     if (notice !== null) checks.push({ name: 'tokens', ok: false, detail: notice })
     if (host.isShared(request.raw)) {
@@ -52,12 +56,12 @@ export function registerHealthRoutes(app: App, { node, gateway, host }: HttpCont
     }
     // The plain probe omits this, because Kubernetes would remove the survivors of an outage too, and stall a rolling restart.
     if (request.query.quorum !== undefined) {
-      const { self } = node.cluster
-      const ok = self !== undefined && isPresent(self) && !node.requests.isCutOff()
+      const ok = health.isMember() && !health.isCutOff()
       const detail = ok ? 'reachable' : 'this node is cut off from most replicas, or is no member'
       checks.push({ name: 'quorum', ok, detail })
     }
-    if (node.cluster.id !== null) reply.header('X-Cluster-Id', node.cluster.id)
+    const id = health.clusterId()
+    if (id !== null) reply.header('X-Cluster-Id', id)
     const ready = checks.every(({ ok }) => ok)
     reply.code(ready ? 200 : 503).type('text/plain')
     if (request.query.verbose === undefined && ready) return reply.send('ok\n')
@@ -65,16 +69,12 @@ export function registerHealthRoutes(app: App, { node, gateway, host }: HttpCont
     return reply.send(`${lines.join('')}${ready ? 'ready' : 'not ready'}\n`)
   })
 
-  const scrape = async () => {
-    node.metrics.usage.sizes = await node.requests.localBucketSizes()
-    return node.metrics.scrape()
-  }
-  const collect = host.share('metrics', async () => (await scrape()).getMetricsAsJSON())
+  const collect = host.share('metrics', async () => (await health.scrape()).getMetricsAsJSON())
   app.get('/metrics', { schema: metrics }, async ({ raw }, reply) => {
     // The label `node` keeps the series of the processes apart.
     const source = host.isShared(raw)
       ? AggregatorRegistry.aggregate([...(await collect(raw)).results])
-      : await scrape()
+      : await health.scrape()
     return reply.type(source.contentType).send(await source.metrics())
   })
 }

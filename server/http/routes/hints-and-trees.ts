@@ -1,10 +1,8 @@
 import { Type } from 'typebox'
 import { jsonResponse, optionalFields, yesOrNo } from '../../../core/schema-parts.ts'
-import { hintsReport } from '../../../repair/hinted-handoff/hints-report.ts'
-import { treesReport } from '../../../storage/merkle/trees-report.ts'
-import type { Node } from '../../node/node.ts'
+import type { RepairApi, StorageApi } from '../../api/repair-api.ts'
+import { hintsSchema, treeSchema } from '../../api/repair-schemas.ts'
 import type { App } from '../http-context.ts'
-import { hintsSchema, treeSchema } from '../schemas/repair.ts'
 import { adminRoute } from './admin-route.ts'
 
 const hints = jsonResponse('The hints stored on this node, by target', hintsSchema)
@@ -17,13 +15,13 @@ const trees = adminRoute('Show the Merkle trees', roots, ['not_ready'], {
 })
 
 /** `/admin/hints` and `/admin/trees`. */
-export function registerHintAndTreeRoutes(app: App, node: Node): void {
-  app.get('/admin/hints', list, () => hintsReport(node.handoff.store))
+export function registerHintAndTreeRoutes(app: App, repair: RepairApi, storage: StorageApi): void {
+  app.get('/admin/hints', list, () => repair.hints())
 
   app.post('/admin/hints/flush', flush, async () => {
-    await node.handoff.delivery.flush()
-    return hintsReport(node.handoff.store)
+    await repair.flushHints()
+    return repair.hints()
   })
 
-  app.get('/admin/trees', trees, (request) => treesReport(node, request.query.verify === true))
+  app.get('/admin/trees', trees, ({ query }) => storage.trees({ verify: query.verify === true }))
 }

@@ -1,5 +1,6 @@
 import { Type } from 'typebox'
 import { anyText, jsonResponse, optionalFields, yesOrNo } from '../../../core/schema-parts.ts'
+import type { MembershipApi } from '../../api/cluster-api.ts'
 import {
   announcedSchema,
   commitSchema,
@@ -9,7 +10,6 @@ import {
   stagedSchema,
   stageSchema
 } from '../../membership/schemas.ts'
-import type { Node } from '../../node/node.ts'
 import type { App } from '../http-context.ts'
 import { adminRoute } from './admin-route.ts'
 
@@ -49,9 +49,9 @@ const recover = adminRoute(
 )
 
 /** `/admin/init`, `/admin/topology` and `/admin/recover`: founding, membership changes, and the recovery of a lost majority. */
-export function registerMembershipRoutes(app: App, { founding, membership }: Node): void {
+export function registerMembershipRoutes(app: App, membership: MembershipApi): void {
   app.post('/admin/init', init, async (_request, reply) =>
-    reply.code(202).send(await founding.init())
+    reply.code(202).send(await membership.init())
   )
 
   app.get('/admin/topology', show, () => membership.status())

@@ -1,7 +1,5 @@
 import fastifySwagger from '@fastify/swagger'
 import { problems } from '../../../core/schema-parts.ts'
-import { replicaCount } from '../../../ring/replication.ts'
-import type { Node } from '../../node/node.ts'
 import type { App } from '../http-context.ts'
 import { withReplicas } from '../schemas/data.ts'
 
@@ -22,8 +20,11 @@ const token = {
 } as const
 
 /** `/openapi.json`: describes the routes that are registered after this call. */
-export async function registerOpenApi(app: App, node: Node): Promise<void> {
-  const version = node.release
+export async function registerOpenApi(
+  app: App,
+  version: string,
+  replicaCount: () => number
+): Promise<void> {
   // Any route may refuse a malformed request, and parses a body even if it takes none.
   app.addHook('onRoute', (route) => {
     const hasBody = route.method !== 'GET' && route.method !== 'HEAD'
@@ -50,6 +51,6 @@ export async function registerOpenApi(app: App, node: Node): Promise<void> {
     }
   })
   app.get('/openapi.json', { schema: { hide: true } }, () =>
-    withReplicas(app.swagger(), replicaCount(node.cluster.ring.replication))
+    withReplicas(app.swagger(), replicaCount())
   )
 }

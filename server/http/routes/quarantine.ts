@@ -1,9 +1,9 @@
 import { Type } from 'typebox'
 import { empty, jsonResponse, optionalFields, text } from '../../../core/schema-parts.ts'
+import type { QuarantineApi } from '../../api/repair-api.ts'
+import { quarantinedSchema } from '../../api/repair-schemas.ts'
 import { hasBucket } from '../../cluster/access/permissions.ts'
-import type { Node } from '../../node/node.ts'
 import type { App } from '../http-context.ts'
-import { quarantinedSchema } from '../schemas/repair.ts'
 import { adminRoute } from './admin-route.ts'
 
 const limitMax = 1000
@@ -38,19 +38,19 @@ const restore = adminRoute(
 )
 
 /** `/admin/quarantine`: resurrected versions, which reappeared after all replicas had deleted them. */
-export function registerQuarantineRoutes(app: App, node: Node): void {
+export function registerQuarantineRoutes(app: App, quarantine: QuarantineApi): void {
   app.get('/admin/quarantine', list, ({ query, grant }) =>
-    node.quarantine.list(query.limit ?? limitMax, query.after, (bucket) => hasBucket(grant, bucket))
+    quarantine.list(query.limit ?? limitMax, query.after, (bucket) => hasBucket(grant, bucket))
   )
 
   app.post('/admin/quarantine/:id/restore', restore, async (request, reply) => {
     await request.call.ticket.checkStillWanted()
-    await node.quarantine.restore(request.params.id)
+    await quarantine.restore(request.params.id)
     return reply.code(204).send()
   })
 
   app.delete('/admin/quarantine/:id', drop, async (request, reply) => {
-    await node.quarantine.drop(request.params.id)
+    await quarantine.drop(request.params.id)
     return reply.code(204).send()
   })
 }

@@ -1,17 +1,16 @@
 import { asBuffer, toHex } from '../../../core/bytes.ts'
-import { AnnealError, badBody, notReady } from '../../../core/errors.ts'
+import { AnnealError, badBody } from '../../../core/errors.ts'
 import { isoTime, optionalIsoTime } from '../../../core/wording.ts'
+import type { NodeEnvironment } from '../../api/environment.ts'
+import type { TokensApi } from '../../api/tokens-api.ts'
 import { allBuckets, type Grant } from '../../cluster/access/permissions.ts'
 import {
   areBucketPatterns,
   type TokenRecord,
   tokenStateOf
 } from '../../cluster/access/token-record.ts'
-import { isPresent } from '../../cluster/cluster-state.ts'
 import { rootName } from '../../gateway/authenticator.ts'
-import { addToken, revokeTokens } from '../../gateway/change-tokens.ts'
 import { hashOfToken } from '../../gateway/credential.ts'
-import type { Node } from '../../node/node.ts'
 import type { App } from '../http-context.ts'
 import {
   bucketPatternsTake,
@@ -25,13 +24,18 @@ const idBytes = 8
 const secretBytes = 32
 
 /** `/admin/tokens` and `/admin/whoami`. */
-export function registerTokenRoutes(app: App, node: Node): void {
-  const describe = (token: TokenRecord) => describeToken(token, node.clock.now())
+export function registerTokenRoutes(
+  app: App,
+  { clock, random }: NodeEnvironment,
+  tokens: TokensApi
+): void {
+  const describe = (token: TokenRecord) => describeToken(token, clock.now())
 
   app.get('/admin/whoami', { schema: whoamiSchema }, ({ grant }) => describeGrant(grant))
 
   app.get('/admin/tokens', { schema: listTokensSchema }, ({ query }) => ({
-    tokens: node.cluster.tokens.all
+    tokens: tokens
+      .all()
       .filter(({ revokedAtMs }) => query.all === true || revokedAtMs === 0)
       .sort((a, b) => a.name.localeCompare(b.name, 'en') || a.createdAtMs - b.createdAtMs)
       .map(describe)
@@ -40,36 +44,31 @@ export function registerTokenRoutes(app: App, node: Node): void {
   app.post('/admin/tokens', { schema: createTokenSchema }, async (request, reply) => {
     const { name, role = 'read', buckets = allBuckets, expiresInSeconds } = request.body
     checkNewToken(request.grant, name, buckets)
-    if (node.cluster.self !== undefined && !isPresent(node.cluster.self)) {
-      throw notReady(`node ${node.id} is no longer a member: create the token on one`)
-    }
+    tokens.checkMember()
     await request.call.ticket.checkStillWanted()
-    const id = toHex(node.random.bytes(idBytes))
-    const token = `${id}.${asBuffer(node.random.bytes(secretBytes)).toString('base64url')}`
-    const createdAtMs = Math.floor(node.clock.now())
+    const id = toHex(random.bytes(idBytes))
+    const token = `${id}.${asBuffer(random.bytes(secretBytes)).toString('base64url')}`
+    const createdAtMs = Math.floor(clock.now())
     const wantedMs = expiresInSeconds ? createdAtMs + expiresInSeconds * 1000 : 0
     const expiresAtMs = earlierExpiry(wantedMs, request.grant.expiresAtMs)
-    const origin = {
+    const record: TokenRecord = {
+      id,
+      name,
+      role,
+      buckets,
+      expiresAtMs,
+      hash: hashOfToken(token),
       createdBy: request.grant.name ?? '',
       createdAtMs,
       revokedAtMs: 0,
       ...rateOf(request.body)
     }
-    const record = { id, name, role, buckets, expiresAtMs, hash: hashOfToken(token), ...origin }
-    const subject = {
-      id,
-      name,
-      role,
-      buckets,
-      expires: optionalIsoTime(expiresAtMs),
-      ...rateOf(record)
-    }
-    request.audited = { subject }
-    const unreached = await addToken(node, record)
+    request.audited = { subject: { id, ...describeGrant(record) } }
+    const unreached = await tokens.add(record)
     // The majority that has stored the token may have told this node that its creator was revoked.
     const rejection = request.call.ticket.reauthenticate()
     if (rejection !== null) {
-      await revokeTokens(node, id)
+      await tokens.revoke(id)
       throw new AnnealError(rejection.code, rejection.message)
     }
     reply.code(201).header('cache-control', 'no-store')
@@ -84,8 +83,8 @@ export function registerTokenRoutes(app: App, node: Node): void {
     }
     // The audit line is completed even after an error, because the revocation may have applied. It names only a known
     // token, because an unknown name may be a secret.
-    const { revoked, unreached } = await revokeTokens(node, name).finally(() => {
-      const token = node.cluster.tokens.all.find((one) => [one.id, one.name].includes(name))
+    const { revoked, unreached } = await tokens.revoke(name).finally(() => {
+      const token = tokens.all().find((one) => [one.id, one.name].includes(name))
       if (token !== undefined) request.audited = { subject: { name: token.name } }
     })
     return { tokens: revoked.map(describe), unreached }
@@ -94,7 +93,8 @@ export function registerTokenRoutes(app: App, node: Node): void {
 
 /** Returns the earlier of two expiry times, where 0 means never. An access token must not outlive its creator. */
 function earlierExpiry(aMs: number, bMs: number): number {
-  return Math.min(aMs || bMs, bMs || aMs)
+  if (aMs === 0) return bMs
+  return bMs === 0 ? aMs : Math.min(aMs, bMs)
 }
 
 function rateOf({ requestsPerSecond }: Pick<Grant, 'requestsPerSecond'>) {

@@ -2,13 +2,15 @@ import type { FastifyReply } from 'fastify'
 import { AnnealError } from '../../../core/errors.ts'
 import { getOrCreate } from '../../../core/maps.ts'
 import { operation, optionalFields, text, yesOrNo } from '../../../core/schema-parts.ts'
+import type { WatchesApi } from '../../api/data-api.ts'
+import type { HealthApi } from '../../api/health-api.ts'
 import type { KeyView } from '../../data/data-request.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
 import { SlicedWriter } from '../../gateway/sliced-writer.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { StreamClient, WatchEvent } from '../../watch/stream-request.ts'
 import type { HttpCall } from '../http-call.ts'
-import type { App, HttpContext } from '../http-context.ts'
+import type { App } from '../http-context.ts'
 import { readResult } from '../kv/read-result.ts'
 import { problemOf } from '../problem.ts'
 import { bucketParams } from '../schemas/data.ts'
@@ -49,15 +51,15 @@ const pendingBytesMax = 64 * 1024
 const encodedViews = new WeakMap<KeyView, Buffer[]>()
 
 /** `GET /watch/{bucket}`: the changes under a prefix, as server-sent events. */
-export function registerWatchRoute(app: App, http: HttpContext): void {
+export function registerWatchRoute(app: App, watches: WatchesApi, health: HealthApi): void {
   app.get('/watch/:bucket', { schema, exposeHeadRoute: false }, async (request, reply) => {
     const { params, query, call } = request
-    const client = new EventStream(reply, query.values === true)
+    const client = new EventStream(reply, query.values === true ? 'values' : 'etags', health)
     // A browser repeats the first URL when it reconnects, so the header is newer than the query.
     const cursor = request.headers['last-event-id']?.toString() || query.since
     const withoutCursor = query.initial === false ? 'now' : 'present'
     const from = cursor ? { cursor } : withoutCursor
-    await http.node.watches
+    await watches
       .stream({ bucket: params.bucket, prefix: query.prefix ?? '', from, client })
       .catch((thrown: unknown) => {
         if (!call.response.headersSent) throw thrown
@@ -66,21 +68,27 @@ export function registerWatchRoute(app: App, http: HttpContext): void {
   })
 }
 
+/** What the event of a put carries beside the key. */
+type EventContent = 'values' | 'etags'
+
 /** Writes the events of one stream, and counts the bytes that its client has not taken yet. */
 class EventStream implements StreamClient {
   readonly memory: Hold
   readonly #reply: FastifyReply
   readonly #call: HttpCall
-  readonly #hasValues: boolean
+  readonly #content: EventContent
+  readonly #health: HealthApi
+  /** The memory of the events that the client has not read yet. */
   readonly #unread: Hold
   readonly #writer: SlicedWriter
   #stalledMs = 0
 
-  constructor(reply: FastifyReply, hasValues: boolean) {
+  constructor(reply: FastifyReply, content: EventContent, health: HealthApi) {
     const { call } = reply.request
     this.#reply = reply
     this.#call = call
-    this.#hasValues = hasValues
+    this.#content = content
+    this.#health = health
     this.memory = call.ticket.memory
     this.#unread = this.memory.part()
     this.#writer = new SlicedWriter(call.response, (bytes) => {
@@ -134,8 +142,7 @@ class EventStream implements StreamClient {
     this.#stalledMs = 0
     const timer = setInterval(() => {
       this.#stalledMs += readerCheckMs
-      if (this.#stalledMs >= stalledMsMax || this.#call.http.node.lifecycle.isStopping)
-        socket.destroy()
+      if (this.#stalledMs >= stalledMsMax || this.#health.isStopping()) socket.destroy()
     }, readerCheckMs)
     const { promise, resolve } = Promise.withResolvers<void>()
     this.#writer.whenFlushed(resolve)
@@ -149,16 +156,17 @@ class EventStream implements StreamClient {
   /** Ends the response with an `error` event. It has no id, so the client keeps its cursor. */
   end(error: AnnealError): void {
     const call = this.#call
-    const { node } = call.http
-    if (error.code === 'internal') node.log.error({ ...call.describe(), error }, 'a watch failed')
+    const { environment, gateway } = call.http
+    if (error.code === 'internal')
+      environment.log.error({ ...call.describe(), error }, 'a watch failed')
     if (!call.isConnected) return
-    node.metrics.countProblem(error.code)
+    gateway.statistics.countProblem(error.code)
     const event = Buffer.from(`event: error\ndata: ${JSON.stringify(problemOf(error))}\n\n`)
     this.#writer.write([event], () => call.response.end())
   }
 
   #dataOf(event: WatchEvent): Buffer[] {
-    if (event.type === 'put' && this.#hasValues)
+    if (event.type === 'put' && this.#content === 'values')
       return getOrCreate(encodedViews, event.view, () => readResult(event.view, { key: event.key }))
     const etag = event.type === 'put' ? event.view.etag : null
     return [Buffer.from(JSON.stringify('key' in event ? { key: event.key, etag } : {}))]

@@ -11,10 +11,10 @@ import type { PeerTotals } from '../../../repair/schedule/session-totals.ts'
 import type { DroppedRows } from '../../../repair/tombstones/dropped-rows.ts'
 import type { TombstoneCollector } from '../../../repair/tombstones/tombstone-collector.ts'
 import type { QuarantineStore } from '../../../storage/rows/quarantine-store.ts'
+import { backgroundReport, summarizePairs } from '../../admin/repair-report.ts'
+import type { WatermarkReport } from '../../api/repair-api.ts'
 import type { ClusterState } from '../../cluster/cluster-state.ts'
 import type { HintedHandoff } from '../open-hints.ts'
-import { backgroundReport, summarizePairs } from '../repair-report.ts'
-import type { WatermarkReport } from '../watermark-report.ts'
 import type { MetricEntry, MetricTable } from './node-metrics.ts'
 
 /** The metrics of the sessions of anti-entropy. */

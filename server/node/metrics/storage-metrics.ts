@@ -1,7 +1,7 @@
 import type { NodeBackup } from '../../../backup/node-backup.ts'
 import type { PeriodicScrub } from '../../../repair/schedule/periodic-scrub.ts'
+import { storageReport } from '../../admin/storage-report.ts'
 import type { NodeStorage } from '../open-storage.ts'
-import { storageReport } from '../storage-report.ts'
 import type { MetricTable } from './node-metrics.ts'
 
 /** The metrics of the database and its disk. */

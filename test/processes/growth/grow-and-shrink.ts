@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { MembershipStatus } from '../../../client/index.ts'
 import { copysetsOf } from '../../../ring/claim/copysets.ts'
-import type { clientRingOf } from '../../../server/http/client-ring.ts'
+import type { ClientRing } from '../../../server/api/status-api.ts'
 import { MixedLoad } from '../../support/mixed-load.ts'
 import { ClusterProcess } from '../harness/cluster-process.ts'
 import { runAnneal } from '../harness/run-anneal.ts'
@@ -26,7 +26,7 @@ async function untilSettled({ url }: ServerProcess): Promise<void> {
 }
 
 async function groupSizes({ url }: ServerProcess): Promise<number[]> {
-  const ring = (await (await fetch(`${url}/ring`)).json()) as ReturnType<typeof clientRingOf>
+  const ring = (await (await fetch(`${url}/ring`)).json()) as ClientRing
   return copysetsOf(ring.partitions.map((ids) => ids.map(String))).map(({ length }) => length)
 }
 

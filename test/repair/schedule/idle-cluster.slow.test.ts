@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { summarizePairs } from '../../../server/node/repair-report.ts'
+import { summarizePairs } from '../../../server/admin/repair-report.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 
 const minuteMs = 60_000

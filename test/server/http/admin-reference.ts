@@ -1,6 +1,6 @@
-import { inspectionSchema, ringSchema, statusSchema } from '../../../server/http/schemas/admin.ts'
+import { repairSchema, runSchema } from '../../../server/api/repair-schemas.ts'
+import { inspectionSchema, ringSchema, statusSchema } from '../../../server/api/status-schemas.ts'
 import { jobSchema, listSchema } from '../../../server/http/schemas/backup.ts'
-import { repairSchema, runSchema } from '../../../server/http/schemas/repair.ts'
 import {
   membershipSchema,
   planSchema,

@@ -1,21 +1,21 @@
 import assert from 'node:assert/strict'
 import type { IncomingMessage } from 'node:http'
 import { test } from 'node:test'
+import type { Config } from '../../../server/config/schema.ts'
 import { checkOrigin, hostCheck } from '../../../server/http/cross-origin-checks.ts'
-import type { Node } from '../../../server/node/node.ts'
 
 const refused = { code: 'forbidden', message: /http\.allowedHosts/ }
 
-function nodeWith(rootTokenFile: string | null): Node {
+function checkWith(rootTokenFile: string | null): (request: IncomingMessage) => void {
   const http = { auth: { rootTokenFile }, allowedHosts: ['db.example.com:8443', '*.shop.example'] }
   const config = { http, node: { http: '0.0.0.0:8801', advertiseHttp: 'n1.example.org:8801' } }
-  return { config, cluster: { members: [{ http: 'n2.example.org:8801' }] } } as unknown as Node
+  return hostCheck(config as unknown as Config, () => ['n2.example.org:8801'])
 }
 
 const to = (host: string, url = '/kv/b/k') => ({ url, headers: { host } }) as IncomingMessage
 
 test('a node without tokens answers to no name that a web site can own', () => {
-  const check = hostCheck(nodeWith(null))
+  const check = checkWith(null)
   const known =
     '127.0.0.1:1 [::1]:8801 localhost n1:8801 anneal.a.svc anneal.a.svc.cluster.local. N1.example.org n2.example.org db.example.com a.shop.example'
   for (const host of known.split(' ')) check(to(host))
@@ -24,7 +24,7 @@ test('a node without tokens answers to no name that a web site can own', () => {
   for (const host of foreign.split(' ')) {
     assert.throws(() => check(to(host)), refused, host)
     for (const url of ['/livez', '/readyz?verbose', '/metrics']) check(to(host, url))
-    hostCheck(nodeWith('root-token'))(to(host))
+    checkWith('root-token')(to(host))
   }
 })
 

@@ -3,7 +3,7 @@ import type { TestContext } from 'node:test'
 import type { KeyView } from '../../../server/data/data-request.ts'
 import { Gateway } from '../../../server/gateway/gateway.ts'
 import { startHttpServer } from '../../../server/http/http-server.ts'
-import { gatewayApiOf } from '../../../server/node/node-api.ts'
+import { gatewayApiOf, nodeApiOf } from '../../../server/node/node-api.ts'
 import { RequestMemory } from '../../../server/process/request-memory.ts'
 import { systemClock, systemTimers } from '../../../server/process/system-ports.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
@@ -23,7 +23,7 @@ export async function serve(
   const memory = new RequestMemory(config, clock, systemTimers)
   Object.assign(node, { config, memory, data: { get } })
   const gateway = new Gateway(gatewayApiOf(node), 100)
-  const server = await startHttpServer(node, gateway)
+  const server = await startHttpServer(nodeApiOf(node), gateway, { tls: null, supervisor: null })
   t.after(() => server.close(0))
   return { gateway, url: `http://${server.address}` }
 }

@@ -6,7 +6,7 @@ import { after, before, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Gateway } from '../../../server/gateway/gateway.ts'
 import { type HttpServer, startHttpServer } from '../../../server/http/http-server.ts'
-import { gatewayApiOf } from '../../../server/node/node-api.ts'
+import { gatewayApiOf, nodeApiOf } from '../../../server/node/node-api.ts'
 import { freePorts } from '../../processes/harness/free-ports.ts'
 import { ServerProcess } from '../../processes/harness/server-process.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
@@ -169,7 +169,9 @@ async function serverInProcess(): Promise<HttpServer> {
   assert.ok(await cluster.start())
   const node = cluster.nodeAt(0)
   const config = { ...node.config, node: { ...node.config.node, http: '127.0.0.1:0' } }
-  return startHttpServer(Object.assign(node, { config }), new Gateway(gatewayApiOf(node), 10_000))
+  Object.assign(node, { config })
+  const gateway = new Gateway(gatewayApiOf(node), 10_000)
+  return startHttpServer(nodeApiOf(node), gateway, { tls: null, supervisor: null })
 }
 
 function opened({ address }: HttpServer, count: number): Promise<RawConnection[]> {

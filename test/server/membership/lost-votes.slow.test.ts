@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { noBytes } from '../../../core/bytes.ts'
 import { changeBucket, dropBucket } from '../../../server/data/change-bucket.ts'
-import { watermarkReport } from '../../../server/node/watermark-report.ts'
+import { watermarkReportOf } from '../../../server/node/node-api.ts'
 import type { ChangeFunction } from '../../../server/paxos/command.ts'
 import { describeFrom, wait } from '../status/watched-cluster.ts'
 import { OperatedCluster } from './operated-cluster.ts'
@@ -70,7 +70,7 @@ for (const { dead, wiped, cause } of disasters) {
         `consistent keys have no voting majority in 8 partitions (0, 1, 2, 3, 4 and 3 more): ${cause}`
       )
       assert.match(finding.advice, /`anneal recover`, which may lose/)
-      assert.equal(watermarkReport(cluster.node('n3')).awaitingBallots, 8)
+      assert.equal(watermarkReportOf(cluster.node('n3')).awaitingBallots, 8)
       const metrics = await cluster.node('n3').metrics.scrape().metrics()
       assert.match(metrics, /^anneal_consistent_partitions_abstaining 8$/m)
       assert.deepEqual(await appendToAll(cluster), ['failed'])

@@ -1,9 +1,9 @@
 import { AnnealError } from '../../../core/errors.ts'
 import { hintsReport } from '../../../repair/hinted-handoff/hints-report.ts'
 import type { RunRequest } from '../../../repair/schedule/repair-runs.ts'
+import { repairReport, runReport } from '../../../server/admin/repair-report.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { repairReport, runReport } from '../../../server/node/repair-report.ts'
-import { watermarkReport } from '../../../server/node/watermark-report.ts'
+import { watermarkReportOf } from '../../../server/node/node-api.ts'
 import { treesReport } from '../../../storage/merkle/trees-report.ts'
 import type { FaultEvent } from '../faults/fault-injector.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
@@ -245,7 +245,7 @@ function verifyTrees(node: Node): Promise<unknown> {
 async function readReports(node: Node): Promise<void> {
   const { service, governor } = node.repair
   repairReport(service, governor, node.clock.now())
-  watermarkReport(node)
+  watermarkReportOf(node)
   hintsReport(node.handoff.store)
   await node.quarantine.list(1000)
 }

@@ -1,6 +1,6 @@
 import { rmSync } from 'node:fs'
 import { AnnealClient } from '../../../../client/index.ts'
-import type { WatermarkReport } from '../../../../server/node/watermark-report.ts'
+import type { WatermarkReport } from '../../../../server/api/repair-api.ts'
 import { jsonOf, send } from '../../../support/http-request.ts'
 import type { Network, Path } from '../../harness/network/network.ts'
 import type { ServerProcess } from '../../harness/server-process.ts'

@@ -1064,7 +1064,7 @@ export const BucketsCounted_CountSchema: GenMessage<BucketsCounted_Count> = /*@_
   messageDesc(file_anneal_peer_v1_overview, 14, 0);
 
 /**
- * Passes an operator's call on to the receiver. server/node/member-actions.ts lists the actions.
+ * Passes an operator's call on to the receiver. server/admin/member-actions.ts lists the actions.
  *
  * @generated from message anneal.peer.v1.Act
  */

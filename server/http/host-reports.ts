@@ -2,18 +2,15 @@
 
 import { distinct, sum, sumOf } from '../../core/lists.ts'
 import { maxBy } from '../../core/order.ts'
-import type { runReport } from './repair-report.ts'
-import type { compactionReport } from './storage-report.ts'
+import type { CompactionReport, RunReport } from '../api/repair-api.ts'
 
-type Run = ReturnType<typeof runReport>
-type Compaction = ReturnType<typeof compactionReport>
 type Several<Report> = readonly [Report, ...Report[]]
 
 /** The host has the first of these states that one of its processes has. */
 const statesByRank = ['running', 'failed', 'cancelled', 'none', 'done']
-const urgencyOf = ({ state }: Run | Compaction) => -statesByRank.indexOf(state)
+const urgencyOf = ({ state }: RunReport | CompactionReport) => -statesByRank.indexOf(state)
 
-export function combineCompactions(parts: Several<Compaction>): Compaction {
+export function combineCompactions(parts: Several<CompactionReport>): CompactionReport {
   const storages = parts.map(({ storage }) => storage)
   const writeAmplification = mean(storages.map((storage) => storage.writeAmplification))
   return {
@@ -23,12 +20,17 @@ export function combineCompactions(parts: Several<Compaction>): Compaction {
   }
 }
 
-/** `absent` names the processes that have no part in the repair, because they were down or have restarted since. */
-export function combineRuns(id: string, parts: Several<Run>, absent: readonly string[]): Run {
+/** Combines the parts of one repair. `absent` names the processes that have no part in the repair, because they were down or have restarted since. */
+export function combineRuns(
+  id: string,
+  parts: Several<RunReport>,
+  absent: readonly string[]
+): RunReport {
   const first = maxBy(parts, urgencyOf)
-  const times = parts.flatMap(({ startedAt, finishedAt }) => [startedAt, finishedAt ?? startedAt])
+  const times = parts
+    .flatMap(({ startedAt, finishedAt }) => [startedAt, finishedAt ?? startedAt])
+    .sort()
   const etas = parts.flatMap(({ etaSeconds }) => etaSeconds ?? [])
-  times.sort()
   return {
     ...totals(first, parts),
     id,
@@ -38,8 +40,8 @@ export function combineRuns(id: string, parts: Several<Run>, absent: readonly st
     ),
     progress: mean(parts.map(({ progress }) => progress)),
     skipped: distinct([...parts.flatMap(({ skipped }) => skipped), ...absent]).sort(),
-    startedAt: times[0] ?? null,
-    finishedAt: first.finishedAt && (times.at(-1) ?? null),
+    startedAt: times[0] ?? first.startedAt,
+    finishedAt: first.finishedAt === null ? null : (times.at(-1) ?? null),
     etaSeconds: first.etaSeconds === null ? null : Math.max(...etas)
   }
 }

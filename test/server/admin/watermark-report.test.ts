@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makePair } from '../../../repair/tombstones/pair-proofs.ts'
 import { WatermarkAges } from '../../../repair/tombstones/watermark-lag.ts'
-import { type WatermarkSources, watermarkReport } from '../../../server/node/watermark-report.ts'
+import { type WatermarkSources, watermarkReport } from '../../../server/admin/watermark-report.ts'
 
 /** A node whose pair n1, n2 has never proven partition 0, while n1, n3 lags behind in 0 and 1. */
 function laggingSources(clockMs: () => number, isHeldUp: () => boolean): WatermarkSources {
@@ -12,20 +12,16 @@ function laggingSources(clockMs: () => number, isHeldUp: () => boolean): Waterma
   return {
     trees: { partitions: 8, keysIn: () => 0 },
     isReplica: (partition: number) => [0, 1, 5].includes(partition),
-    repair: { ballots: { catchUps: { report: null } } },
-    cluster: { ring: { memberIds: ['n1', 'n2', 'n3'] } },
-    replica: {
-      watermarkAges: new WatermarkAges(clock),
-      standings: { partitionsBehind: 1 },
-      watermarks: {
-        lag: {
-          withoutReport: () => ['n3'],
-          pairsIn: (partition: number) => {
-            if (partition === 5 || !isHeldUp()) return { partition, ...nothing }
-            const pairsWithoutProof = partition === 0 ? [makePair('n1', 'n2')] : []
-            return { partition, pairsWithoutProof, laggingPairs: lagging }
-          }
-        }
+    ballotCatchUps: { report: null },
+    memberIds: ['n1', 'n2', 'n3'],
+    watermarkAges: new WatermarkAges(clock),
+    standings: { partitionsBehind: 1 },
+    lag: {
+      withoutReport: () => ['n3'],
+      pairsIn: (partition: number) => {
+        if (partition === 5 || !isHeldUp()) return { partition, ...nothing }
+        const pairsWithoutProof = partition === 0 ? [makePair('n1', 'n2')] : []
+        return { partition, pairsWithoutProof, laggingPairs: lagging }
       }
     }
   } as unknown as WatermarkSources
@@ -65,9 +61,9 @@ test('the age counts from when the watermark last rose, or was last seen free', 
   isHeldUp = true
   nowMs = 107_000
   assert.equal(watermarkReport(sources).oldestSeconds, 7)
-  sources.replica.watermarkAges.reset(0)
+  sources.watermarkAges.reset(0)
   nowMs = 110_000
   assert.equal(watermarkReport(sources).oldestSeconds, 10, 'partition 1 has not risen')
-  sources.replica.watermarkAges.reset(1)
+  sources.watermarkAges.reset(1)
   assert.equal(watermarkReport(sources).oldestSeconds, 3)
 })

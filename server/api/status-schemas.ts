@@ -9,8 +9,8 @@ import {
   nullable,
   text,
   yesOrNo
-} from '../../../core/schema-parts.ts'
-import { overviewSchema } from '../../status/schemas.ts'
+} from '../../core/schema-parts.ts'
+import { overviewSchema } from '../status/schemas.ts'
 
 const member = Type.Object({
   id: anyText,

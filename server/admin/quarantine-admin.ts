@@ -2,37 +2,46 @@ import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
 import { getOrCreate } from '../../core/maps.ts'
+import type { Clock } from '../../core/ports.ts'
 import { isoTime } from '../../core/wording.ts'
 import { joinForRestore } from '../../storage/documents/document-versions.ts'
-import type { Quarantined } from '../../storage/rows/quarantine-store.ts'
+import type { Quarantined, QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import { bucketNameOf, modeOf, typeOf } from '../../storage/rows/stored-bucket.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import { hashContent, liveVersions, type Version } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
 import { expiryAfter, type Write, type WriteContext } from '../../storage/versions/write.ts'
+import type { QuarantineApi, QuarantineEntry } from '../api/repair-api.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { Config } from '../config/schema.ts'
+import type { ConsistentKeys } from '../data/consistent-keys.ts'
 import { etagOf } from '../data/data-request.ts'
-import type { Requests } from '../data/open-requests.ts'
-import type { NodePorts } from './node-ports.ts'
-import type { NodeNetwork } from './open-network.ts'
-import type { Replica } from './open-replica.ts'
-import type { NodeStorage } from './open-storage.ts'
+import type { DataService } from '../data/data-service.ts'
+import type { DiskWatch } from '../process/disk-watch.ts'
+import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
+import type { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
 
-type QuarantineParts = Pick<NodeNetwork, 'selfId' | 'clock' | 'cluster'> &
-  Pick<NodePorts, 'config'> &
-  Pick<NodeStorage, 'disk'> &
-  Pick<Replica, 'quarantine'> &
-  Pick<Requests, 'reads' | 'writes' | 'consistentKeys' | 'data'>
-
-/** A quarantined version as the admin API shows it. */
-export type QuarantineEntry = ReturnType<typeof describe>
+interface QuarantineParts {
+  readonly selfId: string
+  readonly clock: Clock & { agreedMs(): number }
+  readonly config: Config
+  readonly disk: DiskWatch
+  readonly cluster: Pick<ClusterState, 'generations'>
+  readonly quarantine: QuarantineStore
+  readonly reads: Pick<ReadCoordinator, 'read'>
+  readonly writes: Pick<WriteCoordinator, 'write'>
+  readonly consistentKeys: Pick<ConsistentKeys, 'get' | 'set'>
+  readonly data: Pick<DataService, 'set'>
+}
 
 /** Lets an operator list, restore and drop quarantined versions. */
-export class QuarantineAdmin {
-  readonly #options: QuarantineParts
+export class QuarantineAdmin implements QuarantineApi {
+  readonly #parts: QuarantineParts
+  /** The restores in progress, by the id of their entry. */
   readonly #restoring = new Map<string, Promise<void>>()
 
-  constructor(options: QuarantineParts) {
-    this.#options = options
+  constructor(parts: QuarantineParts) {
+    this.#parts = parts
   }
 
   /** Lists the entries of the visible buckets in the order of their ids. */
@@ -41,7 +50,7 @@ export class QuarantineAdmin {
     after = '',
     isVisible = (_bucket: string) => true
   ): Promise<readonly QuarantineEntry[]> {
-    const { selfId, clock, cluster, quarantine } = this.#options
+    const { selfId, clock, cluster, quarantine } = this.#parts
     const isWanted = ({ key }: Quarantined) =>
       !cluster.generations.isDropped(key.bucket) && isVisible(bucketNameOf(key.bucket))
     const entries = await quarantine.list(limit, after, isWanted)
@@ -64,7 +73,7 @@ export class QuarantineAdmin {
   }
 
   async #restore(id: string): Promise<void> {
-    const { quarantine, writes, clock, config, disk, cluster } = this.#options
+    const { quarantine, writes, clock, config, disk, cluster } = this.#parts
     const entry = await quarantine.get(id)
     if (entry === null || cluster.generations.isDropped(entry.key.bucket)) throw this.#notFound(id)
     const wantedMs = clock.monotonic()
@@ -96,7 +105,7 @@ export class QuarantineAdmin {
    * each would create identical siblings.
    */
   async #isRestored({ id, key, version }: Quarantined): Promise<boolean> {
-    const { reads, clock, config } = this.#options
+    const { reads, clock, config } = this.#parts
     const timeoutMs = config.http.defaultTimeoutMs
     const read = { r: 'quorum', timeoutMs, sloppy: false, atLeast: null } as const
     const { versions } = await reads.read(key, read)
@@ -106,9 +115,9 @@ export class QuarantineAdmin {
     throw hasValueAgain(id, key)
   }
 
-  /** Imports the fields of a state, and only if the key has no document. That one may have counted the same patches. */
+  /** Imports the fields of the version, unless the key has a document. That document may have counted the same patches. */
   async #restoreDocument({ id, key, version }: Quarantined): Promise<void> {
-    const { data } = this.#options
+    const { data } = this.#parts
     const [exported] = joinForRestore([version], 0)
     if (!exported?.value) return
     const siblings = [{ ...exported, value: exported.value }]
@@ -122,7 +131,7 @@ export class QuarantineAdmin {
 
   /** Writes the value through its proposer, and only if the key has none. */
   async #restoreConsistent({ id, key, version }: Quarantined): Promise<void> {
-    const { consistentKeys } = this.#options
+    const { consistentKeys } = this.#parts
     const bucket = bucketNameOf(key.bucket)
     const { value, contentType, meta, expiresAtMs } = version
     if (value !== null) {
@@ -141,14 +150,14 @@ export class QuarantineAdmin {
   }
 
   #drop(id: string): Promise<boolean> {
-    const { quarantine, disk } = this.#options
+    const { quarantine, disk } = this.#parts
     return disk.unlessFull(quarantine.drop(id))
   }
 
   #notFound(id: string): AnnealError {
     return new AnnealError(
       'not_found',
-      `node ${this.#options.selfId} has nothing in quarantine under the id ${JSON.stringify(id)}: GET /admin/quarantine lists the entries`
+      `node ${this.#parts.selfId} has nothing in quarantine under the id ${JSON.stringify(id)}: GET /admin/quarantine lists the entries`
     )
   }
 }
@@ -169,6 +178,7 @@ function isEquivalent(live: Version, other: Version): boolean {
   )
 }
 
+/** Returns the blind write that stores the value again, with the same expiry. Errors: `bad_request` if it has expired. */
 function writeOf({ version }: Quarantined, nowMs: number): Write {
   const { contentType, meta, expiresAtMs } = version
   const value = version.tombstone ? null : version.value
@@ -194,7 +204,7 @@ function describe(
   { id, key, version, reason, from, sinceMs }: Quarantined,
   node: string,
   nowMs: number
-) {
+): QuarantineEntry {
   return {
     id,
     bucket: bucketNameOf(key.bucket),

@@ -10,7 +10,7 @@ import {
   optionalFields,
   text,
   yesOrNo
-} from '../../../core/schema-parts.ts'
+} from '../../core/schema-parts.ts'
 
 const time = nullable(dateTime)
 const reason = nullable(text('A human-readable explanation of the state'))

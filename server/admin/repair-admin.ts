@@ -1,0 +1,76 @@
+import type { Clock } from '../../core/ports.ts'
+import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
+import type { Governor } from '../../repair/pacing/governor.ts'
+import type { RunRequest } from '../../repair/schedule/repair-runs.ts'
+import type { RepairService } from '../../repair/schedule/repair-service.ts'
+import type { HintStore } from '../../storage/hints/hint-store.ts'
+import type {
+  BackgroundReport,
+  HintsReport,
+  NodeRepairReport,
+  RepairApi,
+  RunReport,
+  WatermarkReport
+} from '../api/repair-api.ts'
+import { backgroundReport, repairReport, runReport } from './repair-report.ts'
+
+interface RepairAdminParts {
+  readonly clock: Clock
+  readonly service: RepairService
+  readonly governor: Governor
+  readonly hintStore: HintStore
+  readonly hintDelivery: { flush(): Promise<unknown> }
+  readonly watermarkReport: () => WatermarkReport
+}
+
+/** Lets an operator see and steer the repair of this node. */
+export class RepairAdmin implements RepairApi {
+  readonly #parts: RepairAdminParts
+
+  constructor(parts: RepairAdminParts) {
+    this.#parts = parts
+  }
+
+  report(): NodeRepairReport {
+    const { service, governor, clock, watermarkReport } = this.#parts
+    return { ...repairReport(service, governor, clock.now()), watermarks: watermarkReport() }
+  }
+
+  async pause(): Promise<BackgroundReport> {
+    const { service, governor } = this.#parts
+    await service.pause()
+    return backgroundReport(service, governor)
+  }
+
+  async resume(): Promise<BackgroundReport> {
+    const { service, governor } = this.#parts
+    await service.resume()
+    return backgroundReport(service, governor)
+  }
+
+  startRun(request: RunRequest, id?: string): string {
+    return this.#parts.service.runs.start(request, id).id
+  }
+
+  runIds(): readonly string[] {
+    return this.#parts.service.runs.list().map(({ id }) => id)
+  }
+
+  describeRun(id: string): RunReport {
+    const { service, governor } = this.#parts
+    return runReport(service.runs.status(id), governor.pace)
+  }
+
+  cancelRun(id: string): RunReport {
+    const { service, governor } = this.#parts
+    return runReport(service.runs.cancel(id), governor.pace)
+  }
+
+  hints(): HintsReport {
+    return hintsReport(this.#parts.hintStore)
+  }
+
+  async flushHints(): Promise<void> {
+    await this.#parts.hintDelivery.flush()
+  }
+}

@@ -1,0 +1,56 @@
+import type { MembershipAdmin } from '../membership/membership-admin.ts'
+import type { SlowRecord } from '../status/collect/slow-requests.ts'
+
+/** Founds a cluster and changes its members. `MembershipAdmin` documents the steps of a change and their errors. */
+export interface MembershipApi
+  extends Pick<
+    MembershipAdmin,
+    | 'describe'
+    | 'status'
+    | 'stage'
+    | 'discard'
+    | 'plan'
+    | 'commit'
+    | 'cancel'
+    | 'planRecovery'
+    | 'recover'
+  > {
+  /** Founds a cluster from the empty nodes that have met. Errors: as `Founding.init`. */
+  init(): Promise<{ readonly members: readonly string[] }>
+}
+
+/**
+ * An action that an operator can request of any member through another member. No action takes a backup target or a
+ * secret, so a peer cannot make a node write to a place that its settings do not name.
+ */
+export type MemberAction =
+  | { readonly name: 'startRepair'; readonly isFull: boolean; readonly isDryRun: boolean }
+  | { readonly name: 'cancelRepairs' | 'pauseRepair' | 'resumeRepair' }
+  | { readonly name: 'listQuarantine'; readonly buckets: readonly string[] }
+  | { readonly name: 'restoreQuarantined' | 'dropQuarantined'; readonly id: string }
+  | { readonly name: 'listSlowRequests' }
+  | { readonly name: 'showBackups' | 'listBackups' | 'startBackup' }
+
+export interface MemberOutcome {
+  readonly node: string
+  /** The JSON with which the member has answered; null after an error. */
+  readonly result: unknown
+  readonly error: { readonly code: string; readonly detail: string } | null
+}
+
+export interface ClusterSlowRequests {
+  readonly records: readonly SlowRecord[]
+  /** The ids of the members that did not answer. */
+  readonly missing: readonly string[]
+}
+
+/** Passes an operator's call on to the members, so that a client needs only one address. */
+export interface MemberActionsApi {
+  /**
+   * Runs an action on one member, or on all if `member` is null. The failure of a member is part of its outcome.
+   * Errors: `not_found` if there is no such member.
+   */
+  run(action: MemberAction, member: string | null): Promise<readonly MemberOutcome[]>
+  /** Collects the recent slow requests of all members. Concurrent callers share one result. */
+  slowRequests(): Promise<ClusterSlowRequests>
+}

@@ -1,0 +1,82 @@
+import type { Count } from '../../storage/counts/count-table.ts'
+import type { Grant } from '../cluster/access/permissions.ts'
+import type { BucketProperties } from '../cluster/buckets/bucket-record.ts'
+import type {
+  IncrementReceipt,
+  IncrementRequest,
+  KeyView,
+  PatchRequest,
+  PutRequest,
+  RequestOptions,
+  SetRequest,
+  TouchRequest,
+  WriteReceipt,
+  WriteRequest
+} from '../data/data-request.ts'
+import type { KeyListRequest, ListedPage, ShownListing } from '../data/list-keys.ts'
+import type { SetReceipt } from '../quorum/write/set-siblings.ts'
+import type { WaitRequest, WaitResult } from '../watch/key-wait.ts'
+import type { StreamRequest } from '../watch/stream-request.ts'
+
+/** Reads and writes the keys of the whole cluster, with this node as the coordinator. `DataService` lists the errors of each call. */
+export interface KeysApi {
+  get(bucket: string, key: string, request: RequestOptions): Promise<KeyView>
+  put(bucket: string, key: string, request: PutRequest): Promise<WriteReceipt>
+  delete(bucket: string, key: string, request: WriteRequest): Promise<WriteReceipt>
+  /** Applies operations to a document in a `crdt` bucket. */
+  patch(bucket: string, key: string, request: PatchRequest): Promise<WriteReceipt>
+  /** Adds to the number in a consistent key. */
+  increment(bucket: string, key: string, request: IncrementRequest): Promise<IncrementReceipt>
+  /** Sets the expiry of a consistent key. */
+  touch(bucket: string, key: string, request: TouchRequest): Promise<WriteReceipt>
+  /** Gives a key all of these siblings in one write, as an import does. */
+  set(
+    bucket: string,
+    key: string,
+    request: SetRequest
+  ): Promise<SetReceipt & { generation: number }>
+  /** Lists one page of keys and passes it to `show`, which may read their values and shorten the page. See `listKeys`. */
+  list<Shown extends Pick<ListedPage, 'last'>>(
+    request: KeyListRequest,
+    show: (page: ListedPage) => Shown | Promise<Shown>
+  ): Promise<ShownListing<Shown>>
+  /** Returns the type of a bucket, as far as this node knows it. */
+  typeOf(bucket: string): BucketProperties['type']
+}
+
+/** A bucket with the number of its live keys and the bytes of their values. */
+export interface SizedBucket {
+  readonly name: string
+  readonly properties: BucketProperties
+  readonly size: Count
+}
+
+export interface BucketListPage {
+  /** In the order of the bytes of their names. */
+  readonly buckets: readonly SizedBucket[]
+  /** Null on the last page. */
+  readonly cursor: string | null
+  /** Whether a partition is unreachable or is being counted again. */
+  readonly isEstimate: boolean
+}
+
+/** Shows, changes and drops buckets. */
+export interface BucketsApi {
+  /** Validates the name of a bucket. Errors: `bad_key`. */
+  checkName(bucket: string): void
+  describe(bucket: string): Promise<SizedBucket>
+  /** Lists the buckets that have keys or properties and that the grant includes. Errors: `bad_parameter` for the cursor. */
+  list(grant: Grant, limit: number, cursor: string | null): Promise<BucketListPage>
+  /** Sets the named properties, and resolves with all properties. Errors: as `changeBucket`. */
+  change(bucket: string, change: Partial<BucketProperties>): Promise<BucketProperties>
+  /** Drops the keys and the properties of a bucket. Errors: as `dropBucket`. */
+  drop(bucket: string): Promise<void>
+}
+
+/** Tells clients of the changes of keys. */
+export interface WatchesApi {
+  /** Reads a key until it has the awaited state, or until the wait runs out. */
+  waitForKey(request: WaitRequest): Promise<WaitResult>
+  /** Sends the changes under a prefix to a client. It rejects with the reason when the stream ends. */
+  stream(request: StreamRequest): Promise<never>
+}

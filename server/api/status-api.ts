@@ -1,0 +1,46 @@
+import type { ConfigReport } from '../config/config-report.ts'
+import type { ClusterDescription } from '../status/describe-cluster.ts'
+import type { ClusterLoad } from '../status/schemas.ts'
+import type { ReportOf } from './report-of.ts'
+import type { ringSchema, statusSchema } from './status-schemas.ts'
+
+/** The body of `GET /admin/status` without the overview of the cluster. */
+export type LocalStatus = Omit<ReportOf<typeof statusSchema>, 'overview'>
+export type RingReport = ReportOf<typeof ringSchema>
+
+/** The body of `GET /ring`, which tells a client where the replicas of a key are. */
+export interface ClientRing {
+  /** Unlike the ring epoch, it also changes with an address. */
+  readonly version: string
+  readonly cluster: string
+  readonly members: readonly {
+    readonly id: string
+    readonly http: string
+    readonly shared: string | undefined
+    readonly region: string
+  }[]
+  /** The replicas of each partition, as indexes into `members`. */
+  readonly partitions: readonly (readonly number[])[]
+}
+
+/** Describes this node and the cluster. Only the calls that return a promise ask other nodes. */
+export interface StatusApi {
+  local(): LocalStatus
+  /** Asks all members. Concurrent callers share one result. */
+  describeCluster(): Promise<ClusterDescription>
+  /** Adds up the load of the last `seconds`, of one node or host, or of all nodes if `nodeOrHost` is null. */
+  load(seconds: number, stepSeconds: number, nodeOrHost: string | null): Promise<ClusterLoad>
+  ring(): RingReport
+  clientRing(): ClientRing
+  /** Returns the settings in force, without secrets. */
+  settings(): ConfigReport
+  /** Returns how many replicas a key has. */
+  replicaCount(): number
+  clusterSize(): { readonly otherNodes: number; readonly partitions: number }
+  /** Returns the ids of the other members of the ring that run on this host. */
+  siblingMembers(): readonly string[]
+  /** Returns the advertised HTTP addresses of all members. */
+  memberAddresses(): readonly string[]
+  /** Returns a text that changes after a failure, an alarm or an operator's action. */
+  fingerprint(): string
+}
