@@ -25,6 +25,7 @@ import { registerQuarantine } from './quarantine.ts'
 import { registerRecover } from './recover.ts'
 import { registerRepair } from './repair/repair.ts'
 import { registerRing } from './ring.ts'
+import { registerSalvage } from './salvage.ts'
 import { registerSlow } from './slow.ts'
 import { registerStart } from './start.ts'
 import { registerStatus } from './status/status.ts'
@@ -65,6 +66,7 @@ export const commandGroups = {
     registerNode,
     registerRepair,
     registerRecover,
+    registerSalvage,
     registerCompact,
     registerQuarantine
   ],

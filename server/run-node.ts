@@ -9,8 +9,9 @@ import type { Log } from '../core/ports.ts'
 import { registerSecret } from '../core/redaction.ts'
 import { type ClusterKeys, deriveKeys } from '../core/secrets.ts'
 import type { OpenedDatabase } from '../storage/leveldb/batch-chain.ts'
+import type { DatabaseDirectory } from '../storage/leveldb/database-directory.ts'
 import { type LevelOptions, levelOptionsWithin } from '../storage/leveldb/level-options.ts'
-import { runWithDatabase } from '../storage/leveldb/salvage/open-or-salvage.ts'
+import { runWithDatabase } from '../storage/leveldb/run-with-database.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
 import { featureLevelMaxOf } from './cluster/feature-level.ts'
 import { memoryBudget } from './config/memory-budget.ts'
@@ -28,6 +29,7 @@ import { withAnyPorts } from './process/any-port.ts'
 import { claimDirectory, markFeatureLevel } from './process/directory-format.ts'
 import { lockDirectory } from './process/directory-lock.ts'
 import { reserveBytesMin } from './process/disk-watch.ts'
+import { followReplication } from './process/follow-replication.ts'
 import { LiveSettings } from './process/live-settings.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
 import { linkOfThread, type NodeStart } from './process/node-thread.ts'
@@ -123,8 +125,8 @@ export async function runNode(start: NodeStart, extraRoutes: ExtraRoutes): Promi
       log,
       signal: stopping.signal
     }
-    await runWithDatabase(database, async (opened, onServing) =>
-      serve(await resolveAddresses(config), opened, parts, onServing)
+    await runWithDatabase(database, async (opened, files, onServing) =>
+      serve(await resolveAddresses(config), opened, files, parts, onServing)
     )
   } finally {
     await lock.release()
@@ -136,6 +138,7 @@ export async function runNode(start: NodeStart, extraRoutes: ExtraRoutes): Promi
 async function serve(
   config: Config,
   opened: OpenedDatabase,
+  files: DatabaseDirectory,
   parts: ProcessParts,
   onServing: () => void
 ): Promise<AnnealError | null> {
@@ -157,6 +160,8 @@ async function serve(
   const node = await createNode(portsOf(config, opened, parts, onFailure))
   parts.settings.onReload = () => node.repair.governor.applyLimits()
   followFeatureLevel(node, onFailure)
+  if (files.isRefilling) node.founding.noteSetAside()
+  const stopFollowing = followReplication(node.cluster, config.node.id, files, log)
   for (const metric of processMetrics) node.metrics.registry.registerMetric(metric)
   const api = nodeApiOf(node)
   const gatewayApi = gatewayApiOf(node)
@@ -169,7 +174,7 @@ async function serve(
     if (supervisor === null) await redis.listen()
     await startNode(node)
   } catch (thrown) {
-    await stopNode(node)
+    await stopNode(node).finally(stopFollowing)
     throw thrown
   }
   const shared = [http.sharedPort, redis.sharedPort].filter((port) => port !== null)
@@ -194,7 +199,7 @@ async function serve(
   logStartup(node)
   const failure = await ended.promise
   stopping.signal.removeEventListener('abort', end)
-  await drainAndStop(node, [http, redis], supervised)
+  await drainAndStop(node, [http, redis], supervised).finally(stopFollowing)
   log.info({}, 'stopped')
   return stopping.signal.aborted ? null : failure
 }

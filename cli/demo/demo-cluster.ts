@@ -1,6 +1,6 @@
 import { findById, idsOf } from '../../core/lists.ts'
 import { commandName } from '../../server/process/package-root.ts'
-import { removeOpeningMark } from '../../storage/leveldb/salvage/open-or-salvage.ts'
+import { removeOpeningMark } from '../../storage/leveldb/run-with-database.ts'
 import { usageExit } from '../common/exit.ts'
 import { notify, type Terminal } from '../common/terminal.ts'
 import { waitFor, waitForMembers } from '../common/wait-for.ts'

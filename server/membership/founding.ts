@@ -35,6 +35,8 @@ const retryMs = 100
 const patienceMs = 3000
 const lostMetadata =
   'has data but has lost its cluster metadata: start the other members, or run `anneal init` if there are none'
+const setAsideDatabase =
+  'has set its damaged database aside, and waits for its cluster: start the other members, or stop it and run `anneal salvage` if they have lost their data too'
 
 /**
  * Founds a cluster from the empty nodes that have met. The node with the lowest id asks all others to agree, draws the
@@ -50,6 +52,8 @@ export class Founding {
    * until `start` has looked.
    */
   #hasRows: boolean | null = null
+  /** The rows are in a damaged database that the node has set aside. */
+  #isSetAside = false
   #lastRefusal: string | null = null
   #timer: TimerHandle | null = null
   #isStopped = false
@@ -58,11 +62,19 @@ export class Founding {
     this.#parts = parts
   }
 
+  /**
+   * Keeps a node that has set its database aside from founding a cluster by itself, which would answer "not found" for
+   * every key. Call it before `start`.
+   */
+  noteSetAside(): void {
+    this.#isSetAside = true
+  }
+
   /** Calls `init` by itself if the settings ask for that. A cluster of one exists when this resolves. */
   async start(): Promise<void> {
     const { cluster, store } = this.#parts
     if (cluster.id !== null) return
-    this.#hasRows = (await store.scan(objectsRange, 1)).rows.length > 0
+    this.#hasRows = this.#isSetAside || (await store.scan(objectsRange, 1)).rows.length > 0
     if (this.#hasRows || this.#expectedNodes === 0) return
     if (this.#expectedNodes === 1) await this.#listenForCluster()
     if (!this.#isStopped) await this.#foundOnceComplete()
@@ -143,11 +155,16 @@ export class Founding {
   get waitingReason(): string {
     const [met, expected] = [this.#metHosts, this.#expectedNodes]
     const orJoin = 'or add a member of an existing cluster to its seeds'
-    if (this.#hasRows) return `this node ${lostMetadata}`
+    if (this.#hasRows) return `this node ${this.#lostCluster}`
     const state = `this node belongs to no cluster, and ${met} of ${expected} expected nodes have met`
     const obstacle = this.#obstacle ?? (met >= expected ? this.#lastRefusal : null)
     if (expected > 0) return `${state}: ${obstacle ?? `start the others, ${orJoin}`}`
     return `this node belongs to no cluster: ${obstacle === null ? '' : `${obstacle}; then `}run \`anneal init\` to found one, ${orJoin}`
+  }
+
+  /** Says why a node that has rows belongs to no cluster, and what to do. */
+  get #lostCluster(): string {
+    return this.#isSetAside ? setAsideDatabase : lostMetadata
   }
 
   /** The number of hosts that found the cluster by themselves, or 0 if the node waits for an operator. */
@@ -224,7 +241,7 @@ export class Founding {
     const { selfId } = this.#parts
     this.#checkEmpty()
     if (origin === 'automatic' && this.#hasRows !== false) {
-      throw notYet(`node ${selfId} ${this.#hasRows ? lostMetadata : 'is still starting'}`)
+      throw notYet(`node ${selfId} ${this.#hasRows ? this.#lostCluster : 'is still starting'}`)
     }
     if (this.#isFounding) throw notYet(`node ${selfId} is already founding one`)
     const obstacle = this.#obstacle

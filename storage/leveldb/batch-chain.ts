@@ -6,7 +6,7 @@ import { ballotRows } from '../rows/ballot-store.ts'
 import { type Database, type DatabaseOperation, slicesOf } from '../rows/database.ts'
 import { chainRange, metaRange, tableRange } from '../rows/keys.ts'
 import { decodeSealed, encodeSealed } from '../rows/row-codec.ts'
-import { deleteDerivedRows } from './salvage/salvaged-rows.ts'
+import { deleteDerivedRows } from './derived-rows.ts'
 
 /** The number of a synced batch, kept outside the database. It is a lower bound, so it may be old or 0. */
 export interface SyncedMark {

@@ -40,7 +40,7 @@ export async function openLevel(directory: string, options: LevelOptions): Promi
   try {
     const level = await openFiles(directory, options)
     return await prepare(level, options).catch(async (thrown) => {
-      // Release the lock, so that a salvage can replace the directory.
+      // Release the lock, so that the directory can be replaced.
       await level.close().catch(() => {})
       throw thrown
     })

@@ -37,7 +37,7 @@ export const isTransient = matches(
 /** A compaction ran out of space. LevelDB then refuses all writes until it is reopened. */
 export const hasMetFullDisk = matches(/IO error: .*\.ldb: No space left/)
 
-/** Files of the database are damaged, and only a salvage helps. LevelDB reports a table of zero bytes as an invalid argument. */
+/** Files of the database are damaged, so it cannot be used any more. LevelDB reports a table of zero bytes as an invalid argument. */
 export const areFilesDamaged = matches(
   /corrupt|IO error: .*(No such file|\.ldb: Invalid argument)/i
 )

@@ -156,7 +156,7 @@ export class GroupCommit {
 
 function whatToDo(error: unknown): string {
   if (areFilesDamaged(error)) {
-    return 'The files are damaged: the node salvages the readable rows. If it does not come back, move the data directory away and start it again: it fetches its data from the other replicas.'
+    return 'The files are damaged: the node sets its database aside, and fetches its data from the other replicas. If it has the only copy, it stops: run `anneal salvage` then. If it does not come back otherwise, move the data directory away and start it again.'
   }
   if (hasMetFullDisk(error)) {
     return 'The disk was full: the node reopens its database. If it does not come back, free some space and start it again.'

@@ -52,7 +52,7 @@ export function damageMetrics(scrub: PeriodicScrub, salvagedMs: number | null): 
   const salvagedSeconds = salvagedMs === null ? 0 : Math.floor(salvagedMs / 1000)
   return {
     anneal_storage_salvaged_timestamp_seconds: [
-      'When the node salvaged its database; 0 if it did not',
+      'When the node started after a loss of data; 0 if it did not',
       salvagedSeconds
     ],
     anneal_scrub_rows_total: ['Rows checked by the scrub', scrubbed.rows],

@@ -72,6 +72,6 @@ function applyField(manifest: LevelManifest, edit: ByteReader): void {
   }
 }
 
-export function levelFileName(number: number, extension: string): string {
+function levelFileName(number: number, extension: string): string {
   return `${String(number).padStart(6, '0')}.${extension}`
 }

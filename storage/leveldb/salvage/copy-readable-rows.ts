@@ -1,47 +1,61 @@
-import { link, mkdir, readdir, rm } from 'node:fs/promises'
+import { copyFile, link, mkdir, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { assert } from '../../../core/assert.ts'
 import { isDamage } from '../../rows/damage.ts'
-import { levelFileName, readLevelManifest } from '../files/manifest.ts'
+import { isObjectRowKey } from '../../rows/keys.ts'
+import { removeAll } from '../database-directory.ts'
+import { survivesSalvage } from '../derived-rows.ts'
+import { readLevelManifest } from '../files/manifest.ts'
 import { dataFiles, type LevelDb, newestOf, openFiles } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
 import { syncLogs } from '../sync-barrier.ts'
-import { survivesSalvage } from './salvaged-rows.ts'
 
 const rowsAtOnce = 256
-/** Logs and manifests take file numbers too, so the number of the next table is not known exactly. */
-const blockedTableNames = 64
 
-/** `levels` trusts the manifest and is fast. `tables` reads every table in the directory. */
-export type SalvageWay = 'levels' | 'tables'
-
-export interface SalvageRequest {
+/** Which files to read, and where to put their rows. */
+export interface CopyRequest {
   readonly directory: string
-  readonly options: LevelOptions
-  readonly way: SalvageWay
   readonly into: string
+  readonly options: LevelOptions
+  /** `manifest` reads the tables that the manifest names. `repair` lets LevelDB build a new manifest from all tables. */
+  readonly method: 'manifest' | 'repair'
+  /** The names of files that are not read. */
   readonly leftOut: readonly string[]
 }
 
+export interface CopyCounts {
+  /** The copied rows of all kinds. */
+  rows: number
+  /** The copied rows that are keys of clients, including deleted keys. */
+  keys: number
+  /** The keys that were left out because only an outdated copy of them was readable. */
+  outdatedKeys: number
+}
+
+export type CopyOutcome =
+  | { readonly kind: 'copied'; readonly counts: CopyCounts }
+  | { readonly kind: 'failed'; readonly reason: string }
+
+/** Returns the directory in which LevelDB works on the damaged files, during a copy to `into`. */
+export function scratchDirectoryOf(into: string): string {
+  return `${into}.source`
+}
+
 /**
- * Copies the readable rows of a closed database into a new one, and returns their number. `tables` skips the files in
- * `leftOut`. LevelDB may abort, so run this in a child process.
+ * Copies the readable rows of a closed database into a new one, and leaves the original as it is. LevelDB may abort, so
+ * run this in a child process.
  */
-export async function salvageLevel({
-  directory,
-  into,
-  options,
-  way,
-  leftOut
-}: SalvageRequest): Promise<number> {
-  const tables = `${into}.tables`
+export async function copyReadableRows(request: CopyRequest): Promise<CopyCounts> {
+  const { directory, into, options, method, leftOut } = request
+  const scratch = scratchDirectoryOf(into)
   await removeAll(into)
-  await removeAll(tables)
+  await removeAll(scratch)
   try {
-    if (way === 'tables') await gatherTables(directory, tables, leftOut)
-    else await refuseOutdatedManifest(directory)
-    const source = await openFiles(way === 'tables' ? tables : directory, options)
+    await linkFiles(directory, scratch, leftOut)
+    if (method === 'repair') await repair(scratch)
+    else await refuseOutdatedManifest(scratch)
+    const source = await openFiles(scratch, options)
     const target = await openFiles(into, options)
     try {
       return await copyReadable(source, target)
@@ -50,7 +64,7 @@ export async function salvageLevel({
       await target.close()
     }
   } finally {
-    await removeAll(tables)
+    await removeAll(scratch)
   }
 }
 
@@ -62,39 +76,31 @@ async function refuseOutdatedManifest(directory: string): Promise<void> {
   if (omitsTable && !files.includes(log ?? '')) throw new Error('the manifest is outdated')
 }
 
-/** Builds a database of all tables that LevelDB can read but not compact. */
-async function gatherTables(from: string, to: string, leftOut: readonly string[]): Promise<void> {
+/**
+ * Gives LevelDB a directory of its own with the same files. Hard links are safe, because it modifies no table, log or
+ * manifest that exists.
+ */
+async function linkFiles(from: string, to: string, leftOut: readonly string[]): Promise<void> {
   await mkdir(to, { recursive: true })
-  // Hard links are safe, because LevelDB never modifies these files.
   const entries = await readdir(from, { withFileTypes: true })
-  const unwanted = new Set(['LOCK', ...leftOut])
+  const unwanted = new Set(['LOCK', 'LOG', 'LOG.old', ...leftOut])
   const files = entries.filter((entry) => entry.isFile() && !unwanted.has(entry.name))
   if (files.length === 0) throw new Error('there are no files')
-  for (const { name } of files) await link(join(from, name), join(to, name))
-  assert('repair' in Level && typeof Level.repair === 'function', 'level is classic-level')
-  await Level.repair(to)
-  await preventCompactions(to)
-}
-
-/**
- * Makes the first compaction fail, after which LevelDB attempts no other. The `level` package has no read-only mode, so
- * this takes the names of the next tables with directories. Without it:
- *
- * 1. A flipped bit has put the keys of one table out of order.
- * 2. The repair moves all tables to level 0, so LevelDB compacts them as soon as it opens.
- * 3. The compaction meets those keys and aborts the process, although every row could have been read.
- */
-async function preventCompactions(directory: string): Promise<void> {
-  const names = await readdir(directory)
-  const numbers = names.map((name) => Number.parseInt(name.replace(/\D*/, ''), 10))
-  const last = Math.max(0, ...numbers.filter(Number.isInteger))
-  for (let number = last + 1; number <= last + blockedTableNames; number++) {
-    await mkdir(join(directory, levelFileName(number, 'ldb')))
+  for (const { name } of files) {
+    const source = join(from, name)
+    const target = join(to, name)
+    // Some file systems have no hard links.
+    await link(source, target).catch(() => copyFile(source, target))
   }
 }
 
-async function copyReadable(source: LevelDb, target: LevelDb): Promise<number> {
-  let rows = 0
+async function repair(directory: string): Promise<void> {
+  assert('repair' in Level && typeof Level.repair === 'function', 'level is classic-level')
+  await Level.repair(directory)
+}
+
+async function copyReadable(source: LevelDb, target: LevelDb): Promise<CopyCounts> {
+  const counts = { rows: 0, keys: 0, outdatedKeys: 0 }
   for await (const entries of readableEntries(source)) {
     const batch = target.batch()
     const kept = entries.filter(([key]) => survivesSalvage(key))
@@ -102,14 +108,18 @@ async function copyReadable(source: LevelDb, target: LevelDb): Promise<number> {
     // find an older copy than the iterator.
     const found = await Promise.all(kept.map(([key, shown]) => newestOf(source, key, shown)))
     for (const [i, [key, value]] of kept.entries()) {
-      if (found[i] === null) continue
+      if (found[i] === null) {
+        if (isObjectRowKey(key)) counts.outdatedKeys++
+        continue
+      }
       batch.put(key, value)
-      rows++
+      counts.rows++
+      if (isObjectRowKey(key)) counts.keys++
     }
     await batch.write()
   }
   await syncLogs(target.location)
-  return rows
+  return counts
 }
 
 /**
@@ -136,6 +146,3 @@ async function* readableEntries(
     }
   }
 }
-
-/** Deletes a file or a whole directory, if it exists. */
-export const removeAll = (path: string) => rm(path, { recursive: true, force: true })

@@ -1,154 +1,166 @@
+/** The offline rescue of a damaged database, which `anneal salvage` runs. See docs/decisions/0010-salvage.md. */
+
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { rename, writeFile } from 'node:fs/promises'
+import { rename, stat } from 'node:fs/promises'
 import { extname, join } from 'node:path'
 import { AnnealError } from '../../../core/errors.ts'
-import type { Log } from '../../../core/ports.ts'
-import { rootMessage } from '../../rows/damage.ts'
-import { type OpenedDatabase, openBatchChain } from '../batch-chain.ts'
+import { mebi } from '../../../core/limits.ts'
+import { areFilesDamaged, rootMessage } from '../../rows/damage.ts'
+import {
+  type DatabasePaths,
+  databasePathsIn,
+  holdsRows,
+  removeAll,
+  syncDirectory
+} from '../database-directory.ts'
 import { checkFiles } from '../files/check-files.ts'
-import { openSyncedFile } from '../files/synced-file.ts'
-import { dataFiles, openLevel } from '../level.ts'
+import { checkTable } from '../files/check-table.ts'
+import { dataFiles } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
-import type { SalvageWay } from './copy-readable-rows.ts'
-import { removeAll, type SalvageRequest } from './copy-readable-rows.ts'
+import {
+  type CopyCounts,
+  type CopyOutcome,
+  type CopyRequest,
+  scratchDirectoryOf
+} from './copy-readable-rows.ts'
 
-/** A node's LevelDB directory, and the marker file beside it that lets a salvage resume after a crash. */
-export class DatabaseDirectory {
-  readonly directory: string
-  readonly #data: string
-  readonly #corruptMark: string
-  readonly #options: LevelOptions
-  readonly #log: Log
+export type SalvageResult =
+  /** The database has no damage, and nothing was changed. */
+  | { readonly kind: 'intact' }
+  /** An earlier salvage had copied the rows, and this one has put its result in place. */
+  | { readonly kind: 'resumed' }
+  | ({ readonly kind: 'salvaged' } & SalvageReport)
 
-  constructor(data: string, options: LevelOptions, log: Log) {
-    this.directory = join(data, 'db')
-    this.#data = data
-    this.#corruptMark = join(data, 'salvaging')
-    this.#options = options
-    this.#log = log
+export interface SalvageReport extends Rescue {
+  /** The directory that now holds the damaged database. */
+  readonly original: string
+  /** The first damage that a check of the files finds, or null if they pass it now. */
+  readonly damage: string | null
+}
+
+interface Rescue {
+  readonly counts: CopyCounts
+  /** The tables that fail a checksum. The rows in their damaged blocks are lost. */
+  readonly damagedTables: readonly string[]
+  /** The tables that could not be read at all. All their rows are lost. */
+  readonly skippedTables: readonly string[]
+}
+
+const options: LevelOptions = {
+  cacheBytes: 8 * mebi,
+  writeBufferBytes: 16 * mebi,
+  tableBytes: 4 * mebi,
+  maxOpenTables: 500
+}
+
+/**
+ * Replaces the damaged database of a stopped node by a copy of its readable rows, and keeps the original. If the node has
+ * set a database aside and has not been refilled, this salvages that database. The caller must hold the directory's lock.
+ *
+ * Errors: `disk_full`; `internal` if nothing is readable. The databases are unchanged then.
+ */
+export async function salvageDatabase(data: string): Promise<SalvageResult> {
+  const paths = databasePathsIn(data)
+  if (existsSync(paths.salvaged)) {
+    await installSalvaged(data, paths)
+    return { kind: 'resumed' }
   }
+  const isSetAside = existsSync(paths.refillingMark) && existsSync(paths.setAside)
+  const source = isSetAside ? paths.setAside : paths.database
+  if (!(await holdsRows(source))) throw unreadable(source, 'it has no tables and no logs')
+  const damage = await findDamage(source)
+  if (damage === null && !isSetAside && !existsSync(paths.damagedMark)) return { kind: 'intact' }
 
-  /** Checks the files, opens the database, and tells whether it has lost rows. Errors: as `checkFiles` and `openLevel`. */
-  async open(checkedBytesMax = Infinity, signal?: AbortSignal): Promise<OpenedDatabase> {
-    const { directory } = this
-    if (await holdsRows(directory)) await checkFiles(directory, checkedBytesMax, signal)
-    const level = await openLevel(directory, this.#options)
-    const mark = await openSyncedFile(this.#data, this.#log)
-    const close = () => level.close().finally(mark.close)
-    return openBatchChain({ ...level, close }, mark, this.#log).catch(async (thrown) => {
-      await close()
-      throw thrown
-    })
+  const partial = `${paths.salvaged}.part`
+  const rescue = await rescueRows(source, partial)
+  await rename(partial, paths.salvaged)
+  await installSalvaged(data, paths)
+  const original = isSetAside ? paths.setAside : paths.beforeSalvage
+  return { kind: 'salvaged', original, damage, ...rescue }
+}
+
+/** Puts the salvaged database in place. The node refuses to start until the last step, and each step can be repeated. */
+async function installSalvaged(data: string, paths: DatabasePaths): Promise<void> {
+  if (existsSync(paths.database)) {
+    await removeAll(paths.beforeSalvage)
+    await rename(paths.database, paths.beforeSalvage)
   }
+  await removeAll(paths.damagedMark)
+  await removeAll(paths.refillingMark)
+  await syncDirectory(data)
+  await rename(paths.salvaged, paths.database)
+  await syncDirectory(data)
+}
 
-  /** Schedules a salvage of the closed database. */
-  async markCorrupt(damage: AnnealError): Promise<void> {
-    this.#log.error(
-      { directory: this.directory, reason: rootMessage(damage) },
-      'files of the database are damaged: copying the readable rows and fetching the rest from the other replicas'
-    )
-    await writeFile(this.#corruptMark, '', { flush: true })
-  }
-
-  /**
-   * Replaces a database that is marked corrupt by a copy of its readable rows. Returns whether it did.
-   *
-   * Errors: AnnealError if nothing is readable or the disk is full; the reason of the aborted signal.
-   */
-  async recover(signal: AbortSignal): Promise<boolean> {
-    if (!existsSync(this.#corruptMark)) return false
-    const { directory } = this
-    const [salvaged, damaged] = [`${directory}.salvaged`, `${directory}.before-salvage`]
-    const beganMs = performance.now()
-    // An earlier process may have stopped after any step, and an operator may have moved the directory away.
-    const hasCopy = await holdsRows(salvaged)
-    const hasOriginal = await holdsRows(directory)
-    if (hasOriginal) {
-      if (!hasCopy) await this.#copyTo(salvaged, signal)
-      await removeAll(damaged)
-      await rename(directory, damaged)
-    }
-    // A database without tables and logs starts empty.
-    await removeAll(directory)
-    if (hasOriginal || hasCopy) {
-      await rename(salvaged, directory)
-      const seconds = Math.round(performance.now() - beganMs) / 1000
-      this.#log.warn(
-        { directory, damaged, seconds },
-        'the database was salvaged; the damaged one beside it can be deleted'
-      )
-    }
-    await removeAll(this.#corruptMark)
-    return hasOriginal || hasCopy
-  }
-
-  async #copyTo(salvaged: string, signal: AbortSignal): Promise<void> {
-    const { directory } = this
-    const into = `${salvaged}.part`
-    const failures: string[] = []
-    const copy = async (way: SalvageWay, leftOut: readonly string[] = []): Promise<boolean> => {
-      const failure = await this.#inChild({ way, into, leftOut }, signal)
-      if (failure === null) return true
-      failures.push(failure)
-      await removeAll(into)
-      if (!failure.includes('No space left')) return false
-      throw new AnnealError(
-        'disk_full',
-        `cannot salvage the database in ${directory}, because its disk is full: ${failure}. Free as much space as the database takes, and start again.`
-      )
-    }
-    if ((await copy('levels')) || (await copy('tables'))) return rename(into, salvaged)
-    const crashing = failures.at(-1) === crashed ? await this.#crashingFiles(into, signal) : []
-    if (crashing.length > 0 && (await copy('tables', crashing))) return rename(into, salvaged)
+/**
+ * Copies the readable rows to `into`, with the first method that works. A flipped bit can make LevelDB abort whenever it
+ * reads or compacts a table, so the last method leaves out the tables that fail a checksum.
+ */
+async function rescueRows(directory: string, into: string): Promise<Rescue> {
+  const damagedTables = await findDamagedTables(directory)
+  const attempts: Pick<CopyRequest, 'method' | 'leftOut'>[] = [
+    { method: 'manifest', leftOut: [] },
+    { method: 'repair', leftOut: [] }
+  ]
+  if (damagedTables.length > 0) attempts.push({ method: 'repair', leftOut: damagedTables })
+  const reasons: string[] = []
+  for (const { method, leftOut } of attempts) {
+    const outcome = await copyInChild({ directory, into, options, method, leftOut })
+    if (outcome.kind === 'copied')
+      return { counts: outcome.counts, damagedTables, skippedTables: leftOut }
     await removeAll(into)
-    await removeAll(this.#corruptMark)
-    throw new AnnealError(
-      'internal',
-      `the damaged database in ${directory} could not be salvaged: ${failures.join('; ')}. Move the directory away and start again: the node fetches its data from the other replicas.`
-    )
-  }
-
-  /** Reads each file alone, to find the files that crash LevelDB. */
-  async #crashingFiles(into: string, signal: AbortSignal): Promise<readonly string[]> {
-    const all = await dataFiles(this.directory)
-    const files: string[] = []
-    for (const file of all) {
-      const leftOut = all.filter((other) => other !== file)
-      const failure = await this.#inChild({ way: 'tables', into, leftOut }, signal)
-      if (failure === crashed) files.push(file)
+    await removeAll(scratchDirectoryOf(into))
+    if (outcome.reason.includes('No space left')) {
+      const message = `cannot salvage the database in ${directory}, because its disk is full: ${outcome.reason}. Free as much space as the database takes, and run the command again`
+      throw new AnnealError('disk_full', message)
     }
-    this.#log.warn({ directory: this.directory, files }, 'skipping files that crash LevelDB')
-    return files
+    reasons.push(outcome.reason)
   }
+  throw unreadable(directory, reasons.join('; '))
+}
 
-  /** Returns why the task failed, or null on success. */
-  async #inChild(
-    task: Omit<SalvageRequest, 'directory' | 'options'>,
-    signal: AbortSignal
-  ): Promise<string | null> {
-    signal.throwIfAborted()
-    // The extension differs between the source and the bundle.
-    const program = new URL(`./salvage-process${extname(import.meta.url)}`, import.meta.url)
-    const child = fork(program, { stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })
-    const kill = () => child.kill('SIGKILL')
-    let failure: string | null = crashed
-    child.on('message', (reply: { failure: string | null }) => {
-      failure = reply.failure
-    })
-    signal.addEventListener('abort', kill)
-    child.send({
-      directory: this.directory,
-      options: this.#options,
-      ...task
-    } satisfies SalvageRequest)
-    await once(child, 'close')
-    signal.removeEventListener('abort', kill)
-    signal.throwIfAborted()
-    return failure
+async function copyInChild(request: CopyRequest): Promise<CopyOutcome> {
+  // The extension differs between the source and the bundle.
+  const program = new URL(`./salvage-process${extname(import.meta.url)}`, import.meta.url)
+  const child = fork(program, { stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })
+  let outcome: CopyOutcome = { kind: 'failed', reason: 'LevelDB crashed the process' }
+  child.on('message', (reply: CopyOutcome) => {
+    outcome = reply
+  })
+  child.send(request)
+  await once(child, 'close')
+  return outcome
+}
+
+/** Returns the first damage in the files of a database, or null. */
+async function findDamage(directory: string): Promise<string | null> {
+  try {
+    await checkFiles(directory, Infinity)
+    return null
+  } catch (thrown) {
+    if (!areFilesDamaged(thrown)) throw thrown
+    return rootMessage(thrown)
   }
 }
 
-const crashed = 'LevelDB crashed the process'
-const holdsRows = async (directory: string) => (await dataFiles(directory)).length > 0
+async function findDamagedTables(directory: string): Promise<string[]> {
+  const damaged: string[] = []
+  for (const name of await dataFiles(directory)) {
+    if (!name.endsWith('.ldb')) continue
+    const path = join(directory, name)
+    try {
+      await checkTable(path, (await stat(path)).size)
+    } catch (thrown) {
+      if (!areFilesDamaged(thrown)) throw thrown
+      damaged.push(name)
+    }
+  }
+  return damaged
+}
+
+function unreadable(directory: string, reason: string): AnnealError {
+  const message = `the database in ${directory} could not be salvaged: ${reason}. Move the directory away and start the node empty. It then fetches its data from other replicas, if there are any; otherwise restore a backup`
+  return new AnnealError('internal', message)
+}

@@ -1,12 +1,13 @@
 import { messageOf } from '../../../core/errors.ts'
-import { type SalvageRequest, salvageLevel } from './copy-readable-rows.ts'
+import { type CopyOutcome, type CopyRequest, copyReadableRows } from './copy-readable-rows.ts'
 
 // The child process that opens a damaged database, because LevelDB may abort it.
 
-// Ctrl-C reaches the whole process group, but the parent decides when this process ends.
-process.on('SIGINT', () => {})
 process.on('disconnect', () => process.exit())
-process.once('message', async (request: SalvageRequest) => {
-  const failure = await salvageLevel(request).then(() => null, messageOf)
-  process.send?.({ failure }, () => process.exit())
+process.once('message', async (request: CopyRequest) => {
+  const outcome = await copyReadableRows(request).then(
+    (counts): CopyOutcome => ({ kind: 'copied', counts }),
+    (thrown): CopyOutcome => ({ kind: 'failed', reason: messageOf(thrown) })
+  )
+  process.send?.(outcome, () => process.exit())
 })

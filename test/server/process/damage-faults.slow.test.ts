@@ -1,12 +1,14 @@
 import assert from 'node:assert/strict'
-import { open, readdir, stat } from 'node:fs/promises'
+import { cp, open, readdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, beforeEach, test } from 'node:test'
 import { Level } from 'level'
 import { checkTable } from '../../../storage/leveldb/files/check-table.ts'
 import { readLevelManifest } from '../../../storage/leveldb/files/manifest.ts'
 import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
-import type { ServerProcess } from '../../processes/harness/server-process.ts'
+import { freePorts } from '../../processes/harness/free-ports.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
+import { ServerProcess } from '../../processes/harness/server-process.ts'
 import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { sendJson } from '../../support/http-request.ts'
 import { call, describe, get, put } from '../../support/kv-client.ts'
@@ -114,7 +116,7 @@ test('whatever bits of its files flip, a node serves no wrong value, and heals',
   for (const file of files) await flipBits(join(database, file), random)
   const from = victim.log.length
   await victim.start()
-  await victim.logged(/the database was salvaged/, from)
+  await victim.logged(/was set aside/, from)
   await cluster.settled()
   for (const key of keys) {
     const read = await get(victim.url, key)
@@ -122,7 +124,7 @@ test('whatever bits of its files flip, a node serves no wrong value, and heals',
   }
 })
 
-test('a node that meets blocks that cannot be read salvages its database, and heals', async () => {
+test('a node that meets blocks that cannot be read sets its database aside, and heals', async () => {
   const keys = Array.from({ length: 600 }, (_, i) => `/kv/blocks/${i}`)
   const textOf = (key: string) => `${key} `.repeat(30)
   await Promise.all(keys.map((key) => put(victim.url, `${key}?w=all`, textOf(key))))
@@ -139,7 +141,7 @@ test('a node that meets blocks that cannot be read salvages its database, and he
   const from = victim.log.length
   victim.spawn()
   const { pid } = victim
-  await victim.logged(/the database was salvaged/, from)
+  await victim.logged(/was set aside/, from)
   await victim.waitReady()
   await cluster.settled()
   await victim.until(
@@ -156,6 +158,27 @@ test('a node that meets blocks that cannot be read salvages its database, and he
     (await call(victim.url, '/metrics')).body.toString(),
     /storage_salvaged_timestamp_seconds [1-9]/
   )
+  await victim.logged(/has its data back/, from)
+})
+
+test('a node that has set its database aside founds no cluster, even without seeds and peers', async (t) => {
+  await victim.end('SIGTERM')
+  const data = `${victim.settings.data}.alone`
+  await cp(victim.settings.data, data, { recursive: true })
+  await rm(join(data, 'db', 'CURRENT'))
+  const [http, peer] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
+  assert.ok(http !== undefined && peer !== undefined)
+  const set = ['cluster.foundingDelayMs=0']
+  const alone = new ServerProcess({ id: victim.id, data, http, peer, seeds: [], set })
+  t.after(() => alone.end('SIGKILL').then(() => rm(data, { recursive: true })))
+  for (let start = 0; start < 2; start++) {
+    const from = alone.log.length
+    alone.spawn()
+    await alone.logged(/^serving/, from)
+    const { body } = await call(alone.url, '/readyz?verbose')
+    assert.match(body.toString(), /has set its damaged database aside/)
+    await alone.end('SIGKILL')
+  }
 })
 
 for (const [finder, periodMs] of Object.entries({ 'the scrub': 1000, 'a verification': 0 })) {
@@ -175,10 +198,12 @@ for (const [finder, periodMs] of Object.entries({ 'the scrub': 1000, 'a verifica
     const file = await open(join(database, name), 'r+')
     await file.write(Buffer.alloc(filter.size >> 1), { position: filter.offset })
     await file.close()
-    if (periodMs === 0) await call(node.url, '/admin/trees?verify=true')
+    if (periodMs === 0) await call(node.url, '/admin/trees?verify=true').catch(() => {})
     const found = await node.logged(/files of the database are damaged/)
     assert.match(String(found['reason']), /fails its checksum/)
-    await node.waitReady()
+    assert.equal(await node.ended, 1)
+    assert.equal((await runAnneal(['salvage', '--data', node.settings.data])).exitCode, 0)
+    await node.start()
     const answer = await call(node.url, '/kv/counters/k/increment', { method: 'POST' })
     assert.equal(answer.body.toString(), '1001', describe(answer))
   })

@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import { promisify } from 'node:util'
 import { freePorts } from '../../processes/harness/free-ports.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
 import { ServerProcess } from '../../processes/harness/server-process.ts'
 import { call, describe, get, problemOf, put } from '../../support/kv-client.ts'
 
@@ -239,10 +240,12 @@ test('a damaged database that is salvaged on a full disk is kept until there is 
   await writeFile(join(disk, 'ballast'), Buffer.alloc((await freeBytes()) - 4 * mebi, 1))
   node.spawn()
   assert.equal(await node.ended, 1)
-  const said = node.log.at(-1)?.msg ?? ''
+  const salvage = () => runAnneal(['salvage', '--data', node.settings.data])
+  const { stderr: said } = await salvage()
   assert.match(said, /disk is full.*Free as much space/)
   assert.doesNotMatch(said, /Move the directory away/)
   await truncate(join(disk, 'ballast'), 0)
+  assert.equal((await salvage()).exitCode, 0)
   await node.start()
   for (let i = 0; i < 60; i++) {
     const read = await get(node.url, `/kv/damaged/${i}`)

@@ -164,7 +164,7 @@ const damages: Record<string, (database: string, manifest: string) => Promise<vo
   'a CURRENT that is gone': (database) => rm(join(database, 'CURRENT'))
 }
 
-test('the node repeatedly recovers all data after damage to MANIFEST and CURRENT', async (t) => {
+test('a sole replica refuses to start, and a salvage recovers all data, after damage to MANIFEST and CURRENT', async (t) => {
   const data = join(directory, 'damaged')
   await cp(stopped.settings.data, data, { recursive: true })
   const database = join(data, 'db')
@@ -175,11 +175,18 @@ test('the node repeatedly recovers all data after damage to MANIFEST and CURRENT
     assert.ok(manifest !== undefined)
     await damage(database, join(database, manifest))
     const from = node.log.length
-    await node.start()
+    node.spawn()
+    assert.equal(await node.ended, 1, what)
     const found = await node.logged(/files of the database are damaged/, from)
     assert.equal(found.level, 'error', what)
-    assert.doesNotMatch(JSON.stringify(found), /Move the directory away/, 'the node mends it')
-    assert.equal((await node.logged(/the database was salvaged/, from)).level, 'warn', what)
+    assert.ok(node.lastLines().includes(`anneal salvage --data ${data}`), node.lastLines())
+    const salvage = await runAnneal(['salvage', '--data', data])
+    assert.match(
+      String(salvage.stdout),
+      /Rescued 2\d keys.*db.before-salvage.*Start the node/s,
+      salvage.stderr
+    )
+    await node.start()
     for (const key of keys) {
       const read = await get(node.url, key)
       assert.ok(read.status === 200 && read.body.toString() === key, `${what}: ${describe(read)}`)
@@ -188,12 +195,13 @@ test('the node repeatedly recovers all data after damage to MANIFEST and CURRENT
   }
   const from = node.log.length
   await node.start()
-  const said = node.log.slice(from).filter(({ msg }) => /the database was salvaged/.test(msg))
+  const said = node.log.slice(from).filter(({ msg }) => /damaged/.test(msg))
   assert.deepEqual(said, [], 'what was salvaged stays so')
+  assert.match((await runAnneal(['salvage', '--data', data])).stderr, /in use by another process/)
   assert.equal(await node.end('SIGTERM'), 0)
 })
 
-test('a node whose tables and logs are all gone reports it, and starts empty', async () => {
+test('a node whose tables and logs are all gone starts empty only after the operator has agreed', async () => {
   const data = join(directory, 'nothing-left')
   const database = join(data, 'db')
   await cp(stopped.settings.data, data, { recursive: true })
@@ -202,6 +210,12 @@ test('a node whose tables and logs are all gone reports it, and starts empty', a
   }
   await writeFile(join(database, 'CURRENT'), 'garbage\n')
   const node = new ServerProcess({ ...stopped.settings, data })
+  node.spawn()
+  assert.equal(await node.ended, 1)
+  const salvage = await runAnneal(['salvage', '--data', data])
+  assert.equal(salvage.exitCode, 1)
+  assert.match(salvage.stderr, /no tables and no logs.*Move the directory away/)
+  await rm(database, { recursive: true })
   await node.start()
   await node.logged(/the database is damaged/)
   assert.equal((await get(node.url, keys[0] ?? '')).status, 404)

@@ -1,7 +1,7 @@
 import type { Timers } from '../../../core/ports.ts'
 import { isHintRowKey } from '../../../storage/hints/hint-row.ts'
 import type { SyncedMark } from '../../../storage/leveldb/batch-chain.ts'
-import { survivesSalvage } from '../../../storage/leveldb/salvage/salvaged-rows.ts'
+import { survivesSalvage } from '../../../storage/leveldb/derived-rows.ts'
 import type { Database, DatabaseOperation } from '../../../storage/rows/database.ts'
 import { isDueRowKey, isMalformed, parseDueRowKey } from '../../../storage/rows/keys.ts'
 import type { SeededRandom } from './seeded-random.ts'

@@ -5,10 +5,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, type TestContext, test } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
+import { DatabaseDirectory } from '../../../storage/leveldb/database-directory.ts'
 import { checkTable } from '../../../storage/leveldb/files/check-table.ts'
 import { readLevelManifest } from '../../../storage/leveldb/files/manifest.ts'
 import { openFiles } from '../../../storage/leveldb/level.ts'
-import { DatabaseDirectory } from '../../../storage/leveldb/salvage/salvage-database.ts'
+import { salvageDatabase } from '../../../storage/leveldb/salvage/salvage-database.ts'
 import { areFilesDamaged } from '../../../storage/rows/damage.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import { silentLog } from '../../support/silent-log.ts'
@@ -48,6 +49,7 @@ async function written(t: TestContext) {
   await database.close()
   const table = join(directory, [...tables.keys()].at(-1) ?? '')
   return {
+    data,
     files,
     directory,
     mark: join(data, 'synced'),
@@ -109,8 +111,8 @@ describe('a loss costs the ballots, and is reported until a start has completed:
       await harm(closed)
       for (const end of ['before a batch', 'after a batch', 'serving', 'healed']) {
         const { database, isSalvaged, onStarted } = await files.open().catch(async (thrown) => {
-          await files.markCorrupt(AnnealError.from(thrown))
-          await files.recover(t.signal)
+          await files.markDamaged(AnnealError.from(thrown))
+          await salvageDatabase(closed.data)
           return files.open()
         })
         const found = [isSalvaged, await has(database, ballot), await has(database, 'o in a table')]

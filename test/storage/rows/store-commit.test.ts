@@ -179,7 +179,10 @@ describe('a batch that fails', () => {
       endTick()
       database.next().fail(new Error(reason))
       await nextTick()
-      assert.match(settled.join(), /files are damaged: .*salvages.*move the data directory away/)
+      assert.match(
+        settled.join(),
+        /files are damaged: .*sets its database aside.*anneal salvage.*move the data directory away/
+      )
     })
   }
 

@@ -7,7 +7,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, type TestContext, test } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
-import { DatabaseDirectory } from '../../../../storage/leveldb/salvage/salvage-database.ts'
+import { DatabaseDirectory } from '../../../../storage/leveldb/database-directory.ts'
+import { salvageDatabase } from '../../../../storage/leveldb/salvage/salvage-database.ts'
 import { areFilesDamaged } from '../../../../storage/rows/damage.ts'
 import { chainRange, fenceRowKeys } from '../../../../storage/rows/keys.ts'
 import { silentLog } from '../../../support/silent-log.ts'
@@ -19,16 +20,15 @@ const options = {
   maxOpenTables: 64
 }
 const damage = new AnnealError('internal', 'a file is damaged')
-const never = new AbortController().signal
 const databaseProgram = new URL(
-  '../../../../storage/leveldb/salvage/salvage-database.ts',
+  '../../../../storage/leveldb/database-directory.ts',
   import.meta.url
 ).href
 const key = Buffer.from('m kept')
 const known = Buffer.from('k known')
 
-/** A database that is marked corrupt, with one ordinary and one derived row. */
-async function markedCorrupt(t: TestContext) {
+/** A database that is marked as damaged, with one ordinary and one derived row. */
+async function markedDamaged(t: TestContext) {
   const data = await mkdtemp(join(tmpdir(), 'anneal-database-'))
   t.after(() => rm(data, { recursive: true }))
   const database = new DatabaseDirectory(data, options, silentLog)
@@ -36,7 +36,7 @@ async function markedCorrupt(t: TestContext) {
   const operations = [key, known].map((k) => ({ type: 'put', key: k, value: k }) as const)
   await level.batch([...operations], { sync: true })
   await level.close()
-  await database.markCorrupt(damage)
+  await database.markDamaged(damage)
   return { data, database }
 }
 
@@ -50,52 +50,106 @@ async function rowsIn(database: DatabaseDirectory): Promise<string[]> {
 
 async function findDamage(database: DatabaseDirectory): Promise<void> {
   await assert.rejects(database.open(), areFilesDamaged)
-  await database.markCorrupt(damage)
+  await database.markDamaged(damage)
 }
 
-describe('a database that is marked corrupt', () => {
-  test('is salvaged once, by any process, and kept beside the new one', async (t) => {
-    const { data, database } = await markedCorrupt(t)
-    const next = new DatabaseDirectory(data, options, silentLog)
-    assert.equal(await next.recover(never), true)
-    assert.deepEqual(await rowsIn(next), [String(key)])
-    assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage', 'synced'])
-    assert.equal(await database.recover(never), false)
+const namesIn = async (data: string) => (await readdir(data)).sort()
+const salvage = async (data: string) => (await salvageDatabase(data)).kind
+
+async function putRow(database: DatabaseDirectory, name: string): Promise<void> {
+  const { database: level } = await database.open()
+  await level.batch([{ type: 'put', key: Buffer.from(name), value: key }], { sync: true })
+  await level.close()
+}
+
+describe('a damaged database of a node with other replicas', () => {
+  async function setAside(t: TestContext) {
+    const { data, database } = await markedDamaged(t)
+    await database.noteReplicated()
+    await new DatabaseDirectory(data, options, silentLog).setAsideIfDamaged()
+    return { data, database }
+  }
+
+  test('is set aside by any process, and the empty one knows of the loss', async (t) => {
+    const { data, database } = await setAside(t)
+    const opened = await database.open()
+    await opened.database.close()
+    assert.deepEqual([opened.isSalvaged, database.isRefilling], [true, true])
+    assert.deepEqual(await rowsIn(database), [])
+    await database.setAsideIfDamaged()
+    assert.deepEqual(await namesIn(data), ['db', 'db.damaged', 'refilling', 'replicated', 'synced'])
+  })
+
+  test('stays through further damage until the node is refilled, and can be salvaged', async (t) => {
+    const { data, database } = await setAside(t)
+    await putRow(database, 'm refilled in part')
+    await database.markDamaged(damage)
+    await database.setAsideIfDamaged()
+    assert.deepEqual(await rowsIn(database), [])
+    assert.equal(await salvage(data), 'salvaged')
+    assert.deepEqual(await rowsIn(database), [String(key)])
+    assert.equal(database.isRefilling, false)
+  })
+
+  test('gives way to the next damaged one once the node is refilled', async (t) => {
+    const { data, database } = await setAside(t)
+    await putRow(database, 'm refilled')
+    await database.noteRefilled()
+    await database.markDamaged(damage)
+    await database.setAsideIfDamaged()
+    assert.deepEqual(await namesIn(data), ['db.damaged', 'refilling', 'replicated', 'synced'])
+    assert.equal(await salvage(data), 'salvaged')
+    assert.deepEqual(await rowsIn(database), ['m refilled'])
+  })
+})
+
+describe('a damaged database that may be the last copy', () => {
+  test('prevents every start until it is salvaged, and is kept unchanged', async (t) => {
+    const { data, database } = await markedDamaged(t)
+    await database.noteReplicated()
+    await database.noteSoleReplica()
+    const files = await namesIn(join(data, 'db'))
+    for (let start = 0; start < 2; start++)
+      await assert.rejects(database.setAsideIfDamaged(), /only copy.*anneal salvage --data /)
+    assert.equal(await salvage(data), 'salvaged')
+    await database.setAsideIfDamaged()
+    assert.deepEqual(await rowsIn(database), [String(key)])
+    assert.deepEqual(await namesIn(data), ['db', 'db.before-salvage', 'synced'])
+    assert.deepEqual(await namesIn(join(data, 'db.before-salvage')), files)
   })
 
   for (const isGone of [false, true]) {
     test(`is replaced by the copy that is complete already (old one ${isGone ? 'gone' : 'there'})`, async (t) => {
-      const { data, database } = await markedCorrupt(t)
+      const { data, database } = await markedDamaged(t)
       await cp(join(data, 'db'), join(data, 'db.salvaged'), { recursive: true })
       if (isGone) await rename(join(data, 'db'), join(data, 'db.before-salvage'))
-      assert.equal(await database.recover(never), true)
+      await assert.rejects(database.setAsideIfDamaged(), /was interrupted.*anneal salvage/)
+      assert.equal(await salvage(data), 'resumed')
       assert.deepEqual(await rowsIn(database), [String(known), String(key)])
-      assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage', 'synced'])
+      assert.deepEqual(await namesIn(data), ['db', 'db.before-salvage', 'synced'])
     })
   }
 
-  test('starts empty if it was moved away', async (t) => {
-    const { data, database } = await markedCorrupt(t)
+  test('lets the node start empty if it was moved away', async (t) => {
+    const { data, database } = await markedDamaged(t)
     await rename(join(data, 'db'), join(data, 'elsewhere'))
-    assert.equal(await database.recover(never), false)
+    await database.setAsideIfDamaged()
     assert.deepEqual(await rowsIn(database), [])
-    assert.deepEqual((await readdir(data)).sort(), ['db', 'elsewhere', 'synced'])
+    assert.deepEqual(await namesIn(data), ['db', 'elsewhere', 'synced'])
   })
 
-  test('is salvaged by the next process after an abort', async (t) => {
-    const { data, database } = await markedCorrupt(t)
-    const stopping = new AbortController()
-    const settled = database.recover(stopping.signal)
-    stopping.abort()
-    await assert.rejects(settled, (thrown) => thrown === stopping.signal.reason)
-    assert.equal(await new DatabaseDirectory(data, options, silentLog).recover(never), true)
+  test('is salvaged again if a copy was interrupted', async (t) => {
+    const { data, database } = await markedDamaged(t)
+    await mkdir(join(data, 'db.salvaged.part'))
+    await writeFile(join(data, 'db.salvaged.part', '000003.log'), 'half')
+    assert.equal(await salvage(data), 'salvaged')
     assert.deepEqual(await rowsIn(database), [String(key)])
   })
 })
 
 /** A database that holds `key`, and `known`, and has lost a row to a flipped bit in its log. */
 async function withDamagedLog(t: TestContext) {
-  const { data, database } = await markedCorrupt(t)
+  const { data, database } = await markedDamaged(t)
   await rm(join(data, 'salvaging'))
   const sound = await database.open()
   assert.equal(sound.isSalvaged, false)
@@ -141,37 +195,40 @@ for (const deaths of [0, 2]) {
 }
 
 test('a database without tables or logs starts empty, and knows of its loss', async (t) => {
-  const { data, database } = await markedCorrupt(t)
-  await database.recover(never)
+  const { data, database } = await markedDamaged(t)
+  await salvage(data)
+  await rowsIn(database)
   for (const name of await readdir(join(data, 'db'))) {
     if (/\.(ldb|log)$/.test(name)) await rm(join(data, 'db', name))
   }
   await writeFile(join(data, 'db', 'CURRENT'), 'garbage')
   await findDamage(database)
-  await database.recover(never)
+  await assert.rejects(salvageDatabase(data), /no tables and no logs/)
+  await database.noteReplicated()
+  await database.setAsideIfDamaged()
   const opened = await database.open()
   await opened.database.close()
   assert.equal(opened.isSalvaged, true)
 })
 
 test('a log is enough to salvage a database from', async (t) => {
-  const { data, database } = await markedCorrupt(t)
+  const { data, database } = await markedDamaged(t)
   for (const name of await readdir(join(data, 'db'))) {
     if (!name.endsWith('.log')) await rm(join(data, 'db', name))
   }
-  assert.equal(await database.recover(never), true)
+  assert.equal(await salvage(data), 'salvaged')
   assert.deepEqual(await rowsIn(database), [String(key)])
 })
 
 test('if nothing is readable, the files stay and the error gives advice', async (t) => {
-  const { data, database } = await markedCorrupt(t)
+  const { data } = await markedDamaged(t)
   for (const name of await readdir(join(data, 'db'))) await rm(join(data, 'db', name))
   await mkdir(join(data, 'db', '000003.log'))
-  await assert.rejects(database.recover(never), {
+  await assert.rejects(salvageDatabase(data), {
     code: 'internal',
     message: /could not be salvaged: .*; .*Move the directory away/
   })
-  assert.deepEqual(await readdir(data), ['db', 'synced'])
+  assert.deepEqual(await namesIn(data), ['db', 'salvaging', 'synced'])
   assert.deepEqual(await readdir(join(data, 'db')), ['000003.log'])
 })
 
@@ -212,7 +269,7 @@ describe('a database that crashes LevelDB', () => {
     const { data, database } = await outOfOrder(t)
     await findDamage(database)
     assert.ok((await readdir(data)).includes('salvaging'))
-    assert.equal(await database.recover(never), true)
+    assert.equal(await salvage(data), 'salvaged')
     const { database: level } = await database.open()
     t.after(() => level.close())
     const rows = await level.slice(Buffer.from('m'), Buffer.from('n'), 1000)
@@ -220,8 +277,8 @@ describe('a database that crashes LevelDB', () => {
   })
 
   test('is detected if only reading crashes', async (t) => {
-    const { data, database } = await markedCorrupt(t)
-    assert.equal(await database.recover(never), true)
+    const { data, database } = await markedDamaged(t)
+    assert.equal(await salvage(data), 'salvaged')
     for (const name of ['m 100', 'm 101']) {
       const { database: level } = await database.open()
       await level.batch([{ type: 'put', key: Buffer.from(name), value: randomBytes(200) }], {
@@ -243,15 +300,15 @@ describe('a database that crashes LevelDB', () => {
     await writeFile(file, bytes)
     await findDamage(database)
     assert.ok((await readdir(data)).includes('salvaging'))
-    assert.equal(await database.recover(never), true)
+    assert.equal(await salvage(data), 'salvaged')
     assert.deepEqual(await rowsIn(database), ['m 100', String(key)])
   })
 
   test('is salvaged without the table that always crashes', async (t) => {
     const { data, database } = await outOfOrder(t, true)
     await rm(join(data, 'db', 'CURRENT'))
-    await database.markCorrupt(damage)
-    assert.equal(await database.recover(never), true)
+    await database.markDamaged(damage)
+    assert.equal(await salvage(data), 'salvaged')
     assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage', 'synced'])
     const { database: level } = await database.open()
     t.after(() => level.close())
@@ -260,9 +317,9 @@ describe('a database that crashes LevelDB', () => {
   })
 
   test('is not confused with a healthy one', async (t) => {
-    const { data, database } = await markedCorrupt(t)
-    assert.equal(await database.recover(never), true)
-    assert.equal(await database.recover(never), false)
+    const { data, database } = await markedDamaged(t)
+    assert.equal(await salvage(data), 'salvaged')
+    assert.equal(await salvage(data), 'intact')
     assert.deepEqual(await rowsIn(database), [String(key)])
     assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage', 'synced'])
   })

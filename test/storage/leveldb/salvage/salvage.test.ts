@@ -4,8 +4,8 @@ import { basename, dirname, join } from 'node:path'
 import { describe, type TestContext, test } from 'node:test'
 import { dataFiles, openLevel } from '../../../../storage/leveldb/level.ts'
 import {
-  type SalvageWay,
-  salvageLevel
+  type CopyRequest,
+  copyReadableRows
 } from '../../../../storage/leveldb/salvage/copy-readable-rows.ts'
 import type { Database } from '../../../../storage/rows/database.ts'
 import { checkpointRowKey, dirtyRowKey } from '../../../../storage/rows/keys.ts'
@@ -29,11 +29,17 @@ async function readableRows(directory: string): Promise<string[]> {
 async function salvaged(
   t: TestContext,
   directory: string,
-  way: SalvageWay = 'levels'
+  method: CopyRequest['method'] = 'manifest'
 ): Promise<Database> {
   const into = `${directory}.salvaged`
   t.after(() => rm(into, { recursive: true, force: true }))
-  const copied = await salvageLevel({ directory, into, options: levelOptions, way, leftOut: [] })
+  const { rows: copied } = await copyReadableRows({
+    directory,
+    into,
+    options: levelOptions,
+    method,
+    leftOut: []
+  })
   const database = await openLevel(into, levelOptions)
   t.after(() => database.close())
   assert.equal((await database.slice(Buffer.of(0), Buffer.of(255), 100_000)).length, copied)
@@ -45,12 +51,12 @@ function idsOf(rows: readonly (readonly [Buffer, Buffer])[]): string[] {
 }
 
 describe('a salvage', () => {
-  for (const way of ['levels', 'tables'] as const) {
-    test(`keeps every row that can be read, and leaves nothing that cannot (${way})`, async (t) => {
+  for (const method of ['manifest', 'repair'] as const) {
+    test(`keeps every row that can be read, and leaves nothing that cannot (${method})`, async (t) => {
       const { directory } = await damagedLevel(t)
       const readable = await readableRows(directory)
       assert.ok(readable.length < keys.length && readable.length > keys.length / 2)
-      const database = await salvaged(t, directory, way)
+      const database = await salvaged(t, directory, method)
       assert.deepEqual(idsOf(await database.slice(...objects, keys.length)), readable)
       const world = await openWorld(database)
       for (let partition = 0; partition < world.trees.partitions; partition++) {
@@ -70,7 +76,7 @@ describe('a salvage', () => {
       }
       const before = await readdir(directory)
       await assert.rejects(openLevel(directory, levelOptions))
-      const database = await salvaged(t, directory, 'tables')
+      const database = await salvaged(t, directory, 'repair')
       assert.deepEqual(idsOf(await database.slice(...objects, keys.length)), readable)
       for (const name of before) assert.ok((await readdir(directory)).includes(name), name)
       const beside = await readdir(dirname(directory))

@@ -1,29 +1,33 @@
 import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { AnnealError } from '../../../core/errors.ts'
-import { mebi } from '../../../core/limits.ts'
-import type { Log } from '../../../core/ports.ts'
-import { areFilesDamaged, hasMetFullDisk } from '../../rows/damage.ts'
-import type { OpenedDatabase } from '../batch-chain.ts'
-import { explainFirstReads } from '../level.ts'
-import type { LevelOptions } from '../level-options.ts'
-import { DatabaseDirectory } from './salvage-database.ts'
+import { AnnealError } from '../../core/errors.ts'
+import { mebi } from '../../core/limits.ts'
+import type { Log } from '../../core/ports.ts'
+import { areFilesDamaged, hasMetFullDisk } from '../rows/damage.ts'
+import type { OpenedDatabase } from './batch-chain.ts'
+import { DatabaseDirectory } from './database-directory.ts'
+import { explainFirstReads } from './level.ts'
+import type { LevelOptions } from './level-options.ts'
 
 /** Runs the node. Closes the database, then resolves with null after a stop or with the storage error that ended the node. */
-type Serve = (opened: OpenedDatabase, onServing: () => void) => Promise<AnnealError | null>
+type Serve = (
+  opened: OpenedDatabase,
+  files: DatabaseDirectory,
+  onServing: () => void
+) => Promise<AnnealError | null>
 
-/** A disk that keeps corrupting data must be replaced. */
-const salvagesMax = 3
+/** One process replaces a damaged database this often. A disk that keeps corrupting data must be replaced. */
+const replacementsMax = 3
 /** A process that ends within this time may have been aborted by LevelDB at a damaged table. */
 const openingMs = 300_000
 /** A start verifies this much of the tables, and leaves the rest to the scrub. After repeated crashes it verifies all. */
 const checkedBytesMax = 512 * mebi
 
 /**
- * Opens the database and calls `serve`. If files turn out to be damaged, salvages the database and calls `serve` again.
- * This is the entry point of the salvage; see docs/decisions/0010-salvage.md.
+ * Opens the database and calls `serve`. If files turn out to be damaged, sets the database aside and calls `serve`
+ * again with an empty one. See docs/decisions/0010-salvage.md.
  *
- * Errors: AnnealError if the database cannot be opened or salvaged; any error of `serve`.
+ * Errors: AnnealError if the database cannot be opened, or is damaged and may be the last copy; any error of `serve`.
  */
 export async function runWithDatabase(
   {
@@ -44,7 +48,7 @@ export async function runWithDatabase(
     }
     try {
       opened = await files.open(bytesMax, signal)
-      return await serve(opened, onServing)
+      return await serve(opened, files, onServing)
     } catch (thrown) {
       await opened?.database.close().catch(() => {})
       const explained = explainFirstReads(directory, thrown)
@@ -56,16 +60,16 @@ export async function runWithDatabase(
     const times = await leaveOpeningMark(data)
     if (times === 1) log.info({ directory }, crashedOnce)
     if (times > 1) log.warn({ directory, times }, crashedRepeatedly)
-    for (let salvages = 0; ; ) {
-      await files.recover(signal)
+    for (let replacements = 0; ; ) {
+      await files.setAsideIfDamaged()
       const failure = await serveOnce(times > 1 ? Infinity : checkedBytesMax)
       if (failure === null) return
       if (hasMetFullDisk(failure)) continue
-      if (salvages++ === salvagesMax) throw failure
-      await files.markCorrupt(failure)
+      await files.markDamaged(failure)
+      if (replacements++ === replacementsMax) throw failure
     }
   } catch (thrown) {
-    // The next start resumes an interrupted salvage.
+    // A stop that interrupts the check of the files is no failure.
     if (!signal.aborted || thrown !== signal.reason) throw thrown
   } finally {
     await removeOpeningMark(data)
@@ -75,7 +79,7 @@ export async function runWithDatabase(
 const crashedOnce =
   'the previous process ended unexpectedly soon after its start: it was killed or ran out of memory'
 const crashedRepeatedly =
-  'several processes in a row ended unexpectedly soon after opening the database; the node checks its files and salvages them if needed; if it keeps crashing, move the directory away and start again to fetch the data from the other replicas'
+  'several processes in a row ended unexpectedly soon after opening the database; the node checks all its files; if it keeps crashing, move the directory away and start again to fetch the data from the other replicas'
 
 /**
  * Writes a file that exists while the database is opening, and returns how many processes in a row have left it behind.

@@ -1,5 +1,5 @@
-import { ballotRows } from '../../rows/ballot-store.ts'
-import { type Database, slicesOf } from '../../rows/database.ts'
+import { ballotRows } from '../rows/ballot-store.ts'
+import { type Database, slicesOf } from '../rows/database.ts'
 import {
   chainRange,
   checkpointsRange,
@@ -7,8 +7,8 @@ import {
   countsRange,
   dirtyRange,
   journalRange
-} from '../../rows/keys.ts'
-import { watermarkRows } from '../../rows/watermark-store.ts'
+} from '../rows/keys.ts'
+import { watermarkRows } from '../rows/watermark-store.ts'
 
 const derivedRows = [
   ballotRows,

@@ -1,0 +1,184 @@
+import { existsSync } from 'node:fs'
+import { open, rename, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { AnnealError } from '../../core/errors.ts'
+import type { Log } from '../../core/ports.ts'
+import { rootMessage } from '../rows/damage.ts'
+import { type OpenedDatabase, openBatchChain } from './batch-chain.ts'
+import { checkFiles } from './files/check-files.ts'
+import { openSyncedFile } from './files/synced-file.ts'
+import { dataFiles, openLevel } from './level.ts'
+import type { LevelOptions } from './level-options.ts'
+
+/** The databases in a data directory, and the marks beside them. A mark is an empty file, so it has no byte to damage. */
+export interface DatabasePaths {
+  /** The database that the node uses. */
+  readonly database: string
+  /** A damaged database that the node has replaced by an empty one. */
+  readonly setAside: string
+  /** The complete result of a salvage, until it has replaced `database`. */
+  readonly salvaged: string
+  /** The database that the last salvage has replaced. */
+  readonly beforeSalvage: string
+  /** Exists while `database` is known to be damaged. */
+  readonly damagedMark: string
+  /** Exists while every partition of this node has a replica on another node. */
+  readonly replicatedMark: string
+  /** Exists from the moment a database is set aside until the node has its data back. */
+  readonly refillingMark: string
+}
+
+export function databasePathsIn(data: string): DatabasePaths {
+  return {
+    database: join(data, 'db'),
+    setAside: join(data, 'db.damaged'),
+    salvaged: join(data, 'db.salvaged'),
+    beforeSalvage: join(data, 'db.before-salvage'),
+    damagedMark: join(data, 'salvaging'),
+    replicatedMark: join(data, 'replicated'),
+    refillingMark: join(data, 'refilling')
+  }
+}
+
+/**
+ * Opens a node's database, and replaces a damaged one by an empty one if other nodes have the data. The marks let the next
+ * process continue after a crash at any step. See docs/decisions/0010-salvage.md.
+ */
+export class DatabaseDirectory {
+  readonly directory: string
+  readonly #data: string
+  readonly #paths: DatabasePaths
+  readonly #options: LevelOptions
+  readonly #log: Log
+
+  constructor(data: string, options: LevelOptions, log: Log) {
+    this.#paths = databasePathsIn(data)
+    this.directory = this.#paths.database
+    this.#data = data
+    this.#options = options
+    this.#log = log
+  }
+
+  /** Checks the files, opens the database, and tells whether it has lost rows. Errors: as `checkFiles` and `openLevel`. */
+  async open(checkedBytesMax = Infinity, signal?: AbortSignal): Promise<OpenedDatabase> {
+    const { directory } = this
+    if (await holdsRows(directory)) await checkFiles(directory, checkedBytesMax, signal)
+    const level = await openLevel(directory, this.#options)
+    const mark = await openSyncedFile(this.#data, this.#log)
+    const close = () => level.close().finally(mark.close)
+    return openBatchChain({ ...level, close }, mark, this.#log).catch(async (thrown) => {
+      await close()
+      throw thrown
+    })
+  }
+
+  /** Whether the node has set a database aside and still lacks data of it. Such a node must not found a cluster. */
+  get isRefilling(): boolean {
+    return existsSync(this.#paths.refillingMark)
+  }
+
+  /** Records that the node has received its data from the other replicas. */
+  async noteRefilled(): Promise<void> {
+    await this.#removeMark(this.#paths.refillingMark)
+    this.#log.info(
+      { damaged: this.#paths.setAside },
+      'the node has its data back; the damaged database can be deleted'
+    )
+  }
+
+  /** Records that every partition of this node has a replica on another node. */
+  async noteReplicated(): Promise<void> {
+    await this.#putMark(this.#paths.replicatedMark)
+  }
+
+  /** Records that this node is the only replica of some partition. */
+  async noteSoleReplica(): Promise<void> {
+    await this.#removeMark(this.#paths.replicatedMark)
+  }
+
+  /** Records that the closed database is damaged, so that no start uses it again. */
+  async markDamaged(damage: AnnealError): Promise<void> {
+    this.#log.error(
+      { directory: this.directory, reason: rootMessage(damage) },
+      'files of the database are damaged'
+    )
+    await this.#putMark(this.#paths.damagedMark)
+  }
+
+  /**
+   * Moves a database that is marked as damaged out of the way, so that `open` creates an empty one.
+   *
+   * Errors: `internal` if the database may hold the last copy of a key, or if a salvage is unfinished.
+   */
+  async setAsideIfDamaged(): Promise<void> {
+    const { database, salvaged, damagedMark, replicatedMark } = this.#paths
+    const command = `\`anneal salvage --data ${this.#data}\``
+    if (existsSync(salvaged)) {
+      const message = `the salvage of ${database} was interrupted. Run ${command} again, and then start the node`
+      throw new AnnealError('internal', message)
+    }
+    if (!existsSync(damagedMark)) return
+    // An earlier process or an operator may have moved the database already.
+    if (existsSync(database)) {
+      if (!existsSync(replicatedMark)) {
+        const message = `the database in ${database} is damaged, and may hold the only copy of some keys. Nothing in it was changed. Run ${command} to rescue the readable keys, or restore a backup into an empty data directory`
+        throw new AnnealError('internal', message)
+      }
+      await this.#setAside()
+    }
+    await this.#removeMark(damagedMark)
+  }
+
+  /** Keeps one damaged database at most, so that a failing disk does not fill up with them. */
+  async #setAside(): Promise<void> {
+    const { database, setAside, refillingMark } = this.#paths
+    if (existsSync(setAside) && this.isRefilling) {
+      // The earlier database may have keys that this node has not received again.
+      this.#log.warn(
+        { directory: database, damaged: setAside },
+        'deleting the partly refilled database, which is damaged too; the one that was set aside earlier stays'
+      )
+      await removeAll(database)
+    } else {
+      if (existsSync(setAside)) {
+        this.#log.warn({ damaged: setAside }, 'deleting the database that was set aside earlier')
+        await removeAll(setAside)
+      }
+      await this.#putMark(refillingMark)
+      await rename(database, setAside)
+    }
+    await syncDirectory(this.#data)
+    this.#log.warn(
+      { directory: database, damaged: setAside },
+      'the database is damaged and was set aside: the node starts empty, and fetches its data from the other replicas'
+    )
+  }
+
+  async #putMark(path: string): Promise<void> {
+    if (existsSync(path)) return
+    await writeFile(path, '', { mode: 0o600 })
+    await syncDirectory(this.#data)
+  }
+
+  async #removeMark(path: string): Promise<void> {
+    if (!existsSync(path)) return
+    await removeAll(path)
+    await syncDirectory(this.#data)
+  }
+}
+
+/** Whether the directory exists and has a table or a log. */
+export async function holdsRows(directory: string): Promise<boolean> {
+  return (await dataFiles(directory)).length > 0
+}
+
+/** Deletes a file or a whole directory, if it exists. */
+export function removeAll(path: string): Promise<void> {
+  return rm(path, { recursive: true, force: true })
+}
+
+/** Makes the names in a directory durable. */
+export async function syncDirectory(path: string): Promise<void> {
+  const handle = await open(path, 'r')
+  await handle.sync().finally(() => handle.close())
+}
