@@ -6,7 +6,7 @@ import { timeMsMax } from '../../storage/versions/timestamp.ts'
 /** What a node tells its peers about the time. */
 export interface TimeReport {
   readonly wallMs: number
-  /** The cluster's time, or 0 if the node does not know it. */
+  /** The result of `ClusterClock.agreedMs` on that node. */
   readonly agreedMs: number
 }
 
@@ -30,6 +30,12 @@ interface Reading {
   readonly maxMs: number
 }
 
+/** The reading of a peer's wall clock. */
+interface PeerReading extends Reading {
+  /** Whether the peer knew the cluster's time. */
+  readonly isAgreed: boolean
+}
+
 /** A larger change of a clock is a step, which the peers must confirm. */
 const stepMs = 250
 /** Two clocks that differ by more than this cannot establish the time without a third. */
@@ -43,16 +49,18 @@ const resolutionMs = 2
  */
 export class ClusterClock implements Clock {
   readonly #options: ClusterClockOptions
-  readonly #readings = new Map<string, Reading & { readonly isAgreed: boolean }>()
+  readonly #readings = new Map<string, PeerReading>()
   /** A `guessed` time is this machine's wall clock. A `held` time was agreed earlier, and awaits confirmation. */
   #state: 'guessed' | 'held' | 'agreed' = 'guessed'
   #isOnlyHost = false
+  /** The cluster's time minus the monotonic clock. */
   #offsetMs: number
   #savedOffsetMs: number | null
   /** The offset of this machine's wall clock after its last step. */
   #wallOffsetMs: number
   /** Reports that were requested before this monotonic time do not count. */
   #doubtedMs = 0
+  /** The latest result of `now`. */
   #latestMs = 0
 
   constructor(options: ClusterClockOptions) {
@@ -70,7 +78,7 @@ export class ClusterClock implements Clock {
     return this.#options.system.monotonic()
   }
 
-  /** The best estimate of the cluster's time. It waits out a small correction instead of going back. */
+  /** The best estimate of the cluster's time. After a small correction backwards, it stands still until it has caught up. */
   now(): number {
     const wallMs = this.#options.system.now()
     const monotonicMs = this.monotonic()
@@ -80,12 +88,16 @@ export class ClusterClock implements Clock {
       this.#doubt()
     }
     const heldMs = Math.floor(monotonicMs + this.#offsetMs)
-    const nowMs = this.#followsWall || Math.abs(wallMs - heldMs) <= resolutionMs ? wallMs : heldMs
+    const usesWall = this.#followsWall || Math.abs(wallMs - heldMs) <= resolutionMs
+    const nowMs = usesWall ? wallMs : heldMs
     if (nowMs > this.#latestMs || isStep(nowMs, this.#latestMs)) this.#latestMs = inRange(nowMs)
     return this.#latestMs
   }
 
-  /** The cluster's time, or 0 while it is unconfirmed. Code that destroys expired data uses it, because nothing has expired at the time 0. */
+  /**
+   * Returns a time that the cluster has certainly reached: its present time, or the Unix epoch (0) while that is unconfirmed.
+   * Code that destroys expired data uses it, because nothing has expired at the epoch.
+   */
   agreedMs(): number {
     const nowMs = this.now()
     return this.#isOnlyHost || this.#state === 'agreed' ? nowMs : 0
@@ -107,7 +119,7 @@ export class ClusterClock implements Clock {
   heard(peer: string, { wallMs, agreedMs }: TimeReport, askedMs: number): void {
     const isAgreed = agreedMs > 0
     if (!this.isAgreed && isAgreed) {
-      this.#offsetMs = corrected(this.#currentOffsetMs, this.#readingOf(agreedMs, askedMs))
+      this.#offsetMs = voteOf(this.#currentOffsetMs, this.#readingOf(agreedMs, askedMs))
       this.#state = 'held'
     }
     if (askedMs < this.#doubtedMs) return
@@ -122,28 +134,37 @@ export class ClusterClock implements Clock {
     this.#isOnlyHost = isOnlyHost()
     if (this.#isOnlyHost) return this.#agree(this.#currentOffsetMs)
     const hosts = otherHosts()
-    const heard = hosts.flatMap((ids) => ids.flatMap((id) => this.#readings.get(id) ?? [])[0] ?? [])
+    const heard = hosts.flatMap((ids) => this.#readingOfHost(ids) ?? [])
     const askedMs = this.monotonic()
     const readings = [this.#readingOf(system.now(), askedMs), ...heard]
-    const votes = readings.map((one) => corrected(this.#offsetMs, one)).sort(ascending)
-    // Whatever the silent hosts say, the median lies between these two votes. It takes two hosts to move the time.
-    const minMs = votes.at(-Math.max(2, majority(hosts.length + 1)))
-    const maxMs = votes[Math.max(1, Math.floor(hosts.length / 2))]
-    if (minMs === undefined || maxMs === undefined) return
+    const votes = readings.map((one) => voteOf(this.#offsetMs, one))
+    const median = medianBounds(votes, hosts.length + 1)
+    if (median === null) return
+    const { minMs, maxMs } = median
     const isSplit = maxMs - minMs > pairSkewMsMax
     // Of two clocks that disagree, the one that matches the held time is right.
     const matchingMs =
       isSplit && !this.isGuessed
         ? [minMs, maxMs].find((voteMs) => !isStep(voteMs, this.#offsetMs))
         : undefined
-    const offsetMs = matchingMs ?? nearest(this.#offsetMs, { minMs, maxMs })
+    const offsetMs = matchingMs ?? nearest(this.#offsetMs, median)
     if (this.#state === 'agreed') {
-      // An old reading of a clock that has been corrected since must not form a majority with the next wrong clock.
-      return isStep(offsetMs, this.#offsetMs) ? this.#doubt() : this.#agree(offsetMs)
+      // A step needs new readings. Otherwise an old reading of a clock that has been corrected since could form a majority
+      // with the next wrong clock.
+      if (isStep(offsetMs, this.#offsetMs)) this.#doubt()
+      else this.#agree(offsetMs)
+      return
     }
     const hasTieBreaker = matchingMs !== undefined || heard.some(({ isAgreed }) => isAgreed)
     const hasHeardAll = heard.length === hosts.length
-    if (hasHeardAll ? !isSplit || hasTieBreaker : !isStep(minMs, maxMs)) this.#agree(offsetMs)
+    // While a host is silent, the time is established only if that host's vote could not move it by a step.
+    const isEstablished = hasHeardAll ? !isSplit || hasTieBreaker : !isStep(minMs, maxMs)
+    if (isEstablished) this.#agree(offsetMs)
+  }
+
+  /** Returns the reading of the first process of a host that has one. The processes of a host share its clock. */
+  #readingOfHost(ids: readonly string[]): PeerReading | undefined {
+    return ids.map((id) => this.#readings.get(id)).find((reading) => reading !== undefined)
   }
 
   get #followsWall(): boolean {
@@ -154,7 +175,7 @@ export class ClusterClock implements Clock {
     return this.#followsWall ? this.#options.system.now() - this.monotonic() : this.#offsetMs
   }
 
-  /** The clock was read at some moment since `askedMs`, and counts whole milliseconds. */
+  /** Returns the bounds of a clock's offset. That clock was read at some moment since `askedMs`, and counts whole milliseconds. */
   #readingOf(timeMs: number, askedMs: number): Reading {
     return { minMs: timeMs - this.monotonic(), maxMs: timeMs + 1 - askedMs }
   }
@@ -167,6 +188,7 @@ export class ClusterClock implements Clock {
     this.#options.saveOffset(offsetMs)
   }
 
+  /** Discards all readings and asks for new ones. The time is unconfirmed until they have arrived. */
   #doubt(): void {
     if (this.#state === 'agreed') this.#state = 'held'
     this.#doubtedMs = this.monotonic()
@@ -176,10 +198,23 @@ export class ClusterClock implements Clock {
 }
 
 /**
+ * Returns two votes between which the median of all hosts lies, whatever the silent hosts would vote. The bounds are at
+ * least the second vote from each end, so that one host alone cannot move the time. Returns null if too few have voted.
+ */
+function medianBounds(votes: readonly number[], hostCount: number): Reading | null {
+  const sorted = votes.toSorted(ascending)
+  const rankFromTop = Math.max(2, majority(hostCount))
+  const rankFromBottom = Math.max(2, Math.ceil(hostCount / 2))
+  const minMs = sorted.at(-rankFromTop)
+  const maxMs = sorted.at(rankFromBottom - 1)
+  return minMs === undefined || maxMs === undefined ? null : { minMs, maxMs }
+}
+
+/**
  * The offset for which a reading votes. A reading that allows the present offset votes for it, so that a slow link moves
  * nothing. A distant reading votes for its middle.
  */
-function corrected(offsetMs: number, reading: Reading): number {
+function voteOf(offsetMs: number, reading: Reading): number {
   const { minMs, maxMs } = reading
   const nearestMs = nearest(offsetMs, reading)
   return Math.abs(nearestMs - offsetMs) > maxMs - minMs ? (minMs + maxMs) / 2 : nearestMs

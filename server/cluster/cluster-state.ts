@@ -5,6 +5,7 @@ import { mapById } from '../../core/lists.ts'
 import { compareById } from '../../core/order.ts'
 import type { Layout } from '../../ring/layout.ts'
 import { hasFixedAddress, type Member, nextVersion } from '../../ring/member.ts'
+import { unnamedRegion } from '../../ring/replication.ts'
 import { allPartitions, memberIn, type Ring, ringOf } from '../../ring/ring.ts'
 import { firstGeneration, type Generation, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { accessTokenKind, type TokenRecord } from './access/token-record.ts'
@@ -22,15 +23,20 @@ import {
 import { KnownGenerations } from './buckets/known-generations.ts'
 import { type ClusterMetadata, emptyMetadata, metadataKind } from './cluster-metadata.ts'
 import { featureLevelKind } from './feature-level.ts'
-import type { OwnSettings } from './own-record.ts'
-import { OwnRecord } from './own-record.ts'
+import { OwnRecord, type OwnSettings } from './own-record.ts'
 import type { GossipedTable } from './table/gossiped-table.ts'
-import { type EncodedRecord, isMetadata, type Records } from './table/records.ts'
+import { type EncodedRecord, isMetadata, type Records, soleKey } from './table/records.ts'
 import { TableStanding } from './table/table-standing.ts'
 
-/** A node that gossips with this one. `clusterId` is the empty string if it belongs to no cluster. */
+/** The cluster id that an empty node sends in its messages, because Protobuf has no null. */
+const noClusterId = ''
+/** The peer address in the record of a member whose address is not known. */
+const unknownAddress = ''
+
+/** A node that gossips with this one. */
 interface Sender {
   readonly id: string
+  /** The id of its cluster, or `noClusterId`. */
   readonly clusterId: string
 }
 
@@ -48,12 +54,12 @@ export class ClusterState {
   #metadata: ClusterMetadata
   #encoded: EncodedRecord
   #ring: Ring
-  /** The records as `memberIn` describes them. */
+  /** The members by id, each with the state that it has in the current ring. */
   #members: ReadonlyMap<string, Member>
   /** See `isInCircle`. Null until it is needed in the current ring. */
   #circle: ReadonlySet<string> | null = null
   readonly #ownRecord: OwnRecord
-  readonly #epochListeners: ((next: Ring, layouts: readonly Layout[]) => void)[] = []
+  readonly #layoutListeners: ((next: Ring, layouts: readonly Layout[]) => void)[] = []
 
   constructor(options: OwnSettings, table: GossipedTable) {
     this.table = table
@@ -64,9 +70,9 @@ export class ClusterState {
     this.featureLevels = table.register(featureLevelKind)
     this.#options = options
     this.#records = table.register(metadataKind)
-    this.#metadata = this.#records.get('') ?? emptyMetadata
-    this.#encoded = this.#records.put('', this.#metadata)
-    this.#records.beforeWrite(() => this.#follow(this.#records.get('') ?? emptyMetadata))
+    this.#metadata = this.#records.get(soleKey) ?? emptyMetadata
+    this.#encoded = this.#records.put(soleKey, this.#metadata)
+    this.#records.beforeWrite(() => this.#follow(this.#records.get(soleKey) ?? emptyMetadata))
     this.#ring = ringOf(this.#metadata, options.ring)
     this.#members = this.#describeMembers()
     this.#ownRecord = new OwnRecord(options, this)
@@ -83,9 +89,10 @@ export class ClusterState {
    * the disk before the new metadata.
    */
   beforeNewLayout(listener: (next: Ring, layouts: readonly Layout[]) => void): void {
-    this.#epochListeners.push(listener)
+    this.#layoutListeners.push(listener)
   }
 
+  /** The cluster id, the member records and the layouts. */
   get metadata(): ClusterMetadata {
     return this.#metadata
   }
@@ -108,9 +115,9 @@ export class ClusterState {
     return this.#ring.phase === 'settled' ? this.table.urgentDigest : this.table.digest
   }
 
-  /** Every member understands the records, rows and messages up to this level. It never falls. */
+  /** The feature level up to which every member understands records, rows and messages. It never falls. */
   get featureLevel(): number {
-    return this.featureLevels.get('') ?? 1
+    return this.featureLevels.get(soleKey) ?? 1
   }
 
   get ring(): Ring {
@@ -122,7 +129,7 @@ export class ClusterState {
     return this.#metadata.id
   }
 
-  /** Undefined on an empty node. */
+  /** The layout of the latest membership change, or of the founding. Undefined on an empty node. */
   get newestLayout(): Layout | undefined {
     return this.#metadata.layouts.at(-1)
   }
@@ -132,6 +139,7 @@ export class ClusterState {
     return hasChanges(this.#metadata)
   }
 
+  /** This node as a member. Undefined until it has announced itself. */
   get self(): Member | undefined {
     return this.#members.get(this.#options.self.id)
   }
@@ -159,11 +167,11 @@ export class ClusterState {
     return this.hasOtherAddress && this.others.length > 0
   }
 
-  /** Says what to do about a misplaced node; null if this node is not one. */
+  /** A message that tells the operator what to do if this node is misplaced. Null if it is not. */
   get misplacedNotice(): string | null {
     if (!this.isMisplaced) return null
     const { id, peer } = this.#options.self
-    return `${describeMisplaced(id, peer, this.self?.peer ?? '')}. To run a copy as a separate cluster, or if all members have moved, run that command against this node, with --force`
+    return `${describeMisplaced(id, peer, this.self?.peer ?? unknownAddress)}. To run a copy as a separate cluster, or if all members have moved, run that command against this node, with --force`
   }
 
   /** Whether the node is in no layout and waits for a join. */
@@ -171,7 +179,7 @@ export class ClusterState {
     return this.member(id)?.state === 'joining' && !this.#ring.memberIds.includes(id)
   }
 
-  /** A removed node may have gone on alone and changed the members, so all that it sends is ignored. */
+  /** Whether the node was removed. It may have gone on alone and changed the members, so its records are ignored. */
   isRemoved(id: string): boolean {
     return this.member(id)?.state === 'removed'
   }
@@ -180,8 +188,11 @@ export class ClusterState {
     return this.#members.get(id)
   }
 
-  /** Empty for an unknown node. Unlike the ring, it tells regions apart with `replication.n` too. */
-  readonly regionOf = (id: string): string => this.member(id)?.region ?? ''
+  /**
+   * Returns the region in a member's record, or `unnamedRegion` for an unknown node. `Ring.regionOf` differs: it puts all
+   * members into one region unless replicas are counted by region.
+   */
+  readonly regionOf = (id: string): string => this.member(id)?.region ?? unnamedRegion
 
   /** Whether the member is in another region. */
   isFar(id: string): boolean {
@@ -193,13 +204,9 @@ export class ClusterState {
    * fallbacks of its own partitions. In a small one, it has every node.
    */
   readonly isInCircle = (id: string): boolean => {
-    const ring = this.#ring
-    this.#circle ??= new Set(
-      allPartitions(ring)
-        .filter((partition) => ring.holds(partition, this.#options.self.id))
-        .flatMap((partition) => [...ring.preferenceList(partition), ...ring.pending(partition)])
-    )
-    return !ring.isLarge || this.#circle.has(id)
+    if (!this.#ring.isLarge) return true
+    this.#circle ??= circleOf(this.#ring, this.#options.self.id)
+    return this.#circle.has(id)
   }
 
   propertiesOf(bucket: string): BucketProperties {
@@ -215,9 +222,9 @@ export class ClusterState {
     return storedBucket(bucket, this.generationOf(bucket))
   }
 
-  /** Whether this node belongs to a cluster, and the id is that of another. An empty node sends the empty string. */
+  /** Whether this node belongs to a cluster, and the id that a peer has sent is that of another cluster. */
   isForeign(clusterId: string): boolean {
-    return this.id !== null && clusterId !== '' && clusterId !== this.id
+    return this.id !== null && clusterId !== noClusterId && clusterId !== this.id
   }
 
   /** Whether all records may pass between this node and the peer, and not only the metadata. */
@@ -235,7 +242,7 @@ export class ClusterState {
     const admitted = this.sharesTableWith(sender)
       ? records.filter((record) => !this.absentees.isVoid(record, sender.id))
       : records.filter(isMetadata)
-    const isEntering = this.id === null && sender.clusterId !== '' && admitted.length > 0
+    const isEntering = this.id === null && sender.clusterId !== noClusterId && admitted.length > 0
     // A node that has lost only its metadata may hold the access tokens of another cluster.
     if (isEntering) this.table.clear()
     const hadRoom = this.table.merge(admitted)
@@ -245,13 +252,13 @@ export class ClusterState {
 
   /**
    * Makes this empty node the first member of a new cluster. No peer hears of the cluster before it is durable, so a crash
-   * cannot make its only witness forget it.
+   * cannot leave a peer in a cluster that its founder has forgotten.
    */
   async found(metadata: ClusterMetadata): Promise<void> {
     assert(this.id === null, 'only an empty node founds a cluster')
     await this.standing.noteFounding(this.#options.self.id)
     if (this.id !== null) return
-    await this.table.writeAhead(this.#records.encode('', metadata))
+    await this.table.writeAhead(this.#records.encode(soleKey, metadata))
     // If this node has adopted a cluster meanwhile, that write has replaced this one.
     if (this.id !== null) return
     this.standing.trust()
@@ -260,7 +267,7 @@ export class ClusterState {
 
   /** Merges a change that this node has made to the metadata. `table.persisted` says when it is durable. */
   merge(changed: ClusterMetadata): void {
-    this.#records.merge([['', changed]])
+    this.#records.merge([[soleKey, changed]])
   }
 
   /**
@@ -271,8 +278,10 @@ export class ClusterState {
     const { id: original, members, layouts, staged } = this.#metadata
     assert(original !== null, 'only a member of a cluster separates from it')
     const id = toHex(hash128(Buffer.from(`copy of ${original}`)))
-    const unplaced = new Map(members.values().map((one) => [one.id, { ...one, peer: '' }]))
-    this.#records.overwrite('', { id, members: unplaced, layouts, staged })
+    const unplaced = new Map(
+      members.values().map((one) => [one.id, { ...one, peer: unknownAddress }])
+    )
+    this.#records.overwrite(soleKey, { id, members: unplaced, layouts, staged })
     this.standing.trust()
     this.announceSelf()
     this.#options.log.warn({ original, cluster: id }, 'this node now belongs to a separate cluster')
@@ -293,7 +302,12 @@ export class ClusterState {
     return this.buckets.get(bucket) ?? recordOf(firstGeneration)
   }
 
-  /** Sets the named properties on this node alone, so a new type must go through `Transitions`. Errors: as `checkBucketLimits`. */
+  /**
+   * Sets the named properties of a bucket without asking other nodes. A change of the type needs their agreement, so it must
+   * go through a transition instead.
+   *
+   * Errors: those of `checkBucketLimits`.
+   */
   setBucket(bucket: string, change: Partial<BucketProperties>): BucketRecord {
     const record = changedRecord(this.bucketRecord(bucket), change, this.#options.self.id)
     checkBucketLimits(this.buckets, bucket, record)
@@ -312,10 +326,10 @@ export class ClusterState {
   #follow(metadata: ClusterMetadata): void {
     const ring = ringOf(metadata, this.#options.ring, this.#ring)
     if (ring !== this.#ring && hasChanges(metadata)) {
-      for (const listener of this.#epochListeners) listener(ring, metadata.layouts)
+      for (const listener of this.#layoutListeners) listener(ring, metadata.layouts)
     }
     this.#metadata = metadata
-    this.#encoded = this.#records.encode('', metadata)
+    this.#encoded = this.#records.encode(soleKey, metadata)
     this.#ring = ring
     this.#circle = null
     this.#members = this.#describeMembers()
@@ -328,14 +342,25 @@ export class ClusterState {
   }
 }
 
+/** Returns the replicas, future replicas and fallbacks of all partitions that the node holds. */
+function circleOf(ring: Ring, id: string): ReadonlySet<string> {
+  const held = allPartitions(ring).filter((partition) => ring.holds(partition, id))
+  return new Set(held.flatMap((one) => [...ring.preferenceList(one), ...ring.pending(one)]))
+}
+
+/** Whether the newest layout is later than that of the founding, which has the number 0. */
 function hasChanges({ layouts }: ClusterMetadata): boolean {
-  return (layouts.at(-1)?.number ?? 0) > 0
+  const newest = layouts.at(-1)
+  return newest !== undefined && newest.number > 0
 }
 
+/** Tells the operator what to do about a node that advertises another address than the one in its record. */
 export function describeMisplaced(id: string, advertised: string, recorded: string): string {
-  return `node ${id} advertises ${advertised}, but its cluster has it at ${recorded || 'an unknown address'}. If the node has moved, stop the original and run \`anneal node set ${id} --peer ${advertised}\` against another member`
+  const expected = recorded === unknownAddress ? 'an unknown address' : recorded
+  return `node ${id} advertises ${advertised}, but its cluster has it at ${expected}. If the node has moved, stop the original and run \`anneal node set ${id} --peer ${advertised}\` against another member`
 }
 
+/** Whether the member has neither left nor been removed. */
 export function isPresent({ state }: Member): boolean {
   return state !== 'removed' && state !== 'left'
 }

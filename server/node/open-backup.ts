@@ -271,8 +271,8 @@ function destinationOf(needs: BackupNeeds): Destination {
     generationOf: (bucket) => cluster.generationOf(bucket).number,
     propertiesOf: (bucket) => cluster.propertiesOf(bucket),
     isConfigured(bucket) {
-      const { properties, stamps } = cluster.bucketRecord(bucket)
-      return properties.type !== 'siblings' || Object.keys(stamps).length > 0
+      const { properties, lastChanges } = cluster.bucketRecord(bucket)
+      return properties.type !== 'siblings' || Object.keys(lastChanges).length > 0
     },
     hasKeys: (bucket) => hasKeys(needs.requests, bucket),
     prepareChange: (bucket, saved) => prepareChange(needs, bucket, saved),

@@ -40,11 +40,14 @@ interface ReplicaParts {
   readonly local: LocalReplica
   readonly ingest: Ingest
   readonly standings: Standings
+  /** `local` is null if hinted handoff is off. The store may then still hold earlier hints. */
   readonly handoff: { readonly local: LocalHints | null; readonly store: HintStore }
+  /** Returns the error for a write of this kind, or null if the node accepts it. */
   readonly writesRefused: (kind: WriteKind) => AnnealError | null
 }
 
 const acknowledged = { kind: 'acknowledged', quarantined: noBytes } as const
+/** The reply to a read that has found nothing. Every other reply sets some of these fields of the peer message. */
 const notFound = {
   kind: 'readReply',
   same: false,
@@ -63,12 +66,19 @@ export class ReplicaService {
     this.#parts = parts
   }
 
-  /** Sends a large object only once both nodes have reserved memory for it. Errors: `overloaded`, `not_ready`. */
+  /**
+   * Reads a key from this node's row, or from its hints if it is asked as a fallback. The reply has a large object only if
+   * both nodes have reserved memory for it. Otherwise it has the size, and the coordinator asks again.
+   *
+   * Errors: `overloaded`, `not_ready`.
+   */
   async read(request: ReadRequest, origin: RequestOrigin): Promise<Response> {
     const { store, handoff, standings } = this.#parts
     const { reservedBytes, waitMs, objectHash } = request
-    if (reservedBytes > 0 && !(await origin.memory.reserve(reservedBytes, waitMs)))
-      throw outOfMemory(reservedBytes)
+    if (reservedBytes > 0) {
+      const hasRoom = await origin.memory.reserve(reservedBytes, waitMs)
+      if (!hasRoom) throw outOfMemory(reservedBytes)
+    }
     const key = keyOf(request.bucket, request.key)
     if (request.fallback)
       return handoff.store.withHints(null, key, () => this.#readHints(key, request))
@@ -79,30 +89,34 @@ export class ReplicaService {
     const reply = store.withRows(key, { row: true, values }, () =>
       this.#readRow(key, request, origin)
     )
+    // A cached row is answered at once, and then the trace gets no span for the disk.
     return reply instanceof Promise ? traceDisk(origin.trace, reply) : reply
   }
 
   /** Merges a coordinator's object, or a hint, into the row. Resolves once it is durable. */
-  replicate({ bucket, key: name, object, synced }: ReplicateRequest, sender: string) {
+  replicate(
+    { bucket, key: name, object, synced }: ReplicateRequest,
+    sender: string
+  ): Promise<Response> {
     const { local, store, cluster } = this.#parts
-    // The sender keeps a refused hint. A membership change waits for hints, so they do not give way then.
-    const givesWay = synced && cluster.ring.phase === 'settled'
-    if (givesWay && store.throttle?.admitBackground(object.length) === false) {
-      throw new AnnealError('overloaded', 'compactions are behind; deliver the hint later')
-    }
+    // Only the delivery of a hint asks for a sync, because its sender then deletes the hint.
+    const isHint = synced
+    if (isHint) this.#admitHint(object.length)
     const key = keyOf(bucket, name)
     const versions = decodeForeignObject(object)
     const reply = store.withRows(key, needsToReceive(versions), () => {
       this.#checkWritable(() => {
         const kind = local.kindOfIngest(key, object)
-        // Only hints are synced, and a sender offers a full replica only the hints that a membership change waits for.
-        return kind === 'value' && synced && cluster.ring.phase !== 'settled' ? 'move' : kind
+        // A nearly full disk still takes the hints that a membership change waits for. A sender offers it no others.
+        const isAwaited = isHint && cluster.ring.phase !== 'settled'
+        return kind === 'value' && isAwaited ? 'move' : kind
       })
       return local.receive(key, versions, sender, object).then(acknowledge)
     })
     return synced ? reply.then(() => store.sync()).then(() => reply) : reply
   }
 
+  /** Stores a write for an unreachable replica, as its fallback. Resolves once the hint is durable. */
   async storeHint({ bucket, key, object, target }: StoreHintRequest): Promise<Response> {
     const { handoff, cluster } = this.#parts
     if (handoff.local === null) throw hintsDisabled()
@@ -121,7 +135,7 @@ export class ReplicaService {
     return acknowledged
   }
 
-  /** Votes in a peer check. */
+  /** Tells a peer, for each version in its peer check, what this replica knows of that version. */
   async vote(request: PeerCheckRequest): Promise<Response> {
     const key = keyOf(request.bucket, request.key)
     const { votes, floor } = await this.#parts.ingest.witness.votesForPeer(
@@ -131,6 +145,18 @@ export class ReplicaService {
     )
     const codes = Uint8Array.from(votes, (vote) => voteCodes.indexOf(vote))
     return { kind: 'peerCheckReply', votes: codes, watermark: encodeWatermark(floor) }
+  }
+
+  /**
+   * Refuses a hint with `overloaded` while compactions are behind. The sender keeps the hint and tries again. During a
+   * membership change no hint is refused, because the change waits for them.
+   */
+  #admitHint(bytes: number): void {
+    const { store, cluster } = this.#parts
+    if (cluster.ring.phase !== 'settled') return
+    if (store.throttle?.admitBackground(bytes) === false) {
+      throw new AnnealError('overloaded', 'compactions are behind; deliver the hint later')
+    }
   }
 
   #readRow(key: ObjectKey, request: ReadRequest, origin: RequestOrigin): Response {
@@ -162,7 +188,10 @@ export class ReplicaService {
     return { ...notFound, object: encodeObject(versions, 'whole') }
   }
 
-  /** Calls `kind`, which is costly, only while the disk takes deletes but no values. */
+  /**
+   * Throws if the node refuses a write of this kind. Finding the kind is costly, so `kind` is called only when it matters:
+   * while the disk takes deletes, but no values.
+   */
   #checkWritable(kind: () => WriteKind): void {
     const { writesRefused } = this.#parts
     if (writesRefused('value') === null) return
@@ -171,7 +200,10 @@ export class ReplicaService {
   }
 }
 
-/** The size of an object that a read may not load with this reservation; 0 if it may. A small object needs none. */
+/**
+ * Returns the bytes that a read must reserve before it may load these versions. That is 0 if they are small, or if the
+ * present reservation covers them.
+ */
 export function unreservedBytes(versions: Versions, reservedBytes: number): number {
   const bytes = valueBytesOf(versions)
   return bytes > Math.max(reservedBytes, smallMessageBytesMax) ? bytes : 0

@@ -8,7 +8,7 @@ import {
   type BucketRecord,
   mergeBucketRecords,
   normalizedProperties,
-  type SettingStamp,
+  type SettingChange,
   settingNames,
   validateBucketRecord
 } from './bucket-record.ts'
@@ -30,7 +30,7 @@ export const bucketKind: RecordKind<BucketRecord> = {
 }
 
 function messageOf(record: BucketRecord): schema.Bucket {
-  const { generation, properties, stamps, aborts = 0, transition } = record
+  const { generation, properties, lastChanges, aborts = 0, transition } = record
   const proposal = transition?.proposal
   const message = create(schema.BucketSchema, {
     generation: BigInt(generation),
@@ -40,10 +40,10 @@ function messageOf(record: BucketRecord): schema.Bucket {
     ...(proposal && { proposedBy: proposal.ballot, proposed: messageOf(proposal.outcome) })
   })
   for (const name of settingNames) {
-    const stamp = stamps[name]
-    if (stamp === undefined) continue
+    const change = lastChanges[name]
+    if (change === undefined) continue
     const value = String(properties[name] ?? '')
-    const setting = { version: BigInt(stamp.version), writer: stamp.writer, value }
+    const setting = { version: BigInt(change.version), writer: change.writer, value }
     message[name] = create(schema.BucketSettingSchema, setting)
   }
   return message
@@ -51,17 +51,17 @@ function messageOf(record: BucketRecord): schema.Bucket {
 
 /** Decodes all of a record but its transition. Errors: DecodeError. */
 function decidedPartOf(message: schema.Bucket, bucket: string): BucketRecord {
-  const stamps: Record<string, SettingStamp> = {}
+  const lastChanges: Record<string, SettingChange> = {}
   const values: Record<string, unknown> = {}
   for (const name of settingNames) {
     const setting = message[name]
-    if (setting) stamps[name] = { version: Number(setting.version), writer: setting.writer }
+    if (setting) lastChanges[name] = { version: Number(setting.version), writer: setting.writer }
     values[name] = settingFrom(setting)
   }
   // The validation below refuses what this cast lets through.
   const properties = normalizedProperties({ type: message.type, ...values } as BucketProperties)
   const [generation, aborts] = [Number(message.generation), Number(message.aborts)]
-  const record = { generation, properties, stamps, ...(aborts > 0 && { aborts }) }
+  const record = { generation, properties, lastChanges, ...(aborts > 0 && { aborts }) }
   validateBucketRecord(bucket, record)
   return record
 }

@@ -11,6 +11,7 @@ import {
 } from '../../../storage/rows/stored-bucket.ts'
 import { mergeTransitions, type Transition } from './transition.ts'
 
+/** The properties of a bucket that its users can set. */
 export interface BucketProperties {
   readonly type: BucketType
   /** Null if values never expire. */
@@ -32,20 +33,23 @@ export const settingNames = ['ttlSeconds', 'r', 'w', ...quotaNames] as const
 
 type SettingName = (typeof settingNames)[number]
 
-/** Orders the changes of one property. */
-export interface SettingStamp {
+/** Identifies a change of one property, and orders it among the other changes of that property. */
+export interface SettingChange {
   readonly version: number
   /** The member that made the change. */
   readonly writer: string
 }
 
-/** The record stays after a drop, because it is all that marks the rows of earlier generations as dropped. */
+/**
+ * The gossiped record of one bucket. It stays after a drop, because it is all that marks the rows of earlier generations
+ * as dropped.
+ */
 export interface BucketRecord {
   /** The number of the generation. Its type is among the properties. */
   readonly generation: number
   readonly properties: BucketProperties
-  /** A property that was never set in this generation has no stamp. */
-  readonly stamps: { readonly [Name in SettingName]?: SettingStamp }
+  /** The latest change of each property. A property that was never set in this generation has none. */
+  readonly lastChanges: { readonly [Name in SettingName]?: SettingChange }
   /** The number of transitions that were decided against in this generation. Absent means 0. */
   readonly aborts?: number
   readonly transition?: Transition<BucketRecord>
@@ -61,24 +65,27 @@ export const defaultProperties: BucketProperties = {
 /** 100 years, which keeps every expiry time in milliseconds a safe integer. */
 export const ttlSecondsMax = 100 * 366 * 86_400
 
+/** Whether the properties are those of a bucket that was never configured. */
 export function isDefault(properties: BucketProperties): boolean {
-  return properties.type === 'siblings' && settingNames.every((name) => !properties[name])
+  const isUnset = (name: SettingName) => (properties[name] ?? null) === null
+  return properties.type === 'siblings' && settingNames.every(isUnset)
 }
 
 /** Leaves out the quotas that are not set, so that equal properties have one form. */
-export function normalizedProperties({
-  maxKeys,
-  maxBytes,
-  ...others
-}: BucketProperties): BucketProperties {
-  return { ...others, ...(maxKeys && { maxKeys }), ...(maxBytes && { maxBytes }) }
+export function normalizedProperties(properties: BucketProperties): BucketProperties {
+  const normalized = { ...properties }
+  for (const name of quotaNames) {
+    if (!normalized[name]) delete normalized[name]
+  }
+  return normalized
 }
 
 /** Returns the record of a generation whose properties were never set. */
 export function recordOf({ number, type }: Generation): BucketRecord {
-  return { generation: number, properties: { ...defaultProperties, type }, stamps: {} }
+  return { generation: number, properties: { ...defaultProperties, type }, lastChanges: {} }
 }
 
+/** Returns the generation of a record. A bucket without a record is in its first generation. */
 export function generationIn(record: BucketRecord | undefined): Generation {
   return record ? { number: record.generation, type: record.properties.type } : firstGeneration
 }
@@ -89,18 +96,18 @@ export function changedRecord(
   change: Partial<BucketProperties>,
   writer: string
 ): BucketRecord {
-  const versions = Object.values(known.stamps).map(({ version }) => version)
-  const stamp = { version: nextVersion(Math.max(0, ...versions)), writer }
-  const stamps = { ...known.stamps }
-  for (const name of settingNames) if (change[name] !== undefined) stamps[name] = stamp
+  const versions = Object.values(known.lastChanges).map(({ version }) => version)
+  const latest = { version: nextVersion(Math.max(0, ...versions)), writer }
+  const lastChanges = { ...known.lastChanges }
+  for (const name of settingNames) if (change[name] !== undefined) lastChanges[name] = latest
   const properties = normalizedProperties({ ...known.properties, ...change })
-  const changed = { ...known, properties, stamps }
+  const changed = { ...known, properties, lastChanges }
   return properties.type === known.properties.type ? changed : emptiedRecord(changed)
 }
 
 /** Returns the record of the next generation, with the same properties. */
-export function emptiedRecord({ generation, properties, stamps }: BucketRecord): BucketRecord {
-  return { generation: nextVersion(generation), properties, stamps }
+export function emptiedRecord({ generation, properties, lastChanges }: BucketRecord): BucketRecord {
+  return { generation: nextVersion(generation), properties, lastChanges }
 }
 
 /** Returns the record of the next generation, with the default properties. */
@@ -112,19 +119,22 @@ export function droppedRecord({ generation }: BucketRecord): BucketRecord {
 export function abortedRecord({
   generation,
   properties,
-  stamps,
+  lastChanges,
   aborts = 0
 }: BucketRecord): BucketRecord {
-  return { generation, properties, stamps, aborts: nextVersion(aborts) }
+  return { generation, properties, lastChanges, aborts: nextVersion(aborts) }
 }
 
 /**
+ * Merges two records of one bucket.
+ *
  * The greater generation wins with all its properties, so a concurrent change of a property cannot undo a drop. Within a
  * generation each property merges by itself, so concurrent changes of different properties all take effect.
  */
 export function mergeBucketRecords(a: BucketRecord, b: BucketRecord): BucketRecord {
   const order = compareGenerations(generationIn(a), generationIn(b))
   if (order !== 0) return order > 0 ? a : b
+  // From here on, `a` has seen at least as many aborts. If it has seen more, the transition of `b` is over.
   if ((b.aborts ?? 0) > (a.aborts ?? 0)) return mergeBucketRecords(b, a)
   let merged = a
   if (b.transition !== undefined && a.aborts === b.aborts) {
@@ -135,15 +145,18 @@ export function mergeBucketRecords(a: BucketRecord, b: BucketRecord): BucketReco
     merged = {
       ...merged,
       properties: normalizedProperties({ ...merged.properties, [name]: b.properties[name] }),
-      stamps: { ...merged.stamps, [name]: b.stamps[name] }
+      lastChanges: { ...merged.lastChanges, [name]: b.lastChanges[name] }
     }
   }
   return merged
 }
 
+/** Whether `a` has a later change of the property than `b`. The order is total, so that all nodes choose the same value. */
 function hasLaterChange(a: BucketRecord, b: BucketRecord, name: SettingName): boolean {
-  const [ours, theirs] = [a.stamps[name], b.stamps[name]]
-  if (ours === undefined || theirs === undefined) return ours !== undefined
+  const ours = a.lastChanges[name]
+  const theirs = b.lastChanges[name]
+  if (ours === undefined) return false
+  if (theirs === undefined) return true
   if (ours.version !== theirs.version) return ours.version > theirs.version
   if (ours.writer !== theirs.writer) return ours.writer > theirs.writer
   // A member that has lost its disk may use a version twice.
@@ -156,23 +169,24 @@ export function validateBucketRecord(name: string, record: BucketRecord): void {
   if (nameBytes === 0 || nameBytes > keyBytesCeiling || !name.isWellFormed()) {
     throw new DecodeError(`a bucket name is not well-formed text of 1 to ${keyBytesCeiling} bytes`)
   }
-  const { generation, stamps, properties } = record
+  const { generation, lastChanges, properties } = record
   const refuse = (problem: string): never => {
     throw new DecodeError(`bucket ${JSON.stringify(name)}: ${problem}`)
   }
   if (!Number.isSafeInteger(generation)) refuse(`its generation, ${generation}, is too large`)
   if (!Number.isSafeInteger(record.aborts ?? 0)) refuse('its number of aborts is too large')
-  for (const { version, writer } of Object.values(stamps)) {
+  for (const { version, writer } of Object.values(lastChanges)) {
     if (!Number.isSafeInteger(version)) refuse(`its version, ${version}, is too large`)
     if (!isMemberId(writer)) refuse(`its writer, ${JSON.stringify(writer)}, is not a member id`)
   }
   const { type, ttlSeconds, r, w } = properties
   if (!bucketTypes.includes(type)) refuse(`there is no type ${JSON.stringify(type)}`)
-  if (ttlSeconds !== null && !isWithin(ttlSeconds, ttlSecondsMax)) {
+  if (ttlSeconds !== null && !isCountUpTo(ttlSeconds, ttlSecondsMax)) {
     refuse(`its time to live, ${ttlSeconds}, is not a whole number from 1 to ${ttlSecondsMax}`)
   }
   for (const name of quotaNames) {
-    if (!isWithin(properties[name] ?? 1, Infinity))
+    const quota = properties[name] ?? null
+    if (quota !== null && !isCountUpTo(quota, Infinity))
       refuse(`its ${name} is not a whole number above 0`)
   }
   if (r !== null && !isQuorumSpec(r)) refuse(`its r, ${JSON.stringify(r)}, is not a quorum`)
@@ -181,9 +195,10 @@ export function validateBucketRecord(name: string, record: BucketRecord): void {
 
 /** Checks the form of a quorum, not whether that many replicas exist. */
 export function isQuorumSpec(value: unknown): value is QuorumSpec {
-  return isWithin(value, membersMax) || quorumNames.some((name) => name === value)
+  return isCountUpTo(value, membersMax) || quorumNames.some((name) => name === value)
 }
 
-function isWithin(value: unknown, max: number): boolean {
+/** Whether the value is a whole number from 1 to `max`. */
+function isCountUpTo(value: unknown, max: number): boolean {
   return Number.isSafeInteger(value) && Number(value) >= 1 && Number(value) <= max
 }

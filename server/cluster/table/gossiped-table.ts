@@ -5,7 +5,13 @@ import { digestBytes, hash128 } from '../../../core/hash.ts'
 import { keyBytesCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
 import { distinct } from '../../../core/lists.ts'
 import { sortedByKey } from '../../../core/order.ts'
-import { type EncodedRecord, metadataKindName, type RecordKind, Records } from './records.ts'
+import {
+  type EncodedRecord,
+  metadataKindName,
+  type RecordKind,
+  Records,
+  soleKey
+} from './records.ts'
 
 /** Where the table keeps its rows. The id of a row is `kind/key`. */
 export interface TableStorage {
@@ -16,14 +22,29 @@ export interface TableStorage {
   isNearlyFull(): boolean
 }
 
+/** A part of the records that a peer lacks. */
+interface RecordPage {
+  readonly records: EncodedRecord[]
+  /** The position after which the next page begins. It is empty after the last page, as in the peer message. */
+  readonly next: string
+}
+
+interface Digests {
+  readonly groups: Uint8Array
+  readonly whole: Uint8Array
+  readonly urgent: Uint8Array
+}
+
 /** This number and `groupOf` are part of the peer protocol. */
 const groupCount = 256
 /** The last group has the records of the quiet kinds. */
 const quietGroup = groupCount - 1
 /** A page ends with the record that takes it over this size. */
 const pageBytes = smallMessageBytesMax / 2
+/** The size of one entry in `groupDigests`: the number of a group, and its digest. */
+const groupEntryBytes = 1 + digestBytes
 const defaultValueBytesMax = smallMessageBytesMax / 2
-export const metadataId = idOf(metadataKindName, '')
+export const metadataId = idOf(metadataKindName, soleKey)
 
 /**
  * The records that every node holds in full: the cluster metadata, bucket properties, access tokens, the history and the
@@ -38,8 +59,10 @@ export class GossipedTable {
   readonly #groups = new Map<number, Group>()
   /** The stored rows of the kinds that are not registered yet. */
   readonly #unclaimed: Map<string, Uint8Array>
+  /** The changed rows that have not been handed to the storage yet. Null deletes a row. */
   readonly #unwritten = new Map<string, Uint8Array | null>()
-  #digests: Record<'groups' | 'whole' | 'urgent', Uint8Array> | null = null
+  /** Null until they are needed after a change. */
+  #digests: Digests | null = null
   #persisted = Promise.resolve()
   #state: 'stored' | 'cleared' | 'caughtUp' = 'stored'
 
@@ -51,7 +74,7 @@ export class GossipedTable {
   /** Adds a kind, with its stored records. Every kind must be registered before the node listens to its peers. */
   register<Value>(kind: RecordKind<Value>): Records<Value> {
     assert(!this.#kinds.has(kind.name), 'a kind of record is registered once')
-    const prefix = idOf(kind.name, '')
+    const prefix = idPrefixOf(kind.name)
     const stored = new Map<string, Value>()
     const records: Records<Value> = new Records(kind, stored, (changes) =>
       this.#commit(records, changes)
@@ -82,6 +105,7 @@ export class GossipedTable {
     return this.#state === 'cleared'
   }
 
+  /** Records that this process has merged all records of one peer. */
   noteCaughtUp(): void {
     this.#state = 'caughtUp'
   }
@@ -107,14 +131,25 @@ export class GossipedTable {
    * Errors: DecodeError, and then nothing is merged.
    */
   merge(records: readonly EncodedRecord[]): boolean {
-    const decoded = [...Map.groupBy(records, ({ kind }) => kind)].map(([name, ofKind]) => {
+    let hasTakenAll = true
+    const decoded = new Map<Records<unknown>, (readonly [string, unknown])[]>()
+    for (const [name, ofKind] of Map.groupBy(records, ({ kind }) => kind)) {
       const known = this.#kinds.get(name)
-      return known && { known, values: ofKind.map((record) => decodeRecord(known.kind, record)) }
-    })
-    return decoded.map((each) => each?.known.merge(each.values)).every(Boolean)
+      if (known === undefined) {
+        hasTakenAll = false
+        continue
+      }
+      const values = ofKind.map((record) => decodeRecord(known.kind, record))
+      decoded.set(known, values)
+    }
+    for (const [known, values] of decoded) {
+      const hadRoom = known.merge(values)
+      if (!hadRoom) hasTakenAll = false
+    }
+    return hasTakenAll
   }
 
-  /** Returns this node's form of each of the records, where that is different. */
+  /** Returns this node's records that have the same ids as the given ones, but other values. */
   superseding(records: readonly EncodedRecord[]): EncodedRecord[] {
     const found = records.flatMap(({ kind, key, value }) => {
       const id = idOf(kind, key)
@@ -125,12 +160,12 @@ export class GossipedTable {
   }
 
   /**
-   * Returns the next page of the groups that differ from a peer's `groupDigests`. `after` is empty for the first page,
-   * and `next` is empty after the last.
+   * Returns the next page of the groups that differ from a peer's `groupDigests`. `after` is the `next` of the previous
+   * page, or empty for the first. A position is a group's number in two hexadecimal digits, followed by a record's id.
    *
    * Errors: DecodeError.
    */
-  page(groupDigests: Uint8Array, after: string): { records: EncodedRecord[]; next: string } {
+  page(groupDigests: Uint8Array, after: string): RecordPage {
     const theirs = decodeGroupDigests(groupDigests)
     const records: EncodedRecord[] = []
     let room = pageBytes
@@ -139,10 +174,11 @@ export class GossipedTable {
       if (prefix < after.slice(0, 2)) continue
       if (equalBytes(group.digest, theirs.get(number) ?? noBytes)) continue
       for (const [id, record] of group.sorted()) {
-        if (prefix + id <= after) continue
+        const position = prefix + id
+        if (position <= after) continue
         records.push(record)
         room -= Buffer.byteLength(id) + record.value.length
-        if (room <= 0) return { records, next: prefix + id }
+        if (room <= 0) return { records, next: position }
       }
     }
     return { records, next: '' }
@@ -159,6 +195,7 @@ export class GossipedTable {
     return this.#storage.write(new Map([[idOf(kind, key), value]]))
   }
 
+  /** Updates the groups after a change of the records, and writes the changed rows. */
   #commit(records: Records<unknown>, changes: ReadonlyMap<string, Uint8Array | null>): void {
     const { kind } = records
     for (const [key, value] of changes) {
@@ -167,19 +204,21 @@ export class GossipedTable {
       this.#unwritten.set(idOf(kind.name, key), value)
     }
     if (this.#unwritten.size === 0) return
-    // The entries of a log stay in memory, and on the other nodes, until the next write.
-    if (kind.displaced !== undefined && this.#storage.isNearlyFull()) return
+    // A nearly full disk is spared the entries of a log. They stay in memory, and on the other nodes, until the next write.
+    const isLog = kind.displaced !== undefined
+    if (isLog && this.#storage.isNearlyFull()) return
     this.#persisted = this.#storage.write(new Map(this.#unwritten))
     this.#unwritten.clear()
     // The store reports its own failure, which stops the node.
     this.#persisted.catch(() => {})
   }
 
+  /** Puts an encoded value into its group. Null removes the record. */
   #index(kind: string, key: string, value: Uint8Array | null): void {
     const id = idOf(kind, key)
     const number = this.#groupOf(kind, id)
     const group = this.#groups.get(number) ?? new Group()
-    group.set(id, value && { kind, key, value })
+    group.set(id, value === null ? null : { kind, key, value })
     if (group.isEmpty) this.#groups.delete(number)
     else this.#groups.set(number, group)
     this.#digests = null
@@ -189,16 +228,16 @@ export class GossipedTable {
     return this.#kinds.get(kind)?.kind.isQuiet ? quietGroup : groupOf(id)
   }
 
-  #digested() {
+  #digested(): Digests {
     if (this.#digests !== null) return this.#digests
     const parts = sortedByKey(this.#groups).flatMap(([number, { digest }]) => [
       Uint8Array.of(number),
       digest
     ])
     const groups = Buffer.concat(parts)
-    const urgent = hash128(
-      this.#groups.has(quietGroup) ? groups.subarray(0, -1 - digestBytes) : groups
-    )
+    // The quiet group has the highest number, so its entry is the last.
+    const quietBytes = this.#groups.has(quietGroup) ? groupEntryBytes : 0
+    const urgent = hash128(groups.subarray(0, groups.length - quietBytes))
     this.#digests = { groups, urgent, whole: groups.length === 0 ? noBytes : hash128(groups) }
     return this.#digests
   }
@@ -237,10 +276,17 @@ class Group {
 }
 
 function idOf(kind: string, key: string): string {
-  return `${kind}/${key}`
+  return idPrefixOf(kind) + key
 }
 
-/** The metadata is alone in group 0, so it leads the first page. Other ids are hashed with FNV-1a over UTF-16 code units. */
+function idPrefixOf(kind: string): string {
+  return `${kind}/`
+}
+
+/**
+ * Returns the group of a record that is not quiet. The metadata is alone in group 0, so it leads the first page. Other ids
+ * are hashed with FNV-1a over UTF-16 code units.
+ */
 function groupOf(id: string): number {
   if (id === metadataId) return 0
   let hash = 0x811c9dc5
@@ -248,24 +294,28 @@ function groupOf(id: string): number {
   return 1 + ((hash >>> 0) % (quietGroup - 1))
 }
 
-function decodeRecord<Value>(kind: RecordKind<Value>, { key, value }: EncodedRecord) {
+function decodeRecord<Value>(
+  kind: RecordKind<Value>,
+  { key, value }: EncodedRecord
+): readonly [string, Value] {
   if (
     Buffer.byteLength(key) > keyBytesCeiling ||
     value.length > (kind.valueBytesMax ?? defaultValueBytesMax)
   ) {
     throw new DecodeError(`a record of the kind ${kind.name} is too large`)
   }
-  return [key, kind.decode(value, key)] as const
+  return [key, kind.decode(value, key)]
 }
 
-function decodeGroupDigests(bytes: Uint8Array): ReadonlyMap<number | undefined, Uint8Array> {
-  const entryBytes = 1 + digestBytes
-  if (bytes.length % entryBytes !== 0 || bytes.length > groupCount * entryBytes) {
+function decodeGroupDigests(bytes: Uint8Array): ReadonlyMap<number, Uint8Array> {
+  if (bytes.length % groupEntryBytes !== 0 || bytes.length > groupCount * groupEntryBytes) {
     throw new DecodeError(`${bytes.length} bytes are not a list of group digests`)
   }
-  const digests = new Map<number | undefined, Uint8Array>()
-  for (let at = 0; at < bytes.length; at += entryBytes) {
-    digests.set(bytes[at], bytes.subarray(at + 1, at + entryBytes))
+  const digests = new Map<number, Uint8Array>()
+  for (let at = 0; at < bytes.length; at += groupEntryBytes) {
+    const number = bytes[at]
+    assert(number !== undefined, 'an entry begins within the list')
+    digests.set(number, bytes.subarray(at + 1, at + groupEntryBytes))
   }
   return digests
 }

@@ -33,7 +33,10 @@ export interface EncodedRecord {
   readonly value: Uint8Array
 }
 
-/** The kind of the one record that holds the cluster id, the members and the layouts. Its key is empty. */
+/** The key in a kind that has only one record, such as the metadata. */
+export const soleKey = ''
+
+/** The kind of the one record that holds the cluster id, the members and the layouts. */
 export const metadataKindName = 'cluster'
 
 export function isMetadata({ kind }: EncodedRecord): boolean {

@@ -7,7 +7,7 @@ import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 const count = 3000
 const lww = { type: 'lww', ttlSeconds: null, r: null, w: null } as const
-const record: BucketRecord = { generation: 1, properties: lww, stamps: {} }
+const record: BucketRecord = { generation: 1, properties: lww, lastChanges: {} }
 // 600 KB in total.
 const nameOf = (i: number) => `${i}-`.padEnd(200, 'x')
 const buckets = new Map(Array.from({ length: count }, (_, i) => [nameOf(i), record]))
@@ -117,7 +117,7 @@ it('a change through a restored node supersedes the changes that the node has fo
   const cluster = new SimCluster({ seed: 1, nodes: 3 })
   assert.ok(await cluster.start())
   const forgotten = new Map([
-    ['b', { ...record, stamps: { ttlSeconds: { version: 5, writer: 'n2' } } }]
+    ['b', { ...record, lastChanges: { ttlSeconds: { version: 5, writer: 'n2' } } }]
   ])
   for (const index of [1, 2]) cluster.nodeAt(index).cluster.buckets.merge(forgotten)
   await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', { ...lww, ttlSeconds: 60 }))

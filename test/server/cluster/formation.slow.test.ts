@@ -94,7 +94,7 @@ describe('nodes that concurrently take the last free bucket record', () => {
     new Map(
       Array.from({ length: count }, (_, i) => [
         `bucket-${i}`,
-        { generation: 1, properties, stamps: {} }
+        { generation: 1, properties, lastChanges: {} }
       ])
     )
   const later = (cluster: SimCluster) => cluster.time.run(cluster.time.nowMs + 5000)

@@ -15,7 +15,7 @@ import { memoryTable } from '../cluster/table/memory-table.ts'
 
 const clusterId = 'a'.repeat(32)
 const otherId = 'b'.repeat(32)
-const value = bucketKind.encode({ generation: 1, properties: defaultProperties, stamps: {} })
+const value = bucketKind.encode({ generation: 1, properties: defaultProperties, lastChanges: {} })
 const records = [{ kind: 'bucket', key: 'b', value }]
 
 /** A node of a cluster from which n3 was removed, or an empty node if `id` is null. */

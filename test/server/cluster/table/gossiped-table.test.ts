@@ -20,7 +20,7 @@ const defaults = { type: 'siblings', ttlSeconds: null, r: null, w: null } as con
 const record = (version: number, writer = 'n1'): BucketRecord => ({
   generation: 0,
   properties: defaults,
-  stamps: { ttlSeconds: { version, writer }, r: { version, writer }, w: { version, writer } }
+  lastChanges: { ttlSeconds: { version, writer }, r: { version, writer }, w: { version, writer } }
 })
 const many = (count: number): Entries =>
   Array.from({ length: count }, (_, i) => [`größer/${i}`, record(1)])
@@ -93,7 +93,7 @@ describe('two tables', () => {
 
 it('a drop wins against any change of the properties before it', () => {
   const changed = { ...record(9), properties: { ...defaults, ttlSeconds: 60 } }
-  const dropped = { generation: 1, properties: defaults, stamps: {} }
+  const dropped = { generation: 1, properties: defaults, lastChanges: {} }
   assert.deepEqual(bucketKind.merge(changed, dropped), dropped)
   assert.deepEqual(bucketKind.merge(dropped, changed), dropped)
 })
