@@ -10,14 +10,20 @@ const smallest = {
   maxOpenTables: 0
 }
 
+interface DirectoryLock {
+  /** See `NodePorts.directoryMark`. */
+  readonly mark: string
+  readonly release: () => Promise<void>
+}
+
 /**
  * Locks a data directory until `release` or the end of the process. Without the lock, a second process would mistake
  * the marker files of a running node for those of a crash, and remove them. Node.js has no file locks, so this opens an
- * empty LevelDB. `mark` is as in `NodePorts.directoryMark`.
+ * empty LevelDB.
  *
  * Errors: `internal` if another process holds the lock. Opening the database reports other failures.
  */
-export async function lockDirectory(directory: string) {
+export async function lockDirectory(directory: string): Promise<DirectoryLock> {
   const path = join(directory, 'lock')
   await makePrivate(directory)
   try {

@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { mebi } from '../../core/limits.ts'
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
@@ -9,11 +10,19 @@ export interface DiskSpace {
   readonly totalBytes: number
 }
 
+/** The state of a disk that refuses values. */
+export interface FullDisk {
+  readonly freeBytes: number
+  readonly minFreeBytes: number
+  readonly acceptsDeletes: boolean
+}
+
 interface DiskWatchOptions {
+  /** Measures the file system of the data directory. */
   readonly read: () => Promise<DiskSpace>
   readonly timers: Timers
   readonly log: Log
-  /** `limits.minFreeDiskBytes`. */
+  /** `limits.minFreeDiskBytes`. Null for the default, which depends on the size of the disk. */
   readonly minFreeBytes: number | null
   /** The free space that the database's compactions may need at once. */
   readonly workingBytes: number
@@ -28,8 +37,27 @@ const resumeFactor = 1.1
 /** The least free space that is kept for compactions by default. */
 export const reserveBytesMin = 256 * mebi
 
-/** The free space that each kind of write needs. */
-function thresholdsOf({ totalBytes }: DiskSpace, { minFreeBytes, workingBytes }: DiskWatchOptions) {
+/** The free bytes below which the node refuses each kind of write. Each threshold is lower than the one before. */
+interface Thresholds {
+  readonly values: number
+  /** The rows of a membership change. */
+  readonly moves: number
+  readonly deletes: number
+  /** Below this, the node holds back all writes, even those of its own system rows. */
+  readonly any: number
+}
+
+/** The result of the latest measurement. */
+interface Measurement {
+  readonly space: DiskSpace
+  readonly needed: Thresholds
+}
+
+function thresholdsOf(
+  totalBytes: number,
+  minFreeBytes: number | null,
+  workingBytes: number
+): Thresholds {
   const wanted = Math.max(workingBytes, reserveBytesMin)
   const values = minFreeBytes ?? Math.min(wanted, Math.ceil(totalBytes / 2))
   const reserve = Math.min(values, wanted)
@@ -45,35 +73,37 @@ export class DiskWatch {
   readonly #options: DiskWatchOptions
   readonly #onOutOfSpace = new Set<() => void>()
   #timer: TimerHandle | null = null
-  #space: DiskSpace | null = null
-  #needed = { values: 0, moves: 0, deletes: 0, any: 0 }
+  /** Null before the first measurement. */
+  #latest: Measurement | null = null
   /** The bytes written since the last measurement. A fast disk can fill up between two measurements. */
   #writtenBytes = 0
   #isMeasuring = false
   #isClosed = false
+  /** Whether values were refused at the latest measurement. */
   #isRefusing = false
+  /** Null unless all writes are held back. */
   #room: PromiseWithResolvers<void> | null = null
 
   constructor(options: DiskWatchOptions) {
     this.#options = options
   }
 
-  /** Null before the first measurement. */
+  /** The size and the free space of the disk. Null before the first measurement. */
   get space(): DiskSpace | null {
-    return this.#space
+    return this.#latest?.space ?? null
   }
 
   /** The free space that values need. Null before the first measurement. */
   get minFreeBytes(): number | null {
-    return this.#space === null ? null : this.#needed.values
+    return this.#latest?.needed.values ?? null
   }
 
   /** The state of the disk while it refuses values, and otherwise null. */
   get full(): FullDisk | null {
-    if (this.#space === null) return null
-    const { values, deletes } = this.#needed
+    if (this.#latest === null) return null
+    const { values, deletes } = this.#latest.needed
     const usedBytes = this.#writtenBytes + this.#options.pendingBytes()
-    const freeBytes = Math.max(0, this.#space.freeBytes - usedBytes)
+    const freeBytes = Math.max(0, this.#latest.space.freeBytes - usedBytes)
     if (freeBytes >= values * (this.#isRefusing ? resumeFactor : 1)) return null
     return { freeBytes, minFreeBytes: values, acceptsDeletes: freeBytes >= deletes }
   }
@@ -81,8 +111,10 @@ export class DiskWatch {
   /** The error for a write of this kind, or null if it is accepted. */
   refusal(kind: WriteKind): AnnealError | null {
     const { full } = this
-    if (full === null || (kind === 'delete' && full.acceptsDeletes)) return null
-    if (kind === 'move' && full.freeBytes >= this.#needed.moves) return null
+    if (full === null) return null
+    assert(this.#latest !== null, 'only a measured disk is full')
+    if (kind === 'delete' && full.acceptsDeletes) return null
+    if (kind === 'move' && full.freeBytes >= this.#latest.needed.moves) return null
     const { freeBytes, minFreeBytes } = full
     const detail = `the disk of node ${this.#options.nodeId} is nearly full (${describeSpace(full)}): ${whatToDo(full)}`
     return new AnnealError('disk_full', detail, { freeBytes, minFreeBytes })
@@ -118,13 +150,14 @@ export class DiskWatch {
   /** Counts a written batch. Measures early once a tenth of the distance to the next threshold is used. */
   noteWritten(bytes: number): void {
     this.#writtenBytes += bytes
-    if (this.#space === null || this.#isMeasuring) return
-    const { freeBytes } = this.#space
-    const { values, deletes } = this.#needed
+    if (this.#latest === null || this.#isMeasuring) return
+    const { freeBytes } = this.#latest.space
+    const { values, deletes } = this.#latest.needed
     const distance = freeBytes - (freeBytes < values ? deletes : values)
     if (this.#writtenBytes > distance / 10) void this.#measure()
   }
 
+  /** Stops the measurements, and lets the writes that are held back continue. */
   close(): void {
     this.#isClosed = true
     this.#holdOrReleaseWrites()
@@ -134,32 +167,43 @@ export class DiskWatch {
   /** Measures the free space that a compaction may use. */
   async spareBytes(): Promise<number> {
     await this.#measure()
-    return (this.#space?.freeBytes ?? 0) - this.#needed.any
+    if (this.#latest === null) return 0
+    return this.#latest.space.freeBytes - this.#latest.needed.any
   }
 
   async #measure(): Promise<void> {
-    const { log, read } = this.#options
+    const { log, read, minFreeBytes, workingBytes } = this.#options
     this.#isMeasuring = true
     try {
       const writtenBefore = this.#writtenBytes
-      this.#space = await read()
-      this.#needed = thresholdsOf(this.#space, this.#options)
-      // Measurements may overlap.
+      const space = await read()
+      this.#latest = { space, needed: thresholdsOf(space.totalBytes, minFreeBytes, workingBytes) }
+      // An overlapping measurement may have subtracted the same bytes already.
       this.#writtenBytes = Math.max(0, this.#writtenBytes - writtenBefore)
     } catch (thrown) {
       log.error({ reason: AnnealError.from(thrown).message }, 'cannot measure free disk space')
     }
     this.#isMeasuring = false
     this.#holdOrReleaseWrites()
+    this.#noteRefusal()
+  }
+
+  /** Records and logs that the node has begun or ceased to refuse values. */
+  #noteRefusal(): void {
+    const { log } = this.#options
     const refusal = this.refusal('value')
-    if (this.#isRefusing === (refusal !== null)) return
-    this.#isRefusing = refusal !== null
-    if (refusal !== null) log.error({ ...this.#space }, refusal.message)
-    else log.info({ ...this.#space }, 'the disk has room again: values are accepted')
+    const isRefusing = refusal !== null
+    if (isRefusing === this.#isRefusing) return
+    this.#isRefusing = isRefusing
+    const fields = { freeBytes: this.space?.freeBytes, totalBytes: this.space?.totalBytes }
+    if (isRefusing) log.error(fields, refusal.message)
+    else log.info(fields, 'the disk has room again: values are accepted')
   }
 
   #holdOrReleaseWrites(): void {
-    if (!this.#isClosed && this.#space !== null && this.#space.freeBytes < this.#needed.any) {
+    const latest = this.#latest
+    const isOutOfSpace = latest !== null && latest.space.freeBytes < latest.needed.any
+    if (isOutOfSpace && !this.#isClosed) {
       this.#room ??= Promise.withResolvers()
       for (const giveUp of this.#onOutOfSpace) giveUp()
     } else {
@@ -174,6 +218,7 @@ export class DiskWatch {
   }
 }
 
+/** Formats the free space and the limit for a message. */
 export function describeSpace({ freeBytes, minFreeBytes }: FullDisk): string {
   return `${showSize(freeBytes)} free, limit ${showSize(minFreeBytes)}`
 }
@@ -183,11 +228,4 @@ export function whatToDo({ acceptsDeletes }: Pick<FullDisk, 'acceptsDeletes'>): 
   return acceptsDeletes
     ? 'all puts are refused until 10 % more than the limit is free, but deletes are accepted; delete keys, free or add disk space, or lower limits.minFreeDiskBytes'
     : 'puts are refused, and deletes too, because the database needs the remaining space; free or add disk space'
-}
-
-/** The state of a disk that refuses values. */
-export interface FullDisk {
-  readonly freeBytes: number
-  readonly minFreeBytes: number
-  readonly acceptsDeletes: boolean
 }

@@ -1,6 +1,5 @@
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
-import type { Evictable } from './party-usage.ts'
-import { type Party, PartyUsage, type ShareRules } from './party-usage.ts'
+import { type Evictable, type Party, PartyUsage, type ShareRules } from './party-usage.ts'
 
 /** The clients of a node without access tokens. */
 export const openGroup = '(open)'
@@ -15,6 +14,9 @@ interface Message {
   readonly isSmall: boolean
 }
 
+/** Stands for a message whose size is not known. It has no claim to the reserve for being small. */
+const unsizedMessage: Message = { held: 0, isSmall: false }
+
 /** A message of at most this share of the limit is small. */
 const smallShare = 1 / 128
 /** The fraction of the reserve that a small message may use, even if its party is beyond its fair share. */
@@ -24,11 +26,28 @@ const retryMs = 100
 /** A retry that is this late shows that the event loop was blocked, so the node itself may have stalled the transfers. */
 const blockedMs = 200
 
+/** The place of a hold that wants to grow: it is `first` in line, or `behind` other holds that wait. */
+type Place = 'first' | 'behind'
+
+/** A hold that waits for room to grow by `amount`. */
 interface Waiter {
   readonly hold: Hold
   readonly amount: number
   readonly message: Message
-  readonly end: (isGranted: boolean) => void
+  /** Ends the wait, and grows the hold. */
+  readonly grant: () => void
+  /** Ends the wait, and leaves the hold as it is. */
+  readonly refuse: () => void
+}
+
+/** The criteria by which waiters are served, the most important first. */
+interface Rank {
+  readonly isSmall: boolean
+  /** What the waiter's group uses, and what its address uses. */
+  readonly byGroup: number
+  readonly byAddress: number
+  /** What the waiter's request holds already. A request that holds more is nearer to its end. */
+  readonly byRequest: number
 }
 
 /**
@@ -63,10 +82,12 @@ export class FairShare {
     this.#usage = new PartyUsage(rules)
   }
 
+  /** The sum of all holds, in the unit of the resource. */
   get used(): number {
     return this.#used
   }
 
+  /** The number of holds that wait for room. */
   get waiting(): number {
     return this.#waiters.size
   }
@@ -74,6 +95,10 @@ export class FairShare {
   /** The use that counts against the limit. */
   get #counted(): number {
     return this.#used - (this.#overdrawn?.total ?? 0)
+  }
+
+  get #placeOfNewcomer(): Place {
+    return this.waiting === 0 ? 'first' : 'behind'
   }
 
   /** Returns an empty hold for a new request or connection. */
@@ -88,9 +113,9 @@ export class FairShare {
 
   /**
    * Evicts the stalled holds that must give way, and returns whether `hold` may grow by `amount`. While other holds are
-   * waiting, it may grow only if it is next in line or has a claim to the reserve.
+   * waiting, it may grow only if it is first in line or has a claim to the reserve.
    */
-  makeRoom(hold: Hold, amount: number, message: Message, isNext = this.waiting === 0): boolean {
+  makeRoom(hold: Hold, amount: number, message: Message, place = this.#placeOfNewcomer): boolean {
     const { limit, reserve } = this.rules
     if (hold.root === this.#overdrawn) return true
     while (this.#counted + amount > limit) {
@@ -98,16 +123,16 @@ export class FairShare {
       if (stalled === undefined) break
       stalled.evict()
     }
-    if (isNext && this.#counted + amount <= limit) return true
-    const claim =
-      this.#usage.claimOf(hold.party, amount, message.held) || (message.isSmall ? smallClaim : 0)
+    if (place === 'first' && this.#counted + amount <= limit) return true
+    const fairClaim = this.#usage.claimOf(hold.party, amount, message.held)
+    const claim = fairClaim === 0 && message.isSmall ? smallClaim : fairClaim
     return claim > 0 && this.#counted + amount <= limit + reserve * claim
   }
 
   /** As `makeRoom`, but lets the hold's request overdraw the limit if no other request does. */
-  admit(hold: Hold, amount: number, message: Message, isNext = this.waiting === 0): boolean {
-    if (this.makeRoom(hold, amount, message, isNext)) return true
-    if (!isNext || this.#overdrawn !== null) return false
+  admit(hold: Hold, amount: number, message: Message, place = this.#placeOfNewcomer): boolean {
+    if (this.makeRoom(hold, amount, message, place)) return true
+    if (place === 'behind' || this.#overdrawn !== null) return false
     this.#overdrawn = hold.root
     return true
   }
@@ -118,18 +143,25 @@ export class FairShare {
     return this.makeRoom(hold, amount, this.message(amount)) || this.#counted < limit + reserve / 2
   }
 
-  /** Resolves with true once the hold has grown, or with false after `waitMs`. */
+  /** Lets a hold wait for room. Resolves with true once the hold has grown, or with false after `waitMs`. */
   enqueue(hold: Hold, amount: number, message: Message, waitMs: number): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>()
-    const end = (isGranted: boolean) => {
+    const leaveQueue = (): void => {
       this.#waiters.delete(waiter)
       this.#timers.clear(timer)
-      if (isGranted) hold.resize(hold.amount + amount)
-      else this.#scheduleWake()
-      resolve(isGranted)
     }
-    const waiter = { hold, amount, message, end }
-    const timer = this.#timers.set(() => end(false), waitMs)
+    const grant = (): void => {
+      leaveQueue()
+      hold.resize(hold.amount + amount)
+      resolve(true)
+    }
+    const refuse = (): void => {
+      leaveQueue()
+      this.#scheduleWake()
+      resolve(false)
+    }
+    const waiter: Waiter = { hold, amount, message, grant, refuse }
+    const timer = this.#timers.set(refuse, waitMs)
     this.#waiters.add(waiter)
     this.#scheduleRetry()
     return promise
@@ -137,7 +169,7 @@ export class FairShare {
 
   /** Ends the waits of a hold without a grant. */
   cancel(hold: Hold): void {
-    for (const waiter of this.#waiters) if (waiter.hold === hold) waiter.end(false)
+    for (const waiter of this.#waiters) if (waiter.hold === hold) waiter.refuse()
   }
 
   /** Wakes the waiters at the end of the tick, so that a request can trade one hold for another without losing its place. */
@@ -150,6 +182,7 @@ export class FairShare {
     })
   }
 
+  /** Retries all waiters periodically, because holds become stalled without any event that would wake them. */
   #scheduleRetry(): void {
     if (this.#retry !== null || this.waiting === 0) return
     this.#retryDueMs = this.clock.monotonic() + retryMs
@@ -157,8 +190,8 @@ export class FairShare {
       this.#noteBlock(this.clock.monotonic())
       this.#retry = null
       this.#wake()
-      for (const { hold, amount, message, end } of this.#waiters) {
-        if (this.makeRoom(hold, amount, message)) end(true)
+      for (const { hold, amount, message, grant } of this.#waiters) {
+        if (this.makeRoom(hold, amount, message)) grant()
       }
       this.#scheduleRetry()
     }, retryMs)
@@ -170,23 +203,23 @@ export class FairShare {
     if (isLate) this.#lenientUntilMs = nowMs + blockedMs
   }
 
+  /** Grants room to the waiters in the order of their rank, until one does not fit. */
   #wake(): void {
     if (this.#overdrawn?.total === 0 || this.#used <= this.rules.limit) this.#overdrawn = null
     for (let next = this.#next(); next !== undefined; next = this.#next()) {
-      if (!this.admit(next.hold, next.amount, next.message, true)) return
-      next.end(true)
+      if (!this.admit(next.hold, next.amount, next.message, 'first')) return
+      next.grant()
     }
   }
 
   /** Returns the waiter whose turn it is. Of two equal waiters, the earlier one goes first. */
   #next(): Waiter | undefined {
-    let best: { waiter: Waiter; rank: readonly number[] } | undefined
+    let best: { waiter: Waiter; rank: Rank } | undefined
     for (const waiter of this.#waiters) {
       const { root, party } = waiter.hold
       if (root === this.#overdrawn) return waiter
       const { byGroup, byAddress } = this.#usage.of(party)
-      // Small messages go first, then the parties that use least, then the requests that are nearest to their end.
-      const rank = [Number(!waiter.message.isSmall), byGroup, byAddress, -root.total]
+      const rank = { isSmall: waiter.message.isSmall, byGroup, byAddress, byRequest: root.total }
       if (best === undefined || isBefore(rank, best.rank)) best = { waiter, rank }
     }
     return best?.waiter
@@ -199,7 +232,7 @@ export class FairShare {
     return this.#usage.add(party, change)
   }
 
-  /** Returns undefined if no hold may be evicted now. */
+  /** Finds a stalled hold that must give way to `hold`. Returns undefined if no hold may be evicted now. */
   #findStalled(hold: Hold, amount: number): Evictable | undefined {
     const nowMs = this.clock.monotonic()
     this.#noteBlock(nowMs)
@@ -207,9 +240,12 @@ export class FairShare {
   }
 }
 
-function isBefore(rank: readonly number[], other: readonly number[]): boolean {
-  const at = rank.findIndex((value, i) => value !== other[i])
-  return (rank[at] ?? 0) < (other[at] ?? 0)
+/** Whether `a` is served before `b`. Small messages go first, then the parties that use least, then the requests that hold most. */
+function isBefore(a: Rank, b: Rank): boolean {
+  if (a.isSmall !== b.isSmall) return a.isSmall
+  if (a.byGroup !== b.byGroup) return a.byGroup < b.byGroup
+  if (a.byAddress !== b.byAddress) return a.byAddress < b.byAddress
+  return a.byRequest > b.byRequest
 }
 
 /** A transfer that moves fewer bytes than this within the patience is stalled, so trickling does not keep a hold. */
@@ -221,14 +257,18 @@ export class Hold {
   /** The hold of the whole request. It is this hold, unless this one came from `part`. */
   readonly root: Hold
   amount = 0
-  /** On a root: its own amount and that of its parts. */
+  /** The amount of this hold and of all its parts. Only a root keeps it. */
   total = 0
+  /** The monotonic time of the client's latest progress, while the hold waits for its client. */
   waitsSinceMs = 0
   readonly #share: FairShare
   /** The holds of the party that wait for their client. Null while this hold is empty. */
   #waitingHolds: Set<Evictable> | null = null
+  /** Null unless the hold waits for its client. */
   #onEvicted: (() => void) | null = null
+  /** The bytes that the client has sent or read since `waitsSinceMs`. */
   #movedBytes = 0
+  /** Whether the hold may be in the queue of its share. */
   #hasWaited = false
 
   constructor(share: FairShare, party: Party, root: Hold | null) {
@@ -242,14 +282,18 @@ export class Hold {
     return new Hold(this.#share, this.party, this.root)
   }
 
-  /** Returns false, and takes nothing, if there is no room. */
-  tryGrow(amount: number, message = this.#share.message(Infinity)): boolean {
-    return this.#growIf(this.#share.makeRoom(this, amount, message), amount)
+  /** Grows the hold at once, without overdrawing the limit. Returns false, and takes nothing, if there is no room. */
+  tryGrow(amount: number, message = unsizedMessage): boolean {
+    if (!this.#share.makeRoom(this, amount, message)) return false
+    this.resize(this.amount + amount)
+    return true
   }
 
   /** The first step of `reserve`, for a caller that continues synchronously if there is room. */
   tryReserve(amount: number, message = this.#share.message(amount)): boolean {
-    return this.#growIf(this.#share.admit(this, amount, message), amount)
+    if (!this.#share.admit(this, amount, message)) return false
+    this.resize(this.amount + amount)
+    return true
   }
 
   /** Waits for room and takes it. Resolves with false, and takes nothing, after `waitMs` or a release. */
@@ -262,12 +306,9 @@ export class Hold {
 
   /** Counts a result that exists already. Returns false if too many results are waiting for their clients. */
   tryKeep(amount: number): boolean {
-    return this.#growIf(this.#share.mayKeep(this, amount), amount)
-  }
-
-  #growIf(hasRoom: boolean, amount: number): boolean {
-    if (hasRoom) this.resize(this.amount + amount)
-    return hasRoom
+    if (!this.#share.mayKeep(this, amount)) return false
+    this.resize(this.amount + amount)
+    return true
   }
 
   /** Sets the amount, even beyond the limit. */
@@ -282,6 +323,7 @@ export class Hold {
     if (amount > 0 && wasEmpty && this.#onEvicted !== null) this.waitForClient(this.#onEvicted)
   }
 
+  /** Empties the hold, and ends its waits for room and for its client. */
   release(): void {
     this.#onEvicted = null
     if (this.#hasWaited) this.#share.cancel(this)
@@ -306,11 +348,13 @@ export class Hold {
     this.waitForClient(this.#onEvicted)
   }
 
+  /** Ends the wait for the client, so that the hold can no longer be evicted. */
   stopWaiting(): void {
     this.#onEvicted = null
     this.#waitingHolds?.delete(this)
   }
 
+  /** Releases the hold, and tells its owner. */
   evict(): void {
     const onEvicted = this.#onEvicted
     this.release()

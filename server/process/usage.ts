@@ -4,7 +4,19 @@ import { setTimeout } from 'node:timers/promises'
 import { processOfDirectory } from '../config/processes.ts'
 import { openFileLimit } from './open-file-limit.ts'
 
-export type UsageProbe = ReturnType<typeof usageProbe>
+/** What this process uses. A figure is 0 if it is not known, as in the peer message that carries it. */
+interface Usage {
+  readonly dataBytes: number
+  readonly openFiles: number
+  readonly openFilesMax: number
+  readonly memoryBytes: number
+}
+
+export interface UsageProbe {
+  /** The processor time of this process since its start. */
+  cpuMs(): number
+  read(): Promise<Usage>
+}
 
 const recountMs = { min: 5000, perFile: 50 }
 /** How long a caller waits for the files to be counted. A longer count finishes in the background. */
@@ -14,7 +26,7 @@ const waitMs = 300
 const isOwn = (file: string) => processOfDirectory(file.split('/')[0] ?? '') === null
 
 /** Measures what this process uses. Counting files takes time, so a large directory is counted rarely. */
-export function usageProbe(directory: string) {
+export function usageProbe(directory: string): UsageProbe {
   const limit = openFileLimit() ?? 0
   const counted = { dataBytes: 0, openFiles: 0, openFilesMax: Number.isFinite(limit) ? limit : 0 }
   let dueMs = 0

@@ -1,5 +1,6 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { join } from 'node:path'
+import { assert } from '../../core/assert.ts'
 import type { Log } from '../../core/ports.ts'
 import type { SettingsInForce } from '../config/settings-loader.ts'
 import { type NodeStart, supervisedVariable } from '../process/node-thread.ts'
@@ -19,14 +20,17 @@ import { activityOf, Watchdog } from './watchdog.ts'
 /** How a process has ended: its exit code, or the signal that ended it. */
 export type Ending = number | NodeJS.Signals
 
-export interface ChildEvents {
+/** The supervisor, as its children see it. */
+export interface ChildOwner {
   readonly log: Log
+  /** The settings that a new process gets. */
   readonly settings: SettingsInForce
+  /** Receives what a process writes to its standard error. */
   readonly onErrorOutput: (text: string) => void
-
+  /** Called when `child.report` has changed. */
   onReport(child: Child): void
+  /** Called when a process wants all its siblings to run a call. */
   onCall(child: Child, call: SiblingCall): void
-
   onExit(child: Child, ending: Ending): void
 }
 
@@ -39,13 +43,15 @@ const callTimeoutMs = (missedHeartbeatsMax + 5) * heartbeatMs
 /** One member of a host, and the process that currently runs it. */
 export class Child {
   readonly id: string
+  /** The path of the member's data directory. */
   readonly data: string
   /** The latest report of the running process. Null until it serves. */
   report: ProcessReport | null = null
   /** Whether any process of this member has come as far as serving. */
   hasServed = false
   readonly #assignment: Assignment
-  readonly #events: ChildEvents
+  readonly #owner: ChildOwner
+  /** The function that ends each unanswered call, by the id of the call. */
   readonly #calls = new Map<number, (results: readonly unknown[]) => void>()
   readonly #watchdog = new Watchdog()
   #process: ChildProcess | null = null
@@ -53,15 +59,17 @@ export class Child {
   #checks: NodeJS.Timeout | undefined
   #isStopping = false
   #hasExited = false
+  /** When the latest process was started. Null before the first. */
   #startedMs: number | null = null
-  #backoffMs = 0
+  /** The delay of the next restart. */
+  #backoffMs = backoffMs.first
   #lastCallId = 0
 
-  constructor(assignment: Assignment, events: ChildEvents) {
+  constructor(assignment: Assignment, owner: ChildOwner) {
     this.id = assignment.config.node.id
     this.data = assignment.config.node.data
     this.#assignment = assignment
-    this.#events = events
+    this.#owner = owner
   }
 
   get pid(): number | undefined {
@@ -81,17 +89,19 @@ export class Child {
     return this.#startedMs !== null
   }
 
+  /** Starts a process for this member, and sends it its settings. */
   start(): void {
     this.#startedMs = performance.now()
     // The id only labels the process in `ps`. The settings travel over the channel.
     const child = fork(join(packageRoot, 'bin', 'anneal.js'), ['start', '--id', this.id], {
       env: { ...process.env, [supervisedVariable]: '1', ANNEAL_PARENT_PIPE: '' },
-      // A process that inherits a socket as its descriptor 1 or 2 makes it block, for its siblings too, when it starts and
-      // when it exits. The log therefore becomes `descriptors.supervisedLog`, and errors pass through the supervisor.
+      // Node.js switches a socket on descriptor 1 or 2 to blocking mode when it starts and when it exits. That would affect
+      // all processes that share the socket. So the process gets the log as `descriptors.supervisedLog`, and its errors
+      // pass through the supervisor.
       stdio: ['ignore', 'ignore', 'pipe', 'ipc', descriptors.log],
       serialization: 'advanced'
     })
-    child.stderr?.setEncoding('utf8').on('data', this.#events.onErrorOutput)
+    child.stderr?.setEncoding('utf8').on('data', this.#owner.onErrorOutput)
     this.#process = child
     this.#watchdog.reset()
     this.#checks = setInterval(() => this.#checkHeartbeat(), heartbeatMs)
@@ -99,19 +109,23 @@ export class Child {
       if (this.#process === child) this.#receive(message)
     })
     child.once('exit', (code, signal) => this.#onExit(signal ?? code ?? 1))
-    // A process that could not be spawned has no exit. Other errors concern a process that is about to exit.
-    child.on('error', () => child.pid === undefined && this.#onExit(1))
+    // A process that could not be spawned emits no `exit`. Other errors concern a process that is about to exit.
+    child.on('error', () => {
+      if (child.pid === undefined) this.#onExit(1)
+    })
     const assignment = this.#assignment
-    this.send({ config: assignment.config, settings: this.#events.settings, assignment })
-    this.#events.log.info({ member: this.id, pid: child.pid }, 'started a process')
+    this.send({ config: assignment.config, settings: this.#owner.settings, assignment })
+    this.#owner.log.info({ member: this.id, pid: child.pid }, 'started a process')
   }
 
   /** Starts the process again after a delay that doubles with each early exit. Returns the delay in milliseconds. */
   restartLater(): number {
-    if (performance.now() - (this.#startedMs ?? 0) >= stableMs) this.#backoffMs = 0
-    this.#backoffMs = Math.min(Math.max(2 * this.#backoffMs, backoffMs.first), backoffMs.max)
-    this.#restart = setTimeout(() => this.start(), this.#backoffMs)
-    return this.#backoffMs
+    assert(this.#startedMs !== null, 'only a process that has run is restarted')
+    const wasStable = performance.now() - this.#startedMs >= stableMs
+    const delayMs = wasStable ? backoffMs.first : this.#backoffMs
+    this.#backoffMs = Math.min(2 * delayMs, backoffMs.max)
+    this.#restart = setTimeout(() => this.start(), delayMs)
+    return delayMs
   }
 
   signal(signal: NodeJS.Signals): void {
@@ -125,11 +139,12 @@ export class Child {
     this.signal('SIGTERM')
   }
 
+  /** Sends a message to the running process. Without one, the message is dropped. */
   send(message: NodeStart | SettingsInForce | ToProcess): void {
     if (this.#process?.connected) this.#process.send(message)
   }
 
-  /** Resolves with the result of the call, or with nothing if the process does not answer. */
+  /** Runs a call in the process. Resolves with a list of its one result, or with an empty list if the process does not answer. */
   call(call: SiblingCall): Promise<readonly unknown[]> {
     if (this.report === null) return Promise.resolve([])
     const id = ++this.#lastCallId
@@ -139,7 +154,7 @@ export class Child {
         this.#calls.delete(id)
         resolve(results)
       }
-      const timer = setTimeout(finish, callTimeoutMs, [])
+      const timer = setTimeout(() => finish([]), callTimeoutMs)
       this.#calls.set(id, finish)
       this.send({ ...call, id })
     })
@@ -151,21 +166,24 @@ export class Child {
    */
   #checkHeartbeat(): void {
     const { pid, report } = this
-    const isInTheWay = report?.takesClients || report?.standing === 'outside' || this.#isStopping
-    if (pid === undefined || !isInTheWay || !this.#watchdog.check(() => activityOf(pid))) return
+    const wouldBlockOthers =
+      report?.takesClients || report?.standing === 'outside' || this.#isStopping
+    if (pid === undefined || !wouldBlockOthers) return
+    const hangs = this.#watchdog.check(() => activityOf(pid))
+    if (!hangs) return
     clearInterval(this.#checks)
-    this.#events.log.error({ member: this.id, pid }, 'killing a process that hangs')
+    this.#owner.log.error({ member: this.id, pid }, 'killing a process that hangs')
     this.signal('SIGKILL')
   }
 
   #receive(message: ToSupervisor): void {
     this.#watchdog.reset()
-    if (message.kind === 'call') this.#events.onCall(this, message)
+    if (message.kind === 'call') this.#owner.onCall(this, message)
     else if (message.kind === 'results') this.#calls.get(message.id)?.(message.results)
     else if (message.kind === 'report') {
       this.report = message
       this.hasServed = true
-      this.#events.onReport(this)
+      this.#owner.onReport(this)
     }
   }
 
@@ -175,6 +193,6 @@ export class Child {
     this.#process = null
     this.report = null
     for (const finish of this.#calls.values()) finish([])
-    this.#events.onExit(this, ending)
+    this.#owner.onExit(this, ending)
   }
 }

@@ -14,6 +14,9 @@ export function chooseListeners<Process extends { readonly report: ProcessReport
   const best = bestFirst.find((one) => processes.some(({ report }) => report?.standing === one))
   const equals = processes.filter(({ report }) => report !== null && report.standing === best)
   const canServe = best === 'member' || best === 'outside'
-  const chosen = canServe ? equals : [...equals.filter(listens), ...equals].slice(0, 1)
-  return new Set(chosen.some(listens) ? chosen : [...chosen, ...processes.filter(listens)])
+  // If one process is enough, a process that listens already keeps the port.
+  const single = equals.find(listens) ?? equals[0]
+  const chosen = canServe ? equals : equals.filter((one) => one === single)
+  if (chosen.some(listens)) return new Set(chosen)
+  return new Set([...chosen, ...processes.filter(listens)])
 }

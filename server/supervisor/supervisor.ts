@@ -1,5 +1,6 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { assert } from '../../core/assert.ts'
 import { messageOf } from '../../core/errors.ts'
 import { idsOf } from '../../core/lists.ts'
 import type { SettingsInForce, SettingsLoader } from '../config/settings-loader.ts'
@@ -7,13 +8,14 @@ import { type AdjustableLog, createLog } from '../process/log.ts'
 import { onParentPipeEnd } from '../process/node-thread.ts'
 import { descriptors, openOutput } from '../process/output.ts'
 import type { Assignment, SiblingCall } from '../process/supervisor-link.ts'
-import { Child, type ChildEvents, type Ending } from './child.ts'
+import { Child, type ChildOwner, type Ending } from './child.ts'
 import { chooseListeners } from './choose-listeners.ts'
 import { leftMark } from './host-plan.ts'
 import { claimSharedPort } from './port-claim.ts'
 
 /**
- * Runs the processes of a host until SIGTERM or SIGINT, and resolves with the exit code (decision 0080).
+ * Runs the processes of a host until SIGTERM or SIGINT, and resolves with the exit code.
+ * See docs/decisions/0080-processes.md.
  *
  * Errors: AnnealError if another server has claimed a shared port.
  */
@@ -26,9 +28,13 @@ export async function supervise(
   const { config, sharedHttp, surplus } = first
   const redis = config.redis.listen
   for (const address of [sharedHttp, redis]) if (address !== null) await claimSharedPort(address)
-  const log = createLog({ ...config.log, node: config.node.id })
+  const log = createLog({
+    level: config.log.level,
+    pretty: config.log.pretty,
+    node: config.node.id
+  })
   const processes = assignments.length
-  log.info({ processes, http: sharedHttp, ...(redis && { redis }) }, 'supervising')
+  log.info({ processes, http: sharedHttp, redis: redis ?? undefined }, 'supervising')
   if (surplus.length > 0) {
     log.info({ members: surplus }, 'the surplus processes run until they have left the cluster')
   }
@@ -40,9 +46,10 @@ export async function supervise(
 }
 
 /** Starts and restarts the processes, and decides which of them take clients. It handles no client request itself. */
-class Supervisor implements ChildEvents {
+class Supervisor implements ChildOwner {
   readonly onErrorOutput = openOutput(descriptors.errors)
   readonly #children: Set<Child>
+  /** The ids of the members beyond `node.processes`. They run until they have left the cluster. */
   readonly #surplus: readonly string[]
   readonly log: AdjustableLog
   settings: SettingsInForce
@@ -67,18 +74,20 @@ class Supervisor implements ChildEvents {
     this.settings = settings
   }
 
+  /** Starts the processes. Resolves with the exit code once all of them have stopped. */
   run(): Promise<number> {
     this.#startChildren()
     return this.#ended.promise
   }
 
+  /** Lets all processes drain and exit. */
   stop(): void {
     this.#isStopping = true
     for (const child of this.#children) child.stop()
     this.#endIfStopped()
   }
 
-  /** Each process reads its TLS files again, takes the settings, and logs the outcome. */
+  /** Sends new settings to all processes. Each also reads its TLS files again, and logs the outcome. */
   reload(settings: SettingsInForce): void {
     this.settings = settings
     this.log.setLevel(settings.log.level)
@@ -89,7 +98,8 @@ class Supervisor implements ChildEvents {
   }
 
   onReport(child: Child): void {
-    const { standing, isFinished } = child.report ?? {}
+    assert(child.report !== null, 'a child announces only a report that it has')
+    const { standing, isFinished } = child.report
     if (standing === 'member' || standing === 'outside' || isFinished) this.#starting.delete(child)
     if (this.#isStopping) return
     if (isFinished && this.#surplus.includes(child.id)) this.#retire(child)
@@ -108,8 +118,9 @@ class Supervisor implements ChildEvents {
   onExit(child: Child, ending: Ending): void {
     const fields = { member: child.id, ending }
     if (this.#isStopping) {
-      // A process that has only just been spawned has no handler for the signal yet.
-      if (ending !== 0 && ending !== 'SIGTERM' && ending !== 'SIGINT') this.#exitCode ||= 1
+      // The signal itself ends a process that has only just been spawned, because that has no handler yet.
+      const isClean = ending === 0 || ending === 'SIGTERM' || ending === 'SIGINT'
+      if (!isClean && this.#exitCode === 0) this.#exitCode = 1
       return this.#endIfStopped()
     }
     // While any process serves or may yet serve, the others are tried again and again, because their fault may be mended.
@@ -119,8 +130,13 @@ class Supervisor implements ChildEvents {
       this.#exitCode = ending
       return this.stop()
     }
-    if (this.#retiring.delete(child)) this.#children.delete(child)
-    else this.log.warn({ ...fields, delayMs: child.restartLater() }, 'restarting a process')
+    if (this.#retiring.has(child)) {
+      this.#retiring.delete(child)
+      this.#children.delete(child)
+    } else {
+      const delayMs = child.restartLater()
+      this.log.warn({ ...fields, delayMs }, 'restarting a process')
+    }
     this.#giveOrders()
   }
 
@@ -133,12 +149,15 @@ class Supervisor implements ChildEvents {
     for (const child of this.#children) {
       const mayStart = child === first || first?.hasServed === true || existsSync(child.data)
       if (child.wasStarted || !mayStart) continue
-      // The process may join again. With the mark, a later start with fewer processes would ignore its data.
-      if (existsSync(join(child.data, leftMark))) rmSync(join(child.data, leftMark))
+      // A member that has left may now join again. If its directory stayed marked as left, a later start with fewer
+      // processes would ignore its data.
+      const mark = join(child.data, leftMark)
+      if (existsSync(mark)) rmSync(mark)
       child.start()
     }
   }
 
+  /** Tells each process whether it must listen on the shared ports, and which of its siblings are still starting. */
   #giveOrders(): void {
     const listeners = chooseListeners([...this.#children])
     const starting = idsOf([...this.#starting])

@@ -337,7 +337,7 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/process/disk-watch.ts',
-        find: "if (kind === 'move' && full.freeBytes >= this.#needed.moves) return null",
+        find: "if (kind === 'move' && full.freeBytes >= this.#latest.needed.moves) return null",
         replace: ''
       }
     ]
