@@ -105,7 +105,7 @@ export class RedisListener {
     }
     if (node.tls.http === null) return serve(socket)
     const plainReply = '-ERR this port takes only TLS: use a URL that starts with rediss://\r\n'
-    node.tls.http.accept(socket, serve, plainReply, () => place.handshakeTurn())
+    node.tls.http.accept(socket, serve, { plainReply, takeTurn: () => place.handshakeTurn() })
   }
 }
 

@@ -10,7 +10,7 @@ export interface FiledCertificate {
 /** The contents of a certificate file. The node's own certificate comes first. */
 export type Chain = readonly [FiledCertificate, ...FiledCertificate[]]
 
-export interface PathInputs {
+interface PathInputs {
   readonly chain: Chain
   /** The contents of the CA file. */
   readonly authorities: readonly FiledCertificate[]
@@ -18,7 +18,28 @@ export interface PathInputs {
   readonly verifiesClients: boolean
 }
 
-export type PathReport = ReturnType<typeof judgePath>
+/** The time from which connections fail, and the certificate that causes it. */
+interface Expiry {
+  readonly endMs: number
+  readonly name: string
+}
+
+/** The state of the path from the node's certificate to its root. */
+export interface PathReport {
+  /** The end of the whole path. */
+  readonly expiry: Expiry
+  /** The end of the authorities on the path. Null if the files have none. */
+  readonly caExpiry: Expiry | null
+  /** Names a certificate on the path that is out of date, with advice. Null if there is none. */
+  readonly outOfDate: string | null
+  /** Says what the CA file lacks to complete the path, with advice. Null if the path is complete. */
+  readonly gap: string | null
+  /** Describes the other certificates of the files that are out of date. */
+  readonly ignored: readonly string[]
+}
+
+/** A certificate, followed by its issuer, the issuer of that, and so on. */
+type Path = readonly FiledCertificate[]
 
 const depthMax = 16
 const nameLengthMax = 200
@@ -27,37 +48,36 @@ const nameLengthMax = 200
  * Finds the path on which a client verifies the node's certificate, and reports when that path expires. It assumes that
  * the client trusts the CA file, or else the public authorities.
  */
-export function judgePath(inputs: PathInputs, nowMs: number) {
+export function judgePath(inputs: PathInputs, nowMs: number): PathReport {
   const { chain, authorities, verifiesClients } = inputs
   const [leaf] = chain
+  const isValid = (link: FiledCertificate) => isValidAt(link, nowMs)
   const ownPath = pathAt(chain, authorities, nowMs)
   const isVouchedFor = isAnchored(ownPath, authorities)
-  const isSound = isVouchedFor && ownPath.every((link) => isValidAt(link, nowMs))
+  const isSound = isVouchedFor && ownPath.every(isValid)
   const trusted = isSound ? authorities : (publicRootsOf(chain, nowMs) ?? authorities)
   const path = usedPath(chain, trusted, nowMs)
-  const checksOtherCa = verifiesClients && !isVouchedFor
-  const caEnds = [
-    lastingAuthority(path, chain, trusted, nowMs),
-    checksOtherCa ? clientAuthority(authorities, nowMs) : undefined
+
+  // A CA file that does not vouch for the node may be there for the certificates of clients. Its expiry then counts too.
+  const hasClientCa = verifiesClients && !isVouchedFor
+  const endingCas = [
+    breakingAuthority(path, chain, trusted, nowMs),
+    hasClientCa ? clientAuthority(authorities, nowMs) : undefined
   ].filter((link) => link !== undefined)
-  const locksClientsOut = checksOtherCa && !authorities.some((link) => isValidAt(link, nowMs))
+  const firstCa = firstToEnd(endingCas)
+  const locksClientsOut = hasClientCa && !authorities.some(isValid)
   const needed = locksClientsOut ? [...path, ...authorities] : path
-  const stale = needed.findLast((link) => !isValidAt(link, nowMs))
-  const firstCa = firstToEnd(caEnds)
+  const stale = needed.findLast((link) => !isValid(link))
+  const ignored = [...chain, ...authorities].filter(
+    (link) => !isValid(link) && !needed.includes(link)
+  )
   return {
-    /** The end of the whole path, from the node's certificate to the root. */
-    expiry: expiryOf(firstToEnd([...caEnds, leaf]) ?? leaf),
-    /** The end of the authorities on the path. Null if the files have none. */
+    expiry: expiryOf(firstCa !== undefined && endOf(firstCa) <= endOf(leaf) ? firstCa : leaf),
     caExpiry: firstCa === undefined ? null : expiryOf(firstCa),
-    /** Names a certificate on the path that is out of date, with advice. Null if there is none. */
-    outOfDate: stale === undefined ? null : explainOutOfDate(stale, stale === leaf, nowMs),
-    /** Says what the CA file lacks to complete the path, with advice. Null if the path is complete. */
+    outOfDate: stale === undefined ? null : explainOutOfDate(stale, leaf, nowMs),
     gap: isVouchedFor ? null : explainGap(ownPath.at(-1) ?? leaf),
-    /** The other certificates of the files that are out of date. */
-    ignored: [...chain, ...authorities]
-      .filter((link) => !isValidAt(link, nowMs) && !needed.includes(link))
-      .map((link) => `${nameIn(link)} ${whyInvalid(link, nowMs)}`)
-  } as const
+    ignored: ignored.map((link) => `${nameIn(link)} ${whyInvalid(link, nowMs)}`)
+  }
 }
 
 /** Identifies a certificate in a message. */
@@ -71,6 +91,7 @@ export function describeShown(certificate: X509Certificate): string {
   return `${nameOf(certificate)}, issued by ${quoted(issuer)} for ${validFrom} to ${validTo}`
 }
 
+/** Identifies a certificate and its file in a message. */
 export function nameIn({ certificate, file }: FiledCertificate): string {
   return `${nameOf(certificate)} in ${file}`
 }
@@ -80,7 +101,7 @@ export function nameIn({ certificate, file }: FiledCertificate): string {
  * expired, and the path never returns from the trusted certificates to the chain. Among equal candidates, a valid
  * issuer is preferred.
  */
-function pathAt(chain: Chain, trusted: readonly FiledCertificate[], atMs: number) {
+function pathAt(chain: Chain, trusted: readonly FiledCertificate[], atMs: number): Path {
   let [top] = chain
   const path = [top]
   while (path.length < depthMax && !isSelfSigned(top)) {
@@ -101,12 +122,13 @@ function pathAt(chain: Chain, trusted: readonly FiledCertificate[], atMs: number
  * its intermediate issuer. An expired certificate above them may be a cross-signature or an old copy of a root, which
  * clients skip.
  */
-function usedPath(chain: Chain, trusted: readonly FiledCertificate[], nowMs: number) {
+function usedPath(chain: Chain, trusted: readonly FiledCertificate[], nowMs: number): Path {
   const path = pathAt(chain, trusted, nowMs)
   if (isAnchored(path, trusted)) return path
-  const skipped = path.findIndex(
-    (link, depth) => depth >= (isSelfSigned(link) ? 1 : 2) && !isValidAt(link, nowMs)
-  )
+  const skipped = path.findIndex((link, depth) => {
+    const isCertainlyUsed = depth === 0 || (depth === 1 && !isSelfSigned(link))
+    return !isCertainlyUsed && !isValidAt(link, nowMs)
+  })
   return skipped === -1 ? path : path.slice(0, skipped)
 }
 
@@ -114,14 +136,15 @@ function usedPath(chain: Chain, trusted: readonly FiledCertificate[], nowMs: num
  * Returns the authority whose expiry breaks the path. An authority that has a renewed copy in the files does not break
  * it. Returns undefined if the path has no authority.
  */
-function lastingAuthority(
-  path: readonly FiledCertificate[],
+function breakingAuthority(
+  path: Path,
   chain: Chain,
   trusted: readonly FiledCertificate[],
   nowMs: number
 ): FiledCertificate | undefined {
   const needsRoot = isAnchored(path, trusted)
   let first = firstToEnd(path.slice(1))
+  // Each pass builds the path again for the moment at which the next authority expires.
   while (first !== undefined && endOf(first) > nowMs) {
     const atMs = endOf(first)
     const later = pathAt(chain, trusted, atMs)
@@ -137,12 +160,18 @@ function lastingAuthority(
  * Returns the authority for client certificates that expires last, because the node does not know which one its clients
  * use.
  */
-function clientAuthority(authorities: readonly FiledCertificate[], nowMs: number) {
+function clientAuthority(
+  authorities: readonly FiledCertificate[],
+  nowMs: number
+): FiledCertificate | undefined {
   const paths = authorities.map((link) => pathAt([link], authorities, nowMs))
   const sound = paths.filter((path) => path.every((link) => isValidAt(link, nowMs)))
+  // An authority that has issued another one in the file probably issues no client certificates itself.
   const parents = new Set(sound.flatMap((path) => path.slice(1)))
   const lowest = sound.filter(([link]) => link !== undefined && !parents.has(link))
-  return lastToEnd((lowest.length > 0 ? lowest : paths).flatMap((path) => firstToEnd(path) ?? []))
+  const candidates = lowest.length > 0 ? lowest : paths
+  // A path ends with the first of its certificates that expires.
+  return lastToEnd(candidates.flatMap((path) => firstToEnd(path) ?? []))
 }
 
 /** Returns the public authorities if the chain leads to one of them, and otherwise null. */
@@ -153,13 +182,15 @@ function publicRootsOf(chain: Chain, nowMs: number): FiledCertificate[] | null {
   return isAnchored(pathAt(chain, roots, nowMs), roots) ? roots : null
 }
 
-function isAnchored(path: readonly FiledCertificate[], trusted: readonly FiledCertificate[]) {
+/** Whether the path ends in a trusted root. */
+function isAnchored(path: Path, trusted: readonly FiledCertificate[]): boolean {
   const top = path.at(-1)
   if (top === undefined || !isSelfSigned(top)) return false
   return trusted.some(({ certificate }) => certificate.raw.equals(top.certificate.raw))
 }
 
-function explainOutOfDate(link: FiledCertificate, isLeaf: boolean, nowMs: number): string {
+function explainOutOfDate(link: FiledCertificate, leaf: FiledCertificate, nowMs: number): string {
+  const isLeaf = link === leaf
   const renewal = isLeaf
     ? 'renew it'
     : "replace it with a renewed copy, or get the node's certificate from another CA"
@@ -204,9 +235,8 @@ function endOf({ certificate }: FiledCertificate): number {
   return certificate.validToDate.getTime()
 }
 
-/** The time from which connections fail, and the certificate that causes it. */
-function expiryOf(link: FiledCertificate) {
-  return { endMs: endOf(link), name: nameIn(link) } as const
+function expiryOf(link: FiledCertificate): Expiry {
+  return { endMs: endOf(link), name: nameIn(link) }
 }
 
 function firstToEnd(links: readonly FiledCertificate[]): FiledCertificate | undefined {

@@ -29,9 +29,13 @@ export interface CredentialFilesOptions {
 interface CheckedCredentials extends Credentials {
   /** Why the CA file does not vouch for the certificate, or null. */
   readonly distrust: string | null
+  /** Whether the certificate names the advertised host. */
   readonly coversHost: boolean
   path: PathReport
 }
+
+/** Why the files are read again: the periodic `poll`, or the request of an `operator`. */
+type ReloadCause = 'poll' | 'operator'
 
 const ignoredShownMax = 10
 
@@ -48,7 +52,7 @@ export class CredentialFiles {
     this.#current = current
   }
 
-  /** Errors: TlsFileError. */
+  /** Reads and checks the files for the first time. Errors: TlsFileError. */
   static async open(options: CredentialFilesOptions): Promise<CredentialFiles> {
     const { listener, files, host, log } = options
     const checked = await check(options, await readTexts(files))
@@ -72,24 +76,27 @@ export class CredentialFiles {
   }
 
   /**
-   * Reloads the files if they have changed. A failure is logged once, and again whenever an operator requests a reload.
+   * Reloads the files if they have changed. A poll logs only an outcome that is new, but an operator always gets one.
+   * Never rejects.
    */
-  reload(isAskedFor: boolean): Promise<void> {
-    this.#reloading = this.#reloading.then(() => this.#reload(isAskedFor))
+  reload(cause: ReloadCause): Promise<void> {
+    this.#reloading = this.#reloading.then(() => this.#reload(cause))
     return this.#reloading
   }
 
-  async #reload(isAskedFor: boolean): Promise<void> {
+  async #reload(cause: ReloadCause): Promise<void> {
     const { listener, files, log } = this.#options
     this.#judgeAgainIfEnded()
     try {
       const texts = await readTexts(files)
       const isNew = !isDeepStrictEqual(texts, this.#current.texts)
       if (isNew) {
-        this.#current = this.#unlessWorse(await check(this.#options, texts))
+        const next = await check(this.#options, texts)
+        this.#checkNotWorse(next)
+        this.#current = next
         warnOfIgnored(this.#options, this.path)
       }
-      if (isNew || isAskedFor || this.failure !== null) {
+      if (isNew || cause === 'operator' || this.failure !== null) {
         const { leaf, path } = this.#current
         const expires = isoTime(path.expiry.endMs)
         log.info({ listener, serial: leaf.serialNumber, expires }, 'TLS files reloaded')
@@ -97,7 +104,7 @@ export class CredentialFiles {
       this.failure = null
     } catch (thrown) {
       const reason = shortReasonOf(thrown)
-      if (reason !== this.failure || isAskedFor) {
+      if (reason !== this.failure || cause === 'operator') {
         log.error({ listener, reason }, 'TLS reload failed; the previous files stay in force')
       }
       this.failure = reason
@@ -111,41 +118,48 @@ export class CredentialFiles {
   #judgeAgainIfEnded(): void {
     const { endMs } = this.path.expiry
     if (Date.now() < endMs) return
-    this.#current.path = judgePath({ ...this.#options, ...this.#current }, Date.now())
+    this.#current.path = currentPathOf(this.#current, this.#options)
     if (this.path.expiry.endMs !== endMs) warnOfIgnored(this.#options, this.path)
   }
 
   /**
-   * Rejects new credentials that lose the host name or the authority of the current ones. They are most likely the
+   * Throws a TlsFileError for new credentials that lose the host name or the authority of the current ones. They are most likely the
    * wrong files.
    */
-  #unlessWorse(next: CheckedCredentials): CheckedCredentials {
+  #checkNotWorse(next: CheckedCredentials): void {
     const { host } = this.#options
     const current = this.#current
     const refuse = (problem: string) =>
       new TlsFileError(
         `${problem}; the files in force do not have this fault, so restart the node if it is meant`
       )
-    if (next.texts.cert === current.texts.cert) return next
+    if (next.texts.cert === current.texts.cert) return
     if (current.coversHost && !next.coversHost) {
       throw refuse(
         `the certificate ${nameIn(next.chain[0])} does not name ${host}; issue one that does`
       )
     }
     if (current.distrust === null && next.distrust !== null) throw refuse(next.distrust)
-    return next
   }
 }
 
+function currentPathOf(
+  { chain, authorities }: Credentials,
+  { verifiesClients }: Pick<CredentialFilesOptions, 'verifiesClients'>
+): PathReport {
+  return judgePath({ chain, authorities, verifiesClients }, Date.now())
+}
+
+/** Parses the files, and checks that peers would accept them if peers use them. Errors: TlsFileError. */
 async function check(
   options: CredentialFilesOptions,
   texts: PemTexts
 ): Promise<CheckedCredentials> {
   const { files, isMutual, host } = options
   const credentials = parseCredentials(files, texts)
-  const path = judgePath({ ...options, ...credentials }, Date.now())
+  const path = currentPathOf(credentials, options)
   const { asServer, asClient } = await trialHandshake(credentials)
-  // If OpenSSL has found a valid path, its verdict stands.
+  // A certificate that is out of date is an error only if OpenSSL has found no other valid path.
   if (asServer !== null && path.outOfDate !== null) throw new TlsFileError(path.outOfDate)
   const refusal = (role: string, code: string, usage: string) => {
     const advice =

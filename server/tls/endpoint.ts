@@ -18,11 +18,21 @@ export interface TlsEndpointOptions {
   readonly log: Log
 }
 
+/** How a listener for clients treats a connection before it is ready. */
+interface AcceptOptions {
+  /** Is sent to a connection without TLS before it is refused. Other refused connections are closed without a reply. */
+  readonly plainReply?: string
+  /** Resolves when the handshake may begin. */
+  readonly takeTurn?: () => Promise<void>
+}
+
 /** A dialed node was reached, but TLS failed because one side is misconfigured. */
 export class TlsRefusal extends Error {}
 
 const handshakeTimeoutMs = 10_000
+/** A handshake that the pacer would delay for longer is refused. */
 const pacedMsMax = 3000
+/** At most one refused connection is logged in this time. */
 const quietMs = 60_000
 /** The first byte of a TLS connection. Neither HTTP/1 nor HTTP/2 starts with it. */
 const handshakeRecord = 0x16
@@ -49,15 +59,11 @@ export class TlsEndpoint {
     this.options = options
   }
 
-  /**
-   * Accepts a connection, and calls `serve` once it is ready. A handshake first waits for `takeTurn`. A refused plain
-   * connection is sent `plainReply`; other refused connections are closed without a reply.
-   */
+  /** Accepts a connection, and calls `serve` once it is ready. The first byte tells whether it uses TLS. */
   accept(
     socket: Socket,
     serve: (ready: Socket) => void,
-    plainReply = '',
-    takeTurn = async () => {}
+    { plainReply, takeTurn = () => Promise.resolve() }: AcceptOptions = {}
   ): void {
     const timer = setTimeout(() => socket.destroy(), handshakeTimeoutMs).unref()
     socket.on('error', () => {}).once('close', () => clearTimeout(timer))
@@ -80,21 +86,25 @@ export class TlsEndpoint {
         socket.once('close', () => this.openPlain--)
         ready('plain', socket)
       } else {
-        this.#refused(socket.remoteAddress, 'the connection does not use TLS')
-        socket.resume().end(plainReply)
+        this.#noteRefusal(socket.remoteAddress, 'the connection does not use TLS')
+        socket.resume()
+        if (plainReply !== undefined) socket.write(plainReply)
+        socket.end()
       }
     })
   }
 
   /**
    * Secures a connection to a peer and checks that its certificate names `host`. With `allowPlain`, a peer that does
-   * not speak TLS is dialed again without TLS. A refused certificate never causes that fallback.
+   * not speak TLS is dialed again without TLS. A refused certificate never causes that fallback. `onSocket` gets each new
+   * socket, so that the caller can destroy it.
    *
    * Errors: TlsRefusal, or the error of the socket.
    */
   async dial(socket: Socket, host: string, onSocket: (opened: Socket) => void): Promise<Socket> {
     const address = { host: socket.remoteAddress ?? host, port: socket.remotePort ?? 0 }
     const secureContext = this.options.files.current.context
+    // Server Name Indication must not name an IP address, and Node.js omits it for the empty string.
     const servername = isIP(host) === 0 ? host : ''
     const secure = connect({
       secureContext,
@@ -111,7 +121,7 @@ export class TlsEndpoint {
       shown = secure.getPeerCertificate().raw
     })
     try {
-      return await reached(secure, 'secureConnect')
+      return await untilEvent(secure, 'secureConnect')
     } catch (thrown) {
       if (secure.authorizationError) {
         const name = shown === undefined ? 'none' : describeShown(new X509Certificate(shown))
@@ -128,7 +138,7 @@ export class TlsEndpoint {
     }
     const plain = connectTcp({ ...address, noDelay: true })
     onSocket(plain)
-    return reached(plain, 'connect')
+    return untilEvent(plain, 'connect')
   }
 
   /**
@@ -136,16 +146,17 @@ export class TlsEndpoint {
    * address of a proxy.
    */
   #pace(socket: Socket, onSecure: (secure: TLSSocket) => void): void {
-    const { remoteAddress = '' } = socket
-    const isPaced = this.options.listener === 'peer'
-    const waitMs = isPaced ? this.#pacer.reserve(remoteAddress, performance.now(), pacedMsMax) : 0
-    if (waitMs === 0) return this.#shakeHands(socket, onSecure)
-    if (waitMs !== null) {
+    if (this.options.listener !== 'peer') return this.#shakeHands(socket, onSecure)
+    const address = socket.remoteAddress ?? 'unknown'
+    const waitMs = this.#pacer.reserve(address, performance.now(), pacedMsMax)
+    if (waitMs === null) {
+      this.#noteRefusal(address, 'too many handshakes from this address')
+      socket.destroy()
+    } else if (waitMs === 0) {
+      this.#shakeHands(socket, onSecure)
+    } else {
       setTimeout(() => this.#shakeHands(socket, onSecure), waitMs)
-      return
     }
-    this.#refused(remoteAddress, 'too many handshakes from this address')
-    socket.destroy()
   }
 
   #shakeHands(socket: Socket, onSecure: (secure: TLSSocket) => void): void {
@@ -181,14 +192,15 @@ export class TlsEndpoint {
       // A node that no longer needs a link hangs up, even in the handshake.
       const hasHungUp = codeOf(error) === 'ECONNRESET' && !secure.authorizationError
       const reason = String(secure.authorizationError ?? shortReasonOf(error))
-      if (!hasHungUp) this.#refused(secure.remoteAddress, reason)
+      if (!hasHungUp) this.#noteRefusal(secure.remoteAddress, reason)
       secure.destroy()
     })
     this.#server = { credentials: files.current, tls }
     return tls
   }
 
-  #refused(remote: string | undefined, reason: string): void {
+  /** Counts a refused connection, and logs it unless another was logged recently. */
+  #noteRefusal(remote: string | undefined, reason: string): void {
     const { listener, log } = this.options
     const total = ++this.counts.refused
     const nowMs = performance.now()
@@ -203,7 +215,7 @@ function keyOf({ remoteAddress, remotePort, localAddress }: Socket): string {
 }
 
 /** Waits for an event of a socket. Rejects on an error, and if the socket is destroyed without one. */
-async function reached(socket: Socket, event: string): Promise<Socket> {
+async function untilEvent(socket: Socket, event: string): Promise<Socket> {
   const closed = new AbortController()
   socket.on('error', () => {}).once('close', () => closed.abort())
   await once(socket, event, { signal: closed.signal })

@@ -24,11 +24,7 @@ const pollMs = 5000
  *
  * Errors: ConfigError if the files cannot be used.
  */
-export async function openTls(
-  config: Config,
-
-  log: Log
-): Promise<NodeTls> {
+export async function openTls(config: Config, log: Log): Promise<NodeTls> {
   const open = async (listener: TlsListener): Promise<TlsEndpoint | null> => {
     const paths = filesOf(config, listener)
     if (paths === null) return null
@@ -48,7 +44,7 @@ export async function openTls(
       const setting = config[listener].tls.cert === null ? 'tls' : `${listener}.tls`
       throw new ConfigError([{ setting, source: 'its files', message: thrown.message }])
     })
-    setInterval(() => void files.reload(false), pollMs).unref()
+    setInterval(() => void files.reload('poll'), pollMs).unref()
     const { allowPlain } = tlsSettingsOf(config, listener)
     if (allowPlain) log.warn({ listener }, 'connections without TLS are still allowed')
 
@@ -59,7 +55,7 @@ export async function openTls(
 
 /** Reads the files now, and logs the outcome even if nothing has changed. */
 export function reloadTls(tls: NodeTls): void {
-  for (const endpoint of endpointsOf(tls)) void endpoint.options.files.reload(true)
+  for (const endpoint of endpointsOf(tls)) void endpoint.options.files.reload('operator')
 }
 
 export function endpointsOf({ http, peer }: NodeTls): readonly TlsEndpoint[] {
@@ -70,15 +66,25 @@ export function hasFailedReload(tls: NodeTls): boolean {
   return endpointsOf(tls).some(({ options }) => options.files.failure !== null)
 }
 
-/** The part of `/admin/status` that describes TLS. */
-export function describeTls(tls: NodeTls) {
+/** The entry of one listener in `/admin/status`. Times are in ISO 8601. */
+interface TlsDescription {
+  readonly listener: TlsListener
+  readonly serial: string
+  readonly expires: string
+  readonly caExpires: string | null
+  readonly allowPlain: boolean
+  readonly reloadFailure: string | null
+}
+
+/** Describes the listeners that use TLS. */
+export function describeTls(tls: NodeTls): TlsDescription[] {
   return endpointsOf(tls).map(({ options: { listener, files, allowPlain } }) => {
     const { expiry, caExpiry } = files.path
     return {
       listener,
       serial: files.current.leaf.serialNumber,
       expires: isoTime(expiry.endMs),
-      caExpires: caExpiry && isoTime(caExpiry.endMs),
+      caExpires: caExpiry === null ? null : isoTime(caExpiry.endMs),
       allowPlain,
       reloadFailure: files.failure
     }

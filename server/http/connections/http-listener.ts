@@ -101,7 +101,7 @@ export class HttpListener {
     }
     if (this.#tls === null) return serve(socket)
     const plainReply = closingResponse({ code: 'bad_request', message: httpsOnly })
-    this.#tls.accept(socket, serve, plainReply, () => slot.handshakeTurn())
+    this.#tls.accept(socket, serve, { plainReply, takeTurn: () => slot.handshakeTurn() })
   }
 
   #track(socket: Socket): void {

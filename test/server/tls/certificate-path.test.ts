@@ -121,7 +121,7 @@ for (const [title, role, chain, ca, reason] of refused) {
     await assert.rejects(open(role, chain, ca), reason)
     const { files, paths } = await open(role, [issuing(900)], ca.length === 0 ? [] : [root(900)])
     await writeTexts(paths, await textsOf(chain, ca))
-    await files.reload(false)
+    await files.reload('poll')
     assert.match(files.failure ?? '', reason)
   })
 }
@@ -130,7 +130,7 @@ test('the end of a certificate that clients may skip is announced, and is no out
   const { files, warnings } = await open('http', [issuing(900), cross(2)], [])
   assert.match(files.path.expiry.name, /CN=root/)
   t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 3 * dayMs })
-  await files.reload(false)
+  await files.reload('poll')
   assert.match(files.path.expiry.name, /CN=node/)
   assert.match(warnings.join(), /CN=root.* expired at/)
 })
