@@ -7,22 +7,29 @@ export interface Address {
   readonly port: number
 }
 
-const pattern = /^(?:\[([^\]]+)\]|([^\s\p{Cc}:/[\]@?#]+)):(\d{1,5})$/u
+const bracketedPattern = /^\[(?<host>[^\]]+)\]:(?<port>\d{1,5})$/u
+/** A name or an IPv4 address has no white space, no control characters and none of the delimiters of a URL. */
+const plainPattern = /^(?<host>[^\s\p{Cc}:/[\]@?#]+):(?<port>\d{1,5})$/u
 export const portMax = 65535
 
 /** Parses `host:port` or `[ipv6]:port`. Errors: `bad_parameter`. */
 export function parseAddress(address: string): Address {
-  const [, inBrackets, host = inBrackets, digits] = pattern.exec(address) ?? []
-  const port = Number(digits)
-  const isNoAddress = inBrackets !== undefined && !isIPv6(inBrackets)
-  if (host === undefined || isNoAddress || port > portMax) {
-    const given = address.slice(0, 128)
-    const detail = `${JSON.stringify(given)} is not an address; write host:port, such as 127.0.0.1:8801`
-    throw new AnnealError('bad_parameter', detail, { address: given })
-  }
-  return { host, port }
+  const isBracketed = address.startsWith('[')
+  const pattern = isBracketed ? bracketedPattern : plainPattern
+  const { host, port } = pattern.exec(address)?.groups ?? {}
+  if (host === undefined || port === undefined) throw notAnAddress(address)
+  if (isBracketed && !isIPv6(host)) throw notAnAddress(address)
+  if (Number(port) > portMax) throw notAnAddress(address)
+  return { host, port: Number(port) }
 }
 
+function notAnAddress(text: string): AnnealError {
+  const given = text.slice(0, 128)
+  const detail = `${JSON.stringify(given)} is not an address; write host:port, such as 127.0.0.1:8801`
+  return new AnnealError('bad_parameter', detail, { address: given })
+}
+
+/** Formats an address as `parseAddress` reads it. */
 export function formatAddress({ host, port }: Address): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
 }

@@ -1,3 +1,5 @@
+/** Reads the three sources of settings: flags, the environment and the file. Each gives a `Layer` of checked values. */
+
 import { closestMatch } from 'leven'
 import { LineCounter, parseDocument } from 'yaml'
 import { messageOf } from '../../core/errors.ts'
@@ -35,6 +37,7 @@ export type ConfigFlags = {
   readonly [Flag in (typeof namedFlags)[number] | 'config']?: string | undefined
 } & { readonly set?: readonly string[] | undefined }
 
+/** Reads the settings from the flags of `anneal start`. */
 export function flagLayer(flags: ConfigFlags): Layer {
   const layer = new Layer()
   const set = (path: string, text: string, source: string) => {
@@ -90,8 +93,9 @@ export function environmentLayer(env: Environment, readFile: ReadFile): Layer {
     } else if (setting.variables.includes(name)) {
       layer.set(setting, parseText(setting, text), source)
     } else {
+      // The variable ends in _FILE. Its value may be the secret itself by mistake, so a message must not show it in full.
       const secret = tryRead(text, readFile, (why) =>
-        layer.report(setting.path, source, why.replace(text, shownSecretFile(text)))
+        layer.report(setting.path, source, `${shownSecretFile(text)} cannot be read: ${why}`)
       )
       // The newline that editors and `echo` append is not part of the secret.
       if (secret !== null) layer.set(setting, secret.replace(/\r?\n$/, ''), source)
@@ -100,17 +104,20 @@ export function environmentLayer(env: Environment, readFile: ReadFile): Layer {
   return layer
 }
 
+/** Reads the settings from a YAML file. */
 export function fileLayer(path: string, readFile: ReadFile): Layer {
   const layer = new Layer()
   const source = `file ${path}`
   const report = (message: string) => layer.report('--config', source, message)
-  const root = parseYaml(tryRead(path, readFile, report) ?? '', report)
+  const content = tryRead(path, readFile, (why) => report(`${path} cannot be read: ${why}`))
+  if (content === null) return layer
+  const root = parseYaml(content, report)
   if (root instanceof Map) readGroup(layer, '', root, source)
   else if (root !== null) report('must be a map of settings, such as "node: {id: n1}"')
   return layer
 }
 
-/** Returns null for an empty or invalid document. Mappings become `Map`s, so keys never become properties. */
+/** Parses a document, and returns null if it is empty or invalid. Mappings become `Map`s, so keys never become properties. */
 function parseYaml(content: string, report: (message: string) => void): unknown {
   const lineCounter = new LineCounter()
   // The library's messages quote the offending line, which may contain a secret.
@@ -121,14 +128,16 @@ function parseYaml(content: string, report: (message: string) => void): unknown 
     const words = code.toLowerCase().replaceAll('_', ' ')
     report(`is not valid YAML at line ${line}, column ${col}: ${words}`)
   }
+  if (errors.length > 0) return null
   try {
-    return errors.length > 0 ? null : document.toJS({ mapAsMap: true, maxAliasCount: 100 })
+    return document.toJS({ mapAsMap: true, maxAliasCount: 100 })
   } catch {
     report('cannot be expanded: an alias is unknown or there are too many')
     return null
   }
 }
 
+/** Adds the entries of a YAML mapping to the layer. `prefix` is the path of the mapping with a final dot, or empty at the top. */
 function readGroup(layer: Layer, prefix: string, map: Map<unknown, unknown>, source: string): void {
   for (const [key, value] of map) {
     const path = prefix + (typeof key === 'string' ? key : show(key))
@@ -138,8 +147,10 @@ function readGroup(layer: Layer, prefix: string, map: Map<unknown, unknown>, sou
     if (setting !== undefined) {
       layer.set(setting, isMap ? Object.fromEntries(value) : value, source)
     } else if (members === undefined) {
-      const group = isMap && !path.includes('.') && nearestName(path, [...groups.keys()])
-      if (group) layer.report(path, source, `there is no such group; did you mean ${group}?`)
+      const isTopGroup = isMap && !path.includes('.')
+      const group = isTopGroup ? nearestName(path, [...groups.keys()]) : null
+      if (group !== null)
+        layer.report(path, source, `there is no such group; did you mean ${group}?`)
       else layer.reportUnknown(path, value, source, settingsByPath)
     } else if (isMap) {
       readGroup(layer, `${path}.`, value, source)
@@ -151,12 +162,12 @@ function readGroup(layer: Layer, prefix: string, map: Map<unknown, unknown>, sou
   }
 }
 
-/** Returns null after it has reported that the file cannot be read. */
+/** Returns the text of a file. If it cannot be read, reports the reason and returns null. */
 function tryRead(path: string, readFile: ReadFile, report: (why: string) => void): string | null {
   try {
     return readFile(path)
   } catch (thrown) {
-    report(`${path} cannot be read: ${messageOf(thrown)}`)
+    report(messageOf(thrown))
     return null
   }
 }
@@ -187,12 +198,16 @@ export function isForeignVariable(variable: string, written: string): boolean {
   )
 }
 
+const secretLikeName = /secret|pass|token|key|auth|cert|tls|header|credential/i
+
 /** The valid values, by path, and the problems of one source: the flags, the environment or the file. */
 class Layer {
   readonly values = new Map<string, unknown>()
   readonly problems: ConfigProblem[] = []
+  /** The flag, variable or file that has given each setting, by path. */
   readonly sources = new Map<string, string>()
 
+  /** Checks a value and stores it, or reports why it is not allowed. */
   set(setting: Setting, given: unknown, source: string): void {
     const { path, secret, allowed } = setting
     const earlier = this.sources.get(path)
@@ -207,11 +222,15 @@ class Layer {
   }
 
   /** Reports an unknown name and suggests a known one. Hides the value if it may be a misplaced secret. */
-  reportUnknown(name: string, value: unknown, source: string, known: ReadonlyMap<string, Setting>) {
+  reportUnknown(
+    name: string,
+    value: unknown,
+    source: string,
+    known: ReadonlyMap<string, Setting>
+  ): void {
     const nearest = nearestName(name, [...known.keys()])
-    const meant = known.get(nearest ?? '')
-    const isSecret =
-      meant?.secret || /secret|pass|token|key|auth|cert|tls|header|credential/i.test(name)
+    const meant = nearest === null ? undefined : known.get(nearest)
+    const isSecret = meant?.secret === true || secretLikeName.test(name)
     const shown = isSecret || typeof value === 'object' ? '' : ` (given as ${show(value)})`
     const advice = meant
       ? `did you mean ${nearest}, which takes ${meant.allowed}?`

@@ -32,8 +32,14 @@ export function loadConfig(given: ConfigSources): Config {
   return loadConfigWithSources(given).config
 }
 
-/** Like `loadConfig`. `sources` names the flag, variable or file of each setting that is given, by path. */
-export function loadConfigWithSources({ flags, env, readFile }: ConfigSources) {
+export interface LoadedConfig {
+  readonly config: Config
+  /** The flag, variable or file of each setting that is given, by path. */
+  readonly sources: ReadonlyMap<string, string>
+}
+
+/** Like `loadConfig`, but also tells where each setting comes from. */
+export function loadConfigWithSources({ flags, env, readFile }: ConfigSources): LoadedConfig {
   const layers = [flagLayer(flags), environmentLayer(env, readFile)]
   if (flags.config !== undefined) layers.push(fileLayer(flags.config, readFile))
   const problems = layers.flatMap((layer) => layer.problems)

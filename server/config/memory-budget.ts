@@ -12,8 +12,32 @@ const oldHeapBytesMin = 192 * mebi
 /** A start after a crash replays a write buffer and the overlap. */
 const writeBufferBytesMax = 256 * mebi
 
-/** Divides `storage.memory` among its consumers, in bytes. Memory is used only when the load needs it. docs/internals/storage.md explains the shares. */
-export function memoryBudget(storage: Config['storage']) {
+/** The shares of `storage.memory`, in bytes. docs/internals/storage.md explains them. */
+interface MemoryBudget {
+  readonly totalBytes: number
+  /** V8's limit for short-lived objects. */
+  readonly youngHeapBytes: number
+  /** V8's limit for all other objects. Buffers are outside the heap. */
+  readonly oldHeapBytes: number
+  /** The bodies and responses of all requests in flight. */
+  readonly requestBytes: number
+  /** Writes that wait for the database. */
+  readonly stagedBytes: number
+  /** The size at which LevelDB flushes its memtable. */
+  readonly writeBufferBytes: number
+  /** The writes that the next memtable may take while the full one is being flushed. */
+  readonly flushOverlapBytes: number
+  readonly rowCacheBytes: number
+  /** The Bloom filters that let the write of a new key skip its lookup. */
+  readonly keyFilterBytes: number
+  /** LevelDB's cache of blocks that it had to copy or decompress. */
+  readonly blockCacheBytes: number
+  /** The index and filter blocks of open tables. */
+  readonly tableIndexBytes: number
+}
+
+/** Divides `storage.memory` among its consumers. Memory is used only when the load needs it. */
+export function memoryBudget(storage: Config['storage']): MemoryBudget {
   const totalBytes = storage.memory ?? defaultMemory(totalmem(), process.constrainedMemory())
   const extraYoungBytes = totalBytes >= largeBudgetBytes ? youngHeapBytesMin : 0
   const divisible = Math.max(totalBytes - fixedBytes - extraYoungBytes, totalBytes / 4)
@@ -22,26 +46,17 @@ export function memoryBudget(storage: Config['storage']) {
   const rowCacheBytes = storage.rowCacheBytes ?? share(9, 2 * gibi)
   return {
     totalBytes,
-    /** V8's limit for short-lived objects. */
     youngHeapBytes: youngHeapBytesMin + extraYoungBytes,
-    /** V8's limit for all other objects. Buffers are outside the heap. */
     oldHeapBytes: Math.max(share(24, 4 * gibi), oldHeapBytesMin),
-    /** The bodies and responses of all requests in flight. */
     requestBytes: share(15, gibi),
-    /** Writes that wait for the database. */
     stagedBytes: share(4, 32 * mebi),
-    /** The size at which LevelDB flushes its memtable. */
     writeBufferBytes: storage.writeBufferBytes ?? share(26, writeBufferBytesMax),
-    /** The writes that the next memtable may take while the full one is being flushed. */
     flushOverlapBytes: share(4, writeBufferBytesMax),
     rowCacheBytes,
-    /** The Bloom filters that let the write of a new key skip its lookup. */
     keyFilterBytes: share(4, totalBytes),
-    /** LevelDB's cache of blocks that it had to copy or decompress. */
     blockCacheBytes: Math.min(Math.floor(rowCacheBytes / 3), gibi),
-    /** The index and filter blocks of open tables. */
     tableIndexBytes: share(11, totalBytes)
-  } as const
+  }
 }
 
 /**

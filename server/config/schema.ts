@@ -48,9 +48,12 @@ export const processesMax = 64
 /** Fewer than 8 partitions cannot be balanced over three nodes. The Merkle trees of 4096 take 80 MiB. */
 const partitionCount = oneOf<number>(8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096)
 
-/** The settings of `tls`, for one of the two listeners. */
-function tlsFor(whom: string) {
-  const instead = (name: string) => `For ${whom}, instead of \`tls.${name}\`.`
+/** The settings that override those of `tls` for one listener. */
+type TlsOverrides = Record<'cert' | 'key' | 'ca', SettingDefinition<string | null>> &
+  Record<'allowPlain', SettingDefinition<boolean | null>>
+
+function tlsFor(users: 'peers' | 'clients'): TlsOverrides {
+  const instead = (name: string) => `Overrides \`tls.${name}\` for ${users}.`
   return {
     cert: optional(plainText, instead('cert')),
     key: optional(plainText, instead('key')),
@@ -73,7 +76,7 @@ export const configSchema = {
     advertiseHttp: optional(address, 'The address that clients connect to. Default: `node.http`.'),
     advertisePeer: optional(
       address,
-      'The address that peers connect to. Default: `node.peer`. A member needs `anneal node set --peer` to change it.'
+      'The address that peers connect to. Default: `node.peer`. Once the node is a member, change it with `anneal node set --peer`.'
     ),
     host: optional(
       name,
@@ -82,21 +85,25 @@ export const configSchema = {
     processes: setting(
       integerOrAuto(1, processesMax),
       1,
-      'The number of processes on this machine. Each is a member, and they share the client ports and the budgets. `auto` is one for each core, as far as `storage.memory` has 256 MiB for each.'
+      'The number of processes on this machine. Each is a member, and they share the client ports and the budgets. `auto` starts one process for each core, but at most one for each 256 MiB of `storage.memory`.'
     ),
     zone: setting(
       nameOrEmpty,
       '',
-      'The zone, such as a rack. Replicas are spread over zones. For a member, use `anneal node set`.'
+      'The zone, such as a rack. Replicas are spread over zones. Once the node is a member, change it with `anneal node set`.'
     ),
     region: setting(nameOrEmpty, '', 'The region of this node.'),
     weight: setting(
       integer(1, 1000),
       1,
-      'The share of the ring, relative to the other nodes. For a member, use `anneal node set`.'
+      'The share of the ring, relative to the other nodes. Once the node is a member, change it with `anneal node set`.'
     )
   },
-  seeds: setting(addressList, [], 'Peer addresses for finding the cluster. May include this node.'),
+  seeds: setting(
+    addressList,
+    [],
+    'The peer addresses at which this node looks for the cluster. The list may include this node.'
+  ),
   cluster: {
     name: setting(
       name,
@@ -125,14 +132,14 @@ export const configSchema = {
     heartbeatMs: setting(
       durationMs(100, 60_000),
       1000,
-      'The heartbeat interval. A node that misses three counts as down; an idle cluster takes up to five more. Background tasks use this interval too, clamped to between 1 and 10 seconds.'
+      'The heartbeat interval. A node that misses three heartbeats counts as down. An idle cluster may need five more intervals to notice that. Background tasks use this interval too, clamped to between 1 and 10 seconds.'
     ),
     expectedNodes: setting(
       integer(0, membersMax),
       0,
-      'The number of initial hosts. The cluster is founded once the empty nodes of this many hosts have met. A silent seed prevents that, unless this many seeds answer and are a majority. With 0, a node waits for `anneal init` or a join, unless its seeds name no other node: then it founds a cluster of one.'
+      'The number of initial hosts. The cluster is founded once the empty nodes of this many hosts have met. If a seed does not answer, the nodes wait for it, unless this many seeds have answered and are a majority of the seeds. With 0, a node waits for `anneal init` or a join. If its seeds name no other node, it founds a cluster of one instead.'
     ),
-    // A cluster dials a missing member every two seconds at least, and then gives it the metadata.
+    // The default is longer than the two seconds within which a cluster dials a missing member and gives it the metadata.
     foundingDelayMs: setting(
       durationMs(0, 600_000),
       3000,
@@ -152,14 +159,22 @@ export const configSchema = {
     n: setting(
       replicas,
       3,
-      'Replicas of each key when the cluster is founded. `anneal node replicas` changes them later. While there are fewer hosts, each host holds one.'
+      'The number of replicas of each key when the cluster is founded. `anneal node replicas` changes them later. While there are fewer hosts, each host holds one.'
     ),
     regions: optional(
       replicasByRegion,
-      'Replicas in each region of a new cluster, instead of `n`. Later, `anneal node replicas` changes them.'
+      'The number of replicas in each region of a new cluster, instead of `n`. Later, `anneal node replicas` changes them.'
     ),
-    r: setting(quorum, 'quorum', 'Replicas that must answer a read. `quorum` is a majority.'),
-    w: setting(quorum, 'quorum', 'Replicas that must store a write. `quorum` is a majority.'),
+    r: setting(
+      quorum,
+      'quorum',
+      'The number of replicas that must answer a read. `quorum` is a majority.'
+    ),
+    w: setting(
+      quorum,
+      'quorum',
+      'The number of replicas that must store a write. `quorum` is a majority.'
+    ),
     sloppy: setting(flag, true, 'Use fallbacks for unreachable replicas.'),
     regionBatchMs: setting(
       durationMs(0, lingerMsMax),
@@ -195,7 +210,7 @@ export const configSchema = {
     probability: setting(
       fraction,
       0.1,
-      'The probability that a read asks all replicas; with `local_quorum`, all in its region.'
+      'The probability that a read asks all replicas. With `local_quorum`, it then asks all replicas in its region.'
     ),
     waitMs: setting(durationMs(), 50, 'How long a read waits for its repair in `sync` mode.')
   },
@@ -246,7 +261,10 @@ export const configSchema = {
       'The time between two scheduled backups. The alert expects a backup this often.'
     ),
     at: setting(timeOfDay, '02:00', 'The time of day, in UTC, that the interval is aligned to.'),
-    keep: optional(keepRule, 'The backups that a scheduled backup keeps. Default: all.'),
+    keep: optional(
+      keepRule,
+      'The rule for which older backups are kept after each scheduled backup. Default: all are kept.'
+    ),
     verify: setting(flag, true, 'Read each scheduled backup back before it counts as good.'),
     key: optional(backupKey, 'The key that encrypts backups, unless the command gives another one.')
   },
@@ -265,16 +283,16 @@ export const configSchema = {
     ),
     maxInFlightBytes: optional(
       bytes(kibi, tebi),
-      'The bytes of values that the requests of clients hold together. Further requests wait. Default: a share of `storage.memory`.'
+      'The most bytes of values that the requests of clients may hold together. Further requests wait. Default: a share of `storage.memory`.'
     ),
     maxConnections: setting(
       integer(1, 1_000_000),
       20_000,
-      'The most open connections of HTTP and Redis clients. At the limit, a new connection replaces an idle one. The limit is lower if `storage.memory` has less than 128 KiB for each.'
+      'The most open connections of HTTP and Redis clients. At the limit, a new connection replaces an idle one. The node allows at most one connection for each 128 KiB of `storage.memory`.'
     ),
     minFreeDiskBytes: optional(
       bytes(0, 1024 * tebi),
-      'Values are refused below this much free space. Deletes are accepted down to a quarter of it or of the default, whichever is less. Default: twelve write buffers, at least 256 MiB, and at most half of the file system.'
+      'The free disk space below which the node refuses values. It accepts deletes down to a quarter of this setting or of its default, whichever is less. Default: twelve write buffers, at least 256 MiB, and at most half of the file system.'
     )
   },
   tls: {
@@ -345,7 +363,7 @@ export const configSchema = {
     ),
     rowCacheBytes: optional(
       bytes(0, 2 * gibi),
-      'For fault tests: overrides the share of the row cache. The block cache gets a third as much. 0: no caches.'
+      'For fault tests: overrides the share of the row cache. The block cache gets a third as much. 0 turns both caches off.'
     ),
     writeBufferBytes: optional(
       bytes(64 * kibi, gibi),
@@ -358,7 +376,7 @@ export const configSchema = {
     slowRequestMs: setting(
       durationMs(),
       500,
-      'A data request that takes this long is logged, with the replica that it waited for. 0: off.'
+      'A data request that takes this long is logged, with the replica that it waited for. 0 turns this off.'
     )
   },
   tracing: {

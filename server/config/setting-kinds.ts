@@ -1,3 +1,5 @@
+/** The types of values that settings take. Each has a JSON Schema, and the words that describe it in an error. */
+
 import { keepPattern, keepWords } from '../../backup/create/retention-rule.ts'
 import { replicasMax } from '../../core/limits.ts'
 import { type QuorumSpec, quorumNames } from '../../ring/replication.ts'
@@ -10,17 +12,21 @@ interface ValueType<Value> {
   /** Describes the valid values. It completes the words "it takes" in an error message. */
   readonly allowed: string
   readonly jsonSchema: object
+  /** Whether the setting also takes null. */
   readonly nullable?: true
   /** The value is never shown, and may come from its own file. */
   readonly secret?: true
+  /** Carries the TypeScript type of the values. Only a `SettingDefinition` has it at run time. */
   readonly default?: Value
 }
 
+/** One setting: its type, its default and its description in the reference. */
 export interface SettingDefinition<Value = unknown> extends ValueType<Value> {
   readonly default: Value
   readonly description: string
 }
 
+/** A group of settings and of further groups, by name. */
 export interface SettingTree {
   readonly [key: string]: SettingDefinition | SettingTree
 }
@@ -29,21 +35,26 @@ export function isDefinition(entry: SettingDefinition | SettingTree): entry is S
   return 'jsonSchema' in entry
 }
 
+/** Defines a setting with a default. */
 export function setting<Value>(
   type: ValueType<Value>,
-  value: NoInfer<Value>,
+  defaultValue: NoInfer<Value>,
   description: string
 ): SettingDefinition<Value> {
-  return { ...type, default: value, description }
+  return { ...type, default: defaultValue, description }
 }
 
-/** A setting whose default is null. */
-export function optional<Value>(type: ValueType<Value>, description: string) {
+/** Defines a setting whose default is null. */
+export function optional<Value>(
+  type: ValueType<Value>,
+  description: string
+): SettingDefinition<Value | null> {
   const jsonSchema = { anyOf: [type.jsonSchema, { type: 'null' }] }
   const allowed = type.secret ? type.allowed : `${type.allowed}, or null`
   return setting<Value | null>({ ...type, jsonSchema, allowed, nullable: true }, null, description)
 }
 
+/** The type of a text that meets the given keywords of JSON Schema. */
 function string(allowed: string, keywords: object): ValueType<string> {
   return { kind: 'text', allowed, jsonSchema: { type: 'string', ...keywords } }
 }
@@ -66,13 +77,16 @@ const nameWords = 'up to 64 letters, digits, dots, dashes and underscores'
 export const name = string(`${nameWords}, the first a letter or digit`, { pattern: namePattern })
 export const nameOrEmpty = string(`${nameWords}, or nothing`, { pattern: '^[A-Za-z0-9._-]{0,64}$' })
 
+/** Matches a bracketed IPv6 address, a name or an IPv4 address. */
 const host = '(\\[[0-9A-Fa-f:.]+\\]|[A-Za-z0-9._-]+)'
+/** Matches the numbers from 0 to 65535. */
 const port = '([0-9]{1,4}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])'
 
 /** The type of a listen address. Port 0 lets the operating system choose the port. */
 export const listenAddress = string('host:port, such as 127.0.0.1:8801 or [::1]:8801', {
   pattern: `^${host}:${port}$`
 })
+/** The type of an address that is dialed, so its port cannot be 0. */
 export const address = string('host:port, such as 10.0.0.7:9801', {
   pattern: `^${host}:(?!0+$)${port}$`
 })
@@ -93,7 +107,10 @@ export const hostList: ValueType<readonly string[]> = {
   }
 }
 
-/** A browser sends an origin in lower case and without the default port, so no other form would ever match. */
+/** Refuses an origin with the default port of its scheme, or with a capital letter. */
+const onlyBrowserForm = '(?!http:.*:80$|https:.*:443$|.*[A-Z])'
+
+/** The type of a list of origins. A browser sends them in lower case and without the default port, so no other form would match. */
 export const originList: ValueType<readonly string[]> = {
   kind: 'list',
   allowed:
@@ -102,7 +119,7 @@ export const originList: ValueType<readonly string[]> = {
     type: 'array',
     items: {
       type: 'string',
-      pattern: `^(?!http:.*:80$|https:.*:443$|.*[A-Z])https?://${host}(:${port})?$`
+      pattern: `^${onlyBrowserForm}https?://${host}(:${port})?$`
     },
     maxItems: 1024
   }
@@ -161,6 +178,7 @@ export function durationMs(minimum = 0, maximum = 2 ** 31 - 1): ValueType<number
   return { ...integer(minimum, maximum), kind: 'duration', allowed }
 }
 
+/** The type of a size, which is a number of bytes or a text with a unit. */
 export function bytes(minimum: number, maximum: number): ValueType<number> {
   const range = `from ${formatByteSize(minimum)} to ${formatByteSize(maximum)}`
   const allowed = `a size ${range}: a whole number of bytes or a text such as "16 MiB" (B, KiB, MiB, GiB, TiB)`

@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { messageOf } from '../../core/errors.ts'
 import { redacted } from '../../core/redaction.ts'
 import type { ConfigReport } from './config-report.ts'
-import { type ConfigSources, loadConfigWithSources } from './load-config.ts'
+import { type ConfigSources, type LoadedConfig, loadConfigWithSources } from './load-config.ts'
 import { withSharedBudgets } from './processes.ts'
 import type { Config } from './schema.ts'
 import { settings, valueAt } from './settings.ts'
@@ -28,9 +28,9 @@ export class SettingsLoader {
   /** The settings in force. */
   config: Config
   readonly #given: ConfigSources
-  readonly #started: ReturnType<typeof loadConfigWithSources>
+  readonly #started: LoadedConfig
   /** The last reading without errors. */
-  #latest: ReturnType<typeof loadConfigWithSources>
+  #latest: LoadedConfig
   #reloadFailure: string | null = null
 
   /** Errors: ConfigError. */

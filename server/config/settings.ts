@@ -71,7 +71,7 @@ const sharedPaths = [
 ]
 
 /** The values of the settings that all members should share, as texts. */
-export function sharedSettingsOf(config: Config) {
+export function sharedSettingsOf(config: Config): { name: string; value: string }[] {
   return sharedPaths.map((name) => {
     const value = valueAt(config, name)
     const isSize = settingsByPath.get(name)?.kind === 'bytes'

@@ -11,9 +11,18 @@ export interface TlsFiles {
   readonly ca: string | null
 }
 
-/** The TLS settings of one listener, with those of `tls` filled in. */
-export function tlsSettingsOf(config: Config, listener: TlsListener) {
-  const [own, shared] = [config[listener].tls, config.tls]
+/** The TLS settings of one listener. A path is null if it is not set. */
+interface TlsSettings {
+  readonly cert: string | null
+  readonly key: string | null
+  readonly ca: string | null
+  readonly allowPlain: boolean
+}
+
+/** Returns the TLS settings of one listener, with those of `tls` filled in. */
+export function tlsSettingsOf(config: Config, listener: TlsListener): TlsSettings {
+  const own = config[listener].tls
+  const shared = config.tls
   return {
     cert: own.cert ?? shared.cert,
     key: own.key ?? shared.key,
