@@ -3,7 +3,7 @@ import { DecodeError } from '../core/errors.ts'
 import type { Claimant } from './claim/claimant.ts'
 
 /** Of two records with one version, the later state wins a merge. */
-const memberStates = ['joining', 'normal', 'leaving', 'removed', 'left'] as const
+export const memberStates = ['joining', 'normal', 'leaving', 'removed', 'left'] as const
 
 /** A node that has `left` may join again. A `removed` one was declared dead, and its id never returns. */
 type MemberState = (typeof memberStates)[number]

@@ -145,7 +145,7 @@ export interface ClusterStatus {
           }[]
         }
         /**
-         * The most severe first
+         * The findings about the cluster, the most severe first
          */
         readonly findings: readonly {
           /**
@@ -177,7 +177,7 @@ export interface ClusterStatus {
             | 'backups'
           readonly text: string
           /**
-           * What to do; may be empty
+           * What the operator should do. It is empty if no action is needed
            */
           readonly advice: string
         }[]
@@ -186,17 +186,14 @@ export interface ClusterStatus {
          */
         readonly repairs: readonly {
           /**
-           * For /admin/repair/{id} on its node; null for background repair
+           * The id for /admin/repair/{id} on the node that runs the repair; null for background repair
            */
           readonly id: string | null
           /**
            * The node that runs the repair
            */
           readonly node: string
-          /**
-           * incremental, full, dry run or background
-           */
-          readonly kind: string
+          readonly kind: 'incremental' | 'full' | 'dry run' | 'background'
           /**
            * The peers of the repair
            */
@@ -205,7 +202,7 @@ export interface ClusterStatus {
           readonly partitions: {
             readonly done: number
             /**
-             * Pairs of partition and peer
+             * The partitions to compare, each counted once for each peer
              */
             readonly total: number
           }
@@ -218,17 +215,17 @@ export interface ClusterStatus {
            */
           readonly etaSeconds: number | null
           /**
-           * Keys found to differ
+           * The keys that were found to differ
            */
           readonly differences: number
           /**
-           * Rows shipped, in both directions
+           * The rows that were shipped, in both directions
            */
           readonly rows: number
           readonly bytes: number
         }[]
         /**
-         * Rises when all nodes follow a higher one. Older releases are then refused
+         * The feature level of the cluster. It rises when all nodes follow a higher one, and older releases are then refused
          */
         readonly featureLevel: number
         /**
@@ -239,7 +236,7 @@ export interface ClusterStatus {
           readonly what: string
           readonly waitsFor: string
           /**
-           * The other two fields as a sentence
+           * The fields `what` and `waitsFor` as a sentence
            */
           readonly summary: string
         }[]
@@ -248,7 +245,7 @@ export interface ClusterStatus {
          */
         readonly entropy: readonly {
           /**
-           * Two regions, or the same one twice
+           * The two regions between which rows are missing. Within one region, both are the same
            */
           readonly regions: readonly string[]
           /**
@@ -283,15 +280,15 @@ export interface ClusterStatus {
           readonly peer: string
           readonly zone: string
           readonly region: string
-          readonly membership: string
+          readonly membership: 'joining' | 'normal' | 'leaving' | 'removed' | 'left'
           /**
            * The node is in no layout and waits for a join
            */
           readonly waiting: boolean
           /**
-           * ready, starting, stopping, down, or silent if it runs but has not answered
+           * A node is silent if it runs, but has not answered
            */
-          readonly state: string
+          readonly state: 'ready' | 'starting' | 'stopping' | 'down' | 'silent'
           /**
            * The members that cannot reach this node
            */
@@ -299,7 +296,7 @@ export interface ClusterStatus {
           readonly version: string | null
           readonly epoch: string | null
           /**
-           * null, like the other figures, if the node has not answered
+           * The time since the node has started. This and the other figures are null if the node has not answered
            */
           readonly uptimeSeconds: number | null
           readonly partitionsOwned: number
@@ -326,15 +323,15 @@ export interface ClusterStatus {
            */
           readonly certificateSeconds: number | null
           /**
-           * Resident
+           * The resident memory of its process
            */
           readonly memoryBytes: number | null
           /**
-           * In cores
+           * The processor time that it uses, in cores
            */
           readonly cpu: number | null
           /**
-           * Data requests of clients
+           * The rate of the data requests that clients send to it
            */
           readonly requestsPerSecond: number | null
           readonly hints: {
@@ -346,16 +343,16 @@ export interface ClusterStatus {
           } | null
           readonly repair: {
             /**
-             * The state of background repair: running, slowed or paused
+             * The state of background repair
              */
-            readonly state: string
+            readonly state: 'running' | 'slowed' | 'paused'
             readonly reason: string | null
             /**
-             * By an operator
+             * Whether an operator has paused background repair
              */
             readonly isPaused: boolean
             /**
-             * null: some of its partitions were never verified
+             * The age of the oldest verification among its partitions; null if one was never verified
              */
             readonly oldestEqualSeconds: number | null
             /**
@@ -371,13 +368,13 @@ export interface ClusterStatus {
           readonly bucket: string
           readonly key: string
           /**
-           * An estimate, mostly of the last 20 seconds
+           * An estimate, in which the last 20 seconds count most
            */
           readonly readsPerSecond: number
           readonly writesPerSecond: number
         }[]
         /**
-         * The newest first
+         * The recent repairs, membership changes, backups and alarms, the newest first
          */
         readonly history: readonly {
           readonly kind: 'repair' | 'members' | 'backup' | 'alarm'
@@ -387,9 +384,18 @@ export interface ClusterStatus {
           readonly node: string | null
           readonly subject: string
           /**
-           * running, done, incomplete, failed, cancelled, interrupted, superseded; or raised, resolved
+           * An alarm is raised or resolved. The other outcomes are those of work
            */
-          readonly outcome: string
+          readonly outcome:
+            | 'running'
+            | 'done'
+            | 'incomplete'
+            | 'failed'
+            | 'cancelled'
+            | 'interrupted'
+            | 'superseded'
+            | 'raised'
+            | 'resolved'
           readonly detail: string
           readonly startedAt: string
           readonly finishedAt: string | null
@@ -499,15 +505,15 @@ export interface ChangeStep {
 }
 export interface StorageFigures {
   /**
-   * The current rows and values, before compression
+   * The size of the current rows and values, before compression
    */
   readonly liveBytes: number
   /**
-   * At most this much of replaced and deleted rows is still on disk
+   * An upper bound on the size of the replaced and deleted rows that are still on disk
    */
   readonly deadBytes: number
   /**
-   * What the pending compactions must rewrite
+   * The bytes that the pending compactions must rewrite
    */
   readonly compactionDebtBytes: number
   /**
@@ -582,7 +588,7 @@ export interface ReplicaVersion {
 }
 export interface SlowRequestList {
   /**
-   * Up to 100, the one that ended last first
+   * Up to 100 requests, the most recent first
    */
   readonly requests: readonly {
     readonly at: string
@@ -595,7 +601,7 @@ export interface SlowRequestList {
      */
     readonly requestId: string
     /**
-     * Such as get, put, list, batch, redisRead or redisWrite
+     * The kind of the request, such as get, put, list, batch, redisRead or redisWrite
      */
     readonly operation: string
     /**
@@ -611,7 +617,7 @@ export interface SlowRequestList {
      */
     readonly status: number
     /**
-     * The time after the upload
+     * The time from the end of the upload to the response
      */
     readonly durationMs: number
     /**
@@ -632,7 +638,7 @@ export interface Compaction {
    */
   readonly progress: number
   /**
-   * Why it failed
+   * Why the compaction has failed
    */
   readonly reason: string | null
   readonly storage: StorageFigures

@@ -12,14 +12,28 @@ import { assessReplicas } from './assess/replicas.ts'
 import { securityFindings } from './assess/security-findings.ts'
 import { assessTolerance } from './assess/tolerance.ts'
 import { assessVotes } from './assess/votes.ts'
-import type { ClusterView, MemberView } from './cluster-view.ts'
+import type {
+  ClusterView,
+  MemberStatus,
+  MemberView,
+  NodeFacts,
+  NodeFigures
+} from './cluster-view.ts'
 import { mergeHotKeys } from './collect/hot-keys.ts'
-import type { Finding, Overview, PartitionMap } from './schemas.ts'
+import {
+  backgroundRepairStates,
+  type Finding,
+  nodeStates,
+  type Overview,
+  type PartitionMap
+} from './schemas.ts'
 
 export interface ClusterDescription {
   readonly overview: Overview
   readonly map: PartitionMap
 }
+
+type NodeDescription = Overview['nodes'][number]
 
 const severities: readonly Finding['severity'][] = ['problem', 'warning', 'info']
 
@@ -31,7 +45,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
   const liveness = new Liveness(view)
   const availability = assessAvailability(view, liveness)
   const states = assessCopies(view, liveness)
-  const { replicas, laggingNodes, ...assessed } = assessReplicas(view, liveness, states)
+  const assessed = assessReplicas(view, liveness, states)
   const votes = assessVotes(view, liveness)
   const backlogs = backlogsOf(view, liveness, states)
   const findings = [
@@ -44,17 +58,13 @@ export function describeCluster(view: ClusterView): ClusterDescription {
     ...assessed.findings,
     ...view.dangers
   ].sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity))
-  // These members do not vote, or have unrepaired damage. Until they and the lagging ones have caught up, a fault of
-  // another node does harm.
-  const impaired = liveness.answered.filter(
-    ({ facts }) => facts.unrepaired > 0 || facts.votes?.abstentions.length
-  )
-  const catchingUp = distinct([...laggingNodes, ...idsOf(impaired)]).sort()
+  // The cluster is not healthy while a member is catching up, because a fault of another node would then do harm.
+  const impaired = liveness.answered.filter(({ facts }) => isImpaired(facts))
+  const catchingUp = distinct([...assessed.laggingNodes, ...idsOf(impaired)]).sort()
   const map = mapOf(view, states)
-  const owned = Map.groupBy(view.ring.owners, (id) => id)
-  const overview = {
+  const overview: Overview = {
     health: healthOf(availability, findings, liveness.hosts.hostsOf(catchingUp)),
-    replicas,
+    replicas: assessed.replicas,
     tolerance: assessTolerance(view, liveness),
     // Several members may report the same finding.
     findings: [...new Map(findings.map((each) => [each.text, each])).values()],
@@ -63,10 +73,9 @@ export function describeCluster(view: ClusterView): ClusterDescription {
     change: view.change,
     waits: waitsOf(view, liveness),
     entropy: entropyOf(backlogs, liveness),
-    nodes: view.members.map((member, i) => ({
-      ...describeNode(view, liveness, member, map.nodes[i]?.verifiedAt ?? []),
-      partitionsOwned: owned.get(member.id)?.length ?? 0
-    })),
+    nodes: view.members.map((member, i) =>
+      describeNode(view, liveness, member, map.nodes[i]?.verifiedAt ?? [])
+    ),
     // These keys come from all buckets, so a route must filter them with `visibleHotKeys`.
     hotKeys: mergeHotKeys(liveness.answered.map(({ figures }) => figures.hotKeys)),
     history: clusterHistory(view, liveness)
@@ -74,29 +83,39 @@ export function describeCluster(view: ClusterView): ClusterDescription {
   return { overview, map }
 }
 
-function healthOf(
-  { text, advice: _, ...figures }: Availability,
-  findings: readonly Finding[],
-  laggingNodes: readonly string[]
-): Overview['health'] {
-  if (figures.unreadable + figures.unwritable > 0) {
-    return { state: 'unavailable', summary: text, ...figures }
-  }
-  const problem = findings.find(({ severity }) => severity === 'problem')
-  if (problem?.kind === 'votes') return { state: 'unavailable', summary: problem.text, ...figures }
-  if (problem !== undefined) {
-    const summary =
-      figures.copiesMissing > 0 || text.startsWith(problem.text)
-        ? text
-        : `${text}, but ${problem.text}`
-    return { state: 'degraded', summary, ...figures }
-  }
-  if (laggingNodes.length === 0) return { state: 'healthy', summary: text, ...figures }
-  const summary = `${text}, and ${namesThat(laggingNodes, 'is', 'are')} catching up`
-  return { state: 'recovering', summary, ...figures }
+/** Whether a member has unrepaired damage, or does not vote on some consistent keys. */
+function isImpaired({ unrepaired, votes }: NodeFacts): boolean {
+  const abstentions = votes?.abstentions ?? []
+  return unrepaired > 0 || abstentions.length > 0
 }
 
-function availabilityFindings({ ring, shortage }: ClusterView, availability: Availability) {
+function healthOf(
+  { text, unreadable, unwritable, copiesMissing }: Availability,
+  findings: readonly Finding[],
+  catchingUp: readonly string[]
+): Overview['health'] {
+  const health = (state: Overview['health']['state'], summary: string): Overview['health'] => ({
+    state,
+    summary,
+    unreadable,
+    unwritable,
+    copiesMissing
+  })
+  if (unreadable + unwritable > 0) return health('unavailable', text)
+  const problem = findings.find(({ severity }) => severity === 'problem')
+  if (problem?.kind === 'votes') return health('unavailable', problem.text)
+  if (problem !== undefined) {
+    const isExplained = copiesMissing > 0 || text.startsWith(problem.text)
+    return health('degraded', isExplained ? text : `${text}, but ${problem.text}`)
+  }
+  if (catchingUp.length === 0) return health('healthy', text)
+  return health('recovering', `${text}, and ${namesThat(catchingUp, 'is', 'are')} catching up`)
+}
+
+function availabilityFindings(
+  { ring, shortage }: ClusterView,
+  availability: Availability
+): Finding[] {
   const { unreadable, unwritable, text } = availability
   if (unreadable + unwritable === 0) return []
   const unplaced = ring.partitions - ring.owners.length
@@ -109,6 +128,7 @@ function availabilityFindings({ ring, shortage }: ClusterView, availability: Ava
   return [finding('problem', 'availability', text, availability.advice)]
 }
 
+/** Lists the copies of each member, in the order of the members. */
 function mapOf({ members }: ClusterView, states: readonly PartitionState[]): PartitionMap {
   const nodes = mapById<PartitionMap['nodes'][number]>(
     members.map(({ id }) => ({ id, partitions: [], states: [], verifiedAt: [] }))
@@ -124,64 +144,93 @@ function mapOf({ members }: ClusterView, states: readonly PartitionState[]): Par
   return { partitions: states.length, nodes: [...nodes.values()] }
 }
 
+/** Describes one member. `verifiedAt` is the member's list in the `PartitionMap`. */
 function describeNode(
-  { nowMs }: ClusterView,
+  { nowMs, ring }: ClusterView,
   liveness: Liveness,
   member: MemberView,
   verifiedAt: readonly number[]
-) {
-  const { id, host, http, sharedHttp, peer, zone, region, waiting, answer } = member
-  const { facts, figures } = answer ?? {}
-  const neverEqual =
-    answer?.ledger.peers.length === 0 ? 0 : verifiedAt.filter((at) => at === 0).length
-  const oldest = Math.min(...verifiedAt)
-  const hintsSum = (field: 'count' | 'bytes') =>
-    sumOf(figures?.hints ?? [], (hints) => hints[field])
+): NodeDescription {
+  const { id, answer } = member
+  const facts = answer?.facts
+  const figures = answer?.figures
+  const diskBytes = ifMeasured(figures?.diskBytes)
+  const liveKeys = answer?.keys.live ?? []
   return {
     id,
-    host,
-    http,
-    sharedHttp,
-    peer,
-    zone,
-    region,
+    host: member.host,
+    http: member.http,
+    sharedHttp: member.sharedHttp,
+    peer: member.peer,
+    zone: member.zone,
+    region: member.region,
     membership: member.state,
-    waiting,
-    state: facts?.state ?? (liveness.isUp(id) ? 'silent' : 'down'),
+    waiting: member.waiting,
+    state: stateOf(member, liveness),
     downAsSeenBy: [...liveness.downAsSeenBy(id)],
     version: facts?.release ?? null,
     epoch: facts?.epoch ?? null,
-    uptimeSeconds: facts ? secondsBetween(facts.startedMs, figures?.nowMs ?? nowMs) : null,
+    uptimeSeconds: answer ? secondsBetween(answer.facts.startedMs, answer.figures.nowMs) : null,
+    partitionsOwned: ring.owners.filter((owner) => owner === id).length,
     partitionsHeld: verifiedAt.length,
-    keys: answer?.keys.live.length ? sum(answer.keys.live) : null,
-    dataBytes: figures?.dataBytes || null,
-    storage: figures
-      ? {
-          liveBytes: figures.liveBytes,
-          deadBytes: figures.deadBytes,
-          compactionDebtBytes: figures.compactionDebtBytes,
-          writeAmplification: figures.writeAmplification
-        }
-      : null,
-    diskFreeBytes: figures?.diskBytes ? figures.diskFreeBytes : null,
-    diskBytes: figures?.diskBytes || null,
-    certificateSeconds: facts?.tls.length
-      ? secondsBetween(nowMs, Math.min(...facts.tls.map(({ expiresMs }) => expiresMs)))
-      : null,
-    memoryBytes: figures?.memoryBytes || null,
+    keys: liveKeys.length > 0 ? sum(liveKeys) : null,
+    dataBytes: ifMeasured(figures?.dataBytes),
+    storage: figures ? storageOf(figures) : null,
+    diskFreeBytes: figures && diskBytes !== null ? figures.diskFreeBytes : null,
+    diskBytes,
+    certificateSeconds: facts ? certificateSecondsOf(facts, nowMs) : null,
+    memoryBytes: ifMeasured(figures?.memoryBytes),
     cpu: figures ? Number(figures.cpu.toFixed(3)) : null,
     requestsPerSecond: figures ? Number(figures.requestsPerSecond.toFixed(1)) : null,
-    hints: figures ? { count: hintsSum('count'), bytes: hintsSum('bytes') } : null,
-    repair: facts
-      ? {
-          state: facts.repairState,
-          reason: facts.repairReason || null,
-          isPaused: facts.isPausedByOperator,
-          oldestEqualSeconds:
-            oldest > 0 && Number.isFinite(oldest) ? secondsBetween(oldest * 1000, nowMs) : null,
-          neverEqual
-        }
-      : null
+    hints: figures ? hintsOf(figures) : null,
+    repair: answer ? backgroundRepairOf(answer, verifiedAt, nowMs) : null
+  }
+}
+
+/** A node that is up counts as silent unless it has reported a state that this release knows. */
+function stateOf({ id, answer }: MemberView, liveness: Liveness): NodeDescription['state'] {
+  const reported = nodeStates.find((state) => state === answer?.facts.state)
+  return reported ?? (liveness.isUp(id) ? 'silent' : 'down')
+}
+
+/** Returns null for a size that was not measured, which a peer message gives as 0. */
+function ifMeasured(bytes: number | undefined): number | null {
+  return bytes === undefined || bytes === 0 ? null : bytes
+}
+
+function storageOf(figures: NodeFigures): NodeDescription['storage'] {
+  const { liveBytes, deadBytes, compactionDebtBytes, writeAmplification } = figures
+  return { liveBytes, deadBytes, compactionDebtBytes, writeAmplification }
+}
+
+function hintsOf({ hints }: NodeFigures): NodeDescription['hints'] {
+  return { count: sumOf(hints, ({ count }) => count), bytes: sumOf(hints, ({ bytes }) => bytes) }
+}
+
+function certificateSecondsOf({ tls }: NodeFacts, nowMs: number): number | null {
+  if (tls.length === 0) return null
+  return secondsBetween(nowMs, Math.min(...tls.map(({ expiresMs }) => expiresMs)))
+}
+
+/** Returns null if the node has reported a state that this release does not know. */
+function backgroundRepairOf(
+  { facts, ledger }: MemberStatus,
+  verifiedAt: readonly number[],
+  nowMs: number
+): NodeDescription['repair'] {
+  const state = backgroundRepairStates.find((known) => known === facts.repairState)
+  if (state === undefined) return null
+  const unverified = verifiedAt.filter((seconds) => seconds === 0).length
+  const isAllVerified = verifiedAt.length > 0 && unverified === 0
+  return {
+    state,
+    reason: facts.repairReason === '' ? null : facts.repairReason,
+    isPaused: facts.isPausedByOperator,
+    oldestEqualSeconds: isAllVerified
+      ? secondsBetween(Math.min(...verifiedAt) * 1000, nowMs)
+      : null,
+    // A node that shares no partition with a peer has nothing to verify.
+    neverEqual: ledger.peers.length === 0 ? 0 : unverified
   }
 }
 
@@ -194,8 +243,8 @@ function secondsBetween(fromMs: number, toMs: number): number {
  * cover all buckets, and the backups and the findings about quorums, which may name any bucket.
  */
 export const limitedView = {
-  replicas: (replicas: Overview['replicas']) => ({ ...replicas, keys: null }),
-  nodes: (nodes: Overview['nodes']) =>
+  replicas: (replicas: Overview['replicas']): Overview['replicas'] => ({ ...replicas, keys: null }),
+  nodes: (nodes: Overview['nodes']): Overview['nodes'] =>
     nodes.map((node) => ({
       ...node,
       keys: null,
@@ -203,6 +252,8 @@ export const limitedView = {
       storage: null,
       diskFreeBytes: null
     })),
-  findings: (findings: Overview['findings']) => findings.filter(({ kind }) => kind !== 'quorums'),
-  history: (history: Overview['history']) => history.filter(({ kind }) => kind !== 'backup')
+  findings: (findings: Overview['findings']): Overview['findings'] =>
+    findings.filter(({ kind }) => kind !== 'quorums'),
+  history: (history: Overview['history']): Overview['history'] =>
+    history.filter(({ kind }) => kind !== 'backup')
 }

@@ -60,7 +60,7 @@ export class OverviewService {
     this.#sources = sources
     this.hotKeys = new HotKeys(clock, sources.random)
     this.#alarms = new AlarmWatch(selfId, history, () => this.#viewOf(new Map()))
-    this.#exchange = new StatusExchange(sources)
+    this.#exchange = new StatusExchange({ clock, ask: sources.ask })
     const keepMs = () => keepMsPerNode * (others().length + 1)
     this.collect = sharedResult(clock, keepMs, () => this.#collect())
   }

@@ -1,3 +1,5 @@
+/** The JSON of the status routes. These schemas also give the types, the OpenAPI document and the reference. */
+
 import { type Static, Type } from 'typebox'
 import {
   anyInteger,
@@ -9,11 +11,13 @@ import {
   text,
   yesOrNo
 } from '../../core/schema-parts.ts'
+import { memberStates } from '../../ring/member.ts'
 import { host, membershipSchema } from '../membership/schemas.ts'
 
-const ids = (description: string) => Type.Array(anyText, { description })
+const texts = (description: string) => Type.Array(anyText, { description })
 const number = (description: string) => Type.Number({ description })
 const share = (description: string) => number(`${description}, from 0 to 1`)
+/** A number that is null while it is not known. */
 const figure = (description: string) => nullable(anyNumber, { description })
 
 export const healthStates = ['healthy', 'recovering', 'degraded', 'unavailable'] as const
@@ -43,6 +47,24 @@ export const findingKinds = [
   'backups'
 ] as const
 
+export const repairKinds = ['incremental', 'full', 'dry run', 'background'] as const
+
+export const backgroundRepairStates = ['running', 'slowed', 'paused'] as const
+
+export const nodeStates = ['ready', 'starting', 'stopping', 'down', 'silent'] as const
+
+export const eventOutcomes = [
+  'running',
+  'done',
+  'incomplete',
+  'failed',
+  'cancelled',
+  'interrupted',
+  'superseded',
+  'raised',
+  'resolved'
+] as const
+
 const health = Type.Object({
   state: Type.Enum(healthStates),
   summary: text('What the state means for clients that use the default quorums'),
@@ -69,7 +91,7 @@ const tolerance = Type.Object({
   summary: text('Which members may go down together'),
   groups: Type.Array(
     Type.Object({
-      members: ids('The members of the group'),
+      members: texts('The members of the group'),
       spare: count('How many more of its hosts may go down without stopping a key')
     }),
     {
@@ -85,27 +107,36 @@ const finding = Type.Object({
   }),
   kind: Type.Enum(findingKinds),
   text: anyText,
-  advice: text('What to do; may be empty')
+  advice: text('What the operator should do. It is empty if no action is needed')
 })
 
 const repair = Type.Object({
-  id: nullable(text('For /admin/repair/{id} on its node; null for background repair')),
+  id: nullable(
+    text(
+      'The id for /admin/repair/{id} on the node that runs the repair; null for background repair'
+    )
+  ),
   node: text('The node that runs the repair'),
-  kind: text('incremental, full, dry run or background'),
-  peers: ids('The peers of the repair'),
+  kind: Type.Enum(repairKinds),
+  peers: texts('The peers of the repair'),
   startedAt: dateTime,
-  partitions: Type.Object({ done: anyInteger, total: count('Pairs of partition and peer') }),
+  partitions: Type.Object({
+    done: anyInteger,
+    total: count('The partitions to compare, each counted once for each peer')
+  }),
   progress: share('The estimated share of the work that is done'),
   etaSeconds: figure(
     'For background repair, the time until both nodes have all their rows, however many sessions that takes; null while there is no progress, or divergence grows faster than repair removes it'
   ),
-  differences: count('Keys found to differ'),
-  rows: count('Rows shipped, in both directions'),
+  differences: count('The keys that were found to differ'),
+  rows: count('The rows that were shipped, in both directions'),
   bytes: anyInteger
 })
 
 const entropy = Type.Object({
-  regions: ids('Two regions, or the same one twice'),
+  regions: texts(
+    'The two regions between which rows are missing. Within one region, both are the same'
+  ),
   backlog: number('Copies of rows that are known to be missing'),
   divergingPerSecond: number(
     'The recent rate of missed writes; 0 unless they have gone on for some seconds'
@@ -120,13 +151,15 @@ const entropy = Type.Object({
 const wait = Type.Object({
   what: anyText,
   waitsFor: anyText,
-  summary: text('The other two fields as a sentence')
+  summary: text('The fields `what` and `waitsFor` as a sentence')
 })
 
 export const storageSchema = Type.Object({
-  liveBytes: number('The current rows and values, before compression'),
-  deadBytes: number('At most this much of replaced and deleted rows is still on disk'),
-  compactionDebtBytes: number('What the pending compactions must rewrite'),
+  liveBytes: number('The size of the current rows and values, before compression'),
+  deadBytes: number(
+    'An upper bound on the size of the replaced and deleted rows that are still on disk'
+  ),
+  compactionDebtBytes: number('The bytes that the pending compactions must rewrite'),
   writeAmplification: number(
     'Bytes written to disk for each byte stored, since the start of the node'
   )
@@ -135,7 +168,7 @@ export const storageSchema = Type.Object({
 export const compactionSchema = Type.Object({
   state: Type.Enum(['none', 'running', 'done', 'failed']),
   progress: number('The fraction of the key ranges that is compacted'),
-  reason: nullable(text('Why it failed')),
+  reason: nullable(text('Why the compaction has failed')),
   storage: storageSchema
 })
 
@@ -147,13 +180,17 @@ const node = Type.Object({
   peer: anyText,
   zone: anyText,
   region: anyText,
-  membership: anyText,
+  membership: Type.Enum(memberStates),
   waiting: yesOrNo('The node is in no layout and waits for a join'),
-  state: text('ready, starting, stopping, down, or silent if it runs but has not answered'),
-  downAsSeenBy: ids('The members that cannot reach this node'),
+  state: Type.Enum(nodeStates, {
+    description: 'A node is silent if it runs, but has not answered'
+  }),
+  downAsSeenBy: texts('The members that cannot reach this node'),
   version: nullable(anyText),
   epoch: nullable(anyText),
-  uptimeSeconds: figure('null, like the other figures, if the node has not answered'),
+  uptimeSeconds: figure(
+    'The time since the node has started. This and the other figures are null if the node has not answered'
+  ),
   partitionsOwned: anyInteger,
   partitionsHeld: anyInteger,
   keys: figure(
@@ -166,9 +203,9 @@ const node = Type.Object({
   certificateSeconds: figure(
     'The time until its certificate or a CA on the path expires; null without TLS'
   ),
-  memoryBytes: figure('Resident'),
-  cpu: figure('In cores'),
-  requestsPerSecond: figure('Data requests of clients'),
+  memoryBytes: figure('The resident memory of its process'),
+  cpu: figure('The processor time that it uses, in cores'),
+  requestsPerSecond: figure('The rate of the data requests that clients send to it'),
   hints: nullable(
     Type.Object({
       count: count('The hints that this node keeps for other nodes'),
@@ -177,10 +214,12 @@ const node = Type.Object({
   ),
   repair: nullable(
     Type.Object({
-      state: text('The state of background repair: running, slowed or paused'),
+      state: Type.Enum(backgroundRepairStates, { description: 'The state of background repair' }),
       reason: nullable(anyText),
-      isPaused: yesOrNo('By an operator'),
-      oldestEqualSeconds: figure('null: some of its partitions were never verified'),
+      isPaused: yesOrNo('Whether an operator has paused background repair'),
+      oldestEqualSeconds: figure(
+        'The age of the oldest verification among its partitions; null if one was never verified'
+      ),
       neverEqual: count('Partitions that were never verified')
     })
   )
@@ -190,9 +229,9 @@ const event = Type.Object({
   kind: Type.Enum(['repair', 'members', 'backup', 'alarm']),
   node: nullable(text('The node that did the work or raised the alarm')),
   subject: anyText,
-  outcome: text(
-    'running, done, incomplete, failed, cancelled, interrupted, superseded; or raised, resolved'
-  ),
+  outcome: Type.Enum(eventOutcomes, {
+    description: 'An alarm is raised or resolved. The other outcomes are those of work'
+  }),
   detail: anyText,
   startedAt: dateTime,
   finishedAt: nullable(dateTime)
@@ -201,7 +240,7 @@ const event = Type.Object({
 const hotKey = Type.Object({
   bucket: anyText,
   key: anyText,
-  readsPerSecond: number('An estimate, mostly of the last 20 seconds'),
+  readsPerSecond: number('An estimate, in which the last 20 seconds count most'),
   writesPerSecond: anyNumber
 })
 
@@ -210,10 +249,12 @@ export const overviewSchema = Type.Object(
     health,
     replicas,
     tolerance,
-    findings: Type.Array(finding, { description: 'The most severe first' }),
+    findings: Type.Array(finding, {
+      description: 'The findings about the cluster, the most severe first'
+    }),
     repairs: Type.Array(repair, { description: 'The repairs that run on any node' }),
     featureLevel: count(
-      'Rises when all nodes follow a higher one. Older releases are then refused'
+      'The feature level of the cluster. It rises when all nodes follow a higher one, and older releases are then refused'
     ),
     change: membershipSchema.properties.change,
     waits: Type.Array(wait),
@@ -224,7 +265,9 @@ export const overviewSchema = Type.Object(
     hotKeys: Type.Array(hotKey, {
       description: 'The ten most requested keys that the access token may read, the hottest first'
     }),
-    history: Type.Array(event, { description: 'The newest first' })
+    history: Type.Array(event, {
+      description: 'The recent repairs, membership changes, backups and alarms, the newest first'
+    })
   },
   { description: 'The whole cluster, as its members describe it. Every node gives the same answer' }
 )
@@ -249,18 +292,24 @@ export const mapSchema = Type.Object({
           'The partitions of this node. `states` and `verifiedAt` have one entry for each'
       }),
       states: Type.Array(Type.Enum(copyStates)),
-      verifiedAt: Type.Array(count('Unix time at which it last equalled another replica; 0: never'))
+      verifiedAt: Type.Array(
+        count(
+          'The Unix time at which the copy was last found equal to another replica, or 0 if it never was'
+        )
+      )
     })
   )
 })
 
 export const loadSchema = Type.Object({
   stepSeconds: anyInteger,
-  missing: ids('The members that have not answered'),
+  missing: texts('The members that have not answered'),
   samples: Type.Array(
     Type.Object({
       at: count('Unix time of the start of the step'),
-      reads: number('Per second, like writes, errors and rowsRepaired'),
+      reads: number(
+        'The reads per second. `writes`, `errors` and `rowsRepaired` are per second too'
+      ),
       writes: anyNumber,
       errors: anyNumber,
       rowsRepaired: anyNumber,
@@ -269,8 +318,8 @@ export const loadSchema = Type.Object({
       diskPercent: figure(
         'How full the fullest disk was; null without a reading, and for an access token that is limited to some buckets'
       ),
-      p50Ms: figure('null without requests'),
-      p99Ms: figure('null without requests')
+      p50Ms: figure('The median latency; null if there were no requests'),
+      p99Ms: figure('The 99th percentile of the latency; null if there were no requests')
     })
   )
 })
@@ -281,19 +330,21 @@ export const slowRequestsSchema = Type.Object({
       at: dateTime,
       node: text('The node that has received the request'),
       requestId: text('The id of an HTTP request, or the number of a Redis connection'),
-      operation: text('Such as get, put, list, batch, redisRead or redisWrite'),
-      buckets: ids('Up to eight buckets of the request that the access token may read'),
+      operation: text(
+        'The kind of the request, such as get, put, list, batch, redisRead or redisWrite'
+      ),
+      buckets: texts('Up to eight buckets of the request that the access token may read'),
       token: nullable(text("The name of the request's token; null if it has none or is hidden")),
       status: count('The HTTP status, or the one that corresponds to the outcome in Redis'),
-      durationMs: count('The time after the upload'),
+      durationMs: count('The time from the end of the upload to the response'),
       waitedFor: nullable(
         text("The nodes that it waited for last; the node's own id means its disk")
       ),
       traceId: nullable(anyText)
     }),
-    { description: 'Up to 100, the one that ended last first' }
+    { description: 'Up to 100 requests, the most recent first' }
   ),
-  missing: ids('The members that have not answered')
+  missing: texts('The members that have not answered')
 })
 
 export type SlowRequestList = Static<typeof slowRequestsSchema>

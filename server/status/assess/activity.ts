@@ -9,7 +9,7 @@ import {
   showSize
 } from '../../../core/wording.ts'
 import type { ClusterView, RunningRepair } from '../cluster-view.ts'
-import type { Overview } from '../schemas.ts'
+import { eventOutcomes, type Overview, repairKinds } from '../schemas.ts'
 import { type NodeBacklog, secondsToConverge } from './entropy.ts'
 import type { Liveness } from './liveness.ts'
 import { hintsByTarget } from './replicas.ts'
@@ -23,12 +23,13 @@ export function runningRepairs(
   backlogs: readonly NodeBacklog[]
 ): Overview['repairs'] {
   return answered.flatMap(({ id: node, repairs }) =>
-    repairs
-      .filter(({ kind }) => kind !== 'move')
-      .map((repair) => ({
-        id: repair.id || null,
+    repairs.flatMap((repair) => {
+      const kind = repairKinds.find((known) => known === repair.kind)
+      if (kind === undefined) return []
+      return {
+        id: repair.id === '' ? null : repair.id,
         node,
-        kind: repair.kind,
+        kind,
         peers: [...repair.peers],
         startedAt: isoTime(repair.startedMs),
         partitions: { done: repair.partitionsDone, total: repair.partitionsTotal },
@@ -37,12 +38,17 @@ export function runningRepairs(
         differences: repair.differences,
         rows: repair.rows,
         bytes: repair.bytes
-      }))
+      }
+    })
   )
 }
 
 /** A background session may be one of many, so its time left is that of all the rows that its two nodes lack. */
-function timeLeftOf(repair: RunningRepair, node: string, backlogs: readonly NodeBacklog[]) {
+function timeLeftOf(
+  repair: RunningRepair,
+  node: string,
+  backlogs: readonly NodeBacklog[]
+): number | null {
   const nodes = backlogs.filter(({ id }) => id === node || repair.peers.includes(id))
   if (repair.id === '' || nodes.some(({ isGrowing }) => isGrowing)) return secondsToConverge(nodes)
   return Number(repair.etaSeconds.toFixed(1)) || null
@@ -91,23 +97,29 @@ export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['
  * from the gossiped table.
  */
 export function clusterHistory(view: ClusterView, { isUp }: Liveness): Overview['history'] {
-  const changes = view.pastChanges.map(({ layout, outcome, finishedMs }) => ({
-    kind: 'members' as const,
-    node: null,
-    subject: formatChangeSteps(layout.steps),
-    outcome: outcome === 'completed' ? 'done' : outcome,
-    detail:
-      finishedMs === null
-        ? ''
-        : `${amount(layout.rowsMoved, 'row')} moved (${showSize(layout.bytesMoved)})`,
-    startedAt: isoTime(layout.startedMs),
-    finishedAt: optionalIsoTime(finishedMs)
-  }))
+  const changes = view.pastChanges.map(
+    ({ layout, outcome, finishedMs }): Overview['history'][number] => ({
+      kind: 'members',
+      node: null,
+      subject: formatChangeSteps(layout.steps),
+      outcome: outcome === 'completed' ? 'done' : outcome,
+      detail:
+        finishedMs === null
+          ? ''
+          : `${amount(layout.rowsMoved, 'row')} moved (${showSize(layout.bytesMoved)})`,
+      startedAt: isoTime(layout.startedMs),
+      finishedAt: optionalIsoTime(finishedMs)
+    })
+  )
   // The entry of a backup target repeats its latest backup.
   const events = view.history.filter(({ kind }) => kind !== 'backupTarget')
-  const others = events.map(
-    ({ kind, node, subject, outcome, detail, startedMs, finishedMs }) =>
-      ({
+  const others = events.flatMap((event): Overview['history'] => {
+    const { kind, node, subject, detail, startedMs, finishedMs } = event
+    const outcome = eventOutcomes.find((known) => known === event.outcome)
+    // A later release may record outcomes that this one cannot show.
+    if (outcome === undefined) return []
+    return [
+      {
         kind: kind === 'backup' || kind === 'alarm' ? kind : 'repair',
         node,
         subject,
@@ -115,7 +127,8 @@ export function clusterHistory(view: ClusterView, { isUp }: Liveness): Overview[
         detail,
         startedAt: isoTime(startedMs),
         finishedAt: optionalIsoTime(finishedMs)
-      }) as const
-  )
+      }
+    ]
+  })
   return [...changes, ...others].sort((a, b) => Date.parse(b.startedAt) - Date.parse(a.startedAt))
 }

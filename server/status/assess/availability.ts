@@ -7,7 +7,19 @@ import { Fallbacks } from '../../quorum/sloppy-quorum.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { Liveness } from './liveness.ts'
 
-export type Availability = ReturnType<typeof assessAvailability>
+/** Which keys clients can read and write with the default quorums. */
+export interface Availability {
+  /** The fraction of the keys that cannot be read. All partitions have about the same number of keys. */
+  readonly unreadable: number
+  /** The fraction of the keys that cannot be written. */
+  readonly unwritable: number
+  /** The most replicas of one partition that are down. */
+  readonly copiesMissing: number
+  /** A summary, without its final full stop. */
+  readonly text: string
+  /** What to do if keys are unavailable. */
+  readonly advice: string
+}
 
 /** The replicas of one partition. */
 interface CopyCount {
@@ -17,12 +29,8 @@ interface CopyCount {
 
 const numberWords = ['none', 'one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight', 'nine']
 
-/**
- * Decides, by the rules of the coordinators, which partitions still reach their default quorums. `unreadable` and
- * `unwritable` are fractions of the keys, of which all partitions have about the same number. `text` is a summary without
- * its final full stop, and `advice` says what to do if keys are unavailable.
- */
-export function assessAvailability(view: ClusterView, liveness: Liveness) {
+/** Decides, by the rules of the coordinators, which partitions still reach their default quorums. */
+export function assessAvailability(view: ClusterView, liveness: Liveness): Availability {
   const { ring } = view
   const { isUp, members, answered, down } = liveness
   const isBehind = liveness.listedIn(({ behind }) => behind)
@@ -68,7 +76,7 @@ export function assessAvailability(view: ClusterView, liveness: Liveness) {
   // A member of another group may be down too, but its return would help no key.
   const awaited = down.filter((id) => needed.has(id))
   const advice = adviceFor(liveness, awaited, unwritable > 0 ? full : [], lagging)
-  return { unreadable, unwritable, copiesMissing, text, advice } as const
+  return { unreadable, unwritable, copiesMissing, text, advice }
 }
 
 function adviceFor(

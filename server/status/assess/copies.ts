@@ -3,23 +3,27 @@ import type { ClusterView } from '../cluster-view.ts'
 import type { CopyState } from '../schemas.ts'
 import type { AnsweredMember, Liveness } from './liveness.ts'
 
+/** The time of a comparison that has not happened, as the ledgers report it. It is earlier than all real times. */
+export const neverMs = 0
+
 /** One partition on one node. */
 interface AssessedCopy {
   readonly node: string
   readonly state: CopyState
-  /** When the copy was last found equal to another replica, or 0 if never. */
+  /** When the copy was last found equal to another replica, or `neverMs`. */
   readonly verifiedMs: number
 }
 
+/** The state of all copies of one partition. */
 export interface PartitionState {
   readonly copies: readonly AssessedCopy[]
   /** The most keys that one copy has. */
   readonly keys: number
-  /** The same, without tombstones. */
+  /** The most keys that one copy has, without tombstones. */
   readonly liveKeys: number
   /**
-   * The time since which every running replica has been verified equal to the others. It is 0 if that has never
-   * happened, and infinite if fewer than two replicas run.
+   * The time since which every running replica has been verified equal to the others. It is `neverMs` if that has
+   * not happened, and infinite if fewer than two replicas run.
    */
   readonly verifiedMs: number
 }
@@ -28,14 +32,20 @@ export interface PartitionState {
 interface ReplicaPair {
   readonly a: string
   readonly b: string
+  /** When the two were last found equal, and when they were last found to differ. */
   readonly equalMs: number
   readonly differsMs: number
-  /** The state that a running session reports, or null if none runs. */
-  now: 'differs' | 'repairing' | 'copied' | null
-  /** The node to which that session ships most rows, if there is one. */
-  receiver?: string
-  /** How many more keys `b` has than `a`, in all partitions in which that session has found differences. */
-  surplus?: number
+  /** Null unless a running session has found a difference between them. */
+  session: SessionFinding | null
+}
+
+/** What a running session says about one partition. */
+interface SessionFinding {
+  readonly state: 'differs' | 'repairing' | 'copied'
+  /** The node to which the session ships most rows. It names neither node if there is no clear direction. */
+  readonly receiver: string
+  /** How many more keys `b` has than `a`, in all partitions in which the session has found differences. */
+  readonly surplus: number
 }
 
 /** Combines the ledgers and the running sessions of all members into the state of each copy. */
@@ -45,36 +55,38 @@ export function assessCopies({ ring }: ClusterView, liveness: Liveness): Partiti
   const isBehind = liveness.listedIn(({ behind }) => behind)
   const isUnfilled = liveness.listedIn(({ unfilled }) => unfilled)
   return pairs.map((all, partition) => {
-    const holders = [...ring.replicas(partition), ...ring.pending(partition)]
+    const replicas = ring.replicas(partition)
+    const holders = [...replicas, ...ring.pending(partition)]
     const known = all
       .filter(({ b }) => holders.includes(b))
-      .map((p) => withoutForgotten(p, all, liveness))
+      .map((pair) => withoutForgotten(pair, all, liveness))
     const suspects = suspectsOf(known, partition, liveness)
+    const stateOf = (node: string, own: readonly ReplicaPair[], verifiedMs: number): CopyState => {
+      const isCopied = own.some(({ session }) => session?.state === 'copied')
+      if (!liveness.isUp(node)) return 'down'
+      if (isUnfilled(node, partition)) return isCopied ? 'copied' : 'filling'
+      if (isBehind(node, partition)) return isCopied ? 'copied' : 'repairing'
+      if (holders.length === 1) return 'verified'
+      const lacking =
+        suspects.get(node) ?? stateAfterRestart(liveness, replicas, partition, node, verifiedMs)
+      return lacking ?? (verifiedMs === neverMs ? 'unverified' : 'verified')
+    }
     const copies = holders.map((node): AssessedCopy => {
       const own = known.filter(({ a, b }) => a === node || b === node)
-      const verifiedMs = Math.max(0, ...own.map(({ equalMs }) => equalMs))
-      const isCopied = own.some(({ now }) => now === 'copied')
-      let state =
-        suspects.get(node) ??
-        afterRestart(liveness, ring.replicas(partition), partition, { node, verifiedMs }) ??
-        (verifiedMs === 0 ? 'unverified' : 'verified')
-      if (holders.length === 1) state = 'verified'
-      if (isBehind(node, partition)) state = isCopied ? 'copied' : 'repairing'
-      if (isUnfilled(node, partition)) state = isCopied ? 'copied' : 'filling'
-      return { node, verifiedMs, state: liveness.isUp(node) ? state : 'down' }
+      const verifiedMs = Math.max(neverMs, ...own.map(({ equalMs }) => equalMs))
+      return { node, verifiedMs, state: stateOf(node, own, verifiedMs) }
     })
-    const [first = '', ...others] = ring.replicas(partition).filter(liveness.isUp)
-    const keys = Math.max(0, ...holders.map((id) => keysIn(liveness, id, partition)))
     const live = holders.map((id) => liveness.member(id)?.answer?.keys.live[partition] ?? 0)
     return {
       copies,
-      keys,
+      keys: Math.max(0, ...holders.map((id) => keysIn(liveness, id, partition))),
       liveKeys: Math.max(0, ...live),
-      verifiedMs: Math.min(...others.map((id) => linkedMs(known, first, id)))
+      verifiedMs: allLinkedMs(known, replicas.filter(liveness.isUp))
     }
   })
 }
 
+/** Adds what one member knows, from its ledger and its running sessions, to the pairs of each partition. */
 function addPairs(
   pairs: readonly ReplicaPair[][],
   { id: a, ledger, repairs }: AnsweredMember,
@@ -82,23 +94,25 @@ function addPairs(
 ): void {
   for (const { peer: b, partitions, equalMs, differsMs } of ledger.peers) {
     for (const [i, partition] of partitions.entries()) {
-      const times = { equalMs: equalMs[i] ?? 0, differsMs: differsMs[i] ?? 0 }
-      pairs[partition]?.push({ a, b, ...times, now: null })
+      const times = { equalMs: equalMs[i] ?? neverMs, differsMs: differsMs[i] ?? neverMs }
+      pairs[partition]?.push({ a, b, ...times, session: null })
     }
   }
   for (const { kind, sessions } of repairs) {
     for (const { peer: b, differing, copied, receiver } of sessions) {
       const surplus = sumOf(
         [...differing, ...copied],
-        (id) => keysIn(liveness, b, id) - keysIn(liveness, a, id)
+        (partition) => keysIn(liveness, b, partition) - keysIn(liveness, a, partition)
       )
-      const mark = (partition: number, now: ReplicaPair['now']) => {
+      const mark = (partition: number, state: SessionFinding['state']): void => {
+        const session = { state, receiver, surplus }
         const pair = pairs[partition]?.find((each) => each.a === a && each.b === b)
-        if (pair !== undefined) Object.assign(pair, { now, receiver, surplus })
-        else pairs[partition]?.push({ a, b, equalMs: 0, differsMs: 0, now, receiver, surplus })
+        if (pair !== undefined) pair.session = session
+        else pairs[partition]?.push({ a, b, equalMs: neverMs, differsMs: neverMs, session })
       }
-      for (const id of differing) mark(id, kind === 'dry run' ? 'differs' : 'repairing')
-      for (const id of copied) mark(id, 'copied')
+      for (const partition of differing)
+        mark(partition, kind === 'dry run' ? 'differs' : 'repairing')
+      for (const partition of copied) mark(partition, 'copied')
     }
   }
 }
@@ -108,19 +122,21 @@ function keysIn(liveness: Liveness, node: string, partition: number): number {
 }
 
 /**
- * Marks a restarted replica that has fewer keys than another. It has missed writes, even if no session has shown that
+ * Returns the state of a restarted replica that has fewer keys than another. It has missed writes, even if no session has shown that
  * yet. Returns null for any other replica.
  */
-function afterRestart(
+function stateAfterRestart(
   liveness: Liveness,
   replicas: readonly string[],
   partition: number,
-  { node, verifiedMs }: Omit<AssessedCopy, 'state'>
+  node: string,
+  verifiedMs: number
 ): CopyState | null {
   const own = liveness.member(node)?.answer
   const keys = own?.keys.counts[partition]
-  if (!own || keys === undefined || verifiedMs >= own.facts.startedMs || !replicas.includes(node))
-    return null
+  if (!own || keys === undefined || !replicas.includes(node)) return null
+  const isVerifiedSinceStart = verifiedMs >= own.facts.startedMs
+  if (isVerifiedSinceStart) return null
   const answers = replicas.flatMap((id) => liveness.member(id)?.answer ?? [])
   if (answers.every((answer) => (answer.keys.counts[partition] ?? 0) <= keys)) return null
   const isIdle = answers.every(
@@ -136,9 +152,11 @@ function withoutForgotten(
   all: readonly ReplicaPair[],
   liveness: Liveness
 ): ReplicaPair {
-  const isForgotten = all.some(({ a, b, equalMs }) => a === pair.b && b === pair.a && equalMs === 0)
-  const startedMs = liveness.member(pair.b)?.answer?.facts.startedMs ?? 0
-  return isForgotten && pair.equalMs < startedMs ? { ...pair, equalMs: 0 } : pair
+  const isForgotten = all.some(
+    ({ a, b, equalMs }) => a === pair.b && b === pair.a && equalMs === neverMs
+  )
+  const startedMs = liveness.member(pair.b)?.answer?.facts.startedMs ?? neverMs
+  return isForgotten && pair.equalMs < startedMs ? { ...pair, equalMs: neverMs } : pair
 }
 
 /**
@@ -146,10 +164,11 @@ function withoutForgotten(
  * every pair is compared.
  */
 function linkedMs(pairs: readonly ReplicaPair[], from: string, to: string): number {
+  // For each replica, the oldest verification in the best chain that leads to it.
   const best = new Map([[from, Infinity]])
   const extend = (near: string, far: string, equalMs: number): boolean => {
-    const ms = Math.min(best.get(near) ?? 0, equalMs)
-    if (ms <= (best.get(far) ?? 0)) return false
+    const ms = Math.min(best.get(near) ?? neverMs, equalMs)
+    if (ms <= (best.get(far) ?? neverMs)) return false
     best.set(far, ms)
     return true
   }
@@ -157,40 +176,67 @@ function linkedMs(pairs: readonly ReplicaPair[], from: string, to: string): numb
   while (hasImproved) {
     hasImproved = pairs.some(({ a, b, equalMs }) => extend(a, b, equalMs) || extend(b, a, equalMs))
   }
-  return best.get(to) ?? 0
+  return best.get(to) ?? neverMs
 }
 
-/**
- * Finds the copies that probably lack rows. Of two copies that differ, the suspect is the one that receives the rows,
- * has fewer keys, or differs from more replicas.
- */
-function suspectsOf(pairs: readonly ReplicaPair[], partition: number, liveness: Liveness) {
+/** Returns the time since which all these replicas are linked. It is infinite for fewer than two. */
+function allLinkedMs(pairs: readonly ReplicaPair[], replicas: readonly string[]): number {
+  const [first, ...others] = replicas
+  if (first === undefined) return Infinity
+  return Math.min(...others.map((id) => linkedMs(pairs, first, id)))
+}
+
+/** Finds the copies that probably lack rows, and returns the state of each by its node. */
+function suspectsOf(
+  pairs: readonly ReplicaPair[],
+  partition: number,
+  liveness: Liveness
+): Map<string, CopyState> {
   const suspects = new Map<string, CopyState>()
+  const stillDiffers = ({ a, b, differsMs }: ReplicaPair) =>
+    differsMs !== neverMs && linkedMs(pairs, a, b) <= differsMs
   const disputes = pairs.filter(
-    ({ a, b, now, differsMs }) =>
-      liveness.isUp(b) && (now !== null || (differsMs > 0 && linkedMs(pairs, a, b) <= differsMs))
+    (pair) => liveness.isUp(pair.b) && (pair.session !== null || stillDiffers(pair))
   )
-  const keysOn = (id: string) => keysIn(liveness, id, partition)
-  const count = (id: string) => disputes.filter(({ a, b }) => a === id || b === id).length
-  const isRunning = disputes.some(({ now }) => now === 'repairing' || now === 'copied')
+  const recorded = disputes.filter(({ session }) => session === null)
+  const running = disputes.filter(({ session }) => session !== null)
+  const isShipping = running.some(({ session }) => session?.state !== 'differs')
   // Running sessions come last, because their information is the most recent.
-  const ordered = [...disputes.filter(({ now }) => !now), ...disputes.filter(({ now }) => now)]
-  for (const { a, b, now, differsMs, receiver, surplus = 0 } of ordered) {
+  for (const pair of [...recorded, ...running]) {
+    const { a, session, differsMs } = pair
     const isRepairing = liveness.member(a)?.answer?.repairs.some(({ kind }) => kind !== 'dry run')
+    const isEqualToThird = pairs.some((other) => other.a === a && other.equalMs > differsMs)
     // A repair that has made `a` equal to a third replica compares this pair next.
-    if (now === null && isRepairing && pairs.some((p) => p.a === a && p.equalMs > differsMs)) {
+    if (session === null && isRepairing && isEqualToThird) {
       suspects.set(a, 'copied')
       continue
     }
-    const state = now ?? (isRunning || isRepairing ? 'repairing' : 'differs')
-    if (receiver === a || receiver === b) {
-      suspects.set(receiver, state)
-      continue
-    }
-    // The first criterion that tells the two apart decides. A positive value points to `a`.
-    const lead = keysOn(b) - keysOn(a) || count(a) - count(b) || surplus
-    if (lead >= 0) suspects.set(a, state)
-    if (lead <= 0) suspects.set(b, state)
+    const state = session?.state ?? (isShipping || isRepairing ? 'repairing' : 'differs')
+    for (const node of lackingSides(pair, disputes, partition, liveness)) suspects.set(node, state)
   }
   return suspects
+}
+
+/**
+ * Returns the node of a differing pair that probably lacks rows: the one that receives the rows, has fewer keys, or differs
+ * from more replicas. Returns both if nothing tells them apart.
+ */
+function lackingSides(
+  { a, b, session }: ReplicaPair,
+  disputes: readonly ReplicaPair[],
+  partition: number,
+  liveness: Liveness
+): string[] {
+  if (session?.receiver === a || session?.receiver === b) return [session.receiver]
+  const disputesOf = (id: string) =>
+    disputes.filter((pair) => pair.a === id || pair.b === id).length
+  // A positive value points to `a`, and a negative one to `b`. The first that is not 0 decides.
+  const criteria = [
+    keysIn(liveness, b, partition) - keysIn(liveness, a, partition),
+    disputesOf(a) - disputesOf(b),
+    session?.surplus ?? 0
+  ]
+  const deciding = criteria.find((difference) => difference !== 0)
+  if (deciding === undefined) return [a, b]
+  return deciding > 0 ? [a] : [b]
 }

@@ -12,7 +12,17 @@ import type { Liveness } from './liveness.ts'
 type Account = NodeFigures['entropy'][number]
 
 /** What one member lacks, and how fast that changes. */
-export type NodeBacklog = ReturnType<typeof backlogsOf>[number]
+export interface NodeBacklog {
+  readonly id: string
+  /** The region of the node, and the one from which it gets most rows, in alphabetical order. */
+  readonly regions: string[]
+  /** The number of rows that it lacks. */
+  readonly backlog: number
+  readonly divergingPerSecond: number
+  readonly convergingPerSecond: number
+  /** Whether it misses writes faster than it receives them. */
+  readonly isGrowing: boolean
+}
 
 /** The margin for the noise of the two rates, as in the alert AnnealEntropyGrowing. */
 const growthFactorMin = 1.1
@@ -24,7 +34,7 @@ export function backlogsOf(
   { ring }: ClusterView,
   liveness: Liveness,
   states: readonly PartitionState[]
-) {
+): NodeBacklog[] {
   const all = liveness.answered.flatMap(({ figures }) => figures.entropy)
   const lacking = new Map<string, number>()
   for (const [partition, { copies, keys }] of states.entries()) {
@@ -55,7 +65,6 @@ export function backlogsOf(
     const [source] = accounts.toSorted((a, b) => weightOf(b) - weightOf(a))
     return {
       id,
-      /** The region of the node, and the one from which it gets most rows. */
       regions: [region, source?.region ?? region].sort(),
       backlog: left,
       divergingPerSecond,

@@ -30,10 +30,10 @@ export class Liveness {
       }
     }
     // A node of another epoch may not know the member at all.
-    const witnesses = this.answered.filter(({ facts }) => facts.epoch === ring.epoch)
+    const observers = this.answered.filter(({ facts }) => facts.epoch === ring.epoch)
     for (const { id, isReachable, waiting, answer } of members) {
       const cutOff = new Set(this.downAsSeenBy(id))
-      const isSeen = !waiting && witnesses.some((witness) => !cutOff.has(witness.id))
+      const isSeen = !waiting && observers.some((observer) => !cutOff.has(observer.id))
       if (answer !== null || isReachable || isSeen) this.#up.add(id)
     }
     this.down = idsOf(this.members.filter(({ id }) => !this.isUp(id)))
@@ -64,7 +64,9 @@ export class Liveness {
   }
 
   /** Returns a function that tells whether a member has reported a partition in one list of its facts. */
-  listedIn(listOf: (facts: NodeFacts) => readonly number[] | undefined) {
+  listedIn(
+    listOf: (facts: NodeFacts) => readonly number[] | undefined
+  ): (id: string, partition: number) => boolean {
     const lists = new Map(this.answered.map(({ id, facts }) => [id, new Set(listOf(facts))]))
     return (id: string, partition: number): boolean => lists.get(id)?.has(partition) === true
   }

@@ -12,32 +12,41 @@ import { type AnsweredMember, answeredOf, type Liveness } from './liveness.ts'
 
 /** Above this share of the open-file limit, few descriptors are left for connections. */
 const openFilesShareMax = 0.8
+/** The offsets of a clock from the cluster's time beyond which it is reported. */
 const skewMs = { warning: 2000, problem: 60_000 }
 const lookAtLogs = 'check the logs of these nodes and the network between them'
 
-/** The name of a host, and those of its members that have answered. */
-type Machine = readonly [name: string, nodes: readonly AnsweredMember[]]
+/** A host, and those of its members that have answered. */
+interface Machine {
+  readonly name: string
+  readonly nodes: readonly AnsweredMember[]
+}
 
-/** The findings about the nodes and their machines. */
+/** Returns the findings about the nodes and their machines. */
 export function nodeFindings(view: ClusterView, liveness: Liveness): Finding[] {
   const { answered, hosts } = liveness
-  const machines = [...Map.groupBy(answered, ({ id }) => hosts.hostOf(id))]
+  const byHost = Map.groupBy(answered, ({ id }) => hosts.hostOf(id))
+  const machines = [...byHost].map(([name, nodes]): Machine => ({ name, nodes }))
   // These names also cover the nodes that are not members.
-  const all = new HostNames(view.members)
+  const allHosts = new HostNames(view.members)
   return [
-    ...reachability(view, liveness),
-    ...findByHost(answeredOf(view.members), all, ownProblems),
-    ...epochs(view, liveness),
-    ...membership(view, liveness, all),
-    ...versions(view),
-    ...heldFeatureLevel(view, all),
-    ...clocks(machines),
-    ...machines.flatMap(disk),
-    ...files(liveness)
+    ...reachabilityFindings(view, liveness),
+    ...findByHost(answeredOf(view.members), allHosts, ownProblems),
+    ...epochFindings(view, liveness),
+    ...membershipFindings(view, liveness, allHosts),
+    ...versionFindings(view),
+    ...featureLevelFindings(view, allHosts),
+    ...clockFindings(machines),
+    ...machines.flatMap(diskFindings),
+    ...openFileFindings(liveness)
   ]
 }
 
-function* reachability({ hasAskedAll }: ClusterView, liveness: Liveness): Iterable<Finding> {
+/** Reports the members that are down, that other members cannot reach, or that have not answered. */
+function* reachabilityFindings(
+  { hasAskedAll }: ClusterView,
+  liveness: Liveness
+): Iterable<Finding> {
   const { down, members, isUp } = liveness
   if (down.length > 0) {
     const advice = `start ${liveness.hosts.shorten(down).length === 1 ? 'it' : 'them'}. If a node is gone for good, use \`anneal node replace\` or \`anneal node remove\``
@@ -45,9 +54,8 @@ function* reachability({ hasAskedAll }: ClusterView, liveness: Liveness): Iterab
   }
   const running = members.filter(({ id }) => isUp(id))
   const cutOff = running.filter(({ id }) => liveness.downAsSeenBy(id).length > 0)
-  for (const [observers, group] of Map.groupBy(cutOff, ({ id }) =>
-    liveness.names(liveness.downAsSeenBy(id))
-  )) {
+  const byObservers = Map.groupBy(cutOff, ({ id }) => liveness.names(liveness.downAsSeenBy(id)))
+  for (const [observers, group] of byObservers) {
     const text = `${observers} cannot reach ${liveness.names(idsOf(group))}`
     yield finding('problem', 'reachability', text, lookAtLogs)
   }
@@ -66,7 +74,8 @@ function ownProblems({ waiting, state, facts }: AnsweredMember, id: string): Fin
   const severity = waiting ? 'warning' : 'problem'
   const found = facts.refusals.map((text) => finding(severity, 'reachability', text, lookAtLogs))
   if (facts.unreadiness !== '') {
-    const text = `${id} is ${state === 'removed' ? 'not a member and is ' : ''}not ready: ${facts.unreadiness}`
+    const condition = state === 'removed' ? 'is not a member and is not ready' : 'is not ready'
+    const text = `${id} ${condition}: ${facts.unreadiness}`
     found.push(finding(severity, 'reachability', text, `check the log of ${id}`))
   }
   for (const text of facts.strangers) {
@@ -97,23 +106,18 @@ function ownProblems({ waiting, state, facts }: AnsweredMember, id: string): Fin
  * Reports members that disagree about the ring epoch. That is normal during a membership change, which passes through
  * several epochs while the members answer.
  */
-function epochs({ ring, change }: ClusterView, liveness: Liveness): Finding[] {
+function epochFindings({ ring, change }: ClusterView, liveness: Liveness): Finding[] {
   const groups = [...Map.groupBy(liveness.answered, ({ facts }) => facts.epoch)]
   if (groups.length < 2 || change !== null || ring.phase !== 'settled') return []
   const views = groups.map(
     ([epoch, group]) => `${liveness.namesThat(idsOf(group), 'has', 'have')} ${epoch}`
   )
-  return [
-    finding(
-      'problem',
-      'reachability',
-      `the members disagree about the ring epoch: ${views.join('; ')}`,
-      lookAtLogs
-    )
-  ]
+  const text = `the members disagree about the ring epoch: ${views.join('; ')}`
+  return [finding('problem', 'reachability', text, lookAtLogs)]
 }
 
-function* membership(
+/** Reports the nodes that wait to join or have left, and a membership change that waits for a node that is down. */
+function* membershipFindings(
   { members, change, ring }: ClusterView,
   { isUp }: Liveness,
   hosts: HostNames
@@ -152,8 +156,8 @@ function* membership(
       'you can stop it now'
     )
   }
-  const awaited =
-    change?.waitingFor.flatMap(({ node, name = node }) => (isUp(node) ? [] : name)) ?? []
+  const blockers = (change?.waitingFor ?? []).filter(({ node }) => !isUp(node))
+  const awaited = blockers.map(({ node, name }) => name ?? node)
   if (awaited.length > 0) {
     const text = `the membership change is waiting for ${names(distinct(awaited))}`
     const advice =
@@ -162,7 +166,8 @@ function* membership(
   }
 }
 
-function versions({ members }: ClusterView): Finding[] {
+/** Warns if the members run different releases. */
+function versionFindings({ members }: ClusterView): Finding[] {
   const releases = new Set(members.flatMap(({ answer }) => answer?.facts.release ?? []))
   const text = `the members run mixed versions: ${[...releases].sort().join(', ')}`
   const advice = 'finish the upgrade. A cluster should run mixed versions only briefly'
@@ -170,7 +175,7 @@ function versions({ members }: ClusterView): Finding[] {
 }
 
 /** Names the nodes that keep the feature level from rising, if another node follows a higher one. */
-function heldFeatureLevel({ members, featureLevel }: ClusterView, hosts: HostNames): Finding[] {
+function featureLevelFindings({ members, featureLevel }: ClusterView, hosts: HostNames): Finding[] {
   const behind = idsOf(members.filter(({ featureLevelMax }) => featureLevelMax <= featureLevel))
   if (behind.length === 0 || behind.length === members.length) return []
   const text = `the feature level stays at ${featureLevel} because of ${names(hosts.shorten(behind))}, so nodes can still go back to the old release`
@@ -180,20 +185,22 @@ function heldFeatureLevel({ members, featureLevel }: ClusterView, hosts: HostNam
 }
 
 /** Names the hosts whose clocks are far from the cluster's time, or that cannot establish that time. */
-function clocks(machines: readonly Machine[]): Finding[] {
+function clockFindings(machines: readonly Machine[]): Finding[] {
   const advice = 'synchronize the clocks (chrony, systemd-timesyncd)'
-  const unsure = machines.filter(([, nodes]) =>
+  // A node reports an `agreedMs` of 0 while it does not know the cluster's time.
+  const unsure = machines.filter(({ nodes }) =>
     nodes.every(({ figures }) => figures.agreedMs === 0)
   )
   if (unsure.length > 1 && unsure.length === machines.length) {
-    const text = `the clocks of ${unsure.map(([id]) => id).join(' and ')} disagree, so consistent keys are unavailable`
+    const text = `the clocks of ${unsure.map(({ name }) => name).join(' and ')} disagree, so consistent keys are unavailable`
     return [finding('problem', 'clocks', text, `${advice}, or start another member`)]
   }
-  return machines.flatMap(([id, nodes]) => {
-    const { offsetMs, errorMs } = maxBy(nodes, ({ clock }) => -clock.errorMs).clock
+  return machines.flatMap(({ name, nodes }) => {
+    const mostExact = maxBy(nodes, ({ clock }) => -clock.errorMs)
+    const { offsetMs, errorMs } = mostExact.clock
     const apartMs = Math.abs(offsetMs)
     if (apartMs - errorMs <= skewMs.warning) return []
-    const text = `the clock of ${id} is ${Math.round(apartMs / 1000)} s ${offsetMs > 0 ? 'ahead' : 'behind'}`
+    const text = `the clock of ${name} is ${Math.round(apartMs / 1000)} s ${offsetMs > 0 ? 'ahead' : 'behind'}`
     const severity = apartMs > skewMs.problem ? 'problem' : 'warning'
     return finding(
       severity,
@@ -205,17 +212,18 @@ function clocks(machines: readonly Machine[]): Finding[] {
 }
 
 /** Reports a disk that is full or nearly full. The processes of a host share one disk. */
-function disk([name, nodes]: Machine): Finding[] {
+function diskFindings({ name, nodes }: Machine): Finding[] {
   const advice =
     'free or add disk space there, or delete keys. A node with less free space than `limits.minFreeDiskBytes` refuses new values, but still serves reads and most deletes'
   const refusal = nodes.map(({ facts }) => facts.diskRefusal).find((text) => text !== '')
   if (refusal !== undefined) return [finding('problem', 'disks', refusal, advice)]
-  const { figures } = maxBy(nodes, ({ figures }) => -figures.diskFreeBytes)
-  const { isLow, shown } = freeSpace(figures.diskFreeBytes, figures.diskBytes)
+  const fullest = maxBy(nodes, ({ figures }) => -figures.diskFreeBytes).figures
+  const { isLow, shown } = freeSpace(fullest.diskFreeBytes, fullest.diskBytes)
   return isLow ? [finding('warning', 'disks', `the disk of ${name} has ${shown}`, advice)] : []
 }
 
-function* files(liveness: Liveness): Iterable<Finding> {
+/** Reports the nodes that are near their limit on open files, or whose limit is low. */
+function* openFileFindings(liveness: Liveness): Iterable<Finding> {
   const limited = liveness.answered.filter(({ figures }) => figures.openFilesMax > 0)
   for (const { id, figures } of limited) {
     if (figures.openFiles <= figures.openFilesMax * openFilesShareMax) continue

@@ -1,55 +1,66 @@
+import { assert } from '../../../core/assert.ts'
 import { distinct, idsOf, mapById, splitBy, sumOf } from '../../../core/lists.ts'
 import { compareByKey } from '../../../core/order.ts'
 import { amount, isoTime, names, roughDuration } from '../../../core/wording.ts'
 import { foundByDryRun } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { CopyState, Finding, Overview, PartitionMap } from '../schemas.ts'
-import type { PartitionState } from './copies.ts'
+import { neverMs, type PartitionState } from './copies.ts'
 import { finding } from './finding.ts'
-import type { Liveness } from './liveness.ts'
+import type { AnsweredMember, Liveness } from './liveness.ts'
 
 /** Verification and hints are overdue after this many repair intervals, as in the alert AnnealRepairAge. */
 const overdueIntervals = 20
+/** The states of a copy that is known to lack rows. */
 const lacking: readonly CopyState[] = ['differs', 'repairing', 'copied']
 
-/** Says whether the replicas are equal and, if not, why. `laggingNodes` are the running nodes that are known to lack writes. */
+interface ReplicaAssessment {
+  readonly replicas: Overview['replicas']
+  readonly findings: readonly Finding[]
+  /** The running nodes that are known to lack writes. */
+  readonly laggingNodes: readonly string[]
+}
+
+/** The nodes whose copies differ, and the number of partitions in which they do. */
+interface Differences {
+  readonly nodes: readonly string[]
+  readonly partitions: number
+}
+
+/** The hints that all nodes together keep for one target. */
+interface WaitingHints {
+  readonly target: string
+  readonly count: number
+  /** Whether the target is up. */
+  readonly isUp: boolean
+  readonly holders: readonly string[]
+}
+
+/** Says whether the replicas are equal and, if not, why. */
 export function assessReplicas(
   view: ClusterView,
   liveness: Liveness,
   states: readonly PartitionState[]
-) {
+): ReplicaAssessment {
   const differences = differencesOf(view, states, lacking)
-  const hints = hintsByTarget(liveness).filter(({ target }) => liveness.member(target))
-  const hinted = hints.map(({ target }) => target)
-  const awaited = distinct(hinted.map((id) => liveness.hosts.awaitedAs(id, liveness.isUp)))
-  const writes = sumOf(hints, ({ count }) => count)
-  const unverified = states.filter(({ verifiedMs }) => verifiedMs === 0).length
+  const hints = hintsByTarget(liveness).filter(
+    ({ target }) => liveness.member(target) !== undefined
+  )
+  const unverified = states.filter(({ verifiedMs }) => verifiedMs === neverMs).length
   const oldestMs = Math.min(...states.map(({ verifiedMs }) => verifiedMs))
-  const of = (partitions: number) => `${partitions} of ${amount(states.length, 'partition')}`
-  const copied =
-    differences.partitions - differencesOf(view, states, ['differs', 'repairing']).partitions
-  const confirming =
-    copied === 0
-      ? ''
-      : ` (${copied} of them ${copied === 1 ? 'has' : 'have'} been copied, but not verified yet)`
-  const known = [
-    differences.partitions > 0 &&
-      `${liveness.namesThat(differences.nodes, 'differs', 'differ')} from the other replicas in ${of(differences.partitions)}${confirming}`,
-    hinted.length > 0 &&
-      `${amount(writes, 'hint')} ${writes === 1 ? 'is' : 'are'} waiting for ${names(awaited)}`
-  ].filter((text) => text !== false)
-  const among = liveness.down.length > 0 ? ' among the running replicas' : ''
-  const rest =
-    unverified > 0
-      ? `, but ${of(unverified)} ${unverified === 1 ? 'is' : 'are'} not verified yet`
-      : ''
+  const known: string[] = []
+  if (differences.partitions > 0)
+    known.push(describeDifferences(view, liveness, states, differences))
+  if (hints.length > 0) known.push(describeHints(liveness, hints))
   // The comparisons cover only the running replicas, and none of the writes that wait as hints.
-  const isComplete =
-    known.length === 0 &&
-    states.every(({ copies }) => copies.every(({ state }) => state !== 'down'))
-  const isVerified = isComplete && oldestMs > 0 && Number.isFinite(oldestMs)
+  const isAllUp = states.every(({ copies }) => copies.every(({ state }) => state !== 'down'))
+  const wasCompared = unverified === 0 && Number.isFinite(oldestMs)
+  const isVerified = known.length === 0 && isAllUp && wasCompared
   const replicas: Overview['replicas'] = {
-    summary: known.join(', and ') || `no difference is known${among}${rest}`,
+    summary:
+      known.length > 0
+        ? known.join(', and ')
+        : describeAgreement(liveness, unverified, states.length),
     partitions: states.length,
     differing: differences.partitions,
     unverified,
@@ -57,26 +68,58 @@ export function assessReplicas(
     keys: sumOf(states, ({ liveKeys }) => liveKeys)
   }
   const findings = [
-    ...unrepaired(view, liveness, states),
-    ...overdue(view, liveness, replicas, oldestMs),
+    ...behindFindings(liveness),
+    ...unrepairedFindings(view, liveness, states),
+    ...overdueVerification(view, liveness, unverified, oldestMs),
     ...pausedRepair(liveness),
     ...overdueHints(liveness)
   ]
-  const laggingNodes = distinct([...differences.nodes, ...hinted.filter(liveness.isUp)]).sort()
+  const runningTargets = hints.filter(({ isUp }) => isUp).map(({ target }) => target)
+  const laggingNodes = distinct([...differences.nodes, ...runningTargets]).sort()
   return { replicas, findings, laggingNodes }
 }
 
+function describeDifferences(
+  view: ClusterView,
+  liveness: Liveness,
+  states: readonly PartitionState[],
+  { nodes, partitions }: Differences
+): string {
+  const subject = liveness.namesThat(nodes, 'differs', 'differ')
+  const text = `${subject} from the other replicas in ${partitions} of ${amount(states.length, 'partition')}`
+  const copied = partitions - differencesOf(view, states, ['differs', 'repairing']).partitions
+  if (copied === 0) return text
+  return `${text} (${copied} of them ${copied === 1 ? 'has' : 'have'} been copied, but not verified yet)`
+}
+
+function describeHints({ hosts, isUp }: Liveness, hints: readonly WaitingHints[]): string {
+  const total = sumOf(hints, ({ count }) => count)
+  const awaited = distinct(hints.map(({ target }) => hosts.awaitedAs(target, isUp)))
+  return `${amount(total, 'hint')} ${total === 1 ? 'is' : 'are'} waiting for ${names(awaited)}`
+}
+
+function describeAgreement({ down }: Liveness, unverified: number, partitions: number): string {
+  const text = `no difference is known${down.length > 0 ? ' among the running replicas' : ''}`
+  if (unverified === 0) return text
+  const verb = unverified === 1 ? 'is' : 'are'
+  return `${text}, but ${unverified} of ${amount(partitions, 'partition')} ${verb} not verified yet`
+}
+
 /** Returns a function that tells whether a copy is known to lack rows. */
-export function lackingIn(map: PartitionMap) {
+export function lackingIn(map: PartitionMap): (id: string, partition: number) => boolean {
   const byId = mapById(map.nodes)
-  return (id: string, partition: number): boolean => {
+  return (id, partition) => {
     const node = byId.get(id)
-    return lacking.includes(node?.states[node.partitions.indexOf(partition)] ?? 'unverified')
+    const state = node?.states[node.partitions.indexOf(partition)]
+    return state !== undefined && lacking.includes(state)
   }
 }
 
-/** Adds up the hints of all nodes by target. */
-export function hintsByTarget({ answered, isUp }: Liveness, nameOf = (id: string) => id) {
+/** Adds up the hints of all nodes by target. Targets to which `nameOf` gives the same name count as one. */
+export function hintsByTarget(
+  { answered, isUp }: Liveness,
+  nameOf = (id: string) => id
+): WaitingHints[] {
   const all = answered.flatMap(({ id, figures }) =>
     figures.hints.map((hints) => ({ ...hints, holder: id }))
   )
@@ -97,36 +140,42 @@ function differencesOf(
   { ring }: ClusterView,
   states: readonly PartitionState[],
   wanted: readonly CopyState[]
-) {
+): Differences {
   const found = states.map(({ copies }, partition) => {
     const isBeingFilled = ring.pending(partition).length > 0
-    return copies.filter(
-      ({ state }) => wanted.includes(state) && !(isBeingFilled && state !== 'differs')
-    )
+    const counted = isBeingFilled ? wanted.filter((state) => state === 'differs') : wanted
+    return copies.filter(({ state }) => counted.includes(state))
   })
   const nodes = distinct(found.flat().map(({ node }) => node)).sort()
   return { nodes, partitions: found.filter(({ length }) => length > 0).length }
 }
 
-function unrepaired(view: ClusterView, liveness: Liveness, states: readonly PartitionState[]) {
-  const { answered, hosts } = liveness
+/** Reports the hosts that serve no reads of some partitions until they have caught up. */
+function behindFindings({ answered, hosts }: Liveness): Finding[] {
   const behind = answered.filter(({ facts }) => facts.behind.length > 0)
-  const found = splitBy(behind, ({ host }) => host).map((group) => {
+  return splitBy(behind, ({ host }) => host).map((group) => {
     const shown = hosts.shorten(idsOf(group))
-    const partitions = amount(
-      sumOf(group, ({ facts }) => facts.behind.length),
-      'partition'
-    )
-    const text = `${names(shown)} cannot serve reads of ${partitions} until ${shown.length === 1 ? 'it has' : 'they have'} caught up`
+    const partitions = sumOf(group, ({ facts }) => facts.behind.length)
+    const text = `${names(shown)} cannot serve reads of ${amount(partitions, 'partition')} until ${shown.length === 1 ? 'it has' : 'they have'} caught up`
     const advice = `do not stop another ${hosts.isShared ? 'host' : 'node'} meanwhile`
     return finding('problem', 'differences', text, advice)
   })
+}
+
+/** Reports the differences that no repair is working on. */
+function unrepairedFindings(
+  view: ClusterView,
+  liveness: Liveness,
+  states: readonly PartitionState[]
+): Finding[] {
   const { nodes, partitions } = differencesOf(view, states, ['differs'])
-  if (partitions === 0) return found
-  const reasons = answered.flatMap(({ ledger }) => ledger.peers.map(({ reason }) => reason))
+  if (partitions === 0) return []
+  const reasons = liveness.answered.flatMap(({ ledger }) =>
+    ledger.peers.map(({ reason }) => reason)
+  )
   const reason = reasons.find((each) => each !== '' && each !== foundByDryRun)
   const text = `${liveness.namesThat(nodes, 'differs', 'differ')} from the other replicas in ${amount(partitions, 'partition')} that no repair is working on${reason ? ` (${reason})` : ''}`
-  return [...found, finding('problem', 'differences', text, 'run `anneal repair --all`')]
+  return [finding('problem', 'differences', text, 'run `anneal repair --all`')]
 }
 
 function overdueMsOf({ answered }: Liveness): number {
@@ -137,20 +186,21 @@ function overdueMsOf({ answered }: Liveness): number {
  * Warns if a verification is overdue. After a start or a membership change, the nodes first get time to verify their
  * partitions.
  */
-function overdue(
+function overdueVerification(
   { nowMs, hasAskedAll, pastChanges }: ClusterView,
   liveness: Liveness,
-  { unverified }: Overview['replicas'],
+  unverified: number,
   oldestMs: number
 ): Finding[] {
   const { answered, members, isUp } = liveness
-  const isKnown = members.every(({ id, answer }) => !isUp(id) || answer !== null)
-  if (!hasAskedAll || !isKnown) return []
+  const haveAllAnswered = members.every(({ id, answer }) => !isUp(id) || answer !== null)
+  if (!hasAskedAll || !haveAllAnswered) return []
   const changedMs = pastChanges.map(({ finishedMs }) => finishedMs ?? nowMs)
   const sinceMs = Math.max(...changedMs, ...answered.map(({ facts }) => facts.startedMs))
   const isPaused = answered.every(({ facts }) => facts.repairState === 'paused')
   const ageMs = nowMs - (unverified > 0 ? sinceMs : oldestMs)
-  if (ageMs <= overdueMsOf(liveness) && !(unverified > 0 && isPaused)) return []
+  const isStuck = unverified > 0 && isPaused
+  if (ageMs <= overdueMsOf(liveness) && !isStuck) return []
   const text =
     unverified > 0
       ? `${amount(unverified, 'partition')} ${unverified === 1 ? 'was' : 'were'} never verified`
@@ -160,22 +210,23 @@ function overdue(
   return [finding('warning', 'verification', text, advice)]
 }
 
+/** Warns of the nodes whose background repair is paused, once for each reason. */
 function pausedRepair(liveness: Liveness): Finding[] {
-  const held = liveness.answered.filter(({ facts }) => facts.repairState === 'paused')
-  return [...Map.groupBy(held, ({ facts }) => facts.repairReason)].map(([reason, group]) => {
-    const ids = liveness.names(idsOf(group))
-    const advice = group.some(({ facts }) => facts.isPausedByOperator)
-      ? 'run `anneal repair resume --all`'
-      : reason.includes('repair.enabled')
-        ? 'set `repair.enabled` to true, or run `anneal repair --all` regularly'
-        : 'repair pauses while the requests of clients are slow. Find out why they are slow'
-    return finding(
-      'warning',
-      'repair',
-      `no background repair runs on ${ids}: ${reason.replace(/^background repair is |^paused: /, '')}`,
-      advice
-    )
+  const paused = liveness.answered.filter(({ facts }) => facts.repairState === 'paused')
+  return [...Map.groupBy(paused, ({ facts }) => facts.repairReason)].map(([reason, group]) => {
+    // A node reports its reason as a whole clause, whose beginning this sentence would repeat.
+    const cause = reason.replace(/^background repair is |^paused: /, '')
+    const text = `no background repair runs on ${liveness.names(idsOf(group))}: ${cause}`
+    return finding('warning', 'repair', text, adviceToResume(group, reason))
   })
+}
+
+function adviceToResume(nodes: readonly AnsweredMember[], reason: string): string {
+  if (nodes.some(({ facts }) => facts.isPausedByOperator)) return 'run `anneal repair resume --all`'
+  if (reason.includes('repair.enabled')) {
+    return 'set `repair.enabled` to true, or run `anneal repair --all` regularly'
+  }
+  return 'repair pauses while the requests of clients are slow. Find out why they are slow'
 }
 
 /** Warns of old hints whose target is up. Old hints are normal if their holder cannot reach the target. */
@@ -197,11 +248,10 @@ function overdueHints(liveness: Liveness): Finding[] {
       }))
   )
   return splitBy(old, ({ holder, target }) => `${holder} ${target}`).map((group) => {
-    const hints = amount(
-      sumOf(group, ({ count }) => count),
-      'old hint'
-    )
-    const text = `${group[0]?.holder} keeps ${hints} for ${group[0]?.target}, although ${group[0]?.target} is up`
+    const [first] = group
+    assert(first !== undefined, 'a group is not empty')
+    const total = sumOf(group, ({ count }) => count)
+    const text = `${first.holder} keeps ${amount(total, 'old hint')} for ${first.target}, although ${first.target} is up`
     return finding('warning', 'hints', text, advice)
   })
 }

@@ -11,7 +11,10 @@ export function kindOfRun({ dryRun, mode }: RunStatus): string {
   return dryRun ? 'dry run' : mode
 }
 
-export function trafficOf(counters: SessionCounters) {
+/** Sums up what a repair has found, and what it has shipped in both directions. */
+export function trafficOf(
+  counters: SessionCounters
+): Pick<RunningRepair, 'differences' | 'rows' | 'bytes'> {
   return {
     differences: counters.differences,
     rows: counters.rowsSent + counters.rowsReceived,

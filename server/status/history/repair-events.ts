@@ -5,8 +5,13 @@ import type { RunStatus } from '../../../repair/schedule/repair-run.ts'
 import { kindOfRun, trafficOf } from '../collect/own-repairs.ts'
 import type { History } from './history.ts'
 
-/** Listeners that record the requested repairs, and the background sessions that have shipped rows. */
-export function repairEvents(selfId: string, history: History) {
+interface RepairListeners {
+  readonly onRun: (run: RunStatus) => void
+  readonly onSessionEnd: (session: EndedSession) => void
+}
+
+/** Returns listeners that record the requested repairs, and the background sessions that have shipped rows. */
+export function repairEvents(selfId: string, history: History): RepairListeners {
   return {
     onRun(run: RunStatus): void {
       const { id, state, counters, reason, skipped, startedAtMs: startedMs } = run
