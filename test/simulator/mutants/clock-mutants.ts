@@ -16,7 +16,7 @@ export const clockMutants: readonly Mutant[] = [
     rule: 'Only new readings can confirm a step of the time.',
     caughtBy: ['script'],
     script: 'a clock that is wrong after another has been corrected moves nothing',
-    edits: [{ file, find: '? this.#doubt() :', replace: '? this.#agree(offsetMs) :' }]
+    edits: [{ file, find: 'this.#doubt() else', replace: 'this.#agree(offsetMs)\nelse' }]
   },
   {
     name: 'restart-forgets-the-time',
