@@ -193,7 +193,7 @@ export interface ClusterStatus {
            * The node that runs the repair
            */
           readonly node: string
-          readonly kind: 'incremental' | 'full' | 'dry run' | 'background'
+          readonly kind: 'incremental' | 'full' | 'dry run' | 'background' | 'unknown'
           /**
            * The peers of the repair
            */
@@ -396,6 +396,7 @@ export interface ClusterStatus {
             | 'superseded'
             | 'raised'
             | 'resolved'
+            | 'unknown'
           readonly detail: string
           readonly startedAt: string
           readonly finishedAt: string | null

@@ -47,7 +47,8 @@ export const findingKinds = [
   'backups'
 ] as const
 
-export const repairKinds = ['incremental', 'full', 'dry run', 'background'] as const
+/** `unknown` stands for a value that a node of a later release has reported, here and in `eventOutcomes`. */
+export const repairKinds = ['incremental', 'full', 'dry run', 'background', 'unknown'] as const
 
 export const backgroundRepairStates = ['running', 'slowed', 'paused'] as const
 
@@ -62,7 +63,8 @@ export const eventOutcomes = [
   'interrupted',
   'superseded',
   'raised',
-  'resolved'
+  'resolved',
+  'unknown'
 ] as const
 
 const health = Type.Object({

@@ -23,13 +23,12 @@ export function runningRepairs(
   backlogs: readonly NodeBacklog[]
 ): Overview['repairs'] {
   return answered.flatMap(({ id: node, repairs }) =>
-    repairs.flatMap((repair) => {
-      const kind = repairKinds.find((known) => known === repair.kind)
-      if (kind === undefined) return []
-      return {
+    repairs
+      .filter(({ kind }) => kind !== 'move')
+      .map((repair) => ({
         id: repair.id === '' ? null : repair.id,
         node,
-        kind,
+        kind: repairKinds.find((known) => known === repair.kind) ?? 'unknown',
         peers: [...repair.peers],
         startedAt: isoTime(repair.startedMs),
         partitions: { done: repair.partitionsDone, total: repair.partitionsTotal },
@@ -38,8 +37,7 @@ export function runningRepairs(
         differences: repair.differences,
         rows: repair.rows,
         bytes: repair.bytes
-      }
-    })
+      }))
   )
 }
 
@@ -113,22 +111,18 @@ export function clusterHistory(view: ClusterView, { isUp }: Liveness): Overview[
   )
   // The entry of a backup target repeats its latest backup.
   const events = view.history.filter(({ kind }) => kind !== 'backupTarget')
-  const others = events.flatMap((event): Overview['history'] => {
+  const others = events.map((event): Overview['history'][number] => {
     const { kind, node, subject, detail, startedMs, finishedMs } = event
-    const outcome = eventOutcomes.find((known) => known === event.outcome)
-    // A later release may record outcomes that this one cannot show.
-    if (outcome === undefined) return []
-    return [
-      {
-        kind: kind === 'backup' || kind === 'alarm' ? kind : 'repair',
-        node,
-        subject,
-        outcome: outcome === 'running' && !isUp(node) ? 'interrupted' : outcome,
-        detail,
-        startedAt: isoTime(startedMs),
-        finishedAt: optionalIsoTime(finishedMs)
-      }
-    ]
+    const outcome = eventOutcomes.find((known) => known === event.outcome) ?? 'unknown'
+    return {
+      kind: kind === 'backup' || kind === 'alarm' ? kind : 'repair',
+      node,
+      subject,
+      outcome: outcome === 'running' && !isUp(node) ? 'interrupted' : outcome,
+      detail,
+      startedAt: isoTime(startedMs),
+      finishedAt: optionalIsoTime(finishedMs)
+    }
   })
   return [...changes, ...others].sort((a, b) => Date.parse(b.startedAt) - Date.parse(a.startedAt))
 }
