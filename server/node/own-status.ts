@@ -36,7 +36,7 @@ interface StatusSources {
 /** The reported time of the node's start changes only by more than this. */
 const startJitterMs = 1000
 /** The time that nodes need to find each other when they start together. */
-const startMs = 5000
+const linkingMs = 5000
 
 /** Collects the status that this node reports to its peers. */
 export class OwnStatus {
@@ -57,40 +57,16 @@ export class OwnStatus {
 
   /** Returns the answer to a peer that asks for this node's status. */
   status(load: NodeLoad): NodeStatus {
-    const { storage, network, repair, hints, lifecycle } = this.#sources
-    const { trees, disk } = storage
-    const { cluster, clock } = network
+    const { network, repair } = this.#sources
+    this.#updateStartTime()
     const { state, reason } = repair.governor.pace
-    // The start follows a correction of the cluster's time. It ignores jitter, so that equal facts need not be sent again.
-    const startedMs = Math.floor(clock.now() - lifecycle.uptimeMs)
-    if (Math.abs(startedMs - this.#startedMs) > startJitterMs) this.#startedMs = startedMs
-    const partitions = allPartitions(trees)
-    // After a crash, the trees count too few rows until their leaves are recounted.
-    const isCounted = partitions.every((partition) => trees.isTrusted(partition))
-    const counts = isCounted ? partitions.map((id) => Math.max(0, trees.keysIn(id))) : []
-    const live = counts.map((_, id) => storage.counts.liveKeysIn(id))
-    const figures = {
-      ...this.#usage,
-      ...load,
-      ...storageReport(storage),
-      ...clock.report,
-      nowMs: clock.now(),
-      diskFreeBytes: disk.space?.freeBytes ?? 0,
-      diskBytes: disk.space?.totalBytes ?? 0,
-      entropy: repair.entropy
-        .accounts()
-        .filter((each) => each.backlog + each.divergingPerSecond + each.convergingPerSecond > 0),
-      hints: hintsReport(hints)
-    }
-    const repairs = this.#repairs.running(
-      state === 'paused' ? `the node is too busy (${reason})` : ''
-    )
+    const pauseReason = state === 'paused' ? `the node is too busy (${reason})` : ''
     return {
+      keys: this.#keyCounts(),
+      figures: this.#figures(load),
+      repairs: this.#repairs.running(pauseReason),
       facts: this.#facts,
-      ledger: { peers: this.#repairs.ledger(cluster.ring) },
-      keys: { counts, live },
-      figures,
-      repairs
+      ledger: { peers: this.#repairs.ledger(network.cluster.ring) }
     }
   }
 
@@ -115,7 +91,8 @@ export class OwnStatus {
     const members = cluster.ring.memberIds
     const others = except(members, selfId)
     const down = others.filter((id) => !peers.isUp(id))
-    if (!lifecycle.isReady || (down.length > 0 && lifecycle.uptimeMs < startMs)) return null
+    const isStillLinking = down.length > 0 && lifecycle.uptimeMs < linkingMs
+    if (!lifecycle.isReady || isStillLinking) return null
     return {
       members,
       down,
@@ -128,6 +105,47 @@ export class OwnStatus {
     }
   }
 
+  /** Lets the time of the start follow a correction of the cluster's time. Jitter is ignored, so that the facts stay equal. */
+  #updateStartTime(): void {
+    const { network, lifecycle } = this.#sources
+    const startedMs = Math.floor(network.clock.now() - lifecycle.uptimeMs)
+    if (Math.abs(startedMs - this.#startedMs) > startJitterMs) this.#startedMs = startedMs
+  }
+
+  /** Counts the rows and the live keys of each partition. Both lists are empty while the counts cannot be trusted. */
+  #keyCounts(): NodeStatus['keys'] {
+    const { trees, counts } = this.#sources.storage
+    const partitions = allPartitions(trees)
+    // After a crash, the trees count too few rows until their leaves are recounted.
+    const isCounted = partitions.every((partition) => trees.isTrusted(partition))
+    if (!isCounted) return { counts: [], live: [] }
+    return {
+      counts: partitions.map((partition) => Math.max(0, trees.keysIn(partition))),
+      live: partitions.map((partition) => counts.liveKeysIn(partition))
+    }
+  }
+
+  /** Returns the part of the status that changes all the time. */
+  #figures(load: NodeLoad): NodeStatus['figures'] {
+    const { storage, network, repair, hints } = this.#sources
+    const { disk } = storage
+    const { clock } = network
+    return {
+      ...this.#usage,
+      ...load,
+      ...storageReport(storage),
+      ...clock.report,
+      nowMs: clock.now(),
+      diskFreeBytes: disk.space?.freeBytes ?? 0,
+      diskBytes: disk.space?.totalBytes ?? 0,
+      entropy: repair.entropy
+        .accounts()
+        .filter((each) => each.backlog + each.divergingPerSecond + each.convergingPerSecond > 0),
+      hints: hintsReport(hints)
+    }
+  }
+
+  /** The part of the status that rarely changes. A peer that already has these facts does not get them again. */
   get #facts(): NodeFacts {
     const { ports, storage, network, replica, repair, founding, lifecycle } = this.#sources
     const { selfId, cluster, peers, placement } = network
@@ -174,7 +192,7 @@ export class OwnStatus {
       needsTokens: ports.config.http.auth.rootTokenFile !== null,
       processes: processCount(ports.config),
       lacksSeeds: founding.lacksSeeds,
-      ...(votes && { votes })
+      ...(votes !== null && { votes })
     }
   }
 

@@ -66,6 +66,7 @@ const keyRequests = new Set<PeerRequestKind>([
 ])
 /** The requests whose answers count towards the quorum of a write. */
 const confirmations = new Set<PeerRequestKind>(['replicate', 'storeHint', 'accept'])
+/** How long a request waits while this node asks the sender about an unknown generation. */
 const learnTimeoutMs = 2000
 
 /**
@@ -81,17 +82,19 @@ export class PeerService implements PeerHandler {
     this.#handlers = parts.handlersOf(this)
   }
 
+  /** Wakes the background work that has waited for a peer. */
   readonly onUp = (id: string): void => {
-    const { reports, service } = this.#parts.repair
-    reports.cameUp(id)
-    this.#parts.handoff.delivery.cameUp(id)
-    service.cameUp(id)
-    this.#parts.repair.ballots.catchUps.reconsider()
+    const { repair, handoff } = this.#parts
+    repair.reports.cameUp(id)
+    handoff.delivery.cameUp(id)
+    repair.service.cameUp(id)
+    repair.ballots.catchUps.reconsider()
   }
 
   readonly onPong = (id: string, pong: Pong, askedMs: number): void =>
     this.#parts.clock.heard(id, pong, askedMs)
 
+  /** Returns what this node tells its peers about itself in each heartbeat. */
   readonly condition = (): NodeCondition => {
     const { health, handoff, repair, lifecycle, needsRepair } = this.#parts
     const hints = handoff.store
@@ -109,10 +112,17 @@ export class PeerService implements PeerHandler {
     }
   }
 
+  /**
+   * Answers one request. A request for a key first waits until this node has asked the sender about an unknown generation
+   * of the bucket, and until the bucket is not fenced.
+   */
   readonly handle = (request: Request, origin: RequestOrigin, respond: Respond): void => {
-    if (origin.traceparent !== undefined) return this.#handleSampled(request, origin, respond)
-    if (!('bucket' in request && keyRequests.has(request.kind)))
-      return this.#answer(request, origin, respond)
+    if (origin.traceparent !== undefined) {
+      const { traceparent, ...untraced } = origin
+      return this.#handleSampled(request, untraced, traceparent, respond)
+    }
+    const isForKey = 'bucket' in request && keyRequests.has(request.kind)
+    if (!isForKey) return this.#answer(request, origin, respond)
     const { cluster, peers } = this.#parts
     const fail = (thrown: unknown) => respond(this.#failure(request, origin, notStored(thrown)))
     const answer = () => {
@@ -124,9 +134,11 @@ export class PeerService implements PeerHandler {
     peers.gossipMetadata(origin.nodeId, learnTimeoutMs, answer)
   }
 
+  /** Handles a request that the sender traces, inside a span of its own. */
   #handleSampled(
     request: Request,
-    { traceparent = '', ...origin }: RequestOrigin,
+    origin: RequestOrigin,
+    traceparent: string,
     respond: Respond
   ): void {
     const span = this.#parts.tracer?.forPeer(request.kind, traceparent, origin.nodeId) ?? null
@@ -143,15 +155,16 @@ export class PeerService implements PeerHandler {
   }
 
   /**
-   * A node serves a key only in the generation that it knows. So after a majority has answered in a new generation, no
-   * majority answers in the old one.
+   * Throws unless this node may serve the bucket's generation. A node serves a key only in the generation that it knows.
+   * So after a majority has answered in a new generation, no majority answers in the old one.
    */
   #checkGeneration(kind: PeerRequestKind, bucket: Uint8Array): void {
-    const { generations, standing, isAbsentee } = this.#parts.cluster
-    if (isAbsentee) throw notReady(`node ${this.#parts.selfId} has missed a recovery`)
+    const { selfId, cluster } = this.#parts
+    const { generations, standing, isAbsentee } = cluster
+    if (isAbsentee) throw notReady(`node ${selfId} has missed a recovery`)
     if (generations.isDropped(bucket)) throw notStored(bucketDropped(bucketNameOf(bucket)))
-    if (!keyRequests.has(kind) || (standing.isWhole && !generations.isUnknown(bucket))) return
-    throw notReady(`node ${this.#parts.selfId} has not heard of the bucket's generation`)
+    if (keyRequests.has(kind) && (!standing.isWhole || generations.isUnknown(bucket)))
+      throw notReady(`node ${selfId} has not heard of the bucket's generation`)
   }
 
   /** Holds back the confirmation of a stored write during a transition, whose search for keys may have missed the write. */
@@ -167,6 +180,7 @@ export class PeerService implements PeerHandler {
     return response
   }
 
+  /** Checks the request against the ring and the bucket's generation, calls its handler, and responds. */
   #answer(request: Request, origin: RequestOrigin, respond: Respond): void {
     try {
       const { cluster } = this.#parts
@@ -183,12 +197,12 @@ export class PeerService implements PeerHandler {
       if ('bucket' in request && confirmations.has(request.kind))
         response = this.#confirm(request.kind, request.bucket, response)
       if (!(response instanceof Promise)) return respond(response)
-      const isFenced = epoch === 'throughout'
+      const mustKeepEpoch = epoch === 'throughout'
       response.then(
-        (answer) =>
-          respond(
-            isFenced && origin.epoch !== cluster.ring.epoch ? this.#epochMismatch(origin) : answer
-          ),
+        (answer) => {
+          const isOutdated = mustKeepEpoch && origin.epoch !== cluster.ring.epoch
+          respond(isOutdated ? this.#epochMismatch(origin) : answer)
+        },
         (error: unknown) => respond(this.#failure(request, origin, error))
       )
     } catch (thrown) {

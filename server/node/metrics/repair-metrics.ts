@@ -123,20 +123,20 @@ export function governorMetrics(service: RepairService, governor: Governor): Met
 
 /** The metrics of the copies that are missing, for each pair of regions. */
 export function entropyMetrics(entropy: EntropyBudget, cluster: ClusterState): () => MetricTable {
-  const values = new Map<string, number>()
+  /** The latest value of each counter. The totals of a removed peer disappear, but a counter must not fall. */
+  const latest = new Map<string, number>()
   const byPair = (help: string, field: 'backlog' | 'diverged' | 'converged'): MetricEntry => {
-    const accounts = entropy.accounts()
-    const pairs = Map.groupBy(accounts, (one) => `${one.region}\n${cluster.regionOf(one.node)}`)
-    const samples = [...pairs].map(([pair, group]) => {
-      // The totals of a removed peer disappear, but a counter must not fall.
-      const least = field === 'backlog' ? 0 : (values.get(field + pair) ?? 0)
-      const value = Math.max(
-        least,
-        sumOf(group, (one) => one[field])
-      )
-      values.set(field + pair, value)
-      return [pair.split('\n'), value] as const
-    })
+    const samples: [regions: string[], value: number][] = []
+    for (const [from, accounts] of Map.groupBy(entropy.accounts(), ({ region }) => region)) {
+      for (const [to, pair] of Map.groupBy(accounts, ({ node }) => cluster.regionOf(node))) {
+        const series = JSON.stringify([field, from, to])
+        const sum = sumOf(pair, (account) => account[field])
+        const least = field === 'backlog' ? 0 : (latest.get(series) ?? 0)
+        const value = Math.max(least, sum)
+        latest.set(series, value)
+        samples.push([[from, to], value])
+      }
+    }
     return [help, samples, 'from_region', 'to_region']
   }
   return () => ({

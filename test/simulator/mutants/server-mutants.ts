@@ -89,7 +89,7 @@ export const serverMutants: readonly Mutant[] = [
       },
       {
         file: 'server/node/peer-service.ts',
-        find: 'isFenced && origin.epoch',
+        find: 'mustKeepEpoch && origin.epoch',
         replace: 'false && origin.epoch'
       }
     ]
