@@ -28,7 +28,7 @@ import { createGrpcTransport } from './peers/grpc/transport.ts'
 import { withAnyPorts } from './process/any-port.ts'
 import { claimDirectory, markFeatureLevel } from './process/directory-format.ts'
 import { lockDirectory } from './process/directory-lock.ts'
-import { reserveBytesMin } from './process/disk-watch.ts'
+import { type DiskSpace, reserveBytesMin } from './process/disk-watch.ts'
 import { followReplication } from './process/follow-replication.ts'
 import { LiveSettings } from './process/live-settings.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
@@ -54,10 +54,15 @@ const clientsShare = 0.6
 const tablesShare = 0.15
 /** Compactions may need this share of the space that is free at the start. */
 const workingShare = 0.1
-/** An idle connection takes a tenth of this, and one with the longest headers and a small body a third. */
+/**
+ * The bytes of the memory budget that count for each client connection. An idle connection needs a tenth of them. A
+ * connection with the longest headers and a small body needs a third.
+ */
 const budgetPerConnection = 128 * 1024
 const keepaliveMs = 3000
 const eventLinesPerMinute = 60
+/** The share of the drain time in which load balancers can notice that the node is not ready. */
+const noticeShare = 0.1
 
 /** The parts that survive when the node reopens its database. */
 interface ProcessParts
@@ -82,9 +87,7 @@ interface ProcessParts
 export async function runNode(start: NodeStart, extraRoutes: ExtraRoutes): Promise<void> {
   const { config } = start
   registerSecrets(config)
-  // The first stack trace decodes the source map, which takes some tens of milliseconds. Otherwise that pause would come with
-  // the first link that fails, in the middle of a failover.
-  void new Error().stack
+  loadSourceMap()
   const { id, data } = config.node
   const supervisor = linkOfThread()
   const descriptor = supervisor ? descriptors.supervisedLog : descriptors.log
@@ -147,16 +150,7 @@ async function serve(
   const end = () => ended.resolve(null)
   stopping.signal.addEventListener('abort', end)
   if (stopping.signal.aborted) end()
-  const onFailure = (error: AnnealError) => {
-    if (areFilesDamaged(error)) return ended.resolve(error)
-    if (hasMetFullDisk(error)) {
-      log.warn({ reason: error.message }, 'the disk was full: reopening the database')
-      return ended.resolve(error)
-    }
-    log.error({ reason: error.message }, 'stopping after a failure')
-    process.exitCode = 1
-    stopping.abort('failure')
-  }
+  const onFailure = failureHandler(parts, ended.resolve)
   const node = await createNode(portsOf(config, opened, parts, onFailure))
   parts.settings.onReload = () => node.repair.governor.applyLimits()
   followFeatureLevel(node, onFailure)
@@ -179,20 +173,16 @@ async function serve(
   }
   const shared = [http.sharedPort, redis.sharedPort].filter((port) => port !== null)
   const supervised =
-    supervisor &&
-    new SupervisedNode(
-      gatewayApi.environment,
-      api.health,
-      supervisedApiOf(node),
-      supervisor,
-      shared
-    )
-  const { peer, data } = config.node
-  const { listen } = config.redis
-  log.info(
-    { http: http.address, peer, ...(listen && { redis: listen }), data, release: packageVersion },
-    'serving'
-  )
+    supervisor === null
+      ? null
+      : new SupervisedNode(
+          gatewayApi.environment,
+          api.health,
+          supervisedApiOf(node),
+          supervisor,
+          shared
+        )
+  logServing(log, config, http.address)
   onServing()
   // Node.js writes its compile cache at exit, which a killed process never reaches.
   flushCompileCache()
@@ -204,12 +194,35 @@ async function serve(
   return stopping.signal.aborted ? null : failure
 }
 
+/** Returns the function that a failure of the node calls. It has the database reopened if that can help, and else stops the process. */
+function failureHandler(
+  { log, stopping }: ProcessParts,
+  reopen: (error: AnnealError) => void
+): NodePorts['onFailure'] {
+  return (error) => {
+    if (areFilesDamaged(error)) return reopen(error)
+    if (hasMetFullDisk(error)) {
+      log.warn({ reason: error.message }, 'the disk was full: reopening the database')
+      return reopen(error)
+    }
+    log.error({ reason: error.message }, 'stopping after a failure')
+    process.exitCode = 1
+    stopping.abort('failure')
+  }
+}
+
+function logServing(log: Log, { node, redis }: Config, http: string): void {
+  const { peer, data } = node
+  const addresses = redis.listen === null ? { http, peer } : { http, peer, redis: redis.listen }
+  log.info({ ...addresses, data, release: packageVersion }, 'serving')
+}
+
 /**
- * Marks the data directory with the cluster's feature level, now and whenever that rises. Stops the node if it cannot follow.
- * That happens only if it has lost the mark, or has joined at the moment of the rise.
+ * Marks the data directory with the cluster's feature level, now and whenever the level rises. Stops the node if its release
+ * does not support the level. That happens only if the directory has lost its mark, or the node joined while the level rose.
  */
 function followFeatureLevel(
-  { cluster, config, log }: Node,
+  { cluster, config, log }: Pick<Node, 'cluster' | 'config' | 'log'>,
   onFailure: NodePorts['onFailure']
 ): void {
   const follow = () => {
@@ -266,7 +279,7 @@ function portsOf(
 /** Sizes the database from the memory budget, the free disk space and the open-file limit. */
 async function levelOptionsFor(config: Config, log: Log): Promise<LevelOptions> {
   const budget = memoryBudget(config.storage)
-  // Opening the database reports a directory that cannot be read.
+  // If the directory cannot be read, opening the database reports that afterwards.
   const { freeBytes } = await readDisk(config.node.data).catch(() => ({ freeBytes: 0 }))
   const reserveBytes = config.limits.minFreeDiskBytes ?? freeBytes
   const workingBytes = Math.min(freeBytes * workingShare, Math.max(reserveBytes, reserveBytesMin))
@@ -284,10 +297,18 @@ async function levelOptionsFor(config: Config, log: Log): Promise<LevelOptions> 
   return options
 }
 
-/** The client connections that the settings, the memory budget and the open-file limit allow. */
+/** Returns the number of client connections that the settings, the memory budget and the open-file limit allow. */
 function connectionsMax({ limits, storage }: Config): number {
   const affordable = Math.floor(memoryBudget(storage).totalBytes / budgetPerConnection)
   return connectionsWithin(clientsShare, Math.min(limits.maxConnections, affordable))
+}
+
+/**
+ * Decodes the source map, which the first stack trace does and which takes some tens of milliseconds. Otherwise that pause
+ * would come with the first link that fails, in the middle of a failover.
+ */
+function loadSourceMap(): void {
+  void new Error().stack
 }
 
 /** Keeps the secrets of the settings and of the environment out of every field of the log. */
@@ -297,6 +318,7 @@ function registerSecrets({ cluster, backup }: Config): void {
   for (const secret of [...own, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN]) registerSecret(secret)
 }
 
+/** Derives the keys from the cluster's secret, and from the previous one while it is being changed. No secret counts as the empty one. */
 function clusterKeys({ cluster }: Config, log: Log): Promise<ClusterKeys> {
   const previous = cluster.acceptNoSecret ? '' : cluster.previousSecret
   if (previous !== null) {
@@ -319,13 +341,10 @@ async function resolveAddresses({ node, redis, ...rest }: Config): Promise<Confi
   }
 }
 
-async function readDisk(directory: string) {
+async function readDisk(directory: string): Promise<DiskSpace> {
   const { bavail, blocks, bsize } = await statfs(directory)
   return { freeBytes: bavail * bsize, totalBytes: blocks * bsize }
 }
-
-/** The share of the drain time in which load balancers can notice that the node is not ready. */
-const noticeShare = 0.1
 
 /** Reports not ready while still serving, then finishes the requests of clients and peers, then stops. */
 async function drainAndStop(

@@ -86,7 +86,7 @@ export function clusterFingerprint(cluster: ClusterState, peers: Peers, history:
 }
 
 /** Returns the body of `GET /admin/config`. Texts are redacted like those of the log, because a secret may be in the wrong setting. */
-export function settingsReport(nodeId: string, live: LiveSettings | undefined): ConfigReport {
+export function settingsReport(nodeId: string, live: LiveSettings | null): ConfigReport {
   const { settings = [], needsRestart = [], reloadFailure = null } = live?.report ?? {}
   return {
     node: nodeId,

@@ -71,7 +71,7 @@ export async function createNode(ports: NodePorts): Promise<Node> {
   try {
     const node = nodeOf(await openParts({ ports, metrics, marks, storage }))
     exposeMetrics(node, ports)
-    await node.peers.listen(peerServiceOf(node, ports.tracer ?? null))
+    await node.peers.listen(peerServiceOf(node, ports.tracer))
     return node
   } catch (thrown) {
     await abandonStorage(storage)

@@ -13,7 +13,7 @@ import type { NodeTls } from '../tls/node-tls.ts'
 
 /** Everything a node needs from outside. Production passes real ports, the simulator its own. */
 export interface NodePorts {
-  /** `deriveKeys` of the cluster's name and secret. */
+  /** The keys that are derived from the cluster's name and secret. */
   readonly keys: ClusterKeys
   readonly tls: NodeTls
   /** The clocks of this machine. Only `ClusterClock` may rely on the wall clock. Elsewhere, `clock` is the cluster's. */
@@ -30,8 +30,8 @@ export interface NodePorts {
   readonly auditLog: Log
   /** A reload changes the pace in `config.repair`, so read those values when they are used. */
   readonly config: Config
-  /** Missing in the simulator. */
-  readonly settings?: LiveSettings
+  /** The settings that a reload can change. Null in the simulator. */
+  readonly settings: LiveSettings | null
   /** The advertised address that the processes of the host share; empty if the node runs alone. */
   readonly sharedHttp: string
   /** Distinguishes the data directory from a copy of it; empty if the file system cannot. */
@@ -42,8 +42,8 @@ export interface NodePorts {
   readonly readDisk: () => Promise<DiskSpace>
   /** Measures the process and its data directory. Null in the simulator. */
   readonly usage: UsageProbe | null
-  /** Null or missing if tracing is off. */
-  readonly tracer?: Tracer | null
+  /** Null if tracing is off. */
+  readonly tracer: Tracer | null
   /** Returns the event-loop delay since the previous call. */
   readonly eventLoopDelayMs: () => number
   /** The environment variables, which hold the credentials for backups to S3. */

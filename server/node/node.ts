@@ -48,7 +48,7 @@ export interface Node {
 
   // What the process has given to the node. `NodePorts` describes these.
   readonly config: Config
-  readonly settings: LiveSettings | undefined
+  readonly settings: LiveSettings | null
   readonly release: string
   readonly keys: ClusterKeys
   readonly tls: NodeTls
@@ -109,8 +109,8 @@ export interface Node {
 /** Dials the peers, joins the cluster and starts the background work. */
 export async function startNode(node: Node): Promise<void> {
   const { disk, cluster, peers, founding, repair, lifecycle } = node
-  // Repair starts once the node has a ring. An empty node may hold rows and hints if it has lost only its metadata, and
-  // must leave them alone until then.
+  // Repair starts once the node has a ring. A node that has lost only its metadata still holds rows and hints, and must
+  // leave them alone until then.
   let isRepairing = false
   const startRepair = () => {
     if (isRepairing || lifecycle.isStopping || cluster.id === null) return

@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { increaseCount } from '../../core/maps.ts'
 import { AntiEntropyReplica } from '../../repair/anti-entropy/anti-entropy-replica.ts'
 import { InitiatorSession } from '../../repair/anti-entropy/initiator/initiator.ts'
@@ -191,10 +192,17 @@ function openSessions(
       new InitiatorSession(initiator, {
         ...session,
         partitions: session.partitions.toSorted(fewestCopiesFirst),
-        table: facts.offers([], '')[0]?.name ?? '',
+        table: currentTableOf(facts),
         connectedSinceMs: clock.now() - peers.upForMs(session.peer)
       })
   }
+}
+
+/** Returns the name of this node's table of reports. That table is the first offer, whatever the partitions and the peer. */
+function currentTableOf(facts: Replica['facts']): string {
+  const [table] = facts.offers([], '')
+  assert(table?.kind === 'table', 'the first offer is the table of reports')
+  return table.name
 }
 
 /** Sends the requests of sessions, and counts those that fail or get no response, by reason. */

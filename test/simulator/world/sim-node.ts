@@ -124,6 +124,8 @@ export class SimNode {
         changeFunctions: redisChanges,
         contextEntriesMax,
         auditLog: log,
+        settings: null,
+        tracer: null,
         usage: null,
         environment: {},
         readDisk: async () => ({ freeBytes: this.disk.freeBytes, totalBytes: 2e12 }),
