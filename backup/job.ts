@@ -12,6 +12,61 @@ export type Action = 'create' | 'verify' | 'restore'
  */
 type JobPhase = 'waiting' | 'copying' | 'cleaning' | 'checking' | 'restoring'
 
+type JobState = 'running' | 'done' | 'failed' | 'cancelled'
+
+/** What a job has done so far. A count that does not apply to its action stays 0. */
+interface JobCounts {
+  /** The rows of the backup, including tombstones. */
+  rows: number
+  /** The rows that a create has written to the target. */
+  rowsSent: number
+  /** The bytes that were written to the target, or read from it. */
+  bytes: number
+  /** The keys that have a value. A restore counts only those that were requested. */
+  keys: number
+  /** The keys that a restore has written. */
+  restored: number
+  /** The keys for which a restore had nothing to write. */
+  skipped: number
+  /** The keys that the cluster has refused. */
+  failed: number
+  /** The requested values that had expired when the restore began. */
+  expired: number
+}
+
+/** A job as the HTTP API and the command line show it. */
+export interface JobStatus extends Readonly<JobCounts> {
+  readonly id: string
+  readonly action: Action
+  readonly state: JobState
+  readonly phase: JobPhase
+  readonly target: string
+  readonly backup: string | null
+  readonly reason: string | null
+  readonly startedAt: string
+  readonly finishedAt: string | null
+  /** The completed fraction of the phase. */
+  readonly progress: number
+  /** The estimated time until the phase ends. */
+  readonly etaSeconds: number | null
+  readonly removed: string[]
+  readonly problems: string[]
+  readonly notes: string[]
+}
+
+interface JobOptions {
+  readonly action: Action
+  /** The name of the target. */
+  readonly target: string
+  /** The cluster's time, if the job runs on a node. */
+  readonly nowMs: () => number
+  /** The controller whose signal the job's archive was opened with. `cancel` aborts it. */
+  readonly stopping: AbortController
+  /** Default: no limit. */
+  readonly bytesPerSecondMax?: number | undefined
+}
+
+/** The most problems that a job keeps, and the most notes. */
 const linesMax = 100
 const clock = { monotonic: () => performance.now() }
 
@@ -19,17 +74,14 @@ const clock = { monotonic: () => performance.now() }
 export class Job {
   readonly id = randomBytes(8).toString('hex')
   readonly action: Action
-  /** The cluster's time, if the job runs on a node. */
+  readonly target: string
   readonly nowMs: () => number
   readonly startedMs: number
-  target = ''
   /** The id of the backup, once it is known. A create sets it when the manifest is written. */
   backup: string | null = null
-  /** Why the job waits. */
+  /** Why the job waits, or why it has failed or was cancelled. */
   reason: string | null = null
-  /** The completed fraction of the phase. */
-  fraction = 0
-  readonly counts = {
+  readonly counts: JobCounts = {
     rows: 0,
     rowsSent: 0,
     bytes: 0,
@@ -39,21 +91,27 @@ export class Job {
     failed: 0,
     expired: 0
   }
+  /** The ids of the backups that retention has deleted. */
   readonly removed: string[] = []
   readonly #problems = new Set<string>()
   readonly #notes = new Set<string>()
-  readonly #stopping = new AbortController()
+  readonly #stopping: AbortController
   readonly #bytesPerSecondMax: number
+  /** When the rate limit allows the next bytes, by `performance.now`. */
   #paidUntilMs = 0
-  #state: 'running' | 'done' | 'failed' | 'cancelled' = 'running'
+  /** The completed fraction of the phase. */
+  #fraction = 0
+  #state: JobState = 'running'
   #phase: JobPhase = 'waiting'
   #rate = new RecentRate(clock)
   #finishedMs: number | null = null
 
-  constructor(action: Action, nowMs: () => number, bytesPerSecondMax = Infinity) {
+  constructor({ action, target, nowMs, stopping, bytesPerSecondMax = Infinity }: JobOptions) {
     this.action = action
+    this.target = target
     this.nowMs = nowMs
     this.startedMs = nowMs()
+    this.#stopping = stopping
     this.#bytesPerSecondMax = bytesPerSecondMax
   }
 
@@ -61,7 +119,7 @@ export class Job {
     return this.#stopping.signal
   }
 
-  get state() {
+  get state(): JobState {
     return this.#state
   }
 
@@ -70,7 +128,7 @@ export class Job {
     try {
       await work()
       this.#state = 'done'
-      this.fraction = 1
+      this.#fraction = 1
       this.reason = null
     } catch (thrown) {
       this.#state = this.signal.aborted ? 'cancelled' : 'failed'
@@ -87,10 +145,12 @@ export class Job {
     return `the restore is incomplete (${restored} of ${keys} keys were written), and can be run again with --backup ${this.backup}`
   }
 
+  /** Asks the work to stop. The state changes once it has stopped. */
   cancel(reason: string): void {
     this.#stopping.abort(reason)
   }
 
+  /** Begins a phase, whose progress starts at 0. */
   enter(phase: JobPhase): void {
     this.#phase = phase
     this.#rate = new RecentRate(clock)
@@ -100,7 +160,7 @@ export class Job {
 
   /** Records the completed fraction of the phase. */
   advance(fraction: number): void {
-    this.fraction = fraction
+    this.#fraction = fraction
     this.#rate.observe(fraction)
   }
 
@@ -123,12 +183,15 @@ export class Job {
     if (this.#paidUntilMs > nowMs + 1) await this.sleep(this.#paidUntilMs - nowMs)
   }
 
+  /** Resolves after `ms`. Rejects as soon as the job is cancelled. */
   sleep(ms: number): Promise<void> {
+    // Each sleep gets a signal of its own, because Node warns about many listeners on one signal.
     return sleep(ms, undefined, { signal: AbortSignal.any([this.signal]) })
   }
 
-  status() {
-    const { id, action, target, backup, reason, fraction, state } = this
+  status(): JobStatus {
+    const { id, action, target, backup, reason, state } = this
+    const fraction = this.#fraction
     const perSecond = state === 'running' ? this.#rate.perSecond : 0
     return {
       id,
@@ -148,23 +211,4 @@ export class Job {
       notes: [...this.#notes]
     }
   }
-}
-
-export type JobStatus = ReturnType<Job['status']>
-
-/** Calls `work` for each item, several at a time. After a failure it starts no more, and waits for the rest. */
-export async function forEachAtOnce<T>(
-  items: IteratorObject<T>,
-  concurrency: number,
-  work: (item: T) => Promise<void>
-): Promise<void> {
-  const failures: unknown[] = []
-  const worker = async () => {
-    for (const item of items) {
-      if (failures.length > 0) return
-      await work(item).catch((thrown: unknown) => failures.push(thrown))
-    }
-  }
-  await Promise.all(Array.from({ length: concurrency }, worker))
-  if (failures.length > 0) throw failures[0]
 }

@@ -6,17 +6,18 @@ import type { ClusterSource } from './create/cluster-source.ts'
 import { createBackup } from './create/create-backup.ts'
 import { checkKeepRule } from './create/retention-rule.ts'
 import { type Action, Job } from './job.ts'
+import type { BackupJobContext, Courtesy } from './job-context.ts'
 import { checkHasKey, checkNotVanished } from './known-targets.ts'
 import type { ArchiveAccess } from './open-archive.ts'
 import { type ArchiveDefaults, openJobArchive } from './open-job-archive.ts'
-import type { BackupJobContext, Courtesy } from './read/backup-reader.ts'
 import type { Destination } from './read/destination.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
+import type { RestoreRequest } from './read/restore.ts'
 import { restoreBackup } from './read/restore.ts'
-import type { RestoreRequest } from './read/restore-options.ts'
 import { verifyBackups } from './read/verify-backups.ts'
 import { backupFailed } from './target/target.ts'
 
+/** What the jobs need from their node. */
 export interface JobsOptions extends ArchiveDefaults {
   readonly courtesy: Courtesy
   readonly source: ClusterSource
@@ -26,7 +27,7 @@ export interface JobsOptions extends ArchiveDefaults {
   readonly onChange: (job: Job) => void
 }
 
-/** Omitted fields default to the node's settings and environment. */
+/** The fields that all requests share. Omitted fields default to the node's settings and environment. */
 interface JobRequest extends Partial<ArchiveAccess> {
   readonly maxBytesPerSecond?: number
 }
@@ -42,13 +43,15 @@ const runningMax = 8
 const listingsMax = 4
 const rememberedMax = 64
 const listTimeoutMs = 120_000
+const restorePollMs = 100
 
 /** The backups, checks and restores that run on this node. A job outlives the request that started it. */
 export class Jobs {
-  failures = 0
   readonly #options: JobsOptions
-  /** Oldest first, each with the promise of its end. */
+  /** The jobs, oldest first, each with the promise of its end. */
   readonly #jobs = new Map<Job, Promise<void>>()
+  #failures = 0
+  /** The calls of `list` that are running. */
   #listings = 0
   #isClosed = false
 
@@ -56,6 +59,12 @@ export class Jobs {
     this.#options = options
   }
 
+  /** The number of jobs that have failed since the node started. */
+  get failures(): number {
+    return this.#failures
+  }
+
+  /** The running and the recent jobs, oldest first. */
   get all(): readonly Job[] {
     return [...this.#jobs.keys()]
   }
@@ -68,24 +77,27 @@ export class Jobs {
     throw new AnnealError('not_found', message)
   }
 
+  /** Resolves with the job once it has ended, whatever its outcome. */
   async ended(job: Job): Promise<Job> {
     await this.#jobs.get(job)
     return job
   }
 
-  /** Starts a backup. Errors, also of `verify` and `restore`: `bad_parameter`, `overloaded`, `not_ready`. */
+  /** Starts a backup. Errors: `bad_parameter`, `overloaded`, `not_ready`. */
   create(request: CreateBackupRequest): Job {
     if (request.keep !== undefined) checkKeepRule(request.keep)
     const { source, knownTargets } = this.#options
     return this.#start('create', request, (context) =>
-      createBackup({ ...request, ...context, source, knownTargets })
+      createBackup(context, { source, knownTargets }, request)
     )
   }
 
+  /** Starts a check of one backup, or of all. Errors: as for `create`. */
   verify(request: ReadBackupRequest & Pick<RestoreRequest, 'backup'>): Job {
     return this.#start('verify', request, (context) => verifyBackups(context, request.backup))
   }
 
+  /** Starts a restore, which waits for the earlier restores on this node. Errors: as for `create`. */
   restore(request: ReadBackupRequest & RestoreRequest): Job {
     const { destination, source } = this.#options
     if (request.into !== undefined && request.bucket === undefined) {
@@ -96,8 +108,8 @@ export class Jobs {
       const { job } = context
       // Two restores at once could each give a key its siblings.
       job.reason = 'an earlier restore is still running on this node'
-      while (earlier.some(({ state }) => state === 'running')) await job.sleep(100)
-      await restoreBackup({ ...context, destination, source, request })
+      while (earlier.some(isRunning)) await job.sleep(restorePollMs)
+      await restoreBackup(context, { source, destination }, request)
     })
   }
 
@@ -106,12 +118,8 @@ export class Jobs {
     if (this.#listings >= listingsMax) {
       throw new AnnealError('overloaded', `this node is listing ${listingsMax} targets; retry`)
     }
-    const archive = openJobArchive(
-      this.#options,
-      'list',
-      request,
-      AbortSignal.timeout(listTimeoutMs)
-    )
+    const timeout = AbortSignal.timeout(listTimeoutMs)
+    const archive = openJobArchive(this.#options, 'list', request, timeout)
     const { name } = archive.target
     this.#listings++
     try {
@@ -120,7 +128,7 @@ export class Jobs {
       checkNotVanished(name, this.#options.knownTargets.get(name), files)
       return listing
     } catch (thrown) {
-      if (thrown !== archive.signal.reason) throw thrown
+      if (thrown !== timeout.reason) throw thrown
       throw backupFailed(`listing ${name} takes too long; use --local`)
     } finally {
       this.#listings--
@@ -136,43 +144,61 @@ export class Jobs {
 
   #start(
     action: Action,
-    request: ReadBackupRequest & CreateBackupRequest,
+    request: ReadBackupRequest & Pick<BackupChoices, 'startAfresh'>,
     work: (context: BackupJobContext) => Promise<void>
-  ) {
-    const { log, onChange, knownTargets, courtesy } = this.#options
-    if (this.#isClosed) throw notReady('this node is stopping; use another one')
-    if (this.all.filter(({ state }) => state === 'running').length >= runningMax) {
-      throw new AnnealError(
-        'overloaded',
-        `${runningMax} backup jobs run on this node; wait for one`
-      )
-    }
-    const job = new Job(action, this.#options.destination.nowMs, request.maxBytesPerSecond)
-    const archive = openJobArchive(this.#options, action, request, job.signal)
-    job.target = archive.target.name
-    if (!archive.envelope.isEncrypted && this.#options.settings.key !== null) {
+  ): Job {
+    const { log, onChange, knownTargets, courtesy, destination, settings } = this.#options
+    this.#checkRoomForJob()
+    const stopping = new AbortController()
+    const archive = openJobArchive(this.#options, action, request, stopping.signal)
+    const job = new Job({
+      action,
+      target: archive.target.name,
+      nowMs: destination.nowMs,
+      stopping,
+      bytesPerSecondMax: request.maxBytesPerSecond
+    })
+    if (!archive.envelope.isEncrypted && settings.key !== null) {
       job.note(
         'this target is read without the key, so its backups are not protected against forgery'
       )
     }
     log.info({ job: job.id, target: job.target }, `backup ${action} started`)
     onChange(job)
-    const ended = job
-      .run(async () => {
-        const isWaived = request.unencrypted || request.startAfresh
-        if (!isWaived) checkHasKey(archive, knownTargets.get(job.target))
-        await work({ archive, job, courtesy })
-      })
-      .then(() => {
-        const { id, target, backup, state, reason, counts } = job
-        const fields = { job: id, target, backup, reason, ...counts }
-        log[state === 'failed' ? 'error' : 'info'](fields, `backup ${action} ${state}`)
-        if (state === 'failed') this.failures++
-        onChange(job)
-      })
+    const running = job.run(async () => {
+      const isKeyWaived = request.unencrypted || request.startAfresh
+      if (!isKeyWaived) checkHasKey(archive, knownTargets.get(job.target))
+      await work({ archive, job, courtesy })
+    })
+    const ended = running.then(() => this.#reportEnd(job))
     this.#jobs.set(job, ended)
-    const oldest = this.all.find(({ state }) => state !== 'running')
-    if (this.#jobs.size > rememberedMax && oldest !== undefined) this.#jobs.delete(oldest)
+    this.#forgetOldJob()
     return job
   }
+
+  #checkRoomForJob(): void {
+    if (this.#isClosed) throw notReady('this node is stopping; use another one')
+    if (this.all.filter(isRunning).length < runningMax) return
+    throw new AnnealError('overloaded', `${runningMax} backup jobs run on this node; wait for one`)
+  }
+
+  #reportEnd(job: Job): void {
+    const { log, onChange } = this.#options
+    const { id, action, target, backup, state, reason, counts } = job
+    const level = state === 'failed' ? 'error' : 'info'
+    log[level]({ job: id, target, backup, reason, ...counts }, `backup ${action} ${state}`)
+    if (state === 'failed') this.#failures++
+    onChange(job)
+  }
+
+  /** Forgets the oldest job that has ended, if the node remembers too many. */
+  #forgetOldJob(): void {
+    if (this.#jobs.size <= rememberedMax) return
+    const oldest = this.all.find((job) => !isRunning(job))
+    if (oldest !== undefined) this.#jobs.delete(oldest)
+  }
+}
+
+function isRunning({ state }: Job): boolean {
+  return state === 'running'
 }

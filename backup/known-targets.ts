@@ -1,4 +1,4 @@
-import type { Archive } from './format/pack.ts'
+import type { Archive } from './format/archive.ts'
 import { backupFailed } from './target/target.ts'
 
 /** The latest backup that the cluster has written to a target. */

@@ -2,7 +2,6 @@ import { ByteWriter, noBytes } from '../core/bytes.ts'
 import { AnnealError, checkInput, DecodeError } from '../core/errors.ts'
 import { leavesPerPartition, mebi, messageBytesMax, sliceRowsMax } from '../core/limits.ts'
 import type { Clock, Timers } from '../core/ports.ts'
-import type { Budget } from '../repair/pacing/budget.ts'
 import type { HintStore } from '../storage/hints/hint-store.ts'
 import { leafRangesOf } from '../storage/merkle/leaf-ranges.ts'
 import { LeafSums } from '../storage/merkle/leaf-sums.ts'
@@ -20,25 +19,43 @@ import type { LeavesRead, SourceRequest, SourceResponse } from './create/cluster
 import { writeRow } from './format/block.ts'
 import { compress } from './format/compression.ts'
 
+/** The node's budget for background work, which leaves room for clients. */
+interface BackgroundBudget {
+  /** Resolves when this many bytes may be sent to the peer, or once `isWanted` returns false. */
+  take(bytes: number, peer: string, isWanted?: () => boolean): Promise<void>
+  /** Records work that has occupied the event loop since this monotonic time. */
+  worked(sinceMs: number): void
+  /** Pauses in proportion to the recorded work. */
+  sleep(): Promise<void>
+}
+
+/** What a replica must provide to serve a backup. */
 export interface LeafSourceOptions {
   readonly selfId: string
   readonly clock: Clock
   readonly timers: Timers
-  readonly store: Store
-  readonly trees: MerkleTrees
-  readonly hints: HintStore
-  readonly budget: Budget
-  readonly generations: Generations
+  readonly store: Pick<Store, 'visitSlice' | 'withRows' | 'read' | 'wholeObject'>
+  readonly trees: Pick<
+    MerkleTrees,
+    'partitions' | 'of' | 'keysIn' | 'rangeOf' | 'leafOf' | 'entryDigest'
+  >
+  readonly hints: Pick<HintStore, 'scanKeys'>
+  readonly budget: BackgroundBudget
+  readonly generations: Pick<Generations, 'isDropped'>
   /** Resolves when the tree of the partition is counted. Rejects if this node may not serve reads of it. */
   readonly checkReadable: (partition: number, asking: string | null) => Promise<void>
 }
 
 /** A response ends with the leaf that reaches this size. */
 const responseBytes = mebi
+/** The most bytes of rows in one response. The margin keeps the whole message within its limit. */
 const leafBytesMax = messageBytesMax - 8 * responseBytes
 /** Starting a scan costs as much as skipping this many rows. */
 const rowsSkippedMax = 16
+/** A request that has waited this long for the budget is refused as overloaded, and its sender asks again. */
 const budgetWaitMs = 2000
+/** The position of a leaf that the request does not name. */
+const notRequested = -1
 
 /** The replica's side of a backup. It keeps no state between requests. */
 export class LeafSource {
@@ -48,7 +65,11 @@ export class LeafSource {
     this.#options = options
   }
 
-  /** `asking` is null for this node. Errors: `not_ready`; `overloaded` while clients need the node; DecodeError. */
+  /**
+   * Answers one request of a backup. `asking` is the id of the peer that sent it, or null for this node.
+   *
+   * Errors: `not_ready`; `overloaded` while clients need the node; DecodeError.
+   */
   async answer(request: SourceRequest, asking: string | null): Promise<SourceResponse> {
     const { trees, checkReadable, selfId } = this.#options
     const { partition } = request
@@ -62,12 +83,17 @@ export class LeafSource {
     return this.#readLeaves(partition, request.leaves, asking ?? selfId)
   }
 
-  async #listHints({ partition, target, from }: SourceRequest & { kind: 'listHints' }) {
+  /** Lists one page of the keys for which this node holds hints. On the wire, an empty `next` marks the last page. */
+  async #listHints({
+    partition,
+    target,
+    from
+  }: SourceRequest & { kind: 'listHints' }): Promise<SourceResponse> {
     const { hints, trees } = this.#options
     const { from: first, to } = partitionRange(partition, trees.partitions)
     const range = { from: Buffer.compare(from, first) > 0 ? Buffer.from(from) : first, to }
     const { keys, next } = await hints.scanKeys(target, range, sliceRowsMax)
-    return { kind: 'hintsListed', keys: keys.map(({ row }) => row), next: next ?? noBytes } as const
+    return { kind: 'hintsListed', keys: keys.map(({ row }) => row), next: next ?? noBytes }
   }
 
   #waitForBudget(peer: string): Promise<void> {
@@ -78,7 +104,12 @@ export class LeafSource {
         isWanted = false
         reject(new AnnealError('overloaded', 'the backup yields to client requests'))
       }, budgetWaitMs)
-      void budget.take(0, peer, () => isWanted).then(() => resolve(timers.clear(timer)))
+      void budget
+        .take(0, peer, () => isWanted)
+        .then(() => {
+          timers.clear(timer)
+          resolve()
+        })
     })
   }
 
@@ -87,51 +118,64 @@ export class LeafSource {
     leaves: readonly number[],
     peer: string
   ): Promise<LeavesRead> {
-    const { store, trees, budget, clock } = this.#options
-    const isAscending = leaves.every((leaf, i) => leaf > (leaves[i - 1] ?? -1))
-    checkInput(
-      isAscending && (leaves.at(-1) ?? leavesPerPartition) < leavesPerPartition,
-      'the leaves must be ascending and exist'
-    )
+    const { trees, budget } = this.#options
+    checkLeaves(leaves)
     const response = new ResponseBuilder(this.#options, leaves)
+    // One scan passes over unwanted leaves if they are likely to hold fewer rows than a new scan costs.
     const gapMax = (rowsSkippedMax * leavesPerPartition) / (trees.keysIn(partition) + 1)
     for (const { first, end } of leafRangesOf(leaves, gapMax)) {
       const { from, to } = trees.rangeOf(partition, first, end)
-      for (let next: Buffer | null = from; next !== null && !response.isFull; ) {
-        let sinceMs = 0
-        const isWanted = (row: Buffer) => {
-          sinceMs ||= clock.monotonic()
-          return response.wants(row)
-        }
-        const range = { from: next, to }
-        const slice: Slice<ScannedRow> = await store.visitSlice(range, (found) => found, isWanted)
-        for (const scanned of slice.rows) {
-          if (lacksValues(scanned.row) && !response.isFull) await response.loadAndAdd(scanned.key)
-          else response.add(scanned)
-        }
-        next = slice.next
-        if (sinceMs > 0) budget.worked(sinceMs)
-        await budget.sleep()
-      }
+      let next: Buffer | null = from
+      while (next !== null && !response.isFull) next = await this.#addSlice(response, next, to)
     }
     // The next request waits until these bytes are paid for.
-    void budget.take(response.writer.length, peer)
+    void budget.take(response.bytes, peer)
     return response.finish()
   }
+
+  /** Adds one slice of a range of rows to the response. Returns where the next slice starts, or null at the end. */
+  async #addSlice(response: ResponseBuilder, from: Buffer, to: Buffer): Promise<Buffer | null> {
+    const { store, budget, clock } = this.#options
+    // The work counts from the first row, because the wait for the disk does not occupy the event loop.
+    let firstRowMs: number | undefined
+    const isWanted = (row: Buffer) => {
+      firstRowMs ??= clock.monotonic()
+      return response.wants(row)
+    }
+    const slice: Slice<ScannedRow> = await store.visitSlice({ from, to }, (row) => row, isWanted)
+    for (const scanned of slice.rows) {
+      if (lacksValues(scanned.row) && !response.isFull) await response.loadAndAdd(scanned.key)
+      else response.add(scanned)
+    }
+    if (firstRowMs !== undefined) budget.worked(firstRowMs)
+    await budget.sleep()
+    return slice.next
+  }
+}
+
+/** Throws DecodeError unless the request names at least one leaf, in ascending order, and all of them exist. */
+function checkLeaves(leaves: readonly number[]): void {
+  const isAscending = leaves.every((leaf, i) => leaf > (leaves[i - 1] ?? -1))
+  const last = leaves.at(-1)
+  checkInput(
+    isAscending && last !== undefined && last < leavesPerPartition,
+    'the leaves must be ascending and exist'
+  )
 }
 
 /** Copies the bytes of scanned rows, and adds up their digests. Most objects are never decoded. */
 class ResponseBuilder {
   readonly #options: LeafSourceOptions
-  readonly #positions = new Int16Array(leavesPerPartition).fill(-1)
-  readonly writer = new ByteWriter()
+  /** For each leaf of the partition, its position in the request. */
+  readonly #positions = new Int16Array(leavesPerPartition).fill(notRequested)
+  readonly #writer = new ByteWriter()
   readonly #sums: LeafSums
   readonly #damaged = new Set<number>()
   /** The number of leaves in the response. */
   #count: number
   /** The position of the leaf of the last row. */
   #position = 0
-  isFull = false
+  #isFull = false
 
   constructor(options: LeafSourceOptions, leaves: readonly number[]) {
     this.#options = options
@@ -140,8 +184,18 @@ class ResponseBuilder {
     for (const [position, leaf] of leaves.entries()) this.#positions[leaf] = position
   }
 
+  /** Whether the response has reached its size. It then ignores further rows. */
+  get isFull(): boolean {
+    return this.#isFull
+  }
+
+  get bytes(): number {
+    return this.#writer.length
+  }
+
+  /** Whether the row with this database key lies in a requested leaf. */
   wants(row: Buffer): boolean {
-    return this.#positions[this.#options.trees.leafOf({ row }).leaf] !== -1
+    return this.#positions[this.#options.trees.leafOf({ row }).leaf] !== notRequested
   }
 
   /** Adds a row with large values. It is read again, because a write may delete the values that the scan saw. */
@@ -162,14 +216,15 @@ class ResponseBuilder {
     if (generations.isDropped(key.bucket)) return
     const { partition, leaf } = trees.leafOf(key)
     const position = this.#positions[leaf] ?? 0
-    const before = this.writer.length
-    if (!this.isFull && position > this.#position && before >= responseBytes) {
-      this.isFull = true
+    const before = this.#writer.length
+    const startsLeaf = position > this.#position
+    if (!this.#isFull && startsLeaf && before >= responseBytes) {
+      this.#isFull = true
       this.#count = position
     }
-    if (this.isFull) return
+    if (this.#isFull) return
     this.#position = position
-    const object = row && unlessDamaged(() => store.wholeObject(key, row))
+    const object = row === null ? null : unlessDamaged(() => store.wholeObject(key, row))
     if (row === null || object === null) {
       this.#damaged.add(leaf)
       return
@@ -178,12 +233,12 @@ class ResponseBuilder {
       const message = `leaf ${leaf} of partition ${partition} is too large for a backup`
       throw new AnnealError('value_too_large', message)
     }
-    writeRow(this.writer, key, object)
+    writeRow(this.#writer, key, object)
     this.#sums.change(position, null, trees.entryDigest(key.row, row.objectHash))
   }
 
   async finish(): Promise<LeavesRead> {
-    const frame = await compress(this.writer.finish())
+    const frame = await compress(this.#writer.finish())
     const sums = this.#sums.toBytes(0, this.#count)
     return { kind: 'leavesRead', frame, sums, damaged: [...this.#damaged] }
   }

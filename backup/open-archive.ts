@@ -1,5 +1,5 @@
+import type { Archive } from './format/archive.ts'
 import { Envelope } from './format/encryption.ts'
-import type { Archive } from './format/pack.ts'
 import { openTarget } from './target/open-target.ts'
 import type { S3Access } from './target/s3-access.ts'
 

@@ -1,6 +1,6 @@
 import { AnnealError } from '../core/errors.ts'
+import type { Archive } from './format/archive.ts'
 import { Envelope } from './format/encryption.ts'
-import type { Archive } from './format/pack.ts'
 import type { Action } from './job.ts'
 import type { KnownTargets } from './known-targets.ts'
 import { type ArchiveAccess, openArchive } from './open-archive.ts'

@@ -1,8 +1,8 @@
 /** Lists and checks a target from the command line, for when no cluster runs. */
 
 import { Job } from './job.ts'
+import { noCourtesy } from './job-context.ts'
 import { type ArchiveAccess, openArchive } from './open-archive.ts'
-import { noCourtesy } from './read/backup-reader.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
 import { verifyBackups } from './read/verify-backups.ts'
 
@@ -16,9 +16,15 @@ export function verifyHere(
     readonly maxBytesPerSecond?: number | undefined
   }
 ): Job {
-  const job = new Job('verify', Date.now, request.maxBytesPerSecond)
-  const archive = openArchive(request, job.signal)
-  job.target = archive.target.name
+  const stopping = new AbortController()
+  const archive = openArchive(request, stopping.signal)
+  const job = new Job({
+    action: 'verify',
+    target: archive.target.name,
+    nowMs: Date.now,
+    stopping,
+    bytesPerSecondMax: request.maxBytesPerSecond
+  })
   void job.run(() => verifyBackups({ archive, job, courtesy: noCourtesy }, request.backup))
   return job
 }

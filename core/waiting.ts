@@ -1,4 +1,4 @@
-/** Ways to wait on the `Timers` port: pauses, backoff between attempts, and time limits. */
+/** Ways to wait: pauses, backoff between attempts, time limits, and a limit on concurrent work. */
 import type { RandomSource, Timers } from './ports.ts'
 
 /** Resolves after at least `delayMs`. */
@@ -92,4 +92,21 @@ export async function withTimeLimit<T>(
   } finally {
     timer.cancel()
   }
+}
+
+/** Calls `work` for each item, several at a time. After a failure it starts no further call, waits for the running ones, and throws the first error. */
+export async function forEachAtOnce<T>(
+  items: IteratorObject<T>,
+  concurrency: number,
+  work: (item: T) => Promise<void>
+): Promise<void> {
+  const failures: unknown[] = []
+  const worker = async () => {
+    for (const item of items) {
+      if (failures.length > 0) return
+      await work(item).catch((thrown: unknown) => failures.push(thrown))
+    }
+  }
+  await Promise.all(Array.from({ length: concurrency }, worker))
+  if (failures.length > 0) throw failures[0]
 }

@@ -1,5 +1,5 @@
+import type { BackupJobContext } from '../job-context.ts'
 import type { KnownTargets } from '../known-targets.ts'
-import type { BackupJobContext } from '../read/backup-reader.ts'
 import type { TargetLock } from '../target/target-lock.ts'
 import type { ClusterSource } from './cluster-source.ts'
 
@@ -18,8 +18,9 @@ export interface BackupChoices {
 }
 
 /** One run of `createBackup`, once it holds the lock of the target. */
-export interface BackupRun extends BackupJobContext, BackupChoices {
+export interface BackupRun extends BackupJobContext {
   readonly source: ClusterSource
   readonly knownTargets: KnownTargets
+  readonly choices: BackupChoices
   readonly lock: TargetLock
 }

@@ -1,5 +1,6 @@
+import { numberOf } from '../format/archive.ts'
 import { type Catalog, type CatalogEntry, isGood, readCatalog } from '../format/catalog.ts'
-import { numberOf, packNamePattern } from '../format/pack.ts'
+import { packNamePattern } from '../format/pack.ts'
 import { partialSuffix } from '../target/directory-target.ts'
 import { pinDays, readPins } from '../target/pins.ts'
 import type { FilePath, Target } from '../target/target.ts'
@@ -8,7 +9,8 @@ import { notKept } from './retention-rule.ts'
 
 /** Deletes the backups that are not kept, then the files that no backup needs. Returns the remaining backups. */
 export async function cleanUp(run: BackupRun, found: Catalog): Promise<Catalog> {
-  const { archive, source, lock, job, keep } = run
+  const { archive, source, lock, job } = run
+  const { keep } = run.choices
   const { target } = archive
   // Retention leaves the backups of other clusters alone, because this one may be their empty replacement.
   const clusterId = source.describe().cluster.id
@@ -37,7 +39,7 @@ async function expiredAmong(
   { archive: { target }, job }: BackupRun,
   own: readonly CatalogEntry[],
   keep: string
-) {
+): Promise<CatalogEntry[]> {
   const spare = new Set(notKept(own.filter(isGood), keep))
   const expired = notKept(own, keep).filter((one) => spare.has(one) || !isGood(one))
   const pinned = new Set((await readPins(target, job.nowMs())).map(({ backup }) => backup))

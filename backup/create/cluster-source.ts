@@ -24,10 +24,13 @@ export type SourceResponse =
 /** The cluster, as the node that writes a backup sees it. */
 export interface ClusterSource {
   readonly selfId: string
+  /** Hashes a row for the sum of its leaf, as the replicas do. */
   readonly entryDigest: Hasher
+  /** Returns the current ring. */
   ring(): Ring
   /** Learns the drops and properties that a majority knows, as far as the other nodes answer. */
   catchUp(): Promise<unknown>
+  /** Returns what a manifest says about the cluster. */
   describe(): Pick<Summary, 'release' | 'cluster' | 'buckets'>
   /** Whether the node is in another region. */
   isFar(node: string): boolean

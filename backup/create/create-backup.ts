@@ -1,4 +1,7 @@
 import { messageOf } from '../../core/errors.ts'
+import { forEachAtOnce } from '../../core/waiting.ts'
+import { firstGeneration } from '../../storage/rows/stored-bucket.ts'
+import { type Archive, numberOf } from '../format/archive.ts'
 import { type Catalog, describeIncomplete, readCatalog } from '../format/catalog.ts'
 import {
   type BackupManifest,
@@ -9,33 +12,36 @@ import {
   listBackupIds,
   missingNodesMax,
   readBackupManifest,
+  type Summary,
   writeBackupManifest
 } from '../format/manifest.ts'
-import { numberOf } from '../format/pack.ts'
-import { forEachAtOnce } from '../job.ts'
+import type { Job } from '../job.ts'
+import { type BackupJobContext, pace } from '../job-context.ts'
 import { checkNotVanished } from '../known-targets.ts'
-import { type BackupJobContext, BackupReader, openBackup, pace } from '../read/backup-reader.ts'
+import { BackupReader, openBackup } from '../read/backup-reader.ts'
 import { backupFailed } from '../target/target.ts'
 import { TargetLock } from '../target/target-lock.ts'
-import type { BackupRun } from './backup-run.ts'
+import type { BackupChoices, BackupRun } from './backup-run.ts'
 import { cleanUp } from './clean-up.ts'
 import { PackWriter } from './pack-writer.ts'
-import { copyPartition } from './partition-copy.ts'
+import { PartitionCopy } from './partition-copy.ts'
 import { StoredLeaves } from './stored-leaves.ts'
 
 const partitionsAtOnce = 6
 
 /** Writes one backup. It holds every write that was acknowledged before the job began. Errors: `backup_failed`. */
-export async function createBackup(options: Omit<BackupRun, 'lock'>): Promise<void> {
-  const { archive, source, job, knownTargets, startAfresh } = options
+export async function createBackup(
+  { archive, job, courtesy }: BackupJobContext,
+  { source, knownTargets }: Pick<BackupRun, 'source' | 'knownTargets'>,
+  choices: BackupChoices
+): Promise<void> {
   const { target } = archive
-  // Taking the lock would create the directory.
-  if (!startAfresh)
-    checkNotVanished(
-      target.name,
-      knownTargets.get(target.name),
-      (await listBackupIds(archive)).length
-    )
+  // This check comes before the lock, because taking the lock would create the directory of a vanished target.
+  if (!choices.startAfresh) {
+    const known = knownTargets.get(target.name)
+    const ids = await listBackupIds(archive)
+    checkNotVanished(target.name, known, ids.length)
+  }
   const onWait = (node: string) => {
     job.reason = `node ${node} is writing a backup to this target, or was stopped while it did`
   }
@@ -43,37 +49,41 @@ export async function createBackup(options: Omit<BackupRun, 'lock'>): Promise<vo
   await TargetLock.hold(
     target,
     { clusterId, nodeId: source.selfId, signal: job.signal, onWait },
-    (lock) => write({ ...options, lock })
+    (lock) => writeBackup({ archive, job, courtesy, source, knownTargets, choices, lock })
   )
 }
 
-async function write(run: BackupRun): Promise<void> {
-  const { archive, job, knownTargets } = run
+async function writeBackup(run: BackupRun): Promise<void> {
+  const { archive, job, knownTargets, choices } = run
   const found = await readCatalog(archive)
   checkTarget(run, found)
-  const clean = (catalog: Catalog) =>
-    cleanUp(run, catalog).catch((thrown: unknown) => {
-      job.note(`old files were not deleted: ${messageOf(thrown)}`)
-      return catalog
-    })
   // Cleaning first lets a stricter rule make room in a full target.
-  const catalog = await clean(found)
+  const catalog = await tryCleanUp(run, found)
   job.enter('copying')
-  const manifest = await copy(run, catalog)
+  const manifest = await copyCluster(run, catalog)
   await commit(run, manifest)
   knownTargets.set(archive.target.name, {
     backup: manifest.id,
     isEncrypted: archive.envelope.isEncrypted
   })
-  if (run.verify) await readBack(run, manifest)
+  if (choices.verify) await readBack(run, manifest)
   job.enter('cleaning')
-  await clean(await readCatalog(archive))
+  await tryCleanUp(run, await readCatalog(archive))
   if (manifest.missingNodes.length === 0) return
   throw backupFailed(`${describeIncomplete(manifest)}; run the command again when they are back`)
 }
 
+/** Deletes old files, and returns the remaining backups. A failure becomes a note, because it does not harm the new backup. */
+function tryCleanUp(run: BackupRun, catalog: Catalog): Promise<Catalog> {
+  return cleanUp(run, catalog).catch((thrown: unknown) => {
+    run.job.note(`old files were not deleted: ${messageOf(thrown)}`)
+    return catalog
+  })
+}
+
+/** Refuses a target that has another key or has lost its backups, and notes the lesser faults. Errors: `backup_failed`. */
 function checkTarget(run: BackupRun, { backups, unreadable }: Catalog): void {
-  const { archive, source, job, knownTargets, startAfresh } = run
+  const { archive, source, job, knownTargets, choices } = run
   const { name } = archive.target
   // A forgotten key must not add a plain backup to an encrypted target.
   const foreign = unreadable.findLast(({ isKeyMismatch }) => isKeyMismatch)
@@ -83,7 +93,7 @@ function checkTarget(run: BackupRun, { backups, unreadable }: Catalog): void {
     )
   }
   for (const { problem } of unreadable) job.note(`${problem}; delete it to free its packs`)
-  const known = startAfresh ? null : knownTargets.get(name)
+  const known = choices.startAfresh ? null : knownTargets.get(name)
   const { id: clusterId } = source.describe().cluster
   const own = [...backups.filter(({ cluster }) => cluster.id === clusterId), ...unreadable]
   checkNotVanished(name, known, own.length)
@@ -92,30 +102,69 @@ function checkTarget(run: BackupRun, { backups, unreadable }: Catalog): void {
   }
 }
 
-async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
-  const { archive, source, job } = run
+/** Writes the packs of a new backup, and returns the manifest that is yet to be committed. */
+async function copyCluster(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
+  const { archive, source, job, choices } = run
   const { partitions } = source.ring()
-  const numbers = [...catalog.backups, ...catalog.unreadable].map(({ id }) => numberOf(id))
-  const backupNumber = Math.max(0, ...numbers) + 1
-  if (backupNumber > backupNumberMax) {
-    throw backupFailed(
-      `${archive.target.name}/manifests has a file with the number ${backupNumberMax}; delete it`
-    )
-  }
+  const backupNumber = nextBackupNumber(archive, catalog)
   // The id has the current time, not the job's start. Otherwise a stalled run that began in the same second would
   // overwrite this manifest, and then delete it.
   const id = backupId(backupNumber, job.nowMs())
   const stored = new StoredLeaves(partitions)
-  await stored.load(run, run.full ? null : await previousOf(run, catalog), backupNumber)
-  const packs = new PackWriter(run, stored, backupNumber)
-  const missing = new Set<string>()
-  let done = 0
+  await stored.load(run, choices.full ? null : await previousOf(run, catalog), backupNumber)
   await source.catchUp()
-  const generations = new Map(source.describe().buckets.map((one) => [one.name, one.generation]))
+  const bucketsAtStart = source.describe().buckets
+  const missingNodes = await copyPartitions(run, stored, backupNumber)
+  // The buckets are described last. Otherwise the backup would keep a part of a bucket that was dropped meanwhile.
+  await source.catchUp()
+  const { release, cluster, buckets } = source.describe()
+  noteDroppedBuckets(job, bucketsAtStart, buckets)
+  const { packs, packOfLeaf, rows } = stored.toManifest()
+  job.counts.rows = rows
+  return {
+    format: backupFormat,
+    id,
+    release,
+    cluster,
+    buckets,
+    startedMs: job.startedMs,
+    finishedMs: job.nowMs(),
+    missingNodes: [...missingNodes].sort().slice(0, missingNodesMax),
+    partitions,
+    addedBytes: bytesOfPacks(packs.filter(({ name }) => numberOf(name) === backupNumber)),
+    packs,
+    packOfLeaf,
+    rows
+  }
+}
+
+function nextBackupNumber({ target }: Archive, { backups, unreadable }: Catalog): number {
+  const numbers = [...backups, ...unreadable].map(({ id }) => numberOf(id))
+  const next = Math.max(0, ...numbers) + 1
+  if (next <= backupNumberMax) return next
+  throw backupFailed(
+    `${target.name}/manifests has a file with the number ${backupNumberMax}; delete it`
+  )
+}
+
+/** Copies all partitions into packs. Returns the nodes that could not be read, and may hold writes which the backup lacks. */
+async function copyPartitions(
+  run: BackupRun,
+  stored: StoredLeaves,
+  backupNumber: number
+): Promise<ReadonlySet<string>> {
+  const { source, job, choices } = run
+  const { partitions } = source.ring()
+  const packs = new PackWriter(run, stored, backupNumber)
+  const missingNodes = new Set<string>()
+  const allowsIncomplete = choices.allowIncomplete === true
+  const shared = { source, job, stored, packs, missingNodes, allowsIncomplete }
+  let done = 0
   try {
     await forEachAtOnce(Array(partitions).keys(), partitionsAtOnce, async (partition) => {
-      await copyPartition({ ...run, stored, packs, missingNodes: missing, partition })
-      job.advance(++done / partitions)
+      await new PartitionCopy(shared, partition).run()
+      done++
+      job.advance(done / partitions)
       job.counts.rows = stored.rows
     })
   } catch (thrown) {
@@ -124,40 +173,29 @@ async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
     throw thrown
   }
   await packs.flush()
-  // The buckets are described last. Otherwise the backup would keep a part of a bucket that was dropped meanwhile.
-  await source.catchUp()
-  const description = source.describe()
-  for (const { name, generation } of description.buckets) {
-    if (generation === (generations.get(name) ?? 0)) continue
+  return missingNodes
+}
+
+function noteDroppedBuckets(job: Job, before: Summary['buckets'], after: Summary['buckets']): void {
+  const generations = new Map(before.map(({ name, generation }) => [name, generation]))
+  for (const { name, generation } of after) {
+    if (generation === (generations.get(name) ?? firstGeneration.number)) continue
     job.note(
       `bucket ${JSON.stringify(name)} was dropped or given another type during the backup, which therefore has none of its earlier keys`
     )
   }
-  const content = stored.toManifest()
-  const addedBytes = bytesOfPacks(
-    content.packs.filter(({ name }) => numberOf(name) === backupNumber)
-  )
-  job.counts.rows = content.rows
-
-  return {
-    format: backupFormat,
-    id,
-    ...description,
-    startedMs: job.startedMs,
-    finishedMs: job.nowMs(),
-    missingNodes: [...missing].sort().slice(0, missingNodesMax),
-    partitions,
-    addedBytes,
-    ...content
-  }
 }
 
 /** Returns this cluster's latest backup, or null if there is none to build on. */
-async function previousOf({ archive, source }: BackupRun, { backups }: Catalog) {
+async function previousOf(
+  { archive, source }: BackupRun,
+  { backups }: Catalog
+): Promise<BackupManifest | null> {
   const { cluster } = source.describe()
   const previous = backups.findLast((backup) => backup.cluster.id === cluster.id)
-  const manifest = previous && (await readBackupManifest(archive, previous.id))
-  return manifest === undefined || 'problem' in manifest ? null : manifest
+  if (previous === undefined) return null
+  const manifest = await readBackupManifest(archive, previous.id)
+  return 'problem' in manifest ? null : manifest
 }
 
 /** Writes the manifest, but only while all its packs exist and no other run can delete them. */
@@ -172,7 +210,7 @@ async function commit({ archive, lock, job }: BackupRun, manifest: BackupManifes
   await lock.confirm()
   try {
     job.counts.bytes += await writeBackupManifest(archive, manifest)
-    // A manifest beyond the limits of the reader must not count.
+    // The manifest is read back, because one that exceeds the limits of the reader could never be restored.
     await openBackup(archive, manifest.id)
     await lock.confirm()
   } catch (thrown) {
@@ -183,11 +221,11 @@ async function commit({ archive, lock, job }: BackupRun, manifest: BackupManifes
 }
 
 /** Reads a new backup back. The reader marks a damaged pack, so the next run stores its leaves again. */
-async function readBack(options: BackupJobContext, manifest: BackupManifest): Promise<void> {
-  const { archive, job } = options
+async function readBack(context: BackupJobContext, manifest: BackupManifest): Promise<void> {
+  const { archive, job } = context
   job.enter('checking')
-  const reader = new BackupReader(options, await openBackup(archive, manifest.id))
-  const { problems } = await reader.read((_, bytes) => pace(options, bytes))
+  const reader = new BackupReader(context, await openBackup(archive, manifest.id))
+  const { problems } = await reader.read((_, bytes) => pace(context, bytes))
   for (const problem of problems) job.problem(problem)
   if (problems.size === 0) return
   throw backupFailed(`backup ${manifest.id} is damaged; run the command again for an intact one`)

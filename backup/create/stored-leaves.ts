@@ -1,16 +1,11 @@
 import { assert } from '../../core/assert.ts'
 import { checkInput, DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition, mebi } from '../../core/limits.ts'
+import { forEachAtOnce } from '../../core/waiting.ts'
 import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
+import { numberOf } from '../format/archive.ts'
 import { type BackupManifest, bytesOfPacks } from '../format/manifest.ts'
-import {
-  numberOf,
-  type PackFile,
-  type PackIndex,
-  packNamePattern,
-  readIndex
-} from '../format/pack.ts'
-import { forEachAtOnce } from '../job.ts'
+import { type PackFile, type PackIndex, packNamePattern, readIndex } from '../format/pack.ts'
 import type { BackupRun } from './backup-run.ts'
 
 /** The share of current rows below which a pack is not used again, so that retention can free it. */

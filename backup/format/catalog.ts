@@ -1,3 +1,4 @@
+import type { Archive } from './archive.ts'
 import {
   bytesOfPacks,
   listBackupIds,
@@ -5,7 +6,6 @@ import {
   type Summary,
   type Unreadable
 } from './manifest.ts'
-import type { Archive } from './pack.ts'
 
 /**
  * The part of a manifest that a catalog keeps. Its size is small and bounded, because a target can hold many manifests.

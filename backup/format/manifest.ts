@@ -11,25 +11,27 @@ import { anyInteger } from '../../core/schema-parts.ts'
 import { isoTime } from '../../core/wording.ts'
 import { bucketTypes } from '../../storage/rows/stored-bucket.ts'
 import { timeMsMax } from '../../storage/versions/timestamp.ts'
+import { type Archive, numberOf, showNumber } from './archive.ts'
 import { compress, decompress } from './compression.ts'
 import { KeyMismatch } from './encryption.ts'
-import {
-  type Archive,
-  numberOf,
-  type PackFile,
-  packBytesMax,
-  packNamePattern,
-  showNumber
-} from './pack.ts'
+import { type PackFile, packBytesMax, packNamePattern } from './pack.ts'
 
+/** The version of the format of manifests and packs. */
 export const backupFormat = 2
 const partitionsMax = 4096
 /** A summary has room for about 300,000 packs. */
 const summaryBytesMax = 20 * mebi
 const summaryValuesMax = 2 ** 20
-const manifestBytesMax = summaryBytesMax + partitionsMax * leavesPerPartition * 4
+/** The size of one partition's part of `packOfLeaf`. */
+const partitionBytes = leavesPerPartition * Uint32Array.BYTES_PER_ELEMENT
+const manifestBytesMax = summaryBytesMax + partitionsMax * partitionBytes
+/** The most missing nodes that a manifest names. */
 export const missingNodesMax = 16
+/** The entry of `packOfLeaf` for an empty leaf. */
+export const noPack = 0
+/** A decoding that takes longer is followed by a pause of `pausePerWork` times its duration. */
 const unpausedMsMax = 20
+const pausePerWork = 4
 const pauseMsMax = 3000
 /** An id has at most 12 digits. */
 export const backupNumberMax = 10 ** 12 - 1
@@ -92,10 +94,11 @@ export type Summary = Static<typeof summarySchema> & { readonly id: string }
 /**
  * Describes one backup. It is written last, so a backup without one does not exist.
  *
- *   manifest   in an envelope: length | summary as JSON | for each leaf of each partition: pack 4, little-endian
+ * The file is compressed and sealed in an envelope. It holds the length of the summary, the summary as JSON, and then
+ * `packOfLeaf`, with four bytes in little-endian order for each leaf of each partition.
  */
 export interface BackupManifest extends Summary {
-  /** For each leaf, 1 + the position of its pack in `packs`; 0 if the leaf is empty. */
+  /** For each leaf, the number of its pack in `packs`, counted from 1, or `noPack`. */
   readonly packOfLeaf: Uint32Array
 }
 
@@ -103,12 +106,13 @@ export interface BackupManifest extends Summary {
 export interface Unreadable {
   readonly id: string
   readonly problem: string
+  /** Whether the manifest was written with another key than the archive has. */
   readonly isKeyMismatch: boolean
 }
 
 const idPattern = /^\d{6,12}-\d{8}T\d{6}Z$/
 
-/** Builds the id of a backup. Its number orders the backups of a target, whatever the clocks say. */
+/** Builds the id of a backup. An example is `000012-20310309T140500Z`. The number orders the backups, whatever the clocks say. */
 export function backupId(number: number, startedMs: number): string {
   return `${showNumber(number)}-${isoTime(startedMs).replaceAll(/[-:]|\.\d+/g, '')}`
 }
@@ -116,23 +120,41 @@ export function backupId(number: number, startedMs: number): string {
 /** Writes a manifest, and returns the size of the file. */
 export async function writeBackupManifest(
   { target, envelope }: Archive,
-  { id, packOfLeaf, ...summary }: Omit<BackupManifest, 'format'>
+  manifest: BackupManifest
 ): Promise<number> {
-  const json = Buffer.from(JSON.stringify({ format: backupFormat, ...summary }))
-  const leaves = littleEndian(Buffer.from(packOfLeaf.slice().buffer))
+  const json = Buffer.from(JSON.stringify(storedSummaryOf(manifest)))
+  const leaves = Buffer.from(manifest.packOfLeaf.slice().buffer)
+  swapIfBigEndian(leaves)
   const content = new ByteWriter().lengthPrefixed(json).bytes(leaves).finish()
-  const path = `manifests/${id}` as const
+  const path = `manifests/${manifest.id}` as const
   const sealed = envelope.seal(path, await compress(content), new ByteWriter()).finish()
   await target.write(path, sealed)
   return sealed.length
 }
 
-/** The ids of all backups, oldest first. */
+function storedSummaryOf(manifest: BackupManifest): Static<typeof summarySchema> {
+  return {
+    format: manifest.format,
+    release: manifest.release,
+    cluster: manifest.cluster,
+    buckets: manifest.buckets,
+    startedMs: manifest.startedMs,
+    finishedMs: manifest.finishedMs,
+    missingNodes: manifest.missingNodes,
+    partitions: manifest.partitions,
+    addedBytes: manifest.addedBytes,
+    packs: manifest.packs,
+    rows: manifest.rows
+  }
+}
+
+/** Returns the ids of all backups, oldest first. */
 export async function listBackupIds({ target }: Archive): Promise<string[]> {
   const names = [...(await target.list('manifests')).keys()]
   return names.filter((name) => idPattern.test(name)).sort((a, b) => numberOf(a) - numberOf(b))
 }
 
+/** Reads and checks a manifest. Damage is a result, and not an error. Errors: `backup_failed` if the target fails. */
 export async function readBackupManifest(
   archive: Archive,
   id: string
@@ -143,7 +165,7 @@ export async function readBackupManifest(
     checkInput(sealed !== null, 'it has just been deleted')
     checkInput(sealed.length <= manifestBytesMax, 'it is too large')
     const content = await decompress(archive.envelope.open(path, sealed), manifestBytesMax)
-    return { ...(await withPause(() => decodeManifest(content))), id }
+    return await withPause(() => decodeManifest(id, content))
   } catch (thrown) {
     if (!(thrown instanceof DecodeError)) throw thrown
     const problem = `manifests/${id} cannot be read: ${thrown.message}`
@@ -161,7 +183,7 @@ async function withPause<T>(work: () => T): Promise<T> {
     return work()
   } finally {
     const workedMs = performance.now() - startedMs
-    if (workedMs > unpausedMsMax) await sleep(Math.min(pauseMsMax, 4 * workedMs))
+    if (workedMs > unpausedMsMax) await sleep(Math.min(pauseMsMax, pausePerWork * workedMs))
   }
 }
 
@@ -169,7 +191,7 @@ export function bytesOfPacks(packs: readonly PackFile[]): number {
   return sumOf(packs, ({ bytes }) => bytes)
 }
 
-function decodeManifest(content: Buffer): Omit<BackupManifest, 'id'> {
+function decodeManifest(id: string, content: Buffer): BackupManifest {
   const reader = new ByteReader(content)
   const summary = parseJson(reader.lengthPrefixed())
   checkInput(
@@ -180,12 +202,13 @@ function decodeManifest(content: Buffer): Omit<BackupManifest, 'id'> {
     new Set(summary.packs.map(({ name }) => name)).size === summary.packs.length,
     'it names a pack twice'
   )
-  const leaves = new Uint8Array(reader.bytes(summary.partitions * leavesPerPartition * 4))
+  const leaves = new Uint8Array(reader.bytes(summary.partitions * partitionBytes))
   reader.finish()
-  littleEndian(Buffer.from(leaves.buffer))
-  return { ...summary, packOfLeaf: new Uint32Array(leaves.buffer) }
+  swapIfBigEndian(Buffer.from(leaves.buffer))
+  return { ...summary, id, packOfLeaf: new Uint32Array(leaves.buffer) }
 }
 
+/** Returns null for invalid JSON, which the schema then refuses. */
 function parseJson(bytes: Buffer): unknown {
   checkInput(
     bytes.length <= summaryBytesMax && !hasTooManyValues(bytes, summaryValuesMax),
@@ -199,6 +222,6 @@ function parseJson(bytes: Buffer): unknown {
 }
 
 /** Converts words between the machine's byte order and little-endian, in place. */
-function littleEndian(words: Buffer): Buffer {
-  return endianness() === 'LE' ? words : words.swap32()
+function swapIfBigEndian(words: Buffer): void {
+  if (endianness() === 'BE') words.swap32()
 }

@@ -4,8 +4,8 @@ import { checkInput, DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition, mebi, messageBytesMax } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
 import { leafBytes } from '../../storage/merkle/leaf-sums.ts'
-import type { Target } from '../target/target.ts'
-import { type Block, leavesIn } from './block.ts'
+import { type Archive, showNumber } from './archive.ts'
+import { type Block, type Leaf, leavesIn } from './block.ts'
 import { compress, decompress } from './compression.ts'
 import type { Envelope } from './encryption.ts'
 
@@ -21,25 +21,25 @@ export interface PackIndex {
   readonly blocks: readonly BlockEntry[]
 }
 
+/** What the index says about one block. `length` is the block's size in the pack, in bytes. */
 export interface BlockEntry extends Omit<Block, 'frame'> {
   readonly length: number
   readonly partition: number
 }
 
+/** A block of a pack that has been fetched from the target. */
+interface FetchedEntry extends BlockEntry {
+  /** Decrypts and decompresses the block. Errors: DecodeError if it is damaged. */
+  read(): Promise<Leaf[]>
+}
+
+/** The name and the size of a pack, as a manifest lists it. */
 export interface PackFile {
   readonly name: string
   readonly bytes: number
 }
 
-/** A target with the key to its files. */
-export interface Archive {
-  readonly target: Target
-  readonly envelope: Envelope
-  /** Ends the work on the target. */
-  readonly signal: AbortSignal
-}
-
-/** The number of the backup that the pack was written for, and a random part. */
+/** A pack's name consists of the number of the backup that it was written for, and a random part. */
 export const packNamePattern = /^(\d{6,12})-[0-9a-f]{24}$/
 export const packBytesMax = 2 * messageBytesMax
 const trailerBytes = 4
@@ -48,15 +48,6 @@ const blocksMax = 2 ** 14
 const leavesMax = 2 ** 17
 /** The largest index. It has room for that many leaves and blocks, compressed or not. */
 const indexBytesMax = 4 * mebi
-
-/** The number in the name of a pack or manifest. */
-export function numberOf(name: string): number {
-  return Number.parseInt(name, 10)
-}
-
-export function showNumber(number: number): string {
-  return String(number).padStart(6, '0')
-}
 
 /** Collects the blocks of one pack in memory. */
 export class PackBuilder {
@@ -80,6 +71,7 @@ export class PackBuilder {
     return this.index.blocks.length >= blocksMax || this.#leaves >= leavesMax
   }
 
+  /** Seals a block, and appends it to the pack and to the index. */
   add(partition: number, { leaves, sums, frame }: Block): void {
     const { blocks } = this.index
     const length = this.#append(blockPlace(this.name, blocks.length), frame)
@@ -88,7 +80,7 @@ export class PackBuilder {
     this.#leaves += leaves.length
   }
 
-  /** Returns the content of the file. */
+  /** Appends the index, and returns the content of the file. */
   async finish(): Promise<Buffer> {
     const length = this.#append(indexPlace(this.name), await compress(encodeIndex(this.index)))
     return this.#content.uint32(length).finish()
@@ -110,8 +102,11 @@ export function readIndex({ target, envelope }: Archive, pack: PackFile): Promis
   })
 }
 
-/** Reads all blocks of a pack. Errors, also of `read`: DecodeError if it is missing or damaged. */
-export async function readPack({ target, envelope }: Archive, pack: PackFile) {
+/** Fetches a whole pack, and returns its blocks. Errors: DecodeError if the pack is missing or its index is damaged. */
+export async function readPack(
+  { target, envelope }: Archive,
+  pack: PackFile
+): Promise<FetchedEntry[]> {
   const file = await target.read(`packs/${pack.name}`, { start: 0, length: pack.bytes + 1 })
   checkInput(file !== null, 'it is missing')
   checkInput(file.length === pack.bytes, 'its size has changed')
@@ -128,6 +123,7 @@ export async function readPack({ target, envelope }: Archive, pack: PackFile) {
   })
 }
 
+/** Finds the index through the trailer, and checks it against the size of the pack. `read` returns a range of the file. */
 async function openIndex(
   envelope: Envelope,
   { name, bytes }: PackFile,
@@ -139,8 +135,9 @@ async function openIndex(
   checkInput(length > 0 && length <= Math.min(end, indexBytesMax), 'its index cannot be found')
   const frame = envelope.open(indexPlace(name), await read(end - length, length))
   const index = decodeIndex(await decompress(frame, indexBytesMax))
-  if (sumOf(index.blocks, (block) => block.length) + length === end) return index
-  throw new DecodeError('its size does not match its index')
+  const blockBytes = sumOf(index.blocks, (block) => block.length)
+  checkInput(blockBytes + length === end, 'its size does not match its index')
+  return index
 }
 
 function encodeIndex({ partitions, blocks }: PackIndex): Buffer {
@@ -155,7 +152,7 @@ function encodeIndex({ partitions, blocks }: PackIndex): Buffer {
 
 function decodeIndex(bytes: Buffer): PackIndex {
   const reader = new ByteReader(bytes)
-  const below = (limit: number): number => {
+  const readBelow = (limit: number): number => {
     const number = reader.varint()
     checkInput(number < limit, 'its index has a number out of range')
     return number
@@ -164,12 +161,19 @@ function decodeIndex(bytes: Buffer): PackIndex {
   const blocks: BlockEntry[] = []
   while (reader.remaining > 0) {
     checkInput(blocks.length < blocksMax, 'its index has too many blocks')
-    const [length, partition] = [reader.varint(), below(partitions)]
-    const leaves = reader.list(() => below(leavesPerPartition), leavesPerPartition)
+    const length = reader.varint()
+    const partition = readBelow(partitions)
+    const leaves = reader.list(() => readBelow(leavesPerPartition), leavesPerPartition)
     blocks.push({ length, partition, leaves, sums: reader.bytes(leaves.length * leafBytes) })
   }
   return { partitions, blocks }
 }
 
-const blockPlace = (name: string, number: number) => `packs/${name} ${number}`
-const indexPlace = (name: string) => `packs/${name} index`
+/** Names the place of a block. The envelope binds the block to this place, so it cannot be moved or swapped unnoticed. */
+function blockPlace(name: string, number: number): string {
+  return `packs/${name} ${number}`
+}
+
+function indexPlace(name: string): string {
+  return `packs/${name} index`
+}

@@ -13,12 +13,19 @@ import {
 } from '../../storage/rows/stored-bucket.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
+import { type Archive, numberOf } from '../format/archive.ts'
 import { type PackedRow, rowCountAt } from '../format/block.ts'
-import { type BackupManifest, listBackupIds, readBackupManifest } from '../format/manifest.ts'
-import { type Archive, numberOf, type PackFile, readIndex, readPack } from '../format/pack.ts'
-import type { Job } from '../job.ts'
+import {
+  type BackupManifest,
+  listBackupIds,
+  noPack,
+  readBackupManifest
+} from '../format/manifest.ts'
+import { type PackFile, readIndex, readPack } from '../format/pack.ts'
+import type { BackupJobContext } from '../job-context.ts'
 import { backupFailed } from '../target/target.ts'
 
+/** One key as a backup holds it. */
 export interface BackedUpKey {
   readonly bucket: string
   readonly key: string
@@ -28,35 +35,6 @@ export interface BackedUpKey {
 
 interface StoredKey extends BackedUpKey {
   readonly generation: Generation
-}
-
-/** How a job leaves room for the node's clients. */
-export interface Courtesy {
-  /** Whether the node is serving clients. */
-  isBusy(): boolean
-  /** Lets other work on the event loop go first. See `Budget.giveWay`. */
-  giveWay(sinceMs: number): Promise<number>
-  /** Resolves when clients leave room for this many bytes, or soon after the signal aborts. */
-  take(bytes: number, signal: AbortSignal): Promise<void>
-}
-
-/** For a process that serves no clients. */
-export const noCourtesy: Courtesy = {
-  isBusy: () => false,
-  giveWay: async (sinceMs) => sinceMs,
-  take: async () => {}
-}
-
-export interface BackupJobContext {
-  readonly archive: Archive
-  readonly job: Job
-  readonly courtesy: Courtesy
-}
-
-/** Waits until the job's rate limit and the node's clients allow these bytes. */
-export async function pace({ job, courtesy }: BackupJobContext, bytes: number): Promise<void> {
-  await job.pace(bytes)
-  await courtesy.take(bytes, job.signal)
 }
 
 /** Returns the ids of all backups, or of the one with this id or number. Errors: `backup_failed` if there is none. */
@@ -81,11 +59,12 @@ export async function openBackup(archive: Archive, id: string): Promise<BackupMa
 const batchNumbersMax = 2 ** 14
 /** A restore also decodes the states of documents, so this many bytes of a row count as a varint. */
 const bytesPerNumber = 16
-/** Enough for the most siblings, each with a context of hundreds of entries. */
+/** The most varints in one row. It has room for the most siblings, each with a context of hundreds of entries. */
 const rowNumbersMax = 2 ** 20
 const problemsMax = 1000
 
-export type Visitor = (keys: readonly BackedUpKey[], bytes: number) => Promise<void>
+/** Receives a batch of keys, and their share of the bytes of their block. */
+type Visitor = (keys: readonly BackedUpKey[], bytes: number) => Promise<void>
 
 /** Reads one backup and checks it against its manifest. Damage to a block costs only that block. */
 export class BackupReader {
@@ -93,16 +72,16 @@ export class BackupReader {
   readonly problems = new Set<string>()
   /** The intact rows so far. */
   rows = 0
-  readonly #options: BackupJobContext
+  readonly #context: BackupJobContext
   readonly #manifest: BackupManifest
-  /** The leaves that have not been read. A leaf is removed when it is read, so that it counts once. */
+  /** A copy of the manifest's `packOfLeaf`. A leaf gets `noPack` when it is read, so that it counts once. */
   readonly #unread: Uint32Array
   readonly #generations: ReadonlyMap<string, Generation>
-  /** The latest pack in which damage was found. */
-  #damagedPack = ''
+  /** The names of the packs in which damage was found. */
+  readonly #damagedPacks = new Set<string>()
 
-  constructor(options: BackupJobContext, manifest: BackupManifest) {
-    this.#options = options
+  constructor(context: BackupJobContext, manifest: BackupManifest) {
+    this.#context = context
     this.#manifest = manifest
     this.#unread = manifest.packOfLeaf.slice()
     this.#generations = new Map(
@@ -113,38 +92,47 @@ export class BackupReader {
     )
   }
 
-  /** Passes all intact keys, except those of dropped buckets, to `visit`, a batch at a time. It adds to `intactPacks`, and skips the packs already there. */
+  /**
+   * Passes all intact keys to `visit`, a batch at a time. It leaves out the keys of dropped buckets.
+   *
+   * A check of several backups shares `intactPacks` between its readers, so that it reads each pack once. Of a pack in
+   * that set, the reader counts the rows and visits no key. It adds each pack that it finds intact.
+   */
   async read(visit: Visitor, intactPacks = new Set<string>()): Promise<this> {
     const { id, packs, rows } = this.#manifest
     for (const [position, pack] of packs.entries()) {
-      this.#options.job.signal.throwIfAborted()
-      if (intactPacks.has(pack.name)) await this.#countPack(pack, position + 1)
-      else await this.#readPack(pack, position + 1, visit)
-      if (this.#damagedPack !== pack.name) intactPacks.add(pack.name)
+      this.#context.job.signal.throwIfAborted()
+      const number = position + 1
+      if (intactPacks.has(pack.name)) await this.#countPack(pack, number)
+      else await this.#readPack(pack, number, visit)
+      if (!this.#damagedPacks.has(pack.name)) intactPacks.add(pack.name)
     }
-    if (this.problems.size === 0 && (this.rows !== rows || this.#unread.some(Boolean))) {
+    const hasReadAll = this.rows === rows && this.#unread.every((pack) => pack === noPack)
+    if (this.problems.size === 0 && !hasReadAll) {
       this.problems.add(`manifests/${id} names leaves or rows that its packs do not hold`)
     }
     return this
   }
 
+  /** Counts the rows of a pack from its index. `number` identifies the pack in `packOfLeaf`. */
   async #countPack(pack: PackFile, number: number): Promise<void> {
-    const index = await this.#unlessDamaged(pack, readIndex(this.#options.archive, pack))
+    const index = await this.#unlessDamaged(pack, readIndex(this.#context.archive, pack))
     for (const { partition, leaves, sums } of index?.blocks ?? []) {
       for (const [i, leaf] of leaves.entries()) {
-        if (this.#take(number, partition, leaf)) this.rows += rowCountAt(sums, i)
+        if (this.#markRead(number, partition, leaf)) this.rows += rowCountAt(sums, i)
       }
     }
   }
 
   async #readPack(pack: PackFile, number: number, visit: Visitor): Promise<void> {
-    const { archive, job } = this.#options
+    const { archive, job } = this.#context
     for (const block of (await this.#unlessDamaged(pack, readPack(archive, pack))) ?? []) {
       job.signal.throwIfAborted()
+      // A create counts the bytes that it writes, and not those that it reads back.
       if (job.action !== 'create') job.counts.bytes += block.length
       const leaves = (await this.#unlessDamaged(pack, block.read())) ?? []
       const rows = leaves.flatMap(({ leaf, rows }) =>
-        this.#take(number, block.partition, leaf) ? rows : []
+        this.#markRead(number, block.partition, leaf) ? rows : []
       )
       for (let done = 0; done < rows.length; ) {
         const keys = await this.#unlessDamaged(pack, this.#decodeBatch(rows, done))
@@ -162,27 +150,30 @@ export class BackupReader {
   }
 
   /** Marks a leaf as read. Returns false if the backup takes it from another pack, or it was read before. */
-  #take(number: number, partition: number, leaf: number): boolean {
+  #markRead(number: number, partition: number, leaf: number): boolean {
     const at = partition * leavesPerPartition + leaf
     if (this.#unread[at] !== number) return false
-    this.#unread[at] = 0
+    this.#unread[at] = noPack
     return true
   }
 
+  /** Decodes the next batch of rows, and then lets other work run. Errors: DecodeError. */
   async #decodeBatch(rows: readonly PackedRow[], from: number): Promise<StoredKey[]> {
-    const { job, courtesy } = this.#options
+    const { job, courtesy } = this.#context
     job.signal.throwIfAborted()
     const sinceMs = performance.now()
     const keys: StoredKey[] = []
     let numbers = 0
-    for (let row = rows[from]; row && numbers < batchNumbersMax; row = rows[from + keys.length]) {
+    while (numbers < batchNumbersMax) {
+      const row = rows[from + keys.length]
+      if (row === undefined) break
       const reader = new CountingReader(row.object)
       const { generation } = parseStoredBucket(row.bucket)
-      // This also checks each value against the hash that it got when it was written.
       keys.push({
-        bucket: nameOf(nameBytesOf(row.bucket)),
+        bucket: textNameOf(nameBytesOf(row.bucket)),
         generation,
-        key: nameOf(row.key, generation.type === 'consistent'),
+        key: generation.type === 'consistent' ? binaryNameOf(row.key) : textNameOf(row.key),
+        // This also checks each value against the hash that it got when it was written.
         versions: decodeForeignObject(reader)
       })
       numbers += reader.numbers + row.object.length / bytesPerNumber
@@ -201,10 +192,10 @@ export class BackupReader {
       if (!(thrown instanceof DecodeError)) throw thrown
       if (this.problems.size < problemsMax)
         this.problems.add(`packs/${name} cannot be read: ${thrown.message}`)
-      if (this.#damagedPack === name) return null
-      this.#damagedPack = name
-      // The next backup then stores these leaves again. The target may be read-only.
-      await this.#options.archive.target.write(`damaged/${name}`).catch(() => {})
+      if (this.#damagedPacks.has(name)) return null
+      this.#damagedPacks.add(name)
+      // This mark makes the next backup store these leaves again. The target may be read-only.
+      await this.#context.archive.target.write(`damaged/${name}`).catch(() => {})
       return null
     }
   }
@@ -220,9 +211,16 @@ class CountingReader extends ByteReader {
   }
 }
 
-function nameOf(bytes: Uint8Array, mayBeBinary = false): string {
+/** Decodes a key of a consistent bucket, which a Redis client may have made of any bytes. Errors: DecodeError. */
+function binaryNameOf(bytes: Uint8Array): string {
   checkInput(bytes.length <= keyBytesCeiling, 'a name is too long')
-  if (bytes.length === 0 || !(mayBeBinary || isUtf8(bytes)))
-    throw new DecodeError('a name is not valid text')
+  checkInput(bytes.length > 0, 'a name is not valid text')
   return keyText(bytes)
+}
+
+/** Decodes the name of a bucket or a key that must be UTF-8. Errors: DecodeError. */
+function textNameOf(bytes: Uint8Array): string {
+  const name = binaryNameOf(bytes)
+  checkInput(isUtf8(bytes), 'a name is not valid text')
+  return name
 }

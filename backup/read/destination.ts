@@ -7,12 +7,13 @@ import type { BackedUpKey } from './backup-reader.ts'
 /** The cluster that a restore writes to. */
 export interface Destination {
   clusterId(): string
+  /** Returns the number of copies that each key has. */
   replicaCount(): number
-  /** Decides which values have expired. */
+  /** Returns the cluster's time, which decides which values have expired. */
   nowMs(): number
-  /** Errors: `not_ready` and `disk_full`, if no restore can begin on this node now. */
+  /** Checks that a restore can begin on this node now. Errors: `not_ready`, `disk_full`. */
   checkReady(): void
-  /** A drop or a new type raises this number. */
+  /** Returns the generation of a bucket. A drop or a new type raises it. */
   generationOf(bucket: string): number
   propertiesOf(bucket: string): SavedProperties
   /** Whether a property was set since the bucket was last dropped, even if to its default. */
@@ -26,7 +27,7 @@ export interface Destination {
   prepareChange(bucket: string, change: Partial<SavedProperties>): () => Promise<unknown>
   /** Expires the cursors of one bucket or of all, and makes later revisions exceed those of the backup's highest ballot. */
   beginEra(ballot: number, bucket: string | undefined): Promise<void>
-  /** Meets the errors that `set` would meet in a bucket with these properties, and returns whether the key has a value. It writes nothing. */
+  /** Makes the checks of `set` for a bucket with these properties, and writes nothing. Returns whether the key has a value. */
   rehearse(key: BackedUpKey, properties: SavedProperties): Promise<boolean>
   /** Writes all siblings at once, and returns whether it wrote. May be repeated after any error. */
   set(key: BackedUpKey, options: SetOptions): Promise<boolean>
@@ -48,13 +49,13 @@ const passingCodes: readonly ErrorCode[] = ['timeout', 'quorum_unavailable', 'no
 /** Repeats work that fails for a transient reason. An overloaded node is alive, so the job waits for it without a limit. */
 export async function retryTransient<T>(
   job: Job,
-  work: (isFirst: boolean) => Promise<T>
+  work: (retries: number) => Promise<T>
 ): Promise<T> {
   let untilMs = performance.now() + retryForMs
-  for (let isFirst = true; ; isFirst = false) {
+  for (let retries = 0; ; retries++) {
     try {
-      const result = await work(isFirst)
-      if (!isFirst) job.reason = null
+      const result = await work(retries)
+      if (retries > 0) job.reason = null
       return result
     } catch (thrown) {
       if (!(thrown instanceof AnnealError)) throw thrown

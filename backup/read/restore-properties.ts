@@ -1,9 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
 import { canHold } from '../../storage/rows/stored-bucket.ts'
 import type { SavedProperties } from '../format/manifest.ts'
+import type { Job } from '../job.ts'
 import { backupFailed } from '../target/target.ts'
-import { retryTransient } from './destination.ts'
-import type { RestoreOptions } from './restore-options.ts'
+import { type Destination, retryTransient } from './destination.ts'
 
 export const defaultSavedProperties: SavedProperties = {
   type: 'siblings',
@@ -19,6 +19,15 @@ export interface BucketPlan {
   readonly apply: (() => Promise<unknown>) | null
 }
 
+interface PlanOptions {
+  readonly job: Job
+  readonly destination: Destination
+  /** The prefix of the keys that are restored, if the request has one. */
+  readonly prefix: string | undefined
+  /** Whether the request asks for the saved properties, also in a bucket that is in use. */
+  readonly isAskedFor: boolean
+}
+
 /**
  * Decides which saved properties a bucket gets, and changes nothing. It gets all on request, or if it is new to the cluster.
  * A time to live also ends the later values of other keys, so a restore of a prefix gives a new bucket only its type.
@@ -26,7 +35,7 @@ export interface BucketPlan {
  * Errors: `backup_failed` if the bucket keeps a type that cannot hold the keys, or that the request has asked to change.
  */
 export async function planProperties(
-  { job, destination, request: { prefix, properties: isAskedFor } }: RestoreOptions,
+  { job, destination, prefix, isAskedFor }: PlanOptions,
   name: string,
   saved: SavedProperties
 ): Promise<BucketPlan> {

@@ -1,8 +1,9 @@
 import { liveVersions } from '../../storage/versions/version.ts'
 import { describeIncomplete } from '../format/catalog.ts'
 import { type BackupManifest, listBackupIds, readBackupManifest } from '../format/manifest.ts'
+import { type BackupJobContext, pace } from '../job-context.ts'
 import { backupFailed } from '../target/target.ts'
-import { type BackupJobContext, BackupReader, findBackups, pace } from './backup-reader.ts'
+import { BackupReader, findBackups } from './backup-reader.ts'
 
 /**
  * Reads one backup or all of them, newest first and each pack once. The job's counts of rows and keys are those of the

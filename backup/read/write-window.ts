@@ -1,7 +1,8 @@
 import { mebi } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
-import { type BackedUpKey, type BackupJobContext, pace } from './backup-reader.ts'
+import { type BackupJobContext, pace } from '../job-context.ts'
+import type { BackedUpKey } from './backup-reader.ts'
 
 interface Group {
   readonly keys: BackedUpKey[]

@@ -31,14 +31,17 @@ interface S3Failure extends Error {
 }
 
 const attemptsMax = 6
+/** A request that has timed out this many times is not repeated, because each attempt takes long. */
 const stallsMax = 2
 const firstRetryMs = 200
+/** How long the store may send nothing before a request times out. */
 const defaultSilenceMs = 15_000
 /** A page has up to 1000 keys of up to 1 KiB. */
 const pageBytesMax = 2 * mebi
 const pagesMax = 5000
-const passingStatuses = [408, 429, 500, 502, 503, 504]
+const transientStatuses = [408, 429, 500, 502, 503, 504]
 const nameCharactersMax = 255
+/** An upload is hashed in parts of this size, so that the event loop can run in between. */
 const hashedAtOnceBytes = 512 * 1024
 
 /** The place of a middleware that sees the response before the SDK does. */
@@ -48,6 +51,7 @@ const notS3 = 'the endpoint does not answer like S3'
 const noCredentials =
   'an S3 target needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the command or for the node, or give the node a role or a profile'
 const fullAdvice = 'the target is full; free some space and run the command again'
+/** What the operator can do about each error code of the store. */
 const advice: Readonly<Record<string, string>> = {
   AccessDenied: 'the credentials need permission to list, get, put and delete objects there',
   InvalidAccessKeyId: 'check AWS_ACCESS_KEY_ID',
@@ -66,11 +70,12 @@ export class S3Target implements Target {
   readonly name: string
   readonly #client: S3Client
   readonly #bucket: string
-  /** Empty, or ends with a slash. */
+  /** The start of every key in the store. It is empty, or ends with a slash. */
   readonly #prefix: string
   readonly #signal: AbortSignal
   readonly #silenceMs: number
 
+  /** `segments` are the parts of the path within the bucket. `signal` aborts every request except a delete. */
   constructor(
     bucket: string,
     segments: readonly string[],
@@ -93,11 +98,11 @@ export class S3Target implements Target {
     let token: string | undefined
     for (let pages = 0; pages < pagesMax; pages++) {
       const command = new ListObjectsV2Command({ ...query, ContinuationToken: token })
-      command.middlewareStack.add(this.#limit(pageBytesMax), innermost)
+      command.middlewareStack.add(limitResponse(pageBytesMax, this.#silenceMs), innermost)
       const page = await this.#retry('list', folder, () =>
         this.#client.send(command, this.#sendOptions())
       )
-      // An empty listing would make every backup look deleted.
+      // The SDK turns the page of another server into an empty listing, which would make every backup look deleted.
       if (page.IsTruncated === undefined && page.Name === undefined) throw failed(notS3)
       for (const { Key: key = '', Size: size = 0 } of page.Contents ?? []) {
         const name = key.slice(key.lastIndexOf('/') + 1).slice(0, nameCharactersMax)
@@ -115,7 +120,7 @@ export class S3Target implements Target {
   read(path: FilePath, { start, length }: FileRange): Promise<Buffer | null> {
     const range = `bytes=${start}-${start + length - 1}`
     const command = new GetObjectCommand({ ...this.#objectAt(path), Range: range })
-    command.middlewareStack.add(this.#limit(length), innermost)
+    command.middlewareStack.add(limitResponse(length, this.#silenceMs), innermost)
     return this.#retry('read', path, async () => {
       try {
         const { Body: body } = await this.#client.send(command, this.#sendOptions())
@@ -123,6 +128,7 @@ export class S3Target implements Target {
       } catch (thrown) {
         const { Code: code, $metadata } = thrown as S3Failure
         if (code === 'NoSuchKey') return null
+        // The range starts after the end of the file.
         if ($metadata?.httpStatusCode === 416) return noBytes
         throw thrown
       }
@@ -136,7 +142,7 @@ export class S3Target implements Target {
       // A bucket with Object Lock refuses an upload without it.
       ContentMD5: await md5Of(content)
     })
-    command.middlewareStack.add(this.#limit(0), innermost)
+    command.middlewareStack.add(limitResponse(0, this.#silenceMs), innermost)
     await this.#retry('write', path, () =>
       this.#client.send(command, this.#sendOptions(content.length))
     )
@@ -144,7 +150,8 @@ export class S3Target implements Target {
 
   async remove(path: FilePath): Promise<void> {
     const command = new DeleteObjectCommand(this.#objectAt(path))
-    command.middlewareStack.add(this.#limit(0), innermost)
+    command.middlewareStack.add(limitResponse(0, this.#silenceMs), innermost)
+    // This request has no abort signal, because a cancelled job must still release its lock.
     await this.#retry('delete', path, () =>
       this.#client.send(command, { requestTimeout: this.#silenceMs }).catch((thrown: S3Failure) => {
         if (thrown.Code !== 'NoSuchKey') throw thrown
@@ -152,22 +159,24 @@ export class S3Target implements Target {
     )
   }
 
-  #objectAt(path: FilePath) {
+  #objectAt(path: FilePath): { Bucket: string; Key: string } {
     return { Bucket: this.#bucket, Key: this.#prefix + path }
   }
 
-  #limit(bytesMax: number) {
-    return limitResponse(bytesMax, this.#silenceMs)
-  }
-
-  #sendOptions(uploadBytes = 0) {
+  /** Returns the limits of one request. An upload gets more time in proportion to its size. */
+  #sendOptions(uploadBytes = 0): { abortSignal: AbortSignal; requestTimeout: number } {
     const requestTimeout = this.#silenceMs + Math.ceil(uploadBytes / bytesPerMsMin)
     return { abortSignal: this.#signal, requestTimeout }
   }
 
   /** Retries network errors and server errors for about six seconds. The SDK's own retries would give up within one. */
-  async #retry<T>(verb: string, path: string, send: () => Promise<T>): Promise<T> {
-    for (let attempt = 1, stalls = 0; ; attempt++) {
+  async #retry<T>(
+    verb: 'list' | 'read' | 'write' | 'delete',
+    path: string,
+    send: () => Promise<T>
+  ): Promise<T> {
+    let stalls = 0
+    for (let attempt = 1; ; attempt++) {
       try {
         return await send()
       } catch (thrown) {
@@ -175,9 +184,13 @@ export class S3Target implements Target {
         if (failure.name === 'CredentialsProviderError') throw backupFailed(noCredentials)
         if (isStall(failure)) stalls++
         const status = failure.$metadata?.httpStatusCode
-        const mayPass = status === undefined || passingStatuses.includes(status)
-        if (!mayPass || attempt === attemptsMax || stalls === stallsMax || this.#signal.aborted)
-          throw backupFailed(`cannot ${verb} ${this.name}/${path}: ${describeFailure(failure)}`)
+        const isTransient = status === undefined || transientStatuses.includes(status)
+        const mayRepeat = attempt < attemptsMax && stalls < stallsMax && !this.#signal.aborted
+        if (!isTransient || !mayRepeat) {
+          const reason =
+            status === undefined ? describeNetworkError(failure) : describeRefusal(status, failure)
+          throw backupFailed(`cannot ${verb} ${this.name}/${path}: ${reason}`)
+        }
       }
       await sleep(firstRetryMs * 2 ** (attempt - 1))
     }
@@ -193,25 +206,26 @@ async function md5Of(content: Uint8Array): Promise<string> {
   return md5.digest('base64')
 }
 
-/** The SDK also names a connection that was reset a `TimeoutError`. */
+/** Whether a request has timed out. The SDK also names a connection that was reset a `TimeoutError`. */
 function isStall({ name, code }: S3Failure): boolean {
   return name === 'TimeoutError' && code !== 'ECONNRESET' && code !== 'EPIPE'
 }
 
-/** Describes a refusal by its code alone. The rest of it may quote the signed request, with the session token. */
-function describeFailure(failure: S3Failure): string {
-  const status = failure.$metadata?.httpStatusCode
-  if (status === undefined) {
-    if (isStall(failure)) return 'the request timed out'
-    const { code = '' } = failure
-    const isDistrusted = /SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY)/.test(code)
-    const hint = isDistrusted ? "; set AWS_CA_BUNDLE to a file with the store's CA" : ''
-    // The error for a host with several addresses has no message.
-    return (messageOf(failure).split('\n')[0] || code) + hint
-  }
+function describeNetworkError(failure: S3Failure): string {
+  if (isStall(failure)) return 'the request timed out'
+  const { code = '' } = failure
+  // The error for a host with several addresses has no message.
+  const reason = messageOf(failure).split('\n')[0] || code
+  const isDistrusted = /SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY)/.test(code)
+  return isDistrusted ? `${reason}; set AWS_CA_BUNDLE to a file with the store's CA` : reason
+}
+
+/** Describes a refusal by its status and code alone. The rest of it may quote the signed request, with the session token. */
+function describeRefusal(status: number, { Code: code }: S3Failure): string {
+  // The SDK fails on a successful response only if it cannot parse it.
   if (status < 300) return notS3
-  const code = /^\w{1,64}$/.exec(failure.Code ?? '')?.[0] ?? ''
-  const known = Object.hasOwn(advice, code) ? advice[code] : undefined
-  const hint = status === 507 ? fullAdvice : known
-  return `the store answered ${status} ${code}`.trim() + (hint ? `; ${hint}` : '')
+  const hasCode = code !== undefined && /^\w{1,64}$/.test(code)
+  const answer = hasCode ? `the store answered ${status} ${code}` : `the store answered ${status}`
+  if (status === 507) return `${answer}; ${fullAdvice}`
+  return hasCode && Object.hasOwn(advice, code) ? `${answer}; ${advice[code]}` : answer
 }

@@ -1,6 +1,6 @@
 import { cp, rename, rm } from 'node:fs/promises'
-import { forEachAtOnce } from '../../backup/job.ts'
 import { sumOf } from '../../core/lists.ts'
+import { forEachAtOnce } from '../../core/waiting.ts'
 import { commandName } from '../../server/process/package-root.ts'
 import { showCount } from '../common/format.ts'
 import { waitFor } from '../common/wait-for.ts'

@@ -6,14 +6,10 @@ import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Job, type JobStatus } from '../../backup/job.ts'
+import { noCourtesy } from '../../backup/job-context.ts'
 import type { CreateBackupRequest } from '../../backup/jobs.ts'
 import { openArchive } from '../../backup/open-archive.ts'
-import {
-  BackupReader,
-  findBackups,
-  noCourtesy,
-  openBackup
-} from '../../backup/read/backup-reader.ts'
+import { BackupReader, findBackups, openBackup } from '../../backup/read/backup-reader.ts'
 import type { OperatedCluster } from '../server/membership/operated-cluster.ts'
 
 export function temporaryTarget(t: TestContext): string {
@@ -51,7 +47,12 @@ export function create(cluster: OperatedCluster, request: CreateBackupRequest, n
 
 /** The values of each key in the newest backup. Asserts that it is intact and has each key once. */
 export async function contentOf(target: string): Promise<Map<string, string[]>> {
-  const job = new Job('verify', Date.now)
+  const job = new Job({
+    action: 'verify',
+    target,
+    nowMs: Date.now,
+    stopping: new AbortController()
+  })
   const archive = openArchive({ target }, job.signal)
   const manifest = await openBackup(archive, (await findBackups(archive)).at(-1) ?? '')
   const content = new Map<string, string[]>()
