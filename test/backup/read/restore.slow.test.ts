@@ -348,7 +348,7 @@ test('a backup says that a bucket was dropped meanwhile, and has none of its key
   const [cluster, own] = [await empty(), temporaryTarget(t)]
   for (let i = 0; i < 30; i++) await put(cluster, `b/${i}`, 'v')
   const job = cluster.node('n1').backup.jobs.create({ target: own, maxBytesPerSecond: 2048 })
-  await runUntil(cluster, () => job.fraction > 0)
+  await runUntil(cluster, () => job.status().progress > 0)
   await cluster.sim.settle(dropBucket(cluster.node('n2'), 'b'))
   assert.match((await succeed(cluster, job)).notes.join(), /"b" was dropped .* during the backup/)
   assert.equal((await succeed(cluster, restore(cluster, { target: own }))).keys, 0)
