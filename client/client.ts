@@ -47,6 +47,11 @@ import {
   type UpdateResult
 } from './update.ts'
 
+/** The largest page of the quarantine that a node returns. */
+const quarantinePage = 1000
+/** How long a node may take to list the backups of a target. */
+const listBackupsMs = 120_000
+
 /**
  * A client for one cluster. If a node is unavailable, the client tries the next and keeps using it. It resends a write
  * only if the write was certainly not applied.
@@ -75,7 +80,8 @@ export class AnnealClient extends DataClient {
     const deadlineMs = performance.now() + (options.retryForMs ?? retryForMsDefault)
     const id = JSON.stringify([bucket, key])
     const start = () => runUpdate(this, bucket, key, merge, options, deadlineMs)
-    const running = this.#updates.get(id)?.then(start, start) ?? start()
+    const previous = this.#updates.get(id)
+    const running = previous === undefined ? start() : previous.then(start, start)
     this.#updates.set(id, running)
     return running.finally(() => {
       if (this.#updates.get(id) === running) this.#updates.delete(id)
@@ -94,12 +100,15 @@ export class AnnealClient extends DataClient {
   /** Returns the buckets that have keys or properties, in the order of their names' bytes. */
   async buckets(): Promise<readonly BucketSummary[]> {
     type Page = { readonly buckets: readonly BucketSummary[]; readonly cursor?: string }
-    const pages: Page[] = []
+    const buckets: BucketSummary[] = []
+    let cursor: string | undefined
     do {
-      const path = withQuery('/buckets', { cursor: pages.at(-1)?.cursor })
-      pages.push(await this.caller.json<Page>(call('GET', path), 'buckets'))
-    } while (pages.at(-1)?.cursor)
-    return pages.flatMap(({ buckets }) => buckets)
+      const path = withQuery('/buckets', { cursor })
+      const page = await this.caller.json<Page>(call('GET', path), 'buckets')
+      buckets.push(...page.buckets)
+      cursor = page.cursor
+    } while (cursor)
+    return buckets
   }
 
   /** Returns the size of a bucket from the cluster's counters. It is exact once the replicas are equal. */
@@ -109,8 +118,9 @@ export class AnnealClient extends DataClient {
     return { keys, bytes }
   }
 
+  /** Returns the properties of a bucket. */
   async bucket(bucket: string): Promise<BucketProperties> {
-    return this.#bucket(call('GET', bucketPath(bucket)))
+    return this.#bucketProperties(call('GET', bucketPath(bucket)))
   }
 
   /**
@@ -121,7 +131,7 @@ export class AnnealClient extends DataClient {
     bucket: string,
     properties: Partial<BucketProperties>
   ): Promise<BucketProperties> {
-    return this.#bucket(call('PATCH', bucketPath(bucket), properties))
+    return this.#bucketProperties(call('PATCH', bucketPath(bucket), properties))
   }
 
   /** Deletes all keys and properties of a bucket, in a time that does not depend on its size. Needs the role `admin`. */
@@ -133,7 +143,7 @@ export class AnnealClient extends DataClient {
     })
   }
 
-  /** Returns the ids of the node and its cluster, which may be missing from the response of another server. */
+  /** Returns the ids of the node and its cluster. They are missing if the server is not an Anneal node. */
   async identify(): Promise<NodeIdentity> {
     const { headers } = await this.caller.call({ ...call('GET', '/livez'), isAccepted: () => true })
     return {
@@ -183,6 +193,7 @@ export class AnnealClient extends DataClient {
     return this.caller.json({ ...call('DELETE', path), isRead: true }, 'tokens', 'unreached')
   }
 
+  /** Returns the partitions of the ring and their replicas. */
   async ring(): Promise<RingStatus> {
     return this.caller.json(call('GET', '/admin/ring'), 'epoch', 'partitions')
   }
@@ -207,6 +218,7 @@ export class AnnealClient extends DataClient {
     await this.caller.call(call('DELETE', '/admin/topology/stage'))
   }
 
+  /** Describes what the staged steps would do. Pass the plan's `digest` to `commitChange`. */
   async planChange(): Promise<ChangePlan> {
     return this.caller.json(call('GET', '/admin/topology/plan'), 'digest', 'changes', 'warnings')
   }
@@ -235,11 +247,12 @@ export class AnnealClient extends DataClient {
     return this.caller.json(call('POST', path, request), 'id', 'state')
   }
 
+  /** Returns the progress or the outcome of a job. Rejects with `not_found` on any node but the one that runs it. */
   async backupJob(id: string): Promise<BackupJob> {
     return this.caller.json(call('GET', `/admin/backups/${segment('id', id)}`), 'id', 'state')
   }
 
-  /** The recent jobs of the node, oldest first. */
+  /** Returns the recent jobs of the node, oldest first. */
   async backupJobs(): Promise<readonly BackupJob[]> {
     return this.caller.field(call('GET', '/admin/backups'), 'jobs')
   }
@@ -249,10 +262,11 @@ export class AnnealClient extends DataClient {
     return this.caller.json(call('DELETE', `/admin/backups/${segment('id', id)}`), 'id', 'state')
   }
 
+  /** Lists the backups of a target, by default of the node's `backup.target`. */
   async listBackups(access: BackupAccess = {}): Promise<BackupListing> {
     const list = call('POST', '/admin/backups/list', access)
     return this.caller.json(
-      { ...list, isRead: true, serverTimeoutMs: 120_000 },
+      { ...list, isRead: true, serverTimeoutMs: listBackupsMs },
       'backups',
       'problems'
     )
@@ -263,6 +277,7 @@ export class AnnealClient extends DataClient {
     return this.caller.field(call('POST', '/admin/repair', options), 'id')
   }
 
+  /** Returns the progress or the outcome of a repair that `startRepair` has started. */
   async repairRun(id: string): Promise<RepairRunStatus> {
     const path = `/admin/repair/${segment('id', id)}`
     return this.caller.json(call('GET', path), 'id', 'state', 'partitions')
@@ -286,7 +301,7 @@ export class AnnealClient extends DataClient {
 
   /** Returns the node's hint backlog for each target. */
   async hints(): Promise<readonly HintBacklog[]> {
-    return this.caller.json(call('GET', '/admin/hints'), 'length')
+    return this.caller.list(call('GET', '/admin/hints'))
   }
 
   /** Returns the recent slow requests of all members, as far as the token may see them. */
@@ -325,7 +340,7 @@ export class AnnealClient extends DataClient {
     for (;;) {
       const page = { limit: quarantinePage, after: entries.at(-1)?.id }
       const path = withQuery('/admin/quarantine', page)
-      const found = await this.caller.json<readonly QuarantineEntry[]>(call('GET', path), 'length')
+      const found = await this.caller.list<QuarantineEntry>(call('GET', path))
       entries.push(...found)
       if (found.length < quarantinePage) return entries
     }
@@ -355,10 +370,11 @@ export class AnnealClient extends DataClient {
   ): Promise<readonly TreeStatus[]> {
     checkOptions(options, 'verify', 'timeoutMs', 'signal')
     const path = withQuery('/admin/trees', { verify: options.verify })
-    return this.caller.json({ ...call('GET', path), ...callLimits(options) }, 'length')
+    return this.caller.list({ ...call('GET', path), ...callLimits(options) })
   }
 
-  async #bucket(request: Call): Promise<BucketProperties> {
+  /** Sends a call on a bucket, and returns only the properties from its answer. */
+  async #bucketProperties(request: Call): Promise<BucketProperties> {
     const { type, ttl, r, w, maxKeys, maxBytes } = await this.caller.json<BucketProperties>(
       request,
       'type',
@@ -366,13 +382,14 @@ export class AnnealClient extends DataClient {
       'r',
       'w'
     )
-    return { type, ttl, r, w, ...(maxKeys && { maxKeys }), ...(maxBytes && { maxBytes }) }
+    let properties: BucketProperties = { type, ttl, r, w }
+    // A quota that is not set is absent from the result.
+    if (maxKeys) properties = { ...properties, maxKeys }
+    if (maxBytes) properties = { ...properties, maxBytes }
+    return properties
   }
 }
 
 function bucketPath(bucket: string): string {
   return `/buckets/${segment('bucket', bucket)}`
 }
-
-/** The largest page that a node returns. */
-const quarantinePage = 1000

@@ -17,43 +17,52 @@ import type {
 } from './types.ts'
 import { asHeader, bytesOf, toBase64 } from './values.ts'
 
+/** The options of `waitForChange`. */
 export interface WaitOptions extends Pick<ReadOptions, 'r' | 'signal'> {
-  /** How long to wait. Default: 30. */
+  /** How many seconds to wait. Default: 30. */
   readonly seconds?: number
 }
 
 /** All the options that a call on one key can have. */
 type KeyOptions = RangeOptions & PutOptions & IncrementOptions & { readonly wait?: number }
 
+/** A call on one key, to which its builder may still add headers. */
+interface KeyCall extends Call {
+  readonly headers: Map<string, string>
+}
+
+/** The names of the options that every call accepts. The lists below add those of each kind of call. */
 export const callOptions = ['sloppy', 'timeoutMs', 'signal'] as const
 export const writeOptions = ['w', 'context', 'ifMatch', 'ifNoneMatch'] as const
 export const touchOptions = ['ifMatch', 'ifNoneMatch', 'ttlSeconds'] as const
 const putOptions = [...writeOptions, 'contentType', 'meta', 'ttlSeconds'] as const
 export const rangeOptions = ['prefix', 'start', 'end', 'reverse', 'limit', 'r'] as const
 
-/** Builds a call on one key. It refuses options that are neither shared nor in `own`. `suffix` is the path of an action, such as `/touch`. */
+/** Builds a call on one key. It refuses options that are neither shared nor in `own`. An `action` is appended to the path. */
 export function keyCall(
   method: Call['method'],
   bucket: string,
   key: string,
   options: KeyOptions,
   own: readonly (keyof KeyOptions)[],
-  suffix = ''
-) {
+  action?: 'increment' | 'touch'
+): KeyCall {
   const shared = callQuery(options, ...own)
   const { r, w, sibling, by, ttlSeconds: ttl, wait } = options
   const query = { ...shared, r, w, sibling, by: by?.toString(), ttl, wait }
   const headers = dataHeaders(options)
-  const path = withQuery(`/kv/${segment('bucket', bucket)}/${segment('key', key)}${suffix}`, query)
+  const keyPath = `/kv/${segment('bucket', bucket)}/${segment('key', key)}`
+  const path = withQuery(action === undefined ? keyPath : `${keyPath}/${action}`, query)
   return { method, path, key: { bucket, name: key }, headers, ...callLimits(options) }
 }
 
+/** Builds a read of one key. It accepts the answers for siblings and for a missing key. */
 export function readCall(
   method: 'GET' | 'HEAD',
   bucket: string,
   key: string,
   options: RangeOptions
-) {
+): KeyCall {
   const read = keyCall(method, bucket, key, options, ['r', 'context', 'sibling', 'ifRange'])
   if (options.ifRange !== undefined) setHeader(read.headers, 'if-range', `"${options.ifRange}"`)
   // An unknown route has the status 404 too. A HEAD response has no body, so a header decides.
@@ -77,6 +86,7 @@ export function putCall(
   return { ...put, body: bytesOf(value) }
 }
 
+/** Builds a batch. It counts as a read, and so is safe to repeat, only if all its operations are gets. */
 export function batchCall(operations: readonly BatchOperation[], options: BatchOptions): Call {
   const ops = operations.map(operationAsJson)
   const isRead = operations.every((operation) => operation.op === 'get')
@@ -99,6 +109,7 @@ export function listCall(bucket: string, options: ListOptions): Call {
 /** The longest wait of one request. A frozen node looks like a node that waits, so a longer wait takes several requests. */
 export const waitSecondsMax = 30
 
+/** Builds a read that the node holds until the key has another ETag. With a null `etag`, the node waits for any value. */
 export function waitCall(
   bucket: string,
   key: string,
@@ -119,6 +130,7 @@ export function waitCall(
   }
 }
 
+/** Formats the `Range` header. Throws AnnealClientError unless the range has at least one byte. */
 export function rangeHeader(range: ByteRange): string {
   const isCount = (count: number, least: number) => Number.isSafeInteger(count) && count >= least
   if ('last' in range) {
@@ -132,17 +144,23 @@ export function rangeHeader(range: ByteRange): string {
   throw AnnealClientError.misused(`${JSON.stringify(range)} is not a range of at least one byte`)
 }
 
+/** Returns the headers for the context and the conditions. */
 function dataHeaders(options: ReadOptions & Conditions): Map<string, string> {
   const headers = new Map<string, string>()
   const { context, ifMatch, ifNoneMatch } = options
   // The text "true" matches no ETag, so `ifNoneMatch: true` would overwrite any value.
-  if ([ifMatch ?? '*', ifNoneMatch ?? '*'].some((etag) => typeof etag !== 'string' || etag === ''))
+  if (!isValidCondition(ifMatch) || !isValidCondition(ifNoneMatch))
     throw AnnealClientError.misused("a condition must be an ETag or '*'")
   const given = { 'causal-context': context, 'if-match': ifMatch, 'if-none-match': ifNoneMatch }
   for (const [name, text] of Object.entries(given)) {
     if (text !== undefined && text !== null) setHeader(headers, name, text)
   }
   return headers
+}
+
+function isValidCondition(etag: unknown): boolean {
+  if (etag === undefined || etag === null) return true
+  return typeof etag === 'string' && etag !== ''
 }
 
 function entriesOf(meta: PutOptions['meta']): Iterable<readonly [string, string]> {
@@ -155,6 +173,7 @@ function operationAsJson(operation: BatchOperation): object {
   if (operation.op !== 'set') return operation
   const siblings = operation.siblings.map((sibling) => ({
     ...sibling,
+    // A sibling from a read may have a revision, which is a bigint and has no form in JSON.
     revision: undefined,
     value: toBase64(bytesOf(sibling.value)),
     meta: Object.fromEntries(entriesOf(sibling.meta))
@@ -168,10 +187,14 @@ function callQuery<T extends CallOptions>(options: T, ...own: readonly (keyof T)
   return { sloppy: options.sloppy, timeout: options.timeoutMs }
 }
 
+/** The characters that RFC 9110 allows in the name of a header, and in its value. */
+const headerName = /^[\w!#$%&'*+.^`|~-]+$/
+const headerText = /^[\t -~\x80-\xff]*$/
+
 /** Sets a header. Throws AnnealClientError if the name or the text is invalid. */
 function setHeader(headers: Map<string, string>, name: string, text: string): void {
   const trimmed = String(text).replace(/^[\t\n\r ]+|[\t\n\r ]+$/g, '')
-  if (!/^[\w!#$%&'*+.^`|~-]+$/.test(name) || /[^\t -~\x80-\xff]/.test(trimmed)) {
+  if (!headerName.test(name) || !headerText.test(trimmed)) {
     const shown = `${JSON.stringify(name)} with ${JSON.stringify(trimmed.slice(0, 64))}`
     throw AnnealClientError.misused(`invalid character in header ${shown}`)
   }

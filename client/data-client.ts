@@ -130,7 +130,7 @@ export class DataClient {
     key: string,
     options: IncrementOptions = {}
   ): Promise<IncrementResult> {
-    const increment = keyCall('POST', bucket, key, options, [...touchOptions, 'by'], '/increment')
+    const increment = keyCall('POST', bucket, key, options, [...touchOptions, 'by'], 'increment')
     const answer = await this.caller.call(increment)
     return { ...writeResultOf(answer), value: BigInt(answer.text()) }
   }
@@ -142,7 +142,7 @@ export class DataClient {
     options: TouchOptions = {}
   ): Promise<WriteResult | null> {
     const answer = await this.caller.call({
-      ...keyCall('POST', bucket, key, options, touchOptions, '/touch'),
+      ...keyCall('POST', bucket, key, options, touchOptions, 'touch'),
       isAccepted: (answer) => answer.isNotFound()
     })
     return answer.status === 404 ? null : writeResultOf(answer)
@@ -170,6 +170,7 @@ export class DataClient {
     }
     const results = await send()
     const isRefused = results[0]?.code === 'quorum_unavailable' && results.every(isUnavailable)
+    // The failed node is now avoided, so a batch of reads is sent once more, to another node.
     return request.isRead && isRefused ? send() : results
   }
 
@@ -182,21 +183,29 @@ export class DataClient {
 
   /** Yields the keys of a range in order, and fetches the pages as they are needed. */
   async *keys(bucket: string, range: RangeOfKeys = {}): AsyncGenerator<string, void> {
-    for await (const { keys } of this.#pages(bucket, range, undefined)) yield* keys
+    for await (const { keys } of this.#pages(bucket, range, 'keys')) yield* keys
   }
 
   /** Like `keys`, with the values. */
   async *items(bucket: string, range: RangeOfKeys = {}): AsyncGenerator<ListedItem, void> {
-    for await (const { items = [] } of this.#pages(bucket, range, true)) yield* items
+    for await (const { items = [] } of this.#pages(bucket, range, 'items')) yield* items
   }
 
-  async *#pages(bucket: string, range: RangeOfKeys, values: true | undefined) {
+  /** Yields the pages of a range, until the range or its `limit` ends. */
+  async *#pages(
+    bucket: string,
+    range: RangeOfKeys,
+    content: 'keys' | 'items'
+  ): AsyncGenerator<ListResult, void> {
     checkOptions(range, ...rangeOptions, ...callOptions)
+    const request: ListOptions = content === 'items' ? { ...range, values: true } : range
     let left = range.limit ?? Infinity
-    for (let cursor: string | null | undefined; cursor !== null && left > 0; ) {
+    let cursor: string | undefined
+    while (left > 0) {
       const limit = Math.min(left, keysPerPage)
-      const page: ListResult = await this.list(bucket, { ...range, limit, cursor, values })
+      const page: ListResult = await this.list(bucket, { ...request, limit, cursor })
       yield page
+      if (page.cursor === null) return
       left -= page.keys.length
       cursor = page.cursor
     }

@@ -3,15 +3,17 @@ import type { Call, CallAttempt } from './call.ts'
 import { AnnealClientError } from './client-error.ts'
 import { isBrowser } from './node-modules.ts'
 import { checkOptions, escapePath } from './requests.ts'
-import { RingRouter, ringVersionHeader } from './ring-router.ts'
+import { RingRouter, type RoutingMode, ringVersionHeader } from './ring-router.ts'
 import { sleep } from './sleep.ts'
 import { batchedByTick, type SendAttempt } from './tick-batcher.ts'
 import { type TlsOptions, tlsFromEnvironment } from './tls.ts'
 import { credentialsFor, type TokenOption, tokenFromEnvironment } from './token.ts'
 import { type HeaderMap, type Transport, transportFor } from './transport.ts'
 
+const defaultTimeoutMs = 10_000
 /** How much longer than the server's timeout the client waits. */
 const graceMs = 5000
+/** The time that a request and its answer are allowed on the network. */
 const transitMs = 1000
 /** The default of the server's `http.defaultTimeoutMs`. */
 const serverDefaultMs = 5000
@@ -49,15 +51,22 @@ export class HttpCaller {
   readonly #timeoutMs: number
   readonly #send: Transport
   /** The URL scheme of a node that is given as `host:port`. */
-  readonly #scheme: string
+  readonly #scheme: 'http' | 'https'
   readonly #moreNodes: AnnealClientOptions['moreNodes']
   readonly #credentials: () => Map<string, string>
   readonly #router: RingRouter | null
   readonly #batcher: SendAttempt | null
 
   constructor(options: AnnealClientOptions) {
-    const { nodes, timeoutMs = 10_000, token = tokenFromEnvironment(), moreNodes } = options
-    const { tls = tlsFromEnvironment(), ringAware = 'auto', autoBatch = true } = options
+    const {
+      nodes,
+      timeoutMs = defaultTimeoutMs,
+      token = tokenFromEnvironment(),
+      tls = tlsFromEnvironment(),
+      moreNodes,
+      ringAware = 'auto',
+      autoBatch = true
+    } = options
     this.#credentials = credentialsFor(token)
     if (!Array.isArray(nodes) || nodes.length === 0)
       throw new TypeError("pass at least one URL, as in { nodes: ['http://127.0.0.1:8801'] }")
@@ -74,13 +83,14 @@ export class HttpCaller {
     checkOptions(tls, 'ca', 'cert', 'key')
     if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs is ${timeoutMs}: it must be above 0`)
     this.#send = transportFor(tls)
-    this.#scheme = (tls.ca ?? tls.cert) === undefined ? 'http' : 'https'
+    const hasTls = (tls.ca ?? tls.cert) !== undefined
+    this.#scheme = hasTls ? 'https' : 'http'
     this.#nodes = nodes.map((node) => baseUrl(node, this.#scheme))
     this.#timeoutMs = timeoutMs
     this.#moreNodes = moreNodes
     // A web page usually cannot reach the members at their own addresses.
     const mayRoute = ringAware === 'auto' ? !isBrowser : ringAware
-    this.#router = mayRoute ? this.#createRouter(ringAware === true) : null
+    this.#router = mayRoute ? this.#createRouter(ringAware === true ? 'always' : 'auto') : null
     this.#batcher = autoBatch ? batchedByTick((attempt) => this.#fetch(attempt)) : null
   }
 
@@ -92,6 +102,11 @@ export class HttpCaller {
   /** Resolves with the JSON body. Checks only that the named fields exist. */
   async json<T>(call: Call, ...fields: readonly (string & keyof NoInfer<T>)[]): Promise<T> {
     return (await this.call(call)).json<T>(...fields)
+  }
+
+  /** Resolves with a JSON body that is an array. */
+  list<Item>(call: Call): Promise<readonly Item[]> {
+    return this.json<readonly Item[]>(call, 'length')
   }
 
   /** Resolves with one field of the JSON body. */
@@ -107,58 +122,43 @@ export class HttpCaller {
     return this.#failOver(call)
   }
 
-  async #failOver(call: Call): Promise<Answer> {
-    const { key, serverTimeoutMs } = call
-    // The time limit outlasts the server's timeout, so that the server's error reaches the caller.
-    const leastMs = serverTimeoutMs === undefined ? 0 : serverTimeoutMs + graceMs
-    const deadlineMs = performance.now() + Math.max(this.#timeoutMs, leastMs)
-    const tried = new Set<string>()
-    let router = key === undefined ? null : this.#router
-    const replicas = key === undefined ? undefined : router?.chooseReplicas(key.bucket, key.name)
-    const isNew = (node: string) => !tried.has(node)
-    let refusal: AnnealClientError | null = null
-    // The other members are asked only while no node has answered, so that a refusal is not multiplied by their number.
-    const untried = () =>
-      (router && replicas?.find(isNew)) ??
-      this.nodes.find(isNew) ??
-      (refusal === null ? router?.members.find(isNew) : undefined)
-    for (let asked = untried() ?? ''; ; ) {
-      tried.add(asked)
-      const leftMs = deadlineMs - performance.now()
+  /** Sends a call to one node after another, until one accepts it, the call must not be repeated, or its time is up. */
+  async #failOver(original: Call): Promise<Answer> {
+    const deadlineMs = performance.now() + this.#timeLimitOf(original)
+    const route = new Route(() => this.#nodes, this.#router, original.key)
+    for (let call = original; ; call = call.remainder?.() ?? call) {
       try {
-        const isLast = untried() === undefined || !isRead(call)
-        const timeoutMs = isLast ? leftMs : attemptTimeoutMs(leftMs, call)
-        // The calls of a batch share a time limit, which only first attempts have in common.
-        const batcher =
-          key !== undefined && tried.size === 1 && refusal === null ? this.#batcher : null
-        return await this.#callNode(asked, call, timeoutMs, batcher)
+        return await this.#attempt(route, call, deadlineMs)
       } catch (thrown) {
         if (!(thrown instanceof AnnealClientError)) throw thrown
         thrown.mayBeApplied = !isRead(call) && !wasNotApplied(thrown)
-        if (mayWaitFor(thrown, deadlineMs)) {
-          refusal = thrown
-          await sleep(thrown.retryAfterMs, call.signal)
-          call = call.remainder?.() ?? call
-          continue
-        }
-        // If the router's choice of a node may have caused the failure, the call goes on with the nodes that the user gave.
-        const isDoubtful =
-          router !== null && !tried.has(this.nodes[0] ?? '') && dueToNodeCodes.includes(thrown.code)
-        if (isDoubtful) router = null
-        const triesNext = isUnavailable(thrown) || isDoubtful
-        if (thrown.code !== 'unreachable') refusal = thrown
-        if (isUnavailable(thrown) && untried() === undefined) await this.#addNodes()
-        // Later calls avoid this node, even if this call cannot be retried.
-        // An abort after the request was sent counts too, because callers often use a signal as a shorter timeout.
-        if (triesNext || (thrown.code === 'aborted' && thrown.sent)) this.avoid(asked)
-        if (!triesNext || thrown.mayBeApplied) throw thrown
-        const next = untried()
-        // A refusal by a node is more informative than a connection error.
-        if (next === undefined || performance.now() >= deadlineMs) throw refusal ?? thrown
-        asked = next
-        call = call.remainder?.() ?? call
+        if (thrown.code !== 'unreachable') route.refusal = thrown
+        if (mayWaitFor(thrown, deadlineMs)) await sleep(thrown.retryAfterMs, call.signal)
+        else await this.#advanceOrThrow(route, thrown, deadlineMs)
       }
     }
+  }
+
+  /** Returns the time limit of a call. It outlasts the server's timeout, so that the server's error reaches the caller. */
+  #timeLimitOf({ serverTimeoutMs }: Call): number {
+    if (serverTimeoutMs === undefined) return this.#timeoutMs
+    return Math.max(this.#timeoutMs, serverTimeoutMs + graceMs)
+  }
+
+  /** Moves the route to its next node after an error. Throws if no other node can or may get the call. */
+  async #advanceOrThrow(route: Route, error: AnnealClientError, deadlineMs: number): Promise<void> {
+    // If the router's choice of a node may have caused the error, the call goes on with the nodes that the user gave.
+    const isDueToRouter = route.isChoiceOfRouter && dueToNodeCodes.includes(error.code)
+    if (isDueToRouter) route.ignoreRouter()
+    if (isUnavailable(error) && route.isAtLastNode) await this.#addNodes()
+    const isDueToNode = isUnavailable(error) || isDueToRouter
+    // Later calls avoid this node, even if this call cannot be retried.
+    // An abort after the request was sent counts too, because callers often use a signal as a shorter timeout.
+    if (isDueToNode || (error.code === 'aborted' && error.sent)) this.avoid(route.node)
+    if (!isDueToNode || error.mayBeApplied) throw error
+    // A refusal by a node is more informative than a connection error.
+    if (route.isAtLastNode || performance.now() >= deadlineMs) throw route.refusal ?? error
+    route.advance()
   }
 
   /** Makes later calls prefer another node. */
@@ -168,7 +168,7 @@ export class HttpCaller {
       this.#nodes = [...this.#nodes.filter((one) => one !== node), node]
   }
 
-  #createRouter(isForced: boolean): RingRouter {
+  #createRouter(mode: RoutingMode): RingRouter {
     const get = (node: string, path: string, headers: HeaderMap, timeoutMs: number) =>
       this.#fetch({
         node,
@@ -176,23 +176,26 @@ export class HttpCaller {
         headers,
         deadlineMs: performance.now() + timeoutMs
       })
-    return new RingRouter(this.#nodes, isForced, {
+    return new RingRouter(this.#nodes, mode, {
       fetchRing: (node) => get(node, '/ring', this.#credentials(), serverDefaultMs),
       identify: (node) => get(node, '/readyz?quorum', new Map(), identifyMs)
     })
   }
 
+  /** Appends the nodes that the option `moreNodes` returns. */
   async #addNodes(): Promise<void> {
     const more = ((await this.#moreNodes?.()) ?? []).map((node) => baseUrl(node, this.#scheme))
     this.#nodes = [...this.#nodes, ...more.filter((node) => !this.#nodes.includes(node))]
   }
 
-  async #callNode(
-    node: string,
-    call: Call,
-    timeoutMs: number,
-    batcher: SendAttempt | null
-  ): Promise<Answer> {
+  /** Sends a call to the current node of its route. Rejects unless the call accepts the answer. */
+  async #attempt(route: Route, call: Call, callDeadlineMs: number): Promise<Answer> {
+    const { node } = route
+    const leftMs = callDeadlineMs - performance.now()
+    const mayTryAnother = isRead(call) && !route.isAtLastNode
+    const timeoutMs = mayTryAnother ? attemptTimeoutMs(leftMs, call) : leftMs
+    // The calls of a batch share a time limit, which only first attempts have in common.
+    const batcher = call.key !== undefined && route.isFirstAttempt ? this.#batcher : null
     // The node then refuses `ifNoneMatch` in a bucket where several claims could win, also within a batch.
     const headers = this.#credentials().set('prefer', 'handling=strict')
     if (call.key !== undefined && this.#router !== null)
@@ -202,10 +205,12 @@ export class HttpCaller {
     const isSuccess = answer.status >= 200 && answer.status < 300
     if (isSuccess || call.isAccepted?.(answer) === true) return answer
     const error = AnnealClientError.fromAnswer(node, answer.status, answer.text())
-    error.retryAfterMs = 1000 * Number(answer.headers.get('retry-after')) || 0
+    const retryAfterSeconds = Number(answer.headers.get('retry-after'))
+    error.retryAfterMs = Number.isNaN(retryAfterSeconds) ? 0 : 1000 * retryAfterSeconds
     throw error
   }
 
+  /** Makes one HTTP request. Any response is an answer. Errors: `aborted`, `unreachable`. */
   async #fetch({ node, call, headers, deadlineMs }: CallAttempt): Promise<Answer> {
     const { signal } = call
     if (signal?.aborted) throw AnnealClientError.aborted(node, false, signal.reason)
@@ -232,6 +237,71 @@ export class HttpCaller {
     } finally {
       limit.removeEventListener('abort', giveUp)
     }
+  }
+}
+
+/**
+ * The nodes that one call tries, each at most once: the replicas of its key, the nodes that the user has given, and then
+ * the other members.
+ */
+class Route {
+  /** The latest error that was not a failure to connect. */
+  refusal: AnnealClientError | null = null
+  readonly #given: () => readonly string[]
+  readonly #tried = new Set<string>()
+  /** Null if the call has no key, or no longer follows the router. */
+  #routing: { readonly router: RingRouter; readonly replicas: readonly string[] } | null = null
+  #node: string
+
+  constructor(given: () => readonly string[], router: RingRouter | null, key: Call['key']) {
+    this.#given = given
+    if (router !== null && key !== undefined) {
+      this.#routing = { router, replicas: router.chooseReplicas(key.bucket, key.name) }
+    }
+    this.#node = this.#takeNext()
+  }
+
+  /** The base URL of the node that gets the current attempt. */
+  get node(): string {
+    return this.#node
+  }
+
+  get isFirstAttempt(): boolean {
+    return this.#tried.size === 1 && this.refusal === null
+  }
+
+  get isAtLastNode(): boolean {
+    return this.#findUntried() === undefined
+  }
+
+  /** Whether the call follows the router, and has not yet tried the node that the client prefers. */
+  get isChoiceOfRouter(): boolean {
+    const [preferred] = this.#given()
+    return this.#routing !== null && preferred !== undefined && !this.#tried.has(preferred)
+  }
+
+  /** Leaves only the given nodes on the route. */
+  ignoreRouter(): void {
+    this.#routing = null
+  }
+
+  advance(): void {
+    this.#node = this.#takeNext()
+  }
+
+  #takeNext(): string {
+    const node = this.#findUntried()
+    if (node === undefined) throw new Error('assertion failed: a route has an untried node')
+    this.#tried.add(node)
+    return node
+  }
+
+  #findUntried(): string | undefined {
+    const isUntried = (node: string) => !this.#tried.has(node)
+    const preferred = this.#routing?.replicas.find(isUntried) ?? this.#given().find(isUntried)
+    if (preferred !== undefined) return preferred
+    // The other members are asked only while no node has answered, so that a refusal is not multiplied by their number.
+    return this.refusal === null ? this.#routing?.router.members.find(isUntried) : undefined
   }
 }
 

@@ -8,6 +8,7 @@ import { sleep } from './sleep.ts'
 import type { ValueInfo, WriteResult } from './types.ts'
 import { toBase64 } from './values.ts'
 
+/** The options of `AnnealClient.lock`. */
 export interface LockOptions {
   /** The lock ends by itself after this many seconds, unless it is renewed. At least 1, and at most a week. */
   readonly ttlSeconds: number
@@ -21,7 +22,10 @@ export interface LockOptions {
   readonly signal?: AbortSignal | undefined
 }
 
-/** Both methods retry transient errors twice. They may be called again after any error, and never affect a later holder. */
+/**
+ * A lock that this client has taken. Its methods retry transient errors twice. They may be called again after any error,
+ * and never affect a later holder.
+ */
 export interface Lock {
   /** The fencing token. Each holder has a greater one than all earlier holders, and keeps it when it renews. */
   readonly token: bigint
@@ -38,9 +42,15 @@ export interface Lock {
 }
 
 const ttlSecondsMax = 604_800
-
+/** The time to live of a claim. */
 const claimSeconds = 5
 const retryMs = 200
+const retriesMin = 2
+/** How long a failed attempt to take the lock waits for its release. */
+const releaseWaitMs = 1000
+/** An automatic renewal may take this part of the lease, and at least `renewalMsMin`. */
+const renewalPart = 0.3
+const renewalMsMin = 1000
 /** The part of a lease that its holder relies on. The rest allows for late timers and for clocks that run at different rates. */
 const trustedPart = 0.9
 
@@ -53,16 +63,19 @@ const trustedPart = 0.9
  * an ETag, and any later write stops it.
  */
 export class Lease implements Lock {
+  /** `take` sets the token before it hands out the lock. */
   token = 0n
   readonly holder: string
   readonly #keys: DataClient
-  readonly #at: readonly [bucket: string, key: string]
+  readonly #bucket: string
+  readonly #key: string
   readonly #options: LockOptions
   readonly #id = toBase64(crypto.getRandomValues(new Uint8Array(18)))
   readonly #ended = new AbortController()
+  /** Whether a claim may have reached the cluster. */
   #hasClaimed = false
-  /** By `performance.now`. */
-  #endMs = 0
+  /** When the trusted part of the lease ends, by `performance.now`. Null until the lock is taken. */
+  #endMs: number | null = null
   #timer: ReturnType<typeof setTimeout> | undefined
 
   constructor(keys: DataClient, bucket: string, key: string, options: LockOptions) {
@@ -70,25 +83,27 @@ export class Lease implements Lock {
     if (!(options.ttlSeconds >= 1 && options.ttlSeconds <= ttlSecondsMax))
       throw AnnealClientError.misused(`a lock needs a ttlSeconds from 1 to ${ttlSecondsMax}`)
     this.#keys = keys
-    this.#at = [bucket, key]
+    this.#bucket = bucket
+    this.#key = key
     this.#options = options
     this.holder = options.holder ?? this.#id
   }
 
   get signal(): AbortSignal {
-    // The timer cannot fire while the application blocks the event loop.
-    if (performance.now() >= this.#endMs) this.#end()
+    // The time is checked here too, because the timer cannot fire while the application blocks the event loop.
+    if (this.#endMs === null || performance.now() >= this.#endMs) this.#end()
     return this.#ended.signal
   }
 
-  /** See `AnnealClient.lock`. */
+  /** Takes the lock. Resolves with null if another client still holds it after `waitSeconds`. */
   async take(): Promise<Lock | null> {
     const deadlineMs = performance.now() + (this.#options.waitSeconds ?? 0) * 1000
     try {
       if (!(await retrying(() => this.#claim(deadlineMs), deadlineMs))) return null
     } catch (thrown) {
       // The release goes on in the background if it is slow, because an abort must not wait for a node that is silent.
-      if (this.#hasClaimed) await Promise.race([this.release().catch(() => {}), sleep(1000)])
+      if (this.#hasClaimed)
+        await Promise.race([this.release().catch(() => {}), sleep(releaseWaitMs)])
       throw thrown
     }
     if (this.#options.autoRenew) void this.#keepRenewing()
@@ -107,34 +122,37 @@ export class Lease implements Lock {
     await retrying(() =>
       this.#whileOwn((ifMatch) => {
         wasFound = true
-        return this.#keys.delete(...this.#at, { ifMatch })
+        return this.#keys.delete(this.#bucket, this.#key, { ifMatch })
       })
     )
     return wasHeld && wasFound
   }
 
+  /** Reads the key until it is free, and then takes it. Returns false if another client holds it until the deadline. */
   async #claim(deadlineMs: number): Promise<boolean> {
     const { signal } = this.#options
     for (;;) {
-      const read = await this.#keys.get(...this.#at, { signal })
+      const read = await this.#keys.get(this.#bucket, this.#key, { signal })
       // A bucket that is not consistent has no revisions, and refuses the claim.
       const isFree = read.kind !== 'value' || read.revision === undefined
       if (isFree || this.#isOwn(read)) {
         this.#hasClaimed = true
+        // If the key is already this lease's own, the answer to an earlier claim was lost.
         const claim = isFree ? await unlessOvertaken(this.#putClaim()) : read
-        const taken = claim && (await unlessOvertaken(this.#extend(claim.etag, signal)))
+        if (claim === null) continue
+        const taken = await unlessOvertaken(this.#extend(claim.etag, signal))
         if (taken?.revision === undefined) continue
         this.token = taken.revision
         return true
       }
       const seconds = Math.min(Math.ceil((deadlineMs - performance.now()) / 1000), waitSecondsMax)
       if (!(seconds > 0)) return false
-      await this.#keys.waitForChange(...this.#at, read.etag, { seconds, signal })
+      await this.#keys.waitForChange(this.#bucket, this.#key, read.etag, { seconds, signal })
     }
   }
 
   #putClaim(): Promise<WriteResult> {
-    return this.#keys.put(...this.#at, this.holder, {
+    return this.#keys.put(this.#bucket, this.#key, this.holder, {
       ifNoneMatch: '*',
       contentType: 'text/plain',
       meta: { lease: this.#id },
@@ -145,25 +163,32 @@ export class Lease implements Lock {
 
   async #keepRenewing(): Promise<void> {
     const ttlMs = this.#options.ttlSeconds * 1000
-    for (let pauseMs = ttlMs / 3; !this.signal.aborted; ) {
+    const intervalMs = ttlMs / 3
+    let pauseMs = intervalMs
+    while (!this.signal.aborted) {
       await sleep(pauseMs, this.signal)
       // A silent node must not use up the lease. After an abort, the client prefers another node.
-      const limit = AbortSignal.timeout(Math.max(1000, Math.ceil(ttlMs * 0.3)))
-      pauseMs = (await this.#renewOnce(limit).catch(() => false)) ? ttlMs / 3 : retryMs
+      const limit = AbortSignal.timeout(Math.max(renewalMsMin, Math.ceil(ttlMs * renewalPart)))
+      const isRenewed = await this.#renewOnce(limit).catch(() => false)
+      pauseMs = isRenewed ? intervalMs : retryMs
     }
   }
 
+  /** Renews the lease, or ends it if the key no longer belongs to it. Returns whether the lock is still held. */
   async #renewOnce(signal?: AbortSignal): Promise<boolean> {
     const extend = (etag: string) => this.#extend(etag, signal)
     if (this.signal.aborted || !(await this.#whileOwn(extend, signal))) this.#end()
     return !this.#ended.signal.aborted
   }
 
-  /** The lease counts from before the request, because the node may have started it at any time since. */
+  /**
+   * Gives the key the whole lease. Returns null if the key is gone. The lease counts from before the request, because the
+   * node may have started it at any time since.
+   */
   async #extend(ifMatch: string, signal?: AbortSignal): Promise<WriteResult | null> {
     const { ttlSeconds } = this.#options
     const endMs = performance.now() + ttlSeconds * 1000 * trustedPart
-    const written = await this.#keys.touch(...this.#at, { ifMatch, ttlSeconds, signal })
+    const written = await this.#keys.touch(this.#bucket, this.#key, { ifMatch, ttlSeconds, signal })
     if (written === null) return null
     if (performance.now() >= endMs) {
       const detail = 'the lease had ended when the node answered; use a longer ttlSeconds'
@@ -176,8 +201,9 @@ export class Lease implements Lock {
     this.#endMs = endMs
     clearTimeout(this.#timer)
     this.#timer = setTimeout(() => this.#end(), endMs - performance.now())
-    // The timer must not keep Node.js running. In a browser it is a number.
-    Object(this.#timer).unref?.()
+    // The timer must not keep Node.js running. In a browser it is a number, and needs no such call.
+    const timer: unknown = this.#timer
+    if (typeof timer === 'object') (timer as { unref?(): void }).unref?.()
     return written
   }
 
@@ -187,7 +213,7 @@ export class Lease implements Lock {
     signal?: AbortSignal
   ): Promise<boolean> {
     for (;;) {
-      const read = await this.#keys.get(...this.#at, { signal })
+      const read = await this.#keys.get(this.#bucket, this.#key, { signal })
       if (read.kind !== 'value' || !this.#isOwn(read)) return false
       // A write without a result has found the key changed or gone, and the next read tells which.
       if (await unlessOvertaken(write(read.etag))) return true
@@ -200,17 +226,17 @@ export class Lease implements Lock {
 
   #end(): void {
     clearTimeout(this.#timer)
-    this.#ended.abort(new Error(`the lock ${this.#at.join('/')} was lost or released`))
+    this.#ended.abort(new Error(`the lock ${this.#bucket}/${this.#key} was lost or released`))
   }
 }
 
 /** Repeats an action after transient errors until the deadline, and at least twice. */
-async function retrying<T>(action: () => Promise<T>, deadlineMs = 0): Promise<T> {
+async function retrying<T>(action: () => Promise<T>, deadlineMs = performance.now()): Promise<T> {
   for (let retries = 0; ; retries++) {
     try {
       return await action()
     } catch (thrown) {
-      const hasTime = retries < 2 || performance.now() < deadlineMs
+      const hasTime = retries < retriesMin || performance.now() < deadlineMs
       if (!(thrown instanceof AnnealClientError && thrown.isTransient && hasTime)) throw thrown
     }
     await sleep(retryMs)

@@ -22,12 +22,21 @@ interface MemberJson {
   readonly region: string
 }
 
+/** A member with its addresses as base URLs. An address is null if calls must not use it. */
+interface Member {
+  readonly id: string
+  readonly region: string
+  readonly url: string | null
+  readonly sharedUrl: string | null
+}
+
 /** A member's advertised address. Calls use it only while it is `usable`. */
 interface Address {
   readonly url: string
   /** The ids of the members that advertise it. A replacement may have the address of a former member. */
   ids: ReadonlySet<string>
   state: 'usable' | 'checking' | 'avoided'
+  /** Whether the expected member has ever answered there. */
   hasAnswered: boolean
   /** How long the address was avoided the last time. */
   delayMs: number
@@ -52,26 +61,34 @@ const recheckMs = 2000
  */
 const recheckSilentMsMax = 10 * 60_000
 
+/** With `auto`, routing starts only once members advertise all the URLs that the user has given. */
+export type RoutingMode = 'always' | 'auto'
+
+/** Keeps a copy of the ring, and tracks which of the members' addresses the client can use. */
 export class RingRouter {
   readonly #given: readonly string[]
   readonly #requests: RingRequests
   #isOn: boolean
+  /** A node sends its own version in reply to any other, so `none` makes the first answer start a fetch. */
   #version = 'none'
   #cluster: string | null = null
   #region: string | null = null
+  #isFetching = false
+  /** When the ring may be fetched again, by `performance.now`. */
   #fetchAtMs = 0
   #partitionOf: PartitionOf | null = null
   #addresses = new Map<string, Address>()
   /** For each partition, the addresses of its replicas in the client's region. Empty while routing is off. */
   #partitions: readonly (readonly Address[])[] = []
 
-  /** `given` has the user's base URLs. Unless `isForced`, routing starts only if all of them are advertised by members. */
-  constructor(given: readonly string[], isForced: boolean, requests: RingRequests) {
+  /** `given` has the user's base URLs. */
+  constructor(given: readonly string[], mode: RoutingMode, requests: RingRequests) {
     this.#given = given
-    this.#isOn = isForced
+    this.#isOn = mode === 'always'
     this.#requests = requests
   }
 
+  /** The version of the ring that the client has. */
   get version(): string {
     return this.#version
   }
@@ -101,11 +118,12 @@ export class RingRouter {
   /** Fetches the ring in the background if the answer says that it has changed. */
   learnFrom({ node, headers }: Answer): void {
     const version = headers.get(ringVersionHeader) ?? this.#version
-    if (version !== this.#version && performance.now() >= this.#fetchAtMs) void this.#fetch(node)
+    const mayFetch = !this.#isFetching && performance.now() >= this.#fetchAtMs
+    if (version !== this.#version && mayFetch) void this.#fetch(node)
   }
 
   async #fetch(node: string): Promise<void> {
-    this.#fetchAtMs = Infinity
+    this.#isFetching = true
     try {
       const answer = await this.#requests.fetchRing(node)
       const ring = answer.json<RingJson>('version', 'cluster', 'members', 'partitions')
@@ -118,38 +136,51 @@ export class RingRouter {
       // Calls work without the ring, and a later answer starts the next fetch.
       this.#fetchAtMs = performance.now() + refetchAfterFailureMs
     }
+    this.#isFetching = false
   }
 
+  /** Takes over a ring that the member with the id `source` has sent. */
   #adopt(ring: RingJson, source: string | undefined): void {
-    const members = ring.members.map(({ id, region, http, shared = http }) => ({
+    const members: Member[] = ring.members.map(({ id, region, http, shared = http }) => ({
       id,
       region,
       url: this.#urlOf(http),
       sharedUrl: this.#urlOf(shared)
     }))
-    const entries = this.#given.map((given) =>
+    const givenMembers = this.#given.map((given) =>
       members.find(({ url, sharedUrl }) => url === given || sharedUrl === given)
     )
     if (ring.cluster !== this.#cluster) this.#addresses.clear()
     this.#cluster = ring.cluster
     this.#version = ring.version
-    this.#isOn ||= !entries.includes(undefined)
+    if (givenMembers.every((member) => member !== undefined)) this.#isOn = true
     if (!this.#isOn) return
-    // A cluster without regions may still name its region.
-    this.#region ||= (entries[0] ?? members.find(({ id }) => id === source))?.region ?? null
-    const holders = new Set(ring.partitions.flat())
+    // The client keeps its first region. An empty one does not count, because a cluster may get regions later.
+    if (this.#region === null || this.#region === '') {
+      const entry = givenMembers[0] ?? members.find(({ id }) => id === source)
+      this.#region = entry?.region ?? null
+    }
+    this.#assignAddresses(members, ring.partitions)
+  }
+
+  /** Gives each partition the addresses of its replicas in the client's region. A known address keeps its state. */
+  #assignAddresses(members: readonly Member[], partitions: RingJson['partitions']): void {
+    const holders = new Set(partitions.flat())
     const addresses = new Map<string, Address>()
-    const byMember = members.map(({ url, region }, index) => {
-      if (url === null || region !== this.#region || !holders.has(index)) return []
+    const addressOfMember = members.map(({ url, region }, index) => {
+      if (url === null || region !== this.#region || !holders.has(index)) return undefined
       const address = addresses.get(url) ?? this.#addresses.get(url) ?? this.#newAddress(url)
       address.ids = new Set(members.filter((other) => other.url === url).map(({ id }) => id))
       addresses.set(url, address)
-      return [address]
+      return address
     })
-    this.#partitions = ring.partitions.map((replicas) => replicas.flatMap((i) => byMember[i] ?? []))
+    this.#partitions = partitions.map((replicas) =>
+      replicas.map((index) => addressOfMember[index]).filter((address) => address !== undefined)
+    )
     this.#addresses = addresses
   }
 
+  /** An address that the user has given is usable at once. Any other must pass a check first. */
   #newAddress(url: string): Address {
     const isGiven = this.#given.includes(url)
     const state = isGiven ? 'usable' : 'avoided'
@@ -167,23 +198,23 @@ export class RingRouter {
     if (/[/\\@?#]/.test(http) || !URL.canParse(text)) return null
     const { origin } = new URL(text)
     if (isLoopback(origin) && !this.#given.some(isLoopback)) return null
-    const numeric = (url: string) => url.replace(/\/\/localhost(?=:|$)/, '//127.0.0.1')
-    return this.#given.find((given) => numeric(given) === numeric(origin)) ?? origin
+    return this.#given.find((given) => withNumericHost(given) === withNumericHost(origin)) ?? origin
   }
 
   /** Makes an address usable if the expected member of the expected cluster answers there, and is not cut off. */
   async #check(address: Address): Promise<void> {
     address.state = 'checking'
     const answer = await this.#requests.identify(address.url).catch(() => null)
-    const isMember =
-      answer?.headers.get('x-cluster-id') === this.#cluster &&
-      address.ids.has(answer.headers.get('x-coordinator') ?? '')
+    const id = answer?.headers.get('x-coordinator')
+    const isOfCluster = answer?.headers.get('x-cluster-id') === this.#cluster
+    const isMember = isOfCluster && id !== undefined && address.ids.has(id)
     address.hasAnswered ||= isMember
     if (isMember && answer?.status === 200) address.state = 'usable'
     else setAside(address)
   }
 }
 
+/** Avoids an address, and doubles the delay before its next check. */
 function setAside(address: Address): void {
   address.state = 'avoided'
   const delayMsMax = address.hasAnswered ? recheckMs : recheckSilentMsMax
@@ -193,6 +224,10 @@ function setAside(address: Address): void {
 
 function usableUrls(addresses: readonly Address[]): string[] {
   return addresses.filter(({ state }) => state === 'usable').map(({ url }) => url)
+}
+
+function withNumericHost(url: string): string {
+  return url.replace(/\/\/localhost(?=:|$)/, '//127.0.0.1')
 }
 
 function isLoopback(url: string): boolean {

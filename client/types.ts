@@ -1,5 +1,8 @@
+/** The options and the results of the client's calls on keys and buckets. */
+
+/** A result that has a revision if its bucket is consistent. */
 export interface Revised {
-  /** Present only in a consistent bucket, whose contexts are empty. It grows with each write of a key, and may be 0 for a missing key. */
+  /** The revision replaces the context, which is empty in such a bucket. It grows with each write of a key, and may be 0 for a missing key. */
   readonly revision?: bigint
 }
 
@@ -25,6 +28,7 @@ export interface Value {
   json<T = unknown>(): T
 }
 
+/** One value of a key, with its metadata. */
 export interface Sibling extends ValueInfo, Value {}
 
 /**
@@ -42,23 +46,25 @@ export type HeadResult =
   | { readonly kind: 'siblings'; readonly context: string }
   | MissingResult
 
-/** The key has no value. A deleted key still has a context. */
+/** The result of a read of a key that has no value. A deleted key still has a context. */
 export interface MissingResult extends Revised {
   readonly kind: 'missing'
   readonly deleted: boolean
   readonly context: string | null
 }
 
+/** The result of a write. Pass `context` to the next write of the key. */
 export interface WriteResult extends Revised {
   readonly context: string
   readonly etag: string
-  /** When the written value expires, in ISO 8601 and whole seconds; null: never. */
+  /** When the written value expires, in ISO 8601 and whole seconds, or null if it never does. */
   readonly expires: string | null
 }
 
 /** A number of replicas, or a name for one. */
 export type Quorum = number | 'one' | 'quorum' | 'all' | 'local_quorum' | 'each_quorum'
 
+/** The options that every call on keys accepts. */
 export interface CallOptions {
   /** If false, only replicas count towards the quorum, and fallbacks do not. */
   readonly sloppy?: boolean | undefined
@@ -68,6 +74,7 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined
 }
 
+/** The options of a read. `r` is the number of replicas that must answer. */
 export interface ReadOptions extends CallOptions {
   readonly r?: Quorum | undefined
   /** Requires a result at least as new as this context; otherwise the read fails with `stale`. */
@@ -75,8 +82,8 @@ export interface ReadOptions extends CallOptions {
 }
 
 /**
- * Conditions exclude no other writer, except in a consistent bucket. A write whose condition does not hold is refused with
- * `precondition_failed`.
+ * The conditions of a write. A write whose condition does not hold is refused with `precondition_failed`. Only in a
+ * consistent bucket are the check and the write atomic; in any other, two writers can both pass the same condition.
  */
 export interface Conditions {
   /** The key must have this ETag, or with `*` any value at all. */
@@ -85,6 +92,7 @@ export interface Conditions {
   readonly ifNoneMatch?: string | undefined
 }
 
+/** The options of a delete, which the other writes extend. `w` is the number of replicas that must store the write. */
 export interface DeleteOptions extends CallOptions, Conditions {
   readonly w?: Quorum | undefined
   /** The context of the preceding read. A put without one is blind and creates a sibling. */
@@ -101,7 +109,7 @@ export interface PutOptions extends DeleteOptions {
 
 export interface TouchOptions extends CallOptions, Conditions, Pick<PutOptions, 'ttlSeconds'> {}
 
-/** `ttlSeconds` applies only if the key has no value yet. */
+/** The options of an increment. `ttlSeconds` applies only if the key has no value yet. */
 export interface IncrementOptions extends TouchOptions {
   /** A whole number, which may be negative. Default: 1. */
   readonly by?: number | bigint | undefined
@@ -125,7 +133,7 @@ export type PatchOperation =
   | { readonly op: 'add' | 'remove' | 'set'; readonly path: string; readonly value: Json }
   | { readonly op: 'delete'; readonly path: string }
 
-/** With the `context` of an earlier read, the patch removes only what that read has seen. */
+/** The options of a patch. With the `context` of an earlier read, the patch removes only what that read has seen. */
 export interface PatchOptions extends DeleteOptions {
   /** Seconds until the document expires; 0 means never. By default it keeps its expiry. */
   readonly ttlSeconds?: number | undefined
@@ -148,6 +156,7 @@ interface WriteOperation<Name> extends KeyOperation<Name>, Conditions {
   readonly context?: string | null | undefined
 }
 
+/** One operation of a batch. Each has the meaning of the client's method with its name, except for `set`. */
 export type BatchOperation =
   | (KeyOperation<'get'> & {
       /** Returns a document as its state, which a `set` operation accepts, and not as plain JSON. */
@@ -157,7 +166,7 @@ export type BatchOperation =
   | (WriteOperation<'put'> & Pick<NewSibling, 'value' | 'contentType'>)
   | Omit<WriteOperation<'delete'>, 'ttl'>
   | (Omit<WriteOperation<'increment' | 'touch'>, 'context'> & {
-      /** Only for an increment. Its result has the new number as its value. */
+      /** The amount that an increment adds. Its result has the new number as its value. */
       readonly by?: number | bigint | undefined
     })
   | SetOperation
@@ -225,8 +234,10 @@ export interface BucketSize {
   readonly bytes: number
 }
 
+/** One bucket in the list of all buckets. */
 export interface BucketSummary extends NamedBucket, BucketSize {}
 
+/** The options of a batch. They apply to all its operations. */
 export interface BatchOptions extends CallOptions {
   readonly r?: Quorum | undefined
   readonly w?: Quorum | undefined
@@ -241,13 +252,13 @@ export interface RangeOfKeys extends Omit<ReadOptions, 'context'> {
   readonly end?: string | undefined
   /** Begins with the greatest key. */
   readonly reverse?: boolean | undefined
-  /** The most keys: of the page for `list`, and in all for `keys` and `items`. */
+  /** The most keys to return. For `list` it limits one page, and for `keys` and `items` all pages together. */
   readonly limit?: number | undefined
 }
 
 export interface ListOptions extends RangeOfKeys {
   readonly cursor?: string | undefined
-  /** Fills in `items`. */
+  /** Also returns the values of the keys, in `items`. */
   readonly values?: boolean | undefined
   /** With `values`, returns a document as its state, which a `set` operation accepts. */
   readonly state?: boolean | undefined
@@ -260,9 +271,10 @@ export interface ListedItem {
   readonly siblings: readonly [Sibling, ...Sibling[]]
 }
 
+/** One page of a listing. */
 export interface ListResult {
   readonly keys: readonly string[]
-  /** One for each key, with `values`. */
+  /** The keys with their values. It is present only with the option `values`. */
   readonly items?: readonly ListedItem[]
   /** Pass this to get the next page; null after the last page. */
   readonly cursor: string | null
@@ -280,11 +292,12 @@ export interface RangeOptions extends ReadOptions {
   readonly ifRange?: string | undefined
 }
 
-/** As `GetResult`. A `value` is the part at offset `start` of a value of `size` bytes. */
+/** The result of `getRange`. It is like GetResult, but a `value` is the part at offset `start` of a value of `size` bytes. */
 export type RangeResult =
   | (Extract<GetResult, { kind: 'value' }> & { readonly start: number; readonly size: number })
   | Exclude<GetResult, { kind: 'value' }>
 
+/** The identity that a server reports in its headers. A field is null if the server does not report it. */
 export interface NodeIdentity {
   readonly node: string | null
   /** The id of the cluster. Empty while the node belongs to none. */

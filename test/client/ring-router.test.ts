@@ -19,7 +19,7 @@ function answerOf(node: string, headers: Record<string, string>, body: object = 
 
 /** Returns a router that has fetched the ring from the member `source`. The address `foreign` belongs to another cluster. */
 async function routerFor(given: string, isForced: boolean, source: string, foreign = '') {
-  const router = new RingRouter([given], isForced, {
+  const router = new RingRouter([given], isForced ? 'always' : 'auto', {
     fetchRing: async (node) => answerOf(node, { 'x-coordinator': source }, ring),
     identify: async (node) =>
       answerOf(node, {
@@ -61,7 +61,7 @@ test('a forced client avoids an address at which another cluster answers', async
 })
 
 test('a replica that is cut off gets no calls', async () => {
-  const router = new RingRouter(['http://proxy'], true, {
+  const router = new RingRouter(['http://proxy'], 'always', {
     fetchRing: async (node) => answerOf(node, { 'x-coordinator': 'w1' }, ring),
     async identify(node) {
       const id = new URL(node).hostname
@@ -77,7 +77,7 @@ test('an address that has never answered is checked again soon, and then ever mo
   let seconds = 0
   t.mock.method(performance, 'now', () => seconds * 1000)
   const checkedAt: number[] = []
-  const router = new RingRouter(['http://w2:8801'], false, {
+  const router = new RingRouter(['http://w2:8801'], 'auto', {
     fetchRing: async (node) => answerOf(node, {}, ring),
     async identify() {
       checkedAt.push(seconds)
