@@ -35,7 +35,7 @@ export function registerConfig(program: CliCommand): void {
     examples: ['config check anneal.yaml']
   })
     .argument('<file>', 'a YAML configuration file')
-    .option('--json', 'print one JSON document')
+    .jsonOption()
   addSettingFlags(check).action(async (file: string, flags: ConfigFlags & ClusterOptions) => {
     const { terminal } = program
     const { checkConfig } = await import('../server/check-config.ts')

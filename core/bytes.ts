@@ -23,13 +23,13 @@ export function toHex(bytes: Uint8Array): string {
   return asBuffer(bytes).toString('hex')
 }
 
-/** A Buffer over the same memory. */
+/** Returns a Buffer over the same memory. */
 export function asBuffer(bytes: Uint8Array): Buffer {
   if (Buffer.isBuffer(bytes)) return bytes
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 }
 
-/** The maximum size of a varint. */
+/** The most bytes that a varint takes. */
 export const varintRoom = 8
 
 const initialCapacity = 256
@@ -59,6 +59,7 @@ export class ByteWriter {
     return this
   }
 
+  /** Writes four bytes in big-endian order. */
   uint32(value: number): this {
     this.#grow(4)
     this.#length = this.#buffer.writeUInt32BE(value >>> 0, this.#length)
@@ -75,6 +76,7 @@ export class ByteWriter {
   /** Writes an unsigned integer below 2^53. */
   varint(value: number): this {
     this.#grow(varintRoom)
+    // Each byte holds seven bits, and its top bit says that more follow. A shift would cut the number to 32 bits.
     let rest = value
     while (rest > 0x7f) {
       this.#buffer[this.#length++] = (rest & 0x7f) | 0x80
@@ -91,10 +93,12 @@ export class ByteWriter {
     return this
   }
 
+  /** Writes bytes after their length. */
   lengthPrefixed(value: Uint8Array): this {
     return this.varint(value.length).bytes(value)
   }
 
+  /** Writes one byte for each character, without a length. */
   latin1(value: string): this {
     this.#grow(value.length)
     this.#length += this.#buffer.write(value, this.#length, 'latin1')
@@ -110,6 +114,7 @@ export class ByteWriter {
     return this
   }
 
+  /** Makes room for `needed` more bytes. */
   #grow(needed: number): void {
     const wanted = this.#length + needed
     if (wanted <= this.#buffer.length) return
@@ -141,7 +146,7 @@ export class ByteReader {
     return this.#buffer.readUInt8(this.#take(1))
   }
 
-  /** Reads the format byte that stored records begin with. */
+  /** Reads the format byte that stored records begin with, and refuses another format. `record` names the record in the error. */
   expectFormat(record: string, format: number): void {
     const found = this.uint8()
     if (found !== format) throw new DecodeError(`${record} format ${found}, expected ${format}`)
@@ -155,10 +160,11 @@ export class ByteReader {
     return this.#buffer.readUIntBE(this.#take(6), 6)
   }
 
+  /** Reads an unsigned integer below 2^53. It refuses any but the shortest encoding, so that equal numbers have equal bytes. */
   varint(): number {
     let value = 0
     let scale = 1
-    for (let i = 0; i < 8; i++) {
+    for (let i = 0; i < varintRoom; i++) {
       const byte = this.uint8()
       value += (byte & 0x7f) * scale
       if (byte < 0x80) {
@@ -196,6 +202,7 @@ export class ByteReader {
     return this.#buffer.toString('latin1', at, at + length)
   }
 
+  /** Reads a string after its length. It must be valid UTF-8. */
   string(): string {
     const bytes = this.lengthPrefixed()
     const text = bytes.toString()
@@ -211,6 +218,7 @@ export class ByteReader {
     if (this.remaining !== 0) throw new DecodeError(`${this.remaining} bytes too many`)
   }
 
+  /** Advances by `length` bytes, and returns the offset at which they start. */
   #take(length: number): number {
     const at = this.#offset
     if (length > this.remaining) {

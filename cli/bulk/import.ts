@@ -10,7 +10,7 @@ import { printable, showCount } from '../common/format.ts'
 import { quorumOption, reviveOption } from '../common/options.ts'
 import { clearLine, notify, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
-import { BadLine, type LineSibling, parseLine } from './line-format.ts'
+import { BadLine, type LineSibling, type ParsedLine, parseLine } from './line-format.ts'
 import { firstCall } from './retry.ts'
 import { setTypeIfUnused } from './set-type-if-unused.ts'
 import { splitLines } from './split-lines.ts'
@@ -29,6 +29,8 @@ const lineMebibytesMax = 96
 /** The JSON document lists at most this many bad lines. Stderr names all of them. */
 const badLinesKeptMax = 100
 const linesPerProgress = 2000
+/** The first two bytes of a gzip file. */
+const gzipMagic = [0x1f, 0x8b]
 
 export function registerImport(program: CliCommand): void {
   addCommand(program, 'import', {
@@ -67,8 +69,9 @@ class ImportReport {
     bad: 0
   }
   readonly badLines: { line: number; detail: string }[] = []
-  /** For each bucket that an export has named, whether its last line has arrived. */
-  readonly #hasEnded = new Map<string | undefined, boolean>()
+  /** The buckets whose export has begun, and those whose last line has arrived. Undefined stands for lines without a bucket. */
+  readonly #begunExports = new Set<string | undefined>()
+  readonly #endedExports = new Set<string | undefined>()
   #isEmpty = true
   readonly #terminal: Terminal
 
@@ -76,9 +79,10 @@ class ImportReport {
     this.#terminal = terminal
   }
 
-  noteLine(bucket: string | undefined, more: boolean | undefined): void {
+  noteLine({ bucket, more }: ParsedLine): void {
     this.#isEmpty = false
-    if (more !== undefined) this.#hasEnded.set(bucket, !more || this.#hasEnded.get(bucket) === true)
+    if (more === true) this.#begunExports.add(bucket)
+    if (more === false) this.#endedExports.add(bucket)
   }
 
   noteResult(
@@ -92,7 +96,8 @@ class ImportReport {
 
   noteBadLine(line: number, detail: string): void {
     this.#isEmpty = false
-    if (++this.counts.bad <= badLinesKeptMax) this.badLines.push({ line, detail })
+    this.counts.bad++
+    if (this.counts.bad <= badLinesKeptMax) this.badLines.push({ line, detail })
     notify(this.#terminal, `line ${line}: ${detail}`)
   }
 
@@ -102,22 +107,21 @@ class ImportReport {
    */
   get whyCutShort(): string | null {
     if (this.#isEmpty) return 'the input is empty'
-    const isCut = [...this.#hasEnded.values()].includes(false)
+    const isCut = !this.#begunExports.isSubsetOf(this.#endedExports)
     return isCut ? 'the export was cut short: its last line, with "more":false, is missing' : null
   }
 
   get summary(): string {
     const { written, kept, expired, revived, siblingsDropped, bad } = this.counts
-    const parts = [
-      `imported ${showCount(written, 'key')}`,
-      kept > 0 && `skipped ${kept} that had a value`,
-      expired > 0 && `skipped ${expired} that had expired (--revive imports them)`,
-      revived > 0 && `found ${showCount(revived, 'expired value')} to revive`,
-      siblingsDropped > 0 &&
-        `left out ${showCount(siblingsDropped, 'sibling')} (expired, or in an lww bucket)`,
-      bad > 0 && `skipped ${showCount(bad, 'bad line')}`
-    ]
-    return parts.filter(Boolean).join(', ')
+    const parts = [`imported ${showCount(written, 'key')}`]
+    if (kept > 0) parts.push(`skipped ${kept} that had a value`)
+    if (expired > 0) parts.push(`skipped ${expired} that had expired (--revive imports them)`)
+    if (revived > 0) parts.push(`found ${showCount(revived, 'expired value')} to revive`)
+    if (siblingsDropped > 0) {
+      parts.push(`left out ${showCount(siblingsDropped, 'sibling')} (expired, or in an lww bucket)`)
+    }
+    if (bad > 0) parts.push(`skipped ${showCount(bad, 'bad line')}`)
+    return parts.join(', ')
   }
 }
 
@@ -126,7 +130,7 @@ async function importKeys(invocation: ImportCommand, file?: string): Promise<voi
   if (file === undefined && terminal.stdinIsInteractive) {
     throw usageExit('no input: name a file, or pipe NDJSON to the command')
   }
-  // Writes are retried for a while, but a wrong address or quorum should fail at once.
+  // Writes are retried for a while. This empty batch makes a wrong address or quorum fail at once.
   await firstCall(() => client.batch([], { w: options.w }))
   if (file !== undefined && /^rediss?:\/\//.test(file)) {
     const { importRedis } = await import('./import-redis.ts')
@@ -159,25 +163,39 @@ async function importLines(
   const { client, options, terminal, isRedrawn } = invocation
   const { into, ifAbsent, w, revive } = options
   const writer = new KeyWriter(client, { ifAbsent, w, report })
-  /** For each type in the input and each bucket, the type that the bucket has. */
   const heldTypes = new Map<string, BucketType>()
+
+  /** Gives an unused bucket the type that a line names, once. Returns the type that the bucket then has. */
+  async function adoptType(bucket: string, named: BucketType): Promise<BucketType> {
+    const id = `${named} ${bucket}`
+    const held = heldTypes.get(id) ?? (await setTypeIfUnused(invocation, bucket, named))
+    heldTypes.set(id, held)
+    return held
+  }
+
+  async function importLine(line: ParsedLine, number: number): Promise<void> {
+    report.noteLine(line)
+    const bucket = into ?? line.bucket
+    if (bucket === undefined) {
+      if (line.entry === null) return
+      throw new BadLine('it names no bucket; add one, or use --into')
+    }
+    const type = line.type === undefined ? undefined : await adoptType(bucket, line.type)
+    if (line.entry === null) return
+    const siblings = line.entry.siblings.map((sibling) => {
+      if (revive === undefined || !hasExpired(sibling)) return sibling
+      report.counts.revived++
+      return withTimeToLive(sibling, revive)
+    })
+    await writer.add({ number, bucket, type, key: line.entry.key, siblings })
+  }
+
   for await (const bytes of splitLines(chunksOf(file, terminal), lineMebibytesMax * mebi)) {
     const number = ++report.counts.lines
     try {
       if (bytes === null) throw new BadLine(`it is longer than ${lineMebibytesMax} MiB`)
       const line = parseLine(bytes)
-      if (line === null) continue
-      report.noteLine(line.bucket, line.more)
-      const bucket = into ?? line.bucket
-      const typed = `${line.type} ${bucket}`
-      if (line.type !== undefined && bucket !== undefined && !heldTypes.has(typed))
-        heldTypes.set(typed, await setTypeIfUnused(invocation, bucket, line.type))
-      if (line.entry === null) continue
-      if (bucket === undefined) throw new BadLine('it names no bucket; add one, or use --into')
-      const { key, siblings: given } = line.entry
-      const siblings = revive === undefined ? given : given.map((one) => revived(one, revive))
-      report.counts.revived += siblings.filter((one, i) => one !== given[i]).length
-      await writer.add({ number, bucket, type: heldTypes.get(typed), key, siblings })
+      if (line !== null) await importLine(line, number)
     } catch (thrown) {
       if (!(thrown instanceof BadLine)) throw thrown
       report.noteBadLine(number, thrown.message)
@@ -188,20 +206,23 @@ async function importLines(
   await writer.finish()
 }
 
-/** Gives an expired sibling a new time to live. Returns any other sibling unchanged. */
-function revived(sibling: LineSibling, ttlSeconds: number): LineSibling {
-  const nowMs = Date.now()
-  if (!(Date.parse(sibling.expires ?? '') <= nowMs)) return sibling
-  const expires = ttlSeconds === 0 ? null : isoTime(nowMs + 1000 * ttlSeconds)
+function hasExpired({ expires }: LineSibling): boolean {
+  return typeof expires === 'string' && Date.parse(expires) <= Date.now()
+}
+
+/** Returns the sibling with a time to live that starts now. With 0, it never expires. */
+function withTimeToLive(sibling: LineSibling, ttlSeconds: number): LineSibling {
+  const expires = ttlSeconds === 0 ? null : isoTime(Date.now() + 1000 * ttlSeconds)
   return { ...sibling, expires }
 }
 
+/** Reads the file, or stdin if its name is `-`. Errors: CliExit. */
 async function* chunksOf(file: string, terminal: Terminal): AsyncGenerator<Uint8Array> {
   const name = file === '-' ? 'stdin' : printable(file)
   let isFirst = true
   try {
     for await (const chunk of file === '-' ? terminal.stdin() : createReadStream(file)) {
-      if (isFirst && chunk[0] === 0x1f && chunk[1] === 0x8b)
+      if (isFirst && gzipMagic.every((byte, i) => chunk[i] === byte))
         throw new Error('it is compressed; pipe it through gunzip')
       isFirst = false
       yield chunk

@@ -5,6 +5,7 @@ import {
   type Quorum,
   type SetOperation
 } from '../../client/index.ts'
+import { assert } from '../../core/assert.ts'
 import { equalBytes } from '../../core/bytes.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { failedExit } from '../common/exit.ts'
@@ -12,6 +13,7 @@ import { printable } from '../common/format.ts'
 import type { LineSibling } from './line-format.ts'
 import { batchErrorOf, withRetries } from './retry.ts'
 
+/** One key of an import, with its values. */
 export interface KeyLine {
   /** The number of the line, from 1. */
   readonly number: number
@@ -23,6 +25,7 @@ export interface KeyLine {
 }
 
 export interface KeyWriterOptions {
+  /** Whether a key that has a value keeps it. */
   readonly ifAbsent: boolean | undefined
   readonly w?: Quorum | undefined
   /** Receives the outcome of each line, or a refusal that concerns only that line. */
@@ -30,8 +33,12 @@ export interface KeyWriterOptions {
 }
 
 const batchKeysMax = 250
-/** A node accepts a body of 1 MiB at the least. */
+/** Every node accepts a body of 1 MiB, whatever its settings. */
 const batchBytesMax = 1000 * 1024
+/** An upper bound for the field names and the punctuation of one operation or one sibling in JSON. */
+const jsonOverheadBytes = 100
+/** JSON may escape a character as `\uXXXX`. */
+const jsonCharacterBytesMax = 6
 const batchesInFlightMax = 3
 /** The statuses that refuse only one line. The import continues after them. */
 const lineStatuses = [400, 409, 413]
@@ -65,6 +72,7 @@ export class KeyWriter {
     this.#unfinished.add(idOf(line))
     this.#batch.push(line)
     this.#batchBytes += bytes
+    // A line that exceeds a batch is sent alone, so that `#write` can split it.
     if (bytes > batchBytesMax) await this.finish()
   }
 
@@ -73,6 +81,7 @@ export class KeyWriter {
     return this.#flush(0)
   }
 
+  /** Sends the open batch, and waits until at most `inFlightMax` batches are in flight. After a failure it waits for all. */
   async #flush(inFlightMax: number): Promise<void> {
     const lines = this.#batch
     this.#batch = []
@@ -93,19 +102,28 @@ export class KeyWriter {
     const isTooLarge =
       first !== undefined && first.siblings.length > 1 && requestBytesOf(first) > batchBytesMax
     const ifPresent = this.#options.ifAbsent ? 'keep' : 'replace'
-    const results = isTooLarge
-      ? [await this.#setInParts(first)]
-      : await this.#set(lines.map(({ number, ...line }) => ({ op: 'set', ...line, ifPresent })))
+    const operations = lines.map(
+      ({ bucket, type, key, siblings }): SetOperation => ({
+        op: 'set',
+        bucket,
+        type,
+        key,
+        siblings,
+        ifPresent
+      })
+    )
+    const results = isTooLarge ? [await this.#setInParts(first)] : await this.#set(operations)
     for (const [index, line] of lines.entries()) {
       this.#unfinished.delete(idOf(line))
-      this.#options.report.noteResult(line, results[index] ?? { status: 0 })
+      this.#options.report.noteResult(line, resultAt(results, index))
     }
   }
 
-  /** A drop has taken the keys that were written before it, so the import must not succeed. */
+  /** Fails the import if the bucket's generation has changed, because a drop has deleted the keys that were written before it. */
   #checkNotDropped({ bucket }: SetOperation, { generation }: BatchResult): void {
     if (generation === undefined) return
-    if (generation !== (this.#generations.get(bucket) ?? generation))
+    const earlier = this.#generations.get(bucket)
+    if (earlier !== undefined && earlier !== generation)
       throw failedExit(`bucket ${printable(bucket)} was dropped during the import`)
     this.#generations.set(bucket, generation)
   }
@@ -115,26 +133,29 @@ export class KeyWriter {
     const { bucket, key, siblings } = line
     if (this.#options.ifAbsent && (await this.#hasOtherValue(line)))
       return { status: 200, outcome: 'kept' }
-    const timeOf = ({ lastModified = '' }: LineSibling) => Date.parse(lastModified) || 0
-    let whole: BatchResult = { status: 200, outcome: 'expired', written: 0 }
-    const sent: Uint8Array[] = []
-    const ordered = siblings.toSorted((a, b) => timeOf(a) - timeOf(b))
+    const ordered = siblings.toSorted((a, b) => writtenMsOf(a) - writtenMsOf(b))
     const { type } = await withRetries(() => this.#client.bucket(bucket))
     // A consistent key keeps the first sibling that it gets.
     if (type === 'consistent') ordered.reverse()
+    /** The values that the node has accepted. It leaves out those that have expired. */
+    const accepted: Uint8Array[] = []
+    let written = 0
     for (const sibling of ordered) {
-      const ifPresent = whole.outcome === 'expired' && !this.#options.ifAbsent ? 'replace' : 'add'
-      const copies = 1 + sent.filter((value) => equalBytes(value, sibling.value)).length
-      const [part = { status: 0 }] = await this.#set([
+      // The first accepted sibling replaces the key's values, and the others join it.
+      const ifPresent = accepted.length === 0 && !this.#options.ifAbsent ? 'replace' : 'add'
+      const copies = 1 + accepted.filter((value) => equalBytes(value, sibling.value)).length
+      const results = await this.#set([
         { op: 'set', bucket, type: line.type, key, siblings: [sibling], ifPresent, copies }
       ])
-      if (part.outcome === undefined) return part
+      const part = resultAt(results, 0)
+      const isRefused = part.outcome === undefined
+      if (isRefused) return part
       if (part.outcome === 'expired') continue
-      sent.push(sibling.value)
-      const written = (whole.written ?? 0) + (part.written ?? 0)
-      whole = { ...part, written, outcome: written > 0 ? 'written' : 'kept' }
+      accepted.push(sibling.value)
+      written += part.written ?? 0
     }
-    return whole
+    if (accepted.length === 0) return { status: 200, outcome: 'expired', written }
+    return { status: 200, outcome: written > 0 ? 'written' : 'kept', written }
   }
 
   /**
@@ -143,10 +164,11 @@ export class KeyWriter {
    */
   async #hasOtherValue({ bucket, key, siblings }: KeyLine): Promise<boolean> {
     return withRetries(async () => {
-      const [read = { status: 0 }] = await this.#client.batch([{ op: 'get', bucket, key }])
+      const read = resultAt(await this.#client.batch([{ op: 'get', bucket, key }]), 0)
       if (![200, 300, 404].includes(read.status)) throw batchErrorOf(read, this.#client)
-      const held = read.siblings?.map(({ value }) => value) ?? (read.value ? [read.value] : [])
-      return held.some((value) => !siblings.some((given) => equalBytes(value, given.value)))
+      return valuesOf(read).some(
+        (value) => !siblings.some((given) => equalBytes(value, given.value))
+      )
     })
   }
 
@@ -165,7 +187,7 @@ export class KeyWriter {
         })
       let failure: BatchResult | null = null
       for (const [index, operation] of open.entries()) {
-        const answer = answers[index] ?? { status: 0 }
+        const answer = resultAt(answers, index)
         this.#checkNotDropped(operation, answer)
         if (answer.status === 200 || lineStatuses.includes(answer.status))
           results.set(operation, answer)
@@ -174,20 +196,44 @@ export class KeyWriter {
       }
       if (failure !== null) throw batchErrorOf(failure, this.#client)
     })
-    return operations.flatMap((operation) => results.get(operation) ?? [])
+    return operations.map((operation) => {
+      const result = results.get(operation)
+      assert(result !== undefined, 'the retries end only when every operation has a result')
+      return result
+    })
   }
 }
 
-/** Returns an upper bound for the size of the line's request. In JSON, a character takes at most six bytes. */
+/** Returns the result of one operation of a batch. Errors: CliExit if the node has left it out. */
+function resultAt(results: readonly BatchResult[], index: number): BatchResult {
+  const result = results[index]
+  if (result === undefined) throw failedExit('the node has answered a batch with too few results')
+  return result
+}
+
+function valuesOf({ siblings, value }: BatchResult): Uint8Array[] {
+  if (siblings !== undefined) return siblings.map((sibling) => sibling.value)
+  return value === undefined ? [] : [value]
+}
+
+/** Returns when a sibling was written, in Unix milliseconds. A sibling without a valid time counts as the oldest. */
+function writtenMsOf({ lastModified }: LineSibling): number {
+  const timeMs = lastModified === undefined ? Number.NaN : Date.parse(lastModified)
+  return Number.isNaN(timeMs) ? 0 : timeMs
+}
+
+/** Returns an upper bound for the size of the line's request. */
 function requestBytesOf({ bucket, key, siblings }: KeyLine): number {
-  let bytes = 100 + 6 * (bucket.length + key.length)
+  let bytes = jsonOverheadBytes + jsonCharacterBytesMax * (bucket.length + key.length)
   for (const { value, meta, contentType, expires, lastModified } of siblings) {
     const texts = [contentType, expires, lastModified, ...meta].join()
-    bytes += 100 + Math.ceil((value.length * 4) / 3) + 6 * texts.length
+    const base64Bytes = Math.ceil((value.length * 4) / 3)
+    bytes += jsonOverheadBytes + base64Bytes + jsonCharacterBytesMax * texts.length
   }
   return bytes
 }
 
+/** Returns a text that is unique to the bucket and the key. */
 function idOf({ bucket, key }: KeyLine): string {
   return `${bucket.length} ${bucket}${key}`
 }

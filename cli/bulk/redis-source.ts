@@ -1,7 +1,7 @@
 import { createClient, ErrorReply, RESP_TYPES } from '@redis/client'
 import { latin1Of } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
-import { valueBytesCeiling } from '../../core/limits.ts'
+import { mebi, valueBytesCeiling } from '../../core/limits.ts'
 import { isoTime } from '../../core/wording.ts'
 import { Collection } from '../../server/redis/commands/collection.ts'
 import { parseAnyDouble } from '../../server/redis/commands/floats.ts'
@@ -24,16 +24,22 @@ interface DescribedKey {
   readonly bytes: number
 }
 
+/** The reason for skipping a key whose value exceeds the limits of Anneal. */
 export const tooLarge = 'too large'
+/** For each type that Anneal can hold, the command that reads a whole key. The key follows the command's name. */
 const readCommands = new Map([
   ['string', ['GET']],
   ['hash', ['HGETALL']],
   ['set', ['SMEMBERS']],
   ['zset', ['ZRANGE', '0', '-1', 'WITHSCORES']]
 ])
-const bytesAtOnce = 16 * 2 ** 20
+/** A key that takes more memory on the server is skipped unread. The factor allows for the server's overhead. */
+const memoryBytesMax = 2 * valueBytesCeiling
+/** The reply to PTTL for a key that does not exist. For a key that never expires, it is -1. */
+const missingKeyTtl = -2
+const bytesAtOnce = 16 * mebi
 /** The assumed size of a key, if the server does not permit MEMORY USAGE. */
-const unknownBytes = 2 ** 18
+const unknownBytes = mebi / 4
 const commandOptions = { typeMapping: { [RESP_TYPES.BLOB_STRING]: Buffer }, timeout: 60_000 }
 
 /** Reads the keys of a running Redis or Valkey. All methods throw CliExit, whose message never has the password. */
@@ -49,7 +55,7 @@ export class RedisSource {
       disableClientInfo: true,
       socket: { reconnectStrategy: false }
     })
-    // The waiting commands get the same error.
+    // This listener only keeps the error from ending the process. The waiting commands are rejected with it.
     this.#client.on('error', () => {})
   }
 
@@ -90,38 +96,37 @@ export class RedisSource {
     return { key, type, bytes: bytes ?? 0 }
   }
 
-  /** Returns null if the key no longer exists. */
+  /** Reads the value and the expiry of a key. Returns null if the key no longer exists. */
   async #read({ key, type, bytes }: DescribedKey): Promise<SourceKey | null> {
     if (type === 'none') return null
     const [name, ...args] = readCommands.get(type) ?? []
     if (name === undefined) return { key, skipped: type }
-    if (bytes > 2 * valueBytesCeiling) return { key, skipped: tooLarge }
+    if (bytes > memoryBytesMax) return { key, skipped: tooLarge }
     const askedMs = Date.now()
-    const [, [leftMs, content]] = await Promise.all([
-      Promise.all(
-        [['MULTI'], ['PTTL', key], [name, key, ...args]].map((words) => this.#send(words))
-      ),
+    // The four commands go out in one tick, so that no command for another key gets into the transaction.
+    const [, , , [leftMs, content]] = await Promise.all([
+      this.#send(['MULTI']),
+      this.#send(['PTTL', key]),
+      this.#send([name, key, ...args]),
       this.#send<[number, Buffer | Buffer[] | Error | null]>(['EXEC'])
     ])
-    if (leftMs === -2 || content === null) return null
+    if (leftMs === missingKeyTtl || content === null) return null
     if (content instanceof Error) {
-      return content.message.startsWith('WRONGTYPE')
-        ? this.#read(await this.#describe(key))
-        : this.#fail(content)
+      if (!content.message.startsWith('WRONGTYPE')) this.#fail(content)
+      // The key has got another type since it was described.
+      return this.#read(await this.#describe(key))
     }
-    if (
-      type === 'hash' &&
-      Array.isArray(content) &&
-      (await this.#hasExpiringFields(key, content))
-    ) {
+    const isHash = type === 'hash' && Array.isArray(content)
+    if (isHash && (await this.#hasExpiringFields(key, content))) {
       return { key, skipped: 'hash with expiring fields' }
     }
     const expires = leftMs < 0 ? null : isoTime(Math.min(askedMs + leftMs, storedExpiryMsMax))
     return { key, sibling: { ...storedValue(type, content), meta: new Map(), expires } }
   }
 
-  /** Whether fields of a hash expire, which their copies would not. An older server lacks the command and such fields. */
+  /** Whether any field of a hash has an expiry, which Anneal cannot store. An older server has no such fields, and refuses HPTTL. */
   async #hasExpiringFields(key: Buffer, content: Buffer[]): Promise<boolean> {
+    // The content alternates between a field and its value.
     const fields = content.filter((_, i) => i % 2 === 0)
     const times = await this.#send<number[]>(
       ['HPTTL', key, 'FIELDS', String(fields.length), ...fields],
@@ -162,17 +167,34 @@ function* groupsBySize(keys: readonly DescribedKey[]): Generator<DescribedKey[]>
   yield group
 }
 
-function storedValue(type: string, content: Buffer | Buffer[]) {
+/** Converts the reply to a command of `readCommands` into the value that Anneal stores for this type. */
+function storedValue(
+  type: string,
+  content: Buffer | Buffer[]
+): { value: Uint8Array; contentType: string } {
   if (!Array.isArray(content)) return { value: content, contentType: 'application/octet-stream' }
-  const words = content.map(latin1Of)
-  const collection = new Collection(type === 'hash' || type === 'set' ? type : 'zset')
-  if (type === 'set') collection.put(words.map((member) => [member, null]))
-  else
-    collection.put(
-      inPairs(words).map(([member, text]) => [
-        member,
-        type === 'hash' ? text : parseAnyDouble(text)
-      ])
-    )
+  const collection = collectionOf(type, content.map(latin1Of))
   return { value: collection.encode(), contentType: collection.contentType }
+}
+
+function collectionOf(type: string, words: string[]): Collection {
+  if (type === 'set') {
+    const set = new Collection('set')
+    set.put(words.map((member) => [member, null]))
+    return set
+  }
+  if (type === 'hash') {
+    const hash = new Collection('hash')
+    hash.put(inPairs(words))
+    return hash
+  }
+  const sortedSet = new Collection('zset')
+  sortedSet.put(inPairs(words).map(([member, score]) => [member, scoreOf(score)]))
+  return sortedSet
+}
+
+function scoreOf(text: string): number {
+  const score = parseAnyDouble(text)
+  if (score === null) throw failedExit('the Redis server has sent a score that is not a number')
+  return score
 }

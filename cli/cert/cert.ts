@@ -28,7 +28,7 @@ export function registerCert(program: CliCommand): void {
     .option('--days <days>', 'how long the certificates are valid', wholeNumber(1, 3650), 365)
     .option('--client', 'create client certificates, which no server can use')
     .option('--renew', 'replace existing certificates and their keys, and keep their hosts')
-    .option('--json', 'print one JSON document')
+    .jsonOption()
     .action(async (names: string[], options: CertificateOptions & { json?: boolean }) => {
       const { createCertificates } = await import('./create-certificates.ts')
       const created = await createCertificates(names, options)

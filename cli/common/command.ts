@@ -57,6 +57,10 @@ export class CliCommand extends Command {
     return this.argument('<bucket>', 'the bucket name').argument('<key>', 'the key, any text')
   }
 
+  jsonOption(): this {
+    return this.option('--json', 'print one JSON document')
+  }
+
   /**
    * Adds `--node` and `--json`, and sets the action. With `usesOnlyGivenNodes`, the command uses only the given addresses and
    * never a remembered member.
@@ -70,14 +74,12 @@ export class CliCommand extends Command {
       '--node <url>',
       `comma-separated nodes to ask (default: ANNEAL_NODE or ${defaultNode})`
     )
-    if (hasJson) this.option('--json', 'print one JSON document')
+    if (hasJson) this.jsonOption()
     return this.action(async () => {
       const options = optionsWithParent<Options & ClusterOptions>(this)
-      const connection = new ClusterConnection(
-        nodeUrls(options, terminal),
-        options.node === undefined && !usesOnlyGivenNodes,
-        terminal
-      )
+      const isRestricted = usesOnlyGivenNodes || options.node !== undefined
+      const scope = isRestricted ? 'given nodes' : 'any member'
+      const connection = new ClusterConnection(nodeUrls(options, terminal), scope, terminal)
       const client = await connection.open()
       const isRedrawn = isStyled(terminal) && !options.json
       const print: Invocation['print'] = (document, text) =>

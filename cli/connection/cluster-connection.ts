@@ -6,6 +6,7 @@ import {
   tokenFromEnvironment
 } from '../../client/index.ts'
 import { agentFor, tlsFromEnvironment } from '../../client/tls.ts'
+import { assert } from '../../core/assert.ts'
 import { messageOf } from '../../core/errors.ts'
 import { usageExit } from '../common/exit.ts'
 import { notify, type Terminal } from '../common/terminal.ts'
@@ -25,6 +26,10 @@ const relearnAfterMs = 10 * 60_000
 
 type Member = KnownMembers['members'][number]
 
+/** The nodes that a command may use. With `any member`, it remembers the members, and uses them if no given node answers. */
+type NodeScope = 'given nodes' | 'any member'
+
+/** A server that has answered at a URL. */
 interface Reached extends NodeIdentity {
   readonly url: string
 }
@@ -40,16 +45,19 @@ export class ClusterConnection {
   /** The file that remembers the members. Null if the command must use only the given addresses. */
   readonly #file: string | null
   #known: KnownMembers | null
+  /** The refresh of the remembered members, which runs in the background. */
   #learning: Promise<void> = Promise.resolve()
-  /** The given addresses that answer, for `reach`. */
-  #entries: Promise<Reached[]> | null = null
+  /** The given addresses that answer. The first call of `reach` probes them. */
+  #reachedGiven: Promise<Reached[]> | null = null
 
   /** Errors: CliExit if an address, a certificate or the token is invalid. */
-  constructor(nodes: readonly string[], mayLearn: boolean, terminal: Terminal) {
+  constructor(nodes: readonly string[], scope: NodeScope, terminal: Terminal) {
     this.#terminal = terminal
     this.#token = checkCredentials(terminal)
     this.#given = parseNodes(nodes)
-    this.#file = mayLearn ? fileOfKnownMembers(this.#given[0] ?? '', terminal.env) : null
+    const [first] = this.#given
+    assert(first !== undefined, 'a client refuses an empty list of nodes')
+    this.#file = scope === 'any member' ? fileOfKnownMembers(first, terminal.env) : null
     this.#known = this.#file === null ? null : readKnownMembers(this.#file)
   }
 
@@ -73,11 +81,12 @@ export class ClusterConnection {
     })
   }
 
+  /** Waits until the remembered members are saved. */
   close(): Promise<void> {
     return this.#learning
   }
 
-  /** Returns a client with the user's credentials. Pass only the URLs of another client, or of `reach`. */
+  /** Returns a client with the user's credentials. Pass only URLs from another client or from `reach`, because they get the token. */
   clientFor(options: AnnealClientOptions): AnnealClient {
     // A command talks to the nodes that the user has named, and makes its own batches.
     return new AnnealClient({ token: this.#token, ringAware: false, autoBatch: false, ...options })
@@ -93,9 +102,9 @@ export class ClusterConnection {
       node === member.id &&
       !isSharedPort &&
       (clusterId === null || clusterIds.length === 0 || clusterIds.includes(clusterId))
-    this.#entries ??= this.#probeAll(this.#given)
-    const advertised = this.#probeAll(this.#urlsOf(member))
-    const found = (await this.#entries).find(isMember) ?? (await advertised).find(isMember)
+    this.#reachedGiven ??= this.#probeAll(this.#given)
+    const advertised = this.#probeAll(this.#urlsOf([member]))
+    const found = (await this.#reachedGiven).find(isMember) ?? (await advertised).find(isMember)
     return found?.url ?? null
   }
 
@@ -116,41 +125,42 @@ export class ClusterConnection {
     await this.#learning
     const known = this.#known
     if (known === null) return []
-    const urls = known.members.flatMap((member) => this.#urlsOf(member))
+    const urls = this.#urlsOf(known.members)
     const reached = await this.#probeAll(urls.filter((url) => !this.#given.includes(url)))
     return reached.filter(({ clusterIds }) =>
       clusterIds.some((id) => known.clusterIds.includes(id))
     )
   }
 
+  /** Refreshes the remembered members, unless they are recent and belong to the same cluster and ring epoch. */
   async #learn({ url, clusterIds, epoch }: Reached): Promise<void> {
+    if (this.#file === null) return
     const known = this.#known
     const isSame = known?.epoch === epoch && known.clusterIds.join() === clusterIds.join()
-    if (
-      this.#file === null ||
-      (isSame && Math.abs(Date.now() - known.learnedAtMs) < relearnAfterMs)
-    )
-      return
+    if (isSame && Math.abs(Date.now() - known.learnedAtMs) < relearnAfterMs) return
     const status = await this.clientFor({ nodes: [url], timeoutMs: probeTimeoutMs })
       .status({ local: true })
       .catch(() => null)
     if (status === null && isSame) return
     // If another cluster answers here now, the earlier one is forgotten even if the call has failed.
     const members = (status?.cluster.members ?? []).map(({ id, http }) => ({ id, http }))
-    this.#known = { clusterIds, epoch, learnedAtMs: status === null ? 0 : Date.now(), members }
+    // After a failure the record is saved as long expired, so that the next command asks again.
+    const learnedAtMs = status === null ? 0 : Date.now()
+    this.#known = { clusterIds, epoch, learnedAtMs, members }
     writeKnownMembers(this.#file, this.#known)
   }
 
-  /**
-   * Returns the advertised address as a list of one URL. The list is empty if the user asked for HTTPS and the address
-   * does not use it.
-   */
-  #urlsOf({ http }: Member): string[] {
+  /** Returns the advertised URLs of members. If the user has asked for HTTPS, it leaves out those that do not use it. */
+  #urlsOf(members: readonly Member[]): string[] {
     const isSecure = this.#given.some((url) => url.startsWith('https:'))
-    const url = URL.parse(http.includes('://') ? http : `${isSecure ? 'https' : 'http'}://${http}`)
-    return url?.protocol === 'https:' || (url?.protocol === 'http:' && !isSecure)
-      ? [url.origin]
-      : []
+    const defaultScheme = isSecure ? 'https' : 'http'
+    const allowed = isSecure ? ['https:'] : ['https:', 'http:']
+    const urls: string[] = []
+    for (const { http } of members) {
+      const url = URL.parse(http.includes('://') ? http : `${defaultScheme}://${http}`)
+      if (url !== null && allowed.includes(url.protocol)) urls.push(url.origin)
+    }
+    return urls
   }
 
   /** Returns the identity of each server that responds at these URLs. This must never send a token. */
@@ -174,6 +184,7 @@ function checkCredentials({ env }: Terminal): TokenOption {
   }
 }
 
+/** Returns the base URLs of the nodes, as a client normalizes them. Errors: CliExit. */
 function parseNodes(nodes: readonly string[]): readonly string[] {
   try {
     return new AnnealClient({ nodes, token: null }).nodes

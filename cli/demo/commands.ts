@@ -20,7 +20,7 @@ export function registerDemoCommands(demo: CliCommand): void {
   const add = (kind: DemoCommand['kind'], help: CommandHelp): CliCommand => {
     const command = addCommand(demo, kind, help)
       .option('--http-port <port>', 'the first HTTP port of the demo', port, defaultHttpPort)
-      .option('--json', 'print one JSON document')
+      .jsonOption()
     return command.action(async () => {
       const options = optionsWithParent<{ httpPort: number; keys: number; json?: true }>(command)
       const request = { kind, node: command.args[0] ?? null, keys: options.keys }

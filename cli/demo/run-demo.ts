@@ -34,7 +34,7 @@ export async function runDemo(options: DemoOptions, terminal: Terminal): Promise
     // This writes the cache of members, so that the user's first command finds the other nodes even if the first one is killed.
     const connection = new ClusterConnection(
       [`http://127.0.0.1:${options.httpPort}`],
-      true,
+      'any member',
       terminal
     )
     await connection.open()
