@@ -26,6 +26,8 @@ P = ParamSpec("P")
 def _method(
     operation: Callable[Concatenate[Caller, P], Steps[T]],
 ) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
+    """Turns an operation with one result into a method of the client, with the same signature."""
+
     async def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
         return await self._run(operation(self._caller, *args, **kwargs))
 
@@ -36,6 +38,8 @@ def _method(
 def _iterator(
     operation: Callable[Concatenate[Caller, P], Stream[T]],
 ) -> Callable[Concatenate["AsyncClient", P], AsyncGenerator[T, None]]:
+    """Turns an operation that emits items into a method that yields them."""
+
     async def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[T, None]:
         stream = operation(self._caller, *args, **kwargs)
         async with aclosing(_Driver(self)) as driver:
@@ -90,26 +94,28 @@ class AsyncClient(BaseClient):
     ) -> AsyncIterator["AsyncLock"]:
         """Holds a lock during an `async with` block. See `Client.lock`. A task performs `auto_renew`."""
         lock = AsyncLock(self._run, self._caller, bucket, key, ttl, holder)
-        has_succeeded = False
         renewing = None
         try:
             await self._run(lock._take(wait))
             if auto_renew:
                 renewing = asyncio.create_task(self._run(lock._keep_renewing()))
             yield lock
-            has_succeeded = True
         finally:
             if renewing:
                 renewing.cancel()
             # The release goes on if the task is cancelled meanwhile.
-            await asyncio.shield(self._run(lock._release(reports_loss=has_succeeded)))
+            was_held = await asyncio.shield(self._run(lock._release()))
+        if not was_held:
+            raise lock._lost()
 
     async def aclose(self) -> None:
         """Closes the connections, and ends the watches."""
         self._caller.is_closed = True
-        for task in self._tasks if self._is_at_home() else ():
+        if not self._is_at_home():
+            return
+        for task in self._tasks:
             task.cancel()
-        while self._transports and self._is_at_home():
+        while self._transports:
             await self._transports.pop().aclose()
 
     async def __aenter__(self) -> "AsyncClient":
@@ -119,18 +125,26 @@ class AsyncClient(BaseClient):
         await self.aclose()
 
     def _reset(self) -> None:
+        """Creates the state that belongs to one process: its connections and its turns."""
         self._home: tuple[int, asyncio.AbstractEventLoop] | None = None
         self._transports: set[httpx.AsyncHTTPTransport] = set()
         self._idle: defaultdict[bytes, list[httpx.AsyncHTTPTransport]] = defaultdict(list)
-        """By the address of the node, because a transport would reconnect for another one."""
+        """The unused transports by the address of their node. A transport would reconnect for another."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
+    def _bind_to_loop(self) -> None:
+        """Ties the client to this process and event loop. Raises RuntimeError if it belongs to others."""
+        if self._home is None:
+            self._home = (os.getpid(), asyncio.get_running_loop())
+        elif not self._is_at_home():
+            raise RuntimeError(
+                "this AsyncClient belongs to another event loop or process; create one in each of them"
+            )
+
     def _is_at_home(self) -> bool:
         """Whether this is the process and the event loop of the first call, which own the connections."""
-        here = (os.getpid(), asyncio.get_running_loop())
-        self._home = self._home or here
-        return self._home == here
+        return self._home == (os.getpid(), asyncio.get_running_loop())
 
     async def _run(self, steps: Steps[T]) -> T:
         async with aclosing(_Driver(self)) as driver:
@@ -165,11 +179,8 @@ class _Driver:
 
     async def advance(self, steps: Generator[Effect | Emit[Any], Any, object]) -> Any:
         """Runs the operation up to its next `Emit` or its result, and returns that."""
-        if not self._client._is_at_home():
-            raise RuntimeError(
-                "this AsyncClient belongs to another event loop or process; create one in each of them"
-            )
-        outcome = None
+        self._client._bind_to_loop()
+        outcome: object = None
         while True:
             try:
                 effect = steps.send(outcome)
@@ -191,6 +202,7 @@ class _Driver:
                 await self._connection.aclose()
 
     async def _perform(self, effect: Effect) -> object:
+        """Performs one effect, and returns its outcome. Any effect but `Receive` closes the open stream."""
         if isinstance(effect, Receive):
             return await anext(self._chunks, None)
         await self._connection.aclose()
@@ -203,7 +215,8 @@ class _Driver:
             self._client._tasks.add(task)
             task.add_done_callback(self._client._tasks.discard)
         else:
-            await self._turn.enter_async_context(self._client._turns.setdefault(effect.name, asyncio.Lock()))
+            turn = self._client._turns.setdefault(effect.name, asyncio.Lock())
+            await self._turn.enter_async_context(turn)
         return None
 
     async def _send(self, send: Send) -> Response:
@@ -223,11 +236,13 @@ class _Driver:
                 raise TimeoutError
             chunks.append(chunk)
         if len(idle) < _httpx.IDLE_CONNECTIONS_MAX and not self._client._caller.is_closed:
+            # The response is complete, so the transport stays open for the next request.
             self._connection.pop_all()
             idle.append(transport)
         return _httpx.response_of(response, b"".join(chunks))
 
     def _take_transport(self, idle: list[httpx.AsyncHTTPTransport]) -> httpx.AsyncHTTPTransport:
+        """Returns an idle transport or a new one. It closes with the connection, unless `_send` keeps it."""
         client = self._client
         if idle:
             transport = idle.pop()

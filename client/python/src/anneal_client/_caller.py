@@ -12,9 +12,12 @@ from ._router import RING_VERSION, Router
 
 # The client waits this much longer than the server, so that the server's error reaches the application.
 _GRACE_SECONDS = 5
+# The time that a request and its answer are allowed on the network.
 _TRANSIT_SECONDS = 1
+_ATTEMPT_SECONDS_MIN = 0.001
 # The default of the server's `http.defaultTimeoutMs`.
 _SERVER_DEFAULT_SECONDS = 5
+# The errors of a node that may be cut off from its peers, or may have left the cluster.
 _DUE_TO_NODE = ("quorum_unavailable", "unauthenticated", "unexpected_answer")
 
 
@@ -34,9 +37,11 @@ class Answer(Response):
 
     @property
     def code(self) -> object:
+        """The field `code` of the body, or None if the body has none."""
         return (object_of(self.body) or {}).get("code")
 
     def error(self) -> AnnealError:
+        """Returns the error that a refusal stands for, also if it comes from a proxy."""
         if isinstance(self.code, str):
             return error_of(self.node, self.status, self.json(), is_sent_write=self.is_write)
         return self.unexpected() if self.body else self._error("unexplained", "an empty body")
@@ -67,14 +72,18 @@ def unreachable(node: str, failure: NoResponseError, *, is_write: bool) -> Annea
 
 @dataclass(frozen=True)
 class Call:
+    """What a method of the client asks of a node. It may take several attempts."""
+
     method: str
     path: str
     headers: Mapping[str, bytes] = field(default_factory=dict)
     body: bytes | None = None
     server_timeout: float | None = None
+    """How many seconds the server may take."""
     only_reads: bool = False
     """Whether the call changes nothing, although its method is neither GET nor HEAD."""
     is_stream: bool = False
+    """Whether the body is left open for `Receive`."""
     accepts: Callable[[Answer], bool] | None = None
     """Accepts responses other than 2xx."""
     remainder: Callable[[], "Call"] | None = None
@@ -108,7 +117,9 @@ class Caller:
         """Makes later calls prefer another node."""
         if self._router:
             self._router.avoid(node)
-        self.nodes = tuple(sorted(self.nodes, key=lambda other: other == node))
+        nodes = self.nodes
+        if node in nodes:
+            self.nodes = (*(other for other in nodes if other != node), node)
 
     def call(self, call: Call) -> Steps[Answer]:
         """Returns an accepted answer, or raises AnnealError. It resends only what was not applied."""
@@ -120,6 +131,7 @@ class Caller:
         return (yield from self._fail_over(call))
 
     def _fail_over(self, call: Call) -> Steps[Answer]:
+        """Tries the replicas of the key, then the given nodes, and then the other members, each once."""
         if self.is_closed:
             raise RuntimeError("the client is closed; create a new one")
         seconds = self._timeout
@@ -138,7 +150,7 @@ class Caller:
             node = untried[0]
             tried.append(node)
             try:
-                return (yield from self._ask_within_rate(node, call, deadline, len(untried) == 1))
+                return (yield from self._ask_within_rate(node, call, deadline, nodes_left=len(untried) - 1))
             except AnnealError as error:
                 # The router may have chosen a node that is cut off or has left. The user's nodes then decide.
                 if replicas and given[0] not in tried and error.code in _DUE_TO_NODE:
@@ -157,12 +169,15 @@ class Caller:
                 break
             call = call.remainder() if call.remainder else call
         # A refusal by a node says more than a connection error.
-        raise ([error for error in errors if error.code != "unreachable"] or errors)[-1]
+        refusals = [error for error in errors if error.code != "unreachable"]
+        raise refusals[-1] if refusals else errors[-1]
 
-    def _ask_within_rate(self, node: str, call: Call, deadline: float, is_last_node: bool) -> Steps[Answer]:
+    def _ask_within_rate(self, node: str, call: Call, deadline: float, nodes_left: int) -> Steps[Answer]:
         """Asks a node. Over the token's rate, it waits as the node says and asks again, while it has time."""
         while True:
-            seconds = _attempt_seconds(call, max(0.001, deadline - time.monotonic()), is_last_node)
+            left = max(_ATTEMPT_SECONDS_MIN, deadline - time.monotonic())
+            may_try_another = nodes_left > 0 and not call.is_write
+            seconds = _attempt_seconds(call, left) if may_try_another else left
             try:
                 return (yield from self._ask(node, call, seconds))
             except AnnealError as error:
@@ -175,6 +190,7 @@ class Caller:
             call = call.remainder() if call.remainder else call
 
     def _ask(self, node: str, call: Call, seconds: float) -> Steps[Answer]:
+        """Makes one request. Raises AnnealError unless the call accepts the answer."""
         token = self._token()
         credentials = {} if token is None else {"authorization": f"Bearer {token}".encode()}
         # The node then refuses `if_none_match` in a bucket where several claims could win, also in a batch.
@@ -201,13 +217,11 @@ class Caller:
         raise error
 
 
-def _attempt_seconds(call: Call, left: float, is_last_node: bool) -> float:
-    """Returns the time limit of one attempt.
+def _attempt_seconds(call: Call, left: float) -> float:
+    """Returns the time limit of one attempt of a read.
 
-    A read leaves time for another node, but lets the server use its whole timeout if that fits.
+    It leaves time for another node, but lets the server use its whole timeout if that fits.
     """
-    if call.is_write or is_last_node:
-        return left
     answered = (call.server_timeout or _SERVER_DEFAULT_SECONDS) + _TRANSIT_SECONDS
     return max(left / 2, answered) if answered < left else left / 2
 

@@ -24,6 +24,8 @@ P = ParamSpec("P")
 
 
 def _method(operation: Callable[Concatenate[Caller, P], Steps[T]]) -> Callable[Concatenate["Client", P], T]:
+    """Turns an operation with one result into a method of the client, with the same signature."""
+
     def method(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
         return self._run(operation(self._caller, *args, **kwargs))
 
@@ -34,6 +36,8 @@ def _method(operation: Callable[Concatenate[Caller, P], Steps[T]]) -> Callable[C
 def _iterator(
     operation: Callable[Concatenate[Caller, P], Stream[T]],
 ) -> Callable[Concatenate["Client", P], Generator[T, None, None]]:
+    """Turns an operation that emits items into a method that yields them."""
+
     def method(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
         stream = operation(self._caller, *args, **kwargs)
         with closing(_Driver(self)) as driver:
@@ -94,20 +98,21 @@ class Client(BaseClient):
         it releases what it may have taken. Leaving raises LockLostError if the lock was lost.
         """
         lock = Lock(self._run, self._caller, bucket, key, ttl, holder)
-        has_succeeded = False
         try:
             self._run(lock._take(wait))
             if auto_renew:
                 threading.Thread(target=self._run, args=[lock._keep_renewing()], daemon=True).start()
             yield lock
-            has_succeeded = True
         finally:
-            self._run(lock._release(reports_loss=has_succeeded))
+            was_held = self._run(lock._release())
+        if not was_held:
+            raise lock._lost()
 
     def close(self) -> None:
         """Closes the connections, and ends the watches of all threads."""
         self._caller.is_closed = True
         self._closed.set()
+        # After a fork, the connections still belong to the parent.
         if self._pid != os.getpid():
             return
         for stream in self._streams.copy():
@@ -123,6 +128,7 @@ class Client(BaseClient):
         self.close()
 
     def _reset(self) -> None:
+        """Creates the state that belongs to one process: its connections and its turns."""
         self._transport = httpx.HTTPTransport(verify=self._tls, limits=_httpx.LIMITS)
         self._streams: set[socket.socket] = set()
         self._turns: WeakValueDictionary[str, threading.Lock] = WeakValueDictionary()
@@ -164,7 +170,7 @@ class _Driver:
         """Runs the operation up to its next `Emit` or its result, and returns that."""
         if self._pid != os.getpid():
             raise RuntimeError("this iterator was started before a fork; start a new one in this process")
-        outcome = None
+        outcome: object = None
         while True:
             try:
                 effect = steps.send(outcome)
@@ -182,6 +188,7 @@ class _Driver:
             self._response.close()
 
     def _perform(self, effect: Effect) -> object:
+        """Performs one effect, and returns its outcome. Any effect but `Receive` closes the open stream."""
         if isinstance(effect, Receive):
             return next(self._chunks, None)
         self._response.close()
@@ -193,10 +200,17 @@ class _Driver:
         if isinstance(effect, Send):
             return self._send(effect)
         if isinstance(effect, Sleep):
-            return self._client._closed.wait(effect.seconds)
+            # Closing the client ends the sleep early.
+            self._client._closed.wait(effect.seconds)
+            return None
+        self._take_turn(effect.name)
+        return None
+
+    def _take_turn(self, name: str) -> None:
+        """Waits for the other operations with this name, and excludes later ones until `close`."""
         with self._client._turns_guard:
-            turn = self._client._turns.setdefault(effect.name, threading.Lock())
-        return self._turn.enter_context(turn)
+            turn = self._client._turns.setdefault(name, threading.Lock())
+        self._turn.enter_context(turn)
 
     def _send(self, send: Send) -> Response:
         deadline = time.monotonic() + send.timeout

@@ -27,7 +27,11 @@ from ._writes import delete, put, touch
 _WAIT_SECONDS_MAX = 30
 _CLAIM_SECONDS = 5
 _RETRY_SECONDS = 0.2
+_RETRIES_MIN = 2
 _POLL_SECONDS = 0.05
+# An automatic renewal may take this part of the lease, and at least the shortest time limit.
+_RENEWAL_PART = 0.3
+_SHORTEST_LIMIT_SECONDS = 1
 # The part of a lease that its holder relies on. The rest allows for late threads and for clocks that run at
 # different rates.
 _TRUSTED_PART = 0.9
@@ -39,10 +43,11 @@ class Lease:
 
     token = 0
     """The fencing token. It is greater than that of every earlier holder, and a renewal keeps it."""
-    _end = 0.0
+    # When the trusted part of the lease ends, by `time.monotonic`. It is None until the lock is taken.
+    _end: float | None = None
     _has_ended = False
     # The id of the process that has claimed the lock. A forked child does not inherit the lock.
-    _claimant = 0
+    _claimant: int | None = None
 
     def __init__(
         self, run: Callable[..., Any], caller: Caller, bucket: str, key: str, ttl: Ttl, holder: str | None
@@ -52,7 +57,8 @@ class Lease:
             raise invalid("a lock needs a ttl of at least 1 second")
         self._run = run
         self._caller = caller
-        self._at = (bucket, key)
+        self._bucket = bucket
+        self._key = key
         self._id = secrets.token_urlsafe(18)
         self.holder = holder or self._id
         """The name of the holder. It is the value of the key, so any client can read or watch it."""
@@ -64,7 +70,8 @@ class Lease:
         A lock counts as lost when nine tenths of its lease have passed without a confirmed renewal. That is
         before another client can take it, even if no node answers.
         """
-        if time.monotonic() >= self._end or self._caller.is_closed or self._claimant != os.getpid():
+        has_expired = self._end is None or time.monotonic() >= self._end
+        if has_expired or self._caller.is_closed or self._claimant != os.getpid():
             self._has_ended = True
         return not self._has_ended
 
@@ -73,15 +80,17 @@ class Lease:
         return _retrying(lambda: self._claim(deadline), deadline)
 
     def _claim(self, deadline: float) -> Steps[None]:
-        while not self.token:
-            read = yield from get(self._caller, *self._at)
+        """Reads the key until it is free, and then takes it. Raises LockHeldError at the deadline."""
+        while self._end is None:
+            read = yield from get(self._caller, self._bucket, self._key)
             with suppress(PreconditionFailedError):
                 # A bucket that is not consistent has no revisions, and refuses the claim.
                 if not isinstance(read, Value) or read.revision is None:
                     self._claimant = os.getpid()
                     claim = yield from put(
                         self._caller,
-                        *self._at,
+                        self._bucket,
+                        self._key,
                         self.holder,
                         if_none_match="*",
                         ttl=_CLAIM_SECONDS,
@@ -90,9 +99,10 @@ class Lease:
                     )
                     yield from self._extend(self._caller, claim.etag)
                 elif read.meta.get("lease") == self._id:
+                    # The answer to an earlier claim was lost.
                     yield from self._extend(self._caller, read.etag)
                 elif (left := min(deadline - time.monotonic(), _WAIT_SECONDS_MAX)) > 0:
-                    yield from wait_for_change(self._caller, *self._at, read.etag, wait=left)
+                    yield from wait_for_change(self._caller, self._bucket, self._key, read.etag, wait=left)
                 else:
                     holder = read.value.decode(errors="replace")
                     raise LockHeldError("lock_held", f"{holder!r} holds the lock {read.key!r}")
@@ -104,7 +114,7 @@ class Lease:
 
     def _keep_renewing(self) -> Steps[None]:
         # A silent node must not use up the lease.
-        caller = self._caller.within(max(1, self._ttl * 0.3))
+        caller = self._caller.within(max(_SHORTEST_LIMIT_SECONDS, self._ttl * _RENEWAL_PART))
         pause = self._ttl / 3
         while not (yield from self._wait_until_lost(pause)):
             pause = _RETRY_SECONDS
@@ -118,16 +128,16 @@ class Lease:
             yield Sleep(_POLL_SECONDS)
         return self._has_ended
 
-    def _release(self, *, reports_loss: bool) -> Steps[None]:
+    def _release(self) -> Steps[bool]:
         """Deletes the lock, or the claim of an attempt that has failed.
 
-        An error of the cluster is only logged, because the application would mistake it for a failure of its
-        work.
+        Returns whether the lock was still held. An error of the cluster is only logged, because the
+        application would mistake it for a failure of its work.
         """
         was_held = self.is_held
         self._has_ended = True
         # A cancelled attempt must not wait long for a node that is silent.
-        caller = self._caller if self.token else self._caller.within(1)
+        caller = self._caller if self._end is not None else self._caller.within(_SHORTEST_LIMIT_SECONDS)
         was_found = False
 
         def remove() -> Steps[None]:
@@ -136,16 +146,15 @@ class Lease:
             while self._claimant == os.getpid() and (etag := (yield from self._own_etag(caller))):
                 was_found = True
                 with suppress(PreconditionFailedError):
-                    yield from delete(caller, *self._at, if_match=etag)
+                    yield from delete(caller, self._bucket, self._key, if_match=etag)
                     return
 
         try:
             yield from _retrying(remove)
             was_held &= was_found
         except AnnealError as error:
-            _log.warning("The lock %r may stay taken until its lease ends: %s", self._at[1], error.detail)
-        if reports_loss and not was_held:
-            raise self._lost()
+            _log.warning("The lock %r may stay taken until its lease ends: %s", self._key, error.detail)
+        return was_held
 
     def _renew_once(self, caller: Caller) -> Steps[None]:
         while self.is_held and (etag := (yield from self._own_etag(caller))):
@@ -155,23 +164,30 @@ class Lease:
         self._has_ended = True
 
     def _extend(self, caller: Caller, etag: str) -> Steps[bool]:
+        """Gives the key the whole lease. Returns False if the key is gone."""
         # The lease counts from before the request, because the node may have started it at any time since.
         end = time.monotonic() + self._ttl * _TRUSTED_PART
-        written = yield from touch(caller, *self._at, ttl=self._ttl, if_match=etag)
+        written = yield from touch(caller, self._bucket, self._key, ttl=self._ttl, if_match=etag)
         if time.monotonic() >= end:
             raise AnnealError("timeout", "the lease had ended when the node answered; use a longer ttl", 504)
-        if written:
-            self._end = end
-            self.token = self.token or written.revision or 0
-        return bool(written)
+        if written is None:
+            return False
+        # The token is the revision of the first renewal, which has taken the lock.
+        if self._end is None and written.revision is not None:
+            self.token = written.revision
+        self._end = end
+        return True
 
     def _own_etag(self, caller: Caller) -> Steps[str | None]:
-        """Reads the ETag, which a write with a lost answer may have changed. None: the lease is gone."""
-        read = yield from get(caller, *self._at)
+        """Reads the ETag, which a write with a lost answer may have changed.
+
+        Returns None if the key no longer belongs to this lease.
+        """
+        read = yield from get(caller, self._bucket, self._key)
         return read.etag if isinstance(read, Value) and read.meta.get("lease") == self._id else None
 
     def _lost(self) -> LockLostError:
-        return LockLostError("lock_lost", f"the lease of the lock {self._at[1]!r} has ended")
+        return LockLostError("lock_lost", f"the lease of the lock {self._key!r} has ended")
 
 
 def _retrying(attempt: Callable[[], Steps[T]], deadline: float = 0) -> Steps[T]:
@@ -181,7 +197,7 @@ def _retrying(attempt: Callable[[], Steps[T]], deadline: float = 0) -> Steps[T]:
         try:
             return (yield from attempt())
         except AnnealError as error:
-            if not error.is_transient or (retries >= 2 and time.monotonic() >= deadline):
+            if not error.is_transient or (retries >= _RETRIES_MIN and time.monotonic() >= deadline):
                 raise
         retries += 1
         yield Sleep(_RETRY_SECONDS)

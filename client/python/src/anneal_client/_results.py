@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from email.utils import parsedate_to_datetime
-from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeAlias, TypedDict, TypeVar
 
 from ._caller import Answer
 from ._errors import SiblingsError
@@ -17,6 +17,8 @@ _DEFAULT_TYPE = "application/octet-stream"
 
 @dataclass(frozen=True, kw_only=True)
 class _Metadata:
+    """The fields that describe one stored value."""
+
     content_type: str
     meta: Mapping[str, str]
     """The metadata of the write, with names in lower case."""
@@ -74,6 +76,7 @@ class Head(_Metadata):
 
 
 def _explain_attribute(result: object, name: str, reason: str) -> NoReturn:
+    """Raises AttributeError. It gives the reason if the application has mistaken the result for a Value."""
     hint = f": {reason}" if name in ("value", "text", "json", "etag") else ""
     raise AttributeError(f"{type(result).__name__} has no attribute {name!r}{hint}")
 
@@ -151,6 +154,7 @@ class Patched(Written):
 
 
 def read_of_answer(key: str, answer: Answer) -> Read:
+    """Reads the response to a GET. The status is 404 for a missing key, and 300 for siblings."""
     if answer.status == 404:
         return missing_of_answer(key, answer)
     context = context_of(answer)
@@ -167,7 +171,19 @@ def missing_of_answer(key: str, answer: Answer) -> Missing:
     return missing_of_json(key, fields)
 
 
-def metadata_of(answer: Answer) -> dict[str, Any]:
+class _MetadataFields(TypedDict):
+    """The keyword arguments for the fields of `_Metadata`."""
+
+    content_type: str
+    meta: Mapping[str, str]
+    etag: str
+    revision: int | None
+    last_modified: datetime | None
+    expires: datetime | None
+
+
+def metadata_of(answer: Answer) -> _MetadataFields:
+    """Reads the metadata of a value from the headers."""
     headers, prefix = answer.headers, "x-meta-"
     return {
         "content_type": headers.get("content-type", _DEFAULT_TYPE),
@@ -182,7 +198,10 @@ def metadata_of(answer: Answer) -> dict[str, Any]:
 
 
 def context_of(answer: Answer) -> str | None:
-    """A node always sends a context or a revision for an existing key."""
+    """Returns the context of an existing key, or None in a consistent bucket.
+
+    Raises AnnealError if the answer has neither a context nor a revision, because a node always sends one.
+    """
     if "causal-context" not in answer.headers and "x-revision" not in answer.headers:
         raise answer.unexpected()
     return answer.headers.get("causal-context")
@@ -191,7 +210,10 @@ def context_of(answer: Answer) -> str | None:
 def written_of_answer(answer: Answer) -> Written:
     metadata = metadata_of(answer)
     return Written(
-        context=context_of(answer), **{name: metadata[name] for name in ("etag", "revision", "expires")}
+        context=context_of(answer),
+        etag=metadata["etag"],
+        revision=metadata["revision"],
+        expires=metadata["expires"],
     )
 
 
@@ -204,8 +226,11 @@ def read_of_json(key: str, fields: Mapping[str, Any]) -> Value | Siblings:
 
 
 def missing_of_json(key: str, fields: Mapping[str, Any]) -> Missing:
-    # A key without a row has no revision, but only the 404 of a consistent bucket has the field `applied`.
-    revision = _revision(fields.get("revision") or ("0" if "applied" in fields else None))
+    revision = _revision(fields.get("revision") or None)
+    # A node sends no revision for a key that was never written. In a consistent bucket that means 0,
+    # and the 404 of such a bucket is recognized by its field `applied`.
+    if revision is None and "applied" in fields:
+        revision = 0
     is_deleted = fields.get("deleted") is True
     return Missing(key=key, context=fields.get("context") or None, deleted=is_deleted, revision=revision)
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Literal, TypedDict
 
 from blake3 import blake3
 
@@ -22,7 +22,29 @@ _REFETCH_AFTER_FAILURE_SECONDS = 15
 _RECHECK_SECONDS = 2
 # The delay doubles up to this limit for an address that has never answered. It may be one of another network.
 _RECHECK_SILENT_SECONDS_MAX = 600
+_HOST_AND_PORT = re.compile(r"([\w.-]+|\[[\da-fA-F:.]+\]):\d{1,5}", re.ASCII)
 _LOOPBACK = re.compile(r"//(localhost|127(\.\d+){3}|0\.0\.0\.0|\[::1?\])([:/]|$)")
+
+
+class _RequiredMember(TypedDict):
+    id: str
+    http: str
+    region: str
+
+
+class _Member(_RequiredMember, total=False):
+    shared: str
+    """The address that all processes of the member's host share, if it differs from `http`."""
+
+
+class _Ring(TypedDict):
+    """The response to `GET /ring`."""
+
+    version: str
+    cluster: str
+    members: list[_Member]
+    partitions: list[list[int]]
+    """For each partition, its replicas as indexes into `members`."""
 
 
 @dataclass
@@ -35,27 +57,31 @@ class _Address:
     ids: Sequence[str] = ()
     """The members that advertise it. A replacement may have the address of a former member."""
     delay: float = 0
+    """For how many seconds the address was avoided the last time."""
     check_at: float = 0
+    """When the address may be checked again, by `time.monotonic`."""
 
     def set_aside(self) -> None:
+        """Avoids the address, and doubles the delay before its next check."""
         self.is_usable = False
         limit = _RECHECK_SECONDS if self.has_answered else _RECHECK_SILENT_SECONDS_MAX
-        self.delay = min(2 * self.delay or _RECHECK_SECONDS, limit)
+        self.delay = min(max(2 * self.delay, _RECHECK_SECONDS), limit)
         self.check_at = time.monotonic() + self.delay
 
 
 class Router:
-    """Unless `is_forced`, routing starts only if members advertise all the URLs that the user has given.
+    """Keeps a copy of the ring, and tracks which of the members' addresses the client can use.
 
+    In the mode `auto`, routing starts only once members advertise all the URLs that the user has given.
     Times, and not flags, keep a fetch or a check from starting twice. A flag would stay set after a fork.
     """
 
-    def __init__(self, given: Sequence[str], is_forced: bool) -> None:
+    def __init__(self, given: Sequence[str], mode: Literal["always", "auto"]) -> None:
         self.version = "none"
         self._given = given
-        self._is_on = is_forced
-        self._cluster = None
-        self._region = None
+        self._is_on = mode == "always"
+        self._cluster: str | None = None
+        self._region: str | None = None
         self._fetch_at = 0.0
         self._addresses: dict[str, _Address] = {}
         self._partitions: list[list[_Address]] = []
@@ -89,45 +115,62 @@ class Router:
             yield Spawn(self._fetch(node, credentials))
 
     def _fetch(self, node: str, credentials: dict[str, bytes]) -> Steps[None]:
-        response = yield Send("GET", f"{node}/ring", credentials, None, _REQUEST_SECONDS, False)
+        response = yield Send("GET", f"{node}/ring", credentials, None, _REQUEST_SECONDS, is_stream=False)
         if not isinstance(response, Response):
             return
         # Calls work without the ring, so any other body is ignored.
         with suppress(ValueError, LookupError, TypeError):
             ring = json.loads(response.body)
-            # Another cluster may have taken over a member's address. Only the user's say which is meant.
+            # Another cluster may have taken over a member's address.
+            # Only the user's own addresses say which cluster is meant.
             if ring["cluster"] == self._cluster or node in self._given:
                 self._adopt(ring, response.headers.get("x-coordinator"))
             else:
                 self.avoid(node)
             self._fetch_at = time.monotonic() + _REFETCH_SECONDS
 
-    def _adopt(self, ring: Any, source: str | None) -> None:
+    def _adopt(self, ring: _Ring, source: str | None) -> None:
+        """Takes over a ring that the member with the id `source` has sent."""
         members = ring["members"]
-        urls = [self._url_of(member["http"]) for member in members]
-        by_url = {self._url_of(member.get("shared", "")): member for member in members}
-        by_url.update(zip(urls, members, strict=True))
+        by_url = {self._url_of(member["shared"]): member for member in members if "shared" in member}
+        by_url.update((self._url_of(member["http"]), member) for member in members)
         known = self._addresses if ring["cluster"] == self._cluster else {}
         self._cluster, self.version = ring["cluster"], ring["version"]
-        self._is_on |= all(url in by_url for url in self._given)
+        if all(url in by_url for url in self._given):
+            self._is_on = True
         if not self._is_on:
             return
         if self._region is None:
-            entry = by_url.get(self._given[0]) or {member["id"]: member for member in members}[source]
+            by_id: dict[str | None, _Member] = {member["id"]: member for member in members}
+            entry = by_url.get(self._given[0]) or by_id[source]
             self._region = entry["region"]
-        addresses = {}
-        for index in {index for replicas in ring["partitions"] for index in replicas}:
-            if (url := urls[index]) and members[index]["region"] == self._region:
-                is_given = url in self._given
-                address = addresses[url] = known.get(url) or _Address(url, is_given, is_given)
-                address.ids = [members[i]["id"] for i, other in enumerate(urls) if other == url]
+        self._assign_addresses(ring, known)
+
+    def _assign_addresses(self, ring: _Ring, known: dict[str, _Address]) -> None:
+        """Gives each partition the addresses of its replicas in the client's region.
+
+        An address in `known` keeps its state. A new one is usable at once only if the user has given it.
+        """
+        members = ring["members"]
+        urls = [self._url_of(member["http"]) for member in members]
+        holders = {index for replicas in ring["partitions"] for index in replicas}
+        addresses: dict[str, _Address] = {}
+        for index in holders:
+            url = urls[index]
+            if url is None or members[index]["region"] != self._region:
+                continue
+            is_given = url in self._given
+            address = known.get(url) or _Address(url, is_usable=is_given, has_answered=is_given)
+            address.ids = [members[i]["id"] for i, other in enumerate(urls) if other == url]
+            addresses[url] = address
         self._addresses = addresses
         self._partitions = [
-            [addresses[urls[i]] for i in replicas if urls[i] in addresses] for replicas in ring["partitions"]
+            [addresses[url] for index in replicas if (url := urls[index]) and url in addresses]
+            for replicas in ring["partitions"]
         ]
 
-    def _url_of(self, http: str) -> str:
-        """Returns the base URL of an address, spelled as the user did, or "" if calls must not use it.
+    def _url_of(self, http: str) -> str | None:
+        """Returns the base URL of an address, spelled as the user did, or None if calls must not use it.
 
         The scheme is the user's, so a ring cannot turn TLS off. A loopback address of a remote cluster would
         name a process on the client's own machine.
@@ -135,8 +178,8 @@ class Router:
         scheme = "https" if any(url.startswith("https:") for url in self._given) else "http"
         url = f"{scheme}://{http}"
         is_foreign = _LOOPBACK.search(url) and not any(map(_LOOPBACK.search, self._given))
-        if is_foreign or not re.fullmatch(r"([\w.-]+|\[[\da-fA-F:.]+\]):\d{1,5}", http, re.ASCII):
-            return ""
+        if is_foreign or not _HOST_AND_PORT.fullmatch(http):
+            return None
         return next((given for given in self._given if _numeric(given) == _numeric(url)), url)
 
     def _check(self, address: _Address) -> Steps[None]:
@@ -144,7 +187,9 @@ class Router:
 
         The request never has the access token, because a stranger may have the address.
         """
-        response = yield Send("GET", f"{address.url}/readyz?quorum", {}, None, _REQUEST_SECONDS, False)
+        response = yield Send(
+            "GET", f"{address.url}/readyz?quorum", {}, None, _REQUEST_SECONDS, is_stream=False
+        )
         is_member = (
             isinstance(response, Response)
             and response.headers.get("x-cluster-id") == self._cluster
@@ -162,11 +207,18 @@ def _numeric(url: str) -> str:
 
 def partition_of(bucket: str, key: str, partitions: int) -> int:
     """Returns the partition of a key, as a node computes it. `partitions` is a power of two up to 65,536."""
-    data = bytearray()
-    for name in bucket.encode(), key.encode():
-        rest = len(name)
-        while rest >= 128:
-            data.append(rest & 127 | 128)
-            rest >>= 7
-        data += bytes([rest]) + name
-    return int.from_bytes(blake3(data).digest(2), "big") * partitions >> 16
+    digest = blake3(_length_prefixed(bucket) + _length_prefixed(key)).digest(2)
+    position = int.from_bytes(digest, "big")
+    return position * partitions // 2**16
+
+
+def _length_prefixed(name: str) -> bytes:
+    """Encodes a name as UTF-8, after its length as a varint of protobuf."""
+    encoded = name.encode()
+    prefix = bytearray()
+    rest = len(encoded)
+    while rest >= 0x80:
+        prefix.append((rest & 0x7F) | 0x80)
+        rest >>= 7
+    prefix.append(rest)
+    return bytes(prefix) + encoded

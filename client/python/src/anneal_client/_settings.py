@@ -59,7 +59,7 @@ class BaseClient:
         cert_file = cert_file or os.environ.get("ANNEAL_CLIENT_CERT")
         self._tls = _tls_context(ca_file, cert_file, key_file or os.environ.get("ANNEAL_CLIENT_KEY"))
         urls = [_base_url(node.strip(), "https" if ca_file or cert_file else "http") for node in given]
-        router = Router(urls, ring_aware is True) if ring_aware else None
+        router = Router(urls, "always" if ring_aware is True else "auto") if ring_aware else None
         self._caller = Caller(urls, timeout, _token_source(token), router)
         self._reset()
 

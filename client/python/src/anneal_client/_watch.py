@@ -3,7 +3,7 @@
 import json
 import logging
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
 
@@ -26,7 +26,7 @@ class PutEvent:
     etag: str
     cursor: str
     read: Value | Siblings | None
-    """None with `values=False`."""
+    """The values of the key, or None if the watch has `values=False`."""
 
     def one(self) -> Value:
         """Returns the only value, or raises SiblingsError."""
@@ -99,10 +99,9 @@ def mirror(
         return dict(state) if is_complete else None
 
     while not caller.is_closed:
+        query = {"prefix": prefix, "values": True}
         try:
-            yield from _Watch(caller, bucket, {"prefix": prefix, "values": True}, None, on_retry).follow(
-                apply
-            )
+            yield from _Watch(caller, bucket, query, since=None, on_retry=on_retry).follow(apply)
         except CursorExpiredError:
             state, is_complete = {}, False
             yield Sleep(random.uniform(0, _PAUSE_SECONDS_MIN))
@@ -110,15 +109,19 @@ def mirror(
 
 @dataclass
 class _Watch:
+    """One watch, across all its connections."""
+
     caller: Caller
     bucket: str
     query: Mapping[str, object]
     since: str | None
+    """The cursor at which the next connection continues."""
     on_retry: OnRetry | None
     pause: float = 0
+    """The longest pause before the last reconnection, in seconds. An event resets it."""
 
     def follow(self, convert: Callable[[Event], T | None]) -> Stream[T]:
-        """Emits what `convert` makes of each event, except None."""
+        """Emits each converted event, and reconnects after transient errors. A None is left out."""
         while not self.caller.is_closed:
             try:
                 yield from self._read_stream(convert)
@@ -140,28 +143,44 @@ class _Watch:
         answer = yield from self.caller.call(Call("GET", path, is_stream=True))
         if answer.status != 200 or not answer.headers.get("content-type", "").startswith("text/event-stream"):
             raise answer.unexpected()
-        # A node sends each field of an event on one line, which ends with LF. An empty line ends the event.
-        line = bytearray()
-        fields: dict[str, str] = {}
+        parser = _EventParser()
         while not self.caller.is_closed:
             chunk = yield Receive()
             if not isinstance(chunk, bytes):
                 failure = chunk or NoResponseError("the stream has ended", was_sent=True)
                 raise unreachable(answer.node, failure, is_write=False)
-            first, *others = chunk.split(b"\n")
-            line += first
-            for following in others:
-                if line:
-                    name, _, text = line.decode().partition(": ")
-                    fields[name] = text
-                else:
-                    event = _event_of(answer.node, fields)
-                    if "id" in fields:
-                        self.since, self.pause = fields["id"], 0
-                    if event is not None and (item := convert(event)) is not None:
-                        yield Emit(item)
-                    fields = {}
-                line = bytearray(following)
+            for fields in parser.feed(chunk):
+                event = _event_of(answer.node, fields)
+                if "id" in fields:
+                    self.since = fields["id"]
+                    self.pause = 0
+                if event is not None and (item := convert(event)) is not None:
+                    yield Emit(item)
+
+
+class _EventParser:
+    """Splits a stream of server-sent events.
+
+    A node sends each field of an event on one line, which ends with LF. An empty line ends the event.
+    """
+
+    def __init__(self) -> None:
+        self._line = bytearray()
+        self._fields: dict[str, str] = {}
+
+    def feed(self, chunk: bytes) -> Iterator[dict[str, str]]:
+        """Yields the fields of each event that the chunk completes."""
+        *line_ends, unfinished = chunk.split(b"\n")
+        for line_end in line_ends:
+            line = self._line + line_end
+            self._line.clear()
+            if line:
+                name, _, text = line.decode().partition(": ")
+                self._fields[name] = text
+            else:
+                fields, self._fields = self._fields, {}
+                yield fields
+        self._line += unfinished
 
 
 def _event_of(node: str, fields: Mapping[str, str]) -> Event | None:

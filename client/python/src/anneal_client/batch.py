@@ -26,10 +26,14 @@ class Operation(Generic[_T_co]):
     _fields: _Fields
     _decode: Callable[[_Fields], _T_co]
 
+    @property
+    def _is_write(self) -> bool:
+        return bool(self._fields["op"] != "get")
+
 
 def get(bucket: str, key: str) -> Operation[Read]:
     def decode(result: _Fields) -> Read:
-        return (missing_of_json if result["status"] == 404 else read_of_json)(key, result)
+        return missing_of_json(key, result) if result["status"] == 404 else read_of_json(key, result)
 
     return Operation(_fields("get", bucket, key), decode)
 
@@ -45,8 +49,18 @@ def put(
     if_match: str | None = None,
     if_none_match: str | None = None,
 ) -> Operation[Written]:
-    content = {"value": b64encode(bytes_of(value)).decode(), "contentType": content_type, "context": context}
-    return Operation(_fields("put", bucket, key, if_match, if_none_match, ttl, **content), written_of_json)
+    fields = _fields(
+        "put",
+        bucket,
+        key,
+        value=b64encode(bytes_of(value)).decode(),
+        contentType=content_type,
+        context=context,
+        ttl=seconds_of(ttl),
+        ifMatch=if_match,
+        ifNoneMatch=if_none_match,
+    )
+    return Operation(fields, written_of_json)
 
 
 def delete(
@@ -57,9 +71,8 @@ def delete(
     if_match: str | None = None,
     if_none_match: str | None = None,
 ) -> Operation[Written]:
-    return Operation(
-        _fields("delete", bucket, key, if_match, if_none_match, context=context), written_of_json
-    )
+    fields = _fields("delete", bucket, key, context=context, ifMatch=if_match, ifNoneMatch=if_none_match)
+    return Operation(fields, written_of_json)
 
 
 def patch(
@@ -76,7 +89,16 @@ def patch(
         document = json.loads(b64decode(result["value"])) if "value" in result else None
         return Patched(**vars(written_of_json(result)), document=document)
 
-    fields = _fields("patch", bucket, key, if_match, if_none_match, ttl, ops=list(ops), context=context)
+    fields = _fields(
+        "patch",
+        bucket,
+        key,
+        ops=list(ops),
+        context=context,
+        ttl=seconds_of(ttl),
+        ifMatch=if_match,
+        ifNoneMatch=if_none_match,
+    )
     return Operation(fields, decode)
 
 
@@ -92,7 +114,10 @@ def increment(
     def decode(result: _Fields) -> Counted:
         return Counted(**vars(written_of_json(result)), value=int(b64decode(result["value"])))
 
-    return Operation(_fields("increment", bucket, key, if_match, if_none_match, ttl, by=str(by)), decode)
+    fields = _fields(
+        "increment", bucket, key, by=str(by), ttl=seconds_of(ttl), ifMatch=if_match, ifNoneMatch=if_none_match
+    )
+    return Operation(fields, decode)
 
 
 def touch(
@@ -106,22 +131,14 @@ def touch(
     def decode(result: _Fields) -> Written | None:
         return None if result["status"] == 404 else written_of_json(result)
 
-    return Operation(_fields("touch", bucket, key, if_match, if_none_match, ttl), decode)
+    fields = _fields("touch", bucket, key, ttl=seconds_of(ttl), ifMatch=if_match, ifNoneMatch=if_none_match)
+    return Operation(fields, decode)
 
 
-def _fields(
-    op: str,
-    bucket: str,
-    key: str,
-    if_match: str | None = None,
-    if_none_match: str | None = None,
-    ttl: Ttl | None = None,
-    /,
-    **more: object,
-) -> _Fields:
+def _fields(op: str, bucket: str, key: str, **optional: object) -> _Fields:
+    """Returns an operation as JSON. The optional fields have their names in JSON, and None omits one."""
     utf8("bucket", bucket, "bad_key")
     utf8("key", key, "bad_key")
-    optional = {"ifMatch": if_match, "ifNoneMatch": if_none_match, "ttl": seconds_of(ttl), **more}
     given = {name: value for name, value in optional.items() if value is not None}
     return {"op": op, "bucket": bucket, "key": key, **given}
 
@@ -142,32 +159,39 @@ def run(
     listed = list(operations)
     if not listed:
         return []
-    writes = [operation._fields["op"] != "get" for operation in listed]
+    only_reads = not any(operation._is_write for operation in listed)
     path = with_query("/kv/batch", server_timeout, r=r, w=w, sloppy=sloppy)
     body = json_body({"ops": [operation._fields for operation in listed]})
-    call = Call("POST", path, JSON_HEADERS, body, server_timeout, not any(writes))
+    call = Call("POST", path, JSON_HEADERS, body, server_timeout, only_reads=only_reads)
     answer = yield from caller.call(call)
     outcomes = answer.json("results")["results"]
     # A node that is cut off answers a batch with 200, and fails its operations.
-    if call.only_reads and all(outcome.get("code") == "quorum_unavailable" for outcome in outcomes):
+    if only_reads and all(outcome.get("code") == "quorum_unavailable" for outcome in outcomes):
         caller.avoid(answer.node)
         answer = yield from caller.call(call)
         outcomes = answer.json("results")["results"]
+    return _decode_all(caller, answer.node, listed, outcomes)
+
+
+def _decode_all(
+    caller: Caller, node: str, operations: list[Operation[_T_co]], outcomes: list[_Fields]
+) -> list[_T_co]:
+    """Decodes the outcomes that a node has sent. Raises BatchError if any operation has failed."""
     results: list[Any] = []
     may_be_applied = False
-    for operation, is_write, result in zip(listed, writes, outcomes, strict=True):
+    for operation, result in zip(operations, outcomes, strict=True):
         if result["status"] < 400 or result["code"] == "not_found":
             results.append(operation._decode(result))
-            may_be_applied |= is_write and result["status"] < 400
+            may_be_applied |= operation._is_write and result["status"] < 400
         else:
-            error = error_of(answer.node, result["status"], result, is_sent_write=is_write)
+            error = error_of(node, result["status"], result, is_sent_write=operation._is_write)
             results.append(error)
             may_be_applied |= error.may_be_applied
             if is_node_unavailable(error):
-                caller.avoid(answer.node)
+                caller.avoid(node)
     if failed := [result for result in results if isinstance(result, AnnealError)]:
         detail = f"{len(failed)} of {len(results)} operations failed, the first with {failed[0].code}"
-        failure = BatchError("batch_failed", f"{detail}: {failed[0].detail}", 200, answer.node)
+        failure = BatchError("batch_failed", f"{detail}: {failed[0].detail}", 200, node)
         failure.results = results
         failure.may_be_applied = may_be_applied
         raise failure
