@@ -1,3 +1,4 @@
+import type { JSX } from 'preact'
 import type { BackupJob, BackupListing } from '../../client/gen/admin-types.ts'
 import { showSize } from '../../core/wording.ts'
 import { callMembers } from './api/call-members.ts'
@@ -10,6 +11,7 @@ import { EmptyNote, Note, Notice, ViewError, WithCode } from './components/text.
 import { countText, durationText, nodesText, percentText, timeText, tookText } from './format.ts'
 import { type Polling, usePolled } from './hooks/use-polled.ts'
 
+/** The answer of one member to `GET /admin/backups`. */
 interface MemberBackups {
   schedule: { intervalMs: number; at: string } | null
   jobs: BackupJob[]
@@ -20,14 +22,22 @@ interface BackupActivity {
   readonly jobs: (BackupJob & { node: string })[]
   /** The first member that has a `backup.target`. */
   readonly scheduler: { node: string; intervalMs: number; at: string } | undefined
-  readonly failure: string
+  /** Says which members did not answer. Null if all did. */
+  readonly failure: string | null
 }
 
 const jobNames = { create: 'Backup', verify: 'Verification', restore: 'Restore' }
 /** A listing reads every manifest in the target, so an open view repeats it only this often, or when a job has ended. */
 const listingMs = 60_000
 
-export function BackupsView({ polling, isAdmin }: { polling: Polling; isAdmin: boolean }) {
+/** Shows the backups in the scheduled target and the recent jobs of all members, and starts a backup. */
+export function BackupsView({
+  polling,
+  isAdmin
+}: {
+  polling: Polling
+  isAdmin: boolean
+}): JSX.Element {
   const isEnabled = polling.isEnabled && isAdmin
   const { data: activity, error } = usePolled(fetchActivity, { ...polling, isEnabled })
   const scheduler = activity?.scheduler
@@ -38,7 +48,11 @@ export function BackupsView({ polling, isAdmin }: { polling: Polling; isAdmin: b
           `A backup runs every ${durationText(scheduler.intervalMs / 1000)}, aligned to ${scheduler.at} UTC.`}
       </Note>
       {scheduler && (
-        <ConfirmButton id="start-backup" class="primary" confirmation={startBackup(scheduler.node)}>
+        <ConfirmButton
+          id="start-backup"
+          class="primary"
+          confirmation={confirmBackup(scheduler.node)}
+        >
           Back up now…
         </ConfirmButton>
       )}
@@ -58,7 +72,7 @@ export function BackupsView({ polling, isAdmin }: { polling: Polling; isAdmin: b
         )}
       </ScrollCard>
       <ScrollCard id="jobs" heading="Recent jobs" data-needs="admin">
-        <Notice text={activity?.failure ?? ''} />
+        {activity?.failure && <Notice text={activity.failure} />}
         {activity ? <JobTable jobs={activity.jobs} /> : <EmptyNote text="Loading…" />}
       </ScrollCard>
     </>
@@ -73,10 +87,10 @@ async function fetchActivity(): Promise<BackupActivity> {
   const [scheduler] = answers.flatMap(({ node, result: { schedule } }) =>
     schedule === null ? [] : { node, ...schedule }
   )
-  return { jobs, scheduler, failure }
+  return { jobs, scheduler, failure: failure === '' ? null : failure }
 }
 
-function startBackup(node: string): ActionToConfirm {
+function confirmBackup(node: string): ActionToConfirm {
   return {
     title: 'Back up the cluster?',
     text: `${node} saves the data of the whole cluster to its target. No earlier backup is deleted.`,
@@ -90,13 +104,20 @@ function startBackup(node: string): ActionToConfirm {
 
 function StoredBackups({ activity, polling }: { activity: BackupActivity; polling: Polling }) {
   const node = activity.scheduler?.node
-  const version = `${node} ${activity.jobs.flatMap(({ finishedAt }) => finishedAt ?? [])}`
+  const endTimes = activity.jobs.flatMap(({ finishedAt }) => finishedAt ?? [])
+  // This text changes when another node lists the target, and when a job ends.
+  const reloadOn = `${node} ${endTimes.join()}`
 
-  const { data: listing, error } = usePolled(
-    async () =>
-      (await callMembers<BackupListing>('GET', `backups/stored?node=${node}`)).answers[0]?.result,
-    { isEnabled: polling.isEnabled && node !== undefined, intervalMs: listingMs, reloadOn: version }
-  )
+  async function fetchListing(): Promise<BackupListing | undefined> {
+    const { answers } = await callMembers<BackupListing>('GET', `backups/stored?node=${node}`)
+    return answers[0]?.result
+  }
+
+  const { data: listing, error } = usePolled(fetchListing, {
+    isEnabled: polling.isEnabled && node !== undefined,
+    intervalMs: listingMs,
+    reloadOn
+  })
 
   if (node === undefined) {
     return (

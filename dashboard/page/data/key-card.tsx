@@ -1,3 +1,4 @@
+import type { JSX } from 'preact'
 import { useLayoutEffect, useRef } from 'preact/hooks'
 import type { Sibling } from '../../../client/types.ts'
 import { ConfirmButton } from '../components/confirm-button.tsx'
@@ -18,13 +19,14 @@ import type { KeyController, ShownKey } from './use-open-key.ts'
 import { ValueEditor } from './value-editor.tsx'
 import { ValueView } from './value-view.tsx'
 
-/** Shows one key, and edits, settles, deletes and repairs it. */
-export function KeyCard({ openKey }: { openKey: KeyController }) {
+/** Shows one key with its replicas. The user can edit, delete or repair it, or choose among its siblings. */
+export function KeyCard({ openKey }: { openKey: KeyController }): JSX.Element {
   const { shown } = openKey
   const title = useRef<HTMLHeadingElement>(null)
   const focusTitle = () => title.current?.focus()
   const result = shown?.content ?? shown?.contentError
 
+  // The card scrolls into view once the read has ended, because only then does it have its height.
   useLayoutEffect(() => {
     if (result !== undefined) title.current?.scrollIntoView({ block: 'nearest' })
   }, [result])
@@ -68,14 +70,16 @@ function addressText({ bucket, key }: KeyAddress): string {
   return printableName(`${bucket}/${key}`)
 }
 
-/** A `crdt` bucket takes no PUT. */
+/** Whether the page can write the key. A `crdt` bucket takes no PUT, and a bucket of an unknown type may be one. */
 function isWritable({ bucketType }: ShownKey): boolean {
   return bucketType !== null && bucketType !== 'crdt'
 }
 
 function KeyActions({ openKey: { shown, update, reread } }: { openKey: KeyController }) {
   const { confirm } = useDialogs()
-  const hasValues = (shown?.content?.values.length ?? 0) > 0
+  const hasValues = shown?.content !== undefined && shown.content.values.length > 0
+  const isUnread = shown !== null && shown.content === undefined
+  const canCreate = shown !== null && !hasValues && isWritable(shown)
 
   function askToDelete(): void {
     if (!shown?.content) return
@@ -95,16 +99,11 @@ function KeyActions({ openKey: { shown, update, reread } }: { openKey: KeyContro
   }
 
   return (
-    <div
-      id="key-actions"
-      class="actions"
-      data-needs="write"
-      hidden={shown !== null && !shown.content}
-    >
+    <div id="key-actions" class="actions" data-needs="write" hidden={isUnread}>
       <button
         type="button"
         id="write-key"
-        hidden={hasValues || !shown || !isWritable(shown)}
+        hidden={!canCreate}
         onClick={() => update({ draft: { basedOn: null } })}
       >
         Write a value
@@ -166,7 +165,7 @@ function KeyValues({ openKey: { update, reread }, shown, content, focusTitle }: 
     focusTitle()
   }
 
-  const keep = (sibling: Sibling): ActionToConfirm => ({
+  const confirmKeeping = (sibling: Sibling): ActionToConfirm => ({
     title: 'Keep this sibling?',
     text: 'It replaces all the siblings that are shown. The others are lost.',
     action: 'Keep it',
@@ -187,7 +186,9 @@ function KeyValues({ openKey: { update, reread }, shown, content, focusTitle }: 
             {isWritable(shown) && (
               <div class="actions" data-needs="write">
                 {hasSiblings && (
-                  <ConfirmButton confirmation={keep(stored)}>Keep this one…</ConfirmButton>
+                  <ConfirmButton confirmation={confirmKeeping(stored)}>
+                    Keep this one…
+                  </ConfirmButton>
                 )}
                 <button type="button" onClick={() => update({ draft: { basedOn: stored } })}>
                   Edit

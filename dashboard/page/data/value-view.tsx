@@ -1,9 +1,9 @@
 /**
- * A stored value is hostile. It only ever becomes a text node, or the source of an image element,
- * in which a browser runs no script.
+ * Shows a stored value. Any client may have written it, so it only ever becomes a text node, or the source of an image
+ * element, in which a browser runs no script.
  */
 
-import type { ComponentChildren } from 'preact'
+import type { ComponentChildren, JSX } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
 import { parseObject } from '../../../client/client-error.ts'
 import type { Sibling } from '../../../client/types.ts'
@@ -14,6 +14,7 @@ import { Note } from '../components/text.tsx'
 import { commaList, shortEtag, timeText } from '../format.ts'
 import { textOfBytes } from './text-of-bytes.ts'
 
+/** One way to show a value. */
 interface ValueForm {
   readonly label: string
   readonly content: ComponentChildren
@@ -37,7 +38,7 @@ const collections = new Map([
 const imageSignatures = { iVBORw0KGg: 'image/png', '/9j/': 'image/jpeg', R0lGOD: 'image/gif' }
 
 /** Shows a value in one of the forms that fit it, with a switch between them, and its metadata. */
-export function ValueView({ stored }: { stored: Sibling }) {
+export function ValueView({ stored }: { stored: Sibling }): JSX.Element {
   const forms = useMemo(() => formsOf(stored), [stored])
   const [chosen, choose] = useState(0)
   const facts = commaList(
@@ -72,29 +73,30 @@ export function ValueView({ stored }: { stored: Sibling }) {
   )
 }
 
-/** Returns the forms that fit a value, the most telling one first. */
+/** Returns the forms that fit a value, the most specific one first. */
 function formsOf({ value: bytes, contentType }: Sibling): ValueForm[] {
   const text = textOfBytes(bytes)
   const json = text === null ? null : indentJson(text)
-  const hex = hexDump(bytes.subarray(0, hexBytesShown))
   return [
     collectionForm(contentType, bytes),
     imageForm(contentType, bytes),
     json === null ? null : textForm('JSON', json),
     text === null ? null : textForm('Text', text),
-    textForm('Hex', hex, bytes.length > hexBytesShown)
+    hexForm(bytes)
   ].filter((form) => form !== null)
 }
 
 /** Returns null unless the value is a well-formed collection of Redis. */
 function collectionForm(contentType: string, bytes: Uint8Array): ValueForm | null {
   const collection = collections.get(contentType)
-  const items = collection && parseObject(new TextDecoder().decode(bytes))
-  if (collection === undefined || !Array.isArray(items)) return null
+  if (collection === undefined) return null
+  const items = parseObject(new TextDecoder().decode(bytes))
+  if (!Array.isArray(items)) return null
   const { label, head } = collection
   const cellOf = (part: unknown) =>
     (typeof part === 'string' ? part : JSON.stringify(part)).slice(0, cellCharactersShown)
   try {
+    // An item of a set is its member. An item of any other collection is a pair.
     const rows = items
       .slice(0, membersShown)
       .map((item) => [item].flat().slice(0, head.length).map(cellOf))
@@ -122,9 +124,9 @@ function collectionForm(contentType: string, bytes: Uint8Array): ValueForm | nul
 /** Returns null unless the value is an image. */
 function imageForm(contentType: string, bytes: Uint8Array): ValueForm | null {
   const base64 = toBase64(bytes)
-  const type =
-    /^image\/[a-z0-9.+-]+/i.exec(contentType)?.[0] ??
-    Object.entries(imageSignatures).find(([start]) => base64.startsWith(start))?.[1]
+  const declared = /^image\/[a-z0-9.+-]+/i.exec(contentType)?.[0]
+  const detected = Object.entries(imageSignatures).find(([start]) => base64.startsWith(start))?.[1]
+  const type = declared ?? detected
   if (type === undefined) return null
   // Unlike a blob URL, a data URL does not share the origin of this page.
   return {
@@ -133,15 +135,27 @@ function imageForm(contentType: string, bytes: Uint8Array): ValueForm | null {
   }
 }
 
-function textForm(label: string, text: string, isCut = text.length > charactersShown): ValueForm {
-  const content = (
+function textForm(label: string, text: string): ValueForm {
+  const start = text.slice(0, charactersShown)
+  return { label, content: <Excerpt text={start} isWhole={text.length <= charactersShown} /> }
+}
+
+function hexForm(bytes: Uint8Array): ValueForm {
+  const dump = hexDump(bytes.subarray(0, hexBytesShown))
+  return { label: 'Hex', content: <Excerpt text={dump} isWhole={bytes.length <= hexBytesShown} /> }
+}
+
+function Excerpt({ text, isWhole }: { text: string; isWhole: boolean }) {
+  return (
     <>
-      <pre tabIndex={0}>{text.slice(0, charactersShown)}</pre>
-      {isCut && <Note>This is only the start. Download the whole value.</Note>}
+      <pre tabIndex={0}>{text}</pre>
+      {!isWhole && <Note>This is only the start. Download the whole value.</Note>}
     </>
   )
-  return { label, content }
 }
+
+/** Matches a string, an empty object or array, a punctuation mark, or white space. */
+const jsonToken = /"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g
 
 /** Indents a JSON object or array token by token, because `JSON.stringify` would round long numbers. Returns null for other texts. */
 function indentJson(text: string): string | null {
@@ -151,7 +165,7 @@ function indentJson(text: string): string | null {
     depth += by
     return `\n${'  '.repeat(Math.min(depth, indentDepthMax))}`
   }
-  return text.replaceAll(/"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, (token) => {
+  return text.replaceAll(jsonToken, (token) => {
     if (token === '{' || token === '[') return token + newLine(1)
     if (token === '}' || token === ']') return newLine(-1) + token
     if (token === ',') return token + newLine(0)
@@ -160,13 +174,14 @@ function indentJson(text: string): string | null {
 }
 
 function hexDump(bytes: Uint8Array): string {
-  const lines = []
+  const hexWidth = 'ff '.length * hexBytesPerLine
+  const lines: string[] = []
   for (let at = 0; at < bytes.length; at += hexBytesPerLine) {
     const line = [...bytes.subarray(at, at + hexBytesPerLine)]
     const offset = at.toString(16).padStart(4, '0')
     const hex = line.map((byte) => byte.toString(16).padStart(2, '0')).join(' ')
-    const plain = line.map((byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte) : '.'))
-    lines.push(`${offset} ${hex.padEnd(3 * hexBytesPerLine)}${plain.join('')}`)
+    const plain = String.fromCharCode(...line).replaceAll(/[^ -~]/g, '.')
+    lines.push(`${offset} ${hex.padEnd(hexWidth)}${plain}`)
   }
   return lines.join('\n')
 }

@@ -1,4 +1,4 @@
-import type { TargetedSubmitEvent } from 'preact'
+import type { JSX, TargetedSubmitEvent } from 'preact'
 import { useState } from 'preact/hooks'
 import type { ClusterSnapshot } from '../../api-types.ts'
 import { NameInput } from '../components/name-input.tsx'
@@ -8,6 +8,7 @@ type MembershipJson = ClusterSnapshot['membership']
 type MemberJson = MembershipJson['members'][number]
 type FieldName = 'node' | 'by' | 'zone' | 'weight' | 'replicas'
 
+/** One kind of step of a membership change: its fields in the form, and its form in a request. */
 interface StepKind {
   readonly label: string
   readonly fields: readonly FieldName[]
@@ -40,6 +41,7 @@ const stepKinds = {
     label: 'Set zone or weight',
     fields: ['node', 'zone', 'weight'],
     fits: () => true,
+    // An empty field is left out, so that the node keeps its present value.
     request: (entered) => ({
       [entered('node')]: {
         zone: entered('zone') || undefined,
@@ -57,18 +59,25 @@ const stepKinds = {
 
 type StepName = keyof typeof stepKinds
 
+interface StepFormProps {
+  membership: MembershipJson
+  /** Receives the body for `POST /admin/topology/stage`. */
+  onStage: (body: object) => void
+}
+
 /** The form for one step of a membership change. The style sheet hides its disabled fields. */
-export function StepForm(props: { membership: MembershipJson; onStage: (body: object) => void }) {
-  const { members, replicas } = props.membership
+export function StepForm({ membership, onStage }: StepFormProps): JSX.Element {
+  const { members, replicas } = membership
   const [action, setAction] = useState<StepName>('join')
-  const [node, setNode] = useState('')
-  const [newNode, setNewNode] = useState('')
+  const [node, setNode] = useState<string | null>(null)
+  const [newNode, setNewNode] = useState<string | null>(null)
   const kind: StepKind = stepKinds[action]
   const groups = hostAndProcessGroups(members)
   const fitting = groups.filter(({ nodes }) => nodes.every(kind.fits))
   const waiting = groups.filter(({ nodes }) => nodes.every(isWaiting))
-  const chosen = (fitting.find(({ name }) => name === node) ?? fitting[0])?.nodes[0]
-  const field = (name: FieldName) => ({
+  const chosenGroup = fitting.find(({ name }) => name === node) ?? fitting[0]
+  const chosen = chosenGroup?.nodes[0]
+  const field = (name: FieldName): FieldAttributes => ({
     name,
     disabled: !kind.fields.includes(name)
   })
@@ -76,7 +85,7 @@ export function StepForm(props: { membership: MembershipJson; onStage: (body: ob
   function submit(event: TargetedSubmitEvent<HTMLFormElement>): void {
     event.preventDefault()
     const entered = new FormData(event.currentTarget)
-    props.onStage({ [action]: kind.request((name) => String(entered.get(name))) })
+    onStage({ [action]: kind.request((name) => String(entered.get(name))) })
   }
 
   return (
@@ -122,7 +131,8 @@ interface NodeChoiceProps {
   label: string
   field: FieldAttributes
   groups: readonly { name: string }[]
-  value: string
+  /** The name that the user has chosen. If it is null or no longer fits, the first group is selected. */
+  value: string | null
   onChange: (name: string) => void
 }
 
@@ -134,7 +144,7 @@ function NodeChoice({ label, field, groups, value, onChange }: NodeChoiceProps) 
       <select
         {...field}
         required
-        value={names.includes(value) ? value : (names[0] ?? '')}
+        value={names.find((name) => name === value) ?? names[0] ?? ''}
         onChange={(event) => onChange(event.currentTarget.value)}
       >
         {names.length === 0 && <option value="">none fits</option>}
@@ -150,6 +160,7 @@ function NodeChoice({ label, field, groups, value, onChange }: NodeChoiceProps) 
 
 interface StepAttributesProps {
   field: (name: FieldName) => FieldAttributes
+  /** The member whose present zone and weight are shown as placeholders. */
   chosen: MemberJson | undefined
   replicas: number
 }

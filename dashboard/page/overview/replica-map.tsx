@@ -1,5 +1,6 @@
 /** The map has a tile for each host, and in it a cell for each partition that the host holds. */
 
+import type { JSX } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
 import type { CopyState } from '../../../server/status/schemas.ts'
 import type { ClusterSnapshot } from '../../api-types.ts'
@@ -19,11 +20,15 @@ const looks = {
   differs: 'differs',
   down: 'down'
 }
+type Look = keyof typeof looks
 const lookOrder = Object.keys(looks)
+const freshSecondsMax = 2 * 60
+const recentSecondsMax = 20 * 60
 
 /** The most cells in a tile. With more partitions, neighbours share a cell, which shows their worst state. */
 const cellsMax = 512
 
+/** How far each arrow key moves the selection. */
 const arrowMoves: Record<string, CellPosition> = {
   ArrowLeft: { tile: 0, cell: -1 },
   ArrowRight: { tile: 0, cell: 1 },
@@ -34,9 +39,9 @@ const arrowMoves: Record<string, CellPosition> = {
 interface PartitionCopy {
   readonly partition: number
   readonly state: CopyState
-  /** Unix time, or 0 for never. */
-  readonly verifiedAt: number
-  readonly look: keyof typeof looks
+  /** When the copy was last compared with the others, in Unix milliseconds. Null if it never was. */
+  readonly verifiedMs: number | null
+  readonly look: Look
 }
 
 interface Tile {
@@ -49,11 +54,12 @@ interface CellPosition {
   readonly cell: number
 }
 
-export function ReplicaMap({ snapshot }: { snapshot: ClusterSnapshot }) {
+/** Shows the state of every copy. The pointer or the arrow keys select a partition, whose copies are then described. */
+export function ReplicaMap({ snapshot }: { snapshot: ClusterSnapshot }): JSX.Element {
   const tiles = useMemo(() => tilesOf(snapshot), [snapshot])
   const [selected, select] = useState<CellPosition | null>(null)
-  const most = Math.max(1, ...tiles.map(({ copies }) => copies.length))
-  const perCell = Math.ceil(most / cellsMax)
+  const copiesMax = Math.max(1, ...tiles.map(({ copies }) => copies.length))
+  const perCell = Math.ceil(copiesMax / cellsMax)
   const partition = selected
     ? tiles[selected.tile]?.copies[selected.cell * perCell]?.partition
     : undefined
@@ -76,9 +82,12 @@ export function ReplicaMap({ snapshot }: { snapshot: ClusterSnapshot }) {
         role="application"
         aria-label="Copies of the partitions. Left and right select a partition, up and down a node"
         aria-describedby="map-detail"
-        data-size={most > 96 ? 'large' : most > 24 ? 'medium' : 'small'}
+        data-size={mapSizeOf(copiesMax)}
         onKeyDown={onKeyDown}
-        onPointerLeave={({ pointerType }) => pointerType === 'mouse' && select(null)}
+        onPointerLeave={({ pointerType }) => {
+          // A finger leaves after every tap, which must not clear the selection.
+          if (pointerType === 'mouse') select(null)
+        }}
       >
         {tiles.map((tile, index) => (
           <MapTile
@@ -100,6 +109,12 @@ export function ReplicaMap({ snapshot }: { snapshot: ClusterSnapshot }) {
   )
 }
 
+/** Chooses the layout for a map whose largest tile has this many copies. */
+function mapSizeOf(copies: number): 'small' | 'medium' | 'large' {
+  if (copies <= 24) return 'small'
+  return copies <= 96 ? 'medium' : 'large'
+}
+
 function tilesOf({ map, nodes, state }: ClusterSnapshot): Tile[] {
   const held = new Map(map.nodes.map((node) => [node.id, copiesOf(node, state.at)]))
   return groupByHost(nodes)
@@ -113,16 +128,25 @@ function tilesOf({ map, nodes, state }: ClusterSnapshot): Tile[] {
 function copiesOf(node: ClusterSnapshot['map']['nodes'][number], nowMs: number): PartitionCopy[] {
   return node.partitions.map((partition, i) => {
     const state = node.states[i] ?? 'unverified'
-    const verifiedAt = node.verifiedAt[i] ?? 0
-    // The only copy of a partition counts as verified, although it was never compared.
-    const seconds = verifiedAt === 0 ? 0 : nowMs / 1000 - verifiedAt
-    const age = seconds < 120 ? 'fresh' : seconds < 1200 ? 'recent' : 'old'
-    return { partition, state, verifiedAt, look: state === 'verified' ? age : state }
+    // The snapshot has Unix seconds, and 0 for never.
+    const verifiedAt = node.verifiedAt[i]
+    const verifiedMs = verifiedAt ? verifiedAt * 1000 : null
+    const look = state === 'verified' ? verifiedLook(verifiedMs, nowMs) : state
+    return { partition, state, verifiedMs, look }
   })
+}
+
+function verifiedLook(verifiedMs: number | null, nowMs: number): Look {
+  // The only copy of a partition counts as verified, although it was never compared.
+  if (verifiedMs === null) return 'fresh'
+  const seconds = (nowMs - verifiedMs) / 1000
+  if (seconds < freshSecondsMax) return 'fresh'
+  return seconds < recentSecondsMax ? 'recent' : 'old'
 }
 
 interface MapTileProps {
   tile: Tile
+  /** The number of partitions that share a cell. */
   perCell: number
   /** The partition whose copies are marked. */
   selected: number | undefined
@@ -197,8 +221,8 @@ function PartitionDetail({
   )
 }
 
-function copyText({ state, verifiedAt }: PartitionCopy, nowMs: number): string {
-  if (verifiedAt === 0) return state === 'verified' ? 'the only copy' : looks[state]
-  const verified = `verified ${ageText(verifiedAt * 1000, nowMs)} ago`
+function copyText({ state, verifiedMs }: PartitionCopy, nowMs: number): string {
+  if (verifiedMs === null) return state === 'verified' ? 'the only copy' : looks[state]
+  const verified = `verified ${ageText(verifiedMs, nowMs)} ago`
   return state === 'verified' ? verified : `${looks[state]}, last ${verified}`
 }
