@@ -1,7 +1,7 @@
 import type { JobStatus } from '../../backup/job.ts'
 import type { CreateBackupRequest, Jobs, ReadBackupRequest } from '../../backup/jobs.ts'
 import type { BackupList } from '../../backup/read/list-backups.ts'
-import type { RestoreRequest } from '../../backup/read/restore-options.ts'
+import type { RestoreRequest } from '../../backup/read/restore.ts'
 import { notReady } from '../../core/errors.ts'
 import { findById } from '../../core/lists.ts'
 import type { BackupsApi } from '../api/backups-api.ts'

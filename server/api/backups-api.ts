@@ -1,7 +1,7 @@
 import type { JobStatus } from '../../backup/job.ts'
 import type { CreateBackupRequest, ReadBackupRequest } from '../../backup/jobs.ts'
 import type { BackupList } from '../../backup/read/list-backups.ts'
-import type { RestoreRequest } from '../../backup/read/restore-options.ts'
+import type { RestoreRequest } from '../../backup/read/restore.ts'
 
 /** Starts, shows and cancels the backup jobs of this node. A call that starts a job returns at once with its first status. */
 export interface BackupsApi {
