@@ -117,10 +117,10 @@ function createNodeServer({ environment, gateway }: HttpContext, route: RequestL
   const options = {
     // `checkRequest` requires it, with a better error.
     requireHostHeader: false,
-    requestTimeout: http.requestTimeoutMs,
-    headersTimeout: Math.min(10_000, http.requestTimeoutMs),
+    // `HttpListener` enforces these timeouts.
+    requestTimeout: 0,
+    headersTimeout: 0,
     keepAliveTimeout: 75_000,
-    connectionsCheckingInterval: Math.ceil(Math.min(1000, http.requestTimeoutMs / 10)),
     maxHeaderSize: 2 * encodedKeyBytes + givenContextCharactersMax + 16 * 1024
   }
   const serve: RequestListener = (request, response) =>

@@ -1,3 +1,4 @@
+import type { RequestArrival } from './request-arrival.ts'
 import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { assert } from '../../../core/assert.ts'
@@ -5,12 +6,13 @@ import type { ConnectionSlot } from '../../gateway/connection-slot.ts'
 
 /** The state of a client's connection that outlasts one request. */
 export interface HttpConnection {
-  /** It belongs to the party of the latest request. */
+  /** The connection's place within the limit. It belongs to the party of the latest request. */
   readonly slot: ConnectionSlot
   /** Whether the connection has come through the port that the processes of the host share. */
   readonly isShared: boolean
   /** Whether the port of the connection has closed. The next response then ends the connection. */
   readonly isDraining: () => boolean
+  readonly arrival: RequestArrival
   /** The response to the request in progress. Null between requests. */
   response: ServerResponse | null
 }

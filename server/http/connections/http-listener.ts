@@ -1,3 +1,4 @@
+import { type ArrivalLimits, RequestArrival } from './request-arrival.ts'
 import type { Server } from 'node:http'
 import { createServer, type Socket } from 'node:net'
 import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises'
@@ -6,12 +7,14 @@ import type { Gateway } from '../../gateway/gateway.ts'
 import { listenOn } from '../../process/listen.ts'
 import { acceptBacklog, SharedPort } from '../../process/shared-port.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
-import { registerConnection } from './http-connection.ts'
-import { closingResponse } from './malformed-request.ts'
+import { type HttpConnection, registerConnection } from './http-connection.ts'
+import { closingResponse, refuseOverdueRequest } from './malformed-request.ts'
 
 /** The options with which `node:http` accepts its own connections. */
 const socketOptions = { allowHalfOpen: true, noDelay: true }
 const pollMs = 20
+const headersMsMax = 10_000
+const timeoutCheckMsMax = 1000
 /** How long the drain waits for further requests. A busy client sends its next one within this time. */
 const lastRequestsMs = 200
 /** The share of the drain time that may be spent on accepting connections. */
@@ -21,6 +24,7 @@ const httpsOnly = 'this port takes only HTTPS: use a URL that starts with https:
 /**
  * Accepts the connections of HTTP clients, counts them against the limit, secures them, and passes them to an HTTP
  * server that has no port of its own. Unlike with `https.Server`, one port can serve both HTTP and HTTPS.
+ * The listener also enforces the time within which a request must arrive.
  */
 export class HttpListener {
   /** The port that the processes of the host share, still closed. Null if the node runs alone. */
@@ -31,6 +35,9 @@ export class HttpListener {
   readonly #ownPort = createServer(socketOptions, (socket) => this.#accept(socket, null))
   /** The open TCP sockets, and the TLS sockets above them. */
   readonly #sockets = new Set<Socket>()
+  /** The connections that the HTTP server has got, until they close or time out. */
+  readonly #served = new Map<Socket, HttpConnection>()
+  #timeoutChecks: NodeJS.Timeout | undefined
   #acceptedCount = 0
 
   constructor(
@@ -56,8 +63,10 @@ export class HttpListener {
     this.#ownPort.on('error', ({ message }) =>
       this.#gateway.environment.log.warn({ reason: message }, 'cannot accept an HTTP client')
     )
-    // An HTTP server enforces its request timeouts only after this event.
-    this.#server.emit('listening')
+    const requestMs = this.#gateway.environment.config.http.requestTimeoutMs
+    const limits = { headersMs: Math.min(headersMsMax, requestMs), requestMs }
+    const intervalMs = Math.ceil(Math.min(timeoutCheckMsMax, requestMs / 10))
+    this.#timeoutChecks = setInterval(() => this.#refuseOverdue(limits), intervalMs).unref()
     return bound
   }
 
@@ -74,12 +83,11 @@ export class HttpListener {
     await waitWhile(() => this.#sockets.size > 0, lastRequestMs)
     // A busy process may not have read those last requests yet.
     await nextTick()
-    // Node.js considers a connection idle once the response is complete, even if the client is still reading it.
+    // A connection counts as idle once the response is complete, even if the client is still reading it.
     await waitWhile(() => this.#gateway.memory.used > 0, deadlineMs)
     await endStreams()
-    // This closes the idle connections, but Node.js does not consider a connection idle before its first request.
-    this.#server.close()
-    for (const socket of this.#sockets) if (socket.bytesRead === 0) socket.destroy()
+    clearInterval(this.#timeoutChecks)
+    this.#closeIdleConnections()
     await waitWhile(() => this.#sockets.size > 0, deadlineMs)
     for (const socket of this.#sockets) socket.destroy()
     await closed
@@ -96,7 +104,11 @@ export class HttpListener {
     const isDraining = () => !this.#ownPort.listening || sharedPort?.isOpen === false
     const serve = (ready: Socket) => {
       if (ready !== socket) this.#track(ready)
-      registerConnection(ready, { slot, isShared: sharedPort !== null, isDraining, response: null })
+      const arrival = new RequestArrival(ready, performance.now())
+      const connection = { slot, isShared: sharedPort !== null, isDraining, arrival, response: null }
+      registerConnection(ready, connection)
+      this.#served.set(ready, connection)
+      // This event is the documented way to pass a connection to an HTTP server.
       this.#server.emit('connection', ready)
     }
     if (this.#tls === null) return serve(socket)
@@ -106,7 +118,28 @@ export class HttpListener {
 
   #track(socket: Socket): void {
     this.#sockets.add(socket)
-    socket.once('close', () => this.#sockets.delete(socket))
+    socket.once('close', () => {
+      this.#sockets.delete(socket)
+      this.#served.delete(socket)
+    })
+  }
+
+  #refuseOverdue(limits: ArrivalLimits): void {
+    const nowMs = performance.now()
+    for (const [socket, { arrival }] of this.#served) {
+      if (!arrival.isOverdue(nowMs, limits)) continue
+      this.#served.delete(socket)
+      refuseOverdueRequest(socket)
+    }
+  }
+
+  /** Closes the connections that are between two requests, or have sent nothing at all. */
+  #closeIdleConnections(): void {
+    for (const [socket, { arrival, response }] of this.#served) {
+      const isAnswered = response === null || response.writableEnded
+      if (isAnswered && !arrival.isArriving()) socket.destroy()
+    }
+    for (const socket of this.#sockets) if (socket.bytesRead === 0) socket.destroy()
   }
 }
 

@@ -9,26 +9,37 @@ const lingerMs = 1000
 /** Connections on which earlier requests must be answered before the malformed one. */
 const waiting = new WeakSet<Socket>()
 const refusalsPerTick = 32
-const timedOut: (readonly [ClientError, Socket])[] = []
-
-/** Handles the server's `clientError`. Thousands of requests can time out at once, so their refusals are spread over ticks. */
-export function onClientError(thrown: ClientError, socket: Socket): void {
-  if (thrown.code !== 'ERR_HTTP_REQUEST_TIMEOUT') return refuseMalformedRequest(thrown, socket)
-  // The socket is paused. Otherwise its request could be completed and served meanwhile, and the next one would get the refusal.
-  if (timedOut.push([thrown, socket.pause()]) === 1) setImmediate(refuseTimedOut)
+const overdueSockets: Socket[] = []
+const timedOut: RequestFailure = {
+  code: 'request_timeout',
+  message: 'the request did not arrive in time'
 }
 
-function refuseTimedOut(): void {
-  for (const [thrown, socket] of timedOut.splice(0, refusalsPerTick)) {
-    refuseMalformedRequest(thrown, socket.resume())
-  }
-  if (timedOut.length > 0) setImmediate(refuseTimedOut)
+/** Handles the server's `clientError`: an error of the socket, or input that is not valid HTTP. */
+export function onClientError({ code, message }: ClientError, socket: Socket): void {
+  if (code === 'ECONNRESET') socket.destroy()
+  else if (code === 'HPE_HEADER_OVERFLOW')
+    refuse(socket, { code: 'headers_too_large', message: 'the headers are too large' })
+  else refuse(socket, { code: 'bad_request', message: `this is not an HTTP request: ${message}` })
 }
 
-/** Responds with a problem document to input that is not valid HTTP, and closes the connection. */
-function refuseMalformedRequest(thrown: ClientError, socket: Socket): void {
+/** Refuses a request that has not arrived in time. Thousands can time out at once, so the refusals are spread over ticks. */
+export function refuseOverdueRequest(socket: Socket): void {
+  // Otherwise the request could be completed and served meanwhile, and the next one would get the refusal.
+  socket.pause()
+  overdueSockets.push(socket)
+  if (overdueSockets.length === 1) setImmediate(refuseSomeOverdue)
+}
+
+function refuseSomeOverdue(): void {
+  for (const socket of overdueSockets.splice(0, refusalsPerTick)) refuse(socket.resume(), timedOut)
+  if (overdueSockets.length > 0) setImmediate(refuseSomeOverdue)
+}
+
+/** Responds with a problem document to a request that no route gets, and closes the connection. */
+function refuse(socket: Socket, failure: RequestFailure): void {
   // Browsers open connections in advance. An unused one needs no response.
-  if (thrown.code === 'ECONNRESET' || !socket.writable || socket.bytesRead === 0) {
+  if (!socket.writable || socket.bytesRead === 0) {
     socket.destroy()
     return
   }
@@ -39,11 +50,11 @@ function refuseMalformedRequest(thrown: ClientError, socket: Socket): void {
     waiting.add(socket)
     current.once('close', () => {
       waiting.delete(socket)
-      refuseMalformedRequest(thrown, socket)
+      refuse(socket, failure)
     })
     return
   }
-  socket.end(closingResponse(failureOf(thrown)))
+  socket.end(closingResponse(failure))
   // Closing at once could lose the response, but a client that keeps sending must not stay connected.
   const timer = setTimeout(() => socket.destroy(), lingerMs)
   socket.once('close', () => clearTimeout(timer))
@@ -57,15 +68,4 @@ export function closingResponse(failure: RequestFailure): string {
     `HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status]}\r\nContent-Type: ${problemType}\r\n` +
     `Content-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${body}`
   )
-}
-
-function failureOf({ code, message }: ClientError): RequestFailure {
-  switch (code) {
-    case 'HPE_HEADER_OVERFLOW':
-      return { code: 'headers_too_large', message: 'the headers are too large' }
-    case 'ERR_HTTP_REQUEST_TIMEOUT':
-      return { code: 'request_timeout', message: 'the request did not arrive in time' }
-    default:
-      return { code: 'bad_request', message: `this is not an HTTP request: ${message}` }
-  }
 }

@@ -33,6 +33,7 @@ export function afterEarlierRequests(
   memory: FairShare,
   start: () => void
 ): void {
+  connectionOf(response.req.socket).arrival.noteHeaders(response.req)
   // Node.js assigns the socket to one response at a time.
   if (response.socket !== null) return begin(response, start)
   const request = response.req
@@ -75,6 +76,7 @@ function begin(response: ServerResponse, start: () => void): void {
   const connection = connectionOf(response.req.socket)
   connection.response = response
   response.once('close', () => {
+    connection.arrival.noteIfComplete()
     // The next pipelined request begins before this event.
     if (connection.response === response) connection.response = null
   })
