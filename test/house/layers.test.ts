@@ -11,6 +11,7 @@ const order = [
   'cli',
   'dashboard',
   'server',
+  'server/supervisor',
   'server/http',
   'server/redis',
   'server/gateway',
@@ -73,6 +74,78 @@ test('imports run downwards', () => {
     })
     .map(({ file, target }) => `${file} -> ${target}`)
   assert.deepEqual(upwards, [])
+})
+
+/** Lists the imports of the files that match `files` whose targets are forbidden. */
+function forbiddenImports(files: RegExp, isForbidden: (target: string) => boolean): string[] {
+  return imports
+    .filter(({ file, specifier }) => files.test(file) && specifier.startsWith('.'))
+    .map(({ file, specifier }) => ({ file, target: join(dirname(file), specifier) }))
+    .filter(({ target }) => isForbidden(target))
+    .map(({ file, target }) => `${file} -> ${target}`)
+}
+
+const frontEnds = /^(dashboard|server\/(http|redis|gateway|supervisor))\//
+const dynamoCore = /^(ring|storage|repair|server\/(quorum|paxos|replica|peers|data))\//
+const services = /^(backup|server\/(admin|status|membership|watch|cluster))\//
+
+/**
+ * The files of the core and of the services that a front end may import. It takes only types of plain values, schemas,
+ * limits and pure functions from them.
+ */
+const valueFiles = new Set([
+  'backup/create/retention-rule.ts',
+  'backup/job.ts',
+  'ring/membership/host-names.ts',
+  'ring/replication.ts',
+  'server/cluster/access/permissions.ts',
+  'server/cluster/access/token-record.ts',
+  'server/cluster/buckets/bucket-record.ts',
+  'server/data/conditions.ts',
+  'server/data/data-request.ts',
+  'server/data/key-changes.ts',
+  'server/data/list-keys.ts',
+  'server/data/quotas.ts',
+  'server/data/shared-tables.ts',
+  'server/membership/schemas.ts',
+  'server/paxos/command.ts',
+  'server/quorum/signed-context.ts',
+  'server/quorum/write/set-siblings.ts',
+  'server/quorum/write/value-limits.ts',
+  'server/status/collect/hot-keys.ts',
+  'server/status/collect/load-recorder.ts',
+  'server/status/collect/slow-requests.ts',
+  'server/status/describe-cluster.ts',
+  'server/status/schemas.ts',
+  'server/watch/stream-request.ts',
+  'server/watch/watch-client.ts',
+  'storage/counts/count-table.ts',
+  'storage/documents/patch.ts',
+  'storage/rows/stored-bucket.ts',
+  'storage/versions/object-codec.ts',
+  'storage/versions/version.ts'
+])
+
+test('only the start of the process imports the assembly of the node', () => {
+  const others = /^(?!server\/node\/|server\/run-node\.ts$)/
+  const isAssembly = (target: string) => target.startsWith('server/node/')
+  assert.deepEqual(forbiddenImports(others, isAssembly), [])
+})
+
+test('the front ends reach the services of the node only through server/api', () => {
+  const isService = (target: string) =>
+    (dynamoCore.test(target) || services.test(target)) && !valueFiles.has(target)
+  assert.deepEqual(forbiddenImports(frontEnds, isService), [])
+})
+
+test('the Dynamo core knows neither Redis nor the dashboard', () => {
+  const isFrontEnd = (target: string) => frontEnds.test(target)
+  assert.deepEqual(forbiddenImports(dynamoCore, isFrontEnd), [])
+  const files = new Set(imports.map(({ file }) => file).filter((file) => dynamoCore.test(file)))
+  const naming = [...files].filter((file) =>
+    /redis|dashboard/i.test(readFileSync(join(root, file), 'utf8'))
+  )
+  assert.deepEqual(naming, [])
 })
 
 test('the protocol code imports no package that performs I/O', () => {
