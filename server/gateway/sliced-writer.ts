@@ -53,7 +53,7 @@ export class SlicedWriter {
   }
 
   #writeSlice(): void {
-    // One write sends at most `progressBytes`. `finished` has the queued parts that end within it.
+    // One write sends at most `progressBytes`. The queued parts that end within it are finished.
     const pieces: Uint8Array[] = []
     let room = progressBytes
     let finishedCount = 0

@@ -19,7 +19,7 @@ export const largeBodyBytes = 16 * 1024
 const pathCharactersMax = 256
 /** Secrets are redacted in this much of a URL before it is shortened, because the part of a secret would not be recognised. */
 const redactedCharactersMax = 16 * pathCharactersMax
-/** A name that is long enough to be a mistyped root token. */
+/** Matches the name of a token in a path if it is so long that it may be a root token, sent there by mistake. */
 const longTokenName = /(?<=^\/admin\/tokens\/).{16,}/
 
 /** One HTTP request and its response. It is the `Caller` for the gateway, and counts the memory of both bodies. */
@@ -59,11 +59,6 @@ export class HttpCall implements Caller, WatchClient {
     return this.request.socket.writable
   }
 
-  /** Whether the node closes the connection after this response. */
-  get isLast(): boolean {
-    return this.#connection.isDraining()
-  }
-
   get traceparent(): string | undefined {
     return this.request.headers['traceparent']?.toString()
   }
@@ -84,7 +79,7 @@ export class HttpCall implements Caller, WatchClient {
     return this.ticket.start(bodyBytes, parts)
   }
 
-  /** Lets a new connection displace this one, as if it were idle. Watchers must not lock other clients out. */
+  /** Lets a new connection displace this one, as if it were idle. Otherwise clients that watch keys could take up all connections. */
   becomeIdle(): void {
     this.#connection.slot.waitForClient()
   }
@@ -117,7 +112,11 @@ export class HttpCall implements Caller, WatchClient {
     this.growResponse(bytes)
   }
 
-  /** Counts one more part of a response. Only its first part may exceed the limit. Errors: `overloaded`, also after a disconnect. */
+  /**
+   * Counts one more part of a response. Only its first part may exceed the limit.
+   *
+   * Errors: `overloaded` if there is no room, or if the client has disconnected.
+   */
   growResponse(bytes: number): void {
     const hold = this.#openResponseHold()
     if (hold === null) throw new AnnealError('overloaded', 'the client has disconnected')
@@ -143,7 +142,7 @@ export class HttpCall implements Caller, WatchClient {
       const version = this.http.ringVersion()
       if (version !== theirs) headers['x-ring-version'] = version
     }
-    if (this.isLast) headers['connection'] = 'close'
+    if (this.#connection.isDraining()) headers['connection'] = 'close'
     return headers
   }
 

@@ -25,13 +25,15 @@ interface Schema {
 }
 
 interface Violation {
+  readonly kind: 'wrong-value' | 'unknown-field'
   /** Such as `ops[2].key`. Empty for the root. */
   readonly path: string
   readonly value: unknown
   /** The schema of the value or, if the field is unknown, of its parent. */
   readonly schema: Schema
-  readonly isUnknown?: true
 }
+
+type Validator = (value: Record<string, unknown>) => true | { error: AnnealError }
 
 const shownCharactersMax = 64
 
@@ -41,10 +43,14 @@ export function validateRequests(app: FastifyInstance, replicas: () => number): 
     const isQuery = httpPart === 'querystring'
     // The schemas of paths, headers and the bodies of keys are only documentation.
     if (!isQuery && (httpPart !== 'body' || url === keyPath)) return () => true
-    const byReplicas: ReturnType<typeof compileValidator>[] = []
+    // The valid quorums depend on the number of replicas, which can change.
+    const byReplicas: Validator[] = []
     return (value) => {
       const count = replicas()
-      byReplicas[count] ??= compileValidator(withReplicas(schema, count), isQuery)
+      byReplicas[count] ??= compileValidator(
+        withReplicas(schema, count),
+        isQuery ? 'query' : 'body'
+      )
       return byReplicas[count](value)
     }
   })
@@ -55,15 +61,19 @@ export function validateRequests(app: FastifyInstance, replicas: () => number): 
 }
 
 /** Returns the validator of a query or a body. It converts the numbers and flags of a query in place. */
-function compileValidator(schema: Schema, isQuery: boolean) {
+function compileValidator(schema: Schema, part: 'query' | 'body'): Validator {
   const validator = Compile(schema as object)
-  return (value: Record<string, unknown>): true | { error: AnnealError } => {
+  return (value) => {
     // Bodies are not coerced: `"ttl": true` is a mistake, not one second.
-    if (isQuery) coerceQuery(schema, value)
+    if (part === 'query') coerceQuery(schema, value)
     if (validator.Check(value)) return true
-    const violation = findViolation(schema, value ?? undefined, '') ?? { path: '', value, schema }
-    return { error: isQuery ? parameterError(violation) : bodyError(violation) }
+    const violation = findViolation(schema, value ?? undefined, '') ?? wrongValue('', value, schema)
+    return { error: part === 'query' ? parameterError(violation) : bodyError(violation) }
   }
+}
+
+function wrongValue(path: string, value: unknown, schema: Schema): Violation {
+  return { kind: 'wrong-value', path, value, schema }
 }
 
 function coerceQuery({ properties }: Schema, query: Record<string, unknown>): void {
@@ -81,21 +91,26 @@ function findViolation(schema: Schema, value: unknown, path: string): Violation 
   const { items, minItems = 0, maxItems = Infinity, properties } = schema
   if (Array.isArray(value)) {
     const fits = value.length >= minItems && value.length <= maxItems
-    if (items === undefined || !fits) return { path, value, schema }
+    if (items === undefined || !fits) return wrongValue(path, value, schema)
     const at = value.findIndex((entry) => findViolation(items, entry, '') !== null)
     return at < 0 ? null : findViolation(items, value[at], `${path}[${at}]`)
   }
   if (properties !== undefined && typeof value === 'object' && value !== null) {
     return findInFields(schema, value, path === '' ? '' : `${path}.`)
   }
-  return Check(schema as object, value) ? null : { path, value, schema }
+  return Check(schema as object, value) ? null : wrongValue(path, value, schema)
 }
 
 function findInFields(schema: Schema, value: object, prefix: string): Violation | null {
   const { properties = {}, required = [] } = schema
   const unknown = Object.keys(value).find((name) => !Object.hasOwn(properties, name))
   if (unknown !== undefined) {
-    return { path: prefix + unknown.slice(0, shownCharactersMax), value, schema, isUnknown: true }
+    return {
+      kind: 'unknown-field',
+      path: prefix + unknown.slice(0, shownCharactersMax),
+      value,
+      schema
+    }
   }
   for (const [name, field] of Object.entries(properties)) {
     if (!(name in value) && !required.includes(name)) continue
@@ -105,22 +120,23 @@ function findInFields(schema: Schema, value: object, prefix: string): Violation 
   return null
 }
 
-function parameterError({ path, value, schema, isUnknown }: Violation): AnnealError {
-  if (isUnknown)
+function parameterError({ kind, path, value, schema }: Violation): AnnealError {
+  if (kind === 'unknown-field')
     return badParameter(path, `${show(path)} is not a parameter of this call: ${takes(schema)}`)
   if (Array.isArray(value))
     return badParameter(path, `${path} is given ${value.length} times: give it once`)
   return badParameter(path, `${path} is ${show(value)}: it must be ${allowed(schema)}`)
 }
 
-function bodyError({ path, value, schema, isUnknown }: Violation): AnnealError {
-  const field = isUnknown ? path : path || 'the body'
-  const problem = isUnknown
-    ? `not a field of this call: ${takes(schema)}`
-    : (excess(value, schema) ?? `${show(value)}: it must be ${allowed(schema)}`)
-  return badBody(`${field || '""'} is ${problem}`, { field })
+function bodyError({ kind, path, value, schema }: Violation): AnnealError {
+  if (kind === 'unknown-field')
+    return badBody(`${path || '""'} is not a field of this call: ${takes(schema)}`, { field: path })
+  const field = path || 'the body'
+  const problem = excess(value, schema) ?? `${show(value)}: it must be ${allowed(schema)}`
+  return badBody(`${field} is ${problem}`, { field })
 }
 
+/** Describes an object that has too many entries. Returns null for any other value. */
 function excess(value: unknown, { maxProperties = Infinity }: Schema): string | null {
   const entries = typeof value === 'object' && value !== null ? Object.keys(value).length : 0
   return entries > maxProperties

@@ -1,8 +1,8 @@
-import type { RequestArrival } from './request-arrival.ts'
 import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { assert } from '../../../core/assert.ts'
 import type { ConnectionSlot } from '../../gateway/connection-slot.ts'
+import type { RequestArrival } from './request-arrival.ts'
 
 /** The state of a client's connection that outlasts one request. */
 export interface HttpConnection {

@@ -1,4 +1,3 @@
-import { type ArrivalLimits, RequestArrival } from './request-arrival.ts'
 import type { Server } from 'node:http'
 import { createServer, type Socket } from 'node:net'
 import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises'
@@ -9,6 +8,7 @@ import { acceptBacklog, SharedPort } from '../../process/shared-port.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
 import { type HttpConnection, registerConnection } from './http-connection.ts'
 import { closingResponse, refuseOverdueRequest } from './malformed-request.ts'
+import { type ArrivalLimits, RequestArrival } from './request-arrival.ts'
 
 /** The options with which `node:http` accepts its own connections. */
 const socketOptions = { allowHalfOpen: true, noDelay: true }
@@ -105,7 +105,13 @@ export class HttpListener {
     const serve = (ready: Socket) => {
       if (ready !== socket) this.#track(ready)
       const arrival = new RequestArrival(ready, performance.now())
-      const connection = { slot, isShared: sharedPort !== null, isDraining, arrival, response: null }
+      const connection = {
+        slot,
+        isShared: sharedPort !== null,
+        isDraining,
+        arrival,
+        response: null
+      }
       registerConnection(ready, connection)
       this.#served.set(ready, connection)
       // This event is the documented way to pass a connection to an HTTP server.

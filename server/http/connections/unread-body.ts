@@ -1,5 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { valueBytesCeiling } from '../../../core/limits.ts'
+import { connectionOf } from './http-connection.ts'
 
 /** Requests whose client waits for a `100 Continue` that it will not get. */
 const withheld = new WeakSet<IncomingMessage>()
@@ -18,7 +19,7 @@ export function answerExpectation(response: ServerResponse, maxValueBytes: numbe
  *
  * Resolves when the response may be sent: at once, or at the end of the body if the response closes the connection.
  */
-export async function discardBody(response: ServerResponse, isDraining: boolean): Promise<void> {
+export async function discardBody(response: ServerResponse): Promise<void> {
   const request = response.req
   if (request.complete || request.destroyed) return
   if (withheld.has(request)) {
@@ -34,6 +35,6 @@ export async function discardBody(response: ServerResponse, isDraining: boolean)
   // The client may disconnect first.
   request.on('error', () => {})
   request.resume()
-  if (response.shouldKeepAlive && !isDraining) return
+  if (response.shouldKeepAlive && !connectionOf(request.socket).isDraining()) return
   await new Promise((resolve) => request.once('end', resolve).once('close', resolve))
 }

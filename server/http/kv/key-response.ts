@@ -14,14 +14,13 @@ import { prefersOverJson } from '../content-negotiation.ts'
 import type { HttpCall } from '../http-call.ts'
 import { problemResponse, type RequestFailure } from '../problem.ts'
 import type { HttpResponse, ResponseHeaders } from '../response.ts'
-
 import { requestedRangeOf } from './preconditions.ts'
 import { httpDate, siblingsAsJson, siblingsAsMultipart, valueBytes } from './value-formats.ts'
 
-/** How many bytes a body may keep in memory beside its own. */
+/** The most bytes by which the buffer behind a body may be larger than the body. */
 const sharedBytesMax = 16 * 1024
 
-/** The response to a read. `sibling` selects one sibling by its ETag. Errors: `overloaded`. */
+/** Returns the response to a read. `sibling` selects one sibling by its ETag. Errors: `overloaded`. */
 export function readResponse(
   call: HttpCall,
   view: KeyView,
@@ -52,21 +51,22 @@ export function readResponse(
   return viewResponse(call, selected, headers)
 }
 
-/** The 304 of a get whose `wait` has run out. It needs no values. */
+/** Returns the 304 for a get whose `wait` has run out. The values of the view need not be loaded. */
 export function unchangedResponse(view: KeyView): HttpResponse {
   const headers = readHeaders(view)
   if (view.state === 'found') addCacheHeaders(headers, view)
   return { status: 304, headers, body: null }
 }
 
-/** The response to a put or a delete: 204, or the state of the key for `?return=body`. */
+/** Returns the response to a write: 204, the new number of an increment, or the state of the key if the receipt has it. */
 export function writeResponse(
   call: HttpCall,
   receipt: WriteReceipt | IncrementReceipt
 ): HttpResponse {
   const { view, coordinator } = receipt
-  // A document may be deleted by a later patch of the same group.
-  if (view !== null && (view.state === 'found' || call.request.method !== 'PATCH')) {
+  // Patches are applied in groups, and a later one may have deleted the document. This patch has succeeded, so it gets no 404.
+  const isDocumentGone = call.request.method === 'PATCH' && view?.state !== 'found'
+  if (view !== null && !isDocumentGone) {
     try {
       const headers = { ...readHeaders(view), 'x-coordinator': coordinator }
       return viewResponse(call, view, headers)
@@ -86,12 +86,14 @@ export function writeResponse(
   return { status: 200, headers: { ...headers, 'content-type': 'text/plain' }, body }
 }
 
+/** Returns the failure of a read that has found no value. */
 export function notFound(view: KeyView): RequestFailure {
   const message =
     view.state === 'none' ? 'the key has no value' : 'the key was deleted, or has expired'
   return failureOf(view, 'not_found', message)
 }
 
+/** Returns the failure of a read. Only a consistent key has a revision, and its errors say that nothing was applied. */
 function failureOf(
   { revision }: KeyView,
   code: RequestFailure['code'],
@@ -100,6 +102,7 @@ function failureOf(
   return revision === undefined ? { code, message } : { code, message, details: { applied: false } }
 }
 
+/** Returns the response that shows a key: 404, its value or a range of it, or its siblings. It adds to `headers`. */
 function viewResponse(call: HttpCall, view: KeyView, headers: ResponseHeaders): HttpResponse {
   const [version] = view.siblings
   if (version === undefined) {
@@ -119,8 +122,9 @@ function viewResponse(call: HttpCall, view: KeyView, headers: ResponseHeaders): 
   const value = valueBytes(version)
   const part = range === 'whole' ? value : value.subarray(range.start, range.end)
   call.holdResponse(part.length)
-  // A part of a larger buffer, such as a range, is copied. A slow client would keep all of that buffer in memory.
-  const body = [part.buffer.byteLength > part.length + sharedBytesMax ? Buffer.from(part) : part]
+  // A part of a much larger buffer, such as a range, is copied. Otherwise a slow client would keep all of that buffer in memory.
+  const isSmallPart = part.buffer.byteLength > part.length + sharedBytesMax
+  const body = [isSmallPart ? Buffer.from(part) : part]
   headers['last-modified'] = httpDate(version.timeMs)
   headers['content-type'] = version.contentType
   for (const [name, text] of version.meta) headers[`x-meta-${name}`] = text
@@ -167,14 +171,14 @@ function readHeaders(view: KeyView): ResponseHeaders {
   }
 }
 
-/** The headers that a 304 shares with the full response. */
+/** Adds the headers that a 304 shares with the full response. */
 function addCacheHeaders(headers: ResponseHeaders, { etag, siblings }: KeyView): void {
   headers['etag'] = `"${etag}"`
   if (siblings.length > 1) headers['vary'] = 'Accept'
   else addExpiry(headers, siblings[0]?.expiresAtMs ?? 0)
 }
 
-/** Adds `X-Expires`. The standard `Expires` header would allow caches to serve the value until then. */
+/** Adds `X-Expires`, unless the expiry is 0, which means never. The standard `Expires` header would allow caches to serve the value until then. */
 function addExpiry(headers: ResponseHeaders, expiresAtMs: number): void {
   if (expiresAtMs !== 0) headers['x-expires'] = httpDate(expiresAtMs)
 }

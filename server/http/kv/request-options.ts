@@ -42,8 +42,9 @@ export function writeRequestOf(call: HttpCall, query: DataQuery): TouchRequest {
   }
 }
 
-/** Converts a quorum that has passed validation. */
+/** Converts a quorum that has passed validation: a count, which may be given as text, or a name such as `all`. */
 export function quorumSpecOf(value: string | number | null | undefined): QuorumSpec | undefined {
   if (value === undefined || value === null) return undefined
-  return Number(value) || (value as QuorumSpec)
+  const count = Number(value)
+  return count > 0 ? count : (value as QuorumSpec)
 }

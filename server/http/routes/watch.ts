@@ -106,6 +106,7 @@ class EventStream implements StreamClient {
     this.#call.onGone(listener)
   }
 
+  /** Sends the head of the response. From then on, an error becomes the last event. */
   begin(): void {
     const call = this.#call
     this.#reply.hijack()
@@ -127,6 +128,7 @@ class EventStream implements StreamClient {
     this.#writer.write([head, ...this.#dataOf(event), Buffer.from('\n\n')])
   }
 
+  /** Waits for the client if many bytes are pending, and disconnects it if it stalls. Errors: `overloaded`. */
   async drained(): Promise<void> {
     const { response, request } = this.#call
     const { socket } = request

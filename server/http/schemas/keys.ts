@@ -1,3 +1,5 @@
+/** The OpenAPI schemas of the routes under `/kv/{bucket}/{key}`. Only their queries are validated against them. */
+
 import { Type } from 'typebox'
 import { documentDepthMax, patchOperationsMax } from '../../../core/limits.ts'
 import {
@@ -115,6 +117,7 @@ export const getSchema = {
   })
 }
 
+/** The parts of the request that the writes share. */
 const writeParts = {
   params: keyParams,
   querystring: optionalFields({ ...dataQuery, ttl: ttlSchema }),
@@ -144,18 +147,18 @@ export const putSchema = {
   body: bytes
 }
 
-const path = Type.String({
+const fieldPointer = Type.String({
   pattern: `^(/([^/~]|~[01])*){1,${documentDepthMax}}$`,
   description: 'The JSON Pointer of a field'
 })
 const documentOperation = Type.Union([
-  Type.Object({ op: Type.Enum(['increment']), path, by: Type.Optional(smallAmount) }),
+  Type.Object({ op: Type.Enum(['increment']), path: fieldPointer, by: Type.Optional(smallAmount) }),
   Type.Object({
     op: Type.Enum(['add', 'remove', 'set']),
-    path,
+    path: fieldPointer,
     value: Type.Unknown({ description: 'Any JSON value' })
   }),
-  Type.Object({ op: Type.Enum(['delete']), path })
+  Type.Object({ op: Type.Enum(['delete']), path: fieldPointer })
 ])
 const patchResponses = {
   200: {
@@ -192,7 +195,7 @@ export const deleteSchema = {
   querystring: optionalFields(dataQuery)
 }
 
-const sum = {
+const newNumber = {
   description: 'The new number',
   headers: valueHeaders,
   content: { 'text/plain': { schema: anyText } }
@@ -210,7 +213,7 @@ export const incrementSchema = {
   ...operation(
     'data',
     'Add to a number in a consistent bucket; ttl applies if the key is new',
-    { 200: sum },
+    { 200: newNumber },
     ...commandErrors
   ),
   ...writeParts,
