@@ -136,7 +136,9 @@ export class SessionWorker {
   }
 
   #take(bytes: number, isWanted: () => boolean): Promise<void> {
-    return this.#ports.budget.take(bytes, this.#peer, isWanted, this.#ports.replica.isForVotes)
+    const { budget, replica } = this.#ports
+    if (replica.isForVotes) return budget.takeForVotes(bytes, this.#peer, isWanted)
+    return budget.take(bytes, this.#peer, isWanted)
   }
 
   /**

@@ -37,7 +37,8 @@ export class HintDelivery {
     this.#regions = new RegionHints(options)
   }
 
-  get counters() {
+  /** The totals since the node started, and the number of expired hints that cannot be handed over now. */
+  get counters(): DeliveryTotals & { readonly overdue: number } {
     const overdue = sumOf([...this.#queues.values()], (queue) => queue.overdue)
     return { ...this.#totals, overdue }
   }
@@ -97,8 +98,11 @@ export class HintDelivery {
     const { target } = queue
     const { selfId, hints, canTake, ringEpoch, maxAgeMs, clock, log } = this.#options
     if (queue.pass !== null || queue.isHalted) return
-    const hasExpired = () =>
-      clock.monotonic() >= queue.nextExpiryCheckMs && (hints.oldestMs(target) ?? -1) >= maxAgeMs
+    const hasExpired = () => {
+      if (clock.monotonic() < queue.nextExpiryCheckMs) return false
+      const oldestMs = hints.oldestMs(target)
+      return oldestMs !== null && oldestMs >= maxAgeMs
+    }
     // Hints for this node are leftover rows, which go to the replicas even if this disk is full.
     const isBack = target === selfId || canTake(target, 'delete')
     const isCurrent =

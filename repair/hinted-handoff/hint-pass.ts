@@ -40,6 +40,7 @@ export interface HintPassOptions extends HintRouteOptions {
 /** The totals of all passes since the node started. */
 export interface DeliveryTotals {
   delivered: number
+  /** The number of expired hints that went to the other replicas instead of their target. */
   expired: number
   /** The number of failed sends, by reason. */
   readonly failures: Map<string, number>
@@ -58,6 +59,7 @@ interface Deletion {
   readonly epoch: string
 }
 
+/** While a target is away, its hints are checked for expiry at most this often. */
 const expiryCheckEveryMs = 30_000
 const sliceHints = 32
 /** Under client load, hints go in bursts of this size, so that each side syncs once per burst. */
@@ -95,6 +97,10 @@ export class HintPass {
     this.#totals = totals
   }
 
+  /**
+   * Scans to the last hint, unless delivery stops or backs off first. The next pass then resumes where this one ended.
+   * Errors: those of the store.
+   */
   async run(): Promise<void> {
     const { store, hints, ringEpoch, generations, clock, random } = this.#options
     const queue = this.#queue
@@ -117,13 +123,17 @@ export class HintPass {
     } while (queue.from !== null)
     await queue.drain()
     if (this.#left.refused > 0) queue.window.backOff(clock.monotonic(), random)
+    // Only a pass that has seen every hint can tell which ones remain.
     if (!isFullPass) return
     queue.overdue = this.#left.overdue
     queue.dropVersion = dropVersion
     if (this.#left.stranded === 0) queue.epoch = epoch
   }
 
-  /** Sleeps between bursts. Hints rarely reach the byte limit, so a lower rate lengthens the sleep. */
+  /**
+   * Sleeps between bursts, and resolves with the time at which the next stretch of work begins. Hints rarely reach the
+   * budget's byte limit, so a lower rate slows them down by lengthening the sleep.
+   */
   async #yieldToClients(workingSinceMs: number): Promise<number> {
     const { budget } = this.#options
     if (budget.isBusy) {
@@ -146,7 +156,10 @@ export class HintPass {
     }
   }
 
-  /** Resolves when the hint is on its way, or stays here. It reads the rows of `#needsOf` before its first wait. */
+  /**
+   * Routes a hint and sends it. Resolves when the hint is on its way, or has to stay here. It reads the rows of `#needsOf`
+   * before its first `await`, because they are loaded only until then.
+   */
   async #deliver(hint: Hint): Promise<void> {
     const { selfId, ringEpoch, generations } = this.#options
     if (this.#regions.isTakenAlong(hint)) {
@@ -189,6 +202,7 @@ export class HintPass {
     })
   }
 
+  /** Counts a hint that too few nodes can take now. A target that takes deletes is up, so it has refused the hint's value. */
   #countWaiting({ target }: Hint, route: Extract<HintRoute, { kind: 'wait' }>): void {
     if (route.overdue) this.#left.overdue++
     if (!route.isForTarget) this.#left.stranded++
@@ -196,8 +210,8 @@ export class HintPass {
   }
 
   /**
-   * A backoff holds a hint back only before its first receiver has it. Otherwise a replica that refuses every hint would
-   * keep them all from the replicas after it, which may be a majority.
+   * Sends a hint to its receivers, one group after the other. A backoff stops it only before the first group. Otherwise a
+   * replica that refuses every hint would keep them all from the replicas after it, which may be a majority.
    */
   async #sendToAll(hint: Hint, to: readonly string[], onVerdict: OnVerdict): Promise<void> {
     const queue = this.#queue
@@ -205,7 +219,8 @@ export class HintPass {
       const claim = this.#regions.claim(hint, group)
       await queue.untilRoom()
       await this.#options.budget.take(hint.bytes, group[0] ?? hint.target)
-      if (i === 0 ? queue.isHalted : queue.isClosed()) return claim.release()
+      const mustStop = i === 0 ? queue.isHalted : queue.isClosed()
+      if (mustStop) return claim.release()
       this.#send(hint, group, claim, onVerdict)
     }
   }
@@ -227,9 +242,10 @@ export class HintPass {
         if (worst !== 'backpressure') worst = verdict
       }
       onVerdict(to, verdict)
-      if (--outstanding > 0) return
+      outstanding--
+      if (outstanding > 0) return
       claim.release()
-      // A hint that fails alone may be the cause, so the next pass resumes after it.
+      // If this hint was the only one in flight, it may itself cause the failure. The next pass therefore resumes after it.
       if (worst === 'backpressure' && window.wasAlone) {
         queue.from = rowAfter(hintRowKey(hint.target, hint.key))
       }
@@ -242,17 +258,14 @@ export class HintPass {
   async #delete({ target, key, objectHash }: Hint, deletion: Deletion): Promise<void> {
     const { hints, onRangeMissed, partitionOf, ringEpoch, log } = this.#options
     const { how, reliesOnOwnRow, epoch } = deletion
-    const totals = this.#totals
     // The partition is marked first, so that a crash in between costs an extra repair instead of a missing one.
     if (how === 'handOver') onRangeMissed(partitionOf(key), target)
     this.#queue.deleting++
     try {
       await hints.withHints([target], key, () => {
         if (epoch !== ringEpoch()) return
-        if (hints.deleteIfUnchanged(target, key, objectHash, reliesOnOwnRow) !== 'deleted') return
-        if (how === 'deliver') totals.delivered++
-        if (how === 'handOver') totals.expired++
-        else increaseCount(totals.doneByTarget, target)
+        const result = hints.deleteIfUnchanged(target, key, objectHash, reliesOnOwnRow)
+        if (result === 'deleted') countDeletion(this.#totals, target, how)
       })
     } catch (error) {
       log.debug({ target, error }, 'could not delete a delivered hint; it will be sent again')
@@ -260,4 +273,10 @@ export class HintPass {
     this.#queue.deleting--
     this.#queue.wake()
   }
+}
+
+function countDeletion(totals: DeliveryTotals, target: string, how: Deletion['how']): void {
+  if (how === 'deliver') totals.delivered++
+  if (how === 'handOver') totals.expired++
+  else increaseCount(totals.doneByTarget, target)
 }

@@ -9,8 +9,8 @@ export class TargetQueue {
   pass: Promise<void> | null = null
   /** The row key at which the next pass resumes, so that an undeliverable hint does not block the rest. */
   from: Buffer | null = null
-  /** The ring epoch of the last full pass that left no hint stranded. */
-  epoch = ''
+  /** The ring epoch of the last full pass that left no hint stranded. Null before the first. */
+  epoch: string | null = null
   /** `Generations.dropVersion` at the start of the last full pass. */
   dropVersion = 0
   nextExpiryCheckMs = 0

@@ -40,20 +40,32 @@ export interface HandoverOptions {
   ) => Promise<readonly boolean[] | null>
 }
 
-/** A partition whose leaves were compared in the present epoch. */
+/** A partition whose leaves were compared with the replicas in the present ring epoch. */
 interface Compared {
   /** By leaf: whether a majority of the replicas has the same rows. */
   readonly isSafe: readonly boolean[]
-  /** The row key at which to continue. */
+  /** The row key at which the deletion continues. Null before the first slice. */
   from: Buffer | null
 }
 
+/**
+ * What becomes of a leftover row. It is deleted outright if a majority of the replicas has it, or if its bucket was
+ * dropped. Otherwise a hint takes its place.
+ */
+type RowFate = 'delete' | 'turnIntoHint'
+
+/** The level of the leaves in a Merkle tree. The root is at level 0. */
+const leafLevel = 3
 const leafDigestBytes = 8
 /** The time after which the task returns, so that a stopping node need not wait for it. */
 const runMsMax = 500
+/** The number of partitions that are compared at once. */
 const comparedAtOnce = 16
+/** The number of rows that are loaded at once if they have large values. */
 const largeRowsAtOnce = 8
+/** The handover waits while this many of its hints are undelivered. */
 const hintsMax = 16_384
+/** The handover syncs the store before a slice if more bytes than this wait for the disk. */
 const pendingBytesMax = mebi
 
 /**
@@ -65,8 +77,8 @@ export class Handover {
   readonly #options: HandoverOptions
   #ring: Ring | null = null
   readonly #compared = new Map<number, Compared>()
-  /** The reason for a stall; empty if the partitions make progress. */
-  problem = ''
+  /** Why the handover is stalled, or null if it makes progress. */
+  problem: string | null = null
   /** The rows deleted since the node started. */
   rowsDeleted = 0
   readonly deletionRate: RecentRate
@@ -90,7 +102,7 @@ export class Handover {
     )
   }
 
-  /** Whether every leftover row has reached the replicas. Reports do not cover the hints that such rows became. */
+  /** Whether every leftover row has reached the replicas. That includes the rows that became hints, which no report covers. */
   get isFinished(): boolean {
     const { selfId, hints } = this.#options
     return hints.isReady && hints.countFor(selfId) === 0 && this.leftovers.length === 0
@@ -104,15 +116,16 @@ export class Handover {
     this.#ring = ring
     const { leftovers } = this
     const onTheirWay = leftovers.length === 0 || !this.#hasRoom ? hints.countFor(selfId) : 0
-    this.problem = onTheirWay > 0 ? `${onTheirWay} rows are on their way to the replicas` : ''
+    this.problem = onTheirWay > 0 ? `${onTheirWay} rows are on their way to the replicas` : null
     if (leftovers.length === 0 || !isRingKnown()) return pollMs
     const endMs = clock.monotonic() + runMsMax
     const mayGoOn = () => ring === this.#options.ring() && clock.monotonic() < endMs
-    // All comparisons come first, even while repair is paused: with every write to the replicas, one more leaf differs.
+    // All comparisons come first, even while repair is paused. Every write to the replicas makes one more leaf differ, and
+    // the rows of such a leaf must be sent as hints.
     const uncompared = leftovers.filter((one) => !this.#compared.has(one))
     for (const partitions of batches(uncompared, comparedAtOnce)) {
       if (mayGoOn()) await Promise.all(partitions.map((one) => this.#compare(ring, one)))
-      else if (this.problem === '') return 0
+      else if (this.problem === null) return 0
     }
     if (governor.pace.state === 'paused') {
       this.problem = 'repair is paused'
@@ -127,10 +140,12 @@ export class Handover {
     return pollMs
   }
 
+  /** Whether more rows may become hints. */
   get #hasRoom(): boolean {
     return this.#options.hints.countFor(this.#options.selfId) < hintsMax
   }
 
+  /** Asks the replicas which leaves they have, and records the result if a majority answers. */
   async #compare(ring: Ring, partition: number): Promise<void> {
     const { keeper, trees, compare } = this.#options
     await keeper.ready(partition)
@@ -139,7 +154,7 @@ export class Handover {
     const ask = async (id: string) => [id, await compare(id, partition, digests)] as const
     const answers = new Map(await Promise.all(replicas.map(ask)))
     const quorum = handoverQuorum(ring, partition)
-    const hasAnswered = (id: string) => Boolean(answers.get(id))
+    const hasAnswered = (id: string) => (answers.get(id) ?? null) !== null
     if (replicas.length === 0 || !isMetBy(quorum, hasAnswered)) {
       const silent = replicas.filter((id) => !hasAnswered(id))
       this.problem = `it cannot hand its rows to ${silent.join(', ')}`
@@ -151,21 +166,25 @@ export class Handover {
     this.#compared.set(partition, { isSafe, from: null })
   }
 
+  /** Removes the next slice of a partition's rows. After the last one, it removes the damaged rows too. */
   async #emptySlice(ring: Ring, partition: number, compared: Compared): Promise<void> {
-    const { selfId, store, trees, keeper, clock, governor } = this.#options
+    const { selfId, store, trees, keeper, clock, governor, generations } = this.#options
     assert(!ring.holds(partition, selfId), 'a node empties only partitions that it does not hold')
     // The metadata that makes this node a former replica must be durable before any deletion is.
     if (compared.from === null || store.pendingBytes > pendingBytesMax) await store.sync()
     const { from, to } = trees.rangeOf(partition, 0, leavesPerPartition)
     const { rows, next } = await store.scan({ from: compared.from ?? from, to }, sliceRowsMax)
     let sinceMs = clock.monotonic()
-    const isSafe = (key: ObjectKey) =>
-      compared.isSafe[trees.leafOf(key).leaf] === true ||
-      this.#options.generations.isDropped(key.bucket)
-    const loadsValues = rows.some(({ key, row }) => !isSafe(key) && lacksValues(row))
+    const fateOf = (key: ObjectKey): RowFate => {
+      const isSafe = compared.isSafe[trees.leafOf(key).leaf] === true
+      return isSafe || generations.isDropped(key.bucket) ? 'delete' : 'turnIntoHint'
+    }
+    const loadsValues = rows.some(
+      ({ key, row }) => fateOf(key) === 'turnIntoHint' && lacksValues(row)
+    )
     for (const batch of batches(rows, loadsValues ? largeRowsAtOnce : governor.budget.rowsAtOnce)) {
       if (ring !== this.#options.ring()) return
-      await Promise.all(batch.map(({ key }) => this.#loadAndDelete(ring, key, isSafe(key))))
+      await Promise.all(batch.map(({ key }) => this.#removeRow(ring, key, fateOf(key))))
       if (!store.hasRoom) await store.written()
       sinceMs = await governor.budget.giveWay(sinceMs)
     }
@@ -174,17 +193,19 @@ export class Handover {
     compared.from = next
     if (next !== null) return
     this.#compared.delete(partition)
-    // A scan skips the damaged rows that it cannot even find.
+    // A scan misses the rows in a damaged block, so they are looked up among the store's damaged keys.
     for (const key of store.damagedKeys(sliceRowsMax)) {
-      if (trees.leafOf(key).partition === partition) await this.#loadAndDelete(ring, key, false)
+      if (trees.leafOf(key).partition === partition)
+        await this.#removeRow(ring, key, 'turnIntoHint')
     }
-    // The tree still counts rows that were lost.
+    // If the tree still counts rows, they were lost. Verifying the tree corrects the count.
     if (trees.keysIn(partition) !== 0) await keeper.verify(partition)
   }
 
-  /** Leaves the row if the ring has changed, because this node may be a replica again. */
-  async #loadAndDelete(ring: Ring, key: ObjectKey, isSafe: boolean): Promise<void> {
+  /** Removes a leftover row. It keeps the row if the ring has changed, because this node may be a replica again. */
+  async #removeRow(ring: Ring, key: ObjectKey, fate: RowFate): Promise<void> {
     const { selfId, store, hints } = this.#options
+    const isSafe = fate === 'delete'
     const needs = isSafe
       ? rowUncached
       : { ...wholeRowUncached, systemRows: () => hints.rowsOf([selfId], key) }
@@ -195,12 +216,12 @@ export class Handover {
         next: { versions: [], localActor: null },
         result: isSafe || row === null ? null : store.withValues(key, row.versions)
       })
-      // A damaged row counts as such from now on, and the next pass deletes it.
+      // If the row turns out to be damaged, the store records that, and the next pass deletes it.
       unlessDamaged(() => {
         store.shrink(key, remove, ({ result }) => {
+          if (result === null) return []
           // The hint replaces a row of the same size, so the size limit of hints does not apply.
-          const hint = result && hints.change(selfId, key, result, Infinity)
-          return hint ?? []
+          return hints.change(selfId, key, result, Infinity) ?? []
         })
         this.rowsDeleted++
       })
@@ -208,11 +229,12 @@ export class Handover {
   }
 }
 
+/** Returns the first bytes of the hash of each leaf, concatenated. */
 function leafDigests(trees: MerkleTrees, partition: number): Buffer {
   const tree = trees.snapshot(partition)
   const digests = Buffer.alloc(leavesPerPartition * leafDigestBytes)
   for (let leaf = 0; leaf < leavesPerPartition; leaf++) {
-    tree.node(3, leaf).copy(digests, leaf * leafDigestBytes, 0, leafDigestBytes)
+    tree.node(leafLevel, leaf).copy(digests, leaf * leafDigestBytes, 0, leafDigestBytes)
   }
   return digests
 }

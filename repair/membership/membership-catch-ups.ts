@@ -28,10 +28,14 @@ export interface MembershipCatchUpOptions {
   readonly refusal: () => string | null
 }
 
+/** An amount of data that this node has received. */
+type Amount = Omit<Moved, 'layout'>
+
 /** What the sessions of one ring epoch have shown about a partition. */
 class Findings {
   /** Filled peers that were not behind, and whose rows this node has received. */
   readonly caughtUp = new Set<string>()
+  /** Peers that have answered that they are unfilled too. */
   readonly unfilled = new Set<string>()
   /** Peers to try again only after all others. */
   readonly failed = new Set<string>()
@@ -46,9 +50,9 @@ class Findings {
 const fillsPerSession = 16
 /** The number of sessions in a row that a busy peer may refuse before the catch-up counts as stalled. */
 const usualRefusals = 5
-/** The start of the problem of a node whose source serves other nodes first. */
+/** The words with which `problem` begins while the source serves other nodes first. The estimate of a change looks for them. */
 export const waitsForTurn = 'it waits for its turn with '
-const nothingMoved = { rows: 0, bytes: 0 }
+const nothingMoved: Amount = { rows: 0, bytes: 0 }
 
 /**
  * The catch-ups that a membership change needs from this node. A new replica is filled from the nearest filled one. While
@@ -62,7 +66,7 @@ export class MembershipCatchUps implements CatchUpGoals {
   #ring: Ring | null = null
   /** The findings for exactly those partitions that still need a session. */
   #findings = new Map<number, Findings>()
-  #lastProblem = ''
+  #lastProblem: string | null = null
   /** The rows received since the node started. */
   rowsReceived = 0
 
@@ -76,28 +80,33 @@ export class MembershipCatchUps implements CatchUpGoals {
     return [...this.#current().keys()]
   }
 
-  /** The reason for a stall; empty if the partitions make progress. */
-  get problem(): string {
+  /** Why the catch-ups are stalled, or null if they make progress. */
+  get problem(): string | null {
     const { filled, refusal } = this.#options
     const { waiting } = this
-    if (waiting.length === 0) return ''
+    if (waiting.length === 0) return null
     if (waiting.every((partition) => filled.has(partition))) return this.#lastProblem
     return refusal() ?? this.#lastProblem
   }
 
   /** The rows and bytes that this node has received for the newest layout, including running sessions. */
-  get moved(): Moved {
+  get moved(): Amount {
     const { filled, newestLayout } = this.#options
-    let { layout, rows, bytes } = filled.movedFor(newestLayout()?.id ?? '')
+    const layout = newestLayout()
+    if (layout === undefined) return nothingMoved
+    let { rows, bytes } = filled.movedFor(layout.id)
     for (const { run, counters } of this.#outgoing.inFlight) {
       if (run !== this.kind) continue
       rows += counters.rowsReceived
       bytes += counters.dataBytesReceived
     }
-    return { layout, rows, bytes }
+    return { rows, bytes }
   }
 
-  /** Assigns each partition to the nearest peer that can help. */
+  /**
+   * Assigns each partition to the nearest peer that can help, and puts those with the fewest running copies first. A
+   * partition that has no source left is marked as filled instead.
+   */
   wanted(): WantedCatchUp[] {
     const { filled, refusal, copiesOf } = this.#options
     const hasRoom = refusal() === null
@@ -109,13 +118,14 @@ export class MembershipCatchUps implements CatchUpGoals {
     const wanted: WantedCatchUp[] = []
     for (const [peer, group] of byPeer) {
       const partitions = group.map(([partition]) => partition)
-      if (peer === null) this.#withoutPeer(partitions)
+      if (peer === null) this.#handleUnreachable(partitions)
       else wanted.push({ peer, partitions })
     }
     // The peer with the most partitions goes first, so that all sources finish together.
     return wanted.sort((a, b) => b.partitions.length - a.partitions.length)
   }
 
+  /** Plans a session with the peer. It covers a few partitions that are unfilled, and all that only need to catch up. */
   begin(peer: string, free: readonly number[]): PlannedCatchUp {
     const { filled } = this.#options
     const { fills = [], proofs = [] } = Object.groupBy(free, (partition) =>
@@ -126,6 +136,7 @@ export class MembershipCatchUps implements CatchUpGoals {
     const conclude = (outcome: SessionOutcome, failures: number) => {
       const { rowsReceived: rows, dataBytesReceived: bytes } = outcome.counters
       this.rowsReceived += rows
+      // A session of an earlier ring epoch proves nothing, but its rows still count as moved.
       if (findings !== this.#current()) return this.#finish([], [], { rows, bytes })
       for (const partition of partitions) this.#note(peer, partition, outcome)
       const caughtUp = partitions.filter((partition) => hasCaughtUp(outcome, partition))
@@ -135,13 +146,13 @@ export class MembershipCatchUps implements CatchUpGoals {
     return { partitions, conclude }
   }
 
-  /** Only the sessions of one ring epoch add up. */
+  /** Returns the findings of the present ring epoch. A new epoch starts afresh, because only its own sessions count. */
   #current(): Map<number, Findings> {
     const ring = this.#options.ring()
     if (ring === this.#ring) return this.#findings
     this.#ring = ring
     this.#findings = new Map()
-    this.#lastProblem = ''
+    this.#lastProblem = null
     for (const partition of allPartitions(ring)) {
       const found = new Findings()
       if (!this.#isDone(partition, found)) this.#findings.set(partition, found)
@@ -188,19 +199,24 @@ export class MembershipCatchUps implements CatchUpGoals {
     return reachable.find((id) => !found.failed.has(id)) ?? null
   }
 
-  /** In a new region, a replica waits for the one that is filled first, unless that one has fallen behind. */
+  /**
+   * Returns the peers to ask for the partition. In a new region, only one replica is filled from another region. The
+   * others wait for that replica, unless it has fallen behind.
+   */
   #preferred(partition: number, found: Findings): string[] {
     const ring = this.#options.ring()
     const first = firstFilledFor(ring, targetOf(ring), partition, this.#options.selfId)
     return first === undefined || found.hasMetBehind ? this.#candidates(partition, found) : [first]
   }
 
-  #withoutPeer(partitions: readonly number[]): void {
+  /** Handles the partitions for which no peer is up. It finishes those that have no source left, and reports the others. */
+  #handleUnreachable(partitions: readonly number[]): void {
     this.#finish(partitions, [], nothingMoved)
     for (const partition of partitions) {
       const found = this.#findings.get(partition)
       if (found === undefined) continue
-      this.#lastProblem = `it needs ${this.#preferred(partition, found).join(' or ')}, which it cannot reach`
+      const sources = this.#preferred(partition, found).join(' or ')
+      this.#lastProblem = `it needs ${sources}, which it cannot reach`
     }
   }
 
@@ -219,20 +235,24 @@ export class MembershipCatchUps implements CatchUpGoals {
   #noteProblem(peer: string, outcome: SessionOutcome, failures: number): void {
     const [first] = outcome.partitions.values()
     const isBusy = outcome.end === 'busy' || first?.verdict === 'busy'
-    if (failures === 0) this.#lastProblem = ''
+    if (failures === 0) this.#lastProblem = null
     else if (!isBusy) this.#lastProblem = `${peer}: ${outcome.reason || first?.reason}`
     else if (failures > usualRefusals) this.#lastProblem = waitsForTurn + peer
   }
 
   /** Marks the partitions as filled that have caught up or have no source, and forgets the findings that are complete. */
-  #finish(
-    tried: readonly number[],
-    caughtUp: readonly number[],
-    moved: Omit<Moved, 'layout'>
-  ): void {
+  #finish(tried: readonly number[], caughtUp: readonly number[], moved: Amount): void {
     const { filled, newestLayout } = this.#options
     const orphaned = tried.filter((partition) => this.#hasNoSource(partition))
-    filled.add([...caughtUp, ...orphaned], { layout: newestLayout()?.id ?? '', ...moved })
+    const layout = newestLayout()
+    // A node without a layout belongs to no cluster, and has nothing to fill.
+    if (layout !== undefined) {
+      filled.add([...caughtUp, ...orphaned], {
+        layout: layout.id,
+        rows: moved.rows,
+        bytes: moved.bytes
+      })
+    }
     for (const partition of tried) {
       const found = this.#findings.get(partition)
       if (found !== undefined && this.#isDone(partition, found)) this.#findings.delete(partition)

@@ -11,30 +11,35 @@ export interface BudgetOptions {
   readonly isFar: (peer: string) => boolean
 }
 
+/** What the budget needs from its governor. */
 interface BudgetOwner {
+  /** The rate of client requests on this node. */
   readonly requestsPerSecond: () => number
+  /** Called whenever repair asks for bytes. */
   readonly onTake: () => void
   /** See `GovernorSample.isUrgent`. */
   readonly isUrgent: () => boolean
 }
 
-/** The work that repair does before it yields to an event loop with short ticks. */
+/** The least time that repair works before it yields to the event loop, while clients are active. */
 const tickMsMin = 2
-/** Without clients, longer ticks make fewer and larger batches for the disk. */
+/** The same without clients. It is longer, so that the disk gets fewer and larger batches. */
 const tickMsIdle = 8
-/** Under heavy load, repair gets a fifth of the time. */
+/** Under heavy load, repair sleeps this many times as long as it works, and so gets a fifth of the time. */
 const sleepPerWorkDefault = 4
 /** Urgent repair gets half of the time, because one more failure would hurt the clients more. */
 const sleepPerUrgentWork = 1
 /** At this request rate, repair sleeps as long as it works. The sleep grows in proportion. */
 const requestsAtEqualSleep = 50
+/** Below this many requests in a second, repair does not sleep at all. */
 const busyRequestsMin = 10
 /** The longest sleep. The cap keeps one slow disk read from starving a session. */
 const sleepMsMax = 100
 /** An estimate of how many small rows are merged or deleted in a millisecond. */
 const rowsPerMs = 32
-/** A stream counts as running for this long after a page. */
+/** A stream of rows counts as running for this long after its latest page. */
 const streamGapMs = 5000
+/** The most work at a stretch. More work could not be paid for with the longest sleep. */
 const tickMsMax = sleepMsMax / sleepPerWorkDefault
 
 /**
@@ -62,6 +67,7 @@ export class Budget {
     this.#acrossRegions = new TokenBucket(options, options.bytesPerSecondMaxAcrossRegions)
   }
 
+  /** Applies the governor's pace. `fraction` is the share of the full rates that `bytesPerSecond` amounts to. */
   setRate(bytesPerSecond: number, fraction: number): void {
     this.rateFraction = fraction
     this.#all.setRate(bytesPerSecond)
@@ -79,18 +85,20 @@ export class Budget {
     return this.#owner.isUrgent()
   }
 
-  /** A stream makes repair urgent, because a copy of many rows is missing. */
+  /** Whether a session is streaming rows. That makes repair urgent, because a copy of many rows is missing. */
   get isStreaming(): boolean {
     return this.#options.clock.monotonic() < this.#streamedMs + streamGapMs
   }
 
+  /** Records that a session has shipped a page of a stream. */
   noteStream(): void {
     this.#streamedMs = this.#options.clock.monotonic()
   }
 
   /**
-   * The work after which repair yields to the event loop. It grows with the ticks, so that repair keeps its share of the
-   * time. Batch requests can fill ticks of 100 ms, and with 2 ms in each of them no session would end.
+   * The milliseconds of work after which repair yields to the event loop. They grow with the delay of the event loop, so
+   * that repair keeps its share of the time. Batch requests can block the loop for 100 ms at a time. If repair got only
+   * 2 ms after each of them, no session would end.
    */
   get tickMs(): number {
     if (!this.isBusy) return tickMsIdle
@@ -98,8 +106,8 @@ export class Budget {
   }
 
   /**
-   * The number of rows that fill a tick. They are read together, because a read takes whole ticks however few rows it
-   * has, and that time is charged too.
+   * The number of rows that repair can handle in `tickMs`. They should be read together, because even a read of one row
+   * waits for a turn of the event loop, and that time is charged too.
    */
   get rowsAtOnce(): number {
     return Math.ceil(this.tickMs * rowsPerMs)
@@ -109,7 +117,8 @@ export class Budget {
     return this.isUrgent ? sleepPerUrgentWork : sleepPerWorkDefault
   }
 
-  get takenBytes() {
+  /** The bytes that repair has taken since the node started. */
+  get takenBytes(): { readonly all: number; readonly acrossRegions: number } {
     return { all: this.#all.takenBytes, acrossRegions: this.#acrossRegions.takenBytes }
   }
 
@@ -118,20 +127,22 @@ export class Budget {
     return this.#all.bytesPerSecond > politeBytesPerSecond && !this.#options.isFar(peer)
   }
 
-  /**
-   * Resolves when the bytes may be sent to or fetched from the peer. See `TokenBucket.take`. The bytes of a catch-up for
-   * votes wait only for each other, and delay the rest of repair instead.
-   */
-  async take(
-    bytes: number,
-    peer: string,
-    isWanted?: () => boolean,
-    isForVotes = false
-  ): Promise<void> {
+  /** Resolves when the bytes may be sent to or fetched from the peer. See `TokenBucket.take`. */
+  async take(bytes: number, peer: string, isWanted?: () => boolean): Promise<void> {
     this.#owner.onTake()
     if (this.#options.isFar(peer)) await this.#acrossRegions.take(bytes, isWanted)
-    await (isForVotes ? this.#forVotes : this.#all).take(bytes, isWanted)
-    if (isForVotes) void this.#all.take(bytes)
+    await this.#all.take(bytes, isWanted)
+  }
+
+  /**
+   * Like `take`, for a catch-up of consistent keys. Its bytes wait only for those of other such catch-ups. They are
+   * charged to the rest of repair afterwards, which waits in their place.
+   */
+  async takeForVotes(bytes: number, peer: string, isWanted?: () => boolean): Promise<void> {
+    this.#owner.onTake()
+    if (this.#options.isFar(peer)) await this.#acrossRegions.take(bytes, isWanted)
+    await this.#forVotes.take(bytes, isWanted)
+    void this.#all.take(bytes)
   }
 
   /** Charges the monotonic time since `sinceMs`. Any idle time afterwards counts as sleep. */
@@ -153,6 +164,7 @@ export class Budget {
         this.#lateMs = clock.monotonic() - untilMs
         resolve()
       }
+      // A timer cannot wait for less than a millisecond.
       if (untilMs >= nowMs + 1) timers.set(wake, untilMs - nowMs)
       else timers.atEndOfTick(wake)
     })

@@ -32,8 +32,18 @@ export interface Pace {
   readonly reason: string
 }
 
+/** The resource that is closest to its limit, or furthest beyond it. */
+interface Pressure {
+  readonly source: 'disk' | 'latency'
+  /** The load divided by its limit. The node is overloaded above 1. */
+  readonly ratio: number
+}
+
+/** Above this ratio, repair may pause without first slowing down to its lowest rate. */
+const severePressure = 2
 /** The number of overloaded steps before repair pauses. A single slow request must not pause it. */
 const stepsBeforePause = 4
+/** The number of steps without overload in which the rate would grow from nothing to its limit. */
 const stepsToFullRate = 40
 /** The share of the full rate that repair keeps under any load, except during its short pauses. */
 export const rateFractionMin = 1 / 16
@@ -48,7 +58,7 @@ export const politeBytesPerSecond = 16 * mebi
 /**
  * Sets the rate of repair by additive increase and multiplicative decrease (Chiu and Jain 1989).
  * Each overloaded step halves the rate. Repair pauses briefly if the lowest rate does not help, or if the
- * load stays above twice its limit. Pure: the caller supplies one sample per step.
+ * load stays above twice its limit. The class reads no clock: the caller supplies one sample per step.
  */
 export class RateControl {
   readonly #limits: RateLimits
@@ -57,6 +67,7 @@ export class RateControl {
   #fraction = 1
   #wantsPause = false
   #overloadedSteps = 0
+  /** Describes the latest overload. It is shown only while the rate is reduced, so never before the first. */
   #cause = ''
   #pace: Pace
 
@@ -80,38 +91,36 @@ export class RateControl {
     return this.#fraction === 1 && this.#baseline.isTargetMet
   }
 
+  /** Adjusts the rate to one sample, and returns the new pace. */
   step(load: GovernorSample): Pace {
-    const { foregroundP99Ms, eventLoopDelayMs } = load
-    const { latencyTargetMs, pendingBytesTarget } = this.#limits
+    const { foregroundP99Ms, eventLoopDelayMs, nowMs } = load
     // A late event loop matters only if there are requests that wait for it.
     const latencyMs = foregroundP99Ms === null ? 0 : Math.max(foregroundP99Ms, eventLoopDelayMs)
-    this.#baseline.step(latencyMs, this.#wantsPause, load.nowMs)
-    const diskPressure = load.pendingBytes / pendingBytesTarget
-    const pressure = Math.max(diskPressure, latencyMs / this.#baseline.limitMs)
-    const isDisk = pressure === diskPressure
-    if (pressure > 1) {
-      this.#cause = describeOverload(load, this.#limits, isDisk)
-      this.#decrease(pressure)
+    this.#baseline.step({ latencyMs, nowMs, isPaused: this.#wantsPause })
+    const pressure = this.#pressureOf(load, latencyMs)
+    if (pressure.ratio > 1) {
+      this.#cause = describeOverload(load, this.#limits, pressure.source)
+      this.#decrease(pressure.ratio)
     } else this.#increase()
     if (load.isUrgent) this.#fraction = Math.max(this.#fraction, urgentFractionMin)
-
-    let reason = this.#cause
-    if (pressure > 1 && load.isUrgent) {
-      reason += '; not pausing while a node is behind or a membership change runs'
-    } else if (pressure <= 1 && latencyMs <= latencyTargetMs) {
-      reason += '; that is over, and repair is speeding up'
-    } else if (!isDisk && this.#baseline.limitMs > latencyTargetMs) {
-      reason += '; requests were slow without repair too'
-    }
-    this.#pace = this.#paceWith(reason, load.isUrgent)
+    this.#pace = this.#paceFor(load, this.#explain(load, latencyMs, pressure))
     return this.#pace
   }
 
-  #decrease(pressure: number): void {
-    const isSevere = this.#fraction === rateFractionMin || pressure > 2
-    const isLasting = ++this.#overloadedSteps >= stepsBeforePause
+  #pressureOf({ pendingBytes }: GovernorSample, latencyMs: number): Pressure {
+    const disk = pendingBytes / this.#limits.pendingBytesTarget
+    const latency = latencyMs / this.#baseline.limitMs
+    return disk >= latency ? { source: 'disk', ratio: disk } : { source: 'latency', ratio: latency }
+  }
+
+  #decrease(ratio: number): void {
+    this.#overloadedSteps++
+    const isSevere = this.#fraction === rateFractionMin || ratio > severePressure
+    const isLasting = this.#overloadedSteps >= stepsBeforePause
     this.#wantsPause = isLasting && isSevere && this.#baseline.allowsPause
-    this.#fraction = Math.max(rateFractionMin, this.#wantsPause ? 0 : this.#fraction / 2)
+    this.#fraction = this.#wantsPause
+      ? rateFractionMin
+      : Math.max(rateFractionMin, this.#fraction / 2)
   }
 
   #increase(): void {
@@ -120,18 +129,34 @@ export class RateControl {
     this.#overloadedSteps = 0
   }
 
-  #paceWith(reason: string, isUrgent: boolean): Pace {
+  /** Tells an operator about the latest overload, and what has become of it. */
+  #explain({ isUrgent }: GovernorSample, latencyMs: number, { source, ratio }: Pressure): string {
+    const { latencyTargetMs } = this.#limits
+    if (ratio > 1 && isUrgent) {
+      return `${this.#cause}; not pausing while a node is behind or a membership change runs`
+    }
+    if (ratio <= 1 && latencyMs <= latencyTargetMs) {
+      return `${this.#cause}; that is over, and repair is speeding up`
+    }
+    if (source === 'latency' && this.#baseline.limitMs > latencyTargetMs) {
+      return `${this.#cause}; requests were slow without repair too`
+    }
+    return this.#cause
+  }
+
+  #paceFor({ isUrgent }: GovernorSample, reason: string): Pace {
     if (this.#wantsPause && !isUrgent) return { state: 'paused', bytesPerSecond: 0, reason }
     const { bytesPerSecondMax } = this.#limits
-    if (this.#fraction === 1)
+    if (this.#fraction === 1) {
       return { state: 'running', bytesPerSecond: bytesPerSecondMax, reason: '' }
+    }
     const full = isUrgent ? bytesPerSecondMax : Math.min(bytesPerSecondMax, politeBytesPerSecond)
     return { state: 'slowed', bytesPerSecond: this.#fraction * full, reason }
   }
 }
 
 /**
- * Each period has its own baseline. The periods begin at the same time on all nodes. Otherwise each node
+ * The length of a period, each of which has its own baseline. The periods begin at the same time on all nodes. Otherwise each node
  * would count the others' repair as part of its baseline, and they would drive each other up to the full rate.
  */
 const periodMs = 60_000
@@ -139,14 +164,25 @@ const periodMs = 60_000
 const pausedStepsMax = 24
 /** The samples that are ignored at the start of a pause. The p99 covers one second, so they still include repair. */
 const staleSteps = 4
+/** The latency target counts as met after this many steps in a row within it. */
 const stepsToMeetTarget = 20
+/** The factor by which repair may slow down requests that miss the target even without it. */
 const slowdownMax = 1.5
+
+interface LatencySample {
+  readonly latencyMs: number
+  /** Wall clock. */
+  readonly nowMs: number
+  /** Whether repair wanted to pause during this step. */
+  readonly isPaused: boolean
+}
 
 /**
  * Measures latency while repair pauses, and limits those pauses. If the target is missed even without repair, the limit
- * becomes a multiple of that baseline, because yielding further would not help the clients (decision 0016).
+ * becomes a multiple of that baseline, because yielding further would not help the clients (see decision 0016 in docs/decisions).
  */
 class LatencyBaseline {
+  /** The latency above which the node counts as overloaded. */
   limitMs: number
   readonly #limits: RateLimits
   #samples: number[] = []
@@ -172,11 +208,14 @@ class LatencyBaseline {
     return this.#pausedStepsLeft > 0
   }
 
-  step(latencyMs: number, isPaused: boolean, nowMs: number): void {
+  step({ latencyMs, nowMs, isPaused }: LatencySample): void {
     this.#goodSteps = latencyMs > this.#targetMs ? 0 : this.#goodSteps + 1
     this.#stepsOfPause = isPaused ? this.#stepsOfPause + 1 : 0
     if (this.#stepsOfPause > staleSteps) this.#samples.push(latencyMs)
-    if (isPaused && --this.#pausedStepsLeft === 0) this.limitMs = this.#measuredLimitMs()
+    if (isPaused) {
+      this.#pausedStepsLeft--
+      if (this.#pausedStepsLeft === 0) this.limitMs = this.#measuredLimitMs()
+    }
     const period = Math.floor(nowMs / periodMs)
     if (period !== this.#period) this.#pausedStepsLeft = pausedStepsMax
     if (period !== this.#period || this.isTargetMet) {
@@ -186,7 +225,10 @@ class LatencyBaseline {
     this.#period = period
   }
 
-  /** The upper quartile keeps the ordinary swings of a saturated node from counting against repair. */
+  /**
+   * Derives the limit from the latencies during the pauses. The baseline is their upper quartile, so that the ordinary
+   * swings of a saturated node do not count against repair.
+   */
   #measuredLimitMs(): number {
     const sorted = this.#samples.toSorted(ascending)
     const baselineMs = sorted[Math.floor(0.75 * sorted.length)] ?? 0
@@ -194,11 +236,15 @@ class LatencyBaseline {
   }
 }
 
-function describeOverload(load: GovernorSample, limits: RateLimits, isDisk: boolean): string {
+function describeOverload(
+  load: GovernorSample,
+  limits: RateLimits,
+  source: Pressure['source']
+): string {
   const ms = (value: number) => `${Number(value.toFixed(value < 10 ? 1 : 0))} ms`
   const kib = (bytes: number) => `${Math.round(bytes / 1024)} KiB`
   const { pendingBytesTarget, latencyTargetMs } = limits
-  if (isDisk) {
+  if (source === 'disk') {
     return `${kib(load.pendingBytes)} wait for the disk, which is above ${kib(pendingBytesTarget)}`
   }
   const p99Ms = load.foregroundP99Ms ?? 0

@@ -9,12 +9,25 @@ export type MetaStore = Pick<Store, 'readMeta' | 'writeMeta'>
 /** The ledger has one row for each peer. */
 const rowPrefix = 'repair-ledger '
 
+/** The stored state of one partition with one peer. */
+export interface LedgerRecord {
+  readonly partition: number
+  /** The wall-clock time at which the two were last found equal. Null if they never were. */
+  readonly lastEqualMs: number | null
+  readonly priority: PriorityReason | null
+}
+
+/** Why a partition is compared ahead of schedule. The disk holds the index of a reason, so new ones go at the end. */
+export const priorityReasons = ['hints were lost', 'damage was found', 'marked'] as const
+export type PriorityReason = (typeof priorityReasons)[number]
+
 /** The repair history of one partition with one peer. Only the `LedgerRecord` part is stored. */
 export interface LedgerEntry extends LedgerRecord, Omit<PartitionOutcome, 'verdict'> {
   /** The result of the last session that compared the partition. */
   readonly last: 'equal' | 'differs' | 'unknown'
-  /** Wall clock; 0 if no session has left a difference since the node started. */
-  readonly lastDiffersMs: number
+  /** The wall-clock time at which a session last left a difference. Null if none has since the node started. */
+  readonly lastDiffersMs: number | null
+  /** The number of sessions that have compared the partition since the node started. */
   readonly sessions: number
 }
 
@@ -24,11 +37,12 @@ interface PeerLedger {
   readonly marks: Map<number, number>
 }
 
+/** The entry of a partition that no session has compared. */
 const blank: Omit<LedgerEntry, 'partition'> = {
   lastEqualMs: null,
   priority: null,
   last: 'unknown',
-  lastDiffersMs: 0,
+  lastDiffersMs: null,
   reason: '',
   sessions: 0,
   ...nothingShipped
@@ -58,10 +72,12 @@ export class Ledger {
     return this.#lastMark
   }
 
+  /** Returns the history of the partition with the peer. It is blank if there is none. */
   entry(partition: number, peer: string): LedgerEntry {
     return this.#of(peer).entries.get(partition) ?? { partition, ...blank }
   }
 
+  /** Returns those of the partitions that have a priority mark for the peer. */
   priorityAmong(partitions: readonly number[], peer: string): readonly number[] {
     const { marks } = this.#of(peer)
     return marks.size === 0 ? [] : partitions.filter((partition) => marks.has(partition))
@@ -93,22 +109,20 @@ export class Ledger {
       const { verdict, reason } = outcome
       const before = this.entry(partition, peer)
       const wasCompared = verdict === 'equal' || verdict === 'differs'
-      if (verdict === 'equal' && (marks.get(partition) ?? 0) <= since) marks.delete(partition)
-      if (verdict === 'equal') this.onEqual(peer, partition)
+      if (verdict === 'equal') {
+        const mark = marks.get(partition)
+        if (mark !== undefined && mark <= since) marks.delete(partition)
+        this.onEqual(peer, partition)
+      }
       entries.set(partition, {
+        ...addTraffic(before, outcome),
         partition,
         lastEqualMs: verdict === 'equal' ? nowMs : before.lastEqualMs,
         priority: marks.has(partition) ? before.priority : null,
         last: wasCompared ? verdict : before.last,
         lastDiffersMs: verdict === 'differs' ? nowMs : before.lastDiffersMs,
         reason,
-        sessions: before.sessions + (wasCompared ? 1 : 0),
-        differences: before.differences + outcome.differences,
-        rowsSent: before.rowsSent + outcome.rowsSent,
-        rowsReceived: before.rowsReceived + outcome.rowsReceived,
-        bytesSent: before.bytesSent + outcome.bytesSent,
-        bytesReceived: before.bytesReceived + outcome.bytesReceived,
-        roundTrips: before.roundTrips + outcome.roundTrips
+        sessions: before.sessions + (wasCompared ? 1 : 0)
       })
     }
     if (outcomes.values().some(({ verdict }) => verdict === 'equal')) void this.#write(peer)
@@ -158,21 +172,26 @@ export class Ledger {
   }
 }
 
-/** The stored state of one partition with one peer. */
-export interface LedgerRecord {
-  readonly partition: number
-  /** Wall clock; null if the two were never found equal. */
-  readonly lastEqualMs: number | null
-  readonly priority: PriorityReason | null
-}
+/** What sessions have found and shipped in one partition. */
+type Traffic = Omit<PartitionOutcome, 'verdict' | 'reason'>
 
-/** Why a partition is compared ahead of schedule. Stored by index, so only append. */
-export const priorityReasons = ['hints were lost', 'damage was found', 'marked'] as const
-export type PriorityReason = (typeof priorityReasons)[number]
+function addTraffic(a: Traffic, b: Traffic): Traffic {
+  return {
+    differences: a.differences + b.differences,
+    rowsSent: a.rowsSent + b.rowsSent,
+    rowsReceived: a.rowsReceived + b.rowsReceived,
+    bytesSent: a.bytesSent + b.bytesSent,
+    bytesReceived: a.bytesReceived + b.bytesReceived,
+    roundTrips: a.roundTrips + b.roundTrips
+  }
+}
 
 const format = 1
 
-/** format | count | (partition, last equal + 1 or 0, priority reason + 1 or 0)... */
+/**
+ * Encodes the records of one peer: the format, their number, and then each record as its partition, its `lastEqualMs`
+ * and the index of its priority reason. The last two are stored plus one, so that zero can stand for null.
+ */
 export function encodeLedger(records: readonly LedgerRecord[]): Uint8Array {
   const writer = new ByteWriter().uint8(format).varint(records.length)
   for (const { partition, lastEqualMs, priority } of records) {
@@ -183,17 +202,17 @@ export function encodeLedger(records: readonly LedgerRecord[]): Uint8Array {
   return writer.finish()
 }
 
-/** Throws `DecodeError` for malformed bytes. */
+/** Decodes the result of `encodeLedger`. Errors: DecodeError. */
 export function decodeLedger(bytes: Uint8Array): readonly LedgerRecord[] {
   const reader = new ByteReader(bytes)
   reader.expectFormat('ledger', format)
   const records = reader.list(() => {
     const partition = reader.varint()
-    const equal = reader.varint()
+    const storedMs = reader.varint()
     const reason = reader.uint8()
     const priority = reason === 0 ? null : priorityReasons[reason - 1]
     if (priority === undefined) throw new DecodeError(`unknown reason ${reason} in the ledger`)
-    return { partition, lastEqualMs: equal === 0 ? null : equal - 1, priority }
+    return { partition, lastEqualMs: storedMs === 0 ? null : storedMs - 1, priority }
   })
   reader.finish()
   return records

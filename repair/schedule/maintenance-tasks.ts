@@ -23,8 +23,9 @@ interface MaintenanceParts {
   readonly droppedRows: DroppedRows
   readonly scrub: PeriodicScrub
   readonly governor: Governor
-  /** Checkpoints can wait, so they leave a nearly full disk to other writes. */
+  /** False while the disk is nearly full. Checkpoints and checks then wait, and leave the space to other writes. */
   readonly acceptsWrites: () => boolean
+  /** Reads a key from all its replicas, with read repair. */
   readonly readFromAll: (key: ObjectKey) => Promise<unknown>
   readonly clock: Clock
   readonly pollMs: number
@@ -73,8 +74,8 @@ async function healDamage(parts: MaintenanceParts): Promise<void> {
 }
 
 /**
- * Deletes dropped rows within the governor's budget, for at least one step and until the tombstones are due again. A full
- * disk needs the space more than the clients need the time.
+ * Deletes dropped rows within the governor's budget. It takes at least one step, and goes on for up to `forMs`. On a
+ * nearly full disk the steps have their full size, because the node needs the space urgently.
  */
 async function deleteDroppedRows(parts: MaintenanceParts, forMs: number): Promise<void> {
   const { droppedRows, governor, acceptsWrites, clock } = parts
@@ -89,7 +90,7 @@ async function deleteDroppedRows(parts: MaintenanceParts, forMs: number): Promis
   } while (droppedRows.isDue && clock.monotonic() < endMs)
 }
 
-/** The sleep after each slice of a routine check. Its rate is four times the least rate of the scrub. */
+/** The sleep after each slice of a routine check. The check then reads four rows in a millisecond. */
 const routineStepMs = sliceRowsMax / 4
 const rowsPerRecountStep = 4 * sliceRowsMax
 
@@ -98,36 +99,19 @@ const rowsPerRecountStep = 4 * sliceRowsMax
  * at once, as fast as the governor's budget allows.
  */
 function indexAndCountsTask(parts: MaintenanceParts): BackgroundTask {
-  const { keeper, counts, indexCheck, scrub, governor, clock, pollMs } = parts
+  const { counts, indexCheck, scrub, governor, acceptsWrites, clock, pollMs } = parts
   let checkedRounds = 0
   let isUrgent = false
   let steps: AsyncGenerator<void> | null = null
-  async function* work(isRoutine: boolean): AsyncGenerator<void> {
-    if (isRoutine || indexCheck.reviewDoubts()) yield* indexCheck.pass()
-    if (isRoutine) await counts.check()
-    for (const partition of [...counts.doubted]) {
-      const leaves = Math.ceil(
-        (leavesPerPartition * rowsPerRecountStep) / (parts.keysIn(partition) + 1)
-      )
-      // The rebuilding of a tree counts its partition too.
-      await keeper.ready(partition)
-      for (
-        let first = 0;
-        first < leavesPerPartition && counts.doubted.has(partition);
-        first += leaves
-      ) {
-        await keeper.reread({ partition, first, end: Math.min(first + leaves, leavesPerPartition) })
-        yield
-      }
-    }
-  }
   return async () => {
     isUrgent ||= indexCheck.reviewDoubts() || counts.doubted.size > 0
     const isRoutine = checkedRounds < scrub.counters.rounds
     const isDue = steps !== null || isUrgent || isRoutine
-    if (!isDue || governor.pace.state === 'paused' || !parts.acceptsWrites()) return pollMs
-    if (steps === null) checkedRounds = scrub.counters.rounds
-    steps ??= work(isRoutine)
+    if (!isDue || governor.pace.state === 'paused' || !acceptsWrites()) return pollMs
+    if (steps === null) {
+      checkedRounds = scrub.counters.rounds
+      steps = checkIndexAndCounts(parts, isRoutine ? 'everything' : 'doubts')
+    }
     const sinceMs = clock.monotonic()
     // A generator that has thrown reports that it is done at the next call.
     if ((await steps.next()).done) {
@@ -142,16 +126,46 @@ function indexAndCountsTask(parts: MaintenanceParts): BackgroundTask {
   }
 }
 
-/** A key with a ttl is visited when it expires, when its grace period ends, and after its proof. A fourth visit shrinks the backlog. */
+/** Checks the key index, and recounts the partitions whose counts are in doubt. It yields after each slice of rows. */
+async function* checkIndexAndCounts(
+  {
+    keeper,
+    counts,
+    indexCheck,
+    keysIn
+  }: Pick<MaintenanceParts, 'keeper' | 'counts' | 'indexCheck' | 'keysIn'>,
+  scope: 'everything' | 'doubts'
+): AsyncGenerator<void> {
+  if (scope === 'everything' || indexCheck.reviewDoubts()) yield* indexCheck.pass()
+  if (scope === 'everything') await counts.check()
+  for (const partition of [...counts.doubted]) {
+    // One more row is assumed, so that an empty partition needs no division by zero.
+    const rows = keysIn(partition) + 1
+    const leavesPerStep = Math.ceil((leavesPerPartition * rowsPerRecountStep) / rows)
+    // A tree that is being rebuilt recounts its partition too, which ends the doubt.
+    await keeper.ready(partition)
+    for (let first = 0; first < leavesPerPartition; first += leavesPerStep) {
+      if (!counts.doubted.has(partition)) break
+      const end = Math.min(first + leavesPerStep, leavesPerPartition)
+      await keeper.reread({ partition, first, end })
+      yield
+    }
+  }
+}
+
+/**
+ * The visits that collection makes for each new index entry. A key with a ttl needs three: when it expires, when its
+ * grace period ends, and after its proof. The fourth visit shrinks the backlog.
+ */
 const visitsPerEntry = 4
-/** Collection slows down while repair is paused, but never stops. */
+/** The fewest entries in one step. Collection slows down to this while repair is paused, but never stops. */
 const collectedAtOnceMin = 16
 /** The longest run of deleting dropped rows. It is short, because a stopping node waits for the running task. */
 const droppingMsMax = 200
 
 /**
- * Collects within the governor's budget, and beyond it as fast as writes add index entries. The second part does not
- * yield to the writes, or dead rows would fill the disk.
+ * Collects tombstones within the governor's budget. If writes add index entries faster than that, collection keeps up
+ * with them and ignores the budget. Otherwise dead rows would fill the disk.
  */
 function collectionTask({
   tombstoneCollector,
@@ -160,10 +174,11 @@ function collectionTask({
   pollMs
 }: MaintenanceParts): BackgroundTask {
   const { budget } = governor
+  /** The count of added entries before the previous step. Null if that step finished its round or failed. */
   let addedBefore: number | null = null
   return async () => {
     const { added } = tombstoneCollector.counters
-    const owed = visitsPerEntry * (added - (addedBefore ?? added))
+    const owed = addedBefore === null ? 0 : visitsPerEntry * (added - addedBefore)
     const allowed = Math.max(collectedAtOnceMin, Math.ceil(sliceRowsMax * budget.rateFraction))
     const sinceMs = clock.monotonic()
     addedBefore = null

@@ -3,7 +3,13 @@ import { AnnealError } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { InitiatorSession } from '../anti-entropy/initiator/initiator.ts'
 import type { SessionSpec } from '../anti-entropy/initiator/session-context.ts'
-import { noCounters, noProgress, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
+import {
+  noCounters,
+  noProgress,
+  type SessionCounters,
+  type SessionOutcome,
+  type SessionProgress
+} from '../anti-entropy/session-outcome.ts'
 import type { Ledger } from './ledger.ts'
 
 export type SessionRequest = Omit<SessionSpec, 'table' | 'connectedSinceMs'>
@@ -21,6 +27,12 @@ type Session = Pick<InitiatorSession, 'counters' | 'cancel' | 'ended'> &
   Partial<Pick<InitiatorSession, 'progress'>>
 
 export type EndedSession = Pick<Entry, 'run' | 'request' | 'startedAtMs'> & SessionOutcome
+
+/** A session that has not ended yet. */
+interface RunningSession extends Omit<Entry, 'session' | 'cancelReason'> {
+  readonly counters: SessionCounters
+  readonly progress: () => SessionProgress
+}
 
 interface Entry {
   readonly peer: string
@@ -53,12 +65,18 @@ export class OutgoingSessions {
     return this.#options.concurrency - this.#byPeer.size
   }
 
-  get inFlight() {
-    return [...this.#byPeer.values()].map(({ session, ...entry }) => ({
-      ...entry,
-      counters: session?.counters ?? noCounters,
-      progress: () => session?.progress ?? noProgress
-    }))
+  get inFlight(): RunningSession[] {
+    return [...this.#byPeer.values()].map(
+      ({ peer, run, startedAtMs, request, unfinished, session }) => ({
+        peer,
+        run,
+        startedAtMs,
+        request,
+        unfinished,
+        counters: session?.counters ?? noCounters,
+        progress: () => session?.progress ?? noProgress
+      })
+    )
   }
 
   isRunningWith(peer: string): boolean {
@@ -94,17 +112,17 @@ export class OutgoingSessions {
     const outcome = await this.#perform(entry, { ...request, onReleased })
     this.#byPeer.delete(peer)
     onReleased(outcome.partitions)
-    this.#options.onSessionEnd({ ...entry, ...outcome })
+    this.#options.onSessionEnd({ ...outcome, run, request, startedAtMs: entry.startedAtMs })
     return outcome
   }
 
-  /** Cancels all sessions, or only those of one run (null: of background repair). */
-  cancel(reason: string, run?: string | null): void {
-    for (const entry of this.#byPeer.values()) {
-      if (run !== undefined && entry.run !== run) continue
-      entry.cancelReason ??= reason
-      entry.session?.cancel(reason)
-    }
+  cancelAll(reason: string): void {
+    for (const entry of this.#byPeer.values()) cancel(entry, reason)
+  }
+
+  /** Cancels the sessions of one repair run. A `run` of null means background repair. */
+  cancelRun(run: string | null, reason: string): void {
+    for (const entry of this.#byPeer.values()) if (entry.run === run) cancel(entry, reason)
   }
 
   async #perform(entry: Entry, request: SessionRequest): Promise<SessionOutcome> {
@@ -125,6 +143,11 @@ export class OutgoingSessions {
       return notStarted('failed', AnnealError.from(thrown).message)
     }
   }
+}
+
+function cancel(entry: Entry, reason: string): void {
+  entry.cancelReason ??= reason
+  entry.session?.cancel(reason)
 }
 
 function notStarted(end: 'cancelled' | 'failed' | 'busy', reason: string): SessionOutcome {

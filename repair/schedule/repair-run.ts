@@ -1,7 +1,6 @@
 import { assert } from '../../core/assert.ts'
-import { idsOf, sum, sumOf } from '../../core/lists.ts'
+import { idsOf, sumOf } from '../../core/lists.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
-import { RecentRate } from '../../core/recent-rate.ts'
 import { backoffMs } from '../../core/waiting.ts'
 import {
   addCounters,
@@ -11,7 +10,7 @@ import {
   type SessionOutcome,
   type SessionProgress
 } from '../anti-entropy/session-outcome.ts'
-import { costs, fractionOf, type RepairWork, workOf } from './repair-work.ts'
+import { costs, type RepairWork, RunEstimate, totalCounters } from './repair-work.ts'
 
 export interface RepairRunOptions {
   readonly id: string
@@ -28,18 +27,48 @@ export interface RepairRunOptions {
   readonly random: RandomSource
 }
 
-export type RunStatus = ReturnType<RepairRun['status']>
+type RunState = 'running' | 'done' | 'failed' | 'cancelled'
+
+/** A repair run as operators see it. */
+export interface RunStatus {
+  readonly id: string
+  readonly mode: RepairRunOptions['mode']
+  readonly dryRun: boolean
+  readonly state: RunState
+  /** Why the run has failed or waits, or null. */
+  readonly reason: string | null
+  /** A partition counts once for each peer that it is compared with. */
+  readonly partitions: { readonly done: number; readonly total: number }
+  /** The finished share of the work, from 0 to 1. */
+  readonly progress: number
+  /** The number of partitions that sessions are working on. */
+  readonly underWay: number
+  readonly counters: SessionCounters
+  readonly peers: string[]
+  readonly skipped: string[]
+  /** Wall-clock times. */
+  readonly startedAtMs: number
+  readonly finishedAtMs: number | null
+  /** Null while there is no estimate. */
+  readonly etaSeconds: number | null
+}
+
+/** The request for one session of a run. */
+interface RunSession {
+  readonly peer: string
+  readonly partitions: readonly number[]
+  /** The partitions whose trees both sides recompute first. */
+  readonly recompute: readonly number[]
+  readonly dryRun: boolean
+  readonly onReleased: (outcomes: SessionOutcome['partitions']) => void
+}
 
 const retry = { minMs: 250, maxMs: 5000 }
-/** Several minutes of retries, enough to outlast the peer's session with a third node. */
+/** The most sessions in a row that finish no partition. They take several minutes, enough to outlast the peer's session with a third node. */
 const attemptsMax = 60
-/** Retries cannot help while rows wait for a peer check that needs an unreachable replica. */
+/** The same limit while replicas are skipped and rows are refused. Retries cannot help while rows wait for a peer check that needs an unreachable replica. */
 const refusedAttemptsMax = 3
 const peerDownMsMax = 10_000
-/** The last pass, which confirms that the partitions are equal. */
-const confirmSeconds = 0.3
-/** The reported fraction falls only if new work would lower it by more than this. */
-const setbackMin = 0.1
 
 /** A repair that an operator requested. It compares with each reachable replica, with retries. */
 export class RepairRun {
@@ -47,17 +76,16 @@ export class RepairRun {
   readonly #options: RepairRunOptions
   readonly #startedAtMs: number
   readonly #work: readonly PeerWork[]
-  readonly #rate: RecentRate
-  #measured: RepairWork = { done: 0, left: 0 }
-  #fraction = 0
-  #state: 'running' | 'done' | 'failed' | 'cancelled' = 'running'
+  readonly #estimate: RunEstimate
+  #state: RunState = 'running'
   #finishedAtMs: number | null = null
 
   constructor(options: RepairRunOptions) {
+    const { clock, keysIn, dryRun } = options
     this.id = options.id
     this.#options = options
-    this.#startedAtMs = options.clock.now()
-    this.#rate = new RecentRate(options.clock)
+    this.#startedAtMs = clock.now()
+    this.#estimate = new RunEstimate({ clock, keysIn, dryRun })
     this.#work = options.peers.map(({ id, partitions }) => new PeerWork(options, id, partitions))
     this.update()
   }
@@ -73,89 +101,59 @@ export class RepairRun {
 
   /** Samples the progress, and ends the run if no peer is left. */
   update(): void {
-    this.#measured = this.#measure()
-    this.#rate.observe(this.#measured.done)
+    this.#estimate.sample(this.#work, this.unfinished)
     if (this.unfinished.length > 0) return
     this.end(this.#work.every(({ remaining }) => remaining.size === 0) ? 'done' : 'failed')
   }
 
-  end(state: 'done' | 'failed' | 'cancelled'): void {
+  /** Ends the run and reports its status, unless it is over already. */
+  end(state: Exclude<RunState, 'running'>): void {
     if (this.isOver) return
     this.#state = state
     this.#finishedAtMs = this.#options.clock.now()
     this.#options.onEnd(this.status())
   }
 
-  status() {
+  status(): RunStatus {
     const { id, mode, dryRun, skipped, peers } = this.#options
     const total = sumOf(this.#work, (work) => work.total)
-    const left = sumOf(this.#work, ({ remaining }) => remaining.size)
+    const remaining = sumOf(this.#work, (work) => work.remaining.size)
     const inSessions = sumOf(this.unfinished, ({ session }) => session?.partitions ?? 0)
     const handled = sumOf(this.unfinished, (work) => work.handled)
-    const reasons = this.#work
-      .filter(({ remaining, reason }) => remaining.size > 0 && reason !== '')
-      .map(({ remaining, reason }) => `${reason} (${remaining.size} partitions left)`)
-    const partitions = { done: total - Math.max(left - handled, Math.sign(left)), total }
-    const fraction = fractionOf(this.#measured, partitions)
-    if (fraction > this.#fraction || fraction < this.#fraction - setbackMin)
-      this.#fraction = fraction
-    const perSecond = this.isOver ? 0 : this.#rate.perSecond
+    // A handled partition counts as done, but the count reaches the total only when all are confirmed.
+    const left = remaining === 0 ? 0 : Math.max(1, remaining - handled)
+    const partitions = { done: total - left, total }
+    const progress = this.#estimate.advance(partitions)
     return {
       id,
       mode,
       dryRun,
       state: this.#state,
-      /** Why the run failed or waits; otherwise empty. */
-      reason: this.#state === 'cancelled' ? '' : reasons.join('; '),
-      /** Counts pairs of a partition and a peer. */
+      reason: this.#state === 'cancelled' ? null : this.#describeProblems(),
       partitions,
-      progress: this.#state === 'done' ? 1 : this.#fraction,
+      progress: this.#state === 'done' ? 1 : progress,
       underWay: inSessions - handled,
-      counters: this.#counters,
+      counters: totalCounters(this.#work),
       peers: idsOf(peers),
       skipped: [...skipped],
       startedAtMs: this.#startedAtMs,
       finishedAtMs: this.#finishedAtMs,
-      etaSeconds: perSecond > 0 ? this.#measured.left / perSecond + confirmSeconds : null
+      etaSeconds: this.isOver ? null : this.#estimate.secondsLeft
     }
   }
 
-  #measure(): RepairWork {
-    const { done, left } = workOf(this.#counters, this.#options.dryRun, this.#rowsQueued())
-    const trees = this.#work.map((work) => work.recomputation)
-    return {
-      done: done + sumOf(trees, (each) => each.done),
-      left: left + sumOf(trees, (each) => each.left)
-    }
-  }
-
-  /** A lower bound for the partitions that no session has examined yet, from the replicas' numbers of keys. */
-  #rowsQueued(): number {
-    const { keysIn, dryRun } = this.#options
-    const isFetching = (partition: number) =>
-      this.#work.some(({ session }) => session?.progress.differing.has(partition))
-    const lacking = new Map<number, number>()
-    let rows = 0
-    for (const work of this.unfinished) {
-      for (const partition of work.unexamined) {
-        const [ours, theirs] = [keysIn(partition), work.keys[partition]]
-        if (theirs === undefined) continue
-        const most = Math.max(ours, ...this.#work.map(({ keys }) => keys[partition] ?? 0))
-        rows += dryRun ? Math.abs(ours - theirs) : most - theirs
-        if (!dryRun && !isFetching(partition)) lacking.set(partition, most - ours)
-      }
-    }
-    return rows + sum([...lacking.values()])
-  }
-
-  get #counters(): SessionCounters {
-    return this.#work.map(({ counters }) => counters).reduce(addCounters, noCounters)
+  #describeProblems(): string | null {
+    const problems = this.#work
+      .filter(({ remaining, reason }) => remaining.size > 0 && reason !== null)
+      .map(({ remaining, reason }) => `${reason} (${remaining.size} partitions left)`)
+    return problems.length === 0 ? null : problems.join('; ')
   }
 }
 
 /** The part of a repair run that concerns one peer. */
 export class PeerWork {
   readonly peer: string
+  /** The partitions that no session has finished yet. */
   readonly remaining: Set<number>
   /** The number of partitions to compare with this peer, including the finished ones. */
   total: number
@@ -164,13 +162,15 @@ export class PeerWork {
     null
   /** The peer's number of keys in each partition at the start of the run; empty if unknown. */
   keys: readonly number[] = []
-  reason = ''
+  /** Why the latest session left partitions over, or why the run has given up. Null until then. */
+  reason: string | null = null
   /** The monotonic time from which the next session may start. */
   dueMs = 0
   readonly #options: RepairRunOptions
   readonly #toRecompute: Set<number>
   /** This node's number of keys in each partition that the run recomputes. */
   readonly #treeSizes: ReadonlyMap<number, number>
+  /** The sum of the counters of the sessions that have ended. */
   #finished = noCounters
   /** Sessions started since a partition last finished. */
   #attempts = 0
@@ -200,16 +200,20 @@ export class PeerWork {
     return this.remaining.intersection(this.#progress.handled).size
   }
 
+  /** The remaining partitions that the running session, if there is one, has not reached. */
   get unexamined(): ReadonlySet<number> {
     return this.remaining.difference(this.#progress.handled).difference(this.#progress.differing)
   }
 
+  /** The work of recomputing the trees, which only a full repair has. */
   get recomputation(): RepairWork {
     const work = { done: 0, left: 0 }
     for (const [partition, ours] of this.#treeSizes) {
       const keys = Math.max(ours, this.keys[partition] ?? 0)
       const isLeft = this.#toRecompute.has(partition) && !this.#progress.recomputed.has(partition)
-      work[isLeft ? 'left' : 'done'] += costs.recomputedTree + keys * costs.recomputedRow
+      const cost = costs.recomputedTree + keys * costs.recomputedRow
+      if (isLeft) work.left += cost
+      else work.done += cost
     }
     return work
   }
@@ -226,17 +230,18 @@ export class PeerWork {
     }
   }
 
-  /** Gives up on a peer that stays down. */
-  observe(isUp: boolean): void {
-    const nowMs = this.#options.clock.monotonic()
-    if (isUp) this.#lastUpMs = nowMs
-    if (this.session === null && nowMs - this.#lastUpMs >= peerDownMsMax) {
-      this.giveUp(`${this.peer} is unreachable`)
-    }
+  noteUp(): void {
+    this.#lastUpMs = this.#options.clock.monotonic()
   }
 
-  /** Returns the request for a session over these of the remaining partitions. */
-  start(partitions: readonly number[]) {
+  /** Gives up if the peer has been down for `peerDownMsMax`, and no session with it is running. */
+  giveUpIfLongDown(): void {
+    const downMs = this.#options.clock.monotonic() - this.#lastUpMs
+    if (this.session === null && downMs >= peerDownMsMax) this.giveUp(`${this.peer} is unreachable`)
+  }
+
+  /** Records that a session starts over some of the remaining partitions, and returns its request. */
+  start(partitions: readonly number[]): RunSession {
     assert(this.session === null, 'a run has one session at a time with each peer')
     const { dryRun } = this.#options
     const session = { partitions: partitions.length, counters: noCounters, progress: noProgress }
@@ -246,7 +251,8 @@ export class PeerWork {
     const onReleased = (outcomes: SessionOutcome['partitions']) => {
       session.partitions -= outcomes.size
       for (const [partition, { verdict }] of outcomes) {
-        if (verdict !== 'equal' && !(dryRun && verdict === 'differs')) continue
+        const isFinished = verdict === 'equal' || (dryRun && verdict === 'differs')
+        if (!isFinished) continue
         this.remaining.delete(partition)
         this.#attempts = 0
       }
@@ -254,6 +260,7 @@ export class PeerWork {
     return { peer: this.peer, partitions, recompute, dryRun, onReleased }
   }
 
+  /** Records the end of the session. It schedules the next one, or gives up after too many attempts. */
   ended({ counters, recomputed, partitions, reason }: SessionOutcome): void {
     const { clock, random, skipped } = this.#options
     this.session = null

@@ -53,16 +53,19 @@ export class RepairRuns {
         `${runningMax} repairs are in progress on this node; wait for one to end, or cancel one`
       )
     }
-    const { random, peers, wake, keysOf, onRun } = this.#options
+    const { clock, random, peers, wake, keysIn, keysOf, onRun } = this.#options
     const wanted = request.partitions && new Set(request.partitions)
     const isWanted = (partition: number) => wanted?.has(partition) ?? true
     const replicas = peers()
       .map((peer) => ({ ...peer, partitions: peer.partitions.filter(isWanted) }))
       .filter(({ partitions }) => partitions.length > 0)
     const run = new RepairRun({
-      ...this.#options,
-      ...request,
       id: id ?? toHex(random.bytes(idBytes)),
+      mode: request.mode,
+      dryRun: request.dryRun,
+      clock,
+      random,
+      keysIn,
       peers: replicas.filter(({ up }) => up),
       skipped: idsOf(replicas.filter(({ up }) => !up)),
       onEnd: onRun
@@ -84,7 +87,7 @@ export class RepairRuns {
   /** Throws `not_found` for an unknown id. */
   status(id: string): RunStatus {
     const status = this.#get(id).status()
-    if (status.state !== 'running' || status.reason !== '') return status
+    if (status.state !== 'running' || status.reason !== null) return status
     const { inFlight } = this.#options.outgoing
     const isQueued = inFlight.length > 0 && inFlight.every(({ run }) => run !== id)
     return isQueued ? { ...status, reason: waitingForSession } : status
@@ -98,7 +101,7 @@ export class RepairRuns {
   /** Cancels the run unless it is over. Throws `not_found` for an unknown id. */
   cancel(id: string): RunStatus {
     this.#get(id).end('cancelled')
-    this.#options.outgoing.cancel('the repair was cancelled', id)
+    this.#options.outgoing.cancelRun(id, 'the repair was cancelled')
     return this.status(id)
   }
 
@@ -120,7 +123,8 @@ export class RepairRuns {
         }
         const peer = findById(peers, work.peer)
         work.keepOnly(peer?.partitions ?? [])
-        work.observe(peer?.up === true)
+        if (peer?.up) work.noteUp()
+        else work.giveUpIfLongDown()
         if (peer?.incompatibility) work.giveUp(peer.incompatibility)
       }
       run.update()

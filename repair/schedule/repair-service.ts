@@ -3,30 +3,55 @@ import { findById } from '../../core/lists.ts'
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { IncomingSessions, ResponderOptions } from '../anti-entropy/responder/responder.ts'
-import type { SessionCounters } from '../anti-entropy/session-outcome.ts'
-import { nothingShipped, type PartitionOutcome } from '../anti-entropy/session-outcome.ts'
+import {
+  nothingShipped,
+  type PartitionOutcome,
+  type SessionCounters
+} from '../anti-entropy/session-outcome.ts'
 import {
   type MembershipCatchUpOptions,
   MembershipCatchUps
 } from '../membership/membership-catch-ups.ts'
 import type { Pace } from '../pacing/rate-control.ts'
 import { CatchUpDriver, type CatchUpDriverOptions, type CatchUpGoals } from './catch-up-driver.ts'
-import type { PriorityReason } from './ledger.ts'
-import { Ledger, type MetaStore } from './ledger.ts'
-import type { EndedSession } from './outgoing-sessions.ts'
-import { OutgoingSessions, type OutgoingSessionsOptions } from './outgoing-sessions.ts'
+import { Ledger, type MetaStore, type PriorityReason } from './ledger.ts'
+import {
+  type EndedSession,
+  OutgoingSessions,
+  type OutgoingSessionsOptions
+} from './outgoing-sessions.ts'
 import { RepairRuns, type RunPorts } from './repair-runs.ts'
 import { RoundPlanner, type RoundPlannerOptions } from './round-planner.ts'
 import { type BackgroundSession, type RepairPeer, Scheduler } from './scheduler.ts'
 import { type QueueEntry, startDueSessions } from './session-queue.ts'
 import { SessionTotals } from './session-totals.ts'
 
+/** Builds both sides of one kind of session. */
+interface SessionFactory {
+  readonly startSession: OutgoingSessionsOptions['startSession']
+  readonly createResponder: (onOpen: ResponderOptions['onOpen']) => IncomingSessions
+}
+
+/** The sessions of one kind that this node initiates, and those that it answers. */
+interface Sessions {
+  readonly outgoing: OutgoingSessions
+  readonly incoming: IncomingSessions
+}
+
+/** The partitions that this node shares with each other member in one ring epoch. */
+interface SharedPartitions {
+  readonly epoch: string
+  readonly byPeer: ReadonlyMap<string, readonly number[]>
+}
+
 interface RepairServiceOptions
   extends CatchUpDriverOptions,
     MembershipCatchUpOptions,
     RunPorts,
     RoundPlannerOptions,
-    OutgoingSessionsOptions {
+    OutgoingSessionsOptions,
+    SessionFactory {
+  /** The setting `repair.enabled`. It turns off only background repair. */
   readonly enabled: boolean
   /** The longest time before a change of the ring, the peers or the pace is noticed. */
   readonly pollMs: number
@@ -34,15 +59,15 @@ interface RepairServiceOptions
   readonly log: Log
   /** See `RepairPeer.incompatibility`. */
   readonly incompatibility: (peer: string) => string | null
+  /** Whether the peer is in another region. */
   readonly isFar: (peer: string) => boolean
   /** See `RepairPeer.hints`. */
   readonly hintsBetween: (peer: string) => number
   readonly pace: () => Pace
-  readonly createResponder: (onOpen: ResponderOptions['onOpen']) => IncomingSessions
   /** The catch-ups of consistent buckets. Like those of a membership change, they ignore a pause. */
   readonly ballotCatchUps: CatchUpGoals
-  /** Both sides of those catch-ups. They cover only consistent keys. */
-  readonly forVotes: Pick<RepairServiceOptions, 'startSession' | 'createResponder'>
+  /** Builds the sessions of those catch-ups, which cover only consistent keys. */
+  readonly forVotes: SessionFactory
   /** Whether this node or the peer must catch up before it votes on consistent keys. */
   readonly awaitsVotes: (peer: string) => boolean
   readonly store: MetaStore
@@ -50,17 +75,22 @@ interface RepairServiceOptions
   readonly disk: { unlessFull(written: Promise<void>): Promise<void> }
 }
 
-/** Keeps an operator's pause of background repair across restarts. */
+/** The row that keeps an operator's pause of background repair across restarts. It holds one of `pauseCodes`. */
 const pausedRow = 'repair-paused'
+const pauseCodes = { running: 0, paused: 1 } as const
+/** The shortest time between two steps, unless an event wakes the service. */
 const stepMsMin = 20
-/** A paused session keeps its partitions locked against other peers, so it ends after this. */
+/** A paused session keeps its partitions locked against other peers, so it is cancelled after this time. */
 const pausedSessionMsMax = 10_000
 /** After a peer has come up, background repair leaves the partitions to the catch-ups for votes for at most this long. */
 const votesFirstMsMax = 10_000
-/** The responder does not count rows per partition. */
+/** The outcome of a partition in a session of the peer. It has no counts, because the responder keeps none by partition. */
 const equal: PartitionOutcome = { verdict: 'equal', reason: '', ...nothingShipped }
 
-/** Drives a node's anti-entropy: puts the sessions that membership changes, repair runs and the scheduler ask for into one queue. */
+/**
+ * Drives a node's anti-entropy. Membership changes, repair runs and the scheduler of background repair each ask for
+ * sessions. In every step, the service puts their requests into one queue and starts the sessions that are due.
+ */
 export class RepairService {
   readonly ledger: Ledger
   readonly outgoing: OutgoingSessions
@@ -70,13 +100,13 @@ export class RepairService {
   readonly membershipCatchUps: MembershipCatchUps
   readonly #catchUps: CatchUpDriver
   /** The catch-ups for votes have slots and locks of their own, so that they never wait for a fill of many hours. */
-  readonly #votes: Pick<RepairService, 'outgoing' | 'incoming'>
+  readonly #votes: Sessions
   readonly #voteCatchUps: CatchUpDriver
   readonly #options: RepairServiceOptions
   readonly #scheduler: Scheduler
   readonly #planner: RoundPlanner
   readonly #waitReasons = new Map<string, string>()
-  #shared = { epoch: '', byPeer: new Map<string, number[]>() }
+  #shared: SharedPartitions | null = null
   /** The ring at the last step. */
   #ring: Ring | null = null
   /** Null before `start` and after `stop`. */
@@ -85,54 +115,87 @@ export class RepairService {
   #lastUnpausedMs = 0
 
   constructor(options: RepairServiceOptions) {
+    const { selfId, clock, random, log, store, ring, keysIn, keysOf, onRun } = options
     this.#options = options
-    this.#isPaused = options.store.readMeta(pausedRow)?.[0] === 1
+    this.#isPaused = store.readMeta(pausedRow)?.[0] === pauseCodes.paused
     this.#scheduler = new Scheduler({
-      ...options,
+      selfId,
+      random,
       get intervalMs() {
         return options.intervalMs
       },
       start: this.#runBackground
     })
-    this.ledger = new Ledger(options.store, options.log)
-    this.#planner = new RoundPlanner(options, this.ledger)
+    this.ledger = new Ledger(store, log)
+    this.#planner = createPlanner(options, this.ledger)
     this.ledger.onEqual = (peer, partition) => this.#planner.foundEqual(peer, partition)
-    const { outgoing, incoming } = this.#openSessions(options)
+
+    const { startSession, createResponder } = options
+    const { outgoing, incoming } = this.#openSessions({ startSession, createResponder })
     this.outgoing = outgoing
     this.incoming = incoming
-    this.#votes = this.#openSessions({ ...options, ...options.forVotes })
-    this.totals = new SessionTotals({ ...options, outgoing, incoming })
-    this.runs = new RepairRuns({ ...options, outgoing, peers: () => this.peers, wake: this.wake })
-    this.membershipCatchUps = new MembershipCatchUps(options, outgoing)
-    this.#catchUps = new CatchUpDriver(options, outgoing, this.membershipCatchUps)
-    this.#voteCatchUps = new CatchUpDriver(options, this.#votes.outgoing, options.ballotCatchUps)
+    this.#votes = this.#openSessions(options.forVotes)
+    this.totals = new SessionTotals({ keysIn, outgoing, incoming })
+    this.runs = new RepairRuns({
+      clock,
+      random,
+      keysIn,
+      keysOf,
+      onRun,
+      outgoing,
+      peers: () => this.peers,
+      wake: this.wake
+    })
+
+    const { newestLayout, filled, isUp, copiesOf, refusal, flushWatermarks } = options
+    this.membershipCatchUps = new MembershipCatchUps(
+      { selfId, ring, newestLayout, filled, isUp, copiesOf, refusal },
+      outgoing
+    )
+    const driverOptions = { clock, random, ring, flushWatermarks }
+    this.#catchUps = new CatchUpDriver(driverOptions, outgoing, this.membershipCatchUps)
+    this.#voteCatchUps = new CatchUpDriver(
+      driverOptions,
+      this.#votes.outgoing,
+      options.ballotCatchUps
+    )
   }
 
-  #openSessions(options: RepairServiceOptions) {
-    const onSessionEnd = (session: EndedSession) => {
-      const { peer } = session.request
-      const { end, reason, counters } = session
-      if (end === 'failed') options.log.warn({ peer, reason }, 'an anti-entropy session failed')
-      this.totals.addOutgoing(session)
-      this.#shipped(peer, counters)
-      this.wake()
-      options.onSessionEnd(session)
-    }
-    const outgoing = new OutgoingSessions({ ...options, onSessionEnd }, this.ledger)
-    const incoming = options.createResponder(() => {
+  #openSessions({ startSession, createResponder }: SessionFactory): Sessions {
+    const { clock, concurrency, refreshReports } = this.#options
+    const onSessionEnd = (session: EndedSession) => this.#noteEnded(session)
+    const outgoing = new OutgoingSessions(
+      { clock, concurrency, refreshReports, startSession, onSessionEnd },
+      this.ledger
+    )
+    const incoming = createResponder(() => {
       const since = this.ledger.lastMark
       return (report) => {
         this.totals.addIncoming(report)
-        this.#shipped(report.peer, report)
+        this.#noteShipped(report.peer, report)
         this.responded(report.peer, report.proven, since)
       }
     })
     return { outgoing, incoming }
   }
 
+  /** Records the end of a session that this node has initiated. */
+  #noteEnded(session: EndedSession): void {
+    const { log, onSessionEnd } = this.#options
+    const { peer } = session.request
+    const { end, reason, counters } = session
+    if (end === 'failed') log.warn({ peer, reason }, 'an anti-entropy session failed')
+    this.totals.addOutgoing(session)
+    this.#noteShipped(peer, counters)
+    this.wake()
+    onSessionEnd(session)
+  }
+
   /** Answers a request of a session that a peer has initiated. */
-  readonly handle: IncomingSessions['handle'] = (request, origin, respond) =>
-    (request.forVotes ? this.#votes : this).incoming.handle(request, origin, respond)
+  readonly handle: IncomingSessions['handle'] = (request, origin, respond) => {
+    const incoming = request.forVotes ? this.#votes.incoming : this.incoming
+    return incoming.handle(request, origin, respond)
+  }
 
   get intervalMs(): number {
     return this.#options.intervalMs
@@ -148,18 +211,19 @@ export class RepairService {
     return this.#planner.isRepairing
   }
 
-  /** Why background repair starts no sessions; empty if it does. */
-  get pauseReason(): string {
+  /** Why background repair starts no sessions, or null if it is running. */
+  get pauseReason(): string | null {
     if (!this.#options.enabled) return 'background repair is disabled (repair.enabled)'
     if (this.#isPaused) return 'paused by an operator'
     const { state, reason } = this.#options.pace()
-    return state === 'paused' ? `paused: ${reason}` : ''
+    return state === 'paused' ? `paused: ${reason}` : null
   }
 
+  /** The other members, as the scheduler and the repair runs see them now. */
   get peers(): readonly RepairPeer[] {
     const { selfId, isUp, upForMs, isFar, hintsBetween } = this.#options
     const ring = this.#options.ring()
-    if (this.#shared.epoch !== ring.epoch) this.#shared = sharedPartitions(ring, selfId)
+    if (this.#shared?.epoch !== ring.epoch) this.#shared = sharedPartitions(ring, selfId)
     return [...this.#shared.byPeer].map(([id, partitions]) => ({
       id,
       partitions,
@@ -176,9 +240,9 @@ export class RepairService {
     }))
   }
 
-  /** Why no session with the peer starts now. */
-  reasonFor(peer: string): string {
-    return this.#waitReasons.get(peer) ?? ''
+  /** Why no background session with the peer starts now. Null until a step has seen the peer. */
+  reasonFor(peer: string): string | null {
+    return this.#waitReasons.get(peer) ?? null
   }
 
   start(): void {
@@ -195,20 +259,21 @@ export class RepairService {
   /** Pauses background repair and resolves once that is durable. Repair runs continue. */
   async pause(): Promise<void> {
     this.#isPaused = true
-    this.outgoing.cancel('background repair was paused', null)
-    await this.#savePause(true)
+    this.outgoing.cancelRun(null, 'background repair was paused')
+    await this.#savePause('paused')
   }
 
+  /** Resumes background repair and resolves once that is durable. */
   async resume(): Promise<void> {
     this.#isPaused = false
     this.wake()
-    await this.#savePause(false)
+    await this.#savePause('running')
   }
 
-  async #savePause(paused: boolean): Promise<void> {
+  async #savePause(state: keyof typeof pauseCodes): Promise<void> {
     const { store, disk } = this.#options
     try {
-      await disk.unlessFull(store.writeMeta(pausedRow, Uint8Array.of(paused ? 1 : 0)))
+      await disk.unlessFull(store.writeMeta(pausedRow, Uint8Array.of(pauseCodes[state])))
     } catch (thrown) {
       // The pause applies at once, so on a full disk the operator need not wait until it is durable.
       if (AnnealError.from(thrown).code !== 'disk_full') throw thrown
@@ -225,19 +290,23 @@ export class RepairService {
     this.wake()
   }
 
-  /** Call it as soon as the ring changes. A session that outlived its ring epoch would record a proof in the next one. */
+  /**
+   * Ends the sessions of the previous ring epoch. Call it as soon as the ring changes, because a session that outlived
+   * its epoch would record a proof in the next one.
+   */
   ringChanged(): void {
     this.#followRing()
     this.wake()
   }
 
+  /** Schedules a prompt round with a peer that has connected, because it may have another disk now. */
   cameUp(peer: string): void {
     this.#scheduler.cameUp(peer)
     this.#planner.forget(peer)
     this.wake()
   }
 
-  /** Records the partitions that a session initiated by the peer found equal. */
+  /** Records the partitions that a session of the peer has found equal. `since` is `Ledger.lastMark` at its start. */
   responded(peer: string, proven: readonly number[], since: number): void {
     const { clock } = this.#options
     const outcomes = new Map(proven.map((partition) => [partition, equal]))
@@ -248,10 +317,13 @@ export class RepairService {
     this.ledger.record(peer, outcomes, { since, nowMs: clock.now() })
   }
 
-  /** Schedules sessions within this region after rows came from another, so that each row crosses only once. */
-  #shipped(peer: string, rows: SessionCounters): void {
+  /**
+   * Notes the rows that a session has shipped. If rows came from another region, it schedules sessions within this one,
+   * so that each row crosses between the regions only once.
+   */
+  #noteShipped(peer: string, rows: SessionCounters): void {
     const { clock, isFar } = this.#options
-    if (rows.rowsSent + rows.rowsReceived > 0) this.#planner.repaired()
+    if (rows.rowsSent + rows.rowsReceived > 0) this.#planner.noteRepairing()
     if (rows.rowsReceived === 0 || !isFar(peer)) return
     for (const near of this.peers.filter(({ isFar }) => !isFar)) {
       this.#scheduler.expedite(near.id, clock.monotonic())
@@ -259,7 +331,7 @@ export class RepairService {
     this.wake()
   }
 
-  /** Builds the queue anew. */
+  /** Takes the next step at once, unless the service is stopped. */
   readonly wake = (): void => {
     if (this.#timer !== null) this.#stepIn(0)
   }
@@ -275,17 +347,15 @@ export class RepairService {
     const { clock, pollMs, copiesOf } = this.#options
     this.#followRing()
     this.#planner.observe()
-    if (
-      this.outgoing.inFlight.some(({ counters }) => counters.differences + counters.rowsToShip > 0)
+    const isShipping = this.outgoing.inFlight.some(
+      ({ counters }) => counters.differences > 0 || counters.rowsToShip > 0
     )
-      this.#planner.repaired()
+    if (isShipping) this.#planner.noteRepairing()
     const { peers, runs } = this
     const nowMs = clock.monotonic()
-    const queue = [
-      ...this.#catchUps.queued(),
-      ...runs.queued(peers),
-      ...this.#background(peers, nowMs)
-    ]
+    const queue = [...this.#catchUps.queued(), ...runs.queued(peers)]
+    this.#cancelLongPaused(nowMs)
+    queue.push(...this.#backgroundEntries(peers, nowMs))
     const waitMs = Math.min(
       startDueSessions(this.#voteCatchUps.queued(), this.#votes.outgoing, nowMs, copiesOf),
       startDueSessions(queue, this.outgoing, nowMs, copiesOf)
@@ -293,12 +363,20 @@ export class RepairService {
     this.#stepIn(Math.max(stepMsMin, Math.min(waitMs, pollMs, runs.sampleEveryMs)))
   }
 
-  #background(peers: readonly RepairPeer[], nowMs: number): QueueEntry[] {
-    const { pauseReason, outgoing } = this
+  /** Cancels the background sessions once repair has been paused for `pausedSessionMsMax`. */
+  #cancelLongPaused(nowMs: number): void {
+    const { pauseReason } = this
+    if (pauseReason === null) this.#lastUnpausedMs = nowMs
+    else if (nowMs - this.#lastUnpausedMs > pausedSessionMsMax) {
+      this.outgoing.cancelRun(null, pauseReason)
+    }
+  }
+
+  /** Returns the queue entries of background repair, and records why each peer waits. */
+  #backgroundEntries(peers: readonly RepairPeer[], nowMs: number): QueueEntry[] {
+    const { pauseReason } = this
     const { awaitsVotes, intervalMs } = this.#options
     const holdMs = Math.min(votesFirstMsMax, intervalMs)
-    if (pauseReason === '') this.#lastUnpausedMs = nowMs
-    else if (nowMs - this.#lastUnpausedMs > pausedSessionMsMax) outgoing.cancel(pauseReason, null)
     return peers.flatMap((peer) => {
       const { entries, waitReason } = this.#scheduler.queued(peer, pauseReason, nowMs)
       // A round would ship the rows that the catch-ups fetch anyway.
@@ -317,7 +395,7 @@ export class RepairService {
     this.#scheduler.ended(session, outcome, nowMs)
   }
 
-  /** A ring change ends all sessions, because their partitions may have moved. */
+  /** Ends all sessions if the ring has changed, because their partitions may have moved. It also forgets former members. */
   #followRing(): void {
     const before = this.#ring
     const ring = this.#options.ring()
@@ -337,13 +415,38 @@ export class RepairService {
 
   #cancelAll(reason: string): void {
     for (const { outgoing, incoming } of [this, this.#votes]) {
-      outgoing.cancel(reason)
+      outgoing.cancelAll(reason)
       incoming.close()
     }
   }
 }
 
-function sharedPartitions(ring: Ring, selfId: string) {
+function createPlanner(options: RoundPlannerOptions, ledger: Ledger): RoundPlanner {
+  return new RoundPlanner(
+    {
+      selfId: options.selfId,
+      get intervalMs() {
+        return options.intervalMs
+      },
+      clock: options.clock,
+      ring: options.ring,
+      isUp: options.isUp,
+      upForMs: options.upForMs,
+      regionOf: options.regionOf,
+      hasRoom: options.hasRoom,
+      isBehind: options.isBehind,
+      isPeerRepairing: options.isPeerRepairing,
+      hintsDelivered: options.hintsDelivered,
+      changesIn: options.changesIn,
+      trees: options.trees,
+      lag: options.lag,
+      facts: options.facts
+    },
+    ledger
+  )
+}
+
+function sharedPartitions(ring: Ring, selfId: string): SharedPartitions {
   const byPeer = new Map<string, number[]>()
   for (const id of ring.memberIds) if (id !== selfId) byPeer.set(id, [])
   for (let partition = 0; partition < ring.partitions; partition++) {

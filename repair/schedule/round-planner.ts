@@ -32,9 +32,12 @@ export interface RoundPlannerOptions {
 
 /** Every partition is compared with every replica once in this many intervals, changed or not. */
 export const fullRoundIntervals = 15
-/** When the rows stop changing, this many early rounds follow, `stagesPerInterval` in one interval. */
-const stagesMax = 8
+/** The time since the rows last changed is counted in *stages*, of which this many make one interval. */
 export const stagesPerInterval = 10
+/** The last stage. Each stage up to this one brings an early round, so that proofs follow soon after the writes. */
+const stagesMax = 8
+/** The stages that the delegates get to begin their sessions after a link has returned. */
+const delegateStartStages = 3
 /** The time within which all links to a region reconnect. It is longer than the backoff of a link. */
 const returnMs = 5000
 /** The longest that a pair waits for the delegates after its link has returned. By default it is a day. */
@@ -52,9 +55,12 @@ const healingIntervalsMax = 1440
 export class RoundPlanner {
   readonly #options: RoundPlannerOptions
   readonly #ledger: Pick<Ledger, 'entry'>
-  /** By peer and partition: `changesIn` when they were last equal; -1 if the peer has been down since. */
-  readonly #equalAt = new Map<string, Map<number, number>>()
-  #lastChange = { changes: -1, atMs: 0 }
+  /** By peer and partition: the value of `changesIn` when they were last equal, or `outdated` if the peer has been down since. */
+  readonly #equalAt = new Map<string, Map<number, number | 'outdated'>>()
+  /** The number of changes in all trees at the previous step. Null before the first step. */
+  #changes: number | null = null
+  /** The monotonic times at which rows last changed, and at which repair last moved rows. */
+  #changedMs = 0
   #repairedMs = -Infinity
   #hintsDelivered = 0
 
@@ -69,44 +75,44 @@ export class RoundPlanner {
     return clock.monotonic() - this.#repairedMs < intervalMs / 2
   }
 
-  /** Call it before each step of the scheduler. */
+  /** Notes whether rows have changed or hints were delivered. Call it before each step of the scheduler. */
   observe(): void {
     const { trees, clock, hintsDelivered } = this.#options
-    if (hintsDelivered() > this.#hintsDelivered) this.repaired()
+    if (hintsDelivered() > this.#hintsDelivered) this.noteRepairing()
     this.#hintsDelivered = hintsDelivered()
-    const { changes } = trees
-    if (changes !== this.#lastChange.changes)
-      this.#lastChange = { changes, atMs: clock.monotonic() }
+    if (trees.changes !== this.#changes) this.#changedMs = clock.monotonic()
+    this.#changes = trees.changes
   }
 
-  /** How long neither the rows nor the link to the peer have changed, from 0 to `stagesMax`. */
+  /** The number of stages for which neither the rows nor the link to the peer have changed, up to `stagesMax`. */
   stageWith(peer: string): number {
     const { clock, intervalMs, upForMs } = this.#options
-    const calmMs = Math.min(clock.monotonic() - this.#lastChange.atMs, upForMs(peer))
+    const calmMs = Math.min(clock.monotonic() - this.#changedMs, upForMs(peer))
     return Math.min(stagesMax, Math.floor((calmMs * stagesPerInterval) / intervalMs))
   }
 
+  /** Records that a session has found the partition equal with the peer. */
   foundEqual(peer: string, partition: number): void {
-    getOrCreate(this.#equalAt, peer, () => new Map()).set(
-      partition,
-      this.#options.changesIn(partition)
-    )
+    const equalAt = getOrCreate(this.#equalAt, peer, () => new Map())
+    equalAt.set(partition, this.#options.changesIn(partition))
   }
 
   /** Records that a session is shipping rows to or from this node, or has just done so. */
-  repaired(): void {
+  noteRepairing(): void {
     this.#repairedMs = this.#options.clock.monotonic()
   }
 
   /** Forgets which partitions were equal, because the peer may have another disk now. */
   forget(peer: string): void {
     const equalAt = this.#equalAt.get(peer)
-    for (const partition of equalAt?.keys() ?? []) equalAt?.set(partition, -1)
+    if (equalAt === undefined) return
+    for (const partition of equalAt.keys()) equalAt.set(partition, 'outdated')
   }
 
   /**
-   * Whether a session of the peer counts as this node's next round. The peer does not know of the sessions that this
-   * node needs after its start, and under load its rounds would postpone them until the full round.
+   * Whether a session of the peer, which found the `equal` partitions equal, counts as this node's next round. It does not
+   * if it omits a partition that this node has to compare. The peer does not know which comparisons this node needs after
+   * its start, and under load the peer's rounds would otherwise postpone them until the full round.
    */
   isWholeRound(peer: string, shared: readonly number[], equal: ReadonlySetLike<number>): boolean {
     const rest = shared.filter((partition) => !equal.has(partition))
@@ -116,27 +122,39 @@ export class RoundPlanner {
 
   /** The shared partitions that a round with the peer has to compare now. */
   roundWith(peer: string, shared: readonly number[]): number[] {
-    const { clock, intervalMs, changesIn } = this.#options
-    const fullRoundMs = fullRoundIntervals * intervalMs
-    const stage = this.stageWith(peer)
-    const { selfId, ring, isUp, regionOf, lag, facts } = this.#options
-    const isFar = regionOf(peer) !== regionOf(selfId)
+    const { selfId, regionOf, facts } = this.#options
+    // This node fetches the proofs of other pairs from a neighbour. Another region sends its proofs as updates, so it is
+    // asked only after the rows have been calm for a long time.
+    const isNear = regionOf(peer) === regionOf(selfId)
+    const fetchesProofs = isNear || this.stageWith(peer) === stagesMax
     return shared.filter((partition) => {
-      const equalAt = this.#equalAt.get(peer)?.get(partition)
-      const lastEqualMs = this.#ledger.entry(partition, peer).lastEqualMs ?? 0
-      const isStale = equalAt === undefined || Math.abs(clock.now() - lastEqualMs) >= fullRoundMs
+      const isStale = this.#isStale(peer, partition)
       if (!this.#isRegular(peer, partition)) {
         const isNeeded = isStale || facts.awaitsConfirmation(peer, partition)
         return isNeeded && !this.awaitsDelegates(peer, partition)
       }
-      if (isStale || equalAt !== changesIn(partition) || facts.hasUpdatesFor(peer, partition))
-        return true
-      // Proofs of other pairs are worth fetching only if all replicas can give theirs. Delegates send theirs as updates.
-      const replicas = ring().replicas(partition)
-      const fetches =
-        (!isFar || stage === stagesMax) && replicas.every((id) => id === selfId || isUp(id))
-      return lag.awaitsProof(peer, partition, fetches)
+      if (isStale || this.#hasNews(peer, partition)) return true
+      // The proofs of other pairs are worth fetching only if all replicas can give theirs.
+      const { ring, lag } = this.#options
+      const canComplete = fetchesProofs && ring().replicas(partition).every(this.#isRunning)
+      return lag.awaitsProof(peer, partition, canComplete)
     })
+  }
+
+  /** Whether the partition has not been equal with the peer since this node started, or is due for its full round. */
+  #isStale(peer: string, partition: number): boolean {
+    const { clock, intervalMs } = this.#options
+    const { lastEqualMs } = this.#ledger.entry(partition, peer)
+    if (!this.#equalAt.get(peer)?.has(partition)) return true
+    // The wall clock may have been set back.
+    return Math.abs(clock.now() - (lastEqualMs ?? 0)) >= fullRoundIntervals * intervalMs
+  }
+
+  /** Whether the rows, or this node's statement about the regions, may have changed since the two were last equal. */
+  #hasNews(peer: string, partition: number): boolean {
+    const { changesIn, facts } = this.#options
+    const equalAt = this.#equalAt.get(peer)?.get(partition)
+    return equalAt !== changesIn(partition) || facts.hasUpdatesFor(peer, partition)
   }
 
   /**
@@ -149,7 +167,7 @@ export class RoundPlanner {
     const { selfId, ring, intervalMs, upForMs, isBehind, isPeerRepairing, facts } = this.#options
     const intervals = upForMs(peer) / intervalMs
     // The delegates need some time to begin.
-    if (intervals < 1 && this.stageWith(peer) < 3) return true
+    if (intervals < 1 && this.stageWith(peer) < delegateStartStages) return true
     // An overloaded cluster always moves some rows, and a node that has crashed holds up the watermark until its proof.
     const isPressing = facts.awaitsConfirmation(peer, partition) && !isBehind(selfId)
     if (intervals >= (isPressing ? fullRoundIntervals : healingIntervalsMax)) return false
@@ -158,29 +176,27 @@ export class RoundPlanner {
 
   /** Whether this node and the peer are in one region, or are the partition's delegates between theirs. */
   #isRegular(peer: string, partition: number): boolean {
-    const { selfId, regionOf } = this.#options
+    const { selfId, regionOf, upForMs } = this.#options
     if (regionOf(peer) === regionOf(selfId)) return true
+    if (!this.#isDelegate(selfId, partition, this.#isRunning)) return false
     // The links to a region return one by one. If the first to return became the delegate for all, rows would cross twice.
-    const isReturning = this.#options.upForMs(peer) < returnMs
-    return (
-      this.#isDelegate(selfId, partition, false) && this.#isDelegate(peer, partition, isReturning)
-    )
+    const isReturning = upForMs(peer) < returnMs
+    return this.#isDelegate(peer, partition, (id) => isReturning || this.#isRunning(id))
   }
 
   /**
-   * A region's delegate is its counterpart among the replicas, with the partition as the salt. A replica with a full disk
-   * is the last choice, because it would keep the values from its whole region. So is a replica that is behind,
-   * because its neighbours have the rows that it would fetch from the other region.
+   * Whether the node is its region's delegate for the partition. The partitions take turns among the region's replicas
+   * that count as up. A replica with a full disk is the last choice, because it would keep the values from its whole
+   * region. So is a replica that is behind, because its neighbours have the rows that it would fetch from the other region.
    */
-  #isDelegate(id: string, partition: number, assumesUp: boolean): boolean {
-    const { selfId, ring, isUp, hasRoom, isBehind, regionOf } = this.#options
-    const region = ring()
-      .replicas(partition)
-      .filter((other) => regionOf(other) === regionOf(id))
-    const countsAsUp = (other: string) => assumesUp || other === selfId || isUp(other)
-    return (
-      counterpart(region, partition, countsAsUp, (other) => hasRoom(other) && !isBehind(other)) ===
-      id
-    )
+  #isDelegate(id: string, partition: number, countsAsUp: (id: string) => boolean): boolean {
+    const { ring, hasRoom, isBehind, regionOf } = this.#options
+    const replicas = ring().replicas(partition)
+    const neighbours = replicas.filter((other) => regionOf(other) === regionOf(id))
+    const isPreferred = (other: string) => hasRoom(other) && !isBehind(other)
+    return counterpart(neighbours, partition, countsAsUp, isPreferred) === id
   }
+
+  readonly #isRunning = (id: string): boolean =>
+    id === this.#options.selfId || this.#options.isUp(id)
 }

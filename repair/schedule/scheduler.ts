@@ -7,7 +7,7 @@ import { type QueueEntry, type SessionReason, waitingForSession } from './sessio
 
 interface SchedulerOptions {
   readonly selfId: string
-  /** May change while the scheduler runs. */
+  /** The time between two rounds with a peer. It may change while the scheduler runs. */
   readonly intervalMs: number
   readonly random: RandomSource
   /** Runs a session. The caller reports its outcome to `ended`. */
@@ -27,14 +27,18 @@ export interface RepairPeer {
   readonly partitions: readonly number[]
   /** The partitions that a round has to compare now. */
   readonly round: () => readonly number[]
-  /** See `RoundPlanner.awaitsDelegates`. It holds back priority marks and leftovers too. */
+  /** Whether the partition must wait, even if it has priority or is left over. See `RoundPlanner.awaitsDelegates`. */
   readonly awaitsDelegates: (partition: number) => boolean
   /** See `RoundPlanner.stageWith`. Each new stage brings the next round forward. */
   readonly stage: number
   /** The shared partitions that have a priority mark. */
   readonly priority: readonly number[]
+  /** Whether a session that this node has initiated with the peer is running. */
   readonly isRunning: boolean
-  /** The hints that any node keeps for the two; 0 if one of them serves no reads until it is repaired. */
+  /**
+   * The number of hints that a session waits for: those that any node keeps for this node or the peer. A node that serves
+   * no reads until it is repaired waits for none.
+   */
   readonly hints: number
 }
 
@@ -52,21 +56,50 @@ interface PeerState {
   readonly leftovers: Set<number>
   /** The peer as it was at the previous step. */
   seen: { readonly up: boolean; readonly stage: number; readonly lastUpMs: number }
-  backoff: typeof noBackoff
-  hintBacklog: { fewest: number; startedMs: number; progressMs: number } | null
+  /** Null unless the latest session has failed or has left partitions over. */
+  backoff: Backoff | null
+  /** Null unless hints are being delivered for the two nodes. */
+  hintBacklog: HintBacklog | null
 }
 
-const noBackoff = { failures: 0, untilMs: 0, cause: '' }
+interface Backoff {
+  /** The number of sessions in a row that have failed. */
+  readonly failures: number
+  readonly untilMs: number
+  /** What went wrong in the latest of them, for operators. */
+  readonly cause: string
+}
+
+interface HintBacklog {
+  /** The smallest number of hints since `startedMs`. */
+  readonly fewest: number
+  readonly startedMs: number
+  /** When the backlog last shrank. */
+  readonly progressMs: number
+}
+
+/** What background repair wants to do with one peer. */
+interface PeerQueue {
+  readonly entries: QueueEntry[]
+  /** Why no session has started yet, for operators. */
+  readonly waitReason: string
+}
+
+/** The reasons that call for a whole round. The other reasons concern single partitions. */
 const roundReasons: readonly SessionReason[] = ['return', 'round', 'updates']
+/** The time between two rounds varies by this part of the interval, in both directions. */
 const jitterFraction = 0.1
 const promptMsMax = 1000
 const firstBackoffMs = 1000
+const backoffMsMax = 60_000
 /**
- * After a cut, the links to a region return one by one, and only then report their hints. A session that started earlier
- * would ship the hinted rows a second time.
+ * The longest time that a session waits after a peer in another region has come up. After a network partition, the links
+ * return one by one, and only then report their hints. An earlier session would ship the hinted rows a second time.
  */
 const farHoldMsMax = 3000
+/** A session stops waiting for hints that make no progress for this long. */
 const hintStallMsMax = 10_000
+/** A session waits at most this many intervals for hints, even if they make progress. */
 const hintWaitIntervalsMax = 15
 
 /**
@@ -76,19 +109,22 @@ const hintWaitIntervalsMax = 15
 export class Scheduler {
   readonly #options: SchedulerOptions
   readonly #states = new Map<string, PeerState>()
+  /** No session starts before this time. See `giveWay`. */
   #yieldsUntilMs = 0
 
   constructor(options: SchedulerOptions) {
     this.#options = options
   }
 
-  /** Returns the peer's entries for the queue, and why it has no session yet. `pauseReason` is empty unless repair is paused. */
-  queued(peer: RepairPeer, pauseReason: string, nowMs: number) {
+  /** Returns the peer's entries for the queue, and why it has no session yet. `pauseReason` is null unless repair is paused. */
+  queued(peer: RepairPeer, pauseReason: string | null, nowMs: number): PeerQueue {
     const state = this.#observe(peer, nowMs)
-    noteHints(state, peer.up && pauseReason === '' ? peer.hints : 0, nowMs)
+    const awaitsHints = peer.up && pauseReason === null && peer.hints > 0
+    state.hintBacklog = awaitsHints ? nextBacklog(state.hintBacklog, peer.hints, nowMs) : null
     const obstacle = this.#obstacle(peer, state, pauseReason, nowMs)
-    const entries = obstacle === '' ? this.#entries(peer, state, nowMs) : []
-    return { entries, waitReason: obstacle || describeWait(entries, state, nowMs) }
+    if (obstacle !== null) return { entries: [], waitReason: obstacle }
+    const entries = this.#planEntries(peer, state, nowMs)
+    return { entries, waitReason: describeWait(entries, state.backoff, nowMs) }
   }
 
   /** Schedules a prompt round: the peer may have restarted unnoticed, with another disk. */
@@ -102,8 +138,8 @@ export class Scheduler {
     const state = this.#states.get(peer)
     if (state === undefined) return
     // The session with the other region has kept the partitions busy, and has now ended.
-    state.backoff = noBackoff
-    bringForward(state, 'updates', nowMs + this.#promptMs(false))
+    state.backoff = null
+    bringForward(state, 'updates', nowMs + this.#promptMs({ isFar: false }))
   }
 
   /** Records the end of a session that this node initiated. */
@@ -112,18 +148,21 @@ export class Scheduler {
     if (state === undefined) return
     state.dueMs.delete('priority')
     if (outcome.end !== 'done') return this.#backOff(state, outcome.reason, nowMs)
-    let cause = ''
+    let firstReason: string | null = null
     for (const [partition, { verdict, reason }] of outcome.partitions) {
       if (verdict === 'equal') {
         state.leftovers.delete(partition)
-        state.backoff = noBackoff
+        state.backoff = null
       } else {
         state.leftovers.add(partition)
-        cause ||= reason && `: ${reason}`
+        if (reason !== '') firstReason ??= reason
       }
     }
     const left = state.leftovers.size
-    if (left > 0) this.#backOff(state, `${left} partitions are left over${cause}`, nowMs)
+    if (left > 0) {
+      const summary = `${left} partitions are left over`
+      this.#backOff(state, firstReason === null ? summary : `${summary}: ${firstReason}`, nowMs)
+    }
     if (isWholeRound) this.#scheduleRound(peer, state, nowMs)
   }
 
@@ -133,15 +172,16 @@ export class Scheduler {
    * shorter session, the backoff of each peer leaves enough free time.
    */
   giveWay(lostMs: number, nowMs: number): void {
-    if (lostMs > firstBackoffMs)
-      this.#yieldsUntilMs = nowMs + 2 * lostMs * this.#options.random.fraction()
+    if (lostMs <= firstBackoffMs) return
+    // On average, the node gives way for as long as it has held the locks.
+    this.#yieldsUntilMs = nowMs + 2 * lostMs * this.#options.random.fraction()
   }
 
   /** Records that a session of the peer has covered a whole round. */
   coveredByPeer(peer: string, nowMs: number): void {
     const state = this.#states.get(peer)
     if (state === undefined) return
-    state.backoff = noBackoff
+    state.backoff = null
     state.leftovers.clear()
     this.#scheduleRound(peer, state, nowMs)
   }
@@ -151,12 +191,13 @@ export class Scheduler {
   }
 
   /** Updates the due times by what has changed since the previous step. */
-  #observe({ id, up, stage, isFar, partitions, priority }: RepairPeer, nowMs: number): PeerState {
+  #observe(peer: RepairPeer, nowMs: number): PeerState {
+    const { id, up, stage, partitions, priority } = peer
     const state: PeerState = this.#states.get(id) ?? {
       dueMs: new Map([['round', nowMs + this.#options.intervalMs]]),
       leftovers: new Set(),
       seen: { up: false, stage, lastUpMs: nowMs },
-      backoff: noBackoff,
+      backoff: null,
       hintBacklog: null
     }
     this.#states.set(id, state)
@@ -166,21 +207,27 @@ export class Scheduler {
     bringForward(state, 'round', nowMs + this.#options.intervalMs * (1 + jitterFraction) + deferMs)
     if (stage > seen.stage) bringForward(state, 'round', nowMs + deferMs / stagesPerInterval)
     if (up && !seen.up) {
-      bringForward(state, 'return', nowMs + this.#promptMs(isFar) + deferMs)
-      state.backoff = noBackoff
+      bringForward(state, 'return', nowMs + this.#promptMs(peer) + deferMs)
+      state.backoff = null
     }
     state.seen = { up, stage, lastUpMs: up ? nowMs : seen.lastUpMs }
-    for (const partition of leftovers)
+    for (const partition of leftovers) {
       if (!partitions.includes(partition)) leftovers.delete(partition)
+    }
     if (leftovers.size === 0) dueMs.delete('leftover')
     else bringForward(state, 'leftover', nowMs)
     if (priority.length === 0) dueMs.delete('priority')
-    else if (!dueMs.has('priority')) dueMs.set('priority', nowMs + this.#promptMs(isFar))
+    else if (!dueMs.has('priority')) dueMs.set('priority', nowMs + this.#promptMs(peer))
     return state
   }
 
-  /** Why no background session with the peer may start, even if one is due; empty if one may. */
-  #obstacle(peer: RepairPeer, state: PeerState, pauseReason: string, nowMs: number): string {
+  /** Why no background session with the peer may start, even if one is due, or null if one may. */
+  #obstacle(
+    peer: RepairPeer,
+    state: PeerState,
+    pauseReason: string | null,
+    nowMs: number
+  ): string | null {
     const { id, up, partitions, hints, isRunning, incompatibility } = peer
     if (partitions.length === 0) return 'shares no partition with this node'
     if (!up) {
@@ -189,13 +236,13 @@ export class Scheduler {
     }
     if (incompatibility !== null) return incompatibility
     if (isRunning) return 'running'
-    if (pauseReason !== '') return pauseReason
-    return this.#awaitsHints(state, nowMs) ? `${hints} hints are delivered first` : ''
+    if (pauseReason !== null) return pauseReason
+    return this.#awaitsHints(state, nowMs) ? `${hints} hints are delivered first` : null
   }
 
   /**
-   * A session waits while the hint backlog shrinks, because it would ship the same writes again. The wait is safe,
-   * because a write is never proven while it is a hint.
+   * Whether a session waits for hints. It does while their backlog shrinks, because it would ship the same writes again.
+   * The wait is safe, because a write is never proven while it is a hint.
    */
   #awaitsHints({ hintBacklog }: PeerState, nowMs: number): boolean {
     const { intervalMs } = this.#options
@@ -204,8 +251,11 @@ export class Scheduler {
     return !isStalled && nowMs - hintBacklog.startedMs < hintWaitIntervalsMax * intervalMs
   }
 
-  /** Returns one entry for each reason. Each entry has the partitions of all reasons, so one session serves them all. */
-  #entries(peer: RepairPeer, state: PeerState, nowMs: number): QueueEntry[] {
+  /**
+   * Returns one entry for each reason. Each entry has the partitions of all reasons, so one session serves them all. A due
+   * round that has nothing to compare counts as done, and the next one is scheduled.
+   */
+  #planEntries(peer: RepairPeer, state: PeerState, nowMs: number): QueueEntry[] {
     const isRoundDue = roundReasons.some((reason) => (state.dueMs.get(reason) ?? Infinity) <= nowMs)
     const round = isRoundDue ? peer.round() : []
     const isWholeRound = round.length > 0
@@ -224,11 +274,12 @@ export class Scheduler {
       this.#options.start({ peer: peer.id, partitions, isWholeRound })
     }
     const holdMs = peer.isFar ? Math.min(farHoldMsMax, this.#options.intervalMs / 10) : 0
-    const earliestMs = Math.max(state.backoff.untilMs, nowMs - peer.upForMs + holdMs)
+    const cameUpMs = nowMs - peer.upForMs
+    const earliestMs = Math.max(state.backoff?.untilMs ?? 0, cameUpMs + holdMs, this.#yieldsUntilMs)
     return [...state.dueMs].map(([reason, atMs]) => ({
       partitions,
       peer: peer.id,
-      dueMs: Math.max(atMs, earliestMs, this.#yieldsUntilMs),
+      dueMs: Math.max(atMs, earliestMs),
       reason,
       start
     }))
@@ -247,41 +298,45 @@ export class Scheduler {
   }
 
   /**
-   * A short delay that batches related events. Peers in other regions wait longer, so that rows come from a nearby
+   * Returns a short random delay that batches related events. Peers in other regions wait longer, so that rows come from a nearby
    * replica if one has them.
    */
-  #promptMs(isFar: boolean): number {
+  #promptMs({ isFar }: Pick<RepairPeer, 'isFar'>): number {
     const { intervalMs, random } = this.#options
-    return Math.min(promptMsMax, intervalMs / 10) * (random.fraction() + (isFar ? 1 : 0))
+    const stepMs = Math.min(promptMsMax, intervalMs / 10)
+    const steps = isFar ? 1 + random.fraction() : random.fraction()
+    return steps * stepMs
   }
 
   #backOff(state: PeerState, cause: string, nowMs: number): void {
     const { intervalMs, random } = this.#options
     const limits = {
       minMs: Math.min(firstBackoffMs, intervalMs / 2),
-      maxMs: Math.min(60_000, intervalMs)
+      maxMs: Math.min(backoffMsMax, intervalMs)
     }
-    const failures = state.backoff.failures + 1
+    const failures = (state.backoff?.failures ?? 0) + 1
     state.backoff = { failures, untilMs: nowMs + backoffMs(failures, limits, random), cause }
   }
 }
 
-/** Records when the hint backlog began, and when it last shrank. */
-function noteHints(state: PeerState, hints: number, nowMs: number): void {
-  const before = state.hintBacklog
-  if (hints === 0) state.hintBacklog = null
-  else if (before === null || hints < before.fewest) {
-    state.hintBacklog = { fewest: hints, startedMs: before?.startedMs ?? nowMs, progressMs: nowMs }
-  }
+/** Returns the backlog after a step that has seen this many hints. */
+function nextBacklog(before: HintBacklog | null, hints: number, nowMs: number): HintBacklog {
+  if (before !== null && hints >= before.fewest) return before
+  return { fewest: hints, startedMs: before?.startedMs ?? nowMs, progressMs: nowMs }
 }
 
+/** Makes a session due for the reason at `atMs`, unless it is due earlier. */
 function bringForward({ dueMs }: PeerState, reason: SessionReason, atMs: number): void {
   dueMs.set(reason, Math.min(atMs, dueMs.get(reason) ?? atMs))
 }
 
-function describeWait(entries: readonly QueueEntry[], { backoff }: PeerState, nowMs: number) {
+function describeWait(
+  entries: readonly QueueEntry[],
+  backoff: Backoff | null,
+  nowMs: number
+): string {
   const seconds = Math.ceil((Math.min(...entries.map(({ dueMs }) => dueMs)) - nowMs) / 1000)
   if (seconds <= 0) return waitingForSession
-  if (backoff.untilMs <= nowMs) return `next round in ${seconds} s`
+  if (backoff === null || backoff.untilMs <= nowMs) return `next round in ${seconds} s`
   return `${backoff.cause}; next try in ${seconds} s`
 }

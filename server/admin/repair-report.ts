@@ -46,7 +46,7 @@ export function repairReport(
       up,
       partitions: partitions.length,
       priority: priority.length,
-      reason: service.reasonFor(id) || null
+      reason: service.reasonFor(id)
     })),
     sessions: service.outgoing.inFlight.map(({ peer, run, unfinished, startedAtMs, counters }) => ({
       peer,
@@ -91,7 +91,7 @@ export function backgroundReport(
 ): BackgroundReport {
   const { pace, load } = governor
   return {
-    state: pauseReason === '' ? pace.state : 'paused',
+    state: pauseReason === null ? pace.state : 'paused',
     reason: pauseReason || pace.reason || null,
     bytesPerSecond: Math.round(pace.bytesPerSecond),
     bytesPerSecondMax: governor.bytesPerSecondMax,

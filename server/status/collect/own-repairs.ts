@@ -47,7 +47,9 @@ export class OwnRepairs {
       peer,
       partitions: group.map(({ entry }) => entry.partition),
       equalMs: group.map(({ entry }) => entry.lastEqualMs ?? 0),
-      differsMs: group.map(({ entry }) => (entry.last === 'differs' ? entry.lastDiffersMs : 0)),
+      differsMs: group.map(({ entry }) =>
+        entry.last === 'differs' ? (entry.lastDiffersMs ?? 0) : 0
+      ),
       reason: group.find(({ entry }) => entry.last === 'differs')?.entry.reason ?? ''
     }))
   }
@@ -80,7 +82,7 @@ export class OwnRepairs {
       progress: run.progress,
       etaSeconds: run.etaSeconds ?? 0,
       ...trafficOf(run.counters),
-      reason: sessions.length > 0 ? '' : run.reason,
+      reason: sessions.length > 0 ? '' : (run.reason ?? ''),
       sessions: sessions.map((session) => partitionsOf(this.#selfId, session))
     }
   }

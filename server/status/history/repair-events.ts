@@ -17,7 +17,7 @@ export function repairEvents(selfId: string, history: History): RepairListeners 
       const { id, state, counters, reason, skipped, startedAtMs: startedMs } = run
       const missed = skipped.length > 0 ? `not reached: ${names(skipped)}` : ''
       const outcome = state === 'done' && skipped.length > 0 ? 'incomplete' : state
-      const detail = outcome === 'running' ? '' : describe(counters, reason, missed)
+      const detail = outcome === 'running' ? '' : describe(counters, reason ?? '', missed)
       const subject = `${repairName(kindOfRun(run))} on ${selfId}`
       history.record({ kind: 'repair', id, subject, outcome, detail, startedMs })
     },

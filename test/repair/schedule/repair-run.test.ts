@@ -92,7 +92,7 @@ describe('a repair run', () => {
     time.nowMs = dueMs
     assert.deepEqual([...workOf('n2').remaining], [1])
     start('n2').end(doneOutcome([1]))
-    assert.deepEqual([run.status().state, run.status().reason], ['done', ''])
+    assert.deepEqual([run.status().state, run.status().reason], ['done', null])
   })
 
   it('fails with the reason if a peer stays busy', () => {
@@ -101,7 +101,7 @@ describe('a repair run', () => {
       if (workOf('n2').dueMs <= time.nowMs) start('n2').end(failedOutcome('n2 is busy', 'busy'))
     }
     assert.equal(run.status().state, 'failed')
-    assert.match(run.status().reason, /^n2: n2 is busy; gave up after 60 attempts/)
+    assert.match(run.status().reason ?? '', /^n2: n2 is busy; gave up after 60 attempts/)
     assert.ok(time.nowMs > 120_000, `it tried for ${time.nowMs} ms`)
   })
 
@@ -112,7 +112,7 @@ describe('a repair run', () => {
       let attempt = 0
       for (; !run.isOver; attempt++) start('n2').end(doneOutcome([], differing, { refused: 1 }))
       assert.equal(run.status().state, 'failed')
-      assert.match(run.status().reason, reason)
+      assert.match(run.status().reason ?? '', reason)
       return attempt
     }
     assert.equal(attempts(['n3'], /refused; retry after bringing back n3/), 3)
@@ -122,7 +122,7 @@ describe('a repair run', () => {
   it('finishes with the other peers and then fails if one stays down', () => {
     const { time, run, start, workOf } = setUp(twoPeers)
     time.nowMs = 10_000
-    workOf('n2').observe(false)
+    workOf('n2').giveUpIfLongDown()
     assert.deepEqual(run.unfinished, [workOf('n3')])
     start('n3').end(doneOutcome([1, 2]))
     const { state, reason, partitions } = run.status()

@@ -360,7 +360,7 @@ describe('a requested repair', () => {
     service.start()
     const [first, second] = [everything, everything].map((wish) => service.runs.start(wish).id)
     await time.advance(1000)
-    assert.equal(service.runs.status(first ?? '').reason, '')
+    assert.equal(service.runs.status(first ?? '').reason, null)
     const waiting = service.runs.status(second ?? '')
     assert.equal(waiting.reason, 'waiting for another session to end')
     assert.equal(service.runs.list()[0]?.reason, waiting.reason)

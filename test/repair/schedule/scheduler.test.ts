@@ -62,7 +62,14 @@ function peer(id: string, facts: Partial<RepairPeer> = {}): RepairPeer {
 }
 
 function facts(nowMs: number, peers: readonly RepairPeer[], more = {}) {
-  return { nowMs, pauseReason: '', freeSlots: 2, isFree: () => true, peers, ...more }
+  return {
+    nowMs,
+    pauseReason: null as string | null,
+    freeSlots: 2,
+    isFree: () => true,
+    peers,
+    ...more
+  }
 }
 
 /** Polls the scheduler until it starts a session. */

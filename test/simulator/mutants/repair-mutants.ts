@@ -324,8 +324,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/schedule/repair-service.ts',
-        find: 'Uint8Array.of(paused ? 1 : 0)',
-        replace: 'Uint8Array.of(paused ? 0 : 0)'
+        find: 'Uint8Array.of(pauseCodes[state])',
+        replace: 'Uint8Array.of(pauseCodes.running)'
       }
     ]
   },
