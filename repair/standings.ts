@@ -31,23 +31,23 @@ export type PartitionStanding =
  * - `store`: accept rows from peers.
  * - `coordinate`: create versions. A node outside the partition does so as a fallback.
  * - `compare`: take part in a session other than the one that fills it.
- * - `witness`: confirm in a peer check that it holds a version. A new replica may have that version from an old disk,
+ * - `attest`: confirm in a peer check that it holds a version. A new replica may have that version from an old disk,
  *   which would then have two votes.
  * - `serve`: answer reads, listings and backups, and vote that it lacks a version.
  * - `fill`: be the source of a new replica. Two replicas with a deleted value would confirm it to each other.
  * - `vouch`: state in the chain of proofs which writes it has. The other replicas would take its word, and keep the
  *   value whose tombstone it has lost.
  */
-export type Right = 'store' | 'coordinate' | 'compare' | 'witness' | 'serve' | 'fill' | 'vouch'
+export type Right = 'store' | 'coordinate' | 'compare' | 'attest' | 'serve' | 'fill' | 'vouch'
 
 const rights: Readonly<Record<PartitionStanding, readonly Right[]>> = {
-  outside: ['coordinate', 'witness'],
+  outside: ['coordinate', 'attest'],
   unfilled: ['store'],
-  behind: ['store', 'coordinate', 'compare', 'witness'],
-  starting: ['store', 'coordinate', 'compare', 'witness'],
-  damaged: ['store', 'coordinate', 'compare', 'witness', 'serve', 'fill'],
-  unconfirmed: ['store', 'coordinate', 'compare', 'witness', 'serve', 'fill'],
-  trusted: ['store', 'coordinate', 'compare', 'witness', 'serve', 'fill', 'vouch']
+  behind: ['store', 'coordinate', 'compare', 'attest'],
+  starting: ['store', 'coordinate', 'compare', 'attest'],
+  damaged: ['store', 'coordinate', 'compare', 'attest', 'serve', 'fill'],
+  unconfirmed: ['store', 'coordinate', 'compare', 'attest', 'serve', 'fill'],
+  trusted: ['store', 'coordinate', 'compare', 'attest', 'serve', 'fill', 'vouch']
 }
 
 export function allows(standing: PartitionStanding, right: Right): boolean {
@@ -57,7 +57,7 @@ export function allows(standing: PartitionStanding, right: Right): boolean {
 interface StandingsOptions {
   readonly partitions: number
   readonly roleIn: (partition: number) => PartitionRole
-  readonly watermarks: Pick<Watermarks, 'doubt' | 'mayLackWrites'> & {
+  readonly watermarks: Pick<Watermarks, 'doubt' | 'hasLostData' | 'hasUnprovenPartner'> & {
     readonly ofPeers: Pick<PeerWatermarks, 'isBehind' | 'isBehindForVotes' | 'partitionsAhead'>
   }
   /** Whether the data directory was found empty, outdated or damaged, and is not yet repaired. */
@@ -93,7 +93,8 @@ export class Standings {
     const { roleIn, watermarks, startupGate, isConfirmed } = this.#options
     const role = roleIn(partition)
     if (role === 'none') return 'outside'
-    const isBehind = watermarks.ofPeers[this.#hasVoted ? 'isBehindForVotes' : 'isBehind'](partition)
+    const { ofPeers } = watermarks
+    const isBehind = this.#hasVoted === null ? ofPeers.isBehind(partition) : ofPeers.isBehindForVotes(partition)
     if (role === 'unfilled' && (isBehind || !this.#hasVoted?.(partition))) return 'unfilled'
     if (isBehind) return 'behind'
     if (startupGate.isClosed(partition, asking)) return 'starting'
@@ -119,10 +120,10 @@ export class Standings {
 
   /** Whether this node has evidence that it may lack writes of the partition that it has acknowledged. */
   mayLackWrites(subject: number | ObjectKey): boolean {
-    return this.#options.watermarks.mayLackWrites(
-      this.#partitionOf(subject),
-      this.#options.hadLoss()
-    )
+    const { watermarks, hadLoss } = this.#options
+    const partition = this.#partitionOf(subject)
+    const hasLost = hadLoss() || watermarks.hasLostData(partition)
+    return hasLost && watermarks.hasUnprovenPartner(partition)
   }
 
   get partitionsBehind(): number {

@@ -24,6 +24,8 @@ import { nameOfWatermark, type WatermarkVector } from '../tombstones/watermark-v
 import type { PeerCheck } from './peer-check.ts'
 import {
   type Conclusions,
+  type ConsistentReceiver,
+  type Tally,
   conclude,
   concludeAccepted,
   concludeInDoubt,
@@ -31,7 +33,7 @@ import {
   type IngestDecision,
   noConclusions
 } from './resurrection-rule.ts'
-import { Witness, type WitnessOptions } from './witness.ts'
+import { Voter, type VoterOptions } from './voter.ts'
 
 /** The outcome of an ingest. An object is either taken whole, apart from quarantined versions, or refused. */
 export type ReceiveOutcome =
@@ -39,10 +41,10 @@ export type ReceiveOutcome =
   | { readonly kind: 'quarantined'; readonly dots: readonly Dot[] }
   | { readonly kind: 'refused'; readonly reason: string }
 
-/** The outcome of an object that needs a peer check is a promise. */
+/** The outcome of `take`. It is a promise only if the object needs a peer check. */
 export type PendingOutcome = ReceiveOutcome | Promise<ReceiveOutcome>
 
-interface IngestOptions extends WitnessOptions {
+interface IngestOptions extends VoterOptions {
   readonly selfId: string
   readonly clock: Clock
   /** The cluster's time, or 0 while it is unconfirmed. */
@@ -53,7 +55,24 @@ interface IngestOptions extends WitnessOptions {
   readonly peerCheck: PeerCheck
 }
 
+/** An object that a peer has sent. */
+interface Incoming {
+  readonly versions: Versions
+  /** The result of `encodeObject(versions, 'whole')`, or null if the caller does not have it. */
+  readonly bytes: Uint8Array | null
+  /** The node that holds the object, if it is known. */
+  readonly sender: string | null
+  /** An anti-entropy session, or any other request: a write, a hint or a read repair. */
+  readonly origin: 'session' | 'request'
+}
+
+/** The decision about an object, or the finding that the quarantine has no room for its resurrected versions. */
+type Judged = IngestDecision | { readonly kind: 'quarantineFull' }
+
+/** An object of an earlier generation counts as taken, so that its sender does not offer it again. */
+const discarded: Judged = { kind: 'take', versions: [], quarantined: [] }
 const taken: ReceiveOutcome = { kind: 'taken' }
+/** The most peer checks for one object. It is refused if its row or its watermark changes during each of them. */
 const peerChecksMax = 3
 const quarantineReason = 'all other replicas have deleted or superseded this version'
 const refusals = {
@@ -68,14 +87,17 @@ const refusals = {
 
 /** Merges objects from peers into the store, and quarantines resurrected versions. */
 export class Ingest {
-  readonly witness: Witness
+  /** Casts this replica's votes in peer checks. */
+  readonly voter: Voter
   readonly #options: IngestOptions
-  /** `regained` counts versions that were lost here and taken again. */
+  /** The totals since the node started. `regained` counts the versions that were lost here and taken again. */
   readonly counters = { resurrections: 0, peerChecks: 0, regained: 0, refused: 0 }
 
   constructor(options: IngestOptions) {
     this.#options = options
-    this.witness = new Witness(options)
+    const { store, partitions, standings, voteStandings, watermarks } = options
+    const { ballots, generations, checkRows } = options
+    this.voter = new Voter({ store, partitions, standings, voteStandings, watermarks, ballots, generations, checkRows })
   }
 
   /**
@@ -88,10 +110,11 @@ export class Ingest {
     sender: string | null,
     bytes: Uint8Array | null = null
   ): Promise<ReceiveOutcome> {
-    if (!this.#options.standings.may('store', key))
+    if (!this.#options.standings.may('store', key)) {
       return Promise.resolve(this.#refuse('notReplica'))
+    }
     const watermark = this.#watermarkOf(key)
-    const incoming = { versions: arriving, bytes, sender, isOutsideSession: true }
+    const incoming: Incoming = { versions: arriving, bytes, sender, origin: 'request' }
     const { result, durable } = this.#merge(key, incoming, watermark)
     if (result.kind === 'take') return durable.then(() => taken)
     assert(result.kind === 'askPeers', 'only a peer check refuses an object')
@@ -111,32 +134,32 @@ export class Ingest {
   ): PendingOutcome {
     if (this.#options.generations.isUnknown(key.bucket)) return this.#refuse('unknownGeneration')
     const watermark = this.#watermarkOf(key)
-    const incoming = { versions: arriving, bytes, sender, isOutsideSession: false }
+    const incoming: Incoming = { versions: arriving, bytes, sender, origin: 'session' }
     const { result } = this.#merge(key, incoming, watermark)
     if (result.kind === 'take') return taken
     assert(result.kind === 'askPeers', 'only a peer check refuses an object')
     return this.#askPeers(key, incoming, result.suspects, watermark, isWanted)
   }
 
-  /** The 8-byte name of the key's watermark; empty if there is none. */
+  /** Returns the 8-byte name of the key's watermark, as replies carry it. On the wire, no bytes mean no watermark. */
   watermarkName(key: ObjectKey): Uint8Array {
-    const watermark = this.#options.watermarks.vector(this.witness.partitionOf(key))
+    const watermark = this.#options.watermarks.vector(this.voter.partitionOf(key))
     return watermark.size === 0 ? noBytes : Buffer.from(nameOfWatermark(watermark), 'hex')
   }
 
   /** Moves versions that a peer found to be resurrected from the row to the quarantine. */
   quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
-    const { selfId, store, quarantine } = this.#options
+    const { selfId, store, quarantine, generations, ballots } = this.#options
     const isNamed = ({ dot }: Version) => includesDot(dots, dot)
     const remove = (current: Row | null): Change<Versions> => {
-      const isDropped = this.#options.generations.isDropped(key.bucket)
+      const isDropped = generations.isDropped(key.bucket)
       const gone = isDropped ? [] : (current?.versions.filter(isNamed) ?? [])
       if (current === null || gone.length === 0 || !quarantine.fits(key, gone)) {
         return { next: null, result: [] }
       }
       const whole = store.withValues(key, gone)
-      if (typeOf(key) === 'consistent')
-        this.#options.ballots.markDamaged(this.witness.partitionOf(key))
+      // The replica gives up a version that it has accepted, so its votes no longer count until it has caught up.
+      if (typeOf(key) === 'consistent') ballots.markDamaged(this.voter.partitionOf(key))
       const versions = current.versions.filter((version) => !isNamed(version))
       return { next: { versions, localActor: null }, result: whole }
     }
@@ -156,44 +179,33 @@ export class Ingest {
     firstWatermark: WatermarkVector,
     isWanted = () => true
   ): Promise<ReceiveOutcome> {
-    const { peerCheck, store, clock } = this.#options
+    const { peerCheck, store, standings } = this.#options
+    const { sender } = incoming
     const ballot = ballotOf(key, incoming.versions)
-    // Whether a live value arrives for a key without a row. The row must be loaded.
-    const mayBeCollected =
-      ballot > 0 &&
-      unlessDamaged(() => store.read(key)) === null &&
-      firstSuspects.some((version) => isLive(version, clock.now()))
+    const mayBeCollected = ballot !== null && this.#isValueWithoutRow(key, firstSuspects)
     let suspects = firstSuspects
     let watermark = firstWatermark
+    // Whether a crash may have taken the row from this node. It then votes `unsure` on every suspect.
     let isUnsure = false
     for (let round = 0; round < peerChecksMax && !peerCheck.isBusy; round++) {
       assert(suspects.length > 0, 'a peer check has a suspect')
       this.counters.peerChecks++
       const dots = suspects.map(({ dot }) => dot)
       const inDoubt = this.#isInDoubt(key)
-      const plainRule = inDoubt ? concludeInDoubt : conclude
-      const decide = ballot > 0 ? concludeAccepted(inDoubt, mayBeCollected) : plainRule
-      const own = isUnsure ? dots.map(() => 'unsure' as const) : null
-      const answers = await peerCheck.ask(
-        key,
-        dots,
-        incoming.sender,
-        watermark,
-        own,
-        decide,
-        ballot
-      )
+      const tally = tallyFor(ballot, { inDoubt, mayBeCollected })
+      const ownVotes = isUnsure ? dots.map(() => 'unsure' as const) : null
+      const answers = await peerCheck.ask({ key, dots, sender, watermark, ownVotes, tally, ballot })
       const isAgainst = answers.values().some((conclusion) => conclusion !== 'take')
       if (isAgainst && !inDoubt && !isUnsure) {
         // If this node silently lost the row, it must take the version, which may be the last copy.
-        const leaf = await this.witness.checkLeaf(key)
+        const leaf = await this.voter.checkLeaf(key)
         if (leaf === 'unreadable') return this.#refuse('undecided')
         isUnsure = leaf === 'unconfirmed'
         if (isUnsure) continue
       }
       const merged = await store.withRows(key, rowOnly, () => {
         if (!isWanted()) return 'sessionEnded'
-        if (!this.#options.standings.may('store', key)) return 'notReplica'
+        if (!standings.may('store', key)) return 'notReplica'
         const isCurrent = watermark === this.#watermarkOf(key) && inDoubt === this.#isInDoubt(key)
         watermark = this.#watermarkOf(key)
         // If the watermark has risen, a version that a voter held may have been deleted since.
@@ -203,17 +215,29 @@ export class Ingest {
       })
       if (typeof merged === 'string') return this.#refuse(merged)
       const { result, durable, conclusions } = merged
+      if (result.kind === 'quarantineFull') return this.#refuse('quarantineFull')
       if (result.kind === 'take') {
         await durable
-        this.counters.regained += [...conclusions.values()].filter((one) => one === 'take').length
-        if (result.quarantined.length === 0) return taken
-        return { kind: 'quarantined', dots: result.quarantined.map(({ dot }) => dot) }
+        return this.#reportTaken(conclusions, result.quarantined)
       }
-      if (result.kind === 'refuse')
-        return this.#refuse(result.isFull ? 'quarantineFull' : 'undecided')
+      if (result.kind === 'refuse') return this.#refuse('undecided')
       suspects = result.suspects
     }
     return this.#refuse('undecided')
+  }
+
+  /** Whether a live value arrives for a key that has no readable row here. The row must be loaded. */
+  #isValueWithoutRow(key: ObjectKey, suspects: Versions): boolean {
+    const { store, clock } = this.#options
+    const row = unlessDamaged(() => store.read(key))
+    return row === null && suspects.some((version) => isLive(version, clock.now()))
+  }
+
+  /** Counts the versions that a peer check has brought back, and returns the outcome for the sender. */
+  #reportTaken(conclusions: Conclusions, quarantined: Versions): ReceiveOutcome {
+    this.counters.regained += [...conclusions.values()].filter((one) => one === 'take').length
+    if (quarantined.length === 0) return taken
+    return { kind: 'quarantined', dots: quarantined.map(({ dot }) => dot) }
   }
 
   #refuse(why: keyof typeof refusals): ReceiveOutcome {
@@ -232,46 +256,41 @@ export class Ingest {
     const mode = modeOf(key)
     const nowMs = agreedMs()
     const ballot = ballotOf(key, arriving.versions)
-    const isBelowLowBound = this.witness.isBelowLowBound(key, ballot)
-    const rules = {
-      mode,
-      watermark,
-      nowMs,
-      graceMs,
-      inDoubt: this.#isInDoubt(key),
-      isBelowLowBound
-    }
+    const isBelowLowBound = ballot !== null && this.voter.isBelowLowBound(key, ballot)
+    const inDoubt = this.#isInDoubt(key)
+    const rules = { mode, watermark, nowMs, graceMs, inDoubt, isBelowLowBound }
     const change = (current: Row | null): Change<Judged> => {
       if (generations.isDropped(key.bucket)) return { next: null, result: discarded }
       const held = current?.versions ?? []
       const judged = decideIngest(held, arriving.versions, rules, conclusions)
       if (judged.kind !== 'take') return { next: null, result: judged }
-      const suspects = judged.quarantined
-      if (suspects.length > 0 && !quarantine.fits(key, suspects)) {
-        return { next: null, result: { kind: 'refuse', suspects, isFull: true } }
+      if (judged.quarantined.length > 0 && !quarantine.fits(key, judged.quarantined)) {
+        return { next: null, result: { kind: 'quarantineFull' } }
       }
       const versions = merge(held, judged.versions, mode)
       if (current !== null && sameVersions(versions, held)) return { next: null, result: judged }
-      // Two sessions may run in a partition, one of them for votes, and neither sees what the other brings.
-      if (arriving.isOutsideSession || ballot > 0) {
-        for (const { dot } of versions)
-          if (!hasDot(held, dot)) watermarks.noteUnchecked(this.witness.partitionOf(key), dot)
+      // A running session does not see a version that arrives in a request. The same holds for a consistent key's version
+      // in any case: two sessions may run in its partition, one of them for votes, and neither sees what the other brings.
+      if (arriving.origin === 'request' || ballot !== null) {
+        for (const { dot } of versions) {
+          if (!hasDot(held, dot)) watermarks.noteUnchecked(this.voter.partitionOf(key), dot)
+        }
       }
-      if (ballot > 0) ballots.noteVersion(this.witness.partitionOf(key), ballot, arriving.sender)
+      if (ballot !== null) ballots.noteVersion(this.voter.partitionOf(key), ballot, arriving.sender)
       const objectBytes = bytesOf(versions, arriving)
       const localActor = current?.localActor ?? null
       return { next: { versions, localActor, objectBytes }, result: judged }
     }
     return store.mutate(key, change, ({ result }) =>
-      result.kind === 'take'
-        ? this.#quarantineRows(key, result.quarantined, arriving.sender ?? '')
-        : []
+      result.kind === 'take' ? this.#quarantineRows(key, result.quarantined, arriving.sender) : []
     )
   }
 
   /** Returns the rows that put versions into the quarantine. A version that is already there raises no second alarm. */
-  #quarantineRows(key: ObjectKey, versions: Versions, from: string): SystemRowChange[] {
+  #quarantineRows(key: ObjectKey, versions: Versions, sender: string | null): SystemRowChange[] {
     if (versions.length === 0) return []
+    // The stored entry has an empty name if the sender is unknown.
+    const from = sender ?? ''
     const { clock, log, quarantine } = this.#options
     const sinceMs = clock.now()
     const entries = versions.map((version) => ({
@@ -292,33 +311,35 @@ export class Ingest {
     return changes
   }
 
+  /** The watermark that makes versions suspect. A damaged partition uses the floor that it would have without the damage. */
   #watermarkOf(key: ObjectKey): WatermarkVector {
-    const partition = this.witness.partitionOf(key)
+    const partition = this.voter.partitionOf(key)
     const { watermarks } = this.#options
     const vector = watermarks.doubt(partition) ?? watermarks.vector(partition)
     return typeOf(key) === 'consistent' ? watermarks.withVotes(partition, vector) : vector
   }
 
   #isInDoubt(key: ObjectKey): boolean {
-    return this.#options.watermarks.doubt(this.witness.partitionOf(key)) !== null
+    return this.#options.watermarks.doubt(this.voter.partitionOf(key)) !== null
   }
 }
 
-interface Incoming {
-  readonly versions: Versions
-  /** `encodeObject(versions, 'whole')`, if available. */
-  readonly bytes: Uint8Array | null
-  readonly sender: string | null
-  readonly isOutsideSession: boolean
+/** Returns the ballot of a consistent key's object, or null for any other. Errors: DecodeError if the object does not suit its bucket. */
+function ballotOf(key: ObjectKey, [first]: Versions): number | null {
+  if (first === undefined) return null
+  const ballot = first.acceptance?.ballot ?? 0
+  const hasBallot = ballot > 0
+  const needsBallot = typeOf(key) === 'consistent'
+  if (hasBallot !== needsBallot) {
+    throw new DecodeError('a version has a ballot only in a consistent bucket, and must have one there')
+  }
+  return hasBallot ? ballot : null
 }
 
-/** The ballot of an object in a consistent bucket, and otherwise 0. Errors: DecodeError if the object does not suit its bucket. */
-function ballotOf(key: ObjectKey, versions: Versions): number {
-  const ballot = versions[0]?.acceptance?.ballot ?? 0
-  if (versions.length === 0 || ballot > 0 === (typeOf(key) === 'consistent')) return ballot
-  throw new DecodeError(
-    'a version has a ballot only in a consistent bucket, and must have one there'
-  )
+/** Chooses how the votes of a peer check are counted. */
+function tallyFor(ballot: number | null, receiver: ConsistentReceiver): Tally {
+  if (ballot !== null) return concludeAccepted(receiver)
+  return receiver.inDoubt ? concludeInDoubt : conclude
 }
 
 /**
@@ -330,9 +351,3 @@ function bytesOf(versions: Versions, { versions: arriving, bytes }: Incoming): B
   const isSame = versions.every((version, i) => version === arriving[i] && !isLargeValue(version))
   return isSame ? asBuffer(bytes) : null
 }
-
-/** `isFull`: the object is refused because the quarantine has no room. */
-type Judged = IngestDecision & { readonly isFull?: boolean }
-
-/** An object of an earlier generation counts as taken, so that its sender does not offer it again. */
-const discarded: Judged = { kind: 'take', versions: [], quarantined: [] }

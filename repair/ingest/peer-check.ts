@@ -15,9 +15,9 @@ import {
 } from '../tombstones/watermark-vector.ts'
 import {
   type Conclusions,
-  conclude,
   type PeerCheckVote,
-  type PeerCheckVotes
+  type PeerCheckVotes,
+  type Tally
 } from './resurrection-rule.ts'
 
 interface PeerCheckOptions {
@@ -29,6 +29,20 @@ interface PeerCheckOptions {
     peer: string,
     body: Plain<PeerCheckRequest>
   ) => Promise<Plain<PeerCheckReply> | null>
+}
+
+interface PeerCheckQuestion {
+  readonly key: ObjectKey
+  readonly dots: readonly Dot[]
+  /** The node that holds the versions, if it is known. The tally gets its vote separately. */
+  readonly sender: string | null
+  /** A holder's vote counts fully only if its floor covers this watermark. */
+  readonly watermark: WatermarkVector
+  /** This node's votes, or null if it casts none. */
+  readonly ownVotes: readonly PeerCheckVote[] | null
+  readonly tally: Tally
+  /** The ballot of the version, or null unless the key is consistent. */
+  readonly ballot: number | null
 }
 
 /** The votes, indexed by their code on the wire. */
@@ -56,24 +70,14 @@ export class PeerCheck {
     return this.#inFlight >= inFlightMax
   }
 
-  /**
-   * Collects votes on each dot and passes them to `decide`, the sender's vote separately. A holder
-   * counts fully only if its floor covers `watermark`. `own` adds this node's votes. `ballot` is that of a consistent key's version.
-   */
-  async ask(
-    key: ObjectKey,
-    dots: readonly Dot[],
-    sender: string | null,
-    watermark: WatermarkVector,
-    own: readonly PeerCheckVote[] | null = null,
-    decide = conclude,
-    ballot = 0
-  ): Promise<Conclusions> {
+  /** Collects the votes on each dot, and resolves with what the question's tally concludes from them. */
+  async ask(question: PeerCheckQuestion): Promise<Conclusions> {
+    const { key, dots, sender, watermark, ownVotes, tally, ballot } = question
     if (this.isBusy) return new Map(dots.map((dot) => [formatDot(dot), 'refuse']))
     const { selfId, replicasOf } = this.#options
     const peers = except(replicasOf(key), selfId)
     const asked = peers.map(async (id) =>
-      this.#weigh(await this.askOne(id, key, dots, ballot), watermark)
+      this.#weigh(await this.askOne(id, key, dots, ballot ?? 0), watermark)
     )
     this.#inFlight++
     const answers = await Promise.all(asked).finally(() => this.#inFlight--)
@@ -81,7 +85,7 @@ export class PeerCheck {
       mark('an unfilled replica abstains from a peer check')
     const ofSender = answers.find((_, i) => peers[i] === sender)
     const ofOthers = answers.filter((_, i) => peers[i] !== sender)
-    if (own !== null) ofOthers.push(own)
+    if (ownVotes !== null) ofOthers.push(ownVotes)
     // A version that the sole replica lacks is in no row, so it comes from an old hint.
     const outsider = peers.length === 0 ? 'lacks' : null
     return new Map(
@@ -89,7 +93,7 @@ export class PeerCheck {
         const voteOf = (votes: readonly PeerCheckVote[], ifUnfilled: PeerCheckVote) =>
           votes[i] === 'unfilled' ? ifUnfilled : (votes[i] ?? 'unknown')
         const others = ofOthers.map((votes) => voteOf(votes, 'unsure'))
-        return [formatDot(dot), decide(others, ofSender ? voteOf(ofSender, 'lacks') : outsider)]
+        return [formatDot(dot), tally(others, ofSender ? voteOf(ofSender, 'lacks') : outsider)]
       })
     )
   }

@@ -18,8 +18,8 @@ import { coversVersion, isAtOrBelow, type WatermarkVector } from '../tombstones/
  * - `damaged`: it holds the version, and its floor is lower only because of damage.
  * - `lacks`: it once had the version and no longer does.
  * - `unsure`: it may have lost the version in a crash, or superseded it with an unproven write.
- * - `unfilled`: it is a new replica, and no witness even of a version that it holds. That may have come from an old
- *   disk, which would then have two votes.
+ * - `unfilled`: it is a new replica, and abstains even if it holds the version. It may have received the version from an
+ *   old disk, which would then have two votes.
  * - `unknown`: it cannot tell, or did not answer.
  */
 export type PeerCheckVote =
@@ -31,7 +31,9 @@ export type PeerCheckVote =
   | 'unfilled'
   | 'unknown'
 
+/** A replica's answer to a peer check. */
 export interface PeerCheckVotes {
+  /** One vote for each dot of the request, in the same order. */
   readonly votes: readonly PeerCheckVote[]
   /** See `Watermarks.floor`. */
   readonly floor: WatermarkVector
@@ -40,22 +42,29 @@ export interface PeerCheckVotes {
 /** `take`: the version was lost here. `quarantine`: it is resurrected. `refuse`: undecided. */
 export type Conclusion = 'take' | 'quarantine' | 'refuse'
 
-/** Keyed by `formatDot`. */
+/** Decides about one version by the votes of the other replicas and of the sender. */
+export type Tally = (votes: readonly PeerCheckVote[], sender?: PeerCheckVote | null) => Conclusion
+
+/** The conclusions of a peer check, by the `formatDot` of each version. */
 export type Conclusions = ReadonlyMap<string, Conclusion>
 
 export const noConclusions: Conclusions = new Map()
 
+/** The facts about a key and its partition by which incoming versions are judged. */
 export interface IngestRules {
   readonly mode: ConflictMode
   readonly watermark: WatermarkVector
+  /** The cluster's time. */
   readonly nowMs: number
+  /** How long a tombstone is kept at least. */
   readonly graceMs: number
   /** Whether the partition is damaged. Only live versions are suspect then. */
   readonly inDoubt?: boolean
-  /** The object is a version of a consistent key with a ballot below the low bound. It is suspect whatever its dot is. */
+  /** Whether the key is consistent, and the version's ballot is below the low bound. It is then suspect whatever its dot is. */
   readonly isBelowLowBound?: boolean
 }
 
+/** `versions` are merged into the row. `suspects` have no conclusion yet, or none that allows a decision. */
 export type IngestDecision =
   | { readonly kind: 'take'; readonly versions: Versions; readonly quarantined: Versions }
   | { readonly kind: 'askPeers' | 'refuse'; readonly suspects: Versions }
@@ -73,9 +82,7 @@ export function decideIngest(
   rules: IngestRules,
   conclusions: Conclusions = noConclusions
 ): IngestDecision {
-  const { watermark, isBelowLowBound = false } = rules
-  const wasHere = ({ dot }: Version) => isBelowLowBound || isAtOrBelow(watermark, dot)
-  if (!arriving.some(wasHere)) {
+  if (!arriving.some((version) => wasHere(version, rules))) {
     return { kind: 'take', versions: arriving, quarantined: [] }
   }
   const versions: Version[] = []
@@ -83,20 +90,37 @@ export function decideIngest(
   const suspects: Version[] = []
   let refused = false
   for (const version of arriving) {
-    const { dot } = version
-    const isDead = rules.inDoubt === true && !isLive(version, rules.nowMs)
-    const isNew = isDead || !wasHere(version) || isKnown(held, version, rules.mode)
-    const dead = isNew ? null : classifyDead(held, version, rules)
-    const conclusion = isNew || dead === 'kept' ? 'take' : conclusions.get(formatDot(dot))
-    if (conclusion === 'take') versions.push(version)
-    else if (dead === 'gone') continue
-    else if (conclusion === 'quarantine') quarantined.push(version)
-    else suspects.push(version)
-    refused ||= conclusion === 'refuse'
+    const verdict = judgeVersion(held, version, rules, conclusions)
+    if (verdict === 'take') versions.push(version)
+    if (verdict === 'quarantine') quarantined.push(version)
+    if (verdict === 'askPeers' || verdict === 'refuse') suspects.push(version)
+    if (verdict === 'refuse') refused = true
   }
   if (refused) return { kind: 'refuse', suspects }
   if (suspects.length > 0) return { kind: 'askPeers', suspects }
   return { kind: 'take', versions, quarantined }
+}
+
+/** Whether this replica has had the version before, or one that supersedes it. */
+function wasHere({ dot }: Version, { watermark, isBelowLowBound }: IngestRules): boolean {
+  return isBelowLowBound === true || isAtOrBelow(watermark, dot)
+}
+
+/** Judges one version of an incoming object. A version that is `dropped` is left out without an alarm. */
+function judgeVersion(
+  held: Versions,
+  version: Version,
+  rules: IngestRules,
+  conclusions: Conclusions
+): Conclusion | 'askPeers' | 'dropped' {
+  // A damaged partition may have lost a tombstone, and a dead version brings no value back.
+  if (rules.inDoubt === true && !isLive(version, rules.nowMs)) return 'take'
+  if (!wasHere(version, rules) || isKnown(held, version, rules.mode)) return 'take'
+  const dead = classifyDead(held, version, rules)
+  if (dead === 'kept') return 'take'
+  const conclusion = conclusions.get(formatDot(version.dot))
+  if (dead === 'gone' && conclusion !== 'take') return 'dropped'
+  return conclusion ?? 'askPeers'
 }
 
 /**
@@ -119,20 +143,26 @@ function classifyDead(
   return version.tombstone ? 'kept' : null
 }
 
+/** What a replica knows about a key when it votes on one of its versions. */
+interface VotingCopy {
+  readonly held: Versions
+  readonly mode: ConflictMode
+  readonly watermark: WatermarkVector
+  /** Whether the replica's disk may be new or an old copy. */
+  readonly isBehind: boolean
+  /** See `IngestRules.isBelowLowBound`. */
+  readonly isBelowLowBound: boolean
+}
+
 /**
- * Casts this replica's vote on a version. A disk that is `behind` cannot conclude anything from the absence of the
+ * Casts this replica's vote on a version. A replica that is behind cannot conclude anything from the absence of the
  * version. Neither can a replica whose superseding write is unproven, because it may hold the only copy of that write.
  */
-export function voteOn(
-  dot: Dot,
-  held: Versions,
-  watermark: WatermarkVector,
-  behind: boolean,
-  mode: ConflictMode,
-  isBelowLowBound = false
-): PeerCheckVote {
+export function voteOn(dot: Dot, copy: VotingCopy): PeerCheckVote {
+  const { held, mode, watermark, isBehind, isBelowLowBound } = copy
   if (hasDot(held, dot)) return 'has'
-  if (behind || !(isBelowLowBound || isAtOrBelow(watermark, dot))) return 'unknown'
+  const hasHadIt = isBelowLowBound || isAtOrBelow(watermark, dot)
+  if (isBehind || !hasHadIt) return 'unknown'
   // In lww mode, a write also supersedes versions that it has not seen.
   const hasReplaced = ({ causalContext }: Version) => mode === 'lww' || covers(causalContext, dot)
   const isReplaced = held.some(
@@ -161,18 +191,19 @@ export function conclude(
 ): Conclusion {
   if (votes.includes('has')) return 'take'
   const sure = votes.filter((vote) => vote !== 'unsure')
-  if (sure.length === 0) return concludeAlone(sender, votes.length > 0)
+  if (sure.length === 0) return concludeBySender(sender, votes)
   const isDenied = sure.every((vote) => vote === 'lacks' || vote === 'lowFloor')
   if (isDenied && sure.includes('lacks')) return 'quarantine'
   const isHeldBySender = sender === null || sender === 'has' || isWeakHold(sender)
   return sure.every(isWeakHold) && isHeldBySender ? 'take' : 'refuse'
 }
 
+/** Whether the replica holds the version, but its floor is too low to show that the version was not deleted. */
 function isWeakHold(vote: PeerCheckVote): boolean {
   return vote === 'lowFloor' || vote === 'damaged'
 }
 
-/** Tallies votes like `conclude`, for a version that has no known holder. No copy can be destroyed then. */
+/** Tallies votes like `conclude`, for a version that has no known holder. Unsure replicas count, because no copy can be destroyed. */
 export function concludeUnheld(
   votes: readonly PeerCheckVote[],
   sender: PeerCheckVote | null = null
@@ -193,13 +224,22 @@ export function concludeInDoubt(
   return isGone && sender !== 'has' ? 'quarantine' : 'take'
 }
 
+/** The state of a replica that receives a version of a consistent key. */
+export interface ConsistentReceiver {
+  /** Whether its partition is damaged. */
+  readonly inDoubt: boolean
+  /** Whether the version is a live value, and the replica has no row for the key. It may have collected a delete. */
+  readonly mayBeCollected: boolean
+}
+
 /**
  * Returns the tally for a consistent key, where the sender's vote decides unless its disk is an old copy. Otherwise the
  * proofs of a lost disk could add up, and an intact replica would lose an accepted version to the quarantine.
  *
- * The exception is a live value for which an undamaged receiver has no row (`mayBeCollected`). The sender's row may have reverted.
+ * There is one exception. If an undamaged receiver may have collected a delete, the sender's row may have reverted to
+ * the deleted value. The receiver then votes too, and two replicas can outvote the sender.
  */
-export function concludeAccepted(inDoubt: boolean, mayBeCollected: boolean): typeof conclude {
+export function concludeAccepted({ inDoubt, mayBeCollected }: ConsistentReceiver): Tally {
   return (votes, sender = null) => {
     if (sender === 'has' || sender === 'damaged')
       return mayBeCollected && !inDoubt ? concludeLone([...votes, 'lacks']) : 'take'
@@ -222,10 +262,11 @@ export function concludeLone(votes: readonly PeerCheckVote[]): Conclusion {
 }
 
 /**
- * Decides by the sender's vote alone. `lowFloor` means an old disk and `lacks` an old hint. A damaged
- * sender holds the last copy if the other replicas may have lost theirs.
+ * Decides by the sender's vote, because all other replicas abstain. A sender that votes `lowFloor` has an old disk, and
+ * one that votes `lacks` has sent an old hint. A damaged sender holds the last copy if the others may have lost theirs.
  */
-function concludeAlone(sender: PeerCheckVote | null, isAnyUnsure: boolean): Conclusion {
-  if (sender === 'has' || (sender === 'damaged' && isAnyUnsure)) return 'take'
-  return sender !== null && (isWeakHold(sender) || sender === 'lacks') ? 'quarantine' : 'refuse'
+function concludeBySender(sender: PeerCheckVote | null, others: readonly PeerCheckVote[]): Conclusion {
+  if (sender === null) return 'refuse'
+  if (sender === 'has' || (sender === 'damaged' && others.includes('unsure'))) return 'take'
+  return isWeakHold(sender) || sender === 'lacks' ? 'quarantine' : 'refuse'
 }

@@ -108,11 +108,12 @@ export class CollectedDeletes {
     const hasDot = dot.counter <= (known?.dots.get(id)?.counter ?? 0)
     if (hasDot && expiresAtMs <= (known?.expiryMs ?? 0)) return
     const timeMs = Math.floor(this.#clock.now())
-    const isRounded = this.#countChange() > exactChangesMax
-    const roundedCounter = Math.min(dot.counter + roundingWrites, counterOf(watermark, id))
-    const roundedExpiryMs = expiresAtMs && Math.min(expiresAtMs + roundingMs, timeMs)
-    const counter = Math.max(dot.counter, isRounded ? roundedCounter : 0)
-    const expiryMs = Math.max(expiresAtMs, isRounded ? roundedExpiryMs : 0)
+    let { counter } = dot
+    let expiryMs = expiresAtMs
+    if (this.#countChange() > exactChangesMax) {
+      counter = Math.max(counter, Math.min(counter + roundingWrites, counterOf(watermark, id)))
+      if (expiryMs > 0) expiryMs = Math.max(expiryMs, Math.min(expiryMs + roundingMs, timeMs))
+    }
     this.#records.put(slot, { dots: new Map([[id, { counter, timeMs }]]), expiryMs, omittedMs: 0 })
   }
 

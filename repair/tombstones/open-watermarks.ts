@@ -31,6 +31,7 @@ interface OpenOptions extends Omit<WatermarksOptions, 'onChange' | 'flush'> {
  */
 export async function openWatermarks(options: OpenOptions): Promise<Watermarks> {
   const { store, timers, onWatermark, onReports } = options
+  const { selfId, partitions, replicasOf, regionOf, isRingUnknown, isChanging, onInSync } = options
   const pending: ('table' | ListChange)[] = []
   const save = () => {
     if (pending.includes('table')) store.saveTable(packTable(watermarks.reports.table))
@@ -44,7 +45,7 @@ export async function openWatermarks(options: OpenOptions): Promise<Watermarks> 
     if (change === 'table') onReports(watermarks.reports)
     else if (change.list === 'watermark') onWatermark(change.partition)
   }
-  const watermarks = new Watermarks({ ...options, onChange, flush: save })
+  const watermarks = new Watermarks({ selfId, partitions, replicasOf, regionOf, isRingUnknown, isChanging, onInSync, onChange, flush: save })
   restore(watermarks, await store.load(), options.log)
   return watermarks
 }

@@ -28,8 +28,8 @@ export class RemoteHints {
   readonly #holders = new Map<string, Holder>()
 
   /**
-   * Marks a write as in flight. Until `endWrite`, it may become a hint on any member. A write that is only stamped has a
-   * `timer` that ends it, unless it begins a second time to be stored here.
+   * Marks a write as in flight. Until `endWrite`, it may become a hint on any member. A write for which this node has only
+   * chosen the stamp has a `timer` that ends it, unless it begins a second time to be stored here.
    */
   beginWrite({ actor, counter }: Dot, timer?: Deadline): void {
     const counters = getOrCreate(this.#inFlight, incarnationOf(actor), () => new Map())

@@ -1,4 +1,5 @@
 import { assert } from '../../core/assert.ts'
+import { allPartitions } from '../../ring/ring.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import { documentDueMs, dueTimeOf } from '../../storage/rows/due-index.ts'
 import {
@@ -24,7 +25,7 @@ import { CollectionWait, DueBacklog } from './due-backlog.ts'
 
 export interface TombstoneCollectorOptions extends CollectionRuleOptions {
   readonly store: Store
-  /** The partition's Merkle tree. */
+  /** Returns the partition's Merkle tree. The scheduler compares a partition if its count of `changes` has grown. */
   readonly treeOf: (partition: number) => { changes: number }
   /** The cluster's time, or 0 while it is unconfirmed. */
   readonly agreedMs: () => number
@@ -36,12 +37,26 @@ export interface TombstoneCollectorOptions extends CollectionRuleOptions {
   readonly endDocument: (key: ObjectKey) => Promise<void>
 }
 
-/** The progress in one index. */
+interface TombstoneCounts {
+  /** The number of keys that have a tombstone. */
+  readonly held: number
+  /** Those of them that wait for the watermark or for hints. */
+  readonly notProven: number
+  /** The rest, whose grace period has not ended. */
+  readonly waitingForGrace: number
+  /** The number of tombstones that were collected since the node started. */
+  readonly collected: number
+}
+
+/** The collector's progress in the index of expiries, or in that of tombstones. */
 interface IndexQueue {
   readonly kind: DueKind
   /** An entry is due this long after its time. */
   readonly delayMs: number
-  /** Each entry before this time is in `backlog` or in a planned visit. So scans skip LevelDB's deletion markers. */
+  /**
+   * Each entry before this time is in `backlog` or in a planned visit. Scans start here, so that they need not step over
+   * the deletion markers that LevelDB keeps for the collected entries.
+   */
   frontierMs: number
   /** No entry from the frontier on has an earlier time. */
   nextMs: number
@@ -50,10 +65,17 @@ interface IndexQueue {
 
 /** A range of an index that remains to be read. */
 interface IndexVisit {
-  from: Buffer
+  /** Null once the range has been read to its end. */
+  from: Buffer | null
   readonly to: Buffer
-  /** Null for a range that is read for the first time. */
+  /** The partitions whose entries are visited again. Null for a range that is read for the first time. */
   readonly partitions: ReadonlySet<number> | null
+}
+
+/** The visits that remain in one index. */
+interface Round {
+  readonly queue: IndexQueue
+  readonly visits: IndexVisit[]
 }
 
 /** The rows of this many entries are read at once. Reads are served in order, so a client's read may wait for them. */
@@ -67,14 +89,15 @@ const documentRetryMs = { min: 1000, max: 600_000 }
  * watermark. It reads only the index entries that are due (docs/decisions/0057-collection-by-due-time.md).
  */
 export class TombstoneCollector {
-  /** Since the node started. `added` counts the index entries of writes, and `visited` the rows that were read. */
+  /** The totals since the node started. `added` counts the index entries of writes, and `visited` the rows that were read. */
   readonly counters = { added: 0, visited: 0, expired: 0, collected: 0 }
   readonly #options: TombstoneCollectorOptions
   readonly #queues: Readonly<Record<DueKind, IndexQueue>>
   /** A round handles the due expiries, and then the due tombstones. */
-  #round: { readonly queue: IndexQueue; readonly visits: IndexVisit[] } | null = null
+  #round: Round | null = null
   /** The value of `expiredBeforeMs` when the round began. */
   #roundFromMs = 0
+  /** True while the collector itself changes a row. The index entries that this adds do not count as those of writes. */
   #isChangingRow = false
   /** The due documents of the slice that is being visited. */
   readonly #documents: ObjectKey[] = []
@@ -88,20 +111,15 @@ export class TombstoneCollector {
     options.store.dueIndex.onAdded = (entry) => this.#noteAdded(entry)
   }
 
-  /** Counts the keys that have a tombstone, and the tombstones that were collected since the node started. */
-  get counts() {
+  get counts(): TombstoneCounts {
     const { store, isReplica, partitions } = this.#options
     const held = store.dueIndex.tombstones
     // Until the time is confirmed, no entry is visited, and every tombstone waits for other nodes.
-    const hasClock = Array.from({ length: partitions }).some((_, i) => this.#nowMsOf(i) > 0)
+    const hasClock = allPartitions({ partitions }).some((one) => this.#nowMsOf(one) !== null)
     const unproven = hasClock ? this.#queues.tombstone.backlog.count(isReplica) : held
     const notProven = Math.min(held, unproven)
-    return {
-      held,
-      notProven,
-      waitingForGrace: held - notProven,
-      collected: this.counters.collected
-    }
+    const { collected } = this.counters
+    return { held, notProven, waitingForGrace: held - notProven, collected }
   }
 
   /** Every value in this node's partitions that expires before this time has become a tombstone. May be infinite. */
@@ -116,18 +134,22 @@ export class TombstoneCollector {
    * Errors: `overloaded`, or the store's failure. The next round then visits the omitted entries.
    */
   async collectSome(entriesMax: number): Promise<boolean> {
-    for (let left = entriesMax; left > 0; ) {
-      if (this.#round === null) this.#roundFromMs = this.expiredBeforeMs
-      this.#round ??= this.#plan(this.#queues.expiry)
+    let left = entriesMax
+    while (left > 0) {
+      if (this.#round === null) {
+        this.#roundFromMs = this.expiredBeforeMs
+        this.#round = this.#plan(this.#queues.expiry)
+      }
       const { queue, visits } = this.#round
       const [visit] = visits
       if (visit !== undefined) {
         left -= await this.#visitSlice(visit, Math.min(left, entriesAtOnceMax))
-        if (visit.from !== visit.to) continue
+        if (visit.from !== null) continue
         if (visit.partitions === null) await this.#findNext(queue)
         visits.shift()
-      } else if (queue.kind === 'expiry') this.#round = this.#plan(this.#queues.tombstone)
-      else {
+      } else if (queue.kind === 'expiry') {
+        this.#round = this.#plan(this.#queues.tombstone)
+      } else {
         this.#round = null
         return true
       }
@@ -135,6 +157,7 @@ export class TombstoneCollector {
     return false
   }
 
+  /** Makes sure that a new index entry is visited, even if it lies behind the frontier. */
   #noteAdded(entry: DueEntry): void {
     const queue = this.#queues[entry.kind]
     if (!this.#isChangingRow) this.counters.added++
@@ -142,30 +165,30 @@ export class TombstoneCollector {
     else queue.nextMs = Math.min(queue.nextMs, entry.timeMs)
   }
 
-  /** Lists the spans whose wait is over, and the entries that have become due. */
-  #plan(queue: IndexQueue) {
-    const { partitions, watermarks } = this.#options
+  /** Plans visits to the spans whose wait is over, and to the entries that have become due. It moves the frontier past those. */
+  #plan(queue: IndexQueue): Round {
+    const { watermarks, mayHaveHints, partitions } = this.#options
     const { kind, delayMs, backlog } = queue
     if (backlog.isEmpty && queue.nextMs === Infinity) return { queue, visits: [] }
-    const clocks = Array.from({ length: partitions }, (_, i) => this.#nowMsOf(i))
-    const released = backlog.release(
-      (partition, { hasUnjudged, awaitsHints, untilMs, dots }, lastMs) => {
-        const nowMs = clocks[partition] ?? 0
-        if (nowMs === 0) return false
-        if (nowMs >= untilMs || (hasUnjudged && nowMs >= lastMs + delayMs)) return true
-        if (awaitsHints && !this.#options.mayHaveHints(partition)) return true
-        return dots.values().some((dot) => watermarks.atOrBelow(partition, dot))
-      }
-    )
-    const visits = released.map(
-      ({ firstMs, lastMs, partitions }): IndexVisit => ({
-        ...dueRange(kind, firstMs, lastMs + 1),
-        partitions
-      })
-    )
-    const dueMs = Math.floor(clocks.reduce((a, b) => Math.max(a, b)) - delayMs)
+    const clocks = allPartitions({ partitions }).map((partition) => this.#nowMsOf(partition))
+    const released = backlog.release((partition, wait, lastMs) => {
+      const nowMs = clocks[partition] ?? null
+      if (nowMs === null) return false
+      if (nowMs >= wait.untilMs) return true
+      if (wait.hasUnjudged && nowMs >= lastMs + delayMs) return true
+      if (wait.awaitsHints && !mayHaveHints(partition)) return true
+      return wait.dots.values().some((dot) => watermarks.atOrBelow(partition, dot))
+    })
+    const visits = released.map((span): IndexVisit => {
+      const { from, to } = dueRange(kind, span.firstMs, span.lastMs + 1)
+      return { from, to, partitions: span.partitions }
+    })
+    const running = clocks.filter((nowMs) => nowMs !== null)
+    if (running.length === 0) return { queue, visits }
+    const dueMs = Math.floor(running.reduce((a, b) => Math.max(a, b)) - delayMs)
     if (queue.nextMs <= dueMs && dueMs > 0) {
-      visits.push({ ...dueRange(kind, queue.nextMs, dueMs + 1), partitions: null })
+      const { from, to } = dueRange(kind, queue.nextMs, dueMs + 1)
+      visits.push({ from, to, partitions: null })
       queue.frontierMs = dueMs + 1
       queue.nextMs = Infinity
     }
@@ -176,34 +199,43 @@ export class TombstoneCollector {
   async #findNext(queue: IndexQueue): Promise<void> {
     const { store } = this.#options
     const { to, from: first } = dueRange(queue.kind, queue.frontierMs)
-    for (let from: Buffer | null = first; from !== null; ) {
+    let from: Buffer | null = first
+    // A scan that meets a damaged block returns no row, and continues behind it.
+    while (from !== null) {
       const { rows, next } = await store.scanReadableSystemRows({ from, to }, 1)
       const [row] = rows
-      if (row !== undefined) queue.nextMs = Math.min(queue.nextMs, parseDueRowKey(row.key).timeMs)
-      from = row === undefined ? next : null
+      if (row !== undefined) {
+        queue.nextMs = Math.min(queue.nextMs, parseDueRowKey(row.key).timeMs)
+        break
+      }
+      from = next
     }
     const isEmpty = queue.backlog.isEmpty && queue.nextMs === Infinity
     if (isEmpty && queue.kind === 'tombstone') store.dueIndex.noteNoTombstones()
   }
 
-  /** Resolves with the number of entries that it has read, and at least 1. */
+  /** Visits the next entries of a range. Resolves with their number, and with at least 1, so that every slice counts as work. */
   async #visitSlice(visit: IndexVisit, limit: number): Promise<number> {
-    const { store } = this.#options
-    const { rows, next } = await store.scanReadableSystemRows(visit, limit)
-    visit.from = next ?? visit.to
+    const { store, endDocument } = this.#options
+    const { from, to } = visit
+    // The previous slice was the last, and has failed after its scan.
+    if (from === null) return 1
+    const { rows, next } = await store.scanReadableSystemRows({ from, to }, limit)
+    visit.from = next
     const entries = rows
       .map(({ key }) => parseDueRowKey(key))
       .filter((entry) => visit.partitions?.has(this.#partitionOf(entry)) ?? true)
     const outcomes = await Promise.allSettled(entries.map((entry) => this.#visit(entry)))
     while (this.#documents.length > 0) {
       const keys = this.#documents.splice(0, documentsAtOnceMax)
-      await Promise.allSettled(keys.map(this.#options.endDocument))
+      await Promise.allSettled(keys.map((key) => endDocument(key)))
     }
     if (!store.hasRoom) await store.written()
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
     return Math.max(1, rows.length)
   }
 
+  /** Collects what is due in the entry's row, or deletes the entry if it is stale. After a failure, the entry waits in the backlog. */
   async #visit(entry: DueEntry): Promise<void> {
     const { store } = this.#options
     try {
@@ -220,16 +252,18 @@ export class TombstoneCollector {
   /** The time of the entry's partition, or null if the entry is not due by that clock. */
   #dueAt(entry: DueEntry): number | null {
     const nowMs = this.#nowMsOf(this.#partitionOf(entry))
-    return nowMs > 0 && nowMs >= entry.timeMs + this.#queues[entry.kind].delayMs ? nowMs : null
+    const dueMs = entry.timeMs + this.#queues[entry.kind].delayMs
+    return nowMs !== null && nowMs >= dueMs ? nowMs : null
   }
 
+  /** Leaves an entry in the backlog without judging its row. */
   #postpone(entry: DueEntry): void {
     const wait = this.#waitOf(entry)
     wait.hasUnjudged = true
     wait.count++
   }
 
-  /** Returns false if the entry does not belong to its row. */
+  /** Reduces the entry's row, which must be loaded. Returns false if the entry does not belong to that row. */
   #collectRow(entry: DueEntry): boolean {
     const { store, watermarks } = this.#options
     const nowMs = this.#dueAt(entry)
@@ -255,7 +289,7 @@ export class TombstoneCollector {
       return result
     } finally {
       this.#isChangingRow = false
-      // Every replica makes this change by itself, so it is no reason for a session.
+      // The tree's count of changes is restored. Every replica makes this change by itself, so it is no reason for a session.
       tree.changes = changes
     }
   }
@@ -289,8 +323,7 @@ export class TombstoneCollector {
     const staying = withoutCollectable(held, (version) => collectable.has(version))
     const versions = withoutExpiredValues(staying, nowMs)
     if (versions === held) return null
-    const values = (some: readonly Version[]) => some.filter(({ tombstone }) => !tombstone).length
-    this.counters.expired += values(held) - values(versions)
+    this.counters.expired += countValues(held) - countValues(versions)
     for (const version of collectable) {
       assert(!isLive(version, nowMs), 'only a dead version is collected')
       this.counters.collected++
@@ -300,6 +333,7 @@ export class TombstoneCollector {
     return { versions, localActor: staying === held ? row.localActor : null }
   }
 
+  /** Queues a document that is due to be ended, and sets the time of the next visit in case that fails. */
   #noteDocument(
     { kind, key }: DueEntry,
     { versions }: Row,
@@ -308,7 +342,9 @@ export class TombstoneCollector {
   ): void {
     const dueMs = documentDueMs(kind, versions) + this.#queues[kind].delayMs
     const { min, max } = documentRetryMs
-    wait.untilMs = Math.max(dueMs, nowMs + Math.min(max, Math.max(min, (nowMs - dueMs) / 4)))
+    const overdueMs = nowMs - dueMs
+    const retryMs = Math.min(max, Math.max(min, overdueMs / 4))
+    wait.untilMs = Math.max(dueMs, nowMs + retryMs)
     if (dueMs <= nowMs) this.#documents.push(key)
   }
 
@@ -316,9 +352,12 @@ export class TombstoneCollector {
     return this.#queues[entry.kind].backlog.waitOf(entry.timeMs, this.#partitionOf(entry))
   }
 
-  /** 0 if nothing may be collected in the partition. */
-  #nowMsOf(partition: number): number {
-    return this.#options.isReplica(partition) ? this.#options.agreedMs() : 0
+  /** The cluster's time. Null if nothing may be collected, because the time is unconfirmed or this node is no replica. */
+  #nowMsOf(partition: number): number | null {
+    const { isReplica, agreedMs } = this.#options
+    if (!isReplica(partition)) return null
+    const nowMs = agreedMs()
+    return nowMs > 0 ? nowMs : null
   }
 
   #partitionOf({ key }: DueEntry): number {
@@ -326,6 +365,11 @@ export class TombstoneCollector {
   }
 }
 
+function countValues(versions: readonly Version[]): number {
+  return versions.filter(({ tombstone }) => !tombstone).length
+}
+
+/** Whether the row still has the due time under which the entry was indexed. */
 function belongsTo({ kind, timeMs }: DueEntry, row: Row | null): boolean {
   return dueTimeOf(kind, row) === timeMs
 }

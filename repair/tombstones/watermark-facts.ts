@@ -2,41 +2,24 @@ import { create, toBinary } from '@bufbuild/protobuf'
 import { LRUCache } from 'lru-cache'
 import { ownBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
-import { checkInput, DecodeError, notReady } from '../../core/errors.ts'
+import { checkInput, notReady } from '../../core/errors.ts'
 import { getOrCreate } from '../../core/maps.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
 import { RelayedProofsSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { deadForMs, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
-import type {
-  AbsenceRule,
-  FactKind,
-  FactOffer,
-  PreparedProof,
-  ProofNote
-} from '../anti-entropy/session-replica.ts'
+import type { AbsenceRule, FactKind, FactOffer, PreparedProof, ProofNote } from '../anti-entropy/session-replica.ts'
 import type { Standings } from '../standings.ts'
-import { makePair } from './pair-proofs.ts'
+import { makePair, type PairProof } from './pair-proofs.ts'
 import type { RegionStatement } from './region-chain.ts'
 import { decodeStatement, encodeStatement, fingerprintOf } from './region-statement-codec.ts'
 import type { ReportTable } from './report-table.ts'
 import { nameOfTable, packTable, unpackTable } from './report-table-codec.ts'
-import {
-  coversVersion,
-  decodeWatermark,
-  descendsWatermark,
-  encodeWatermark,
-  isAtOrBelow,
-  joinWatermarks,
-  nameOfContent,
-  nameOfWatermark,
-  noWatermark,
-  type WatermarkVector
-} from './watermark-vector.ts'
+import { coversVersion, decodeWatermark, descendsWatermark, encodeWatermark, isAtOrBelow, joinWatermarks, nameOfContent, nameOfWatermark, noWatermark, type WatermarkVector } from './watermark-vector.ts'
 import type { Watermarks } from './watermarks.ts'
 
 const factsKeptMax = 64
-/** Under load, few partitions have the same statement. */
+/** More statements are kept than other facts, because under load few partitions have the same one. */
 const statementsKeptMax = 2048
 const relayLimits = new Map(RelayedProofsSchema.fields.map((field) => [field, 4096]))
 
@@ -53,6 +36,9 @@ export type SessionFacts = Pick<
   | 'noteProof'
 >
 
+/** The keys that sessions cover. Those for `consistentKeys` offer and adopt only the watermark of these keys. */
+type SessionScope = 'allKeys' | 'consistentKeys'
+
 interface KnownStatement {
   readonly content: Uint8Array
   readonly statement: RegionStatement
@@ -64,30 +50,31 @@ interface KnownStatement {
  */
 export class WatermarkFacts {
   readonly #watermarks: Watermarks
+  readonly #standings: Pick<Standings, 'may'>
+  readonly #scope: SessionScope
+  /** The facts that sessions have recently offered or received, by name. */
   readonly #tables = new LRUCache<string, ReportTable>({ max: factsKeptMax })
+  readonly #relayed = new LRUCache<string, Uint8Array>({ max: factsKeptMax })
+  readonly #statements = new LRUCache<string, KnownStatement>({ max: statementsKeptMax })
   /** Tables with an archive that this node lacked when it received them. */
   readonly #incomplete = new WeakSet<ReportTable>()
-  readonly #relayed = new LRUCache<string, Uint8Array>({ max: factsKeptMax })
-  /** `voidCount` at the start of the latest session, by peer and partition. */
+  /** By `pairKey`: the partition's `voidCount` at the start of the latest session. */
   readonly #voidsAtStart = new Map<string, number>()
-  readonly #statements = new LRUCache<string, KnownStatement>({ max: statementsKeptMax })
-  /** By peer and partition: the fingerprints of the latest statement that was offered, and that a session has proven. */
+  /** By `pairKey`: the fingerprint of the latest statement that this node has offered. */
   readonly #offered = new Map<string, string>()
+  /** By `pairKey`: the fingerprint of the latest statement that the peer has adopted. */
   readonly #told = new Map<string, string>()
-  readonly #standings: Pick<Standings, 'may'>
-  /** The sessions cover only consistent keys, so they offer and adopt the watermark of those alone. */
-  readonly #isForVotes: boolean
 
-  constructor(watermarks: Watermarks, standings: Pick<Standings, 'may'>, isForVotes = false) {
-    this.#isForVotes = isForVotes
-    this.#standings = standings
+  constructor(watermarks: Watermarks, standings: Pick<Standings, 'may'>, scope: SessionScope = 'allKeys') {
     this.#watermarks = watermarks
+    this.#standings = standings
+    this.#scope = scope
   }
 
   /** Whether this node's statement about the regions has grown since the peer adopted it. */
   hasUpdatesFor(peer: string, partition: number): boolean {
     const statement = this.#statementFor(peer, partition)
-    return statement !== null && fingerprintOf(statement) !== this.#told.get(`${peer} ${partition}`)
+    return statement !== null && fingerprintOf(statement) !== this.#told.get(pairKey(peer, partition))
   }
 
   /**
@@ -101,12 +88,12 @@ export class WatermarkFacts {
     )
   }
 
-  /** Returns this node's facts at the start of a session. */
+  /** Begins a session with the peer, and returns the facts that this node offers. The first is its table of reports. */
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {
     const watermarks = this.#watermarks
     for (const partition of partitions) {
       const times = watermarks.sessions.voidCount(partition)
-      if (times > 0) this.#voidsAtStart.set(`${peer} ${partition}`, times)
+      if (times > 0) this.#voidsAtStart.set(pairKey(peer, partition), times)
     }
     const { table } = watermarks.reports
     this.#tables.set(nameOfTable(table), table)
@@ -120,11 +107,11 @@ export class WatermarkFacts {
       const name = nameOfWatermark(watermarks.remember(vector))
       offers.push({ kind: 'doubt', name, partitions: group })
     }
-    if (this.#isForVotes) return offers
+    if (this.#scope === 'consistentKeys') return offers
     for (const [vector, group] of Map.groupBy(partitions, (one) => watermarks.keptFloor(one))) {
       const ahead = group.filter((one) => !descendsWatermark(watermarks.vector(one), vector))
-      if (ahead.length > 0)
-        offers.push({ kind: 'floor', name: nameOfWatermark(vector), partitions: ahead })
+      if (ahead.length === 0) continue
+      offers.push({ kind: 'floor', name: nameOfWatermark(vector), partitions: ahead })
     }
     return [
       ...offers,
@@ -149,55 +136,76 @@ export class WatermarkFacts {
 
   /** Returns the content of a fact, or null if it is unknown. */
   fact(kind: FactKind, name: string): Uint8Array | null {
-    if (kind === 'proofs') return this.#relayed.get(name) ?? null
-    if (kind === 'regions') return this.#statements.get(name)?.content ?? null
-    if (kind !== 'table') {
-      const vector = this.#watermarks.vectorNamed(name)
-      return vector && encodeWatermark(vector)
+    switch (kind) {
+      case 'table': {
+        const table = this.#tables.get(name)
+        return table === undefined ? null : packTable(table)
+      }
+      case 'proofs':
+        return this.#relayed.get(name) ?? null
+      case 'regions':
+        return this.#statements.get(name)?.content ?? null
+      case 'watermark':
+      case 'floor':
+      case 'doubt': {
+        const vector = this.#watermarks.vectorNamed(name)
+        return vector === null ? null : encodeWatermark(vector)
+      }
     }
-    const table = this.#tables.get(name)
-    return table === undefined ? null : packTable(table)
   }
 
-  /** Errors: DecodeError if the content is malformed or does not match its name. */
+  /** Applies a fact that a peer has sent. Errors: DecodeError if the content is malformed or does not match its name. */
   learn({ kind, name, partitions }: FactOffer, content: Uint8Array): void {
     const watermarks = this.#watermarks
-    if (nameOfContent(content) !== name)
-      throw new DecodeError(`${kind} fact does not match its name`)
-    if (kind === 'table') {
-      const table = unpackTable(content)
-      if (watermarks.reports.missingArchives(table).length > 0) this.#incomplete.add(table)
-      watermarks.reports.learn(table)
-      this.#tables.set(name, table)
-    } else if (kind === 'regions') {
-      const statement = decodeStatement(content, (vector) => watermarks.remember(vector))
-      this.#statements.set(name, { content: ownBytes(content), statement })
-    } else if (kind === 'floor' || kind === 'doubt') watermarks.remember(decodeWatermark(content))
-    else if (kind === 'watermark') {
-      const vector = watermarks.vectorNamed(name) ?? decodeWatermark(content)
-      for (const partition of partitions) watermarks.ofPeers.hear(partition, vector)
-    } else {
-      const relayed = decodeMessage(RelayedProofsSchema, content, relayLimits)
-      const tables = relayed.tables.map(
-        (one) => this.#tables.get(nameOfContent(one)) ?? unpackTable(one)
-      )
-      for (const { a, b, tableIndex } of relayed.proofs) {
-        const table = tables[tableIndex]
-        checkInput(table !== undefined, 'relayed proof refers to a missing table')
-        watermarks.hearProof({ pair: makePair(a, b), table, partitions })
+    checkInput(nameOfContent(content) === name, `${kind} fact does not match its name`)
+    switch (kind) {
+      case 'table': {
+        const table = unpackTable(content)
+        if (watermarks.reports.missingArchives(table).length > 0) this.#incomplete.add(table)
+        watermarks.reports.learn(table)
+        this.#tables.set(name, table)
+        break
       }
-      this.#relayed.set(name, ownBytes(content))
+      case 'proofs':
+        this.#hearRelayedProofs(partitions, content)
+        this.#relayed.set(name, ownBytes(content))
+        break
+      case 'regions': {
+        const statement = decodeStatement(content, (vector) => watermarks.remember(vector))
+        this.#statements.set(name, { content: ownBytes(content), statement })
+        break
+      }
+      case 'watermark': {
+        const vector = watermarks.vectorNamed(name) ?? decodeWatermark(content)
+        for (const partition of partitions) watermarks.ofPeers.hear(partition, vector)
+        break
+      }
+      case 'floor':
+      case 'doubt':
+        watermarks.remember(decodeWatermark(content))
     }
   }
 
-  /** Whether a difference in this dot prevents the proof. True if the table is not fully known. */
+  #hearRelayedProofs(partitions: readonly number[], content: Uint8Array): void {
+    const relayed = decodeMessage(RelayedProofsSchema, content, relayLimits)
+    const tables = relayed.tables.map(
+      (one) => this.#tables.get(nameOfContent(one)) ?? unpackTable(one)
+    )
+    for (const { a, b, tableIndex } of relayed.proofs) {
+      const table = tables[tableIndex]
+      checkInput(table !== undefined, 'relayed proof refers to a missing table')
+      this.#watermarks.hearProof({ pair: makePair(a, b), table, partitions })
+    }
+  }
+
+  /** Whether the named table reports the write, so that a difference in it prevents the proof. True if the table is not fully known. */
   isReported(name: string, partition: number, dot: Dot): boolean {
     const table = this.#tables.get(name)
     if (table === undefined || this.#incomplete.has(table)) return true
     return isAtOrBelow(this.#watermarks.reports.vectorAt(table, partition), dot)
   }
 
-  /** True if the watermark is unknown. */
+  /** Whether the named watermark covers the write. True if that watermark is unknown. */
   isAtOrBelow(name: string, dot: Dot): boolean {
     const vector = this.#watermarks.vectorNamed(name)
     return vector === null || isAtOrBelow(vector, dot)
@@ -206,8 +214,8 @@ export class WatermarkFacts {
   /** Whether either side may have collected the version: it is dead, and the join of both watermarks covers it. */
   collectable(partition: number, version: Version, rule: AbsenceRule): boolean {
     if (deadForMs(version, rule.nowMs) < rule.graceMs) return false
-    const theirs = this.#watermarks.vectorNamed(rule.watermark ?? '') ?? noWatermark
-    return coversVersion(joinWatermarks(this.#vectorOf(partition), theirs), version)
+    const theirs = rule.watermark ? this.#watermarks.vectorNamed(rule.watermark) : null
+    return coversVersion(joinWatermarks(this.#vectorOf(partition), theirs ?? noWatermark), version)
   }
 
   /**
@@ -231,50 +239,70 @@ export class WatermarkFacts {
     return valid
   }
 
-  /** Records the proof, and returns its partitions. Leaves out a partition that was voided meanwhile. */
-  noteProof({ peer, partitions, table: name, isOneWay, watermarks }: ProofNote): readonly number[] {
-    const table = this.#tables.get(name)
+  /**
+   * Records the proof, adopts what the peer offered before the session, and returns the proven partitions. It leaves out a
+   * partition that was voided meanwhile. After a one-way session, the peer may still lack rows, so the pair has no proof.
+   */
+  noteProof(note: ProofNote): readonly number[] {
+    const { peer, partitions, isOneWay } = note
+    const table = this.#tables.get(note.table)
     if (table === undefined) return []
     const equal = new Set(this.#unvoided(partitions, peer))
-    if (!isOneWay) this.#watermarks.noteProof([...equal], peer, table)
-    for (const partition of isOneWay ? [] : equal) {
-      const offered = this.#offered.get(`${peer} ${partition}`)
-      if (offered !== undefined) this.#told.set(`${peer} ${partition}`, offered)
-    }
-    for (const { kind, name, partitions: offeredFor } of watermarks) {
-      const vector = this.#watermarks.vectorNamed(name)
-      const statement = this.#statements.get(name)?.statement
-      for (const partition of offeredFor.filter((one) => equal.has(one))) {
-        if (this.#isForVotes) {
-          if (kind === 'watermark' && vector)
-            this.#watermarks.joinForVotes(partition, vector, table)
-        } else if (kind === 'regions' && statement && !isOneWay)
-          this.#watermarks.adopt(partition, peer, statement, table)
-        else if (kind === 'floor' && vector) this.#watermarks.joinFloor(partition, vector, table)
-        else if (kind === 'watermark' && vector) this.#watermarks.join(partition, vector, table)
+    if (!isOneWay) {
+      this.#watermarks.noteProof([...equal], peer, table)
+      for (const partition of equal) {
+        const offered = this.#offered.get(pairKey(peer, partition))
+        if (offered !== undefined) this.#told.set(pairKey(peer, partition), offered)
       }
+    }
+    for (const offer of note.watermarks) {
+      const proven = offer.partitions.filter((partition) => equal.has(partition))
+      if (offer.kind !== 'regions') this.#adoptVector(offer, proven, table)
+      else if (!isOneWay) this.#adoptStatement(peer, offer, proven, table)
     }
     return [...equal]
   }
 
+  /** Adopts a watermark or a floor of the peer in the proven partitions. */
+  #adoptVector({ kind, name }: FactOffer, proven: readonly number[], table: ReportTable): void {
+    const watermarks = this.#watermarks
+    const vector = watermarks.vectorNamed(name)
+    if (vector === null) return
+    for (const partition of proven) {
+      if (this.#scope === 'consistentKeys') {
+        if (kind === 'watermark') watermarks.joinForVotes(partition, vector, table)
+      } else if (kind === 'watermark') watermarks.join(partition, vector, table)
+      else if (kind === 'floor') watermarks.joinFloor(partition, vector, table)
+    }
+  }
+
+  /** Adopts the peer's statement about the regions in the proven partitions. */
+  #adoptStatement(peer: string, { name }: FactOffer, proven: readonly number[], table: ReportTable): void {
+    const known = this.#statements.get(name)
+    if (known === undefined || this.#scope === 'consistentKeys') return
+    for (const partition of proven) this.#watermarks.adopt(partition, peer, known.statement, table)
+  }
+
+  /** The watermark of the keys that the sessions cover. */
   #vectorOf(partition: number): WatermarkVector {
-    return this.#watermarks[this.#isForVotes ? 'vectorForVotes' : 'vector'](partition)
+    if (this.#scope === 'consistentKeys') return this.#watermarks.vectorForVotes(partition)
+    return this.#watermarks.vector(partition)
   }
 
   /** Returns null if this node has no statement that the peer may rely on. */
   #statementFor(peer: string, partition: number): RegionStatement | null {
     if (!this.#standings.may('vouch', partition)) return null
-    return this.#watermarks.statementFor(peer, partition)
+    return this.#watermarks.makeStatement(peer, partition)
   }
 
-  /** One offer for each group of partitions with the same statement. */
+  /** Returns one offer for each group of partitions with the same statement. */
   #regionOffers(partitions: readonly number[], peer: string): FactOffer[] {
     const offers = new Map<string, FactOffer & { partitions: number[] }>()
     for (const partition of partitions) {
       const statement = this.#statementFor(peer, partition)
       if (statement === null) continue
       const fingerprint = fingerprintOf(statement)
-      this.#offered.set(`${peer} ${partition}`, fingerprint)
+      this.#offered.set(pairKey(peer, partition), fingerprint)
       const offer = getOrCreate(offers, fingerprint, () => {
         const content = encodeStatement(statement)
         const name = nameOfContent(content)
@@ -289,30 +317,40 @@ export class WatermarkFacts {
   /** The partitions in which nothing has voided the session. */
   #unvoided(partitions: readonly number[], peer: string): number[] {
     return partitions.filter((partition) => {
-      const before = this.#voidsAtStart.get(`${peer} ${partition}`) ?? 0
+      const before = this.#voidsAtStart.get(pairKey(peer, partition)) ?? 0
       return before === this.#watermarks.sessions.voidCount(partition)
     })
   }
 
-  /** One offer for each group of partitions with the same proofs. */
+  /** Returns one offer for each group of partitions with the same proofs to relay. */
   #proofOffers(partitions: readonly number[], peer: string): FactOffer[] {
-    const proofsOf = (partition = 0) => this.#watermarks.proofsFor(peer, partition)
-    const groups = Map.groupBy(partitions, (partition) =>
-      proofsOf(partition)
-        .map(({ pair, table }) => `${pair.a} ${pair.b} ${nameOfTable(table)}`)
-        .sort()
-        .join()
-    )
-    groups.delete('')
-    return [...groups.values()].map((group) => {
-      const known = proofsOf(group[0])
-      const tables = new Map(known.map(({ table }) => [nameOfTable(table), packTable(table)]))
-      const indexOf = (table: ReportTable) => [...tables.keys()].indexOf(nameOfTable(table))
-      const proofs = known.map(({ pair, table }) => ({ ...pair, tableIndex: indexOf(table) }))
-      const message = create(RelayedProofsSchema, { tables: [...tables.values()], proofs })
-      const content = ownBytes(toBinary(RelayedProofsSchema, message))
-      this.#relayed.set(nameOfContent(content), content)
-      return { kind: 'proofs', name: nameOfContent(content), partitions: group }
-    })
+    const offers = new Map<string, FactOffer & { partitions: number[] }>()
+    for (const partition of partitions) {
+      const proofs = this.#watermarks.proofsFor(peer, partition)
+      if (proofs.length === 0) continue
+      const names = proofs.map(({ pair, table }) => `${pair.a} ${pair.b} ${nameOfTable(table)}`)
+      const offer = getOrCreate(offers, names.sort().join(), () => {
+        const content = encodeRelayedProofs(proofs)
+        const name = nameOfContent(content)
+        this.#relayed.set(name, content)
+        return { kind: 'proofs' as const, name, partitions: [] }
+      })
+      offer.partitions.push(partition)
+    }
+    return [...offers.values()]
   }
+}
+
+/** Encodes proofs for a peer. Proofs with the same table share one copy of it. */
+function encodeRelayedProofs(known: readonly Omit<PairProof, 'partitions'>[]): Buffer {
+  const tables = new Map(known.map(({ table }) => [nameOfTable(table), packTable(table)]))
+  const names = [...tables.keys()]
+  const proofs = known.map(({ pair: { a, b }, table }) => ({ a, b, tableIndex: names.indexOf(nameOfTable(table)) }))
+  const message = create(RelayedProofsSchema, { tables: [...tables.values()], proofs })
+  return ownBytes(toBinary(RelayedProofsSchema, message))
+}
+
+/** The key under which facts about one peer and one partition are kept. */
+function pairKey(peer: string, partition: number): string {
+  return `${peer} ${partition}`
 }

@@ -45,36 +45,32 @@ export class Watermarks {
   readonly #deferredDamage = new Set<number>()
 
   constructor(options: WatermarksOptions) {
-    const { selfId, onChange } = options
-    const archives = new IncarnationArchives((archive) => onChange({ archive }))
+    const { selfId, partitions, replicasOf, regionOf, isChanging, onChange } = options
     this.#options = options
-    this.reports = new KnownReports(archives, () => {
+    const archives = new IncarnationArchives((archive) => onChange({ archive }))
+    const reports = new KnownReports(archives, () => {
       onChange('table')
       this.#chain.invalidate()
       this.#concludeAlone()
     })
-    this.#proofs = new ReplicaProofs(options, this.reports)
-    this.#vectors = new PartitionVectors(options.partitions, archives, onChange)
-    this.#chain = new RegionChain({
-      ...options,
-      provenWith: (peers, partition) => {
-        if (peers.length === 0) return this.reports.vector(partition)
-        const pairs = peers.map((peer) => makePair(selfId, peer))
-        return this.#proofs.provenBy(pairs, partition)
-      }
-    })
+    const proofs = new ReplicaProofs({ selfId, replicasOf, isChanging, onChange }, reports)
+    const vectors = new PartitionVectors(partitions, archives, onChange)
+    const provenWith = (peers: readonly string[], partition: number) => {
+      if (peers.length === 0) return reports.vector(partition)
+      const pairs = peers.map((peer) => makePair(selfId, peer))
+      return proofs.provenBy(pairs, partition)
+    }
+    const chain = new RegionChain({ selfId, replicasOf, regionOf, provenWith })
+    this.reports = reports
+    this.#proofs = proofs
+    this.#vectors = vectors
+    this.#chain = chain
     this.ofPeers = new PeerWatermarks({
-      vectors: this.#vectors,
+      vectors,
       floor: (partition) => this.floor(partition),
       isReplica: (partition) => this.#isReplica(partition)
     })
-    this.lag = new WatermarkLag({
-      ...options,
-      reports: this.reports,
-      proofs: this.#proofs,
-      chain: this.#chain,
-      vectors: this.#vectors
-    })
+    this.lag = new WatermarkLag({ selfId, isChanging, reports, proofs, chain, vectors })
   }
 
   /** Loads the stored state. Call it before any other method. */
@@ -88,6 +84,7 @@ export class Watermarks {
     this.#options.flush()
   }
 
+  /** The watermark of the partition. It is empty while the partition is damaged. */
   vector(partition: number): WatermarkVector {
     return this.#vectors.get('watermark', partition)
   }
@@ -104,11 +101,12 @@ export class Watermarks {
     return this.remember(joinWatermarks(vector, this.#vectors.get('votes', partition)))
   }
 
-  /** Returns null if this node does not know the vector, or no longer does. */
+  /** Looks up a vector by the hash under which peers name it. Returns null if this node does not know it, or no longer does. */
   vectorNamed(name: string): WatermarkVector | null {
     return this.#vectors.named(name)
   }
 
+  /** Whether the write has reached all replicas of the partition. */
   atOrBelow(partition: number, dot: Dot): boolean {
     return isAtOrBelow(this.vector(partition), dot)
   }
@@ -157,7 +155,7 @@ export class Watermarks {
   noteProof(partitions: readonly number[], peer: string, table: ReportTable): void {
     const { selfId, replicasOf, onInSync } = this.#options
     if (peer === selfId) return
-    this.#note({ pair: makePair(selfId, peer), table, partitions })
+    this.#recordProof({ pair: makePair(selfId, peer), table, partitions })
     for (const partition of partitions) {
       this.sessions.noteEqual(peer, partition)
       const isInSync = replicasOf(partition).every(
@@ -168,13 +166,16 @@ export class Watermarks {
     this.onProof()
   }
 
+  /** Whether the partition is damaged, or has been behind at any time since the node started. */
+  hasLostData(partition: number): boolean {
+    return this.ofPeers.hasBeenBehind(partition) || this.#isInDoubt(partition)
+  }
+
   /**
-   * Whether the partition has lost data, and has not been equal with every other replica since. One session is not enough,
-   * because that peer may have missed a write too. `hadLoss` is evidence against the whole directory.
+   * Whether the partition has yet to be equal with some other replica, since the start and since any damage. After a loss
+   * of data, one session is not enough, because that peer may have missed a write too.
    */
-  mayLackWrites(partition: number, hadLoss: boolean): boolean {
-    if (!hadLoss && !this.ofPeers.hasBeenBehind(partition) && !this.#isInDoubt(partition))
-      return false
+  hasUnprovenPartner(partition: number): boolean {
     const { replicasOf, selfId, regionOf } = this.#options
     // In a chain of proofs, most replicas never compare with another region.
     const isPartner = (id: string) =>
@@ -187,7 +188,7 @@ export class Watermarks {
   /** Records a relayed proof. For its own pairs, a node trusts only its disk. */
   hearProof(proof: PairProof): void {
     const isReadable = this.reports.missingArchives(proof.table).length === 0
-    if (isReadable && !pairIncludes(proof.pair, this.#options.selfId)) this.#note(proof)
+    if (isReadable && !pairIncludes(proof.pair, this.#options.selfId)) this.#recordProof(proof)
   }
 
   /** The proofs to relay to a peer. It has the proofs of its own pairs. */
@@ -199,12 +200,16 @@ export class Watermarks {
       .filter(({ pair, table }) => table !== emptyTable && !pairIncludes(pair, peer))
   }
 
-  /** This node's link in the partition's chain of proofs, or null. Call it only if the node may vouch; see `PartitionStanding`. */
-  statementFor(peer: string, partition: number): RegionStatement | null {
+  /**
+   * Makes this node's statement in the partition's chain of proofs, and records the floor that it states. Returns null if
+   * the partition has no chain. Call it only if the node may vouch (see `PartitionStanding`).
+   */
+  makeStatement(peer: string, partition: number): RegionStatement | null {
     const { selfId, regionOf } = this.#options
     if (!this.#isChained(partition)) return null
     const statement = this.#chain.statement(partition)
-    // Peers may conclude a watermark from it, which must not exceed this node's floor after a restart.
+    // Peers may conclude a watermark from the statement. If the node forgot it in a restart, that watermark would exceed
+    // its floor, and it would take its disk for an old copy.
     const stated = this.#vectors.get('stated', partition)
     const floor = joinWatermarks(stated, leastOf(statement.gathered))
     if (floor !== stated) this.#vectors.set('stated', partition, floor)
@@ -243,14 +248,15 @@ export class Watermarks {
     this.ofPeers.recheck(partition)
   }
 
-  /** Makes a peer's vector available to `vectorNamed`. */
+  /** Makes a peer's vector available to `vectorNamed`, and returns its shared instance. */
   remember(vector: WatermarkVector): WatermarkVector {
     return this.#vectors.intern(vector)
   }
 
   /**
-   * Drops all proofs before a layout changes the ring. An old proof may predate a row that a former replica hands over.
-   * A partition that this node gives up loses its watermark too. If the node regains it, a missing row is no sign of a delete.
+   * Drops all proofs before a layout changes the ring, because an old proof may predate a row that a former replica hands
+   * over. A partition that this node gives up loses its watermark too. Otherwise, if the node regained the partition, it
+   * would take the rows that it has handed over for deleted ones.
    */
   endEpoch(isKept: (partition: number) => boolean): void {
     for (let partition = 0; partition < this.#options.partitions; partition++) {
@@ -274,6 +280,7 @@ export class Watermarks {
    * quarantine the third copy. One session is not enough: it may be between those two.
    */
   markDamaged(partition: number): void {
+    // Without the ring, this node may not know all its peers. `reevaluate` marks the partition again once it does.
     if (this.#options.isRingUnknown()) this.#deferredDamage.add(partition)
     else this.#deferredDamage.delete(partition)
     // A sole replica has no peer that could end the doubt.
@@ -306,6 +313,7 @@ export class Watermarks {
     this.#concludeAlone()
   }
 
+  /** Whether the partition's watermark comes from a chain of proofs now. See `RegionChain`. */
   #isChained(partition: number): boolean {
     const { isChanging, isRingUnknown } = this.#options
     if (isChanging() || isRingUnknown() || this.#isInDoubt(partition)) return false
@@ -317,19 +325,21 @@ export class Watermarks {
     this.#vectors.set('stated', partition, null)
   }
 
-  #note({ pair, table, partitions }: PairProof): void {
+  /** Records a proof, and raises the watermarks that it completes. */
+  #recordProof({ pair, table, partitions }: PairProof): void {
     const existing = partitions.filter((partition) => partition < this.#options.partitions)
     const changed = this.#proofs.recorded.note({ pair, table, partitions: existing })
     if (changed.length > 0) this.reports.learn(table)
     for (const partition of changed) {
       this.#chain.invalidate(partition)
       if (!this.#isReplica(partition)) continue
+      // In a chain, only `adopt` raises the watermark. The proof may still end a doubt.
       const pairs = this.#chain.appliesTo(partition) ? [] : this.#proofs.pairs(partition)
       this.#raise(partition, this.#proofs.provenBy(pairs, partition))
     }
   }
 
-  /** A sole replica needs no proofs: every reported write is in its rows. */
+  /** Raises the watermarks of the partitions that have no other replica. They need no proofs, because every reported write is here. */
   #concludeAlone(): void {
     // A false watermark would collect unreplicated tombstones, and mark healthy peers as behind.
     if (this.#options.isRingUnknown() || this.#options.isChanging()) return
@@ -342,6 +352,7 @@ export class Watermarks {
     }
   }
 
+  /** Raises the watermark to the proven counters. While the partition is damaged, it raises the `doubt` vector instead. */
   #raise(partition: number, proven: WatermarkVector): void {
     if (this.#isInDoubt(partition) && this.#proofs.dropVoidedIfRenewed(partition)) {
       this.#vectors.set('doubt', partition, null)
@@ -351,8 +362,10 @@ export class Watermarks {
     else if (!descendsWatermark(before, proven)) {
       this.#vectors.set('watermark', partition, joinWatermarks(before, proven))
     }
-    if (descendsWatermark(this.vector(partition), this.#vectors.get('votes', partition)))
+    // The consistent keys need no watermark of their own once the common one has reached it.
+    if (descendsWatermark(this.vector(partition), this.#vectors.get('votes', partition))) {
       this.#vectors.set('votes', partition, null)
+    }
     this.ofPeers.recheck(partition)
   }
 

@@ -98,7 +98,7 @@ export async function openReplica(needs: ReplicaNeeds): Promise<Replica> {
     facts: new WatermarkFacts(watermarks, standings),
     forVotes: {
       standings: voteStandings,
-      facts: new WatermarkFacts(watermarks, voteStandings, true)
+      facts: new WatermarkFacts(watermarks, voteStandings, 'consistentKeys')
     },
     needsRepair: () => needsRepair(placement, standings, ballots)
   }

@@ -138,7 +138,7 @@ export class ReplicaService {
   /** Tells a peer, for each version in its peer check, what this replica knows of that version. */
   async vote(request: PeerCheckRequest): Promise<Response> {
     const key = keyOf(request.bucket, request.key)
-    const { votes, floor } = await this.#parts.ingest.witness.votesForPeer(
+    const { votes, floor } = await this.#parts.ingest.voter.votesForPeer(
       key,
       decodeDots(request.dots),
       request.ballot

@@ -47,7 +47,7 @@ test('any evidence keeps a replica from vouching', () => {
 
 test('a new replica is no witness, coordinates nothing, and does not count as behind', () => {
   for (const { role, has, standings, name } of cases) {
-    assert.equal(standings.may('witness', 0), role !== 'unfilled', name)
+    assert.equal(standings.may('attest', 0), role !== 'unfilled', name)
     assert.equal(standings.may('coordinate', 0), role !== 'unfilled', name)
     assert.equal(standings.isBehindAnywhere, role === 'filled' && has('isBehind'), name)
   }

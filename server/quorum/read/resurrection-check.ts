@@ -109,9 +109,9 @@ async function askReplicas(
 ): Promise<Conclusions> {
   const { selfId, partitionOf, peerCheck, ingest, replicasOf, watermarks } = context
   const votesHere = sender !== selfId && replicasOf(key).includes(selfId)
-  const own = votesHere ? (await ingest.witness.votes(key, dots)).votes : null
+  const own = votesHere ? (await ingest.voter.votes(key, dots)).votes : null
   const watermark = required ?? watermarks.vector(partitionOf(key))
-  return peerCheck.ask(key, dots, sender, watermark, own, decide)
+  return peerCheck.ask({ key, dots, sender, watermark, ownVotes: own, tally: decide, ballot: null })
 }
 
 /** Asks each denier with an unknown watermark, and drops the suspects that it does not deny. */

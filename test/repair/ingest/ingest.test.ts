@@ -193,7 +193,7 @@ describe('a node that is asked about a version that it lacks', () => {
     const versions = await writtenElsewhere('resurrected')
     prove(replica, versions)
     const dots = versions.map(({ dot }) => dot)
-    return (await replica.ingest.witness.votes(key, dots)).votes
+    return (await replica.ingest.voter.votes(key, dots)).votes
   }
 
   const forgetting = async (watermarks: OpenedReplica['watermarks']) => {

@@ -371,8 +371,8 @@ describe('a requested repair', () => {
     assert.deepEqual(
       service.runs.list().map(({ state, reason }) => [state, reason]),
       [
-        ['done', ''],
-        ['done', '']
+        ['done', null],
+        ['done', null]
       ]
     )
   })

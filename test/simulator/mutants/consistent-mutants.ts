@@ -227,7 +227,7 @@ export const consistentMutants: readonly Mutant[] = [
     caughtBy: ['linearizable'],
     script: 'a late version of a deposed proposer does not undo a collected delete',
     edits: [
-      { file: 'repair/ingest/resurrection-rule.ts', find: '=> isBelowLowBound ||', replace: '=>' }
+      { file: 'repair/ingest/resurrection-rule.ts', find: 'return isBelowLowBound === true ||', replace: 'return' }
     ]
   },
   {

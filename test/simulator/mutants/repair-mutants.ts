@@ -215,7 +215,7 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: ingestRule,
-        find: 'if (!arriving.some(wasHere))',
+        find: 'if (!arriving.some((version) => wasHere(version, rules)))',
         replace: 'if (true)'
       }
     ]
@@ -228,8 +228,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: ingestRule,
-        find: "? 'take' : conclusions.get(formatDot(dot))",
-        replace: "? 'take' : (conclusions.get(formatDot(dot)) ?? 'quarantine')"
+        find: "return conclusion ?? 'askPeers'",
+        replace: "return conclusion ?? 'quarantine'"
       }
     ]
   },
@@ -273,13 +273,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: ingest,
-        find: 'const { result } = this.#merge(key, incoming, watermark)',
-        replace: "const { result } = this.#merge(key, incoming, watermark, noConclusions, 'repair')"
-      },
-      {
-        file: ingest,
         find: 'const versions = merge(held, judged.versions, mode)',
-        replace: "const versions = merge(sender === 'repair' ? [] : held, judged.versions, mode)"
+        replace: "const versions = merge(arriving.origin === 'session' ? [] : held, judged.versions, mode)"
       }
     ]
   },

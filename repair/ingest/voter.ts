@@ -12,7 +12,7 @@ import { joinWatermarks } from '../tombstones/watermark-vector.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
 import { type PeerCheckVote, type PeerCheckVotes, voteOn } from './resurrection-rule.ts'
 
-export interface WitnessOptions {
+export interface VoterOptions {
   readonly store: Store
   readonly partitions: number
   readonly standings: Pick<Standings, 'may' | 'standingOf'>
@@ -38,10 +38,10 @@ export interface WitnessOptions {
  * Casts this replica's votes in peer checks: whether it holds a version, or has deleted it. In all methods, `ballot` is
  * that of a consistent key's version, and 0 for any other key.
  */
-export class Witness {
-  readonly #options: WitnessOptions
+export class Voter {
+  readonly #options: VoterOptions
 
-  constructor(options: WitnessOptions) {
+  constructor(options: VoterOptions) {
     this.#options = options
   }
 
@@ -95,18 +95,22 @@ export class Witness {
     const { store, watermarks, ballots, generations } = this.#options
     const standings = this.#standingsFor(ballot)
     const partition = this.partitionOf(key)
-    const watermark = watermarks[ballot > 0 ? 'vectorForVotes' : 'vector'](partition)
+    const watermark = ballot > 0 ? watermarks.vectorForVotes(partition) : watermarks.vector(partition)
     const floor = joinWatermarks(watermarks.floor(partition), watermark)
     const all = (vote: PeerCheckVote) => ({ floor, votes: dots.map(() => vote) })
-    if (!standings.may('witness', partition)) return all('unfilled')
+    if (!standings.may('attest', partition)) return all('unfilled')
     if (ballot > 0 && ballots.rowOf(partition).disk === 'unsound') return all('unfilled')
     // A dropped row is missing without having been deleted.
     if (generations.isDropped(key.bucket)) return all('unknown')
     const judged = unlessDamaged(() => {
-      const held = store.read(key)?.versions ?? []
-      const behind = !standings.may('serve', partition)
-      const isOld = this.isBelowLowBound(key, ballot)
-      const votes = dots.map((dot) => voteOn(dot, held, watermark, behind, modeOf(key), isOld))
+      const copy = {
+        held: store.read(key)?.versions ?? [],
+        mode: modeOf(key),
+        watermark,
+        isBehind: !standings.may('serve', partition),
+        isBelowLowBound: this.isBelowLowBound(key, ballot)
+      }
+      const votes = dots.map((dot) => voteOn(dot, copy))
       // The unproven version of a consistent key may be the tombstone that the asking replica has collected.
       return {
         floor,
@@ -116,7 +120,7 @@ export class Witness {
     return judged ?? all('unknown')
   }
 
-  #standingsFor(ballot: number) {
+  #standingsFor(ballot: number): VoterOptions['standings'] {
     return ballot > 0 ? this.#options.voteStandings : this.#options.standings
   }
 
