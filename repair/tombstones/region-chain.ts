@@ -1,14 +1,16 @@
 import { assert } from '../../core/assert.ts'
 import { distinct, except } from '../../core/lists.ts'
-import { getOrCreate } from '../../core/maps.ts'
-import {
-  joinWatermarks,
-  meetWatermarks,
-  noWatermark,
-  type WatermarkVector
-} from './watermark-vector.ts'
+import { joinWatermarks, meetWatermarks, noWatermark, type WatermarkVector, decodeWatermark, encodeWatermark, nameOfWatermark } from './watermark-vector.ts'
 import type { WatermarksOptions } from './watermarks-options.ts'
+import { create, toBinary } from '@bufbuild/protobuf'
+import { ownBytes } from '../../core/bytes.ts'
+import { checkInput } from '../../core/errors.ts'
+import { sortedByKey } from '../../core/order.ts'
+import { decodeMessage } from '../../core/protobuf.ts'
+import { RegionStatementSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { memoize } from './memoize.ts'
 
+/** Vectors by the name of a region. */
 type ByName = ReadonlyMap<string, WatermarkVector>
 
 /** What one replica tells another about a partition. Both maps are by region. */
@@ -24,7 +26,10 @@ interface RegionChainOptions extends Pick<WatermarksOptions, 'selfId' | 'replica
   readonly provenWith: (peers: readonly string[], partition: number) => WatermarkVector
 }
 
-/** `floors` is by node: what the other replicas of this region have gathered from all regions. */
+/**
+ * What this node has adopted from the statements of its peers. `gathered` and `complete` are by region. `floors` is by
+ * node, and says what each other replica of this region has gathered from all regions.
+ */
 type Heard = Record<'gathered' | 'complete' | 'floors', Map<string, WatermarkVector>>
 
 /**
@@ -54,10 +59,13 @@ export class RegionChain {
     return getOrCreate(this.#statements, partition, () => this.#derive(partition))
   }
 
-  /** Call it when `provenWith` has changed, for one partition or for all. */
-  invalidate(partition?: number): void {
-    if (partition === undefined) this.#statements.clear()
-    else this.#statements.delete(partition)
+  /** Discards the cached statement. Call it when the result of `provenWith` has changed for the partition. */
+  invalidate(partition: number): void {
+    this.#statements.delete(partition)
+  }
+
+  invalidateAll(): void {
+    this.#statements.clear()
   }
 
   /** Adopts the statement that a peer made before a session, as far as the session has `proven`. */
@@ -96,18 +104,16 @@ export class RegionChain {
   #derive(partition: number): RegionStatement {
     const { selfId, replicasOf, regionOf, provenWith } = this.#options
     const heard = this.#heard.get(partition)
-    const others = Map.groupBy(replicasOf(partition), regionOf)
+    const byRegion = Map.groupBy(replicasOf(partition), regionOf)
     const gathered = new Map<string, WatermarkVector>()
     const complete = new Map<string, WatermarkVector>()
-    for (const [region, ids] of others) {
-      const peers = except(ids, selfId)
-      others.set(region, peers)
-      const direct = provenWith(peers, partition)
+    for (const [region, ids] of byRegion) {
+      const direct = provenWith(except(ids, selfId), partition)
       gathered.set(region, joinWatermarks(direct, heard?.gathered.get(region) ?? noWatermark))
       complete.set(region, heard?.complete.get(region) ?? noWatermark)
     }
     // For its own region, a node trusts only its disk and the word of each neighbour.
-    const neighbours = others.get(regionOf(selfId)) ?? []
+    const neighbours = except(byRegion.get(regionOf(selfId)) ?? [], selfId)
     const floors = neighbours.map((id) => heard?.floors.get(id) ?? noWatermark)
     complete.set(regionOf(selfId), floors.reduce(meetWatermarks, leastOf(gathered)))
     return { gathered, complete }
@@ -127,4 +133,49 @@ export function statementAbout(
 ): RegionStatement {
   const pick = (vectors: ByName) => new Map([...vectors].filter(([name]) => name === region))
   return { gathered: pick(gathered), complete: pick(complete) }
+}
+
+
+const statementLimits = new Map(RegionStatementSchema.fields.map((field) => [field, 256]))
+
+/** Returns a string that is equal for equal statements, and cheaper than their encoding. */
+export const fingerprintOf = memoize(({ gathered, complete }: RegionStatement): string =>
+  [gathered, complete]
+    .flatMap((vectors) => sortedByKey(vectors))
+    .map(([region, vector]) => `${region} ${nameOfWatermark(vector)}`)
+    .join()
+)
+
+/** Encodes a statement for a peer. Regions with equal vectors share one copy. */
+export function encodeStatement({ gathered, complete }: RegionStatement): Buffer {
+  const vectors = new Map<string, Buffer>()
+  const indexOf = (vector: WatermarkVector) => {
+    vectors.set(nameOfWatermark(vector), encodeWatermark(vector))
+    return [...vectors.keys()].indexOf(nameOfWatermark(vector))
+  }
+  const regions = sortedByKey(gathered).map(([name, vector]) => ({
+    name,
+    gatheredIndex: indexOf(vector),
+    completeIndex: indexOf(complete.get(name) ?? noWatermark)
+  }))
+  const message = create(RegionStatementSchema, { vectors: [...vectors.values()], regions })
+  return ownBytes(toBinary(RegionStatementSchema, message))
+}
+
+/** Decodes a peer's statement. `intern` binds a vector to this node's archives. Errors: DecodeError. */
+export function decodeStatement(
+  content: Uint8Array,
+  intern: (vector: WatermarkVector) => WatermarkVector
+): RegionStatement {
+  const message = decodeMessage(RegionStatementSchema, content, statementLimits)
+  const vectors = message.vectors.map((bytes) => intern(decodeWatermark(bytes)))
+  const byRegion = (field: 'gatheredIndex' | 'completeIndex') =>
+    new Map(
+      message.regions.map((region) => {
+        const vector = vectors[region[field]]
+        checkInput(vector !== undefined, 'a statement refers to a missing vector')
+        return [region.name, vector]
+      })
+    )
+  return { gathered: byRegion('gatheredIndex'), complete: byRegion('completeIndex') }
 }

@@ -1,18 +1,16 @@
-import { noBytes } from '../../core/bytes.ts'
-import type { Plain } from '../../core/protobuf.ts'
 import type * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import {
-  aboutMax,
-  contentBytesMax,
-  decodeHintedDots,
-  encodeHintedDots,
-  wantedMax
-} from './gossip-codec.ts'
+import { noBytes, ByteReader, ByteWriter, toHex } from '../../core/bytes.ts'
+import type { Plain } from '../../core/protobuf.ts'
 import { decodeIds, encodeIds } from './incarnation-archives.ts'
 import type { HintedDots } from './remote-hints.ts'
-import { decodeTable, encodeTable } from './report-table-codec.ts'
+import { decodeTable, encodeTable } from './report-table.ts'
 import type { Reporter, ReporterOptions } from './reporter.ts'
-import { WatermarkExchange, type WatermarkExchangeOptions } from './watermark-exchange.ts'
+import type { StartupReadGate } from './startup-read-gate.ts'
+import { decodeWatermark, encodeWatermark, nameOfContent, nameOfWatermark, type WatermarkVector } from './watermark-vector.ts'
+import type { Watermarks } from './watermarks.ts'
+import { DecodeError } from '../../core/errors.ts'
+import { partitionsMax } from '../../ring/ring-position.ts'
+import { type Incarnation, incarnationLength } from '../../storage/versions/version-vector.ts'
 
 export type Report = Plain<schema.Report> & { readonly kind: 'report' }
 export type Reported = Plain<schema.Reported> & { readonly kind: 'reported' }
@@ -22,7 +20,29 @@ export interface ReportExchangeOptions extends ReporterOptions, WatermarkExchang
   readonly request: (peer: string, body: Report) => Promise<Reported | null>
 }
 
+/** The most messages that one gossip spends on settled reports and archives. */
 const syncRoundsMax = 32
+/** The maximum number of incarnations in one question about hints. */
+const aboutMax = 256
+/** The most watermarks or archives that one message asks for. The receiver asks again for the rest. */
+const wantedMax = 512
+/** The most bytes of watermarks, or of archives, in one message. */
+const contentBytesMax = 256 * 1024
+const nameBytes = 8
+/** On the wire, this name stands for a partition without a watermark. */
+const noName = '00'.repeat(nameBytes)
+
+/** A request that asks and tells nothing. Every request sets only the fields that it needs. */
+const emptyFields = {
+  kind: 'report',
+  live: noBytes,
+  settled: noBytes,
+  watermarks: noBytes,
+  wanted: noBytes,
+  about: noBytes,
+  archives: [],
+  wantedArchives: noBytes
+} as const
 
 /** Sends and answers the messages of report gossip. `ReportGossip` decides when, and with which peers. */
 export class ReportExchange {
@@ -35,13 +55,15 @@ export class ReportExchange {
   constructor(options: ReportExchangeOptions, reporter: Reporter) {
     this.#options = options
     this.#reporter = reporter
-    this.watermarkExchange = new WatermarkExchange(options, async (peer, wanted) => {
+    const { watermarks, startupGate, partitions, isShared } = options
+    const exchangeOptions = { watermarks, startupGate, partitions, isShared }
+    this.watermarkExchange = new WatermarkExchange(exchangeOptions, async (peer, wanted) => {
       const answer = await this.#ask(peer, { wanted })
       return answer?.content ?? noBytes
     })
   }
 
-  /** Errors: DecodeError. */
+  /** Merges a peer's reports, and answers its questions. Errors: DecodeError. */
   answer(request: Report, peer: string): Reported {
     const { watermarks, hinted, dotGenerator } = this.#options
     const about = new Set(decodeIds(request.about, aboutMax))
@@ -66,10 +88,10 @@ export class ReportExchange {
   }
 
   /**
-   * Trades live reports, and asks about hints for the unsettled incarnations. Resolves with null if there is no answer.
-   * Errors: DecodeError.
+   * Asks the peer which hints it holds for the unsettled incarnations, and trades live reports if it is a partner. Resolves
+   * with null if there is no answer. Errors: DecodeError.
    */
-  async askAboutHints(peer: string, isPartner: boolean): Promise<Reported | null> {
+  async askAboutHints(peer: string, partners: ReadonlySet<string>): Promise<Reported | null> {
     this.#reporter.report()
     const ids = [...this.#reporter.unsettled().keys()].slice(0, aboutMax)
     const { remoteHints, dotGenerator, watermarks } = this.#options
@@ -78,8 +100,8 @@ export class ReportExchange {
     let hinted: HintedDots | null = null
     try {
       // The peer may have the report of an incarnation that looks like an orphan here.
-      const isFull = isPartner || ids.some((id) => id !== dotGenerator.incarnation)
-      const live = isFull ? encodeTable(watermarks.reports.table).live : noBytes
+      const sendsReports = partners.has(peer) || ids.some((id) => id !== dotGenerator.incarnation)
+      const live = sendsReports ? encodeTable(watermarks.reports.table).live : noBytes
       const answer = await this.#ask(peer, {
         live,
         about,
@@ -124,24 +146,156 @@ export class ReportExchange {
     return this.isClosed ? null : answer
   }
 
+  /** Returns as many of the archives that the message asks for as fit into one answer. */
   #archivesFor({ wantedArchives }: Report | Reported): Buffer[] {
     const { archives } = this.#options.watermarks.reports
     const found = decodeIds(wantedArchives, wantedMax).flatMap((id) => archives.bytesOf(id) ?? [])
+    const fitting: Buffer[] = []
     let bytes = 0
-    return found.filter(({ length }) => {
-      bytes += length
-      return bytes <= contentBytesMax
-    })
+    for (const archive of found) {
+      bytes += archive.length
+      if (bytes > contentBytesMax) break
+      fitting.push(archive)
+    }
+    return fitting
   }
 }
 
-const emptyFields = {
-  kind: 'report',
-  live: noBytes,
-  settled: noBytes,
-  watermarks: noBytes,
-  wanted: noBytes,
-  about: noBytes,
-  archives: [],
-  wantedArchives: noBytes
-} as const
+
+
+interface WatermarkExchangeOptions {
+  readonly watermarks: Watermarks
+  readonly startupGate: Pick<StartupReadGate, 'heard' | 'hasHeard'>
+  readonly partitions: number
+  /** Whether both this node and the peer are replicas of the partition. */
+  readonly isShared: (partition: number, peer: string) => boolean
+}
+
+/** Asks a peer for the watermarks with these concatenated names. Resolves with no bytes if it does not answer. */
+type FetchContents = (peer: string, wanted: Buffer) => Promise<Uint8Array>
+
+/**
+ * Exchanges watermarks within report gossip. A message carries only their names, and the receiver fetches the
+ * watermarks that it does not know.
+ */
+class WatermarkExchange {
+  readonly #options: WatermarkExchangeOptions
+  readonly #fetch: FetchContents
+
+  constructor(options: WatermarkExchangeOptions, fetch: FetchContents) {
+    this.#options = options
+    this.#fetch = fetch
+  }
+
+  /** Encodes the names of this node's watermarks in the partitions that it shares with the peer. */
+  namesFor(peer: string): Buffer {
+    const { watermarks, partitions, isShared } = this.#options
+    const names = Array.from({ length: partitions }, (_, partition) => {
+      const vector = watermarks.vector(partition)
+      return vector.size > 0 && isShared(partition, peer) ? nameOfWatermark(vector) : null
+    })
+    return encodeNames(names)
+  }
+
+  /** Encodes as many of the wanted watermarks as fit into a message. Errors: DecodeError. */
+  contentsOf(wanted: Uint8Array): Buffer {
+    const writer = new ByteWriter(64)
+    for (const id of decodeIds(wanted, wantedMax)) {
+      const vector = this.#options.watermarks.vectorNamed(toHex(encodeIds([id])))
+      if (vector !== null) writer.lengthPrefixed(encodeWatermark(vector))
+      if (writer.length >= contentBytesMax) break
+    }
+    return writer.finish()
+  }
+
+  /** Records the watermarks that a peer has named. Resolves with whether all could be fetched. Errors: DecodeError. */
+  async hear(peer: string, encodedNames: Uint8Array): Promise<boolean> {
+    const { watermarks, partitions, isShared, startupGate } = this.#options
+    const names = decodeNames(encodedNames, partitions)
+    const missing = new Set(names.filter((name) => name !== null))
+    const vectors = new Map<string | null, WatermarkVector>()
+    for (const name of missing) {
+      const vector = watermarks.vectorNamed(name)
+      if (vector === null) continue
+      missing.delete(name)
+      vectors.set(name, vector)
+    }
+    while (missing.size > 0) {
+      const missingBefore = missing.size
+      const wanted = Buffer.from([...missing].slice(0, wantedMax).join(''), 'hex')
+      const reader = new ByteReader(await this.#fetch(peer, wanted))
+      while (reader.remaining > 0) {
+        const content = reader.lengthPrefixed()
+        const name = nameOfContent(content)
+        if (missing.delete(name)) vectors.set(name, decodeWatermark(content))
+      }
+      // The peer is silent, or no longer has the rest.
+      if (missing.size === missingBefore) break
+    }
+    for (const [partition, name] of names.entries()) {
+      const vector = vectors.get(name)
+      if (vector !== undefined && isShared(partition, peer)) {
+        watermarks.ofPeers.hear(partition, vector)
+      }
+    }
+    const isComplete = names.length > 0 && missing.size === 0
+    if (isComplete) startupGate.heard(peer)
+    return isComplete
+  }
+}
+
+
+/** Encodes the `hinted` field of an answer, as described in peer.proto. */
+export function encodeHintedDots(dots: HintedDots | null): Uint8Array {
+  if (dots === null) return noBytes
+  const writer = new ByteWriter().varint(dots.size)
+  for (const [partition, counters] of dots) {
+    writer.varint(partition).varint(counters.size)
+    for (const [id, counter] of counters) writer.latin1(id).varint(counter)
+  }
+  return writer.finish()
+}
+
+/** Returns null if the peer did not tell which hints it holds. Errors: DecodeError. */
+export function decodeHintedDots(bytes: Uint8Array): HintedDots | null {
+  if (bytes.length === 0) return null
+  const reader = new ByteReader(bytes)
+  const dots = new Map<number, ReadonlyMap<Incarnation, number>>()
+  for (let left = reader.varint(); left > 0; left--) {
+    const partition = reader.varint()
+    const length = reader.varint()
+    const invalid = () => new DecodeError(`invalid hint counters for partition ${partition}`)
+    if (partition >= partitionsMax || dots.has(partition) || length > aboutMax) throw invalid()
+    const readEntry = () => [reader.latin1(incarnationLength), reader.varint()] as const
+    const counters = new Map(Array.from({ length }, readEntry))
+    if (counters.size < length || [...counters.values()].includes(0)) throw invalid()
+    dots.set(partition, counters)
+  }
+  reader.finish()
+  return dots
+}
+
+/** Run-length encodes the watermark name of each partition. */
+function encodeNames(names: readonly (string | null)[]): Buffer {
+  const writer = new ByteWriter(64)
+  let start = 0
+  names.forEach((name, partition) => {
+    if (name === names[partition + 1]) return
+    writer.varint(partition + 1 - start).bytes(Buffer.from(name ?? noName, 'hex'))
+    start = partition + 1
+  })
+  return writer.finish()
+}
+
+/** Decodes the result of `encodeNames`. Errors: DecodeError. */
+function decodeNames(bytes: Uint8Array, partitions: number): (string | null)[] {
+  const names: (string | null)[] = []
+  const reader = new ByteReader(bytes)
+  while (reader.remaining > 0) {
+    const end = names.length + reader.varint()
+    const name = toHex(reader.bytes(nameBytes))
+    if (end > partitions) throw new DecodeError(`watermarks for more than ${partitions} partitions`)
+    while (names.length < end) names.push(name === noName ? null : name)
+  }
+  return names
+}

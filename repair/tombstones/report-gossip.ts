@@ -7,8 +7,7 @@ import {
   type ReportExchangeOptions,
   type Reported
 } from './report-exchange.ts'
-import type { ReportTable } from './report-table.ts'
-import { encodeTable } from './report-table-codec.ts'
+import { type ReportTable, encodeTable } from './report-table.ts'
 import { Reporter } from './reporter.ts'
 
 export interface ReportGossipOptions extends ReportExchangeOptions {
@@ -92,7 +91,7 @@ export class ReportGossip {
   async gossipWith(peer: string, partners = this.#partners()): Promise<boolean> {
     if (this.#exchange.isClosed || !this.#options.isUp(peer)) return false
     try {
-      const answer = await this.#exchange.askAboutHints(peer, partners.has(peer))
+      const answer = await this.#exchange.askAboutHints(peer, partners)
       if (answer === null) return false
       this.#reportAndArchive()
       await this.#exchange.syncSettled(peer, answer)

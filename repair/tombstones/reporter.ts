@@ -9,6 +9,9 @@ import type { KnownReports } from './known-reports.ts'
 import { type HintedDots, meetHintedDots, type RemoteHints } from './remote-hints.ts'
 import { archiveLevelOf, type IncarnationReport, isSettled, lowerNowhere } from './report-table.ts'
 import { ended } from './watermark-vector.ts'
+import type { HintStore } from '../../storage/hints/hint-store.ts'
+import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
+import type { WatermarksOptions } from './watermarks-options.ts'
 
 export interface ReporterOptions {
   readonly selfId: string
@@ -19,7 +22,7 @@ export interface ReporterOptions {
   /** `others` may hold hints. `removed` are the nodes that are dead or have left. */
   readonly members: () => Readonly<Record<'others' | 'removed', readonly string[]>>
   /**
-   * The partitions in which a member that has not answered may hold hints: with this node's writes.
+   * The partitions in which a member that has not answered may hold hints with this node's writes.
    * Null if a report must wait for the answer.
    */
   readonly partitionsAwaiting: (member: string) => readonly number[] | null
@@ -34,7 +37,7 @@ export class Reporter {
   readonly #reports: KnownReports
   readonly #placeholders = new Map<string, Incarnation>()
   /** The results of `#partitionsHeldBy`, by incarnation and member. */
-  readonly #held = new Map<string, number[] | null>()
+  readonly #held = new Map<string, number[]>()
 
   constructor(options: ReporterOptions, reports: KnownReports) {
     this.#options = options
@@ -77,12 +80,13 @@ export class Reporter {
     })
   }
 
+  /** Raises this node's entries in the table as far as its own hints, and the answers of the members, allow. */
   report(): void {
     const { selfId, dotGenerator, members, hinted, remoteHints } = this.#options
     const { others } = members()
     const unsettled = this.unsettled()
     const local = hinted(new Set(unsettled.keys()))
-    const hints = local && meetHintedDots(local, remoteHints.least(others))
+    const hints = local === null ? null : meetHintedDots(local, remoteHints.least(others))
     const table = new Map([[this.#placeholderOf(selfId), plainReport(selfId, 0)]])
     for (const [id, member] of unsettled) {
       const silent = others.filter((peer) => this.#owesAnswer(peer, id))
@@ -93,6 +97,7 @@ export class Reporter {
         continue
       }
       const last = id === dotGenerator.incarnation ? dotGenerator.counter : ended
+      // A member that has not answered may hold hints. If their partitions are unknown too, the report stays at 0.
       const unknown = silent.flatMap((peer) => this.#partitionsHeldBy(peer, id))
       const isBounded = unknown.every((partition) => partition !== null)
       const upTo = hints !== null && isBounded ? remoteHints.settledUpTo(id, last) : 0
@@ -101,7 +106,9 @@ export class Reporter {
         const least = counters.get(id)
         if (least !== undefined && least <= upTo) lower.set(partition, least - 1)
       }
-      if (isBounded && upTo > 0) for (const partition of unknown) lower.set(partition, 0)
+      if (isBounded && upTo > 0) {
+        for (const partition of unknown) lower.set(partition, 0)
+      }
       table.set(id, { member, upTo, lower })
     }
     this.#reports.learn(table)
@@ -119,10 +126,9 @@ export class Reporter {
       ([id, report]) => isSettled(report) && id !== this.#placeholderOf(report.member)
     )
     const created = new Map<Incarnation, IncarnationReport>()
-    for (const [level, entries] of Map.groupBy(
-      settled,
-      ([, report]) => archiveLevelOf(report) + 1
-    )) {
+    // An archive is one level above its entries.
+    const byLevel = Map.groupBy(settled, ([, report]) => archiveLevelOf(report) + 1)
+    for (const [level, entries] of byLevel) {
       while (level <= archiveLevelMax && entries.length >= archiveEntriesMin) {
         const ids = entries.splice(0, archiveEntriesMax).map(([id]) => id)
         created.set(archives.create(level, ids), plainReport(`#${level}`, ended))
@@ -132,7 +138,7 @@ export class Reporter {
     return created.size > 0
   }
 
-  /** This node tracks the hints of its running incarnation. For the others it must ask. */
+  /** Whether the peer has yet to tell its hints for the incarnation. This node tracks those of its running one by itself. */
   #owesAnswer(peer: string, id: Incarnation): boolean {
     const { dotGenerator, remoteHints } = this.#options
     return id !== dotGenerator.incarnation && !remoteHints.hasAnswered(peer, id)
@@ -147,8 +153,12 @@ export class Reporter {
     const { dotGenerator, partitionsAwaiting } = this.#options
     // Without the coordinator's disk, a hint in any partition may be the last copy of a write.
     if (!dotGenerator.ended.includes(id)) return null
+    const known = this.#held.get(id + peer)
+    if (known !== undefined) return known
+    const awaiting = partitionsAwaiting(peer)
+    if (awaiting === null) return null
     const lowered = this.#reports.table.get(id)?.lower.keys() ?? []
-    const held = this.#held.get(id + peer) ?? partitionsAwaiting(peer)?.concat(...lowered) ?? null
+    const held = [...awaiting, ...lowered]
     this.#held.set(id + peer, held)
     return held
   }
@@ -161,4 +171,35 @@ export class Reporter {
 
 function plainReport(member: string, upTo: number): IncarnationReport {
   return { member, upTo, lower: lowerNowhere }
+}
+
+
+interface UndeliveredSources extends Pick<WatermarksOptions, 'isRingUnknown' | 'isChanging'> {
+  readonly hints: Pick<HintStore, 'ownDotsByPartition'>
+  readonly trees: Pick<MerkleTrees, 'partitions' | 'keysIn'>
+  readonly isReplica: (partition: number) => boolean
+}
+
+/**
+ * Returns the least counters of the incarnations that this node has yet to deliver to a replica, or null if it cannot
+ * tell. A report must stay below them.
+ *
+ * The leftover rows of a former replica count like hints of unknown counters. Otherwise a watermark could pass such a row
+ * before it is handed over, and the replicas would quarantine it.
+ */
+export function undeliveredDots(
+  { hints, trees, isReplica, isRingUnknown, isChanging }: UndeliveredSources,
+  incarnations: ReadonlySet<Incarnation>
+): HintedDots | null {
+  // Members that this node has forgotten may hold hints with its writes.
+  if (isRingUnknown()) return null
+  const hinted = hints.ownDotsByPartition(incarnations)
+  // During a membership change, the watermarks do not rise anyway.
+  if (hinted === null || isChanging()) return hinted
+  const undelivered = new Map(hinted)
+  for (let partition = 0; partition < trees.partitions; partition++) {
+    if (trees.keysIn(partition) === 0 || isReplica(partition)) continue
+    undelivered.set(partition, new Map(incarnations.values().map((id) => [id, 1])))
+  }
+  return undelivered
 }

@@ -10,12 +10,21 @@ import { deadForMs, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { AbsenceRule, FactKind, FactOffer, PreparedProof, ProofNote } from '../anti-entropy/session-replica.ts'
 import type { Standings } from '../standings.ts'
-import { makePair, type PairProof } from './pair-proofs.ts'
-import type { RegionStatement } from './region-chain.ts'
-import { decodeStatement, encodeStatement, fingerprintOf } from './region-statement-codec.ts'
-import type { ReportTable } from './report-table.ts'
-import { nameOfTable, packTable, unpackTable } from './report-table-codec.ts'
-import { coversVersion, decodeWatermark, descendsWatermark, encodeWatermark, isAtOrBelow, joinWatermarks, nameOfContent, nameOfWatermark, noWatermark, type WatermarkVector } from './watermark-vector.ts'
+import { makePair, type PairProof } from './replica-proofs.ts'
+import { type RegionStatement, decodeStatement, encodeStatement, fingerprintOf } from './region-chain.ts'
+import { type ReportTable, nameOfTable, packTable, unpackTable } from './report-table.ts'
+import {
+  coversVersion,
+  decodeWatermark,
+  descendsWatermark,
+  encodeWatermark,
+  isAtOrBelow,
+  joinWatermarks,
+  nameOfContent,
+  nameOfWatermark,
+  noWatermark,
+  type WatermarkVector
+} from './watermark-vector.ts'
 import type { Watermarks } from './watermarks.ts'
 
 const factsKeptMax = 64

@@ -4,24 +4,15 @@ import { isLive, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import { IncarnationArchives } from './incarnation-archives.ts'
 import { KnownReports } from './known-reports.ts'
-import { makePair, type PairProof, pairIncludes } from './pair-proofs.ts'
+import { makePair, type PairProof, pairIncludes, ReplicaProofs } from './replica-proofs.ts'
 import { PartitionVectors } from './partition-vectors.ts'
 import { PeerWatermarks } from './peer-watermarks.ts'
 import { leastOf, RegionChain, type RegionStatement, statementAbout } from './region-chain.ts'
-import { ReplicaProofs } from './replica-proofs.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
-import { SessionEvidence } from './session-evidence.ts'
 import { WatermarkLag } from './watermark-lag.ts'
-import {
-  coversVersion,
-  descendsWatermark,
-  isAtOrBelow,
-  joinWatermarks,
-  meetWatermarks,
-  noWatermark,
-  type WatermarkVector
-} from './watermark-vector.ts'
+import { coversVersion, descendsWatermark, isAtOrBelow, joinWatermarks, meetWatermarks, noWatermark, type WatermarkVector } from './watermark-vector.ts'
 import type { PartitionLists, WatermarksOptions } from './watermarks-options.ts'
+import { getOrCreate, increaseCount } from '../../core/maps.ts'
 
 /**
  * Decides which writes have reached all replicas, and so which tombstones may be collected. The
@@ -50,7 +41,7 @@ export class Watermarks {
     const archives = new IncarnationArchives((archive) => onChange({ archive }))
     const reports = new KnownReports(archives, () => {
       onChange('table')
-      this.#chain.invalidate()
+      this.#chain.invalidateAll()
       this.#concludeAlone()
     })
     const proofs = new ReplicaProofs({ selfId, replicasOf, isChanging, onChange }, reports)
@@ -307,7 +298,7 @@ export class Watermarks {
 
   /** Reconsiders the watermarks after a change of the ring. */
   reevaluate(): void {
-    this.#chain.invalidate()
+    this.#chain.invalidateAll()
     for (const partition of this.#deferredDamage) this.markDamaged(partition)
     for (const partition of this.ofPeers.partitionsAhead) this.ofPeers.recheck(partition)
     this.#concludeAlone()
@@ -380,5 +371,36 @@ export class Watermarks {
 
   #isReplica(partition: number): boolean {
     return this.#options.replicasOf(partition).includes(this.#options.selfId)
+  }
+}
+
+/** Records, in memory, what the sessions since the start have shown about each partition. */
+class SessionEvidence {
+  /** The peers that each partition has been equal with. */
+  readonly #equalWith = new Map<number, Set<string>>()
+  readonly #voidCount = new Map<number, number>()
+
+  noteEqual(peer: string, partition: number): void {
+    getOrCreate(this.#equalWith, partition, () => new Set()).add(peer)
+  }
+
+  /** Forgets the finished sessions, because the rows that they compared may be gone. */
+  forgetEqual(partition: number): void {
+    this.#equalWith.delete(partition)
+  }
+
+  /** Whether a session with the peer has proven the partition since the start, and since any damage. */
+  isProvenWith(peer: string, partition: number): boolean {
+    return this.#equalWith.get(partition)?.has(peer) === true
+  }
+
+  /** Keeps the running sessions from proving the partition. */
+  voidRunning(partition: number): void {
+    increaseCount(this.#voidCount, partition)
+  }
+
+  /** The number of calls of `voidRunning`. A session during which it changes proves nothing. */
+  voidCount(partition: number): number {
+    return this.#voidCount.get(partition) ?? 0
   }
 }

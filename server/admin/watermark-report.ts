@@ -1,7 +1,7 @@
 import { getOrCreate } from '../../core/maps.ts'
 import { sortedByKey } from '../../core/order.ts'
 import type { Standings } from '../../repair/standings.ts'
-import type { ReplicaPair } from '../../repair/tombstones/pair-proofs.ts'
+import type { ReplicaPair } from '../../repair/tombstones/replica-proofs.ts'
 import type { WatermarkAges, WatermarkLag } from '../../repair/tombstones/watermark-lag.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import { partitionsHeld } from '../../storage/merkle/trees-report.ts'

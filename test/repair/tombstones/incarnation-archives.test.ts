@@ -3,8 +3,7 @@ import { conclude } from '../../../repair/ingest/resurrection-rule.ts'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { DecodeError } from '../../../core/errors.ts'
-import { mergeTables } from '../../../repair/tombstones/report-table.ts'
-import { nameOfTable, packTable } from '../../../repair/tombstones/report-table-codec.ts'
+import { mergeTables, nameOfTable, packTable } from '../../../repair/tombstones/report-table.ts'
 import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import {
   counterOf,

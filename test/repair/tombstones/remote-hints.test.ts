@@ -6,7 +6,7 @@ import {
   aboutMax,
   decodeHintedDots,
   encodeHintedDots
-} from '../../../repair/tombstones/gossip-codec.ts'
+} from '../../../repair/tombstones/report-exchange.ts'
 import { decodeIds, encodeIds } from '../../../repair/tombstones/incarnation-archives.ts'
 import {
   type HintedDots,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { makePair } from '../../../repair/tombstones/pair-proofs.ts'
+import { makePair } from '../../../repair/tombstones/replica-proofs.ts'
 import { WatermarkAges } from '../../../repair/tombstones/watermark-lag.ts'
 import { type WatermarkSources, watermarkReport } from '../../../server/admin/watermark-report.ts'
 

@@ -1,5 +1,5 @@
 import { equalBytes } from '../../../core/bytes.ts'
-import { packTable, unpackTable } from '../../../repair/tombstones/report-table-codec.ts'
+import { packTable, unpackTable } from '../../../repair/tombstones/report-table.ts'
 import { decodeWatermark, encodeWatermark } from '../../../repair/tombstones/watermark-vector.ts'
 import { decodeDots, encodeDots } from '../../../storage/versions/dots-codec.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
