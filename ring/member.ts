@@ -24,8 +24,8 @@ const memberWeightMax = 1000
 const memberTextBytesMax = 256
 const idPattern = /^[A-Za-z0-9._-]{1,64}$/
 
-export function isMemberId(text: unknown): boolean {
-  return typeof text === 'string' && idPattern.test(text)
+export function isMemberId(text: string): boolean {
+  return idPattern.test(text)
 }
 
 /** Whether the node may hold data. Only an operator changes its peer address, so that a copy cannot take its place. */
@@ -69,12 +69,12 @@ export function validateMember(member: Member): void {
 /** Errors: DecodeError. */
 export function validateClaimant(claimant: Claimant): void {
   const { id, host, weight } = claimant
-  if (!isMemberId(id)) {
+  if (typeof id !== 'string' || !isMemberId(id)) {
     throw new DecodeError(
       `the member id ${JSON.stringify(id)} is not 1 to 64 characters of A-Z a-z 0-9 . _ -`
     )
   }
-  if (!isMemberId(host)) {
+  if (typeof host !== 'string' || !isMemberId(host)) {
     refuse(claimant, 'its host is not 1 to 64 characters of A-Z a-z 0-9 . _ -')
   }
   checkTexts(claimant, ['zone', 'region'])

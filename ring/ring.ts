@@ -23,6 +23,7 @@ export interface Ring {
   readonly phase: 'filling' | 'joint' | 'handover' | 'settled'
   /** The layouts in which a request needs its quorum, the oldest first. */
   readonly inForce: readonly Placement[]
+  /** The layout whose new replicas are being filled. It does not count for quorums yet. */
   readonly filling: Placement | null
   /** The numbers of replicas of the newest layout in force. */
   readonly replication: Replication
@@ -41,13 +42,13 @@ export interface Ring {
   /** Whether the cluster is too large for every member to work with every other. See docs/decisions/0100-circles.md. */
   readonly isLarge: boolean
   /**
-   * The replicas, then the fallbacks on other hosts, then those beside a replica. Every member of the layouts in force is a
-   * fallback, unless the cluster is large.
+   * The replicas, then the fallbacks on other hosts, then the fallbacks that share a host with a replica. Every member of
+   * the layouts in force is a fallback, unless the cluster is large.
    */
   preferenceList(partition: number): readonly string[]
   /** The host of a member. A node outside the layouts is its own host. */
   readonly hostOf: (id: string) => string
-  /** The region in which a member holds replicas. It is empty unless replicas are counted by region. */
+  /** The region in which a member holds replicas. It is `unnamedRegion` unless replicas are counted by region. */
   readonly regionOf: (id: string) => string
 }
 
@@ -73,39 +74,47 @@ export function ringOf(
   if (layouts.length === 0) return previous ?? emptyRing(options)
   const current = layoutsSince(layouts, 'complete')
   const inForce = current.filter((layout) => hasReached(layout, 'inForce'))
-  const filling = current.at(-1)?.state === 'announced' ? current.slice(-1) : []
-  const named = new Set([...inForce, ...filling].flatMap((layout) => idsOf(layout.members)))
+  const newest = current.at(-1)
+  const filling = newest?.state === 'announced' ? newest : null
+  const active = filling === null ? inForce : [...inForce, filling]
+  const named = new Set(active.flatMap((layout) => idsOf(layout.members)))
   const dead = new Set([...named].filter((id) => members.get(id)?.state === 'removed').sort())
   const phase = phaseOf(inForce, filling)
   const writer = new ByteWriter().string(phase)
-  for (const { id } of [...inForce, ...filling]) writer.string(id)
+  for (const { id } of active) writer.string(id)
   for (const id of dead) writer.string(id)
   const epoch = toHex(hash64(writer.finish()))
   if (previous?.epoch === epoch) return previous
   const memberIds = [...named.difference(dead)].sort()
-  const facts = { epoch, phase, dead, memberIds, partitions: options.partitions }
-  return { ...facts, ...tablesOf(inForce, filling[0] ?? null, facts) }
+  const { partitions } = options
+  return buildRing({ epoch, phase, dead, memberIds, partitions, inForce, filling })
 }
 
 /** The ring of a node without a cluster. No partition has a replica. */
 function emptyRing({ partitions, replication }: RingOptions): Ring {
   const replicas = Array.from({ length: partitions }, () => [])
-  const facts = { dead: new Set<string>(), partitions }
-  const tables = tablesOf([{ members: [], replication, replicas }], null, facts)
-  return { epoch: '0'.repeat(16), phase: 'settled', memberIds: [], ...facts, ...tables }
+  return buildRing({
+    epoch: '0'.repeat(16),
+    phase: 'settled',
+    dead: new Set(),
+    memberIds: [],
+    partitions,
+    inForce: [{ members: [], replication, replicas }],
+    filling: null
+  })
 }
 
-function phaseOf(inForce: readonly Layout[], filling: readonly Layout[]): Ring['phase'] {
-  if (filling.length > 0) return 'filling'
+function phaseOf(inForce: readonly Layout[], filling: Layout | null): Ring['phase'] {
+  if (filling !== null) return 'filling'
   if (inForce.length > 1) return 'joint'
   return inForce[0]?.state === 'settled' ? 'settled' : 'handover'
 }
 
-function tablesOf(
-  inForce: readonly Placement[],
-  filling: Placement | null,
-  { dead, partitions }: Pick<Ring, 'dead' | 'partitions'>
-) {
+/** The fields of a ring from which all others follow. */
+type RingBasis = Pick<Ring, 'epoch' | 'phase' | 'dead' | 'memberIds' | 'partitions' | 'inForce' | 'filling'>
+
+/** Computes the lists of replicas and fallbacks once, so that a request only looks them up. */
+function buildRing({ epoch, phase, dead, memberIds, partitions, inForce, filling }: RingBasis): Ring {
   const newest = inForce.at(-1)
   assert(newest !== undefined, 'some layout is complete')
   const living = (ids: readonly string[]) => [...new Set(ids).difference(dead)]
@@ -116,45 +125,46 @@ function tablesOf(
     living(filling?.replicas[partition] ?? []).filter((id) => !counted.includes(id))
   )
   const fallbacks = living(inForce.flatMap((layout) => idsOf(layout.members)))
-  const members = [...inForce, filling ?? newest].flatMap((layout) => layout.members)
-  const byId = mapById(members)
+  // A newer layout's description of a member replaces an older one.
+  const byId = mapById([...inForce, filling ?? newest].flatMap((layout) => layout.members))
   const hostOf = (id: string) => byId.get(id)?.host ?? id
+  const zoneOf = (id: string) => byId.get(id)?.zone ?? ''
   const regionOf = (id: string) => countedRegion(newest.replication, byId.get(id))
   const regions = splitBy(fallbacks, regionOf)
   const isLarge = regions.some(({ length }) => length > smallRegionMembersMax)
+  // In a large cluster, the partitions with the same replicas have the same few fallbacks.
   const listsByReplicas = new Map<string, readonly string[]>()
+  const preferenceList = (partition: number): readonly string[] => {
+    const first = replicas[partition] ?? []
+    if (isLarge) {
+      return getOrCreate(listsByReplicas, first.join(), () => [
+        ...first,
+        ...regions.flatMap((ids) => chooseFallbacks(ids, first, hostOf, zoneOf))
+      ])
+    }
+    const taken = new Set(first.map(hostOf))
+    const others = rotate(fallbacks, partition)
+    return distinct([...first, ...others.filter((id) => !taken.has(hostOf(id))), ...others])
+  }
   return {
-    inForce,
-    filling,
-    isLarge,
+    epoch, phase, dead, memberIds, partitions, inForce, filling, isLarge,
     replication: newest.replication,
     owners: replicas.flatMap((ids) => ids.slice(0, 1)),
-    replicas: (partition: number) => replicas[partition] ?? [],
-    pending: (partition: number) => pending[partition] ?? [],
-    holds: (partition: number, id: string) =>
+    replicas: (partition) => replicas[partition] ?? [],
+    pending: (partition) => pending[partition] ?? [],
+    holds: (partition, id) =>
       replicas[partition]?.includes(id) === true || pending[partition]?.includes(id) === true,
-    preferenceList: (partition: number) => {
-      const first = replicas[partition] ?? []
-      if (isLarge) {
-        return getOrCreate(listsByReplicas, first.join(), () => [
-          ...first,
-          ...regions.flatMap((ids) =>
-            chooseFallbacks(ids, first, hostOf, (id) => byId.get(id)?.zone ?? '')
-          )
-        ])
-      }
-      const taken = new Set(first.map(hostOf))
-      const others = rotate(fallbacks, partition)
-      return distinct([...first, ...others.filter((id) => !taken.has(hostOf(id))), ...others])
-    },
-    hostOf,
-    regionOf
+    preferenceList, hostOf, regionOf
   }
 }
 
+/** 2^32 divided by the golden ratio. Its multiples scatter consecutive numbers evenly (Knuth's multiplicative hash). */
+const goldenMultiplier = 0x9e3779b1
+
 /** Starts the list at a position that depends on the partition, so that all entries come first equally often. */
 export function rotate<T>(list: readonly T[], partition: number): T[] {
-  return rotateBy(list, Math.imul(partition + 1, 0x9e3779b1) >>> 16)
+  const highBits = Math.imul(partition + 1, goldenMultiplier) >>> 16
+  return rotateBy(list, highBits)
 }
 
 /** Moves the first `places` entries to the end. `places` may exceed the length. */
@@ -189,10 +199,10 @@ export function memberIn(ring: Ring, layouts: readonly Layout[], record: Member)
   const known = [...ring.inForce, targetOf(ring)].flatMap(({ members }) => members)
   const placed = { ...record, ...known.findLast((member) => member.id === id) }
   if (includesMember(targetOf(ring), id)) {
-    const isNew = !ring.inForce.slice(0, 1).some((oldest) => includesMember(oldest, id))
+    const [oldest] = ring.inForce
+    const isNew = oldest === undefined || !includesMember(oldest, id)
     return { ...placed, state: isNew ? 'joining' : 'normal' }
   }
-  return ring.memberIds.includes(id) || state === 'normal'
-    ? { ...placed, state: 'leaving' }
-    : record
+  const mayHoldRows = ring.memberIds.includes(id) || state === 'normal'
+  return mayHoldRows ? { ...placed, state: 'leaving' } : record
 }

@@ -21,3 +21,8 @@ export function tieBreaker(partition: number, seed: number): number {
   mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2ae35)
   return (mixed ^ (mixed >>> 16)) >>> 0
 }
+
+/** The `tieBreaker` as a fraction below 1. Added to a whole number, it decides only between equal ones. */
+export function tieFraction(partition: number, seed: number): number {
+  return tieBreaker(partition, seed) / 2 ** 32
+}

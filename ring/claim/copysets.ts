@@ -6,13 +6,19 @@
 import { distinct, sumOf } from '../../core/lists.ts'
 import { getOrCreate } from '../../core/maps.ts'
 import { maxBy } from '../../core/order.ts'
-import { type Claimant, tieBreaker } from './claimant.ts'
+import { type Claimant, tieFraction } from './claimant.ts'
 import { type SpreadRule, weightOf } from './shares.ts'
 
 /** The replicas of each partition. */
 export type ReplicaTable = readonly (readonly string[])[]
 
 type Group = readonly Claimant[]
+
+/** A group and the partitions that it holds. */
+interface Home {
+  readonly members: Group
+  readonly partitions: Set<number>
+}
 
 /** Groups are merged if they would make the fullest member this much fuller than a single group does. */
 const imbalanceMax = 1.05
@@ -42,7 +48,7 @@ export class Grouping {
   /** Returns whole groups that differ little from the former ones. A new member comes as a group of its own. */
   regroup(former: readonly Group[]): Group[] {
     const goal = this.#capacityOf(former.flat()) / imbalanceMax
-    let groups = former.filter(this.#capacityOf)
+    let groups = former.filter((group) => this.#capacityOf(group) > 0)
     let broken = former.filter((group) => !groups.includes(group))
     // The members without a group form as many groups as they can, and the rest join one.
     for (;;) {
@@ -52,37 +58,41 @@ export class Grouping {
       broken = without(broken, formed)
     }
     for (const group of broken) groups = this.#best(this.#waysToMend(groups, group))
-    while (this.#total(groups) < goal) groups = this.#improve(groups)
+    while (this.#totalCapacity(groups) < goal) groups = this.#improve(groups)
     return this.#split(groups, goal)
   }
 
   /** Gives each group partitions in proportion to its capacity. A partition stays where most of its copies are, if it can. */
-  assign(table: ReplicaTable, groups: readonly Group[]) {
-    const homes = groups.map((members) => ({ members, partitions: new Set<number>() }))
-    type Home = (typeof homes)[number]
+  assign(table: ReplicaTable, groups: readonly Group[]): Home[] {
+    const homes = groups.map((members): Home => ({ members, partitions: new Set() }))
     const homeOf = new Map(homes.flatMap((home) => home.members.map(({ id }) => [id, home])))
     const copiesIn = (home: Home, partition: number) =>
-      sumOf(table[partition] ?? [], (id) => Number(homeOf.get(id) === home))
-    const loadOf = ({ members, partitions }: Home, more = 0) =>
-      (partitions.size + more) / this.#capacityOf(members)
-    const emptiest = () => maxBy(homes, (home) => -loadOf(home, 1))
+      (table[partition] ?? []).filter((id) => homeOf.get(id) === home).length
+    const loadOf = ({ members, partitions }: Home) => partitions.size / this.#capacityOf(members)
+    const loadWithOneMore = ({ members, partitions }: Home) =>
+      (partitions.size + 1) / this.#capacityOf(members)
+    const emptiest = () => maxBy(homes, (home) => -loadWithOneMore(home))
     for (const [partition, ids] of table.entries()) {
-      const holders = ids.flatMap((id) => homeOf.get(id) ?? [])
-      maxBy([emptiest(), ...holders], (home) => copiesIn(home, partition)).partitions.add(partition)
+      // The emptiest group comes first, so that it wins a tie.
+      const candidates = [emptiest(), ...ids.flatMap((id) => homeOf.get(id) ?? [])]
+      maxBy(candidates, (home) => copiesIn(home, partition)).partitions.add(partition)
     }
+    // The fullest group passes partitions to the emptiest for as long as that evens out the load.
     for (;;) {
-      const [giver, taker] = [maxBy(homes, loadOf), emptiest()]
-      if (loadOf(taker, 1) >= loadOf(giver)) return homes
-      const moved = maxBy(
-        [...giver.partitions],
-        (one) => copiesIn(taker, one) - copiesIn(giver, one) + tieBreaker(one, 0) / 2 ** 32
-      )
+      const giver = maxBy(homes, loadOf)
+      const taker = emptiest()
+      if (loadWithOneMore(taker) >= loadOf(giver)) return homes
+      const copiesSaved = (one: number) => copiesIn(taker, one) - copiesIn(giver, one)
+      const moved = maxBy([...giver.partitions], (one) => copiesSaved(one) + tieFraction(one, 0))
       giver.partitions.delete(moved)
       taker.partitions.add(moved)
     }
   }
 
-  /** Lists the groupings in which a broken group has joined a whole one, the smallest first, or has taken spare members. */
+  /**
+   * Lists the ways to mend a broken group. It may join any whole group, and the smallest is listed first. Or it may take
+   * members that the whole groups can spare.
+   */
   #waysToMend(groups: readonly Group[], broken: Group): Group[][] {
     const bySize = groups.toSorted((a, b) => a.length - b.length)
     const merged = bySize.map((group, at) => bySize.with(at, [...group, ...broken]))
@@ -98,10 +108,10 @@ export class Grouping {
     const [worst = [], ...others] = groups.toSorted((a, b) => wasteOf(b) - wasteOf(a))
     const moves = worst.flatMap((member) => {
       const rest = without([worst], [member])
-      return this.#total(rest) > 0 ? this.#waysToMend([...rest, ...others], [member]) : []
+      return this.#totalCapacity(rest) > 0 ? this.#waysToMend([...rest, ...others], [member]) : []
     })
     const moved = this.#best([[...groups], ...moves])
-    if (this.#total(moved) > this.#total(groups)) return moved
+    if (this.#totalCapacity(moved) > this.#totalCapacity(groups)) return moved
     return this.#best(others.map((group, at) => others.with(at, [...group, ...worst])))
   }
 
@@ -111,8 +121,9 @@ export class Grouping {
       const ordered = inPickingOrder(group.map((member) => [member]))
       for (const candidates of [ordered, ordered.toReversed()]) {
         const picked = this.#pick(candidates, [group])
-        const split = picked && [...without(groups, picked), picked]
-        if (split && this.#total(split) >= goal) return this.#split(split, goal)
+        if (picked === null) continue
+        const split = [...without(groups, picked), picked]
+        if (this.#totalCapacity(split) >= goal) return this.#split(split, goal)
       }
     }
     return groups
@@ -123,22 +134,26 @@ export class Grouping {
     const picked: Claimant[] = []
     for (const candidate of candidates) {
       if (!this.#rule.admits(picked, candidate)) continue
-      const donor = donors.filter((group) => group.includes(candidate))
-      if (donor.length > 0 && this.#total(without(donor, [...picked, candidate])) === 0) continue
-      if (picked.push(candidate) === this.#rule.copies) return picked
+      const donor = donors.find((group) => group.includes(candidate))
+      const breaksDonor = donor !== undefined && this.#totalCapacity(without([donor], [...picked, candidate])) === 0
+      if (breaksDonor) continue
+      picked.push(candidate)
+      if (picked.length === this.#rule.copies) return picked
     }
     return null
   }
 
+  /** Returns the first grouping with the greatest capacity. */
   #best(groupings: readonly Group[][]): Group[] {
-    return maxBy(groupings, (groups) => this.#total(groups))
+    return maxBy(groupings, (groups) => this.#totalCapacity(groups))
   }
 
-  /** It is rounded, so that equal groupings tie in spite of floating-point errors. */
-  #total(groups: readonly Group[]): number {
+  /** Adds up the capacities of the groups. The sum is rounded, so that equal groupings tie in spite of floating-point errors. */
+  #totalCapacity(groups: readonly Group[]): number {
     return Math.fround(sumOf(groups, this.#capacityOf))
   }
 
+  /** The capacity of a group, which is 0 if it is broken. */
   readonly #capacityOf = (group: Group): number =>
     getOrCreate(this.#capacities, group, () => this.#rule.capacityOf(group))
 }
@@ -151,14 +166,16 @@ function inPickingOrder(groups: readonly Group[]): Group {
   const all = groups.flat()
   const zones = Map.groupBy(all, ({ zone }) => zone)
   const hosts = Map.groupBy(all, ({ host }) => host)
-  const firstWeight = ([first]: Group) => first?.weight ?? 0
-  const crowdOf = ([first]: Group) =>
-    (zones.get(first?.zone ?? '')?.length ?? 0) + (hosts.get(first?.host ?? '')?.length ?? 0)
-  return groups
-    .toSorted(
-      (a, b) => b.length - a.length || firstWeight(b) - firstWeight(a) || crowdOf(b) - crowdOf(a)
-    )
-    .flat()
+  // The first member stands for its group.
+  const ranked = groups.flatMap((group) => {
+    const [first] = group
+    if (first === undefined) return []
+    const crowd = (zones.get(first.zone) ?? []).length + (hosts.get(first.host) ?? []).length
+    return { group, weight: first.weight, crowd }
+  })
+  return ranked
+    .sort((a, b) => b.group.length - a.group.length || b.weight - a.weight || b.crowd - a.crowd)
+    .flatMap(({ group }) => group)
 }
 
 /** Removes members from their groups, and drops the groups that become empty. The other groups stay the same objects. */

@@ -1,11 +1,13 @@
 import { assert } from '../../core/assert.ts'
 import { hash64 } from '../../core/hash.ts'
 import { idsOf, mapById, sumOf } from '../../core/lists.ts'
-import { type Claimant, tieBreaker } from './claimant.ts'
+import { type Claimant, tieBreaker, tieFraction } from './claimant.ts'
 import type { ReplicaTable } from './copysets.ts'
 import type { MemberShare, SpreadRule } from './shares.ts'
 
+/** A member while its copies are being placed. */
 interface Holder extends MemberShare {
+  /** A hash of the member's id, which breaks ties. */
   readonly seed: number
   readonly held: Set<Partition>
   /** The floor or the ceiling of the share. The quotas add up to the number of all copies. */
@@ -21,15 +23,22 @@ interface Partition {
   replicas: readonly Holder[]
 }
 
-/** A chain of members, each of which passes one copy to the next. It is linked from its end. */
+/** A chain of members, each of which passes its surplus to the next. It is linked from its end. */
 interface Path {
   readonly end: Holder
-  /** The number of moves that it adds. */
+  /** The number of moves that the whole path adds. */
   readonly cost: number
-  readonly rest: Path | null
-  /** The copy that `end` receives. Null if it only gives up the rounding up of its quota. */
-  readonly partition: Partition | null
+  /** Null if the path begins at `end`. */
+  readonly lastStep: Step | null
 }
+
+/**
+ * One link of a path. Either the end of `from` gives a copy to the next member, or it keeps the copy and takes over the
+ * rounding up of that member's quota.
+ */
+type Step =
+  | { readonly kind: 'copy'; readonly from: Path; readonly partition: Partition }
+  | { readonly kind: 'quota'; readonly from: Path }
 
 /**
  * Gives every member its share, rounded, with the fewest moves. This is a minimum-cost flow, solved by successive
@@ -61,14 +70,17 @@ export function place(
   for (const partition of shuffled) assign(partition, partition.before)
   setQuotas(holders, rule.copies * partitions.length)
   for (const partition of shuffled) makeValid(partition, holders, rule)
-  for (let cost = 0; holders.some(hasSurplus); ) {
-    const path = cheapestPath(holders, rule, cost)
-    if (cost === 0 && path.cost > 0) {
+  // The costs of successive shortest paths never fall, so a search can stop at a path as cheap as the previous one.
+  let costMin = 0
+  while (holders.some(hasSurplus)) {
+    const path = cheapestPath(holders, rule, costMin)
+    if (costMin === 0 && path.cost > 0) {
+      // No free path is left. Most of the others are a single move, and those need no search.
       moveDirectly(shuffled, holders, rule)
-      cost = 1
+      costMin = 1
     } else {
       follow(path)
-      cost = path.cost
+      costMin = path.cost
     }
   }
   return partitions.map(({ replicas }) => idsOf(replicas))
@@ -83,13 +95,28 @@ export function partOf<Member extends Claimant>(
   return table.map((ids) => ids.flatMap((id) => byId.get(id) ?? []))
 }
 
-const surplusOf = ({ held, quota }: Holder) => held.size - quota
-const costOfPath = (path?: Path | null) => path?.cost ?? Infinity
-const hasSurplus = (holder: Holder) => surplusOf(holder) > 0
-const costOf = ({ before }: Partition, holder: Holder) => (before.includes(holder) ? 0 : 1)
-const movesOf = (partition: Partition) => sumOf(partition.replicas, (one) => costOf(partition, one))
-const without = ({ replicas }: Partition, holder: Holder) =>
-  replicas.filter((one) => one !== holder)
+/** The number of copies that a member has beyond its quota. It is negative if the member lacks some. */
+function surplusOf({ held, quota }: Holder): number {
+  return held.size - quota
+}
+
+function hasSurplus(holder: Holder): boolean {
+  return surplusOf(holder) > 0
+}
+
+/** The number of moves that a copy on this member costs: none if the member has the data already. */
+function costOf({ before }: Partition, holder: Holder): number {
+  return before.includes(holder) ? 0 : 1
+}
+
+function movesOf(partition: Partition): number {
+  return sumOf(partition.replicas, (holder) => costOf(partition, holder))
+}
+
+/** The replicas of the partition other than this one. */
+function without({ replicas }: Partition, holder: Holder): Holder[] {
+  return replicas.filter((one) => one !== holder)
+}
 
 function assign(partition: Partition, replicas: readonly Holder[]): void {
   for (const { held } of partition.replicas) held.delete(partition)
@@ -102,7 +129,11 @@ function assign(partition: Partition, replicas: readonly Holder[]): void {
  * joiners. The search may revise this.
  */
 function setQuotas(holders: readonly Holder[], copies: number): void {
-  const rank = ({ held, share }: Holder) => (held.size > share ? 0 : held.size === 0 ? 1 : 2)
+  const rank = ({ held, share }: Holder) => {
+    if (held.size > share) return 0
+    const isJoiner = held.size === 0
+    return isJoiner ? 1 : 2
+  }
   let spare = copies - sumOf(holders, ({ share }) => Math.floor(share))
   for (const holder of holders.toSorted((a, b) => rank(a) - rank(b))) {
     holder.quota = spare > 0 ? Math.ceil(holder.share) : Math.floor(holder.share)
@@ -136,7 +167,7 @@ function neediest(
   let best: Holder | null = null
   let least = Infinity
   for (const candidate of candidates) {
-    const surplus = surplusOf(candidate) + tieBreaker(index, candidate.seed) / 2 ** 32
+    const surplus = surplusOf(candidate) + tieFraction(index, candidate.seed)
     if (surplus >= least || !rule.admits(others, candidate)) continue
     best = candidate
     least = surplus
@@ -144,7 +175,10 @@ function neediest(
   return best
 }
 
-/** Follows the paths of one step, in rounds, so that a partition gets a second move only after all could get one. */
+/**
+ * Moves copies straight from members above their quota to members below it. It works in rounds, so that a partition gets
+ * its second move only after every partition could get one.
+ */
 function moveDirectly(
   partitions: readonly Partition[],
   holders: readonly Holder[],
@@ -173,42 +207,53 @@ function moveDirectly(
 function cheapestPath(holders: readonly Holder[], rule: SpreadRule, costMin: number): Path {
   for (const holder of holders) holder.path = null
   const queue = new Set<Path>()
-  const found: Path[] = []
+  const search: { best: Path | null } = { best: null }
   const reach = (path: Path) => {
     path.end.path = path
     queue.add(path)
-    if (surplusOf(path.end) < 0 && path.cost < costOfPath(found[0])) found.unshift(path)
+    if (surplusOf(path.end) < 0 && isCheaper(path.cost, search.best)) search.best = path
   }
-  for (const end of holders.filter(hasSurplus)) reach({ end, cost: 0, rest: null, partition: null })
-  for (const rest of queue) {
-    const giver = rest.end
-    if (giver.path !== rest) continue
-    for (const end of giver.quota < giver.share ? holders : []) {
-      if (end.quota > end.share && rest.cost < costOfPath(end.path))
-        reach({ end, cost: rest.cost, rest, partition: null })
+  for (const end of holders.filter(hasSurplus)) reach({ end, cost: 0, lastStep: null })
+  for (const from of queue) {
+    const giver = from.end
+    // A cheaper path to this member has been found since this one was queued.
+    if (giver.path !== from) continue
+    if (giver.quota < giver.share) {
+      for (const end of holders) {
+        if (end.quota <= end.share || !isCheaper(from.cost, end.path)) continue
+        reach({ end, cost: from.cost, lastStep: { kind: 'quota', from } })
+      }
     }
     for (const partition of giver.held) {
-      if (found[0]?.cost === costMin) return found[0]
+      if (search.best?.cost === costMin) return search.best
       const others = without(partition, giver)
-      const released = rest.cost - costOf(partition, giver)
+      const costWithoutGiver = from.cost - costOf(partition, giver)
       for (const end of holders) {
-        const cost = released + costOf(partition, end)
-        if (cost < costOfPath(end.path) && rule.admits(others, end))
-          reach({ end, cost, rest, partition })
+        const cost = costWithoutGiver + costOf(partition, end)
+        if (!isCheaper(cost, end.path) || !rule.admits(others, end)) continue
+        reach({ end, cost, lastStep: { kind: 'copy', from, partition } })
       }
     }
   }
-  assert(found[0] !== undefined, 'the shares can be met')
-  return found[0]
+  assert(search.best !== null, 'the shares can be met')
+  return search.best
 }
 
+function isCheaper(cost: number, known: Path | null): boolean {
+  return known === null || cost < known.cost
+}
+
+/** Passes one surplus copy along the path. */
 function follow(path: Path): void {
-  for (let step = path; step.rest !== null; step = step.rest) {
-    const { end, rest, partition } = step
-    if (partition === null) {
-      rest.end.quota++
-      end.quota--
-    } else assign(partition, [...without(partition, rest.end), end])
+  for (let rest = path; rest.lastStep !== null; rest = rest.lastStep.from) {
+    const { end: taker, lastStep: step } = rest
+    const giver = step.from.end
+    if (step.kind === 'copy') {
+      assign(step.partition, [...without(step.partition, giver), taker])
+    } else {
+      giver.quota++
+      taker.quota--
+    }
   }
 }
 

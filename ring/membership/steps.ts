@@ -17,21 +17,23 @@ export interface AppliedSteps extends Pick<Placement, 'members' | 'replication'>
   readonly steps: readonly ChangeStep[]
 }
 
-/** Appends steps. A later step replaces an earlier one about the same thing; attributes add up. */
+/** Appends steps to the staged ones. A later step replaces an earlier one about the same thing, but the attributes of a node add up. */
 export function addSteps(
   staged: readonly ChangeStep[],
   added: readonly ChangeStep[]
 ): readonly ChangeStep[] {
-  return added.reduce((steps, step) => {
+  let steps = staged
+  for (const step of added) {
     const subjects = subjectsOf(step)
-    const isReplaced = (other: ChangeStep) =>
-      subjectsOf(other).some((one) => subjects.includes(one))
-    const merged =
-      step.action === 'set' ? setStep(step.node, { ...steps.find(isReplaced), ...step }) : step
-    return [...steps.filter((other) => !isReplaced(other)), merged]
-  }, staged)
+    const isReplaced = (other: ChangeStep) => subjectsOf(other).some((one) => subjects.includes(one))
+    const earlier = steps.find(isReplaced)
+    const merged = step.action === 'set' ? setStep(step.node, { ...earlier, ...step }) : step
+    steps = [...steps.filter((other) => !isReplaced(other)), merged]
+  }
+  return steps
 }
 
+/** Names what a step is about. Of two steps with a common subject, only the later one is kept. */
 function subjectsOf(step: ChangeStep): string[] {
   if (step.action === 'set') return [`attributes of ${step.node}`]
   if (step.action === 'replace') return [step.node, step.by]
@@ -87,28 +89,45 @@ function withRegions(
   before: Placement,
   members: readonly Claimant[],
   steps: readonly ChangeStep[]
-) {
-  const isUnnamed = (id: string) =>
-    before.replication.has(unnamedRegion) && includesMember(before, id)
-  const [name, other] = new Set(
-    steps.flatMap((step) => (step.action === 'set' && isUnnamed(step.node) && step.region) || [])
-  )
-  if (other !== undefined)
-    refuseChange(`the members are one region, which cannot be both ${name} and ${other}`)
+): Pick<Placement, 'members' | 'replication'> {
+  const name = newRegionName(before, steps)
   const copies = steps.find((step) => step.action === 'replicas')?.replicas ?? {}
-  const isByRegion = Object.keys(copies).length > 0
+  const isByRegion = typeof copies === 'object' && Object.keys(copies).length > 0
   const soleRegion = name ?? (isByRegion ? soleRegionOf(before.members) : unnamedRegion)
-  const named = new Map(
-    before.replication.entries().map(([region, count]) => [region || soleRegion, count])
-  )
+  const named = new Map<string, number>()
+  for (const [region, count] of before.replication) {
+    named.set(region === unnamedRegion ? soleRegion : region, count)
+  }
   const replication = withCopies(named, copies)
   checkRegions(named, replication)
-  if (name === undefined) return { members, replication }
-  const rename = (member: Claimant) =>
-    isUnnamed(member.id) || member.region === '' ? { ...member, region: name } : member
+  if (name === null) return { members, replication }
+  const rename = (member: Claimant) => {
+    const getsName = isInUnnamedRegion(before, member.id) || member.region === unnamedRegion
+    return getsName ? { ...member, region: name } : member
+  }
   return { members: members.map(rename), replication }
 }
 
+/** Returns the name that the steps give to a cluster without regions, or null. Errors: `impossible_change` if they give it two. */
+function newRegionName(before: Placement, steps: readonly ChangeStep[]): string | null {
+  const names = new Set<string>()
+  for (const step of steps) {
+    if (step.action !== 'set' || !isInUnnamedRegion(before, step.node)) continue
+    if (step.region) names.add(step.region)
+  }
+  const [name, other] = names
+  if (other !== undefined) {
+    refuseChange(`the members are one region, which cannot be both ${name} and ${other}`)
+  }
+  return name ?? null
+}
+
+/** Whether the node is a member of a layout that has no regions. */
+function isInUnnamedRegion(layout: Placement, id: string): boolean {
+  return layout.replication.has(unnamedRegion) && includesMember(layout, id)
+}
+
+/** Changes `members` by a step about one node. Other steps change nothing here. */
 function applyStep(
   step: ChangeStep,
   before: Placement,
@@ -118,38 +137,47 @@ function applyStep(
   if (!('node' in step)) return
   const { id } = recordOf(step.node, records)
   const member = members.get(id)
-  if (step.action === 'join') members.set(id, member ?? likeItsHost(newcomer(id, records), before))
-  else if (step.action === 'set') {
-    if (member === undefined)
-      refuseChange(`cannot change node ${id}: it is not a member; join it too`)
-    const { zone = member.zone, region = member.region, weight = member.weight } = step
-    if (
-      region !== member.region &&
-      includesMember(before, id) &&
-      !before.replication.has(unnamedRegion)
-    ) {
-      refuseChange(
-        `node ${id} cannot move to the region ${region}: let it leave, and join again there`
-      )
+  switch (step.action) {
+    case 'join':
+      if (member === undefined) members.set(id, likeItsHost(newcomer(id, records), before))
+      break
+    case 'leave':
+    case 'remove':
+      members.delete(id)
+      break
+    case 'replace': {
+      members.delete(id)
+      const hasTakenEffect = member === undefined && members.has(step.by)
+      if (hasTakenEffect) break
+      if (members.has(step.by)) {
+        refuseChange(`node ${step.by} cannot replace ${id}: it is a member already`)
+      }
+      members.set(step.by, successor(before, id, newcomer(step.by, records)))
+      break
     }
-    members.set(id, { ...member, zone, region, weight })
-  } else members.delete(id)
-  if (step.action === 'replace' && (member !== undefined || !members.has(step.by))) {
-    if (members.has(step.by))
-      refuseChange(`node ${step.by} cannot replace ${id}: it is a member already`)
-    members.set(step.by, successor(before, id, newcomer(step.by, records)))
+    case 'set': {
+      if (member === undefined) {
+        refuseChange(`cannot change node ${id}: it is not a member; join it too`)
+      }
+      const { zone = member.zone, region = member.region, weight = member.weight } = step
+      const hasFixedRegion = includesMember(before, id) && !before.replication.has(unnamedRegion)
+      if (region !== member.region && hasFixedRegion) {
+        refuseChange(`node ${id} cannot move to the region ${region}: let it leave, and join again there`)
+      }
+      members.set(id, { ...member, zone, region, weight })
+    }
   }
 }
 
 /**
- * A further process has the settings of its host, whose place and weight the layout may have overruled since. A node
- * without a region joins the only one, because that may have been named after the settings were written.
+ * Returns the attributes with which a node joins. A further process of a host gets those of the host's members, because
+ * an operator may have changed them in the layout since the settings were written. For the same reason, a node without a
+ * region joins the only region.
  */
 function likeItsHost(node: Claimant, { members }: Placement): Claimant {
   const sibling = members.find(({ host }) => host === node.host)
-  if (sibling === undefined || !isFurtherProcess(node))
-    return { ...node, region: node.region || soleRegionOf(members) }
-  return { ...sibling, id: node.id }
+  if (sibling !== undefined && isFurtherProcess(node)) return { ...sibling, id: node.id }
+  return node.region === unnamedRegion ? { ...node, region: soleRegionOf(members) } : node
 }
 
 /** Refuses a member that is new or has changed, if its host has a member in another zone or region. */
@@ -187,10 +215,12 @@ export function restatesLayout(
   return named.length > 0 && named.every(isRestated)
 }
 
+/** Whether the member is in a region that has replicas. */
 export function holdsData(replication: Replication, member: Claimant): boolean {
   return replication.has(countedRegion(replication, member))
 }
 
+/** Looks up a node that a step names. Errors: `impossible_change` if it is unknown. */
 function recordOf(id: string, records: HostContext['records']): Member {
   const record = records.get(id)
   if (record !== undefined) return record
@@ -201,6 +231,7 @@ function recordOf(id: string, records: HostContext['records']): Member {
   )
 }
 
+/** Returns a node that is about to become a member. Errors: `impossible_change` if it is unknown or was removed. */
 function newcomer(id: string, records: HostContext['records']): Claimant {
   const record = recordOf(id, records)
   if (record.state === 'removed') {
@@ -211,12 +242,13 @@ function newcomer(id: string, records: HostContext['records']): Claimant {
   return claimantOf(record)
 }
 
-/** A replacement takes over the weight, and the zone and the region unless it names its own. */
+/** Returns `node` as the replacement of member `id`. It takes over the weight, and the zone and the region unless it has its own. */
 function successor({ members, replication }: Placement, id: string, node: Claimant): Claimant {
   const old = findById(members, id)
   if (old === undefined) refuseChange(`node ${id} is not a member, so ${node.id} cannot replace it`)
-  if (id === node.id)
+  if (id === node.id) {
     refuseChange(`node ${id} cannot replace itself: start it with an empty directory`)
+  }
   const region = node.region || old.region
   if (!replication.has(unnamedRegion) && old.region !== region) {
     refuseChange(`node ${node.id} cannot replace ${id}: it is not in the region "${old.region}"`)

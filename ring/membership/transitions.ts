@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { layoutsMax } from '../../core/limits.ts'
 import { distinct, idsOf } from '../../core/lists.ts'
 import type { Claimant } from '../claim/claimant.ts'
@@ -7,7 +8,6 @@ import {
   hasReached,
   includesMember,
   type Layout,
-  type LayoutState,
   layoutsSince,
   mergeLayouts
 } from '../layout.ts'
@@ -22,11 +22,16 @@ import { addSteps, applySteps } from './steps.ts'
 /** A layout before it is announced. */
 export type Proposal = Pick<Layout, 'members' | 'replication' | 'replicas' | 'steps' | 'dead'>
 
+/** What identifies a layout when it is announced. */
 export interface Announcement {
   /** Unique among all layouts. */
   readonly id: string
+  /** Wall clock. */
   readonly nowMs: number
 }
+
+/** A new state of a layout, and the figures for operators that come with it. */
+type LayoutFacts = Pick<Layout, 'state'> & Partial<Pick<Layout, 'finishedMs' | 'rowsMoved' | 'bytesMoved'>>
 
 /**
  * Computes the layout that the steps lead to. It includes a change that is still being filled, and supersedes it.
@@ -40,24 +45,25 @@ export function propose(
   isUp: (id: string) => boolean
 ): Proposal {
   const next = applySteps(targetOf(ring), steps, { records, isUp })
-  if (
-    ['filling', 'joint'].includes(ring.phase) &&
-    changedRegions(targetOf(ring).replication, next.replication).length > 0
-  ) {
+  const isChanging = ring.phase === 'filling' || ring.phase === 'joint'
+  if (isChanging && changedRegions(targetOf(ring).replication, next.replication).length > 0) {
     refuseChange(
       'regions change only from a settled layout: let the running change finish or cancel it; `anneal node status` shows what it waits for'
     )
   }
   const unfinished = ring.filling === null ? undefined : layouts.at(-1)
   const all = addSteps(carriedSteps(unfinished), steps)
-  const { replicas: previous = [], members: former = [] } = ring.inForce.at(-1) ?? {}
-  const replicas = rebalance(previous, next, successorsOf(all, former, next.members), former)
+  const current = ring.inForce.at(-1)
+  assert(current !== undefined, 'some layout is in force')
+  const successors = successorsOf(all, current.members, next.members)
+  const replicas = rebalance(current.replicas, next, successors, current.members)
   // A new step decides again whether its node is dead.
   const isRestaged = (id: string) => next.steps.some((step) => 'node' in step && step.node === id)
   const stillDead = unfinished?.dead.filter((id) => !isRestaged(id)) ?? []
   const named = distinct([...stillDead, ...next.dead]).sort()
-  const proposal = { ...next, replicas, steps: all }
-  return { ...proposal, dead: named.filter((id) => !includesMember(proposal, id)) }
+  const { members, replication } = next
+  const dead = named.filter((id) => !members.some((member) => member.id === id))
+  return { members, replication, dead, steps: all, replicas }
 }
 
 /** Maps each replaced member to the member that takes over its partitions. The processes of two hosts pair in order. */
@@ -70,7 +76,8 @@ function successorsOf(
     const kept = new Set(idsOf(others))
     return new HostNames(members.filter(({ id }) => !kept.has(id)))
   }
-  const [departing, arriving] = [onlyIn(before, after), onlyIn(after, before)]
+  const departing = onlyIn(before, after)
+  const arriving = onlyIn(after, before)
   const pairs = steps.flatMap((step) => {
     if (step.action !== 'replace') return []
     const successors = arriving.idsOf(step.by)
@@ -116,12 +123,13 @@ export function proposeCancel({ members, layouts }: MembershipState): Proposal |
   return { ...next, replicas, steps: [{ action: 'cancel' }], dead: [] }
 }
 
+/** Whether the layout undoes the change before it. */
 export function isCancel({ steps }: Pick<Layout, 'steps'>): boolean {
   return steps[0]?.action === 'cancel'
 }
 
 /**
- * Adds a layout above all known ones. It is in force at once if it needs no filling, so that a cancel is immediate.
+ * Adds a layout above all known ones. A cancel that needs no filling is in force at once.
  * Layout 0 has no data to move, so it is settled at once.
  *
  * Errors: `impossible_change` if too many changes have not settled.
@@ -133,15 +141,26 @@ export function announce<Metadata extends MembershipState>(
   { id, nowMs }: Announcement
 ): Metadata {
   const known = metadata.layouts
+  // A removal is always allowed, because it may be the only way to end the earlier changes.
   if (layoutsSince(known, 'settled').length >= layoutsMax && proposal.dead.length === 0) {
     refuseChange(
       `${layoutsMax} changes have not ended: bring back or remove the nodes that \`anneal node status\` names`
     )
   }
-  const { number = -1, id: parent = '' } = known.at(-1) ?? {}
-  const facts = { number: number + 1, id, parent, startedMs: nowMs, ...unfinished }
-  const state = known.length === 0 ? 'settled' : 'announced'
-  const layouts = mergeLayouts(known, [{ ...proposal, ...facts, state }])
+  const parent = known.at(-1)
+  const layout: Layout = {
+    ...proposal,
+    number: parent === undefined ? 0 : parent.number + 1,
+    id,
+    // The stored form of layout 0 has an empty parent.
+    parent: parent?.id ?? '',
+    startedMs: nowMs,
+    finishedMs: 0,
+    rowsMoved: 0,
+    bytesMoved: 0,
+    state: parent === undefined ? 'settled' : 'announced'
+  }
+  const layouts = mergeLayouts(known, [layout])
   const members = withState(metadata, 'normal', ({ id }) => includesMember(proposal, id))
   const announced = { ...metadata, layouts, members }
   const isFilled = proposal.replicas.every((ids, partition) =>
@@ -150,12 +169,13 @@ export function announce<Metadata extends MembershipState>(
   return isFilled && isCancel(proposal) ? advance(announced, { state: 'inForce' }) : announced
 }
 
-const unfinished = { finishedMs: 0, rowsMoved: 0, bytesMoved: 0 }
-
-/** Records a new fact about the newest layout, and its effect on the members. */
+/**
+ * Moves the newest layout to a later state. The nodes that it names as dead count as removed from then on. Once it is
+ * settled, the former members count as left.
+ */
 export function advance<Metadata extends MembershipState>(
   metadata: Metadata,
-  facts: { readonly state: LayoutState } & Partial<typeof unfinished>
+  facts: LayoutFacts
 ): Metadata {
   const newest = metadata.layouts.at(-1)
   if (newest === undefined) return metadata
@@ -168,6 +188,7 @@ export function advance<Metadata extends MembershipState>(
   return { ...metadata, layouts, members }
 }
 
+/** Returns the members with a new state for the affected ones. A removed member keeps its state for ever. */
 function withState(
   { members }: MembershipState,
   state: Member['state'],
