@@ -94,7 +94,8 @@ export class Standings {
     const role = roleIn(partition)
     if (role === 'none') return 'outside'
     const { ofPeers } = watermarks
-    const isBehind = this.#hasVoted === null ? ofPeers.isBehind(partition) : ofPeers.isBehindForVotes(partition)
+    const isBehind =
+      this.#hasVoted === null ? ofPeers.isBehind(partition) : ofPeers.isBehindForVotes(partition)
     if (role === 'unfilled' && (isBehind || !this.#hasVoted?.(partition))) return 'unfilled'
     if (isBehind) return 'behind'
     if (startupGate.isClosed(partition, asking)) return 'starting'

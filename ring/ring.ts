@@ -111,10 +111,21 @@ function phaseOf(inForce: readonly Layout[], filling: Layout | null): Ring['phas
 }
 
 /** The fields of a ring from which all others follow. */
-type RingBasis = Pick<Ring, 'epoch' | 'phase' | 'dead' | 'memberIds' | 'partitions' | 'inForce' | 'filling'>
+type RingBasis = Pick<
+  Ring,
+  'epoch' | 'phase' | 'dead' | 'memberIds' | 'partitions' | 'inForce' | 'filling'
+>
 
 /** Computes the lists of replicas and fallbacks once, so that a request only looks them up. */
-function buildRing({ epoch, phase, dead, memberIds, partitions, inForce, filling }: RingBasis): Ring {
+function buildRing({
+  epoch,
+  phase,
+  dead,
+  memberIds,
+  partitions,
+  inForce,
+  filling
+}: RingBasis): Ring {
   const newest = inForce.at(-1)
   assert(newest !== undefined, 'some layout is complete')
   const living = (ids: readonly string[]) => [...new Set(ids).difference(dead)]
@@ -147,14 +158,23 @@ function buildRing({ epoch, phase, dead, memberIds, partitions, inForce, filling
     return distinct([...first, ...others.filter((id) => !taken.has(hostOf(id))), ...others])
   }
   return {
-    epoch, phase, dead, memberIds, partitions, inForce, filling, isLarge,
+    epoch,
+    phase,
+    dead,
+    memberIds,
+    partitions,
+    inForce,
+    filling,
+    isLarge,
     replication: newest.replication,
     owners: replicas.flatMap((ids) => ids.slice(0, 1)),
     replicas: (partition) => replicas[partition] ?? [],
     pending: (partition) => pending[partition] ?? [],
     holds: (partition, id) =>
       replicas[partition]?.includes(id) === true || pending[partition]?.includes(id) === true,
-    preferenceList, hostOf, regionOf
+    preferenceList,
+    hostOf,
+    regionOf
   }
 }
 

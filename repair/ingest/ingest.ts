@@ -25,13 +25,13 @@ import type { PeerCheck } from './peer-check.ts'
 import {
   type Conclusions,
   type ConsistentReceiver,
-  type Tally,
   conclude,
   concludeAccepted,
   concludeInDoubt,
   decideIngest,
   type IngestDecision,
-  noConclusions
+  noConclusions,
+  type Tally
 } from './resurrection-rule.ts'
 import { Voter, type VoterOptions } from './voter.ts'
 
@@ -97,7 +97,16 @@ export class Ingest {
     this.#options = options
     const { store, partitions, standings, voteStandings, watermarks } = options
     const { ballots, generations, checkRows } = options
-    this.voter = new Voter({ store, partitions, standings, voteStandings, watermarks, ballots, generations, checkRows })
+    this.voter = new Voter({
+      store,
+      partitions,
+      standings,
+      voteStandings,
+      watermarks,
+      ballots,
+      generations,
+      checkRows
+    })
   }
 
   /**
@@ -331,7 +340,9 @@ function ballotOf(key: ObjectKey, [first]: Versions): number | null {
   const hasBallot = ballot > 0
   const needsBallot = typeOf(key) === 'consistent'
   if (hasBallot !== needsBallot) {
-    throw new DecodeError('a version has a ballot only in a consistent bucket, and must have one there')
+    throw new DecodeError(
+      'a version has a ballot only in a consistent bucket, and must have one there'
+    )
   }
   return hasBallot ? ballot : null
 }

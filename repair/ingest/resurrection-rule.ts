@@ -265,7 +265,10 @@ export function concludeLone(votes: readonly PeerCheckVote[]): Conclusion {
  * Decides by the sender's vote, because all other replicas abstain. A sender that votes `lowFloor` has an old disk, and
  * one that votes `lacks` has sent an old hint. A damaged sender holds the last copy if the others may have lost theirs.
  */
-function concludeBySender(sender: PeerCheckVote | null, others: readonly PeerCheckVote[]): Conclusion {
+function concludeBySender(
+  sender: PeerCheckVote | null,
+  others: readonly PeerCheckVote[]
+): Conclusion {
   if (sender === null) return 'refuse'
   if (sender === 'has' || (sender === 'damaged' && others.includes('unsure'))) return 'take'
   return isWeakHold(sender) || sender === 'lacks' ? 'quarantine' : 'refuse'

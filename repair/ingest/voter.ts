@@ -95,7 +95,8 @@ export class Voter {
     const { store, watermarks, ballots, generations } = this.#options
     const standings = this.#standingsFor(ballot)
     const partition = this.partitionOf(key)
-    const watermark = ballot > 0 ? watermarks.vectorForVotes(partition) : watermarks.vector(partition)
+    const watermark =
+      ballot > 0 ? watermarks.vectorForVotes(partition) : watermarks.vector(partition)
     const floor = joinWatermarks(watermarks.floor(partition), watermark)
     const all = (vote: PeerCheckVote) => ({ floor, votes: dots.map(() => vote) })
     if (!standings.may('attest', partition)) return all('unfilled')

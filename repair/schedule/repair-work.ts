@@ -1,7 +1,7 @@
 import { leavesPerPartition } from '../../core/limits.ts'
+import { sum, sumOf } from '../../core/lists.ts'
 import type { Clock } from '../../core/ports.ts'
 import { RecentRate } from '../../core/recent-rate.ts'
-import { sum, sumOf } from '../../core/lists.ts'
 import {
   addCounters,
   noCounters,

@@ -9,7 +9,7 @@ import type {
 import type { KnownReports } from './known-reports.ts'
 import { memoize } from './memoize.ts'
 import { vectorLists } from './partition-vectors.ts'
-import { emptyTable, type ReportTable, packTable, unpackTable } from './report-table.ts'
+import { emptyTable, packTable, type ReportTable, unpackTable } from './report-table.ts'
 import { decodeWatermark, type WatermarkVector } from './watermark-vector.ts'
 import { Watermarks } from './watermarks.ts'
 import type { WatermarkChange, WatermarksOptions } from './watermarks-options.ts'
@@ -44,7 +44,17 @@ export async function openWatermarks(options: OpenOptions): Promise<Watermarks> 
     if (change === 'table') onReports(watermarks.reports)
     else if (change.list === 'watermark') onWatermark(change.partition)
   }
-  const watermarks = new Watermarks({ selfId, partitions, replicasOf, regionOf, isRingUnknown, isChanging, onInSync, onChange, flush: save })
+  const watermarks = new Watermarks({
+    selfId,
+    partitions,
+    replicasOf,
+    regionOf,
+    isRingUnknown,
+    isChanging,
+    onInSync,
+    onChange,
+    flush: save
+  })
   restore(watermarks, await store.load(), options.log)
   return watermarks
 }

@@ -1,14 +1,23 @@
-import { assert } from '../../core/assert.ts'
-import { distinct, except } from '../../core/lists.ts'
-import { joinWatermarks, meetWatermarks, noWatermark, type WatermarkVector, decodeWatermark, encodeWatermark, nameOfWatermark } from './watermark-vector.ts'
-import type { WatermarksOptions } from './watermarks-options.ts'
 import { create, toBinary } from '@bufbuild/protobuf'
+import { assert } from '../../core/assert.ts'
 import { ownBytes } from '../../core/bytes.ts'
 import { checkInput } from '../../core/errors.ts'
+import { distinct, except } from '../../core/lists.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import { sortedByKey } from '../../core/order.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
 import { RegionStatementSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { memoize } from './memoize.ts'
+import {
+  decodeWatermark,
+  encodeWatermark,
+  joinWatermarks,
+  meetWatermarks,
+  nameOfWatermark,
+  noWatermark,
+  type WatermarkVector
+} from './watermark-vector.ts'
+import type { WatermarksOptions } from './watermarks-options.ts'
 
 /** Vectors by the name of a region. */
 type ByName = ReadonlyMap<string, WatermarkVector>
@@ -134,7 +143,6 @@ export function statementAbout(
   const pick = (vectors: ByName) => new Map([...vectors].filter(([name]) => name === region))
   return { gathered: pick(gathered), complete: pick(complete) }
 }
-
 
 const statementLimits = new Map(RegionStatementSchema.fields.map((field) => [field, 256]))
 

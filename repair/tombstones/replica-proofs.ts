@@ -1,11 +1,16 @@
+import { mark } from '../../core/coverage-marks.ts'
 import type { ListChange } from '../../storage/rows/watermark-store.ts'
 import type { IncarnationArchives } from './incarnation-archives.ts'
-import { memoize } from './memoize.ts'
-import { emptyTable, mergeTables, type ReportTable, packTable } from './report-table.ts'
-import type { PartitionLists, WatermarksOptions } from './watermarks-options.ts'
-import { mark } from '../../core/coverage-marks.ts'
 import type { KnownReports } from './known-reports.ts'
-import { joinWatermarks, meetWatermarks, noWatermark, type WatermarkVector } from './watermark-vector.ts'
+import { memoize } from './memoize.ts'
+import { emptyTable, mergeTables, packTable, type ReportTable } from './report-table.ts'
+import {
+  joinWatermarks,
+  meetWatermarks,
+  noWatermark,
+  type WatermarkVector
+} from './watermark-vector.ts'
+import type { PartitionLists, WatermarksOptions } from './watermarks-options.ts'
 
 /** Two replicas of a partition, the lesser id first. */
 export interface ReplicaPair {
@@ -91,7 +96,6 @@ class PairProofs {
     return `${this.#kind} ${a} ${b}`
   }
 }
-
 
 type ReplicaProofsOptions = Pick<
   WatermarksOptions,

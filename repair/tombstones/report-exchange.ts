@@ -1,16 +1,22 @@
-import type * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import { noBytes, ByteReader, ByteWriter, toHex } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, noBytes, toHex } from '../../core/bytes.ts'
+import { DecodeError } from '../../core/errors.ts'
 import type { Plain } from '../../core/protobuf.ts'
+import type * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { partitionsMax } from '../../ring/ring-position.ts'
+import { type Incarnation, incarnationLength } from '../../storage/versions/version-vector.ts'
 import { decodeIds, encodeIds } from './incarnation-archives.ts'
 import type { HintedDots } from './remote-hints.ts'
 import { decodeTable, encodeTable } from './report-table.ts'
 import type { Reporter, ReporterOptions } from './reporter.ts'
 import type { StartupReadGate } from './startup-read-gate.ts'
-import { decodeWatermark, encodeWatermark, nameOfContent, nameOfWatermark, type WatermarkVector } from './watermark-vector.ts'
+import {
+  decodeWatermark,
+  encodeWatermark,
+  nameOfContent,
+  nameOfWatermark,
+  type WatermarkVector
+} from './watermark-vector.ts'
 import type { Watermarks } from './watermarks.ts'
-import { DecodeError } from '../../core/errors.ts'
-import { partitionsMax } from '../../ring/ring-position.ts'
-import { type Incarnation, incarnationLength } from '../../storage/versions/version-vector.ts'
 
 export type Report = Plain<schema.Report> & { readonly kind: 'report' }
 export type Reported = Plain<schema.Reported> & { readonly kind: 'reported' }
@@ -23,7 +29,7 @@ export interface ReportExchangeOptions extends ReporterOptions, WatermarkExchang
 /** The most messages that one gossip spends on settled reports and archives. */
 const syncRoundsMax = 32
 /** The maximum number of incarnations in one question about hints. */
-const aboutMax = 256
+export const aboutMax = 256
 /** The most watermarks or archives that one message asks for. The receiver asks again for the rest. */
 const wantedMax = 512
 /** The most bytes of watermarks, or of archives, in one message. */
@@ -161,8 +167,6 @@ export class ReportExchange {
   }
 }
 
-
-
 interface WatermarkExchangeOptions {
   readonly watermarks: Watermarks
   readonly startupGate: Pick<StartupReadGate, 'heard' | 'hasHeard'>
@@ -243,7 +247,6 @@ class WatermarkExchange {
     return isComplete
   }
 }
-
 
 /** Encodes the `hinted` field of an answer, as described in peer.proto. */
 export function encodeHintedDots(dots: HintedDots | null): Uint8Array {

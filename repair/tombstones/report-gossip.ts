@@ -7,7 +7,7 @@ import {
   type ReportExchangeOptions,
   type Reported
 } from './report-exchange.ts'
-import { type ReportTable, encodeTable } from './report-table.ts'
+import { encodeTable, type ReportTable } from './report-table.ts'
 import { Reporter } from './reporter.ts'
 
 export interface ReportGossipOptions extends ReportExchangeOptions {

@@ -1,13 +1,13 @@
-import { type Incarnation, incarnationLength } from '../../storage/versions/version-vector.ts'
-import type { IncarnationArchives } from './incarnation-archives.ts'
-import { ended, nameOfContent } from './watermark-vector.ts'
 import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
 import { checkInput, DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { vectorEntriesMax } from '../../core/limits.ts'
 import { sortedByKey } from '../../core/order.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
+import { type Incarnation, incarnationLength } from '../../storage/versions/version-vector.ts'
+import type { IncarnationArchives } from './incarnation-archives.ts'
 import { memoize } from './memoize.ts'
+import { ended, nameOfContent } from './watermark-vector.ts'
 
 /**
  * A member's statement that every write of an incarnation up to the counter `upTo` is in the rows
@@ -78,7 +78,6 @@ function mergeReports(a: IncarnationReport, b: IncarnationReport): IncarnationRe
   const { member } = a.member < b.member ? a : b
   return { member, upTo, lower }
 }
-
 
 /** A table in the two parts that gossip carries. */
 interface EncodedTable {

@@ -2,6 +2,8 @@ import { latin1Of } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import { hash64 } from '../../core/hash.ts'
 import { getOrCreate } from '../../core/maps.ts'
+import type { HintStore } from '../../storage/hints/hint-store.ts'
+import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { DotGenerator } from '../../storage/versions/dot-generator.ts'
 import type { Incarnation } from '../../storage/versions/version-vector.ts'
 import { archiveLevelMax } from './incarnation-archives.ts'
@@ -9,8 +11,6 @@ import type { KnownReports } from './known-reports.ts'
 import { type HintedDots, meetHintedDots, type RemoteHints } from './remote-hints.ts'
 import { archiveLevelOf, type IncarnationReport, isSettled, lowerNowhere } from './report-table.ts'
 import { ended } from './watermark-vector.ts'
-import type { HintStore } from '../../storage/hints/hint-store.ts'
-import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { WatermarksOptions } from './watermarks-options.ts'
 
 export interface ReporterOptions {
@@ -172,7 +172,6 @@ export class Reporter {
 function plainReport(member: string, upTo: number): IncarnationReport {
   return { member, upTo, lower: lowerNowhere }
 }
-
 
 interface UndeliveredSources extends Pick<WatermarksOptions, 'isRingUnknown' | 'isChanging'> {
   readonly hints: Pick<HintStore, 'ownDotsByPartition'>

@@ -8,11 +8,22 @@ import { decodeMessage } from '../../core/protobuf.ts'
 import { RelayedProofsSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { deadForMs, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
-import type { AbsenceRule, FactKind, FactOffer, PreparedProof, ProofNote } from '../anti-entropy/session-replica.ts'
+import type {
+  AbsenceRule,
+  FactKind,
+  FactOffer,
+  PreparedProof,
+  ProofNote
+} from '../anti-entropy/session-replica.ts'
 import type { Standings } from '../standings.ts'
+import {
+  decodeStatement,
+  encodeStatement,
+  fingerprintOf,
+  type RegionStatement
+} from './region-chain.ts'
 import { makePair, type PairProof } from './replica-proofs.ts'
-import { type RegionStatement, decodeStatement, encodeStatement, fingerprintOf } from './region-chain.ts'
-import { type ReportTable, nameOfTable, packTable, unpackTable } from './report-table.ts'
+import { nameOfTable, packTable, type ReportTable, unpackTable } from './report-table.ts'
 import {
   coversVersion,
   decodeWatermark,
@@ -74,7 +85,11 @@ export class WatermarkFacts {
   /** By `pairKey`: the fingerprint of the latest statement that the peer has adopted. */
   readonly #told = new Map<string, string>()
 
-  constructor(watermarks: Watermarks, standings: Pick<Standings, 'may'>, scope: SessionScope = 'allKeys') {
+  constructor(
+    watermarks: Watermarks,
+    standings: Pick<Standings, 'may'>,
+    scope: SessionScope = 'allKeys'
+  ) {
     this.#watermarks = watermarks
     this.#standings = standings
     this.#scope = scope
@@ -83,7 +98,9 @@ export class WatermarkFacts {
   /** Whether this node's statement about the regions has grown since the peer adopted it. */
   hasUpdatesFor(peer: string, partition: number): boolean {
     const statement = this.#statementFor(peer, partition)
-    return statement !== null && fingerprintOf(statement) !== this.#told.get(pairKey(peer, partition))
+    return (
+      statement !== null && fingerprintOf(statement) !== this.#told.get(pairKey(peer, partition))
+    )
   }
 
   /**
@@ -286,7 +303,12 @@ export class WatermarkFacts {
   }
 
   /** Adopts the peer's statement about the regions in the proven partitions. */
-  #adoptStatement(peer: string, { name }: FactOffer, proven: readonly number[], table: ReportTable): void {
+  #adoptStatement(
+    peer: string,
+    { name }: FactOffer,
+    proven: readonly number[],
+    table: ReportTable
+  ): void {
     const known = this.#statements.get(name)
     if (known === undefined || this.#scope === 'consistentKeys') return
     for (const partition of proven) this.#watermarks.adopt(partition, peer, known.statement, table)
@@ -354,7 +376,11 @@ export class WatermarkFacts {
 function encodeRelayedProofs(known: readonly Omit<PairProof, 'partitions'>[]): Buffer {
   const tables = new Map(known.map(({ table }) => [nameOfTable(table), packTable(table)]))
   const names = [...tables.keys()]
-  const proofs = known.map(({ pair: { a, b }, table }) => ({ a, b, tableIndex: names.indexOf(nameOfTable(table)) }))
+  const proofs = known.map(({ pair: { a, b }, table }) => ({
+    a,
+    b,
+    tableIndex: names.indexOf(nameOfTable(table))
+  }))
   const message = create(RelayedProofsSchema, { tables: [...tables.values()], proofs })
   return ownBytes(toBinary(RelayedProofsSchema, message))
 }

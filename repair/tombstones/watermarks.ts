@@ -1,18 +1,26 @@
 import { assert } from '../../core/assert.ts'
 import { mark } from '../../core/coverage-marks.ts'
+import { getOrCreate, increaseCount } from '../../core/maps.ts'
 import { isLive, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import { IncarnationArchives } from './incarnation-archives.ts'
 import { KnownReports } from './known-reports.ts'
-import { makePair, type PairProof, pairIncludes, ReplicaProofs } from './replica-proofs.ts'
 import { PartitionVectors } from './partition-vectors.ts'
 import { PeerWatermarks } from './peer-watermarks.ts'
 import { leastOf, RegionChain, type RegionStatement, statementAbout } from './region-chain.ts'
+import { makePair, type PairProof, pairIncludes, ReplicaProofs } from './replica-proofs.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
 import { WatermarkLag } from './watermark-lag.ts'
-import { coversVersion, descendsWatermark, isAtOrBelow, joinWatermarks, meetWatermarks, noWatermark, type WatermarkVector } from './watermark-vector.ts'
+import {
+  coversVersion,
+  descendsWatermark,
+  isAtOrBelow,
+  joinWatermarks,
+  meetWatermarks,
+  noWatermark,
+  type WatermarkVector
+} from './watermark-vector.ts'
 import type { PartitionLists, WatermarksOptions } from './watermarks-options.ts'
-import { getOrCreate, increaseCount } from '../../core/maps.ts'
 
 /**
  * Decides which writes have reached all replicas, and so which tombstones may be collected. The

@@ -135,7 +135,8 @@ export class Grouping {
     for (const candidate of candidates) {
       if (!this.#rule.admits(picked, candidate)) continue
       const donor = donors.find((group) => group.includes(candidate))
-      const breaksDonor = donor !== undefined && this.#totalCapacity(without([donor], [...picked, candidate])) === 0
+      const breaksDonor =
+        donor !== undefined && this.#totalCapacity(without([donor], [...picked, candidate])) === 0
       if (breaksDonor) continue
       picked.push(candidate)
       if (picked.length === this.#rule.copies) return picked

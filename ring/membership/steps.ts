@@ -25,7 +25,8 @@ export function addSteps(
   let steps = staged
   for (const step of added) {
     const subjects = subjectsOf(step)
-    const isReplaced = (other: ChangeStep) => subjectsOf(other).some((one) => subjects.includes(one))
+    const isReplaced = (other: ChangeStep) =>
+      subjectsOf(other).some((one) => subjects.includes(one))
     const earlier = steps.find(isReplaced)
     const merged = step.action === 'set' ? setStep(step.node, { ...earlier, ...step }) : step
     steps = [...steps.filter((other) => !isReplaced(other)), merged]
@@ -162,7 +163,9 @@ function applyStep(
       const { zone = member.zone, region = member.region, weight = member.weight } = step
       const hasFixedRegion = includesMember(before, id) && !before.replication.has(unnamedRegion)
       if (region !== member.region && hasFixedRegion) {
-        refuseChange(`node ${id} cannot move to the region ${region}: let it leave, and join again there`)
+        refuseChange(
+          `node ${id} cannot move to the region ${region}: let it leave, and join again there`
+        )
       }
       members.set(id, { ...member, zone, region, weight })
     }

@@ -31,7 +31,8 @@ export interface Announcement {
 }
 
 /** A new state of a layout, and the figures for operators that come with it. */
-type LayoutFacts = Pick<Layout, 'state'> & Partial<Pick<Layout, 'finishedMs' | 'rowsMoved' | 'bytesMoved'>>
+type LayoutFacts = Pick<Layout, 'state'> &
+  Partial<Pick<Layout, 'finishedMs' | 'rowsMoved' | 'bytesMoved'>>
 
 /**
  * Computes the layout that the steps lead to. It includes a change that is still being filled, and supersedes it.

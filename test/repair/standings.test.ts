@@ -16,7 +16,8 @@ const cases = (['none', 'unfilled', 'filled'] as PartitionRole[]).flatMap((role)
       partitions: 1,
       roleIn: () => role,
       watermarks: {
-        mayLackWrites: () => false,
+        hasLostData: () => false,
+        hasUnprovenPartner: () => false,
         doubt: () => (has('isDamaged') ? noWatermark : null),
         ofPeers: {
           isBehind: () => has('isBehind'),

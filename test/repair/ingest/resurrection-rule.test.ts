@@ -174,7 +174,13 @@ describe('votes', () => {
 
   test('a replica votes "lacks" only at or below its watermark', () => {
     const held = [version(4)]
-    const copy = { held, watermark, mode: 'siblings', isBehind: false, isBelowLowBound: false } as const
+    const copy = {
+      held,
+      watermark,
+      mode: 'siblings',
+      isBehind: false,
+      isBelowLowBound: false
+    } as const
     const behind = { ...copy, isBehind: true }
     assert.equal(voteOn(version(4).dot, copy), 'has')
     assert.equal(voteOn(version(3).dot, copy), 'lacks')
@@ -186,7 +192,13 @@ describe('votes', () => {
   test('a replica is unsure until its superseding write is proven', () => {
     const causalContext = new Map([[actor, 3]])
     const says = (held: Version, mode: ConflictMode = 'siblings') =>
-      voteOn(version(3).dot, { held: [held], watermark, mode, isBehind: false, isBelowLowBound: false })
+      voteOn(version(3).dot, {
+        held: [held],
+        watermark,
+        mode,
+        isBehind: false,
+        isBelowLowBound: false
+      })
     assert.equal(says(version(6, { causalContext })), 'unsure')
     assert.equal(says(version(5, { causalContext })), 'lacks')
     assert.equal(says(version(6), 'lww'), 'unsure', 'it need not have seen what it replaced')

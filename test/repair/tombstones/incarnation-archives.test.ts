@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
-import { conclude } from '../../../repair/ingest/resurrection-rule.ts'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { DecodeError } from '../../../core/errors.ts'
+import { conclude } from '../../../repair/ingest/resurrection-rule.ts'
 import { mergeTables, nameOfTable, packTable } from '../../../repair/tombstones/report-table.ts'
 import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import {
@@ -91,7 +91,14 @@ test('a holder whose floor has an unknown archive is not taken for an old disk',
   const answer = { vote: 'has', floor: new Map([[first, ended]]) } as const
   const check = scriptedPeerCheck(['n1', 'n2'], new Map([['n2', answer]]), [])
   const conclusions = await check.ask({
- key: keyOf('key'), dots: [dot], sender: 'n2', watermark: new Map([['incarn.1', ended]]), ownVotes: null, tally: conclude, ballot: null })
+    key: keyOf('key'),
+    dots: [dot],
+    sender: 'n2',
+    watermark: new Map([['incarn.1', ended]]),
+    ownVotes: null,
+    tally: conclude,
+    ballot: null
+  })
   assert.deepEqual([...conclusions.values()], ['refuse'])
 })
 

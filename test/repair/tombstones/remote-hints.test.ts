@@ -2,17 +2,17 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { DecodeError } from '../../../core/errors.ts'
-import {
-  aboutMax,
-  decodeHintedDots,
-  encodeHintedDots
-} from '../../../repair/tombstones/report-exchange.ts'
 import { decodeIds, encodeIds } from '../../../repair/tombstones/incarnation-archives.ts'
 import {
   type HintedDots,
   meetHintedDots,
   RemoteHints
 } from '../../../repair/tombstones/remote-hints.ts'
+import {
+  aboutMax,
+  decodeHintedDots,
+  encodeHintedDots
+} from '../../../repair/tombstones/report-exchange.ts'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
 import { lawRuns } from '../../core/law-runs.ts'

@@ -2,7 +2,16 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import fc from 'fast-check'
 import { DecodeError } from '../../../core/errors.ts'
-import { type IncarnationReport, mergeTables, type ReportTable, reportedAt, encodeTable, nameOfTable, packTable, unpackTable } from '../../../repair/tombstones/report-table.ts'
+import {
+  encodeTable,
+  type IncarnationReport,
+  mergeTables,
+  nameOfTable,
+  packTable,
+  type ReportTable,
+  reportedAt,
+  unpackTable
+} from '../../../repair/tombstones/report-table.ts'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { noReports } from '../open-replica.ts'

@@ -3,7 +3,11 @@ import { describe, test } from 'node:test'
 import { DecodeError } from '../../../core/errors.ts'
 import type { PreparedProof } from '../../../repair/anti-entropy/session-replica.ts'
 import { makePair } from '../../../repair/tombstones/replica-proofs.ts'
-import { type ReportTable, nameOfTable, packTable } from '../../../repair/tombstones/report-table.ts'
+import {
+  nameOfTable,
+  packTable,
+  type ReportTable
+} from '../../../repair/tombstones/report-table.ts'
 import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { Watermarks } from '../../../repair/tombstones/watermarks.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'

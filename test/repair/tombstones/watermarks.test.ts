@@ -2,7 +2,12 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { leavesPerPartition, vectorEntriesMax } from '../../../core/limits.ts'
 import { makePair } from '../../../repair/tombstones/replica-proofs.ts'
-import { type ReportTable, decodeTable, encodeTable, packTable } from '../../../repair/tombstones/report-table.ts'
+import {
+  decodeTable,
+  encodeTable,
+  packTable,
+  type ReportTable
+} from '../../../repair/tombstones/report-table.ts'
 import {
   encodeWatermark,
   ended,

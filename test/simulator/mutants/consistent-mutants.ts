@@ -227,7 +227,11 @@ export const consistentMutants: readonly Mutant[] = [
     caughtBy: ['linearizable'],
     script: 'a late version of a deposed proposer does not undo a collected delete',
     edits: [
-      { file: 'repair/ingest/resurrection-rule.ts', find: 'return isBelowLowBound === true ||', replace: 'return' }
+      {
+        file: 'repair/ingest/resurrection-rule.ts',
+        find: 'return isBelowLowBound === true ||',
+        replace: 'return'
+      }
     ]
   },
   {

@@ -274,7 +274,8 @@ export const repairMutants: readonly Mutant[] = [
       {
         file: ingest,
         find: 'const versions = merge(held, judged.versions, mode)',
-        replace: "const versions = merge(arriving.origin === 'session' ? [] : held, judged.versions, mode)"
+        replace:
+          "const versions = merge(arriving.origin === 'session' ? [] : held, judged.versions, mode)"
       }
     ]
   },
