@@ -4,7 +4,8 @@ import { latin1Bytes, latin1Of } from '../../../core/bytes.ts'
 import { formatDouble } from '../commands/format-double.ts'
 import { error, type Protocol, type Reply } from '../reply.ts'
 import { formatInteger, fromLua, toLua } from './conversions.ts'
-import { prelude, withWidePatterns } from './prelude.ts'
+import { mayCutIntegers } from './format-check.ts'
+import { prelude } from './prelude.ts'
 
 const instructionsMax = 10_000_000
 /** The engine calls its program `user_script`. The prelude needs another name, or errors would have its line numbers. */
@@ -79,8 +80,8 @@ export class LuaSandbox {
     const { source = '', call = null } = this.#script ?? {}
     const [name, packed = '', ...format] = words
     if (name === '#prelude') return latin1Bytes(prelude)
-    if (name === '#script')
-      return [latin1Bytes(withWidePatterns(source)), randomInt(2 ** 31), Number(call !== null)]
+    if (name === '#script') return [latin1Bytes(source), randomInt(2 ** 31), Number(call !== null)]
+    if (name === '#check') return Number(this.#checkFormats(latin1Bytes(packed)))
     if (name === '#double') return latin1Bytes(formatDouble(latin1Bytes(packed).readDoubleLE()))
     // A script can send this request too, and a long width would allocate outside the engine.
     if (name === '#integer' && format.every(({ length }) => length <= 5))
@@ -91,5 +92,14 @@ export class LuaSandbox {
       this.#failure = thrown
     }
     return toLua(error('ERR the script was stopped'), 2)
+  }
+
+  /** Stops the script and returns false if the compiled code could cut an integer off. */
+  #checkFormats(chunk: Buffer): boolean {
+    if (!mayCutIntegers(chunk)) return true
+    this.#failure ??= new ScriptStopped(
+      'it may use the method format of a string, which cuts integers off at 32 bits: write string.format(pattern, ...) instead of pattern:format(...)'
+    )
+    return false
   }
 }

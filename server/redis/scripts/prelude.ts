@@ -125,9 +125,30 @@ local function readOnly(library)
   return setmetatable({}, {__index = library, __newindex = refuse})
 end
 
-local function widePattern(pattern)
-  if type(pattern) ~= 'string' then return pattern end
-  return {format = function(_, ...) return string.format(pattern, ...) end}
+local api, strings = readOnly(redis), readOnly(string)
+local engineLoadstring, loadstring, load = loadstring
+
+-- Compiles the script, or code that it loads, with the replacements above in scope. Returns nil and a message if it fails.
+function loadstring(source, name)
+  local compiled, problem = engineLoadstring(source, name)
+  if not compiled then return nil, problem end
+  if string.find(source, 'format', 1, true) and host('#check', string.dump(compiled)) ~= 1 then return nil, 'refused' end
+  -- The declaration is on the first line of the source, so that the line numbers stay.
+  local locals = 'local redis, server, string, pcall, tonumber, loadstring, load = ... '
+  local bind = assert(engineLoadstring(locals .. 'return function(...) ' .. source .. '\\nend', name or source))
+  return bind(api, api, strings, pcall, tonumber, loadstring, load)
+end
+
+function load(read, name)
+  local pieces = {}
+  local ok, problem = protected(function()
+    for piece in read do
+      if piece == '' then break end
+      pieces[#pieces + 1] = piece
+    end
+  end)
+  if not ok then return nil, problem end
+  return loadstring(table.concat(pieces), name or '=(load)')
 end
 
 -- Undoes all that an earlier script can have changed in this engine.
@@ -149,15 +170,10 @@ end
 
 local source, seed, runs = unpack(host('#script'))
 reset(seed)
-local compiled, problem = loadstring(source, '@user_script')
-if not compiled then return {'error', 'ERR Error compiling script (new function): ' .. problem} end
+local script, problem = loadstring(source, '@user_script')
+if not script then return {'error', 'ERR Error compiling script (new function): ' .. problem} end
 if runs == 0 then return {'null'} end
 
--- The locals are on the script's first line, so that its line numbers stay.
-local locals = 'local redis, server, string, pcall, tonumber, __widePattern = ... '
-local bind = assert(loadstring(locals .. 'return function(...) ' .. source .. '\\nend', '@user_script'))
-local api = readOnly(redis)
-local script = bind(api, api, readOnly(string), pcall, tonumber, widePattern)
 local line
 local ok, result = xpcall(script, function(thrown)
   for level = 2, 8 do line = line or select(2, protected(error, '', level)):match('^user_script:(%d+)') end
@@ -173,24 +189,3 @@ line = line or source:find('\\n') and '?' or 1
 local text = type(result) ~= 'table' and 'ERR ' .. tostring(result) or result.err or 'ERR unknown error'
 return {'error', worded(tostring(text)) .. ' script: on @user_script:' .. line .. '.'}
 `
-
-const longBracket = String.raw`\[(?<level>=*)\[[^]*?\]\k<level>\]`
-const quoted = String.raw`'(?:\\[^]|[^'\\])*'|"(?:\\[^]|[^"\\])*"`
-/** A variable such as `a` or `a.b`, but not the field of another expression. */
-const variable = String.raw`(?<!\w|(?<!\.)\.\s*)[A-Za-z_]\w*(?:\.\w+)*`
-/** Matches the receiver of `:format`, and also comments and other strings, so that nothing inside them is taken for one. */
-const formatReceiver = new RegExp(
-  String.raw`(?:(?<literal>\(\s*(?:${quoted})\s*\))|(?<name>${variable}))(?=\s*:\s*format\b)|(?:--)?${longBracket}|--.*|${quoted}`,
-  'g'
-)
-
-/**
- * Makes `("%d"):format(n)` and `pattern:format(n)` use the prelude's `string.format`. The methods of strings belong to the
- * engine and cannot be replaced, and its own `format` cuts an integer off at 32 bits. A time in milliseconds has 41.
- */
-export function withWidePatterns(source: string): string {
-  return source.replace(formatReceiver, (whole, literal?: string, name?: string) => {
-    if (literal !== undefined) return `(__widePattern${literal})`
-    return name === undefined ? whole : `__widePattern(${name})`
-  })
-}

@@ -6,9 +6,7 @@ return
 return {KEYS, ARGV, ...}
 local t = {} for i, n in ipairs{1234567890123456, 1e15, 1e19, 0.1, 1/3, 1/0, -5, 1800000000.123456} do t[i] = redis.call('echo', n) end return t
 return string.format('%d %5.2f %s %x %#X %020d %-16i| %+d %% %u %o %q', 1.8e12, 1/3, 'a', 1.8e12, 2^40, -1.8e12, 2^33, 2^33, 2^33, 2^33, 'a"')
-return {('%d'):format(-3.7), ('%03d'):format(7), ('%x'):format(-1), ('%d'):format('1800000000000')}
-return {"('%d'):format", [[('%d'):format]], ("%d\""):format(2^40)} -- it's ('%d'):format
-local f, t = '%d', {f = '%d', format = function() return 1 end} return {f:format(2^40), 'a'..t.f:format(2^40), t:format(), ({t})[1].f:format(7)}
+return {string.format('%d', -3.7), ('%03d'):format(7), string.format('%x', -1), string.format('%d', '1800000000000')}
 return {pcall(function() return x end)}
 return {tonumber('ffffffffff', 16), tonumber('4294967295'), tonumber('0x10'), tonumber('z', 36), tonumber(false)}
 return redis.call('echo', true)
