@@ -100,12 +100,6 @@ export const storedMetaBytesMax = 2 * metaBytesMax
 /** The most operations in one batch request. */
 export const batchOperationsMax = 1000
 
-/** The most words in one Redis command. In a script, each argument takes about 500 bytes of memory. */
-export const redisWordsMax = 50_000
-
-/** The most keys that one Redis command or transaction may name, including repetitions. */
-export const redisKeysMax = 10_000
-
 /** The most members of a hash, a set or a sorted set. Every command decodes the whole collection. */
 export const collectionMembersMax = 50_000
 

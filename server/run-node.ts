@@ -23,6 +23,7 @@ import { createNode } from './node/create-node.ts'
 import { beginDrain, type Node, startNode, stopNode } from './node/node.ts'
 import { gatewayApiOf, nodeApiOf, supervisedApiOf } from './node/node-api.ts'
 import type { NodePorts } from './node/node-ports.ts'
+import { redisApiOf } from './node/redis-api.ts'
 import { logStartup } from './node/startup-log.ts'
 import { createGrpcTransport } from './peers/grpc/transport.ts'
 import { withAnyPorts } from './process/any-port.ts'
@@ -164,7 +165,7 @@ async function serve(
   try {
     const gateway = new Gateway(gatewayApi, connectionsMax(config), parts.tracer)
     http = await startHttpServer(api, gateway, { tls: parts.tls.http, supervisor, extraRoutes })
-    redis = new RedisListener(node, gateway)
+    redis = new RedisListener(redisApiOf(node), gateway)
     if (supervisor === null) await redis.listen()
     await startNode(node)
   } catch (thrown) {

@@ -182,7 +182,7 @@ export class DataService {
 
   /** Validates a bucket and a key, and returns their object key. Errors: as `checkName`. */
   checkKey(bucket: string, name: string): ObjectKey {
-    // Only Redis clients need keys that are not UTF-8, and a URL cannot name them.
+    // Only a consistent bucket can have keys that are not UTF-8. A URL cannot name them.
     const mayBeBinary = this.#context.cluster.generationOf(bucket).type === 'consistent'
     return keyOf(this.checkBucket(bucket), this.checkName('key', name, mayBeBinary))
   }

@@ -112,7 +112,7 @@ export function textOfResult(result: Uint8Array): string {
   return latin1Of(result.subarray(1))
 }
 
-/** Parses a signed integer of 64 bits as Redis does: without a plus sign, leading zeros or spaces. Returns null for any other text. */
+/** Parses a signed integer of 64 bits without a plus sign, leading zeros or spaces. Returns null for any other text. */
 export function parseInt64(text: string): bigint | null {
   if (!/^(0|-?[1-9]\d{0,18})$/.test(text)) return null
   const value = BigInt(text)

@@ -30,7 +30,7 @@ import { endDocument } from './end-document.ts'
 import { inspectKey } from './key-inspection.ts'
 import { QuorumAccess } from './quorum-access.ts'
 import { Quotas } from './quotas.ts'
-import { RedisState } from './redis-state.ts'
+import { SharedTables } from './shared-tables.ts'
 
 /** The parts of a node that coordinate the requests of clients. */
 export interface Requests {
@@ -45,7 +45,7 @@ export interface Requests {
   readonly quotas: Quotas
   /** Fences a bucket while it is dropped or gets another type. */
   readonly transitions: BucketTransitions
-  readonly redisState: RedisState
+  readonly sharedTables: SharedTables
   /** Sums the sizes of the named buckets over the cluster. */
   readonly bucketSizes: (names: NameRange, isLacking: IsLacking) => Promise<BucketSizes>
   /** Returns the sizes of this node's copies of the buckets. */
@@ -84,7 +84,7 @@ export function openRequests(context: PaxosContext): Requests {
     consistentKeys,
     data: new DataService(context, quorum, consistentKeys, transitions, quotas),
     listings: new Listings(context, reads),
-    redisState: new RedisState(context),
+    sharedTables: new SharedTables(context),
     bucketSizes: (names, isLacking) => sumBucketSizes(context, names, isLacking),
     localBucketSizes: () => localBucketSizes(context),
     listKeys: (request, peer) => scanLocal(context, request, peer),

@@ -124,7 +124,7 @@ function coordinatorHandlersOf(
   requests: Requests,
   lifecycle: Lifecycle
 ): HandlersOf<
-  'coordinate' | 'coordinateRead' | 'settleStamp' | 'listKeys' | 'redisState' | 'countBuckets'
+  'coordinate' | 'coordinateRead' | 'settleStamp' | 'listKeys' | 'sharedTable' | 'countBuckets'
 > {
   const coordinators = () => {
     if (lifecycle.isReady) return requests
@@ -136,7 +136,7 @@ function coordinatorHandlersOf(
     coordinateRead: (request, { trace }) => coordinators().reads.answerForwarded(request, trace),
     settleStamp: (request) => requests.writes.witness.answer(request),
     listKeys: (request, { nodeId }) => requests.listKeys(request, nodeId),
-    redisState: (request) => requests.redisState.answer(request),
+    sharedTable: (request) => requests.sharedTables.answer(request),
     countBuckets: (request, { nodeId }) => requests.countBuckets(request, nodeId)
   }
 }

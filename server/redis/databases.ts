@@ -1,21 +1,19 @@
 import { latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import type { Trace } from '../../core/trace.ts'
 import { pause } from '../../core/waiting.ts'
 import type { Count } from '../../storage/counts/count-table.ts'
-import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
-import { keyOf } from '../../storage/rows/object-key.ts'
-import { bucketDropped } from '../../storage/rows/stored-bucket.ts'
-import { changeBucket, emptyBuckets } from '../data/change-bucket.ts'
-import type { Node } from '../node/node.ts'
+import { type BucketType, bucketDropped } from '../../storage/rows/stored-bucket.ts'
+import type { NodeEnvironment } from '../api/environment.ts'
+import type { ConsistentBucketsApi, CountingReplicas } from '../api/redis-api.ts'
+import type { QuotaName } from '../cluster/buckets/bucket-record.ts'
 import { type Command, type CommandReply, notApplied } from '../paxos/command.ts'
 import { transferMs } from '../process/request-memory.ts'
-import { lackingIn } from '../status/assess/replicas.ts'
 
 export const databaseCount = 16
-export const databaseBuckets = Array.from({ length: databaseCount }, (_, database) =>
-  bucketOf(database)
+export const databaseBuckets: readonly string[] = Array.from(
+  { length: databaseCount },
+  (_, database) => bucketOf(database)
 )
 /** A range of names that includes all those buckets. A colon follows the digits in ASCII. */
 const databaseNames = { from: Buffer.from('redis-0'), to: Buffer.from('redis-:') }
@@ -25,8 +23,9 @@ export function bucketOf(database: number): string {
 }
 
 /**
- * A stored key is never empty, so a key that has no other bytes than 0xff, or none at all, is stored with one more.
- * That byte is not valid UTF-8, so HTTP can name none of these keys.
+ * Matches the keys that are stored with an additional byte 0xff. Redis allows the empty key, and a stored key is never
+ * empty. The keys that consist only of 0xff get the byte too, so that all keys stay distinct. That byte is not valid UTF-8,
+ * so HTTP can name none of these keys.
  */
 const escapedKey = /^\xff*$/
 
@@ -39,6 +38,7 @@ function keyOfStored(stored: Buffer): string {
   return escapedKey.test(key) ? key.slice(1) : key
 }
 
+/** The sender of a command. Only a client that may write creates a database. */
 interface Client {
   readonly mayWrite: boolean
 }
@@ -49,16 +49,43 @@ export interface KeysPage {
   readonly last: Buffer | null
 }
 
-/** The consistent buckets behind the numbered databases. Keys are byte strings. Any use by a client that may write creates a missing bucket. */
+export interface KeysPageRequest {
+  readonly prefix: string
+  /** The `last` of the previous page, or null for the first page. */
+  readonly after: Buffer | null
+  readonly limit: number
+  readonly trace: Trace
+}
+
+/** What a request does in the bucket of a database. */
+interface BucketWork<T> {
+  readonly access: 'read' | 'write'
+  run(): Promise<T>
+  /** Runs instead of `run` if the bucket is missing and the client may not create it. */
+  runIfMissing(): Promise<T>
+}
+
+/** How long a request waits before it starts again after a flush. */
+const retryPauseMs = 1
+
+/**
+ * The numbered databases of Redis, each of which is a consistent bucket. Keys are byte strings. The first request of a
+ * client that may write creates the bucket.
+ */
 export class Databases {
-  readonly #node: Node
+  readonly #buckets: ConsistentBucketsApi
+  readonly #environment: NodeEnvironment
+  readonly #timeoutMs: number
+  /** The buckets that this node is creating. */
   readonly #creations = new Map<string, Promise<unknown>>()
 
-  constructor(node: Node) {
-    this.#node = node
+  constructor(buckets: ConsistentBucketsApi, environment: NodeEnvironment) {
+    this.#buckets = buckets
+    this.#environment = environment
+    this.#timeoutMs = environment.config.http.defaultTimeoutMs
   }
 
-  /** Errors: `wrong_type`, and those of `changeBucket` and `CommandRouter.run`. */
+  /** Runs a command on a key. Errors: `wrong_type`, and those of `changeBucket` and `CommandRouter.run`. */
   run(
     client: Client,
     database: number,
@@ -66,115 +93,92 @@ export class Databases {
     command: Command,
     trace?: Trace
   ): Promise<CommandReply> {
-    const { requests, config } = this.#node
-    const timeoutMs = config.http.defaultTimeoutMs + transferMs(command.argument.length)
-    return this.#inBucket(client, database, 'write', (bucket) =>
-      bucket === null
-        ? this.#readMissing(storedKeyOf(key), command)
-        : requests.commands.run(keyOf(bucket, storedKeyOf(key)), command, timeoutMs, trace)
-    )
-  }
-
-  /**
-   * Lists keys in the order of their bytes. `after` is the `last` of the previous page.
-   * Errors: `wrong_type`, and those of `Listings.page`.
-   */
-  async list(
-    client: Client,
-    database: number,
-    prefix: string,
-    after: Buffer | null,
-    limit: number,
-    trace: Trace
-  ): Promise<KeysPage> {
-    const { requests, config } = this.#node
-    const { entries, last } = await this.#inBucket(client, database, 'read', async (bucket) => {
-      if (bucket === null) return { entries: [], last: null }
-      const whole = keysWithPrefix(bucket, latin1Bytes(prefix))
-      const range =
-        after === null || after.compare(whole.start) < 0 ? whole : keysAfter(whole, after)
-      return requests.listings.page({
-        range,
-        limit,
-        trace,
-        withDead: false,
-        r: 'quorum',
-        sloppy: false,
-        timeoutMs: config.http.defaultTimeoutMs
-      })
+    const bucket = bucketOf(database)
+    const timeoutMs = this.#timeoutMs + transferMs(command.argument.length)
+    return this.#inBucket(client, bucket, {
+      access: 'write',
+      run: () => this.#buckets.run(bucket, storedKeyOf(key), command, timeoutMs, trace),
+      runIfMissing: () => this.#readMissing(storedKeyOf(key), command)
     })
-    return { keys: entries.map(({ key }) => keyOfStored(key)), last }
   }
 
-  /**
-   * Returns the counts of the databases that have keys, by their buckets. It needs no majority. To avoid the replicas that
-   * lack writes, it must collect the status of all members, which takes seconds while one of them is frozen.
-   */
-  async sizes(avoidsLacking: boolean): Promise<ReadonlyMap<string, Count>> {
-    const { overview, requests } = this.#node
-    const isLacking = avoidsLacking ? lackingIn((await overview.collect()).map) : () => false
-    const { sizes } = await requests.bucketSizes(databaseNames, isLacking)
+  /** Lists keys in the order of their bytes. Errors: `wrong_type`, and those of `changeBucket` and `Listings.page`. */
+  async list(client: Client, database: number, request: KeysPageRequest): Promise<KeysPage> {
+    const { prefix, after, limit, trace } = request
+    const bucket = bucketOf(database)
+    const { keys, last } = await this.#inBucket(client, bucket, {
+      access: 'read',
+      run: () =>
+        this.#buckets.listKeys(bucket, { prefix: latin1Bytes(prefix), after, limit, trace }),
+      runIfMissing: async () => ({ keys: [], last: null })
+    })
+    return { keys: keys.map(keyOfStored), last }
+  }
+
+  /** Returns the counts of the databases that have keys, by their buckets. It needs no majority. */
+  async sizes(replicas: CountingReplicas): Promise<ReadonlyMap<string, Count>> {
+    const sizes = await this.#buckets.sizes(databaseNames, replicas)
     return new Map(sizes.entries().filter(([bucket]) => this.#exists(bucket)))
   }
 
   /** Deletes all keys of one database, or of all that exist. Errors: `wrong_type`, and those of `emptyBuckets`. */
   async flush(database: number | 'all'): Promise<void> {
     if (database !== 'all') await this.#create(bucketOf(database))
-    await emptyBuckets(
-      this.#node,
-      database === 'all' ? databaseBuckets : [bucketOf(database)],
-      'consistent'
-    )
+    await this.#buckets.empty(database === 'all' ? databaseBuckets : [bucketOf(database)])
+  }
+
+  /** Returns null if the database has no quota. Otherwise it resolves with the quota that is reached, if any. */
+  reachedQuota(database: number): Promise<QuotaName | undefined> | null {
+    return this.#buckets.reachedQuota(bucketOf(database))
+  }
+
+  /** Records the use of a key, for the list of hot keys. */
+  observeKey(access: 'read' | 'write', database: number, key: string): void {
+    this.#buckets.observeKey(access, bucketOf(database), key, storedKeyOf)
   }
 
   /**
-   * Runs `work` on the stored bucket, and creates the bucket first if it is missing. A client that may only read
-   * creates nothing, and `work` then gets null. After a concurrent flush, a listing starts again, and a command does so
-   * only if it was not applied.
+   * Runs work in a bucket, and creates the bucket first if it is missing and the client may write. After a concurrent
+   * flush, a listing starts again, and a command does so only if it was not applied.
    */
-  async #inBucket<T>(
-    client: Client,
-    database: number,
-    access: 'read' | 'write',
-    work: (stored: Buffer | null) => Promise<T>
-  ): Promise<T> {
-    const { data, clock, config } = this.#node
-    const bucket = bucketOf(database)
-    const deadlineMs = clock.monotonic() + config.http.defaultTimeoutMs
+  async #inBucket<T>(client: Client, bucket: string, work: BucketWork<T>): Promise<T> {
+    const { clock, timers } = this.#environment
+    const deadlineMs = clock.monotonic() + this.#timeoutMs
     for (;;) {
       try {
         if (!this.#exists(bucket) || this.#creations.has(bucket)) {
           if (client.mayWrite) await this.#create(bucket)
-          else if (await this.#isMissing(bucket)) return await work(null)
+          else if (await this.#isMissing(bucket)) return await work.runIfMissing()
         }
-        return await data.acrossGenerations(bucket, access, {}, () => {
+        return await this.#buckets.acrossGenerations(bucket, work.access, () => {
           if (!this.#exists(bucket)) throw notApplied(bucketDropped(bucket))
-          return work(data.checkBucket(bucket))
+          return work.run()
         })
       } catch (thrown) {
         if (AnnealError.from(thrown).code !== 'bucket_dropped' || clock.monotonic() > deadlineMs)
           throw thrown
-        await pause(this.#node.timers, 1)
+        await pause(timers, retryPauseMs)
       }
     }
   }
 
-  /** Asks the replicas, because this node may not have heard of the bucket. Errors: `wrong_type`, and those of a listing. */
+  /**
+   * Whether a bucket has yet to be created. It asks the replicas, because this node may not have heard of the bucket.
+   * Errors: `wrong_type`, and those of a listing.
+   */
   #isMissing(bucket: string): Promise<boolean> {
-    const { data, cluster, requests, config } = this.#node
-    const options = { r: 'quorum', sloppy: false, timeoutMs: config.http.defaultTimeoutMs } as const
-    return data.listInCurrentGeneration(bucket, async () => {
-      const { type } = cluster.propertiesOf(bucket)
+    return this.#buckets.acrossGenerations(bucket, 'read', async () => {
+      const type = this.#buckets.typeOf(bucket)
       if (type === 'consistent') return false
-      const hasKeys = await requests.listings.hasLiveKey(data.checkBucket(bucket), options)
+      const hasKeys = await this.#buckets.hasKeys(bucket)
       if (hasKeys || type !== 'siblings') throw wrongType(bucket, type)
       return true
     })
   }
 
-  /** Runs a command that only reads on a key of a missing bucket. */
+  /** Answers a command on this node, as the proposer would for a key that was never written. Errors: `forbidden` for a write. */
   async #readMissing(key: Buffer, { change, argument }: Command): Promise<CommandReply> {
-    const { id: proposer, clock } = this.#node
+    const { nodeId: proposer, clock } = this.#environment
     const circumstances = { key, nowMs: Math.floor(clock.now()), revision: 0n, modifiedMs: 0 }
     const { next, result = noBytes } = await change.apply(null, argument, circumstances)
     // The connection may have changed to a read token since it queued the command.
@@ -186,28 +190,32 @@ export class Databases {
   }
 
   #exists(bucket: string): boolean {
-    return this.#node.cluster.propertiesOf(bucket).type === 'consistent'
+    return this.#buckets.typeOf(bucket) === 'consistent'
   }
 
-  /** Nodes that create a bucket at the same time start the same generation. */
+  /**
+   * Creates a bucket unless it exists, and waits for a creation that is under way. Nodes that create a bucket at the same
+   * time start the same generation. Errors: `wrong_type`, and those of `changeBucket`.
+   */
   async #create(bucket: string): Promise<void> {
-    const { type } = this.#node.cluster.propertiesOf(bucket)
+    const type = this.#buckets.typeOf(bucket)
     if (type !== 'siblings' && type !== 'consistent') throw wrongType(bucket, type)
-    if (type === 'siblings')
-      void getOrCreate(this.#creations, bucket, () =>
-        changeBucket(this.#node, bucket, { type: 'consistent' }).finally(() =>
-          this.#creations.delete(bucket)
-        )
-      )
-    await this.#creations.get(bucket)?.catch((thrown: unknown) => {
-      throw AnnealError.from(thrown).code === 'bucket_not_empty'
-        ? wrongType(bucket, type)
-        : notApplied(thrown)
-    })
+    if (type === 'siblings' && !this.#creations.has(bucket)) {
+      const creation = this.#buckets
+        .makeConsistent(bucket)
+        .finally(() => this.#creations.delete(bucket))
+      this.#creations.set(bucket, creation)
+    }
+    try {
+      await this.#creations.get(bucket)
+    } catch (thrown) {
+      const hasOtherKeys = AnnealError.from(thrown).code === 'bucket_not_empty'
+      throw hasOtherKeys ? wrongType(bucket, type) : notApplied(thrown)
+    }
   }
 }
 
-function wrongType(bucket: string, type: string): AnnealError {
+function wrongType(bucket: string, type: BucketType): AnnealError {
   const message = `this database is the bucket ${bucket}, which has the type ${type} and not consistent: select another database, or drop the bucket, which deletes its keys`
   return new AnnealError('wrong_type', message, { applied: false })
 }

@@ -1,9 +1,11 @@
 import { latin1Of } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import type { Node } from '../node/node.ts'
+import type { Log } from '../../core/ports.ts'
+import type { StatisticsApi } from '../api/gateway-api.ts'
 import { referencePage } from './commands/refused.ts'
 import { error, type Reply, ReplyError } from './reply.ts'
 
+/** Returns the UTF-8 encoding of a text, with one character for each byte. */
 export function asByteString(text: string): string {
   return latin1Of(Buffer.from(text))
 }
@@ -32,18 +34,18 @@ export function partlyApplied(thrown: unknown): AnnealError {
 }
 
 /**
- * Turns a failure into an error reply, and counts it. The codes are not TRYAGAIN or CLUSTERDOWN, because go-redis then sends
+ * Counts a failure, and returns its error reply. The codes are not TRYAGAIN or CLUSTERDOWN, because go-redis then sends
  * the whole pipeline again, including the commands that have succeeded.
  */
-export function errorReplyOf(
-  caller: { readonly server: { readonly node: Node } },
-  thrown: unknown
+export function reportFailure(
+  thrown: unknown,
+  statistics: Pick<StatisticsApi, 'countProblem'>,
+  log: Log
 ): Reply {
   if (thrown instanceof ReplyError) return error(thrown.message)
-  const { metrics, log } = caller.server.node
   const { code, status, details, message } = AnnealError.from(thrown)
   const text = asByteString(message)
-  metrics.countProblem(code)
+  statistics.countProblem(code)
   if (code === 'internal') log.error({ protocol: 'redis', error: thrown }, 'a request failed')
   if (details['applied'] === 'unknown') return error(`UNKNOWN ${text}`)
   // Client libraries know Valkey's prefix for a full server.

@@ -1,18 +1,20 @@
 import { createServer, type Socket } from 'node:net'
+import type { RedisApi } from '../api/redis-api.ts'
+import { formatAddress, parseAddress } from '../config/address.ts'
+import type { Config } from '../config/schema.ts'
 import { ConnectionSlot } from '../gateway/connection-slot.ts'
 import type { Gateway } from '../gateway/gateway.ts'
-import type { Node } from '../node/node.ts'
 import { listenOn } from '../process/listen.ts'
 import { SharedPort } from '../process/shared-port.ts'
 import { clientCertificateProblem } from '../tls/client-certificate.ts'
 import { RedisConnection } from './connection/redis-connection.ts'
 import { Databases } from './databases.ts'
-import { asByteString } from './error-replies.ts'
+import { asByteString, reportFailure } from './error-replies.ts'
+import { redisLimitsOf } from './limits.ts'
 import { encodeReply, error } from './reply.ts'
-import type { RedisServer } from './session.ts'
+import type { CommandServices } from './services.ts'
+import { Session } from './session.ts'
 
-/** Room for a key, a script or options, however small `limits.maxValueBytes` is. */
-const otherBytes = 128 * 1024
 const socketOptions = {
   allowHalfOpen: true,
   noDelay: true,
@@ -24,32 +26,37 @@ const socketOptions = {
 export class RedisListener {
   /** The processes of a host open this port instead of calling `listen`. Null without `redis.listen`. */
   readonly sharedPort: SharedPort | null
-  readonly #server: RedisServer
+  readonly #gateway: Gateway
+  readonly #tls: RedisApi['tls']
+  readonly #services: CommandServices
+  readonly #sessions = new Set<Session>()
   readonly #listener = createServer(socketOptions, (socket) => this.#accept(socket))
   /** The connection is null during a TLS handshake. */
   readonly #sockets = new Map<Socket, RedisConnection | null>()
 
-  constructor(node: Node, gateway: Gateway) {
-    const wordBytesMax = Math.max(node.config.limits.maxValueBytes, otherBytes)
-    const commandBytesMax = Math.max(wordBytesMax + otherBytes, gateway.memory.rules.limit)
-    // The reply with a collection of short members is several times as long as its stored value.
-    const replyBytesMax = Math.max(commandBytesMax + otherBytes, 4 * wordBytesMax)
-    const limits = { wordBytesMax, commandBytesMax, replyBytesMax }
+  constructor({ buckets, sharedTables, node, tls }: RedisApi, gateway: Gateway) {
+    const { environment, statistics, memory, connections } = gateway
+    const { config, log } = environment
     const counters = { connections: 0, commands: 0 }
-    this.#server = {
+    this.#gateway = gateway
+    this.#tls = tls
+    this.#services = {
+      environment,
       node,
-      gateway,
-      limits,
+      limits: redisLimitsOf(config, memory.rules.limit, connections.rules.limit),
+      databases: new Databases(buckets, environment),
+      sharedTables,
+      sessions: this.#sessions,
       counters,
-      databases: new Databases(node),
-      sessions: new Set()
+      reportFailure: (thrown) => reportFailure(thrown, statistics, log)
     }
-    const address = node.config.redis.listen
+    const address = config.redis.listen
     this.sharedPort =
       address === null
         ? null
         : new SharedPort(address, socketOptions, (socket) => this.#accept(socket))
-    node.metrics.expose(() => ({
+    if (address !== null) sharedTables.publishAddress(advertisedAddress(config, address))
+    statistics.exposeGauges(() => ({
       anneal_redis_connections: ['Open connections of Redis clients', this.#sockets.size],
       anneal_redis_commands_total: ['Commands of Redis clients', counters.commands]
     }))
@@ -57,7 +64,7 @@ export class RedisListener {
 
   /** Does nothing without `redis.listen`. Errors: AnnealError if the address cannot be bound. */
   async listen(): Promise<void> {
-    const { config, log } = this.#server.node
+    const { config, log } = this.#services.environment
     const address = config.redis.listen
     if (address === null) return
     await listenOn(this.#listener, address, 'Redis clients')
@@ -84,29 +91,45 @@ export class RedisListener {
   }
 
   #accept(socket: Socket): void {
-    const { node, gateway, sessions, counters } = this.#server
     socket.on('error', () => {})
-    const place = ConnectionSlot.take(socket, gateway.connections)
+    const place = ConnectionSlot.take(socket, this.#gateway.connections)
     if (place === null) return turnAway(socket, 'ERR max number of clients reached')
     this.#sockets.set(socket, null)
     socket.once('close', () => this.#sockets.delete(socket))
-    const serve = (ready: Socket) => {
-      if (socket.destroyed) return
-      const problem = node.config.http.tls.clientAuth ? clientCertificateProblem(ready) : null
-      if (problem !== null) {
-        const caller = { address: place.party.address, describe: () => ({ protocol: 'redis' }) }
-        gateway.audit.refusal(caller, null, { code: 'unauthenticated', message: problem })
-        return turnAway(ready, `NOAUTH ${problem}: send one from the cluster's CA`)
-      }
-      const connection = new RedisConnection(this.#server, ready, place, ++counters.connections)
-      this.#sockets.set(socket, connection)
-      sessions.add(connection.session)
-      socket.once('close', () => sessions.delete(connection.session))
-    }
-    if (node.tls.http === null) return serve(socket)
+    const serve = (stream: Socket) => this.#serve(socket, stream, place)
+    if (this.#tls === null) return serve(socket)
     const plainReply = '-ERR this port takes only TLS: use a URL that starts with rediss://\r\n'
-    node.tls.http.accept(socket, serve, { plainReply, takeTurn: () => place.handshakeTurn() })
+    this.#tls.accept(socket, serve, { plainReply, takeTurn: () => place.handshakeTurn() })
   }
+
+  /** `stream` carries the commands. It is the TCP `socket` itself, or the TLS socket on top of it. */
+  #serve(socket: Socket, stream: Socket, place: ConnectionSlot): void {
+    if (socket.destroyed) return
+    const gateway = this.#gateway
+    const services = this.#services
+    const { config } = services.environment
+    const problem = config.http.tls.clientAuth ? clientCertificateProblem(stream) : null
+    if (problem !== null) {
+      const caller = { address: place.party.address, describe: () => ({ protocol: 'redis' }) }
+      gateway.audit.refusal(caller, null, { code: 'unauthenticated', message: problem })
+      return turnAway(stream, `NOAUTH ${problem}: send one from the cluster's CA`)
+    }
+    const session = new Session(gateway, stream, ++services.counters.connections)
+    this.#sockets.set(socket, new RedisConnection({ session, place, gateway, services }))
+    this.#sessions.add(session)
+    socket.once('close', () => this.#sessions.delete(session))
+  }
+}
+
+/** Returns the address that the other nodes give to clients for this one. A wildcard takes the host of the HTTP address. */
+function advertisedAddress({ redis, node }: Config, listen: string): string {
+  if (redis.advertise !== null) return redis.advertise
+  const { host, port } = parseAddress(listen)
+  const isWildcard = host === '0.0.0.0' || host === '::'
+  return formatAddress({
+    host: isWildcard ? parseAddress(node.advertiseHttp ?? node.http).host : host,
+    port
+  })
 }
 
 function turnAway(socket: Socket, why: string): void {

@@ -39,8 +39,31 @@ export function encodeReply(reply: Reply, protocol: Protocol): Buffer {
   return latin1Bytes(encode(reply, protocol))
 }
 
-export function isErrorReply(encoded: Uint8Array): boolean {
-  return encoded[0] === '-'.charCodeAt(0)
+/** A reply in the form in which it goes to the client, such as the proposer of a key returns it. */
+export class EncodedReply {
+  readonly bytes: Buffer
+
+  constructor(bytes: Buffer) {
+    this.bytes = bytes
+  }
+
+  static of(reply: Reply | EncodedReply, protocol: Protocol): EncodedReply {
+    return reply instanceof EncodedReply ? reply : new EncodedReply(encodeReply(reply, protocol))
+  }
+
+  static array(items: readonly (Reply | EncodedReply)[], protocol: Protocol): EncodedReply {
+    const encoded = items.map((item) => EncodedReply.of(item, protocol).bytes)
+    return new EncodedReply(Buffer.concat([Buffer.from(`*${items.length}\r\n`), ...encoded]))
+  }
+
+  get isError(): boolean {
+    return this.bytes[0] === '-'.charCodeAt(0)
+  }
+
+  /** The text of a reply of one line, such as an integer or a status, without its marker and its line end. */
+  get line(): string {
+    return this.bytes.toString('latin1', 1, this.bytes.length - 2)
+  }
 }
 
 function encode(reply: Reply, protocol: Protocol): string {

@@ -1,28 +1,22 @@
 import type { Socket } from 'node:net'
 import { AnnealError } from '../../core/errors.ts'
+import type { Clock } from '../../core/ports.ts'
 import { type Grant, hasRole, type Role } from '../cluster/access/permissions.ts'
-import { type Caller, type Scope, Ticket } from '../gateway/admission-ticket.ts'
-import type { Credential } from '../gateway/credential.ts'
+import { type Caller, overloaded, type Scope, Ticket } from '../gateway/admission-ticket.ts'
+import { isRejection } from '../gateway/authenticator.ts'
+import { type Credential, credentialOf } from '../gateway/credential.ts'
 import type { Gateway } from '../gateway/gateway.ts'
 import type { GatewayOperation } from '../gateway/request-treatments.ts'
-import type { Node } from '../node/node.ts'
 import type { Hold } from '../process/fair-share.ts'
-import type { ParserLimits } from './connection/request-parser.ts'
-import { bucketOf, type Databases } from './databases.ts'
+import { bucketOf } from './databases.ts'
 import { asByteString } from './error-replies.ts'
 import { type Protocol, ReplyError } from './reply.ts'
 import type { ScriptSender } from './scripts/script-job.ts'
 
-/** What the connections of one node share. */
-export interface RedisServer {
-  readonly node: Node
-  readonly gateway: Gateway
-  readonly databases: Databases
-  readonly limits: ParserLimits & { readonly replyBytesMax: number }
-  readonly sessions: Set<Session>
-  /** Since the node started. */
-  readonly counters: { connections: number; commands: number }
-}
+/** Stands for the access token on a node without authentication. It accepts any password, so all clients count as one. */
+const anyToken = ''
+/** How much of the hash of an access token identifies it. */
+const tokenIdBytes = 16
 
 /** The commands after a MULTI. */
 export interface Transaction {
@@ -42,14 +36,16 @@ export interface WatchedKey {
   readonly revision: bigint
 }
 
-/** The state that a client's commands set on its connection. For the gateway, it is the caller. */
+/** The state that a client's commands set on its connection. The gateway sees the session as the caller of each request. */
 export class Session implements Caller {
-  readonly server: RedisServer
   readonly socket: Socket
   readonly id: number
   readonly address: string
-  readonly openedMs: number
+  /** Whether the node requires an access token. */
+  readonly needsToken: boolean
+  /** What the client has said about itself, by the names that CLIENT INFO shows. */
   readonly labels = { name: '', 'lib-name': '', 'lib-ver': '' }
+  /** The channels and the patterns, by the command that has added them. */
   readonly subscriptions = { subscribe: new Set<string>(), psubscribe: new Set<string>() }
   credential: Credential | null = null
   protocol: Protocol = 2
@@ -57,33 +53,44 @@ export class Session implements Caller {
   transaction: Transaction | null = null
   /** `failed` after a WATCH that has failed. The client may have sent its transaction already, which must not run unguarded. */
   watched: WatchedKey | 'failed' | null = null
-  /** The name of the latest known command. */
-  command = 'NULL'
+  /** The name of the latest known command, or null before the first. */
+  command: string | null = null
+  /** The connection starts no further commands, and closes after its last reply. */
   isClosing = false
   /** Whether the token of the latest authorised command may write. */
   mayWrite = false
+  readonly #gateway: Gateway
+  readonly #nodeId: string
+  readonly #clock: Clock
+  readonly #openedMs: number
   /** This ticket never starts. It holds the connection's identity and memory. */
   #access: Ticket
 
-  constructor(server: RedisServer, socket: Socket, id: number) {
-    this.server = server
+  constructor(gateway: Gateway, socket: Socket, id: number) {
+    const { nodeId, clock, config } = gateway.environment
+    this.#gateway = gateway
+    this.#nodeId = nodeId
+    this.#clock = clock
+    this.needsToken = config.http.auth.rootTokenFile !== null
     this.socket = socket
     this.id = id
     this.address = socket.remoteAddress ?? 'unknown'
-    this.openedMs = server.node.clock.monotonic()
+    this.#openedMs = clock.monotonic()
     this.#access = this.ticket('other')
   }
 
-  /** A client may close its side and still read. After a process pause, it has more likely given up. */
+  /** Whether the client can still be waiting for its replies. */
   get isConnected(): boolean {
-    return this.socket.writable && !(this.socket.readableEnded && this.server.node.peers.wasPaused)
+    if (!this.socket.writable) return false
+    // A client may close its side and still read. After a process pause, it has more likely given up.
+    return !this.socket.readableEnded || !this.#gateway.admission.wasPaused()
   }
 
-  get needsToken(): boolean {
-    return this.server.node.config.http.auth.rootTokenFile !== null
+  get ageMs(): number {
+    return this.#clock.monotonic() - this.#openedMs
   }
 
-  /** The access token may have become invalid since. `authorize` checks that. */
+  /** Whether the client has logged in, or need not. Its access token may have become invalid since, which `authorize` checks. */
   get hasAuthenticated(): boolean {
     return this.credential !== null || !this.needsToken
   }
@@ -92,11 +99,12 @@ export class Session implements Caller {
     return this.#access.tokenName
   }
 
-  /** Read it only after `authorize`. */
+  /** What the client may do. Read it only after `authorize`. */
   get grant(): Grant {
     return this.#access.grant
   }
 
+  /** The memory of the connection. It is a new hold after each login. */
   get memory(): Hold {
     return this.#access.memory
   }
@@ -106,18 +114,21 @@ export class Session implements Caller {
   }
 
   get scriptSender(): ScriptSender {
-    // A node without authentication accepts any password, so its clients all count as one token.
-    const token = (this.needsToken && this.credential?.hash.toString('base64', 0, 16)) || ''
-    return { token, connection: `${this.server.node.id} ${this.id}` }
+    const token =
+      this.needsToken && this.credential !== null
+        ? this.credential.hash.toString('base64', 0, tokenIdBytes)
+        : anyToken
+    return { token, connection: `${this.#nodeId} ${this.id}` }
   }
 
-  /** Returns the name of the access token's own table in `RedisState`. */
+  /** Returns the name of the access token's own table among the shared tables. */
   table(kind: 'scripts' | 'cursors'): string {
     return `${kind} ${this.scriptSender.token}`
   }
 
-  describe() {
-    return { protocol: 'redis', command: this.command, database: this.database }
+  /** Returns the fields that describe the latest command in the audit log. */
+  describe(): { protocol: 'redis'; command: string; database: number } {
+    return { protocol: 'redis', command: this.command ?? 'NULL', database: this.database }
   }
 
   /** Discards the open transaction, and stops watching. */
@@ -126,9 +137,22 @@ export class Session implements Caller {
     this.watched = null
   }
 
-  useCredential(credential: Credential | null): void {
-    this.credential = credential
-    this.#access = this.ticket('other')
+  /** Gives the connection the identity of an access token. Errors: ReplyError, and the earlier identity then stays. */
+  logIn(user: string, password: string): void {
+    const credential = credentialOf(password)
+    const identity = this.#gateway.authenticator.identify(credential)
+    if (isRejection(identity)) {
+      if (identity.code === 'not_ready') throw new ReplyError(`LOADING ${identity.message}`)
+      this.#recordRefusal(identity.name, identity)
+    } else if (user !== 'default' && user !== identity.name) {
+      const message = 'the user is not the name of the token'
+      this.#recordRefusal(identity.name, { code: 'unauthenticated', message })
+    } else return this.#useCredential(credential)
+    throw new ReplyError('WRONGPASS invalid username-password pair or user is disabled.')
+  }
+
+  logOut(): void {
+    this.#useCredential(null)
   }
 
   /** Checks the access token again, so a revocation applies to the next command. Errors: ReplyError. */
@@ -140,25 +164,34 @@ export class Session implements Caller {
     }
     const why = asByteString(refusal.message)
     if (refusal.code === 'not_ready') throw new ReplyError(`LOADING ${why}`)
-    const isMissing = this.credential === null
-    this.server.gateway.audit.refusal(
-      this,
-      this.tokenName,
-      isMissing ? { code: refusal.code, message: 'this needs a token: send it with AUTH' } : refusal
-    )
-    this.server.node.metrics.countProblem(refusal.code)
-    if (isMissing) throw new ReplyError('NOAUTH Authentication required.')
+    if (this.credential === null) {
+      const message = 'this needs a token: send it with AUTH'
+      this.#recordRefusal(this.tokenName, { code: refusal.code, message })
+      throw new ReplyError('NOAUTH Authentication required.')
+    }
+    this.#recordRefusal(this.tokenName, refusal)
     throw new ReplyError(`${refusal.code === 'forbidden' ? 'NOPERM' : 'NOAUTH'} ${why}`)
+  }
+
+  /** Writes the latest command to the audit log, with its outcome as an HTTP status. */
+  auditAction(status: number): void {
+    this.#gateway.audit.action(this, this.tokenName, status, {})
+  }
+
+  /** Returns the error for a command that has got no memory. */
+  memoryShortage(): AnnealError {
+    return overloaded(`requests hold ${this.#gateway.memory.used} bytes`)
   }
 
   /** Counts a command as `count` requests to the selected database. Call it after `authorize`. Errors: `rate_limited`. */
   charge(count: number): void {
     this.#access.charge(count)
-    this.server.gateway.countBucket(bucketOf(this.database), count)
+    this.#gateway.countBucket(bucketOf(this.database), count)
   }
 
+  /** Returns a ticket for one request of this client. The caller must start and finish it. */
   ticket(operation: GatewayOperation): Ticket {
-    return new Ticket(this.server.gateway, this, operation)
+    return new Ticket(this.#gateway, this, operation)
   }
 
   /** Runs one request through the gateway. Errors: those of `work`, `Ticket.checkReady` and `Ticket.start`. */
@@ -178,5 +211,16 @@ export class Session implements Caller {
     } finally {
       ticket.finish(200)
     }
+  }
+
+  #useCredential(credential: Credential | null): void {
+    this.credential = credential
+    this.#access = this.ticket('other')
+  }
+
+  #recordRefusal(tokenName: string | null, refusal: Pick<AnnealError, 'code' | 'message'>): void {
+    const { audit, statistics } = this.#gateway
+    audit.refusal(this, tokenName, refusal)
+    statistics.countProblem(refusal.code)
   }
 }

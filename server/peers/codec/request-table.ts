@@ -50,7 +50,7 @@ export const requestTable = {
   accept:          { response: 'vote',             channel: 'either', epoch: 'throughout', cause: 'consistent' },
   askBallots:      { response: 'ballots',          channel: 'small',  epoch: 'throughout', cause: 'consistent' },
   acceptLoss:      { response: 'acknowledged',     channel: 'small',  epoch: 'any',        cause: 'admin' },
-  redisState:      { response: 'redisStateReply',  channel: 'bulk',   epoch: 'any',        cause: 'metadata' },
+  sharedTable:     { response: 'sharedTableReply', channel: 'bulk',   epoch: 'any',        cause: 'metadata' },
   inspect:         { response: 'inspected',        channel: 'small',  epoch: 'throughout', cause: 'admin' },
   listKeys:        { response: 'keysListed',       channel: 'bulk',   epoch: 'throughout', cause: 'read' },
   countBuckets:    { response: 'bucketsCounted',   channel: 'bulk',   epoch: 'throughout', cause: 'admin' },

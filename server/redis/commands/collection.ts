@@ -58,19 +58,20 @@ interface Item<T extends CollectionType> {
   readonly json: string
 }
 
-/** Members and the values of a hash are byte strings. */
+/** A hash, a set or a sorted set in memory. Its members, and the values of a hash, are byte strings. */
 export class Collection<T extends CollectionType = CollectionType> {
   readonly type: T
   #items = new Map<string, Item<T>>()
   /** The encoded size: a bracket, and each item with the comma or bracket after it. */
   #bytes = 1
+  /** The result of `#inOrder`, or null after a change. */
   #ordered: Item<T>[] | null = null
 
   constructor(type: T) {
     this.type = type
   }
 
-  /** Returns null for any other value. An HTTP client can write anything under these content types. */
+  /** Decodes a stored value. Returns null if it is not a valid collection, since an HTTP client can write anything under these content types. */
   static decode(contentType: string, bytes: Uint8Array): Collection | null {
     const type = collectionTypeOf(contentType)
     if (type === undefined) return null
@@ -106,7 +107,7 @@ export class Collection<T extends CollectionType = CollectionType> {
     return this.#items.get(member)?.entry[1]
   }
 
-  /** A sorted set is in the order of its scores, and the others are in the order of insertion. */
+  /** Returns all entries: those of a sorted set in the order of their scores, and others in the order of insertion. */
   entries(): Entry<T>[] {
     return this.#inOrder().map((item) => item.entry)
   }
@@ -119,19 +120,24 @@ export class Collection<T extends CollectionType = CollectionType> {
     for (const entry of entries) {
       const item = { entry, json: JSON.stringify(formats[this.type].toJson(entry)) }
       const replaced = added.get(entry[0]) ?? this.#items.get(entry[0])
-      bytes += sizeOf(item) - sizeOf(replaced)
+      bytes += sizeOf(item)
       if (replaced === undefined) members++
+      else bytes -= sizeOf(replaced)
       added.set(entry[0], item)
     }
     checkSize?.(bytes, members)
+    // Decoding fills an empty collection, which saves the copy.
     if (this.size === 0) this.#items = added
     else for (const [member, item] of added) this.#items.set(member, item)
     this.#bytes = bytes
     this.#ordered = null
   }
 
+  /** Removes a member, and returns whether it was present. */
   delete(member: string): boolean {
-    this.#bytes -= sizeOf(this.#items.get(member))
+    const item = this.#items.get(member)
+    if (item === undefined) return false
+    this.#bytes -= sizeOf(item)
     this.#ordered = null
     return this.#items.delete(member)
   }
@@ -145,20 +151,27 @@ export class Collection<T extends CollectionType = CollectionType> {
   #inOrder(): Item<T>[] {
     if (this.#ordered !== null) return this.#ordered
     this.#ordered = [...this.#items.values()]
-    if (this.type !== 'zset') return this.#ordered
-    return this.#ordered.sort(
-      ({ entry: a }, { entry: b }) => Number(a[1]) - Number(b[1]) || compareText(a[0], b[0])
-    )
+    if (this.type === 'zset') this.#ordered.sort(compareByScore)
+    return this.#ordered
   }
 }
 
-function sizeOf(item: { readonly json: string } | undefined): number {
-  return item === undefined ? 0 : Buffer.byteLength(item.json) + 1
+/** Orders the items of a sorted set. Members with equal scores are in the order of their bytes. */
+function compareByScore<T extends CollectionType>(a: Item<T>, b: Item<T>): number {
+  const [memberA, scoreA] = a.entry
+  const [memberB, scoreB] = b.entry
+  return scoreA === scoreB ? compareText(memberA, memberB) : Number(scoreA) - Number(scoreB)
+}
+
+/** The bytes of an item in the encoded array, with the comma or bracket after it. */
+function sizeOf({ json }: { readonly json: string }): number {
+  return Buffer.byteLength(json) + 1
 }
 
 const printableAscii = /^[ -~]*$/
 
-function bytesToJson(text: string): unknown {
+/** Encodes a byte string as a JSON string if it is text, and otherwise in Base64. */
+function bytesToJson(text: string): string | { base64: string } {
   if (printableAscii.test(text)) return text
   const bytes = latin1Bytes(text)
   // JSON would spend six bytes on each zero byte.

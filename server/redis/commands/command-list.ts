@@ -3,11 +3,12 @@
 import { setImmediate } from 'node:timers/promises'
 import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
 import { AnnealError, checkInput, DecodeError } from '../../../core/errors.ts'
-import { inlineValueBytesMax, redisWordsMax, valueBytesCeiling } from '../../../core/limits.ts'
+import { inlineValueBytesMax, valueBytesCeiling } from '../../../core/limits.ts'
 import { increaseCount } from '../../../core/maps.ts'
 import type { QuotaName } from '../../cluster/buckets/bucket-record.ts'
 import { quotaExceeded } from '../../data/quotas.ts'
-import type { ChangeFunction, Command, Value } from '../../paxos/command.ts'
+import type { ChangeFunction, Command, Effect, Value } from '../../paxos/command.ts'
+import { redisWordsMax } from '../limits.ts'
 import { encodeReply, error, type Protocol } from '../reply.ts'
 import type { ScriptSender } from '../scripts/script-job.ts'
 import { scriptRunner } from '../scripts/script-runner.ts'
@@ -29,7 +30,7 @@ export interface CommandListOptions {
    * It then has fewer replies than commands, but at least one, and the caller sends the remaining commands again.
    */
   readonly isTransaction: boolean
-  /** The list runs only if the key has this revision. WATCH gets it from the `CommandReply` of an empty list. */
+  /** The list runs only if the key has this revision. WATCH gets it with `readRevision`. */
   readonly watchedRevision?: bigint | undefined
   /** The lists of one connection share a limit of work in each tick. A list without a sender never waits for the event loop. */
   readonly sender?: ScriptSender | null
@@ -37,8 +38,32 @@ export interface CommandListOptions {
   readonly reachedQuota?: QuotaName | undefined
 }
 
-/** What a list may use. `steps` are those of `OpenKey`. */
-const pipelineCostMax = { replyBytes: 256 * 1024, steps: 2_500_000, scriptMs: 50 }
+/** The options as the proposer has decoded them. */
+interface ListHeader {
+  readonly protocol: Protocol
+  readonly valueBytesMax: number
+  readonly replyBytesMax: number
+  readonly isTransaction: boolean
+  /** In decimal digits, or null if no key is watched. */
+  readonly watchedRevision: string | null
+  readonly sender: ScriptSender
+  readonly reachedQuota: QuotaName | null
+}
+
+/** What a list has used, or may use. */
+interface Cost {
+  readonly replyBytes: number
+  /** See `OpenKey.steps`. */
+  readonly steps: number
+  readonly scriptMs: number
+}
+
+/** On the wire, these values stand for an option that is not set. */
+const unlimitedReplyBytes = 2 ** 32 - 1
+const absentText = ''
+const noSender: ScriptSender = { token: absentText, connection: absentText }
+
+const pipelineCostMax: Cost = { replyBytes: 256 * 1024, steps: 2_500_000, scriptMs: 50 }
 const transactionCostMax = { steps: 50_000_000, scriptMs: 5000 }
 /** The first byte of a result. The result is empty if the watched key has changed. */
 const resultKind = { replies: 1, repliesOfSlowScripts: 2, repliesTooLarge: 3 }
@@ -54,10 +79,28 @@ const countedStepsMin = 50_000
  */
 const stepsInTick = new Map<string, number>()
 
-const readList = listFunction('redis-read', true)
-const demandingReadList = { ...readList, name: 'redis-demanding-read', isDemanding: true }
-const writeList = listFunction('redis-write', false)
+const readList: ChangeFunction = { name: 'redis-read', isReadOnly: true, apply: listRunner('read') }
+const demandingReadList: ChangeFunction = {
+  name: 'redis-demanding-read',
+  isReadOnly: true,
+  isDemanding: true,
+  apply: listRunner('read')
+}
+const writeList: ChangeFunction = {
+  name: 'redis-write',
+  isReadOnly: false,
+  apply: listRunner('write')
+}
+
+/** Every node registers these functions, because any node can be the proposer of a key. */
 export const redisChanges: readonly ChangeFunction[] = [readList, demandingReadList, writeList]
+
+/** A list without commands. It has no effect, and its `CommandReply` has the revision of the key. */
+export const readRevision: Command = listCommand([], {
+  protocol: 2,
+  valueBytesMax: 0,
+  isTransaction: false
+})
 
 /** Packs commands that all name the same key. Their words are byte strings. `repliesOf` unpacks the result. */
 export function listCommand(
@@ -65,14 +108,7 @@ export function listCommand(
   options: CommandListOptions
 ): Command {
   const writer = new ByteWriter()
-    .uint8(options.protocol)
-    .varint(options.valueBytesMax)
-    .varint(options.replyBytesMax ?? 2 ** 32 - 1)
-    .uint8(Number(options.isTransaction))
-    .string(options.watchedRevision?.toString() ?? '')
-    .string(options.sender?.token ?? '')
-    .string(options.sender?.connection ?? '')
-    .string(options.reachedQuota ?? '')
+  writeHeader(writer, options)
   for (const words of commands) {
     writer.varint(words.length)
     for (const word of words) writer.varint(word.length).latin1(word)
@@ -102,93 +138,200 @@ export function repliesOf(result: Uint8Array): Buffer[] | null {
   return replies
 }
 
-function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
-  const apply: ChangeFunction['apply'] = async (current, argument, { nowMs, revision }) => {
+function writeHeader(writer: ByteWriter, options: CommandListOptions): void {
+  const sender = options.sender ?? noSender
+  writer
+    .uint8(options.protocol)
+    .varint(options.valueBytesMax)
+    .varint(options.replyBytesMax ?? unlimitedReplyBytes)
+    .uint8(Number(options.isTransaction))
+    .string(options.watchedRevision?.toString() ?? absentText)
+    .string(sender.token)
+    .string(sender.connection)
+    .string(options.reachedQuota ?? absentText)
+}
+
+/** Errors: DecodeError. */
+function readHeader(reader: ByteReader): ListHeader {
+  const optionalText = () => {
+    const text = reader.string()
+    return text === absentText ? null : text
+  }
+  const protocol = reader.uint8() === 3 ? 3 : 2
+  const valueBytesMax = Math.min(reader.varint(), valueBytesCeiling)
+  const replyBytesMax = reader.varint()
+  const isTransaction = reader.uint8() === 1
+  const watchedRevision = optionalText()
+  const sender = { token: reader.string(), connection: reader.string() }
+  const reachedQuota = optionalText()
+  if (reachedQuota !== null && reachedQuota !== 'maxKeys' && reachedQuota !== 'maxBytes')
+    throw new DecodeError('a list of Redis commands names an unknown quota')
+  return {
+    protocol,
+    valueBytesMax,
+    replyBytesMax,
+    isTransaction,
+    watchedRevision,
+    sender,
+    reachedQuota
+  }
+}
+
+/** Returns the function that runs a list on the proposer. With `read`, it refuses a command that writes. */
+function listRunner(access: 'read' | 'write'): ChangeFunction['apply'] {
+  return async (current, argument, { nowMs, revision }) => {
     const reader = new ByteReader(argument)
-    const protocol = reader.uint8() === 3 ? 3 : 2
-    const valueBytesMax = Math.min(reader.varint(), valueBytesCeiling)
-    const replyBytesMax = reader.varint()
-    const isTransaction = reader.uint8() === 1
-    const watched = reader.string()
-    const sender = { token: reader.string(), connection: reader.string() }
-    const quota = reader.string()
-    if (watched !== '' && watched !== String(revision)) return {}
-    while ((stepsInTick.get(sender.connection) ?? 0) > pipelineCostMax.steps) await setImmediate()
-    countSteps(sender, (current?.bytes.length ?? 0) * valueByteSteps)
-    const key = new OpenKey(current, nowMs, valueBytesMax)
-    const replies = new ByteWriter().uint8(resultKind.replies)
-    const max = isTransaction
-      ? { ...transactionCostMax, replyBytes: key.replyBytesMax }
-      : pipelineCostMax
-    let scriptMs = 0
-    while (reader.remaining > 0) {
+    const header = readHeader(reader)
+    const { watchedRevision, sender } = header
+    if (watchedRevision !== null && watchedRevision !== String(revision)) return {}
+    while (hasUsedUpTick(sender)) await setImmediate()
+    countSteps(sender, codingStepsOf(current))
+    const list = new RunningList(header, current, nowMs)
+    while (reader.remaining > 0 && !list.isOverBudget) {
       const words = reader.list(() => reader.latin1(reader.varint()), redisWordsMax)
-      if (isReadOnly && !isReadOnlyCommand(words))
+      if (access === 'read' && !isReadOnlyCommand(words))
         throw new DecodeError('a list of reads has a Redis command that writes')
-      // In a full bucket each command of a pipeline works on a copy, which is kept unless it adds.
-      const target =
-        quota === '' || isTransaction ? key : new OpenKey(key.handOver(), nowMs, valueBytesMax)
-      let reply: Uint8Array
-      if (isScript(words)) {
-        // Replies without reserved memory must not wait for the worker. The margin saves further attempts.
-        if (replies.length > replyBytesMax)
-          return tooLarge(Math.min(2 * replies.length, key.replyBytesMax))
-        const startMs = performance.now()
-        reply = await runScript(target, words, protocol, sender)
-        scriptMs += performance.now() - startMs
-      } else {
-        const command = keyCommands.get(words[0]?.toLowerCase() ?? '')
-        checkInput(command !== undefined, 'a list has an unknown Redis command')
-        reply = encodeReply(execute(command, target, words), protocol)
-      }
-      if (target !== key && !keepUnlessAdding(key, target, quota))
-        reply = encodeReply(error(`OOM ${quotaExceeded('this database', quota).message}`), protocol)
-      replies.lengthPrefixed(reply)
-      if (replies.length > max.replyBytes || key.steps > max.steps || scriptMs > max.scriptMs) break
+      if (!isScript(words)) list.runCommand(words)
+      // Replies without reserved memory must not be held while a script waits for the worker.
+      else if (list.hasTooLargeReplies) return list.askForRoom()
+      else await list.runScript(words)
     }
-    countSteps(sender, key.steps)
-    if (isTransaction && reader.remaining > 0)
+    countSteps(sender, list.steps)
+    if (header.isTransaction && reader.remaining > 0)
       throw new AnnealError(
         'value_too_large',
         'the transaction does too much work, or its replies are too large: split it'
       )
-    if (replies.length > replyBytesMax) return tooLarge(replies.length)
-    const [next, result] = [key.close(), replies.finish()]
-    // If only the command that adds were refused, DEL and HSET would lose the value that they replace.
-    if (isTransaction && adds(current, next, quota)) throw quotaExceeded('this database', quota)
-    if (scriptMs > pipelineCostMax.scriptMs) result[0] = resultKind.repliesOfSlowScripts
+    return list.finish()
+  }
+}
+
+/** A list while it runs: its key, and the replies so far. */
+class RunningList {
+  readonly #header: ListHeader
+  readonly #initialValue: Value | null
+  readonly #nowMs: number
+  readonly #key: OpenKey
+  readonly #costMax: Cost
+  readonly #replies = new ByteWriter().uint8(resultKind.replies)
+  #scriptMs = 0
+
+  constructor(header: ListHeader, value: Value | null, nowMs: number) {
+    this.#header = header
+    this.#initialValue = value
+    this.#nowMs = nowMs
+    this.#key = new OpenKey(value, nowMs, header.valueBytesMax)
+    this.#costMax = header.isTransaction
+      ? { ...transactionCostMax, replyBytes: this.#key.replyBytesMax }
+      : pipelineCostMax
+  }
+
+  get steps(): number {
+    return this.#key.steps
+  }
+
+  get isOverBudget(): boolean {
+    const { replyBytes, steps, scriptMs } = this.#costMax
+    return this.#replies.length > replyBytes || this.steps > steps || this.#scriptMs > scriptMs
+  }
+
+  /** Whether the replies exceed the memory that the sender has reserved. */
+  get hasTooLargeReplies(): boolean {
+    return this.#replies.length > this.#header.replyBytesMax
+  }
+
+  /** Errors: DecodeError for an unknown command. */
+  runCommand(words: readonly string[]): void {
+    const command = keyCommands.get(words[0]?.toLowerCase() ?? '')
+    checkInput(command !== undefined, 'a list has an unknown Redis command')
+    const target = this.#nextTarget()
+    this.#addReply(target, encodeReply(execute(command, target, words), this.#header.protocol))
+  }
+
+  /** Errors: those of `ScriptRunner.run`. */
+  async runScript(words: readonly string[]): Promise<void> {
+    const { protocol, sender } = this.#header
+    const target = this.#nextTarget()
+    const startMs = performance.now()
+    const reply = await runInWorker(target, words, protocol, sender)
+    this.#scriptMs += performance.now() - startMs
+    this.#addReply(target, reply)
+  }
+
+  /** Ends the list early and without an effect. It asks for twice the room so far, because further replies will follow. */
+  askForRoom(): Effect {
+    return repliesTooLarge(Math.min(2 * this.#replies.length, this.#key.replyBytesMax))
+  }
+
+  /** Returns the next value and the replies. Errors: `quota_exceeded` for a transaction that adds to a full database. */
+  finish(): Effect {
+    const { isTransaction, reachedQuota } = this.#header
+    if (this.hasTooLargeReplies) return repliesTooLarge(this.#replies.length)
+    const next = this.#key.close()
+    const result = this.#replies.finish()
+    // A transaction fails as a whole. If only its HSET were refused, the DEL before it would lose the old value.
+    if (isTransaction && reachedQuota !== null && adds(this.#initialValue, next, reachedQuota))
+      throw quotaExceeded('this database', reachedQuota)
+    if (this.#scriptMs > pipelineCostMax.scriptMs) result[0] = resultKind.repliesOfSlowScripts
     return next === undefined ? { result } : { next, result }
   }
-  return { name, isReadOnly, apply }
+
+  /** Returns the key for the next command. In a full database a command outside a transaction gets a copy, which can be discarded. */
+  #nextTarget(): OpenKey {
+    const { reachedQuota, isTransaction, valueBytesMax } = this.#header
+    if (reachedQuota === null || isTransaction) return this.#key
+    return new OpenKey(this.#key.handOver(), this.#nowMs, valueBytesMax)
+  }
+
+  /** Adds the reply of a command that has run on `target`. If that is a copy which has grown, the command is refused instead. */
+  #addReply(target: OpenKey, reply: Uint8Array): void {
+    const { reachedQuota, protocol } = this.#header
+    const isCopy = target !== this.#key && reachedQuota !== null
+    if (isCopy && !keepUnlessAdding(this.#key, target, reachedQuota)) {
+      const { message } = quotaExceeded('this database', reachedQuota)
+      this.#replies.lengthPrefixed(encodeReply(error(`OOM ${message}`), protocol))
+    } else this.#replies.lengthPrefixed(reply)
+  }
 }
 
 /** Gives the key the value of its copy. Returns false instead if that would add what the quota limits. */
-function keepUnlessAdding(key: OpenKey, copy: OpenKey, quota: string): boolean {
-  const [before, next] = [key.handOver(), copy.close()]
-  key.steps += copy.steps + (before?.bytes.length ?? 0) * valueByteSteps
+function keepUnlessAdding(key: OpenKey, copy: OpenKey, quota: QuotaName): boolean {
+  const before = key.handOver()
+  const next = copy.close()
+  key.steps += copy.steps + codingStepsOf(before)
   if (adds(before, next, quota)) return false
   if (next !== undefined) key.setValue(next)
   return true
 }
 
-/** Whether a change adds what a reached quota limits. `quota` is empty if none is reached. */
-function adds(before: Value | null, next: Value | null | undefined, quota: string): boolean {
-  if (quota === '' || !next) return false
-  return !before || (quota === 'maxBytes' && next.bytes.length > before.bytes.length)
+/** Whether a change adds what a quota limits. `next` is a result of `OpenKey.close`. */
+function adds(before: Value | null, next: Value | null | undefined, quota: QuotaName): boolean {
+  if (next === null || next === undefined) return false
+  if (before === null) return true
+  return quota === 'maxBytes' && next.bytes.length > before.bytes.length
 }
 
-function tooLarge(replyBytes: number) {
+function repliesTooLarge(replyBytes: number): Effect {
   return { result: new ByteWriter().uint8(resultKind.repliesTooLarge).varint(replyBytes).finish() }
 }
 
+/** The steps that it takes to decode and encode a value. */
+function codingStepsOf(value: Value | null): number {
+  return value === null ? 0 : value.bytes.length * valueByteSteps
+}
+
+function hasUsedUpTick({ connection }: ScriptSender): boolean {
+  return (stepsInTick.get(connection) ?? 0) > pipelineCostMax.steps
+}
+
 function countSteps({ connection }: ScriptSender, steps: number): void {
-  if (steps < countedStepsMin || connection === '') return
+  if (steps < countedStepsMin || connection === noSender.connection) return
   if (stepsInTick.size === 0) void setImmediate().then(() => stepsInTick.clear())
   increaseCount(stepsInTick, connection, steps)
 }
 
-/** The script works on a copy of the value, so one that is stopped has changed nothing. */
-async function runScript(
+/** Runs a script and returns its reply. It works on a copy of the value, so a script that is stopped has changed nothing. */
+async function runInWorker(
   key: OpenKey,
   words: readonly string[],
   protocol: Protocol,

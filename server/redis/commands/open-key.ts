@@ -1,5 +1,5 @@
 import { asBuffer, latin1Bytes, latin1Of } from '../../../core/bytes.ts'
-import { collectionMembersMax } from '../../../core/limits.ts'
+import { collectionMembersMax, mebi } from '../../../core/limits.ts'
 import { parseInt64 } from '../../data/key-changes.ts'
 import type { Value } from '../../paxos/command.ts'
 import { ReplyError } from '../reply.ts'
@@ -12,10 +12,15 @@ const lateExpiryName = 'redis-expires-at'
 
 /** The cost of one entry of a collection. See `OpenKey.steps`. */
 const entrySteps = 30
+/** Copying this many bytes of a string costs one step. */
+const stringBytesPerStep = 8
+/** How much larger than the largest value a reply may be. The reply with a collection has markers for each member. */
+const replyOverheadBytesMax = 16 * mebi
 
 /**
- * The collection that was closed last, with its encoding. The lists of one round each start from the value of the one before,
- * so a busy key is decoded once. The key that opens the collection takes it out, because commands change it in place.
+ * A cache of the collection that was closed last, with its encoding. Each list of a round starts from the value that the
+ * previous list has left, so a busy key is decoded only once. Commands change a collection in place, so `decode` empties
+ * the cache when it uses it.
  */
 let lastClosed: { readonly bytes: Uint8Array; readonly collection: Collection } | null = null
 
@@ -25,15 +30,16 @@ export class OpenKey {
   readonly valueBytesMax: number
   /** An estimate of the work so far, in steps of a few nanoseconds. Commands block the event loop, so it limits a list. */
   steps = 0
+  /** The value as it was last encoded. After a change, only its content type and metadata are still valid. */
   #stored: Value | null
-  /** Null until the stored value is decoded. */
+  /** The decoded value with all changes. Null for a missing key, and until the stored value is decoded. */
   #content: string | Collection | null = null
   #expiresAtMs: bigint | null
   #isChanged = false
 
   constructor(stored: Value | null, nowMs: number, valueBytesMax: number) {
     this.#stored = stored
-    this.#expiresAtMs = stored && expiryOf(stored)
+    this.#expiresAtMs = expiryOf(stored)
     this.nowMs = BigInt(nowMs)
     this.valueBytesMax = valueBytesMax
   }
@@ -44,11 +50,12 @@ export class OpenKey {
 
   get type(): CollectionType | 'string' | 'none' {
     const content = this.#decoded()
-    return typeof content === 'string' ? 'string' : (content?.type ?? 'none')
+    if (content === null) return 'none'
+    return typeof content === 'string' ? 'string' : content.type
   }
 
   get replyBytesMax(): number {
-    return this.valueBytesMax + 16 * 2 ** 20
+    return this.valueBytesMax + replyOverheadBytesMax
   }
 
   /** Null if the key has no expiry. */
@@ -56,7 +63,7 @@ export class OpenKey {
     return this.#expiresAtMs
   }
 
-  /** Returns null for a missing key. Errors: WRONGTYPE, as for all methods that take a type. */
+  /** Returns the string, or null for a missing key. Errors: WRONGTYPE, as for all methods that take a type. */
   string(): string | null {
     const content = this.#decoded()
     return content instanceof Collection ? failType() : content
@@ -80,13 +87,16 @@ export class OpenKey {
     if (entries.length === 0) return 0
     const collection = this.collection(type)
     const before = collection.size
-    collection.put(entries, (bytes, members) => this.checkSize(bytes, members))
+    collection.put(entries, (bytes, members) => {
+      checkMembers(members)
+      this.checkSize(bytes)
+    })
     this.#content = collection
     this.#isChanged = true
     return collection.size - before
   }
 
-  /** Returns the number of members that were present. Removing the last member deletes the key. */
+  /** Removes members, and returns how many were present. Removing the last member deletes the key. */
   remove(type: CollectionType, members: readonly string[]): number {
     const collection = this.collection(type)
     const removed = members.filter((member) => collection.delete(member)).length
@@ -98,7 +108,7 @@ export class OpenKey {
   /** Changes the string, and keeps the expiry, the content type and the metadata. */
   update(text: string): void {
     this.checkSize(text.length)
-    this.steps += text.length >> 3
+    this.steps += Math.floor(text.length / stringBytesPerStep)
     this.#content = text
     this.#isChanged = true
   }
@@ -110,32 +120,29 @@ export class OpenKey {
     this.expireAt(expiresAtMs)
   }
 
-  /** Null means never. A time that has come deletes the key. */
+  /** Sets the expiry, or removes it with null. A time that has come deletes the key. */
   expireAt(atMs: bigint | null): void {
     this.#expiresAtMs = atMs
     this.#isChanged = true
     if (atMs !== null && atMs <= this.nowMs) this.delete()
   }
 
-  /** Returns whether the key existed. */
+  /** Deletes the key, and returns whether it existed. */
   delete(): boolean {
     if (!this.exists) return false
     this.setValue(null)
     return true
   }
 
-  checkSize(bytes: number, members = 0): void {
-    if (members > collectionMembersMax)
-      throw new ReplyError(
-        `ERR a collection may have ${collectionMembersMax} members: spread it over several keys`
-      )
+  /** Errors: ReplyError if a value of this size would be too large. */
+  checkSize(bytes: number): void {
     if (bytes <= this.valueBytesMax) return
     throw new ReplyError(
       `ERR the value would have ${bytes} bytes, and limits.maxValueBytes is ${this.valueBytesMax}: spread it over several keys, or raise the limit`
     )
   }
 
-  /** Encodes the changes so far, and returns the value for a script. Null means that the key is missing. */
+  /** Encodes the changes so far, and returns the value for a script or a copy of the key. Null means that the key is missing. */
   handOver(): Value | null {
     const next = this.close()
     if (next !== undefined) this.#stored = next
@@ -149,7 +156,7 @@ export class OpenKey {
   setValue(value: Value | null): void {
     this.#stored = value
     this.#content = null
-    this.#expiresAtMs = value && expiryOf(value)
+    this.#expiresAtMs = expiryOf(value)
     this.#isChanged = true
   }
 
@@ -162,7 +169,7 @@ export class OpenKey {
   }
 
   #decoded(): string | Collection | null {
-    this.#content ??= this.#stored && decode(this.#stored)
+    if (this.#content === null && this.#stored !== null) this.#content = decode(this.#stored)
     return this.#content
   }
 
@@ -170,39 +177,54 @@ export class OpenKey {
     const encoded =
       this.#content === null ? this.#stored : encode(this.#content, this.#stored?.contentType)
     if (encoded === null) return null
-    const atMs = this.#expiresAtMs ?? 0n
+    const atMs = this.#expiresAtMs
     const meta = this.#stored?.meta.filter(([name]) => name !== lateExpiryName) ?? []
-    if (atMs > storedExpiryMsMax) meta.push([lateExpiryName, String(atMs)])
+    if (atMs !== null && atMs > storedExpiryMsMax) meta.push([lateExpiryName, String(atMs)])
     return {
       bytes: encoded.bytes,
       contentType: encoded.contentType,
       meta,
-      expiresAtMs: Math.min(Number(atMs), storedExpiryMsMax)
+      expiresAtMs: atMs === null ? 0 : Math.min(Number(atMs), storedExpiryMsMax)
     }
   }
+}
+
+function checkMembers(members: number): void {
+  if (members <= collectionMembersMax) return
+  throw new ReplyError(
+    `ERR a collection may have ${collectionMembersMax} members: spread it over several keys`
+  )
 }
 
 function failType(): never {
   throw new ReplyError('WRONGTYPE Operation against a key holding the wrong kind of value')
 }
 
+/** Returns the collection in a value. Any other value is a string, even a malformed collection. */
 function decode({ contentType, bytes }: Value): string | Collection {
   const last = lastClosed
-  if (last?.collection.contentType !== contentType || !asBuffer(bytes).equals(last.bytes)) {
-    return Collection.decode(contentType, bytes) ?? latin1Of(bytes)
+  if (last?.collection.contentType === contentType && asBuffer(bytes).equals(last.bytes)) {
+    lastClosed = null
+    return last.collection
   }
-  lastClosed = null
-  return last.collection
+  return Collection.decode(contentType, bytes) ?? latin1Of(bytes)
 }
 
-function encode(content: string | Collection, contentType = 'application/octet-stream') {
+function encode(
+  content: string | Collection,
+  contentType = 'application/octet-stream'
+): Pick<Value, 'bytes' | 'contentType'> {
   if (typeof content === 'string') return { bytes: latin1Bytes(content), contentType }
   return { bytes: content.encode(), contentType: content.contentType }
 }
 
-function expiryOf({ expiresAtMs, meta }: Value): bigint | null {
-  if (expiresAtMs === 0) return null
+/** Returns the exact expiry of a value, or null if it has none or is missing. */
+function expiryOf(value: Value | null): bigint | null {
+  if (value === null || value.expiresAtMs === 0) return null
+  const { expiresAtMs, meta } = value
   if (expiresAtMs < storedExpiryMsMax) return BigInt(expiresAtMs)
-  const exactMs = parseInt64(meta.find(([name]) => name === lateExpiryName)?.[1] ?? '') ?? 0n
-  return exactMs > storedExpiryMsMax ? exactMs : BigInt(storedExpiryMsMax)
+  // An HTTP client can write anything into the metadata.
+  const [, text] = meta.find(([name]) => name === lateExpiryName) ?? []
+  const exactMs = text === undefined ? null : parseInt64(text)
+  return exactMs !== null && exactMs > storedExpiryMsMax ? exactMs : BigInt(storedExpiryMsMax)
 }

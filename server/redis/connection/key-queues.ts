@@ -2,8 +2,9 @@ import { assert } from '../../../core/assert.ts'
 import { AnnealError, notReady } from '../../../core/errors.ts'
 import { sumOf } from '../../../core/lists.ts'
 import { getOrCreate } from '../../../core/maps.ts'
-import { overloaded, type Ticket } from '../../gateway/admission-ticket.ts'
+import type { Ticket } from '../../gateway/admission-ticket.ts'
 import { notApplied } from '../../paxos/command.ts'
+import type { FairShare } from '../../process/fair-share.ts'
 import {
   hadSlowScripts,
   listCommand,
@@ -11,9 +12,10 @@ import {
   repliesOf
 } from '../commands/command-list.ts'
 import { isScript } from '../commands/table.ts'
-import { bucketOf, storedKeyOf } from '../databases.ts'
+import { bucketOf, type Databases } from '../databases.ts'
 import { replyTooLarge } from '../error-replies.ts'
-import type { Protocol } from '../reply.ts'
+import type { RedisLimits } from '../limits.ts'
+import { EncodedReply, type Protocol } from '../reply.ts'
 import type { ScriptSender } from '../scripts/script-job.ts'
 import type { Session } from '../session.ts'
 import type { ReplyQueue, ReplySlot } from './reply-queue.ts'
@@ -25,10 +27,25 @@ export interface KeyWork {
   readonly key: string
   readonly commands: readonly (readonly string[])[]
   readonly isReadOnly: boolean
+  /** Null for a command outside a transaction. */
   readonly transaction: { readonly watchedRevision: bigint | undefined } | null
 }
 
-interface Job extends PromiseWithResolvers<Buffer[] | null> {
+/** The reply to each command of a `KeyWork`, or null if the watched key has changed and nothing has run. */
+export type KeyReplies = readonly EncodedReply[] | null
+
+export interface KeyQueuesOptions {
+  readonly session: Session
+  readonly replies: ReplyQueue
+  readonly databases: Databases
+  readonly limits: RedisLimits
+  /** The memory of the requests of all clients. */
+  readonly clientMemory: FairShare
+}
+
+/** A `KeyWork` that has no reply yet. */
+interface Job {
+  readonly outcome: PromiseWithResolvers<KeyReplies>
   readonly work: KeyWork
   readonly slot: ReplySlot
   readonly protocol: Protocol
@@ -54,13 +71,14 @@ interface List {
   readonly sender: ScriptSender | null
 }
 
-/** A list with larger replies has no effect, and runs again once memory is reserved for them. */
+/** The replies of a list may be this large without a reservation. Otherwise the list has no effect, and runs again with one. */
 const smallReplyBytes = 32 * 1024
 const batchBytesMax = 256 * 1024
 const batchListsMax = 32
-/** The round of each list holds the value of its key, whose size this node cannot know beforehand. */
+/** The number of lists is limited, because each round holds the value of its key, whose size this node cannot know beforehand. */
 const runningListsMax = 64
 const scriptWindowMax = 64
+const runningBytesMax = 4 * batchBytesMax
 const listJobsMax = 512
 
 /**
@@ -68,98 +86,115 @@ const listJobsMax = 512
  * and its later commands wait. The lists that start together pass the gateway as one batch.
  */
 export class KeyQueues {
-  /** The jobs that have no reply yet. */
+  /** The number of jobs that have no reply yet. */
   length = 0
-  readonly #session: Session
-  readonly #replies: ReplyQueue
+  readonly #options: KeyQueuesOptions
   readonly #queues = new Map<string, Queue>()
+  /** The queues whose next list may start. */
   readonly #ready = new Set<Queue>()
-  /** The lists that wait for memory. Only the first reply of the connection may take it, because it holds up all others. */
-  readonly #large = new Map<ReplySlot | undefined, List[]>()
+  /**
+   * The lists that wait for memory for their replies, by the slot of their first job. Only the lists of the connection's
+   * first slot may take the memory, because that reply holds up all others.
+   */
+  readonly #waitingForMemory = new Map<ReplySlot, List[]>()
   /** The queues that wait for one of the running lists with scripts to end. */
-  readonly #heldScripts: Queue[] = []
+  readonly #waitingForScripts: Queue[] = []
   #runningLists = 0
   #runningScriptLists = 0
+  #runningBytes = 0
   /**
    * How many lists with scripts may run at once. It grows while they are quick, and falls to 1 after a slow one. Otherwise
    * a pipeline of endless scripts would fill the node's limit of requests while it waits for the script worker.
    */
   #scriptWindow = 1
-  #runningBytes = 0
   #isStartDue = false
 
-  constructor(session: Session, replies: ReplyQueue) {
-    this.#session = session
-    this.#replies = replies
+  constructor(options: KeyQueuesOptions) {
+    this.#options = options
   }
 
-  /** Resolves with the encoded replies, or with null if the watched key has changed. Errors: AnnealError with `applied`. */
-  run(work: KeyWork, slot: ReplySlot): Promise<Buffer[] | null> {
-    const { hotKeys } = this.#session.server.node.overview
-    hotKeys.observe(bucketOf(work.database), work.key, work.isReadOnly, storedKeyOf)
+  /** Runs work after the earlier work on its key. Errors: AnnealError with the detail `applied`. */
+  run(work: KeyWork, slot: ReplySlot): Promise<KeyReplies> {
+    const { session, databases } = this.#options
+    databases.observeKey(work.isReadOnly ? 'read' : 'write', work.database, work.key)
     const id = `${work.database} ${work.key}`
-    const bytes = sumOf(work.commands, bytesOfWords)
     const queue = this.#queues.get(id) ?? { id, jobs: [] }
     if (queue.jobs.length === 0) {
       this.#queues.set(id, queue)
       this.#ready.add(queue)
       this.wake()
     }
-    this.length++
-    const { protocol } = this.#session
-    const sender = work.commands.some(isScript) ? this.#session.scriptSender : null
-    const job = { work, slot, protocol, sender, bytes, ...Promise.withResolvers<Buffer[] | null>() }
+    const job: Job = {
+      outcome: Promise.withResolvers(),
+      work,
+      slot,
+      protocol: session.protocol,
+      sender: work.commands.some(isScript) ? session.scriptSender : null,
+      bytes: sumOf(work.commands, bytesOfWords)
+    }
     queue.jobs.push(job)
-    return job.promise
+    this.length++
+    return job.outcome.promise
   }
 
-  /** Starts the lists that may run, after the caller has added all commands that it has. */
+  /** Starts the lists that may run. It waits for the end of the tick, so that the commands that arrived together share a batch. */
   wake(): void {
-    if (this.#isStartDue || this.#ready.size + this.#large.size === 0) return
+    const hasWork = this.#ready.size > 0 || this.#waitingForMemory.size > 0
+    if (this.#isStartDue || !hasWork) return
     this.#isStartDue = true
     process.nextTick(() => {
       this.#isStartDue = false
-      this.#startLarge()
-      while (
-        this.#ready.size > 0 &&
-        this.#runningLists < runningListsMax &&
-        this.#runningBytes < 4 * batchBytesMax
-      ) {
-        const lists = this.#nextBatch()
+      this.#startListWithLargeReplies()
+      while (this.#ready.size > 0 && this.#hasRoomForBatch) {
+        const lists = this.#takeBatch()
         if (lists.length > 0) void this.#runBatch(lists)
       }
     })
   }
 
-  #startLarge(): void {
-    const { first, isBackedUp } = this.#replies
-    const lists = this.#large.get(first)
-    if (lists === undefined || isBackedUp || this.#runningLists > 0) return
-    void this.#runBatch(lists.splice(-1))
-    if (lists.length === 0) this.#large.delete(first)
+  get #hasRoomForBatch(): boolean {
+    return this.#runningLists < runningListsMax && this.#runningBytes < runningBytesMax
   }
 
-  #nextBatch(): List[] {
+  /** Starts one of the lists that wait for memory, if no other list runs and the client reads its replies. */
+  #startListWithLargeReplies(): void {
+    const { first, isBackedUp } = this.#options.replies
+    if (first === undefined || isBackedUp || this.#runningLists > 0) return
+    const lists = this.#waitingForMemory.get(first)
+    if (lists === undefined) return
+    const list = lists.pop()
+    assert(list !== undefined, 'a slot is registered only while it has a waiting list')
+    if (lists.length === 0) this.#waitingForMemory.delete(first)
+    void this.#runBatch([list])
+  }
+
+  /** Takes the next list from as many ready queues as fit into one batch. */
+  #takeBatch(): List[] {
     const lists: List[] = []
     let bytes = 0
     let scriptLists = this.#runningScriptLists
     for (const queue of this.#ready) {
-      const list = listOf(queue)
+      const list = nextListOf(queue)
       this.#ready.delete(queue)
-      if (list.sender !== null && ++scriptLists > this.#scriptWindow) {
-        this.#heldScripts.push(queue)
-        continue
+      if (list.sender !== null) {
+        if (scriptLists >= this.#scriptWindow) {
+          this.#waitingForScripts.push(queue)
+          continue
+        }
+        scriptLists++
       }
+      lists.push(list)
       bytes += list.bytes
-      if (lists.push(list) === batchListsMax || bytes >= batchBytesMax) break
+      if (lists.length === batchListsMax || bytes >= batchBytesMax) break
     }
     return lists
   }
 
+  /** Takes lists through the gateway as one request, and runs them. It never rejects. */
   async #runBatch(lists: readonly List[]): Promise<void> {
-    const session = this.#session
-    const bytes = sumOf(lists, (list) => list.bytes + list.replyBytesMax - smallReplyBytes)
-    const isReadOnly = lists.every(({ jobs }) => jobs.every(({ work }) => work.isReadOnly))
+    const { session, limits } = this.#options
+    const bytes = sumOf(lists, reservedBytesOf)
+    const isReadOnly = lists.every(isReadOnlyList)
     const ticket = session.ticket(isReadOnly ? 'redisRead' : 'redisWrite')
     const memory = session.memory.part()
     const scriptLists = lists.filter(({ sender }) => sender !== null).length
@@ -168,17 +203,15 @@ export class KeyQueues {
     this.#runningBytes += bytes
     try {
       ticket.checkReady()
-      // A closed connection no longer slows its commands down, and they could read gigabytes or run for minutes in vain.
+      // Without a client that has to read the replies, a pipeline could read gigabytes or run scripts for minutes in vain.
       if ((isReadOnly || scriptLists > 0) && session.socket.destroyed)
         throw notReady('the client has disconnected')
       await ticket.start(bytes, lists.length)
-      const { gateway, node } = session.server
-      if (!(await memory.reserve(bytes, node.config.http.requestTimeoutMs / 2)))
-        throw overloaded(`requests hold ${gateway.memory.used} bytes`)
+      if (!(await memory.reserve(bytes, limits.memoryWaitMs))) throw session.memoryShortage()
       if (!isReadOnly) await ticket.checkStillWanted()
-      ticket.finish(
-        Math.max(...(await Promise.all(lists.map((list) => this.#runList(list, ticket)))))
-      )
+      const statuses = await Promise.all(lists.map((list) => this.#runList(list, ticket)))
+      // The metrics count the batch with its worst outcome.
+      ticket.finish(Math.max(...statuses))
     } catch (thrown) {
       const error = notApplied(thrown)
       for (const list of lists) this.#fail(list, error)
@@ -189,52 +222,34 @@ export class KeyQueues {
     this.#runningScriptLists -= scriptLists
     this.#runningBytes -= bytes
     const room = Math.max(0, this.#scriptWindow - this.#runningScriptLists)
-    for (const queue of this.#heldScripts.splice(0, room)) this.#ready.add(queue)
+    for (const queue of this.#waitingForScripts.splice(0, room)) this.#ready.add(queue)
     this.wake()
   }
 
-  /** Resolves with the outcome as an HTTP status, for the metrics. */
+  /** Runs one list on its key, and settles its jobs. Resolves with the outcome as an HTTP status, for the metrics. */
   async #runList(list: List, ticket: Ticket): Promise<number> {
-    const { node, gateway, limits, databases } = this.#session.server
+    const { session, databases, limits } = this.#options
     const { work, protocol, slot } = list.first
     ticket.noteBucket(bucketOf(work.database))
     try {
       if (Math.max(list.bytes, slot.replyBytes + list.replyBytesMax) > limits.replyBytesMax)
         throw replyTooLarge(limits.replyBytesMax)
-      const isWrite = list.jobs.some((job) => !job.work.isReadOnly)
-      const reached = isWrite ? node.requests.quotas.reached(bucketOf(work.database)) : null
-      const command = listCommand(
-        list.jobs.flatMap((job) => job.work.commands),
-        {
-          protocol,
-          valueBytesMax: node.config.limits.maxValueBytes,
-          replyBytesMax: list.replyBytesMax,
-          sender: list.sender ?? this.#session.scriptSender,
-          isTransaction: work.transaction !== null,
-          watchedRevision: work.transaction?.watchedRevision,
-          reachedQuota: reached ? await reached : undefined
-        }
-      )
-      const { result } = await databases.run(
-        this.#session,
-        work.database,
-        work.key,
-        command,
-        ticket
-      )
-      if (list.sender !== null)
-        this.#scriptWindow = hadSlowScripts(result)
-          ? 1
-          : Math.min(scriptWindowMax, this.#scriptWindow + 1)
+      const quotaCheck = isReadOnlyList(list) ? null : databases.reachedQuota(work.database)
+      const commands = list.jobs.flatMap((job) => job.work.commands)
+      const command = listCommand(commands, {
+        protocol,
+        valueBytesMax: limits.valueBytesMax,
+        replyBytesMax: list.replyBytesMax,
+        sender: list.sender ?? session.scriptSender,
+        isTransaction: work.transaction !== null,
+        watchedRevision: work.transaction?.watchedRevision,
+        reachedQuota: quotaCheck === null ? undefined : await quotaCheck
+      })
+      const { result } = await databases.run(session, work.database, work.key, command, ticket)
+      if (list.sender !== null) this.#adaptScriptWindow(result)
       const neededBytes = neededReplyBytes(result)
       if (neededBytes === null) this.#answer(list, repliesOf(result))
-      else {
-        const large = { ...list, replyBytesMax: neededBytes + smallReplyBytes }
-        const { used, rules } = gateway.memory
-        if (used + this.#runningBytes + large.replyBytesMax < rules.limit / 2)
-          void this.#runBatch([large])
-        else getOrCreate(this.#large, slot, () => []).push(large)
-      }
+      else this.#repeatWithRoom(list, neededBytes)
       return 200
     } catch (thrown) {
       const error = AnnealError.from(thrown)
@@ -243,44 +258,78 @@ export class KeyQueues {
     }
   }
 
-  #answer({ queue, first }: List, replies: Buffer[] | null): void {
-    const byJob =
-      replies === null || first.work.transaction !== null ? [replies] : replies.map((one) => [one])
-    for (const [i, { slot, resolve }] of queue.jobs.splice(0, byJob.length).entries()) {
-      for (const { length } of byJob[i] ?? []) this.#replies.grow(slot, length)
-      resolve(byJob[i] ?? null)
-    }
-    this.length -= byJob.length
+  #adaptScriptWindow(result: Uint8Array): void {
+    if (hadSlowScripts(result)) this.#scriptWindow = 1
+    else this.#scriptWindow = Math.min(scriptWindowMax, this.#scriptWindow + 1)
+  }
+
+  /** Runs a list again whose replies were too large: at once if half of the memory stays free, and otherwise in its turn. */
+  #repeatWithRoom(list: List, neededBytes: number): void {
+    const { used, rules } = this.#options.clientMemory
+    const repeated = { ...list, replyBytesMax: neededBytes + smallReplyBytes }
+    if (used + this.#runningBytes + repeated.replyBytesMax < rules.limit / 2)
+      void this.#runBatch([repeated])
+    else getOrCreate(this.#waitingForMemory, list.first.slot, () => []).push(repeated)
+  }
+
+  /** Resolves the jobs that have a reply. A list may have stopped early, and its other jobs then stay in the queue. */
+  #answer({ queue, first }: List, encoded: readonly Buffer[] | null): void {
+    const replies = encoded?.map((bytes) => new EncodedReply(bytes)) ?? null
+    if (replies === null || first.work.transaction !== null) this.#resolveFirstJob(queue, replies)
+    else for (const reply of replies) this.#resolveFirstJob(queue, [reply])
     if (queue.jobs.length === 0) this.#queues.delete(queue.id)
     else this.#ready.add(queue)
     this.wake()
   }
 
-  /** The waiting commands of the key fail too. A command whose outcome is unknown could otherwise take effect after them. */
+  #resolveFirstJob(queue: Queue, replies: KeyReplies): void {
+    const job = queue.jobs.shift()
+    if (job === undefined) return
+    this.length--
+    for (const { bytes } of replies ?? []) this.#options.replies.grow(job.slot, bytes.length)
+    job.outcome.resolve(replies)
+  }
+
+  /**
+   * Rejects the jobs of a list, and also the later jobs of its key. Otherwise a command whose outcome is unknown could
+   * take effect after them.
+   */
   #fail({ queue, jobs, sender }: List, error: AnnealError): void {
     if (sender !== null) this.#scriptWindow = 1
     const message = `an earlier command on this key has failed (${error.code}), so this one was not sent; retry`
     const skipped = notReady(message, { applied: false })
-    for (const [i, { reject }] of queue.jobs.entries()) reject(i < jobs.length ? error : skipped)
+    for (const [i, { outcome }] of queue.jobs.entries())
+      outcome.reject(i < jobs.length ? error : skipped)
     this.length -= queue.jobs.length
     this.#queues.delete(queue.id)
   }
 }
 
-function listOf(queue: Queue): List {
+/** Returns the first jobs of a queue that can share a round. A transaction always has a round of its own. */
+function nextListOf(queue: Queue): List {
   const [first] = queue.jobs
   assert(first !== undefined, 'a queue has a job')
   const jobs: Job[] = []
   let bytes = 0
   let sender = first.sender
   for (const job of queue.jobs) {
-    const isAlone = first.work.transaction !== null || job.work.transaction !== null
-    if (job !== first && (isAlone || bytes + job.bytes > batchBytesMax)) break
-    // The client may have sent another access token between two scripts.
+    const hasTransaction = first.work.transaction !== null || job.work.transaction !== null
+    if (job !== first && (hasTransaction || bytes + job.bytes > batchBytesMax)) break
+    // The scripts of a list share one access token, and the client may have sent another between two scripts.
     sender ??= job.sender
     if (job.sender !== null && job.sender.token !== sender?.token) break
+    jobs.push(job)
     bytes += job.bytes
-    if (jobs.push(job) === listJobsMax) break
+    if (jobs.length === listJobsMax) break
   }
   return { queue, first, jobs, bytes, replyBytesMax: smallReplyBytes, sender }
+}
+
+function isReadOnlyList({ jobs }: List): boolean {
+  return jobs.every(({ work }) => work.isReadOnly)
+}
+
+/** The memory that a list reserves: its commands, and the part of its replies that exceeds `smallReplyBytes`. */
+function reservedBytesOf({ bytes, replyBytesMax }: List): number {
+  return bytes + replyBytesMax - smallReplyBytes
 }

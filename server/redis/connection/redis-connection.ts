@@ -3,137 +3,169 @@ import { messageOf } from '../../../core/errors.ts'
 import { mebi } from '../../../core/limits.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
 import type { ConnectionSlot } from '../../gateway/connection-slot.ts'
-import type { Hold } from '../../process/fair-share.ts'
-import { errorReplyOf } from '../error-replies.ts'
+import type { Gateway } from '../../gateway/gateway.ts'
+import type { FairShare, Hold } from '../../process/fair-share.ts'
 import { dispatch } from '../handlers/dispatch.ts'
-import { CommandCall, encodeHandlerReply, type HandlerReply } from '../handlers/handler.ts'
-import { error } from '../reply.ts'
-import { type RedisServer, Session } from '../session.ts'
+import { CommandCall, type HandlerReply, type Preparation } from '../handlers/handler.ts'
+import { EncodedReply, error } from '../reply.ts'
+import type { CommandServices } from '../services.ts'
+import type { Session } from '../session.ts'
+import { InputMemory } from './input-memory.ts'
 import { KeyQueues } from './key-queues.ts'
 import { ReplyQueue, type ReplySlot } from './reply-queue.ts'
 import { bytesOfWords, type ParsedCommand, RequestParser } from './request-parser.ts'
 
+export interface RedisConnectionOptions {
+  readonly session: Session
+  /** The connection's place within the limit of connections. */
+  readonly place: ConnectionSlot
+  readonly gateway: Pick<Gateway, 'memory' | 'pipelinedKeys' | 'waitForMemory'>
+  readonly services: CommandServices
+}
+
+/** A command that waits for the replies of all earlier commands, and holds back the later ones. */
+interface LoneCommand {
+  readonly slot: ReplySlot
+  readonly start: () => void
+  hasStarted: boolean
+}
+
 /** How far a connection reads ahead of its replies. This also bounds its work in one tick. */
 const windowCommands = 512
 const windowBytes = mebi
-/** The connection limit bounds this much input, and this many unfinished keys. */
-const uncountedBytes = 8 * 1024
+/** A connection may have this many unfinished keys without booking them. The connection limit bounds the total. */
 const uncountedKeys = 16
 /** How long a closed connection discards input. Unread input would reset it, and the client could lose its last replies. */
 const lingerMs = 500
 
-/** One client's socket. It reads commands as far as the window and the memory allow, and starts them in order. */
+/** Serves the socket of one client. It reads commands as far as the window and the memory allow, and starts them in order. */
 export class RedisConnection {
-  readonly session: Session
+  readonly #session: Session
   readonly #socket: Socket
   readonly #place: ConnectionSlot
+  readonly #services: CommandServices
+  readonly #pipelinedKeys: FairShare
   readonly #parser: RequestParser
   readonly #replies: ReplyQueue
   readonly #keys: KeyQueues
-  /** The unparsed bytes, the commands without a reply, and the open transaction. */
-  #input: Hold
-  #waitsFor: 'client' | 'node' | 'memory' = 'node'
-  /** A command that runs alone. `start` is null once it runs. */
-  #alone: { readonly slot: ReplySlot; start: (() => void) | null } | null = null
+  readonly #input: InputMemory
+  #loneCommand: LoneCommand | null = null
 
-  constructor(server: RedisServer, socket: Socket, place: ConnectionSlot, id: number) {
-    this.session = new Session(server, socket, id)
+  constructor({ session, place, gateway, services }: RedisConnectionOptions) {
+    const { socket } = session
+    const { limits, databases, environment } = services
+    this.#session = session
     this.#socket = socket
     this.#place = place
-    this.#parser = new RequestParser(server.limits)
-    const { memory } = this.session
-    this.#replies = new ReplyQueue(this.session, this.#advance)
-    this.#keys = new KeyQueues(this.session, this.#replies)
-    this.#input = memory.part()
-    place.assignTo(memory.party)
-    socket.on('error', () => {}).once('close', () => this.#input.release())
-    socket.on('end', this.#advance).on('data', (chunk: Buffer) => {
-      if (this.session.isClosing) return
-      this.#parser.push(chunk)
-      this.#input.noteProgress(chunk.length)
-      this.#advance()
+    this.#services = services
+    this.#pipelinedKeys = gateway.pipelinedKeys
+    this.#parser = new RequestParser(limits)
+    this.#replies = new ReplyQueue({
+      socket,
+      memory: session.memory.part(),
+      backlogBytesMax: gateway.memory.rules.limit,
+      idleMsMax: environment.config.http.requestTimeoutMs,
+      onProgress: this.#advance
     })
+    this.#keys = new KeyQueues({
+      session,
+      replies: this.#replies,
+      databases,
+      limits,
+      clientMemory: gateway.memory
+    })
+    this.#input = new InputMemory(session.memory.part(), {
+      gateway,
+      waitMs: limits.memoryWaitMs,
+      onEvicted: () => socket.destroy(),
+      onRoom: this.#advance,
+      onNoRoom: () => this.#closeForLackOfMemory()
+    })
+    place.assignTo(session.memory.party)
+    socket.on('error', () => {})
+    socket.once('close', () => this.#input.hold.release())
+    socket.on('end', this.#advance)
+    socket.on('data', (chunk: Buffer) => this.#receive(chunk))
   }
 
   /** Answers the commands that have started, and then closes the connection. Later commands have no effect. */
   drain(): void {
-    this.session.isClosing = true
+    this.#session.isClosing = true
     this.#advance()
   }
 
-  readonly #advance = () => {
+  #receive(chunk: Buffer): void {
+    if (this.#session.isClosing) return
+    this.#parser.push(chunk)
+    this.#input.hold.noteProgress(chunk.length)
+    this.#advance()
+  }
+
+  /** Does all that has become possible: it starts commands, pauses or resumes the socket, and ends the connection. */
+  readonly #advance = (): void => {
     const socket = this.#socket
+    const session = this.#session
     if (!socket.writable) return
-    this.#advanceAlone()
+    this.#advanceLoneCommand()
     this.#keys.wake()
-    const needsInput = this.#startCommands()
-    if (needsInput && socket.readableEnded) this.session.isClosing = true
+    const needsInput = this.#startCommands() === 'needsInput'
+    if (needsInput && socket.readableEnded) session.isClosing = true
     if (this.#replies.length > 0 && !this.#replies.isBackedUp) this.#place.waitForNode()
     else this.#place.waitForClient()
-    const hasMemory = this.#countInput()
-    if ((needsInput && hasMemory) || this.session.isClosing) socket.resume()
+    const hasMemory = this.#bookInput()
+    if ((needsInput && hasMemory) || session.isClosing) socket.resume()
     else socket.pause()
-    if (this.session.isClosing && this.#replies.length === 0)
+    if (session.isClosing && this.#replies.length === 0)
       this.#replies.end(() => setTimeout(() => socket.destroy(), lingerMs).unref())
   }
 
-  #advanceAlone(): void {
-    const alone = this.#alone
-    if (alone === null) return
-    const { slot, start } = alone
-    if (slot.reply !== null) this.#alone = null
-    else if (slot === this.#replies.first) {
-      alone.start = null
-      start?.()
+  #advanceLoneCommand(): void {
+    const command = this.#loneCommand
+    if (command === null) return
+    if (command.slot.reply !== null) this.#loneCommand = null
+    else if (command.slot === this.#replies.first && !command.hasStarted) {
+      command.hasStarted = true
+      command.start()
     }
   }
 
-  /** Returns true if it has run out of input, and false if further commands must wait. */
-  #startCommands(): boolean {
-    const replies = this.#replies
-    while (this.#alone === null && !this.session.isClosing && !replies.isFull) {
-      if (
-        Math.max(replies.length, this.#keys.length) >= windowCommands ||
-        replies.commandBytes >= windowBytes
-      )
-        break
+  /** Starts the commands that have arrived, and returns why it has stopped. */
+  #startCommands(): 'needsInput' | 'mustWait' {
+    const session = this.#session
+    while (this.#mayStartCommand) {
       try {
-        const command = this.#parser.next(this.session.hasAuthenticated)
-        if (command === null) return true
+        const command = this.#parser.next(session.hasAuthenticated ? 'authenticated' : 'stranger')
+        if (command === null) return 'needsInput'
         this.#start(command)
       } catch (thrown) {
-        this.session.isClosing = true
-        this.#answer(replies.add(0), error(`ERR Protocol error: ${messageOf(thrown)}`))
+        session.isClosing = true
+        this.#answer(this.#replies.add(0), error(`ERR Protocol error: ${messageOf(thrown)}`))
       }
     }
-    return false
+    return 'mustWait'
+  }
+
+  get #mayStartCommand(): boolean {
+    const replies = this.#replies
+    if (this.#loneCommand !== null || this.#session.isClosing || replies.isFull) return false
+    const unfinished = Math.max(replies.length, this.#keys.length)
+    return unfinished < windowCommands && replies.commandBytes < windowBytes
   }
 
   #start(command: ParsedCommand): void {
     const slot = this.#replies.add(command === 'tooLarge' ? 0 : bytesOfWords(command))
-    const { gateway, node } = this.session.server
-    const keys = gateway.pipelinedKeys.hold(this.#input.party)
-    const call = new CommandCall(this.session, {
-      reserveKeys: (count) => {
-        if (this.#keys.length + count <= uncountedKeys || keys.tryGrow(count)) return null
-        return async () => {
-          if (!(await keys.reserve(count, node.config.http.requestTimeoutMs / 2)))
-            throw overloaded('too many keys of Redis commands are in progress')
-        }
-      },
+    const keys = this.#pipelinedKeys.hold(this.#input.hold.party)
+    const call = new CommandCall(this.#session, this.#services, {
+      reserveKeys: (count) => this.#reserveKeys(keys, count),
       run: (work) => this.#keys.run(work, slot),
       keep: (bytes) => this.#replies.keep(slot, bytes),
-      alone: () =>
-        new Promise((start) => {
-          this.#alone = { slot, start }
-          this.#advanceAlone()
-        })
+      alone: () => this.#waitUntilAlone(slot)
     })
     const finish = (reply: HandlerReply) => {
       keys.release()
       this.#answer(slot, reply)
     }
-    const fail = (thrown: unknown) => finish(errorReplyOf(this.session, thrown))
+    const fail = (thrown: unknown) => finish(this.#services.reportFailure(thrown))
     try {
       const answer = dispatch(call, command)
       if (answer instanceof Promise) answer.then(finish, fail)
@@ -143,53 +175,49 @@ export class RedisConnection {
     }
   }
 
+  #reserveKeys(keys: Hold, count: number): Preparation | null {
+    if (this.#keys.length + count <= uncountedKeys || keys.tryGrow(count)) return null
+    const { memoryWaitMs } = this.#services.limits
+    return async () => {
+      if (!(await keys.reserve(count, memoryWaitMs)))
+        throw overloaded('too many keys of Redis commands are in progress')
+    }
+  }
+
+  #waitUntilAlone(slot: ReplySlot): Promise<void> {
+    return new Promise((start) => {
+      this.#loneCommand = { slot, start, hasStarted: false }
+      this.#advanceLoneCommand()
+    })
+  }
+
   #answer(slot: ReplySlot, answer: HandlerReply): void {
-    const { memory, protocol } = this.session
-    if (memory !== this.#input.root) {
+    const { memory, protocol } = this.#session
+    if (memory !== this.#input.hold.root) {
       // The client has authenticated as another party.
-      this.#input.release()
-      this.#input = memory.part()
-      this.#waitsFor = 'node'
+      this.#input.moveTo(memory.part())
       this.#replies.moveTo(memory.part())
       this.#place.assignTo(memory.party)
     }
-    this.#replies.answer(slot, encodeHandlerReply(answer, protocol))
+    this.#replies.answer(slot, EncodedReply.of(answer, protocol).bytes)
   }
 
   /** Books the memory of the input. Returns whether the connection may read more. */
-  #countInput(): boolean {
-    if (this.#waitsFor === 'memory' || this.#socket.destroyed) return false
-    const input = this.#input
-    const held =
-      this.#parser.heldBytes + this.#replies.commandBytes + (this.session.transaction?.bytes ?? 0)
-    const bytes = Math.max(0, held - uncountedBytes)
-    const message = this.session.server.gateway.memory.message(bytes, input.amount)
-    if (bytes <= input.amount) input.resize(bytes)
-    else if (!input.tryReserve(bytes - input.amount, message)) {
-      void this.#waitForMemory(bytes)
-      return false
-    }
-    // Replies to a trickle of commands must not keep a large transaction in memory.
-    const waitsFor =
-      this.#replies.length === 0 || this.session.transaction !== null ? 'client' : 'node'
-    if (waitsFor === 'node') input.stopWaiting()
-    else if (this.#waitsFor === 'node') input.waitForClient(() => this.#socket.destroy())
-    this.#waitsFor = waitsFor
-    return true
+  #bookInput(): boolean {
+    if (this.#socket.destroyed) return false
+    const { transaction } = this.#session
+    const bytes = this.#parser.heldBytes + this.#replies.commandBytes + (transaction?.bytes ?? 0)
+    // An open transaction always waits for the client. Otherwise a trickle of commands could keep a large one in memory.
+    const waitsForClient = this.#replies.length === 0 || transaction !== null
+    return this.#input.book(bytes, waitsForClient ? 'client' : 'node')
   }
 
-  async #waitForMemory(bytes: number): Promise<void> {
-    const { gateway, node } = this.session.server
-    const input = this.#input
-    const waitMs = node.config.http.requestTimeoutMs / 2
-    this.#waitsFor = 'memory'
-    const hasRoom = await gateway.waitForMemory(input, bytes, bytes, waitMs)
-    if (input !== this.#input) return
-    if (hasRoom) this.#waitsFor = 'node'
-    else if (this.#replies.length === 0) this.#socket.destroy()
+  /** Closes the connection. The commands that have started get their replies first. */
+  #closeForLackOfMemory(): void {
+    if (this.#replies.length === 0) this.#socket.destroy()
     else {
-      this.session.isClosing = true
-      input.waitForClient(() => this.#socket.destroy())
+      this.#session.isClosing = true
+      this.#input.hold.waitForClient(() => this.#socket.destroy())
     }
     this.#advance()
   }

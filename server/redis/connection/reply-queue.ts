@@ -1,6 +1,6 @@
+import type { Socket } from 'node:net'
 import { SlicedWriter } from '../../gateway/sliced-writer.ts'
 import type { Hold } from '../../process/fair-share.ts'
-import type { Session } from '../session.ts'
 
 /** The place of one command's reply in the order of its connection. */
 export interface ReplySlot {
@@ -8,7 +8,20 @@ export interface ReplySlot {
   commandBytes: number
   /** The memory of the reply, or of the parts that have arrived. */
   replyBytes: number
+  /** The encoded reply, or null while the command runs. */
   reply: Buffer | null
+}
+
+export interface ReplyQueueOptions {
+  readonly socket: Socket
+  /** The hold in which the queue books its replies. */
+  readonly memory: Hold
+  /** The most unread bytes of replies while the node has memory for them. */
+  readonly backlogBytesMax: number
+  /** How long a client with a full backlog may read nothing before its connection is closed. */
+  readonly idleMsMax: number
+  /** Called when replies have left the queue or the socket. */
+  readonly onProgress: () => void
 }
 
 const readerCheckMs = 200
@@ -24,12 +37,14 @@ const writeOverheadBytes = 256
 export class ReplyQueue {
   /** The memory of the commands that have no reply on the socket yet. */
   commandBytes = 0
-  readonly #session: Session
-  readonly #onProgress: () => void
+  readonly #options: ReplyQueueOptions
+  readonly #socket: Socket
   readonly #slots: ReplySlot[] = []
   readonly #writer: SlicedWriter
   #memory: Hold
+  /** The memory of the replies that were written to the socket and that the client has not read. */
   #backlogBytes = 0
+  /** The node had no room for the latest reply. */
   #isShortOfMemory = false
   #isFlushDue = false
   #isEnding = false
@@ -37,16 +52,16 @@ export class ReplyQueue {
   #idleMs = 0
   #readerCheck: NodeJS.Timeout | null = null
 
-  /** `onProgress` is called when replies have left the queue or the socket. */
-  constructor(session: Session, onProgress: () => void) {
-    this.#session = session
-    this.#onProgress = onProgress
-    this.#memory = session.memory.part()
-    this.#writer = new SlicedWriter(session.socket, (bytes) => {
+  constructor(options: ReplyQueueOptions) {
+    const { socket, memory } = options
+    this.#options = options
+    this.#socket = socket
+    this.#memory = memory
+    this.#writer = new SlicedWriter(socket, (bytes) => {
       this.#idleMs = 0
       this.#memory.noteProgress(bytes)
     })
-    session.socket.once('close', () => {
+    socket.once('close', () => {
       this.#stopWatching()
       this.#memory.release()
     })
@@ -65,18 +80,16 @@ export class ReplyQueue {
     return this.#backlogBytes > this.#bytesMax
   }
 
-  /** Like `isBackedUp`, but it also counts the replies that wait for earlier ones. */
+  /** Whether the connection must start no further commands. It counts the backlog, and the replies that wait for earlier ones. */
   get isFull(): boolean {
     return this.#memory.amount > this.#bytesMax
   }
 
   get #bytesMax(): number {
-    return this.#isShortOfMemory
-      ? smallBacklogBytes
-      : this.#session.server.gateway.memory.rules.limit
+    return this.#isShortOfMemory ? smallBacklogBytes : this.#options.backlogBytesMax
   }
 
-  /** Books the replies to another party. */
+  /** Moves the booked memory to another hold, after the client has logged in with another access token. */
   moveTo(memory: Hold): void {
     this.#stopWatching()
     memory.resize(this.#memory.amount)
@@ -84,6 +97,7 @@ export class ReplyQueue {
     this.#memory = memory
   }
 
+  /** Appends a slot for the reply of a new command. */
   add(commandBytes: number): ReplySlot {
     const slot = { commandBytes, replyBytes: 0, reply: null }
     this.commandBytes += commandBytes
@@ -91,6 +105,7 @@ export class ReplyQueue {
     return slot
   }
 
+  /** Counts more memory for a command, until its reply is written. */
   keep(slot: ReplySlot, commandBytes: number): void {
     slot.commandBytes += commandBytes
     this.commandBytes += commandBytes
@@ -102,6 +117,7 @@ export class ReplyQueue {
     this.#book(bytes)
   }
 
+  /** Fills a slot. The reply is written once all earlier slots are filled too. */
   answer(slot: ReplySlot, reply: Buffer): void {
     slot.reply = reply
     this.grow(slot, reply.length - slot.replyBytes)
@@ -114,16 +130,18 @@ export class ReplyQueue {
   end(onEnded: () => void): void {
     if (this.#isEnding) return
     this.#isEnding = true
-    this.#writer.whenFlushed(() => this.#session.socket.end(onEnded))
+    this.#writer.whenFlushed(() => this.#socket.end(onEnded))
   }
 
+  /** Adds to the booked memory, or subtracts from it. Bytes that exist already are booked even beyond the node's limit. */
   #book(bytes: number): void {
-    if (this.#session.socket.destroyed) return
+    if (this.#socket.destroyed) return
     if (bytes > 0) this.#isShortOfMemory = !this.#memory.tryGrow(bytes)
     if (bytes < 0 || this.#isShortOfMemory) this.#memory.resize(this.#memory.amount + bytes)
   }
 
-  readonly #flush = () => {
+  /** Writes the replies at the head of the queue. */
+  readonly #flush = (): void => {
     this.#isFlushDue = false
     const parts: Buffer[] = []
     for (let slot = this.first; slot?.reply; slot = this.first) {
@@ -131,8 +149,8 @@ export class ReplyQueue {
       this.commandBytes -= slot.commandBytes
       this.#slots.shift()
     }
-    if (this.#session.socket.writable) this.#write(parts)
-    this.#onProgress()
+    if (this.#socket.writable) this.#write(parts)
+    this.#options.onProgress()
   }
 
   #write(parts: readonly Buffer[]): void {
@@ -141,28 +159,25 @@ export class ReplyQueue {
     const bytes = joined.length + (mustWait ? writeOverheadBytes : 0)
     this.#book(bytes - joined.length)
     this.#backlogBytes += bytes
-    // A small buffer that waits would keep its whole pool alive.
+    // A small Buffer is a view of Node's shared pool, which it would keep alive while it waits. So it is copied.
     this.#writer.write([mustWait ? new Uint8Array(joined) : joined], () => {
       this.#backlogBytes -= bytes
       this.#book(-bytes)
       if (this.#backlogBytes === 0) this.#stopWatching()
-      this.#onProgress()
+      this.#options.onProgress()
     })
     if (this.#readerCheck === null && this.#writer.isWaiting) this.#watchReader()
   }
 
-  /** Closes a connection with a full backlog if its client reads nothing for the request timeout. */
+  /** Closes a connection that is backed up or ending if its client reads nothing for `idleMsMax`. */
   #watchReader(): void {
-    const { socket, server } = this.#session
+    const { socket, idleMsMax } = this.#options
     this.#idleMs = 0
     this.#memory.waitForClient(() => socket.destroy())
     this.#readerCheck = setInterval(() => {
       this.#idleMs += readerCheckMs
-      if (
-        this.#idleMs > server.node.config.http.requestTimeoutMs &&
-        (this.isBackedUp || this.#isEnding)
-      )
-        socket.destroy()
+      const dependsOnReader = this.isBackedUp || this.#isEnding
+      if (dependsOnReader && this.#idleMs > idleMsMax) socket.destroy()
     }, readerCheckMs)
   }
 

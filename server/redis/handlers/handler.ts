@@ -3,23 +3,17 @@ import type { Role } from '../../cluster/access/permissions.ts'
 import { noBucket } from '../../gateway/admission-ticket.ts'
 import { fail } from '../commands/key-command.ts'
 import { isReadOnlyCommand } from '../commands/table.ts'
-import type { KeyWork } from '../connection/key-queues.ts'
+import type { KeyReplies, KeyWork } from '../connection/key-queues.ts'
 import { bucketOf } from '../databases.ts'
-import { encodeReply, type Protocol, type Reply } from '../reply.ts'
+import type { RedisLimits } from '../limits.ts'
+import type { EncodedReply, Reply } from '../reply.ts'
+import type { CommandServices } from '../services.ts'
 import type { Session } from '../session.ts'
 
-/** A Buffer is a reply that is encoded already. */
-export type HandlerReply = Reply | Buffer
+export type HandlerReply = Reply | EncodedReply
 
-export function encodeHandlerReply(answer: HandlerReply, protocol: Protocol): Buffer {
-  return Buffer.isBuffer(answer) ? answer : encodeReply(answer, protocol)
-}
-
-/** Encodes an array of replies. */
-export function encodeArray(items: readonly HandlerReply[], protocol: Protocol): Buffer {
-  const encoded = items.map((item) => encodeHandlerReply(item, protocol))
-  return Buffer.concat([Buffer.from(`*${items.length}\r\n`), ...encoded])
-}
+/** Work that must be done before a command runs or is queued. No other command of the connection runs meanwhile. */
+export type Preparation = () => Promise<unknown>
 
 /** What the node that a client is connected to does for a command. */
 export interface Handler {
@@ -35,11 +29,8 @@ export interface Handler {
   readonly runsAlone?: true
   /** What differs from Valkey, as a sentence for the reference. */
   readonly note?: string | undefined
-  /** Work that must be done, alone, before the command runs or is queued; null if there is none. */
-  readonly preparation?: (
-    session: Session,
-    args: readonly string[]
-  ) => (() => Promise<unknown>) | null
+  /** Returns the preparation of a command, or null if it needs none. */
+  readonly preparation?: (call: CommandCall, args: readonly string[]) => Preparation | null
   /**
    * `args` are the byte strings after the name. Unless the command runs alone, it must call `CommandCall.onKey` before it first
    * waits, because that fixes its place in the order of the key. Errors: ReplyError, AnnealError.
@@ -47,27 +38,44 @@ export interface Handler {
   readonly run: (call: CommandCall, args: readonly string[]) => HandlerReply | Promise<HandlerReply>
 }
 
+/** A command that has passed the checks of `dispatch`. */
+export interface CheckedCommand {
+  readonly handler: Handler
+  readonly args: readonly string[]
+  readonly keyCount: number
+}
+
+type DefineHandler = (
+  name: string,
+  arity: number,
+  run: Handler['run'],
+  more?: Partial<Handler>
+) => Handler
+
 /** Returns the function that defines the handlers of a group. The default role is `read`. */
-export function handlersOf(group: string, shared: Partial<Handler> = {}) {
-  return (
-    name: string,
-    arity: number,
-    run: Handler['run'],
-    more: Partial<Handler> = {}
-  ): Handler => ({ name, arity, group, role: 'read', run, ...shared, ...more })
+export function handlersOf(group: string, shared: Partial<Handler> = {}): DefineHandler {
+  return (name, arity, run, more = {}) => ({
+    name,
+    arity,
+    group,
+    role: 'read',
+    run,
+    ...shared,
+    ...more
+  })
 }
 
 /** A command's place in its pipeline. */
 interface Pipeline {
   /** See `KeyQueues.run`. */
-  run(work: KeyWork): Promise<Buffer[] | null>
+  run(work: KeyWork): Promise<KeyReplies>
   /** Holds back the later commands until this one has its reply, and resolves when the earlier ones have theirs. */
   alone(): Promise<void>
   /**
    * Counts the keys of this command against the node's limit, until it has its reply. Returns null if there is room, and
    * otherwise the work that waits for room. Errors of that work: `overloaded`.
    */
-  reserveKeys(count: number): (() => Promise<void>) | null
+  reserveKeys(count: number): Preparation | null
   /** Counts more memory for this command, until it has its reply. */
   keep(bytes: number): void
 }
@@ -75,15 +83,17 @@ interface Pipeline {
 /** One command of a session. */
 export class CommandCall {
   readonly session: Session
+  readonly services: CommandServices
   readonly pipeline: Pipeline
 
-  constructor(session: Session, pipeline: Pipeline) {
+  constructor(session: Session, services: CommandServices, pipeline: Pipeline) {
     this.session = session
+    this.services = services
     this.pipeline = pipeline
   }
 
   /** Runs a script or a command of `keyCommands`, and resolves with its encoded reply. Errors: AnnealError. */
-  async onKey(key: string, words: readonly string[]): Promise<Buffer> {
+  async onKey(key: string, words: readonly string[]): Promise<EncodedReply> {
     const isReadOnly = isReadOnlyCommand(words)
     const { database } = this.session
     const replies = await this.pipeline.run({
@@ -104,10 +114,9 @@ export function checkAccess(session: Session, { role, keys }: Handler): void {
 }
 
 /** Errors: ReplyError if the key is too long. */
-export function checkKey({ server }: Session, key: string): void {
-  const { maxKeyBytes } = server.node.config.limits
-  if (key.length > maxKeyBytes)
+export function checkKey({ keyBytesMax }: RedisLimits, key: string): void {
+  if (key.length > keyBytesMax)
     fail(
-      `the key has ${key.length} bytes, and limits.maxKeyBytes is ${maxKeyBytes}: shorten it, or raise the limit`
+      `the key has ${key.length} bytes, and limits.maxKeyBytes is ${keyBytesMax}: shorten it, or raise the limit`
     )
 }

@@ -5,9 +5,9 @@
 import { type Address, parseAddress } from '../../config/address.ts'
 import { hasNoMessaging } from '../commands/refused.ts'
 import { refuseCommand } from '../error-replies.ts'
-import { encodeReply, map, type Reply } from '../reply.ts'
+import { EncodedReply, encodeReply, map, type Reply } from '../reply.ts'
 import type { Session } from '../session.ts'
-import { type Handler, handlersOf } from './handler.ts'
+import { type CommandCall, type Handler, handlersOf } from './handler.ts'
 import { runIdOf } from './server-info.ts'
 
 const define = handlersOf('sentinel')
@@ -19,27 +19,25 @@ const subscriptionsMax = 64
 
 export const sentinelHandlers: readonly Handler[] = [
   ...['master', 'primary'].flatMap((word) => [
-    define(`sentinel|get-${word}-addr-by-name`, 3, ({ session }) => {
-      const { host, port } = ownAddress(session)
+    define(`sentinel|get-${word}-addr-by-name`, 3, (call) => {
+      const { host, port } = ownAddress(call)
       return [host, String(port)]
     }),
-    define(`sentinel|${word}`, 3, ({ session }, [service = '']) => describeMaster(session, service))
+    define(`sentinel|${word}`, 3, (call, [service = '']) => describeMaster(call, service))
   ]),
   ...['masters', 'primaries'].map((word) =>
-    define(`sentinel|${word}`, 2, ({ session }) =>
-      listedServices.map((service) => describeMaster(session, service))
+    define(`sentinel|${word}`, 2, (call) =>
+      listedServices.map((service) => describeMaster(call, service))
     )
   ),
   define('sentinel|replicas', 3, () => []),
   define('sentinel|slaves', 3, () => []),
-  define('sentinel|myid', 2, ({ session }) => runIdOf(session.server.node.id)),
+  define('sentinel|myid', 2, ({ services }) => runIdOf(services.environment.nodeId)),
   define(
     'sentinel|sentinels',
     3,
-    async ({ session }) => {
-      const addresses = await session.admit('other', () =>
-        session.server.node.requests.redisState.addresses()
-      )
+    async ({ session, services }) => {
+      const addresses = await session.admit('other', () => services.sharedTables.addresses())
       return addresses.map(([id, address]) =>
         describe(id, parseAddress(address), { name: id, flags: 'sentinel' })
       )
@@ -52,22 +50,22 @@ export const sentinelHandlers: readonly Handler[] = [
 ]
 
 /** Errors: `not_ready` if the client should ask another node. */
-function ownAddress(session: Session): Address {
+function ownAddress({ session, services }: CommandCall): Address {
   session.ticket('redisRead').checkReady()
-  const { advertise } = session.server.node.config.redis
+  const { config } = services.environment
+  const { advertise } = config.redis
   const { localAddress = '', localPort = 0 } = session.socket
   return advertise === null ? { host: localAddress, port: localPort } : parseAddress(advertise)
 }
 
-function describeMaster(session: Session, name: string): Reply {
-  const { id, cluster } = session.server.node
-
-  return describe(id, ownAddress(session), {
+function describeMaster(call: CommandCall, name: string): Reply {
+  const { environment, node } = call.services
+  return describe(environment.nodeId, ownAddress(call), {
     name,
     flags: 'master',
     'role-reported': 'master',
     'num-slaves': '0',
-    'num-other-sentinels': String(cluster.others.length),
+    'num-other-sentinels': String(node.otherMemberCount()),
     quorum: '1'
   })
 }
@@ -102,7 +100,7 @@ function confirmEach(
   command: string,
   channels: readonly string[],
   change: (channel: string) => void
-): Buffer {
+): EncodedReply {
   const confirm = (channel: string | null) => {
     if (channel !== null) change(channel)
     const reply = encodeReply([command, channel, session.subscriptionCount], session.protocol)
@@ -110,5 +108,7 @@ function confirmEach(
     if (session.protocol === 3) reply.write('>')
     return reply
   }
-  return channels.length === 0 ? confirm(null) : Buffer.concat(channels.map(confirm))
+  return new EncodedReply(
+    channels.length === 0 ? confirm(null) : Buffer.concat(channels.map(confirm))
+  )
 }

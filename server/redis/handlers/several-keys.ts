@@ -9,15 +9,8 @@ import { type Command, type CommandReply, readVersion } from '../../paxos/comman
 import { fail, failArity, inPairs } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
 import { partlyApplied, refuseCommand } from '../error-replies.ts'
-import { isErrorReply, ok, ReplyError } from '../reply.ts'
-import type { Session } from '../session.ts'
-import {
-  type CommandCall,
-  encodeArray,
-  type Handler,
-  type HandlerReply,
-  handlersOf
-} from './handler.ts'
+import { EncodedReply, ok, ReplyError } from '../reply.ts'
+import { type CommandCall, type Handler, type HandlerReply, handlersOf } from './handler.ts'
 
 const note = 'It is atomic for each key, and not across keys.'
 const renameAttemptsMax = 3
@@ -37,8 +30,8 @@ export const severalKeysHandlers: readonly Handler[] = [
         keys.map((key) => call.onKey(key, ['get', key])),
         'read'
       )
-      const values = replies.map((reply) => (isErrorReply(reply) ? null : reply))
-      return encodeArray(values, call.session.protocol)
+      const values = replies.map((reply) => (reply.isError ? null : reply))
+      return EncodedReply.array(values, call.session.protocol)
     },
     { keys: [1, -1, 1], role: 'read' }
   ),
@@ -47,8 +40,8 @@ export const severalKeysHandlers: readonly Handler[] = [
       call.onKey(key, ['set', key, value])
     )
     const replies = await allReplies(running, 'write')
-    const refusal = replies.find(isErrorReply)
-    if (refusal === undefined || replies.every(isErrorReply)) return refusal ?? ok
+    const refusal = replies.find(({ isError }) => isError)
+    if (refusal === undefined || replies.every(({ isError }) => isError)) return refusal ?? ok
     throw partlyApplied(new AnnealError('quota_exceeded', 'only some keys were refused'))
   }),
   onStrings(
@@ -71,9 +64,9 @@ export const severalKeysHandlers: readonly Handler[] = [
 
 /** Waits for all keys, also after a failure, so that the error can say whether any key may have changed. */
 async function allReplies(
-  running: readonly Promise<Buffer>[],
+  running: readonly Promise<EncodedReply>[],
   role: 'read' | 'write'
-): Promise<Buffer[]> {
+): Promise<EncodedReply[]> {
   const results = await Promise.allSettled(running)
   const failures = results.flatMap((one) =>
     one.status === 'rejected' ? [AnnealError.from(one.reason)] : []
@@ -94,24 +87,22 @@ function counting(name: string, role: 'read' | 'write'): Handler {
       byKey.map(([key, same]) => call.onKey(key, [name, ...same])),
       role
     )
-    return (
-      replies.find(isErrorReply) ?? sumOf(replies, (reply) => Number(reply.toString('latin1', 1)))
-    )
+    return replies.find(({ isError }) => isError) ?? sumOf(replies, (reply) => Number(reply.line))
   }
   return onKeys(name, -2, run, { role })
 }
 
 /** Returns the last value of each key. */
 function valuesOf(
-  { session }: CommandCall,
+  { services }: CommandCall,
   name: string,
   args: readonly string[]
 ): [string, string][] {
   if (args.length % 2 === 1) failArity(name)
-  const { maxValueBytes } = session.server.node.config.limits
+  const { valueBytesMax } = services.limits
   const values = new Map(inPairs(args))
-  if (values.values().some(({ length }) => length > maxValueBytes))
-    fail(`a value has more than ${maxValueBytes} bytes: split it, or raise limits.maxValueBytes`)
+  if (values.values().some(({ length }) => length > valueBytesMax))
+    fail(`a value has more than ${valueBytesMax} bytes: split it, or raise limits.maxValueBytes`)
   return [...values]
 }
 
@@ -121,7 +112,7 @@ function rename(call: CommandCall, [from = '', to = '']: readonly string[]): Pro
   return call.session.admit('batch', async (ticket) => {
     for (let attempt = 0; attempt < renameAttemptsMax; attempt++) {
       await ticket.checkStillWanted()
-      if (await tryRename(call.session, from, to, ticket)) return ok
+      if (await tryRename(call, from, to, ticket)) return ok
     }
     throw new ReplyError(
       'NOTAPPLIED other clients keep changing the keys of this RENAME: send it again, or take the value in one step with GETDEL or a script'
@@ -134,13 +125,13 @@ function rename(call: CommandCall, [from = '', to = '']: readonly string[]): Pro
  * Resolves with false if another client has changed a key. The new key then has its former value again.
  */
 async function tryRename(
-  session: Session,
+  { session, services }: CommandCall,
   from: string,
   to: string,
   trace: Trace
 ): Promise<boolean> {
   const run = (key: string, command: Command) =>
-    session.server.databases.run(session, session.database, key, command, trace)
+    services.databases.run(session, session.database, key, command, trace)
   // The new key is read first. Otherwise a rival could finish the same rename in between, and this one would overwrite later changes.
   const target = stateOf(await run(to, readVersion))
   const source = stateOf(await run(from, readVersion))

@@ -1,16 +1,19 @@
-import { redisKeysMax } from '../../../core/limits.ts'
-import { listCommand } from '../commands/command-list.ts'
+/** MULTI, EXEC and WATCH. The commands of a transaction that use the same key run in one round of that key. */
+
+import { assert } from '../../../core/assert.ts'
+import { readRevision } from '../commands/command-list.ts'
 import { fail } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
-import type { KeyWork } from '../connection/key-queues.ts'
+import type { KeyReplies, KeyWork } from '../connection/key-queues.ts'
 import { bytesOfWords } from '../connection/request-parser.ts'
-import { errorReplyOf, refuseCommand, replyTooLarge } from '../error-replies.ts'
-import { nullArray, ok, type Reply, ReplyError, status } from '../reply.ts'
-import type { Session, Transaction, WatchedKey } from '../session.ts'
+import { refuseCommand, replyTooLarge } from '../error-replies.ts'
+import { type RedisLimits, redisKeysMax } from '../limits.ts'
+import { EncodedReply, nullArray, ok, type Reply, ReplyError, status } from '../reply.ts'
+import type { Session, Transaction } from '../session.ts'
 import {
+  type CheckedCommand,
   CommandCall,
   checkAccess,
-  encodeArray,
   type Handler,
   type HandlerReply,
   handlersOf
@@ -19,16 +22,31 @@ import {
 type FindHandler = (words: readonly string[]) => Handler
 
 /** A command of a transaction on one key, which waits for the key's round. */
-interface HeldCommand extends PromiseWithResolvers<Buffer[]> {
+interface HeldCommand {
   readonly work: KeyWork
+  readonly outcome: PromiseWithResolvers<KeyReplies>
+}
+
+/** The commands of a transaction after their handlers have started. */
+interface StartedCommands {
+  /** One for each command of the transaction. They never reject. */
+  readonly replies: readonly Promise<HandlerReply>[]
+  /** What the handlers want to do to keys. It has not run yet. */
+  readonly held: readonly HeldCommand[]
+}
+
+interface KeyInDatabase {
+  readonly database: number
+  readonly key: string
 }
 
 const define = handlersOf('transactions')
-/** What EXEC needs for each command beside its words. */
+/** The memory that EXEC needs for each command, beside its words. */
 const commandOverheadBytes = 256
 /** EXEC runs the commands without a key in one tick, and some of them have long replies. */
 const keylessCommandsMax = 100
 
+/** `find` looks up the queued commands. It is a parameter because its table contains these handlers. */
 export function transactionHandlers(find: FindHandler): Handler[] {
   return [
     define('multi', 1, ({ session }) => {
@@ -64,15 +82,13 @@ function refuseInTransaction({ transaction }: Session, name: string): void {
 
 /** Adds a command to the open transaction. Errors: ReplyError, after which EXEC fails. */
 export function enqueue(
-  session: Session,
   transaction: Transaction,
-  { name, runsAlone, keys }: Handler,
-  args: readonly string[],
-  keyCount: number
+  { handler, args, keyCount }: CheckedCommand,
+  { commandBytesMax }: RedisLimits
 ): Reply {
+  const { name, runsAlone, keys } = handler
   const words = [...name.split('|'), ...args]
   const bytes = transaction.bytes + bytesOfWords(words) + commandOverheadBytes
-  const { commandBytesMax } = session.server.limits
   try {
     if (runsAlone)
       refuseCommand(name, 'it cannot be part of a transaction, so send it outside MULTI')
@@ -80,8 +96,11 @@ export function enqueue(
     transaction.keys += keyCount
     if (transaction.keys > redisKeysMax)
       fail(`the commands of a transaction may name ${redisKeysMax} keys in all: split it`)
-    if (!keys && ++transaction.keyless > keylessCommandsMax)
-      refuseCommand(name, `a transaction may have ${keylessCommandsMax} commands without a key`)
+    if (keys === undefined) {
+      transaction.keyless++
+      if (transaction.keyless > keylessCommandsMax)
+        refuseCommand(name, `a transaction may have ${keylessCommandsMax} commands without a key`)
+    }
   } catch (thrown) {
     transaction.isBroken = true
     throw thrown
@@ -91,109 +110,134 @@ export function enqueue(
   return status('QUEUED')
 }
 
+/** Remembers the revision of a key. A second WATCH of that key keeps the first revision. */
 async function watch(
-  { session }: CommandCall,
+  { session, services }: CommandCall,
   [key = '', ...others]: readonly string[]
 ): Promise<Reply> {
   refuseInTransaction(session, 'watch')
-  const { database, watched, server } = session
-  const earlier = watched === 'failed' ? null : watched
+  const { database, watched: earlier } = session
+  // The mark stays if any of the following steps fails.
   session.watched = 'failed'
-  if (
-    others.some((other) => other !== key) ||
-    (earlier !== null && !isSameKey(earlier, { database, key }))
+  if (others.some((other) => other !== key)) refuseCommand('watch', needsSeveralKeys)
+  if (earlier === 'failed') fail('an earlier WATCH has failed: send UNWATCH first')
+  if (earlier !== null) {
+    if (!isSameKey(earlier, { database, key })) refuseCommand('watch', needsSeveralKeys)
+    session.watched = earlier
+    return ok
+  }
+  const { revision } = await session.admit('redisRead', (ticket) =>
+    services.databases.run(session, database, key, readRevision, ticket)
   )
-    refuseCommand('watch', needsSeveralKeys)
-  if (watched === 'failed') fail('an earlier WATCH has failed: send UNWATCH first')
-  const read = listCommand([], { protocol: 2, valueBytesMax: 0, isTransaction: false })
-  const { revision } =
-    earlier ??
-    (await session.admit('redisRead', (ticket) =>
-      server.databases.run(session, database, key, read, ticket)
-    ))
   session.watched = { database, key, revision }
   return ok
 }
 
-function isSameKey(a: WatchedKey, b: Omit<WatchedKey, 'revision'>): boolean {
+function isSameKey(a: KeyInDatabase, b: KeyInDatabase): boolean {
   return a.database === b.database && a.key === b.key
 }
 
+/** Runs EXEC. It replies with a null array if the watched key has changed. */
 async function execute(call: CommandCall, find: FindHandler): Promise<HandlerReply> {
-  const { session } = call
+  const { session, pipeline } = call
   const { transaction, watched, database, protocol } = session
   if (transaction === null) fail('EXEC without MULTI')
   session.endTransaction()
   if (transaction.isBroken || watched === 'failed')
     throw new ReplyError('EXECABORT Transaction discarded because of previous errors.')
-  call.pipeline.keep(transaction.bytes)
-  // The handlers run before the watched key is compared, and later commands must not see what is then undone.
-  if (watched !== null) await call.pipeline.alone()
-  const labels = { ...session.labels }
-  // The handlers start now, but what they want to do to keys is held back.
-  const steps: HeldCommand[] = []
-  const run = (work: KeyWork) => {
-    const step = { work, ...Promise.withResolvers<Buffer[]>() }
-    steps.push(step)
-    return step.promise
+  pipeline.keep(transaction.bytes)
+  if (watched === null) {
+    const { replies, held } = startCommands(call, transaction, find)
+    await runByKey(call, held)
+    return EncodedReply.array(await Promise.all(replies), protocol)
   }
-  const inner = new CommandCall(session, { ...call.pipeline, run })
-  const answers = transaction.commands.map(async (words) => {
-    try {
-      const handler = find(words)
-      // A SELECT in the transaction may have changed the database since the command was queued.
-      checkAccess(session, handler)
-      return await handler.run(inner, words.slice(handler.name.split('|').length))
-    } catch (thrown) {
-      return errorReplyOf(session, thrown)
-    }
-  })
-  let hasRun = watched === null
+
+  // SELECT and CLIENT SETNAME change the session before the watched key is compared, and are undone if it has changed.
+  // Later commands must not see the session in between.
+  await pipeline.alone()
+  const labels = { ...session.labels }
+  const { replies, held } = startCommands(call, transaction, find)
+  let hasRun = false
   try {
-    if (watched === null) await runByKey(call, steps)
-    else if (steps.every(({ work }) => isSameKey(watched, work)))
-      hasRun = await runOnKey(call, watched, steps)
-    else
+    if (!held.every(({ work }) => isSameKey(watched, work)))
       refuseCommand(
         'exec',
         'after WATCH, a transaction may use only the watched key, because Anneal is atomic on one key'
       )
+    hasRun = await runOnKey(call, watched, held, watched.revision)
   } finally {
     if (!hasRun) {
       session.database = database
       Object.assign(session.labels, labels)
     }
   }
-  return hasRun ? encodeArray(await Promise.all(answers), protocol) : nullArray
+  return hasRun ? EncodedReply.array(await Promise.all(replies), protocol) : nullArray
 }
 
-/** If the transaction has one key, a failure fails EXEC. Otherwise it becomes the reply of each command on the key that has failed. */
-async function runByKey(call: CommandCall, all: readonly HeldCommand[]): Promise<void> {
-  const byKey = Map.groupBy(all, ({ work }) => `${work.database} ${work.key}`)
-  const run = async (steps: readonly HeldCommand[]) => {
+/** Starts the handlers of a transaction, and holds back what they want to do to keys. */
+function startCommands(
+  { session, services, pipeline }: CommandCall,
+  { commands }: Transaction,
+  find: FindHandler
+): StartedCommands {
+  const held: HeldCommand[] = []
+  const holdingCall = new CommandCall(session, services, {
+    run: (work) => {
+      const outcome = Promise.withResolvers<KeyReplies>()
+      held.push({ work, outcome })
+      return outcome.promise
+    },
+    alone: () => pipeline.alone(),
+    reserveKeys: (count) => pipeline.reserveKeys(count),
+    keep: (bytes) => pipeline.keep(bytes)
+  })
+  const replies = commands.map(async (words) => {
     try {
-      if (steps[0]) await runOnKey(call, steps[0].work, steps)
+      const handler = find(words)
+      // A SELECT in the transaction may have changed the database since the command was queued.
+      checkAccess(session, handler)
+      return await handler.run(holdingCall, words.slice(handler.name.split('|').length))
+    } catch (thrown) {
+      return services.reportFailure(thrown)
+    }
+  })
+  return { replies, held }
+}
+
+/**
+ * Runs the held commands in one round for each key. If the transaction has only one key, a failure of its round fails
+ * EXEC. Otherwise the failure becomes the reply of each command on that key.
+ */
+async function runByKey(call: CommandCall, held: readonly HeldCommand[]): Promise<void> {
+  const byKey = Map.groupBy(held, ({ work }) => `${work.database} ${work.key}`)
+  const run = async (commands: readonly HeldCommand[]) => {
+    const [first] = commands
+    assert(first !== undefined, 'a group has a command')
+    try {
+      await runOnKey(call, first.work, commands)
     } catch (thrown) {
       if (byKey.size === 1) throw thrown
-      for (const { reject } of steps) reject(thrown)
+      for (const { outcome } of commands) outcome.reject(thrown)
     }
   }
   await Promise.all(byKey.values().map(run))
 }
 
-/** Resolves with false if the watched key has changed. */
+/** Runs held commands in one round of their key. Resolves with false if the key no longer has the watched revision. */
 async function runOnKey(
-  call: CommandCall,
-  target: WatchedKey | KeyWork,
-  steps: readonly HeldCommand[]
+  { pipeline }: CommandCall,
+  { database, key }: KeyInDatabase,
+  held: readonly HeldCommand[],
+  watchedRevision?: bigint
 ): Promise<boolean> {
-  const replies = await call.pipeline.run({
-    database: target.database,
-    key: target.key,
-    commands: steps.flatMap(({ work }) => work.commands),
-    isReadOnly: steps.every(({ work }) => work.isReadOnly),
-    transaction: { watchedRevision: 'revision' in target ? target.revision : undefined }
+  const replies = await pipeline.run({
+    database,
+    key,
+    commands: held.flatMap(({ work }) => work.commands),
+    isReadOnly: held.every(({ work }) => work.isReadOnly),
+    transaction: { watchedRevision }
   })
-  for (const [i, reply] of replies?.entries() ?? []) steps[i]?.resolve([reply])
-  return replies !== null
+  if (replies === null) return false
+  for (const [i, reply] of replies.entries()) held[i]?.outcome.resolve([reply])
+  return true
 }

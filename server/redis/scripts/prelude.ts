@@ -4,15 +4,17 @@
  */
 export const prelude = `
 local host, setresp, sha1hex = redis.pcall, redis.setresp, redis.sha1hex
-local protected, format, tonumber32 = pcall, string.format, tonumber
+local enginePcall, format, tonumber32 = pcall, string.format, tonumber
 local redis, string = setmetatable({}, {__index = redis}), setmetatable({}, {__index = string})
 local protocol = 2
 
+-- Converts a number that is an argument of a command, as Valkey does. Adding 0 turns -0 into 0.
 local function textOf(number)
   if number % 1 == 0 and math.abs(number) <= 2^62 then return format('%.0f', number + 0) end
   return host('#double', struct.pack('<d', number))
 end
 
+-- Runs a command, and returns its reply or a table with the field err.
 local function call(...)
   local words = {...}
   for i = 1, select('#', ...) do
@@ -22,7 +24,10 @@ local function call(...)
   end
   local reply = host(unpack(words))
   if protocol == 2 then return reply end
-  for i = 1, type(reply) == 'table' and #reply or 0 do reply[i] = reply[i] or nil end
+  -- The engine turns a null into false. In RESP3, Valkey turns it into nil.
+  if type(reply) == 'table' then
+    for i = 1, #reply do reply[i] = reply[i] or nil end
+  end
   return reply or nil
 end
 
@@ -41,7 +46,9 @@ end
 
 function redis.sha1hex(...)
   if select('#', ...) ~= 1 then error({err = 'ERR wrong number of arguments'}) end
-  return sha1hex((type(...) == 'string' or type(...) == 'number') and ... or '')
+  local text = ...
+  if type(text) ~= 'string' and type(text) ~= 'number' then text = '' end
+  return sha1hex(text)
 end
 
 function redis.status_reply(...)
@@ -61,16 +68,18 @@ function redis.set_repl() end
 redis.REPL_NONE, redis.REPL_AOF, redis.REPL_SLAVE, redis.REPL_REPLICA, redis.REPL_ALL = 0, 1, 2, 2, 3
 redis.REDIS_VERSION, redis.REDIS_VERSION_NUM = '7.2.4', 0x070204
 
+-- Replaces the engine's marker for an unknown global variable with the message of Valkey.
 local function worded(text)
   return (text:gsub('__RLUA_E__:global%-read:(.*)', "Script attempted to access nonexistent global variable '%1'"))
 end
 
+-- Converts the results of the engine's pcall. In Valkey, pcall returns the text of an error reply and not its table.
 local function plainError(ok, ...)
   if not ok and type(...) == 'string' then return false, worded(...) end
   if not ok and type(...) == 'table' and type((...).err) == 'string' then return false, (...).err end
   return ok, ...
 end
-local function pcall(...) return plainError(protected(...)) end
+local function pcall(...) return plainError(enginePcall(...)) end
 
 -- A C long has 32 bits in WebAssembly, which would cut off a time in milliseconds in the next two functions.
 function string.format(pattern, ...)
@@ -88,6 +97,7 @@ end
 
 local function tonumber(text, base)
   local number = tonumber32(text, base)
+  -- In a base other than 10, the engine returns this number for all larger ones.
   if number ~= 2^32 - 1 or (base or 10) == 10 then return number end
   number = 0
   for digit in string.gmatch(text, '%w') do number = number * base + (tonumber32(digit, base) or 0) end
@@ -98,6 +108,7 @@ end
 local function tagged(value, depth)
   local kind = type(value)
   if kind == 'string' then return value end
+  -- Valkey's cast to 64 bits gives the lowest integer for a number that is out of range.
   if kind == 'number' then return math.abs(value) < 2^63 and value or -2^63 end
   if kind == 'boolean' and protocol == 3 then return {tostring(value)} end
   if kind ~= 'table' then return value == true and 1 or {'null'} end
@@ -108,14 +119,16 @@ local function tagged(value, depth)
   if has('double', 'number') then return {'double', struct.pack('<d', value.double)} end
   if has('big_number', 'string') then return {'bigNumber', value.big_number} end
   if has('verbatim_string', 'table') then return {'verbatim', tostring(value.verbatim_string.string)} end
-  local list = {has('map', 'table') and 'map' or has('set', 'table') and 'set' or 'array'}
-  if list[1] == 'array' then
+  local shape = 'array'
+  if has('map', 'table') then shape = 'map' elseif has('set', 'table') then shape = 'set' end
+  local list = {shape}
+  if shape == 'array' then
     for i, item in ipairs(value) do list[i + 1] = tagged(item, depth + 1) end
     return list
   end
-  for name, item in pairs(value[list[1]]) do
+  for name, item in pairs(value[shape]) do
     list[#list + 1] = tagged(name, depth + 1)
-    if list[1] == 'map' then list[#list + 1] = tagged(item, depth + 1) end
+    if shape == 'map' then list[#list + 1] = tagged(item, depth + 1) end
   end
   return list
 end
@@ -141,7 +154,7 @@ end
 
 function load(read, name)
   local pieces = {}
-  local ok, problem = protected(function()
+  local ok, problem = enginePcall(function()
     for piece in read do
       if piece == '' then break end
       pieces[#pieces + 1] = piece
@@ -156,7 +169,9 @@ local function reset(seed)
   math.randomseed(seed)
   collectgarbage('setpause', 200)
   collectgarbage('setstepmul', 200)
-  collectgarbage(gcinfo() > 4096 and 'collect' or 'restart')
+  -- A full collection is slow, so it runs only if earlier scripts have left much garbage.
+  local garbageKibMax = 4096
+  collectgarbage(gcinfo() > garbageKibMax and 'collect' or 'restart')
   cjson.encode_sparse_array(false, 2, 10)
   cjson.encode_number_precision(14)
   cjson.encode_keep_buffer(true)
@@ -168,15 +183,17 @@ local function reset(seed)
   cjson.decode_max_depth(200)
 end
 
-local source, seed, runs = unpack(host('#script'))
+local source, seed, mayRun = unpack(host('#script'))
 reset(seed)
 local script, problem = loadstring(source, '@user_script')
 if not script then return {'error', 'ERR Error compiling script (new function): ' .. problem} end
-if runs == 0 then return {'null'} end
+-- SCRIPT LOAD only compiles the script.
+if mayRun == 0 then return {'null'} end
 
+-- The engine has no debug library. But error() puts the position of a stack frame before its message, which gives the line.
 local line
 local ok, result = xpcall(script, function(thrown)
-  for level = 2, 8 do line = line or select(2, protected(error, '', level)):match('^user_script:(%d+)') end
+  for level = 2, 8 do line = line or select(2, enginePcall(error, '', level)):match('^user_script:(%d+)') end
   return thrown
 end)
 
@@ -184,8 +201,9 @@ end)
 for _ = 1, 1000 do end
 
 if ok then return tagged(result, 0) end
--- A tail call leaves no frame to take the line from.
-line = line or source:find('\\n') and '?' or 1
-local text = type(result) ~= 'table' and 'ERR ' .. tostring(result) or result.err or 'ERR unknown error'
+-- A tail call leaves no frame to take the line from, so the line is known only in a script of one line.
+if not line then line = source:find('\\n') and '?' or 1 end
+local text
+if type(result) == 'table' then text = result.err or 'ERR unknown error' else text = 'ERR ' .. tostring(result) end
 return {'error', worded(tostring(text)) .. ' script: on @user_script:' .. line .. '.'}
 `

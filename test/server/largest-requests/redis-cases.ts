@@ -1,6 +1,7 @@
 /** The largest form of every Redis command. All commands on one key use the key `k`. */
 import { hash } from 'node:crypto'
-import { collectionMembersMax, redisKeysMax, redisWordsMax } from '../../../core/limits.ts'
+import { collectionMembersMax } from '../../../core/limits.ts'
+import { redisKeysMax, redisWordsMax } from '../../../server/redis/limits.ts'
 
 export function times<T>(length: number, make: (i: number) => T): T[] {
   return Array.from({ length }, (_, i) => make(i))

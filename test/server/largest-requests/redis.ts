@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
-import { redisKeysMax } from '../../../core/limits.ts'
 import { handlers } from '../../../server/redis/handlers/table.ts'
+import { redisKeysMax } from '../../../server/redis/limits.ts'
 import type { ServerProcess } from '../../processes/harness/server-process.ts'
 import { describe, send } from '../../support/http-request.ts'
 import { openPipeline } from '../redis/differential/valkey.ts'

@@ -25,7 +25,11 @@ function parse(input: Buffer, chunkBytes: number, limits = tight) {
   const { ok } = attempt(() => {
     for (let at = 0; at < input.length; at += chunkBytes) {
       parser.push(input.subarray(at, at + chunkBytes))
-      for (let next = parser.next(true); next !== null; next = parser.next(true))
+      for (
+        let next = parser.next('authenticated');
+        next !== null;
+        next = parser.next('authenticated')
+      )
         commands.push(next)
       mustHold(
         parser.heldBytes <= 2 * (input.length + limits.commandBytesMax),

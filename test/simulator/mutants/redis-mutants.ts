@@ -8,7 +8,11 @@ export const redisMutants: readonly Mutant[] = [
     caughtBy: ['redis'],
     situation: redisCommands,
     edits: [
-      { file: 'server/redis/commands/command-list.ts', find: "watched !== ''", replace: 'false' }
+      {
+        file: 'server/redis/commands/command-list.ts',
+        find: 'watchedRevision !== null',
+        replace: 'false'
+      }
     ]
   },
   {
@@ -19,8 +23,8 @@ export const redisMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/redis/databases.ts',
-        find: 'await emptyBuckets(',
-        replace: 'void emptyBuckets('
+        find: 'await this.#buckets.empty(',
+        replace: 'void this.#buckets.empty('
       }
     ]
   }

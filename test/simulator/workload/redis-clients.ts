@@ -1,6 +1,8 @@
 import { AnnealError } from '../../../core/errors.ts'
 import { sum } from '../../../core/lists.ts'
 import type { Node } from '../../../server/node/node.ts'
+import { gatewayApiOf } from '../../../server/node/node-api.ts'
+import { redisApiOf } from '../../../server/node/redis-api.ts'
 import { listCommand, repliesOf } from '../../../server/redis/commands/command-list.ts'
 import { Databases } from '../../../server/redis/databases.ts'
 import { type Call, type TokenCall, wrongGrowth } from '../checks/growing-key.ts'
@@ -123,7 +125,9 @@ export class RedisClients {
 
   async #run(node: Node, call: Call, what: string, work: (databases: Databases) => Promise<void>) {
     const { time } = this.#cluster
-    const databases = this.#databases.get(node) ?? new Databases(node)
+    const databases =
+      this.#databases.get(node) ??
+      new Databases(redisApiOf(node).buckets, gatewayApiOf(node).environment)
     this.#databases.set(node, databases)
     this.#running.set(call, node)
     this.events.push({ atMs: time.nowMs, text: `${node.id}: ${what}` })

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { DecodeError } from '../../../../core/errors.ts'
-import { collectionMembersMax, redisWordsMax } from '../../../../core/limits.ts'
+import { collectionMembersMax } from '../../../../core/limits.ts'
 import { listCommand, neededReplyBytes } from '../../../../server/redis/commands/command-list.ts'
 import { storedExpiryMsMax } from '../../../../server/redis/commands/open-key.ts'
+import { redisWordsMax } from '../../../../server/redis/limits.ts'
 import { scriptRunner } from '../../../../server/redis/scripts/script-runner.ts'
 import { LocalKey } from './local-key.ts'
 

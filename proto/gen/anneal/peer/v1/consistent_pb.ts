@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/consistent.proto.
  */
 export const file_anneal_peer_v1_consistent: GenFile = /*@__PURE__*/
-  fileDesc("Ch9hbm5lYWwvcGVlci92MS9jb25zaXN0ZW50LnByb3RvEg5hbm5lYWwucGVlci52MSIbCgZSZXNpZ24SEQoJcGFydGl0aW9uGAEgASgNIjwKB1ByZXBhcmUSEQoJcGFydGl0aW9uGAEgASgNEg4KBmJhbGxvdBgCIAEoARIOCgZzdGFydHMYAyABKAwiYAoMUmVhZEFjY2VwdGVkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGYmFsbG90GAMgASgBEg4KBnN0YXJ0cxgEIAEoDBITCgtvYmplY3RfaGFzaBgFIAEoDCJFCgZBY2NlcHQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZzdGFydHMYAyABKAwSDgoGb2JqZWN0GAQgASgMImcKBFZvdGUSDwoHZ3JhbnRlZBgBIAEoCBIPCgdyZWZ1c2VkGAIgASgIEg8KB3Byb21pc2UYAyABKAESDgoGc3RhcnRzGAQgASgMEgwKBHNhbWUYBSABKAgSDgoGb2JqZWN0GAYgASgMImwKB1Byb3Bvc2USDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIQCghmdW5jdGlvbhgDIAEoCRIUCgxub3RfYWZ0ZXJfbXMYBCABKAESDAoEaG9wcxgFIAEoDRIOCgZvYmplY3QYBiABKAwidgoIUHJvcG9zZWQSEAoIcHJvcG9zZXIYASABKAkSEAoIcmV2aXNpb24YAiABKAYSFQoNZXhwaXJlc19hdF9tcxgDIAEoARIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwiaAoKQXNrQmFsbG90cxISCgpwYXJ0aXRpb25zGAEgAygNEhAKCHByb21pc2VzGAIgAygBEjQKDnN0YXJ0X2NvdW50ZXJzGAMgAygLMhwuYW5uZWFsLnBlZXIudjEuU3RhcnRDb3VudGVyIn8KB0JhbGxvdHMSKwoGc3RhdGVzGAEgAygLMhsuYW5uZWFsLnBlZXIudjEuQmFsbG90U3RhdGUSNAoOc3RhcnRfY291bnRlcnMYAiADKAsyHC5hbm5lYWwucGVlci52MS5TdGFydENvdW50ZXISEQoJaXNfaW5fdXNlGAMgASgIIokBCgtCYWxsb3RTdGF0ZRIPCgdwcm9taXNlGAEgASgBEhEKCWxvd19ib3VuZBgCIAEoARIQCghpc19zb3VuZBgDIAEoCBISCgppc19kYW1hZ2VkGAQgASgIEg0KBXZvdGVzGAUgASgIEhAKCHByb3Bvc2VzGAYgASgIEg8KB2lzX2NvcHkYByABKAgiMAoKQWNjZXB0TG9zcxISCgpwYXJ0aXRpb25zGAEgAygNEg4KBmFic2VudBgCIAMoCSIrCgxTdGFydENvdW50ZXISDAoEbm9kZRgBIAEoCRINCgVzdGFydBgCIAEoASJICgpSZWRpc1N0YXRlEg4KBmFjdGlvbhgBIAEoCRINCgV0YWJsZRgCIAEoCRIKCgJpZBgDIAEoCRIPCgdjb250ZW50GAQgASgMIjQKD1JlZGlzU3RhdGVSZXBseRIQCghpc19mb3VuZBgBIAEoCBIPCgdjb250ZW50GAIgASgMYgZwcm90bzM");
+  fileDesc("Ch9hbm5lYWwvcGVlci92MS9jb25zaXN0ZW50LnByb3RvEg5hbm5lYWwucGVlci52MSIbCgZSZXNpZ24SEQoJcGFydGl0aW9uGAEgASgNIjwKB1ByZXBhcmUSEQoJcGFydGl0aW9uGAEgASgNEg4KBmJhbGxvdBgCIAEoARIOCgZzdGFydHMYAyABKAwiYAoMUmVhZEFjY2VwdGVkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGYmFsbG90GAMgASgBEg4KBnN0YXJ0cxgEIAEoDBITCgtvYmplY3RfaGFzaBgFIAEoDCJFCgZBY2NlcHQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZzdGFydHMYAyABKAwSDgoGb2JqZWN0GAQgASgMImcKBFZvdGUSDwoHZ3JhbnRlZBgBIAEoCBIPCgdyZWZ1c2VkGAIgASgIEg8KB3Byb21pc2UYAyABKAESDgoGc3RhcnRzGAQgASgMEgwKBHNhbWUYBSABKAgSDgoGb2JqZWN0GAYgASgMImwKB1Byb3Bvc2USDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIQCghmdW5jdGlvbhgDIAEoCRIUCgxub3RfYWZ0ZXJfbXMYBCABKAESDAoEaG9wcxgFIAEoDRIOCgZvYmplY3QYBiABKAwidgoIUHJvcG9zZWQSEAoIcHJvcG9zZXIYASABKAkSEAoIcmV2aXNpb24YAiABKAYSFQoNZXhwaXJlc19hdF9tcxgDIAEoARIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwiaAoKQXNrQmFsbG90cxISCgpwYXJ0aXRpb25zGAEgAygNEhAKCHByb21pc2VzGAIgAygBEjQKDnN0YXJ0X2NvdW50ZXJzGAMgAygLMhwuYW5uZWFsLnBlZXIudjEuU3RhcnRDb3VudGVyIn8KB0JhbGxvdHMSKwoGc3RhdGVzGAEgAygLMhsuYW5uZWFsLnBlZXIudjEuQmFsbG90U3RhdGUSNAoOc3RhcnRfY291bnRlcnMYAiADKAsyHC5hbm5lYWwucGVlci52MS5TdGFydENvdW50ZXISEQoJaXNfaW5fdXNlGAMgASgIIokBCgtCYWxsb3RTdGF0ZRIPCgdwcm9taXNlGAEgASgBEhEKCWxvd19ib3VuZBgCIAEoARIQCghpc19zb3VuZBgDIAEoCBISCgppc19kYW1hZ2VkGAQgASgIEg0KBXZvdGVzGAUgASgIEhAKCHByb3Bvc2VzGAYgASgIEg8KB2lzX2NvcHkYByABKAgiMAoKQWNjZXB0TG9zcxISCgpwYXJ0aXRpb25zGAEgAygNEg4KBmFic2VudBgCIAMoCSIrCgxTdGFydENvdW50ZXISDAoEbm9kZRgBIAEoCRINCgVzdGFydBgCIAEoASJJCgtTaGFyZWRUYWJsZRIOCgZhY3Rpb24YASABKAkSDQoFdGFibGUYAiABKAkSCgoCaWQYAyABKAkSDwoHY29udGVudBgEIAEoDCI1ChBTaGFyZWRUYWJsZVJlcGx5EhAKCGlzX2ZvdW5kGAEgASgIEg8KB2NvbnRlbnQYAiABKAxiBnByb3RvMw");
 
 /**
  * Asks a replica to end its term, if it has one. It answers with a Vote once the rounds of that term have ended.
@@ -443,13 +443,13 @@ export const StartCounterSchema: GenMessage<StartCounter> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_consistent, 11);
 
 /**
- * Reads or changes what a node keeps in memory for Redis clients.
+ * Reads or changes a table that the nodes share in memory for their clients.
  *
- * @generated from message anneal.peer.v1.RedisState
+ * @generated from message anneal.peer.v1.SharedTable
  */
-export type RedisState = Message<"anneal.peer.v1.RedisState"> & {
+export type SharedTable = Message<"anneal.peer.v1.SharedTable"> & {
   /**
-   * "find", "remember" or "forgetAll"; or "address", which asks where the node serves Redis clients.
+   * "find", "remember" or "forgetAll"; or "address", which asks for the address that the node has published.
    *
    * @generated from field: string action = 1;
    */
@@ -474,16 +474,16 @@ export type RedisState = Message<"anneal.peer.v1.RedisState"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.RedisState.
- * Use `create(RedisStateSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.SharedTable.
+ * Use `create(SharedTableSchema)` to create a new message.
  */
-export const RedisStateSchema: GenMessage<RedisState> = /*@__PURE__*/
+export const SharedTableSchema: GenMessage<SharedTable> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_consistent, 12);
 
 /**
- * @generated from message anneal.peer.v1.RedisStateReply
+ * @generated from message anneal.peer.v1.SharedTableReply
  */
-export type RedisStateReply = Message<"anneal.peer.v1.RedisStateReply"> & {
+export type SharedTableReply = Message<"anneal.peer.v1.SharedTableReply"> & {
   /**
    * @generated from field: bool is_found = 1;
    */
@@ -496,9 +496,9 @@ export type RedisStateReply = Message<"anneal.peer.v1.RedisStateReply"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.RedisStateReply.
- * Use `create(RedisStateReplySchema)` to create a new message.
+ * Describes the message anneal.peer.v1.SharedTableReply.
+ * Use `create(SharedTableReplySchema)` to create a new message.
  */
-export const RedisStateReplySchema: GenMessage<RedisStateReply> = /*@__PURE__*/
+export const SharedTableReplySchema: GenMessage<SharedTableReply> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_consistent, 13);
 

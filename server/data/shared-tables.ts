@@ -3,11 +3,11 @@ import { latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { mebi } from '../../core/limits.ts'
 import { idsOf, sumOf } from '../../core/lists.ts'
 import { maxBy } from '../../core/order.ts'
-import { formatAddress, parseAddress } from '../config/address.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 
-type Request = Omit<Body<'redisState'>, 'kind'>
+type Request = Omit<Body<'sharedTable'>, 'kind'>
+type SharedTablesContext = Pick<CoordinatorContext, 'cluster' | 'peers' | 'slowPeers'>
 
 export const tableBytesMax = 4 * mebi
 const allTablesBytesMax = 8 * tableBytesMax
@@ -18,17 +18,18 @@ const entryOverheadBytes = 128
 const patienceMs = 1000
 
 /**
- * What a Redis client expects every node to know beside its keys: loaded scripts, the positions of scans, and the
- * addresses of the other nodes. It is kept in memory, because a client recovers from the loss of any entry. The id of an
- * entry is a hash of its content, so nodes never disagree. Contents are byte strings. A table holds one kind of entries
- * for one access token, so a token can neither find nor displace the entries of another. `Session.table` names it.
+ * Small tables that a front end shares among all nodes, such as loaded scripts or the positions of scans, and one address
+ * for each node. They are kept in memory, so clients must be able to recover from the loss of any entry. The id of an entry
+ * is a hash of its content, so nodes never disagree. Contents are byte strings. Each table has its own limit, so an access
+ * token with a table of its own can neither find nor displace the entries of another token.
  */
-export class RedisState {
-  readonly #context: CoordinatorContext
+export class SharedTables {
+  readonly #context: SharedTablesContext
   readonly #tables = new LRUCache<string, LRUCache<string, string>>({ max: tablesMax })
   readonly #addresses = new Map<string, string>()
+  #ownAddress: string | null = null
 
-  constructor(context: CoordinatorContext) {
+  constructor(context: SharedTablesContext) {
     this.#context = context
   }
 
@@ -66,7 +67,12 @@ export class RedisState {
     return this.#askAll({ action: 'forgetAll', table, id: '', content: noBytes })
   }
 
-  /** Returns the latest known Redis address of each other member, by its id. */
+  /** Sets the address that this node gives to its peers. */
+  publishAddress(address: string): void {
+    this.#ownAddress = address
+  }
+
+  /** Returns the latest address that each other member has published, by its id. */
   async addresses(): Promise<[id: string, address: string][]> {
     const request = { action: 'address', table: '', id: '', content: noBytes }
     await this.#askAll(request, (address, peer) => this.#addresses.set(peer, address))
@@ -75,32 +81,17 @@ export class RedisState {
   }
 
   /** Answers a peer. */
-  answer({ action, table, id, content }: Request): Body<'redisStateReply'> {
+  answer({ action, table, id, content }: Request): Body<'sharedTableReply'> {
     let found: string | null = null
-    if (action === 'address') found = this.#ownAddress()
+    if (action === 'address') found = this.#ownAddress
     else if (action === 'remember') this.remember(table, id, latin1Of(content))
     else if (action === 'forgetAll') this.#tables.delete(table)
     else found = this.recall(table, id)
     return {
-      kind: 'redisStateReply',
+      kind: 'sharedTableReply',
       isFound: found !== null,
       content: latin1Bytes(found ?? '')
     }
-  }
-
-  /** Null without `redis.listen`. */
-  #ownAddress(): string | null {
-    const { redis, node } = this.#context.config
-    if (redis.listen === null) return null
-    const { host, port } = parseAddress(redis.listen)
-    const isWildcard = host === '0.0.0.0' || host === '::'
-    return (
-      redis.advertise ??
-      formatAddress({
-        host: isWildcard ? parseAddress(node.advertiseHttp ?? node.http).host : host,
-        port
-      })
-    )
   }
 
   async #askAll(
@@ -110,12 +101,12 @@ export class RedisState {
     const { cluster, peers, slowPeers } = this.#context
     const ask = async (peer: string) => {
       const timeoutMs = patienceMs + peers.roundTripTo(peer).boundMs
-      const asking = peers.ask(peer, 'bulk', { kind: 'redisState', ...request }, timeoutMs)
+      const asking = peers.ask(peer, 'bulk', { kind: 'sharedTable', ...request }, timeoutMs)
       // A peer that misses an entry can fetch it later.
       if (request.action === 'remember' && slowPeers.has(peer)) return
       const outcome = await asking
       if (outcome.kind === 'noResponse') slowPeers.add(peer)
-      if (outcome.kind === 'redisStateReply' && outcome.isFound)
+      if (outcome.kind === 'sharedTableReply' && outcome.isFound)
         onFound?.(latin1Of(outcome.content), peer)
     }
     peers.noteClient()

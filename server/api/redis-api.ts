@@ -1,0 +1,106 @@
+import type { Trace } from '../../core/trace.ts'
+import type { NameRange } from '../../storage/counts/bucket-counts.ts'
+import type { Count } from '../../storage/counts/count-table.ts'
+import type { BucketType } from '../../storage/rows/stored-bucket.ts'
+import type { QuotaName } from '../cluster/buckets/bucket-record.ts'
+import type { Command, CommandReply } from '../paxos/command.ts'
+import type { TlsEndpoint } from '../tls/endpoint.ts'
+
+/** What the Redis listener needs from a node, beside the gateway. */
+export interface RedisApi {
+  readonly buckets: ConsistentBucketsApi
+  readonly sharedTables: SharedTablesApi
+  readonly node: NodeFactsApi
+  /** The TLS endpoint for clients, or null if they connect in plain text. */
+  readonly tls: TlsEndpoint | null
+}
+
+export interface KeyListingRequest {
+  readonly prefix: Buffer
+  /** The `last` of the previous page, or null for the first page. */
+  readonly after: Buffer | null
+  readonly limit: number
+  readonly trace: Trace
+}
+
+export interface KeyListing {
+  /** In the order of their bytes. */
+  readonly keys: readonly Buffer[]
+  /** Null after the last page. */
+  readonly last: Buffer | null
+}
+
+/**
+ * Which replicas supply the sizes of buckets. `any` answers quickly. `complete` avoids the replicas that lack writes, for
+ * which it collects the status of all members. That takes seconds while one of them is frozen.
+ */
+export type CountingReplicas = 'any' | 'complete'
+
+/** Creates, uses and empties buckets of the type `consistent`. */
+export interface ConsistentBucketsApi {
+  /** Returns the type as this node knows it. A bucket that was never changed has the type `siblings`. */
+  typeOf(bucket: string): BucketType
+  /** Gives a bucket the type `consistent`. Errors: those of `changeBucket`. */
+  makeConsistent(bucket: string): Promise<unknown>
+  /** Deletes all keys of those buckets that are consistent. Errors: those of `emptyBuckets`. */
+  empty(buckets: readonly string[]): Promise<void>
+  /**
+   * Runs `attempt`, and repeats it if a new generation of the bucket has overtaken it. Call `run`, `listKeys` and `hasKeys`
+   * only from an attempt. Errors: those of `DataService.acrossGenerations`.
+   */
+  acrossGenerations<T>(
+    bucket: string,
+    access: 'read' | 'write',
+    attempt: () => Promise<T>
+  ): Promise<T>
+  /** Runs a command on the proposer of a key. Errors: those of `CommandRouter.run`. */
+  run(
+    bucket: string,
+    key: Buffer,
+    command: Command,
+    timeoutMs: number,
+    trace?: Trace
+  ): Promise<CommandReply>
+  /** Reads one page of keys from a majority of their replicas. Errors: those of `Listings.page`. */
+  listKeys(bucket: string, request: KeyListingRequest): Promise<KeyListing>
+  /** Asks a majority of the replicas whether a bucket of any type has a key. Errors: those of `Listings.page`. */
+  hasKeys(bucket: string): Promise<boolean>
+  /** Returns the counts of the buckets in the range that have keys. It needs no majority. */
+  sizes(names: NameRange, replicas: CountingReplicas): Promise<ReadonlyMap<string, Count>>
+  /** Returns null if the bucket has no quota. Otherwise it resolves with the quota that is reached, if any. */
+  reachedQuota(bucket: string): Promise<QuotaName | undefined> | null
+  /** Records the use of a key, for the list of hot keys. It calls `toBytes` only for the few keys that it samples. */
+  observeKey(
+    access: 'read' | 'write',
+    bucket: string,
+    key: string,
+    toBytes: (key: string) => Buffer
+  ): void
+}
+
+/** Small tables in memory that the nodes fill for each other. A node may lose any entry. Contents are byte strings. */
+export interface SharedTablesApi {
+  /** Looks an entry up on this node. Returns null if this node lacks it. */
+  recall(table: string, id: string): string | null
+  /** Stores an entry on this node. */
+  remember(table: string, id: string, content: string): void
+  /** Looks an entry up on this node, and then on its peers. Resolves with null if no reachable node has it. */
+  find(table: string, id: string): Promise<string | null>
+  /** Stores an entry on all reachable nodes. */
+  share(table: string, id: string, content: string): Promise<void>
+  /** Empties a table on all reachable nodes. */
+  forgetAll(table: string): Promise<void>
+  /** Sets the address that this node gives to a peer that calls `addresses`. */
+  publishAddress(address: string): void
+  /** Resolves with the latest address that each other member has published. */
+  addresses(): Promise<[id: string, address: string][]>
+}
+
+/** What commands such as INFO and SENTINEL tell about the node. */
+export interface NodeFactsApi {
+  servesData(): boolean
+  uptimeMs(): number
+  otherMemberCount(): number
+  /** Returns a keyed hash of a position in a listing. All nodes get the same result, and a client cannot predict it. */
+  hashPosition(position: Buffer): Uint8Array
+}

@@ -1,0 +1,69 @@
+/** Builds what the Redis listener sees of a node. */
+
+import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
+import type { ConsistentBucketsApi, RedisApi } from '../api/redis-api.ts'
+import { changeBucket, emptyBuckets } from '../data/change-bucket.ts'
+import { lackingIn } from '../status/assess/replicas.ts'
+import type { Node } from './node.ts'
+
+/** Separates the hashes of Redis cursors from those of other cursors. */
+const cursorScope = Buffer.from('redis')
+
+export function redisApiOf(node: Node): RedisApi {
+  const { lifecycle, cluster, requests, tls } = node
+  return {
+    buckets: consistentBucketsOf(node),
+    sharedTables: requests.sharedTables,
+    node: {
+      servesData: () => lifecycle.servesData,
+      uptimeMs: () => lifecycle.uptimeMs,
+      otherMemberCount: () => cluster.others.length,
+      hashPosition: (position) => node.keys.cursor(cursorScope, position)
+    },
+    tls: tls.http
+  }
+}
+
+function consistentBucketsOf(node: Node): ConsistentBucketsApi {
+  const { cluster, config, data, overview, requests } = node
+  const { commands, listings, quotas } = requests
+  const listingMs = config.http.defaultTimeoutMs
+  return {
+    typeOf: (bucket) => cluster.propertiesOf(bucket).type,
+    makeConsistent: (bucket) => changeBucket(node, bucket, { type: 'consistent' }),
+    empty: (buckets) => emptyBuckets(node, buckets, 'consistent'),
+    acrossGenerations: (bucket, access, attempt) =>
+      data.acrossGenerations(bucket, access, {}, attempt),
+    run: (bucket, key, command, timeoutMs, trace) =>
+      commands.run(keyOf(data.checkBucket(bucket), key), command, timeoutMs, trace),
+    async listKeys(bucket, { prefix, after, limit, trace }) {
+      const whole = keysWithPrefix(data.checkBucket(bucket), prefix)
+      const isFirstPage = after === null || after.compare(whole.start) < 0
+      const { entries, last } = await listings.page({
+        range: isFirstPage ? whole : keysAfter(whole, after),
+        limit,
+        trace,
+        withDead: false,
+        r: 'quorum',
+        sloppy: false,
+        timeoutMs: listingMs
+      })
+      return { keys: entries.map(({ key }) => key), last }
+    },
+    hasKeys: (bucket) =>
+      listings.hasLiveKey(data.checkBucket(bucket), {
+        r: 'quorum',
+        sloppy: false,
+        timeoutMs: listingMs
+      }),
+    async sizes(names, replicas) {
+      const isLacking =
+        replicas === 'complete' ? lackingIn((await overview.collect()).map) : () => false
+      return (await requests.bucketSizes(names, isLacking)).sizes
+    },
+    reachedQuota: (bucket) => quotas.reached(bucket),
+    observeKey: (access, bucket, key, toBytes) =>
+      overview.hotKeys.observe(bucket, key, access === 'read', toBytes)
+  }
+}
