@@ -13,7 +13,12 @@ import {
 import { type Reach, spread } from '../peers/spread-records.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 
-/** What a call wants to make of a bucket. */
+type TransitionContext = Pick<
+  CoordinatorContext,
+  'selfId' | 'cluster' | 'peers' | 'config' | 'timers' | 'random'
+>
+
+/** The change that a transition should bring about. */
 export interface TransitionIntent {
   /** How long the fence waits for the nodes that it does not need. */
   readonly stragglersMs: number
@@ -24,7 +29,12 @@ export interface TransitionIntent {
 const pollMs = 300
 /** A node takes a transition over after this many polls without a change, even if its proposer responds. */
 const patientPolls = 30
+/** The random delay of a poll grows with the round of the ballot, up to this round. */
 const backoffRoundsMax = 10
+/** A proposer first announces a transition, which holds back new writes. Its promise in the next round is the full fence. */
+const announcementRound = 0
+const firstPromiseRound = 1
+const nonceBytes = 8
 
 /**
  * Decides how the generation of a bucket ends, by single-decree Paxos on the bucket's record. A promise is also a fence,
@@ -32,15 +42,16 @@ const backoffRoundsMax = 10
  * transition that its proposer has left. See docs/decisions/0093-decided-generations.md.
  */
 export class BucketTransitions {
-  readonly #context: CoordinatorContext
+  readonly #context: TransitionContext
   /** The nonces of the ballots that this process is working on. */
   readonly #active = new Set<string>()
+  /** The requests that wait at a fence. Each is called when any bucket's record changes. */
   readonly #waiters = new Set<() => void>()
   /** The buckets whose transitions this node watches, each with the timer of its next poll. */
   readonly #watched = new Map<string, TimerHandle>()
   #isRunning = false
 
-  constructor(context: CoordinatorContext) {
+  constructor(context: TransitionContext) {
     this.#context = context
     context.cluster.buckets.onChange((buckets) => {
       for (const wake of this.#waiters) wake()
@@ -48,6 +59,7 @@ export class BucketTransitions {
     })
   }
 
+  /** Starts to watch the undecided transitions, in order to finish those whose proposer has failed. */
   start(): void {
     this.#isRunning = true
     this.#watchAll(this.#context.cluster.buckets.keys())
@@ -58,7 +70,7 @@ export class BucketTransitions {
     for (const timer of this.#watched.values()) this.#context.timers.clear(timer)
   }
 
-  /** Resolves once the bucket does not have the fence. Null if it does not have it now. Errors: `quorum_unavailable`. */
+  /** Waits until the fence of a bucket is lifted. Returns null at once if there is no such fence. Errors: `quorum_unavailable`. */
   passFence(bucket: string, fence: Fence, timeoutMs: number): Promise<void> | null {
     const { timers } = this.#context
     if (!hasFence(this.#transitionOf(bucket), fence)) return null
@@ -82,19 +94,20 @@ export class BucketTransitions {
   }
 
   /**
-   * Makes one attempt to end the present generation. The bucket's record shows the result, which another node may still
-   * have to decide.
+   * Makes one attempt to end the present generation. The caller finds the result in the bucket's record. If the attempt
+   * has been interrupted, the transition is still undecided, and this or another node finishes it later.
    *
-   * Errors: those of `intent.next`, and then the generation stays.
+   * Errors: those of `intent.next`. The transition is then aborted, and the generation stays.
    */
   async attempt(bucket: string, intent: TransitionIntent): Promise<void> {
     assert(this.#transitionOf(bucket) === undefined, 'a bucket has one transition at a time')
-    await this.#withBallot(0, async (announcement) => {
-      if (!(await this.#store(bucket, { promise: announcement }, isFencingQuorum))) return
-      const promise = { ...announcement, round: 1 }
+    await this.#withBallot(announcementRound, async (announcement) => {
+      const announced = await this.#store(bucket, { promise: announcement }, isFencingQuorum)
+      if (announced === null) return
+      const promise = { ...announcement, round: firstPromiseRound }
       if (!this.#leads(bucket, promise)) return
       const fenced = await this.#store(bucket, { promise }, isFencingQuorum, intent.stragglersMs)
-      if (!fenced) return
+      if (fenced === null) return
       const outcome = await intent.next(fenced.unreached).catch(async (thrown: unknown) => {
         await this.#propose(bucket, promise, null)
         throw thrown
@@ -103,41 +116,51 @@ export class BucketTransitions {
     })
   }
 
-  /** Decides a transition that its proposer has left. It aborts, unless a proposal may have been chosen. */
+  /** Decides a transition that its proposer has abandoned. It aborts the transition, unless a proposal may have been chosen. */
   async #finish(bucket: string): Promise<void> {
-    const left = this.#transitionOf(bucket)?.promise
-    // The peers may know the decision. And a node that cannot decide must not outbid one that can.
+    const abandoned = this.#transitionOf(bucket)?.promise
+    // This exchange fetches a decision that the peers already know. It also shows whether this node reaches a quorum:
+    // if it does not, its higher ballot would only interrupt a node that can decide.
     const { isEnough } = await this.#spread(bucket, isDecidingQuorum)
-    if (!isEnough || left === undefined || this.#transitionOf(bucket)?.promise !== left) return
-    await this.#withBallot(left.round + 1, async (promise) => {
-      if (await this.#store(bucket, { promise }, isDecidingQuorum))
-        await this.#propose(bucket, promise, null)
+    if (!isEnough || abandoned === undefined) return
+    if (this.#transitionOf(bucket)?.promise !== abandoned) return
+    await this.#withBallot(abandoned.round + 1, async (promise) => {
+      const promised = await this.#store(bucket, { promise }, isDecidingQuorum)
+      if (promised !== null) await this.#propose(bucket, promise, null)
     })
   }
 
-  /** The second phase of Paxos. The latest known proposal goes before `wanted`, which is null for an abort. */
-  async #propose(bucket: string, ballot: TransitionBallot, wanted: BucketRecord | null) {
+  /**
+   * Runs the second phase of Paxos. `wanted` is the record of the next generation, or null for an abort. An earlier
+   * proposal takes precedence over it, because that proposal may have been chosen.
+   */
+  async #propose(
+    bucket: string,
+    ballot: TransitionBallot,
+    wanted: BucketRecord | null
+  ): Promise<void> {
     const { cluster } = this.#context
     if (!this.#leads(bucket, ballot)) return
     const record = cluster.bucketRecord(bucket)
     const outcome = record.transition?.proposal?.outcome ?? wanted ?? abortedRecord(record)
     const transition = { promise: ballot, proposal: { ballot, outcome } }
-    if (!(await this.#store(bucket, transition, wanted ? isFencingQuorum : isDecidingQuorum)))
-      return
+    const quorum = wanted === null ? isDecidingQuorum : isFencingQuorum
+    const accepted = await this.#store(bucket, transition, quorum)
+    if (accepted === null) return
     cluster.buckets.put(bucket, outcome)
     void this.#spread(bucket, isDecidingQuorum)
   }
 
   /**
-   * Stores a step on a quorum. Resolves with null unless a quorum has granted it. A node that has promised more answers
-   * with its record, which this node merges.
+   * Stores a promise or a proposal on this node and then on a quorum. Resolves with null unless the quorum has granted it.
+   * A node that has promised a higher ballot answers with its record, which this node merges.
    */
   async #store(
     bucket: string,
     transition: Transition<BucketRecord>,
     until: TableQuorum,
     stragglersMs = 0
-  ) {
+  ): Promise<Reach | null> {
     const { cluster } = this.#context
     cluster.buckets.put(bucket, { ...cluster.bucketRecord(bucket), transition })
     await cluster.table.persisted
@@ -145,6 +168,7 @@ export class BucketTransitions {
     return reach.isEnough && this.#leads(bucket, transition.promise) ? reach : null
   }
 
+  /** Sends this node's record of the bucket to the peers, and merges theirs. */
   #spread(bucket: string, until: TableQuorum, stragglersMs = 0): Promise<Reach> {
     const { cluster, config } = this.#context
     const record = cluster.buckets.encode(bucket, cluster.bucketRecord(bucket))
@@ -152,9 +176,13 @@ export class BucketTransitions {
     return spread(this.#context, [record], { until, stragglersMs, timeoutMs })
   }
 
-  async #withBallot(round: number, work: (ballot: TransitionBallot) => Promise<void>) {
+  /** Runs work with a new ballot, which counts as active meanwhile. */
+  async #withBallot(
+    round: number,
+    work: (ballot: TransitionBallot) => Promise<void>
+  ): Promise<void> {
     const { selfId: node, random } = this.#context
-    const nonce = toHex(random.bytes(8))
+    const nonce = toHex(random.bytes(nonceBytes))
     this.#active.add(nonce)
     await work({ round, nonce, node }).finally(() => this.#active.delete(nonce))
   }
@@ -175,9 +203,13 @@ export class BucketTransitions {
     const poll = async () => {
       if (!this.#leads(bucket, promise)) return this.#watch(bucket, 0)
       const isAttended = node === selfId ? this.#active.has(nonce) : peers.isResponsive(node)
-      // The store reports its own failure, which stops the node.
-      if (!isAttended || unchangedPolls >= patientPolls) await this.#finish(bucket).catch(() => {})
-      else if (node !== selfId) peers.gossipMetadata(node, pollMs, () => {})
+      if (!isAttended || unchangedPolls >= patientPolls) {
+        // Only a failure of the store can reject. The store reports that itself, and stops the node.
+        await this.#finish(bucket).catch(() => {})
+      } else if (node !== selfId) {
+        // The proposer may have decided already, and its message may have been lost.
+        peers.gossipMetadata(node, pollMs, () => {})
+      }
       this.#watch(bucket, unchangedPolls + 1)
     }
     const delayMs = pollMs * (1 + random.fraction() * Math.min(round, backoffRoundsMax))

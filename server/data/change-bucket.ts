@@ -16,8 +16,11 @@ import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
 import { spread } from '../peers/spread-records.ts'
 import type { DiskWatch } from '../process/disk-watch.ts'
-import type { Requests } from './open-requests.ts'
+import type { Listings } from '../quorum/list/listings.ts'
+import type { BucketTransitions } from './bucket-transitions.ts'
+import type { DataService } from './data-service.ts'
 
+/** What a node needs to coordinate the change of a bucket. */
 interface BucketCoordinator {
   readonly selfId: string
   readonly cluster: ClusterState
@@ -25,13 +28,20 @@ interface BucketCoordinator {
   readonly config: Config
   readonly clock: Clock
   readonly timers: Timers
-  readonly requests: Requests
+  readonly requests: {
+    readonly data: Pick<DataService, 'listInCurrentGeneration'>
+    readonly listings: Pick<Listings, 'hasLiveKey'>
+    readonly transitions: Pick<BucketTransitions, 'passFence' | 'attempt'>
+  }
   readonly lifecycle: { readonly servesData: boolean }
   readonly disk: DiskWatch
 }
 
-/** A new generation also waits this long for the nodes that it does not need, so that `r=1` on them finds nothing old. */
-const stragglersMs = 1000
+/** The nodes that a step needs. A change of settings needs a majority, and a new generation needs `isFencingQuorum`. */
+type Needed = 'majority' | TableQuorum
+
+/** How long a new generation also waits for the nodes that it does not need, so that a read with `r=1` on them finds no old key. */
+const stragglerWaitMs = 1000
 /** A call takes several steps, each of which has the default timeout. */
 const timeoutsPerCall = 3
 
@@ -71,15 +81,12 @@ export async function emptyBuckets(
   // No call may go on after the client has its error.
   const results = await Promise.allSettled(calls.map((call) => call.run(() => call.empty(type))))
   const failure = results.find((result) => result.status === 'rejected')
-  if (failure !== undefined)
-    throw withOutcome(
-      failure.reason,
-      calls.some((call) => call.mayHaveEffect)
-    )
+  if (failure !== undefined) throw withOutcome(failure.reason, calls)
 }
 
 /** One administrative call on one bucket. */
 class BucketCall {
+  /** The call has proposed or stored a change, which may spread even if the call fails. */
   mayHaveEffect = false
   readonly #node: BucketCoordinator
   readonly #bucket: string
@@ -94,13 +101,14 @@ class BucketCall {
     this.#deadlineMs = this.#startedMs + timeoutsPerCall * node.config.http.defaultTimeoutMs
   }
 
+  /** Runs one of `change`, `drop` and `empty`, and resolves with the bucket's record afterwards. */
   async run(work: () => Promise<void>): Promise<BucketRecord> {
     try {
       if (!this.#node.lifecycle.servesData) throw notReady('the node is not ready; retry')
       await work()
       return this.#record
     } catch (thrown) {
-      throw withOutcome(thrown, this.mayHaveEffect)
+      throw withOutcome(thrown, [this])
     } finally {
       // A transition may outlast the call, and must propose nothing once the client has its answer.
       this.#deadlineMs = this.#node.clock.monotonic()
@@ -110,32 +118,35 @@ class BucketCall {
   async change(change: Partial<BucketProperties>): Promise<void> {
     const { cluster, selfId } = this.#node
     const { type, ...settings } = change
-    const hasType = () => type === undefined || type === this.#record.properties.type
-    await this.#catchUp(hasType() ? 'majority' : isFencingQuorum)
-    const isNew = !hasType()
+    const hasWantedType = () => type === undefined || type === this.#record.properties.type
+    const neededNow = (): Needed => (hasWantedType() ? 'majority' : isFencingQuorum)
+    await this.#catchUp(neededNow())
+    // Catching up may have shown that the bucket has another type than this node thought.
+    const needed = neededNow()
     const checkEmpty = async (unfenced: readonly string[]) => {
-      if (hasType() || !(await this.#hasKeys(unfenced))) return
+      if (hasWantedType() || !(await this.#hasKeys(unfenced))) return
       const message = `bucket ${JSON.stringify(this.#bucket)} has keys of the type ${this.#record.properties.type}, so it cannot become ${type}: use another bucket, or drop this one first, which deletes its keys`
       throw new AnnealError('bucket_not_empty', message)
     }
-    // A bucket in use is refused before its writes are fenced.
+    // This first search refuses a bucket that is in use without fencing its writes. The search behind the fence decides.
     await this.#node.requests.data.listInCurrentGeneration(this.#bucket, () => checkEmpty([]))
     await this.#endGenerations(
-      hasType,
+      hasWantedType,
       (record) => changedRecord(record, change, selfId),
       checkEmpty
     )
-    // Another call may have given the bucket this type, with other settings.
     this.#checkMayWrite()
+    // The settings are stored in any case, because another call may have given the bucket this type with other settings.
     cluster.setBucket(this.#bucket, settings)
     this.mayHaveEffect = true
-    await this.#publish(isNew ? isFencingQuorum : 'majority')
+    await this.#publish(needed)
   }
 
   async drop(): Promise<void> {
     await this.#catchUp(isFencingQuorum)
     const { generation } = this.#record
-    // A concurrent drop serves this call too. A proposal that may have been chosen is never made a second time.
+    // Any later generation with the default properties will do, even that of a concurrent drop. Once this call has
+    // proposed, any later generation will do: its proposal may have been chosen, and a second drop would delete newer keys.
     const isDone = () =>
       this.#record.generation > generation &&
       (this.mayHaveEffect || isDefault(this.#record.properties))
@@ -163,7 +174,7 @@ class BucketCall {
    * Learns every generation that was chosen before the call. It asks the nodes that the change will need, so a change that
    * cannot succeed fences nothing.
    */
-  async #catchUp(until: 'majority' | TableQuorum): Promise<void> {
+  async #catchUp(until: Needed): Promise<void> {
     await this.#exchange([], until, 0)
     await this.#node.requests.transitions.passFence(this.#bucket, 'reads', this.#leftMs)
   }
@@ -174,24 +185,30 @@ class BucketCall {
     successorOf: (record: BucketRecord) => BucketRecord,
     check?: (unfenced: readonly string[]) => Promise<void>
   ): Promise<void> {
-    const { cluster, requests } = this.#node
+    const { cluster, disk } = this.#node
+    const { transitions } = this.#node.requests
     const next = async (unfenced: readonly string[]) => {
       await check?.(unfenced)
       this.#checkMayWrite()
       this.mayHaveEffect = true
       return successorOf(this.#record)
     }
-    const intent = { next, stragglersMs: check === undefined ? 0 : stragglersMs }
+    // A check can only count on fenced nodes, so it is worth waiting for all of them.
+    const intent = { next, stragglersMs: check === undefined ? 0 : stragglerWaitMs }
     while (!isDone()) {
       this.#checkMayWrite()
       checkBucketLimits(cluster.buckets, this.#bucket, successorOf(this.#record))
-      await (requests.transitions.passFence(this.#bucket, 'newWrites', this.#leftMs) ??
-        this.#node.disk.unlessFull(requests.transitions.attempt(this.#bucket, intent)))
+      const otherTransition = transitions.passFence(this.#bucket, 'newWrites', this.#leftMs)
+      if (otherTransition !== null) await otherTransition
+      else await disk.unlessFull(transitions.attempt(this.#bucket, intent))
       if (!isDone()) await this.#catchUp(isFencingQuorum)
     }
   }
 
-  /** After a pause the client may have given up, repeated the call elsewhere, and written keys that this call would drop. */
+  /**
+   * Throws if the call must not change the bucket any more. After a process pause or a timeout the client may have given up,
+   * repeated the call on another node, and written keys that this call would drop. Errors: `disk_full`, `overloaded`, `timeout`.
+   */
   #checkMayWrite(): void {
     this.#node.disk.checkRoom()
     if (this.#node.peers.wasPausedSince(this.#startedMs))
@@ -201,8 +218,9 @@ class BucketCall {
   }
 
   /**
-   * Asks all replicas if it can, because a key that was written with `w=1` may be on one of them only. Otherwise only fenced
-   * replicas count, because another one may still complete the majority of a write.
+   * Whether the bucket has a key. It asks all replicas first, because a key that was written with `w=1` may be on only one
+   * of them, and falls back to a majority in each region. The nodes in `without` do not count: they are not fenced, so they
+   * may still complete the majority of a write.
    */
   #hasKeys(without: readonly string[]): Promise<boolean> {
     const { cluster, config, requests } = this.#node
@@ -212,7 +230,7 @@ class BucketCall {
       .hasLiveKey(stored, {
         r: 'all',
         sloppy: false,
-        timeoutMs: Math.min(timeoutMs, stragglersMs),
+        timeoutMs: Math.min(timeoutMs, stragglerWaitMs),
         without
       })
       .catch(() =>
@@ -225,7 +243,8 @@ class BucketCall {
       )
   }
 
-  async #publish(until: 'majority' | TableQuorum): Promise<void> {
+  /** Waits until the bucket's record is on this node's disk, and then sends it to the needed nodes. */
+  async #publish(until: Needed): Promise<void> {
     const { table, buckets } = this.#node.cluster
     await this.#node.disk.unlessFull(table.persisted)
     // A second client that asks for the same type must not return before the first one's generation has spread.
@@ -233,13 +252,14 @@ class BucketCall {
     await this.#exchange(
       [buckets.encode(this.#bucket, this.#record)],
       until,
-      mayBeNew ? stragglersMs : 0
+      mayBeNew ? stragglerWaitMs : 0
     )
   }
 
+  /** Sends records to the peers and merges theirs. It starts again if the ring has changed. Errors: `quorum_unavailable`, `overloaded`. */
   async #exchange(
     records: readonly EncodedRecord[],
-    until: 'majority' | TableQuorum,
+    until: Needed,
     stragglersMs: number
   ): Promise<void> {
     const { cluster, peers, config } = this.#node
@@ -258,6 +278,7 @@ class BucketCall {
     throw new AnnealError(code, message, { needed, answered, asked })
   }
 
+  /** The end of an error message, which tells the client whether the call may have had an effect. */
   get #outcome(): string {
     return this.mayHaveEffect
       ? 'the change may still spread; retry to be sure'
@@ -265,6 +286,8 @@ class BucketCall {
   }
 }
 
-function withOutcome(thrown: unknown, mayHaveEffect: boolean): AnnealError {
-  return withDetails(thrown, { applied: mayHaveEffect && 'unknown' })
+/** Adds the detail `applied` to the error of some calls. */
+function withOutcome(thrown: unknown, calls: readonly BucketCall[]): AnnealError {
+  const mayHaveEffect = calls.some((call) => call.mayHaveEffect)
+  return withDetails(thrown, { applied: mayHaveEffect ? 'unknown' : false })
 }

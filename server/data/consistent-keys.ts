@@ -11,18 +11,19 @@ import { reservedRead, withheldBytesOf } from '../paxos/reserved-read.ts'
 import { outOfMemory, transferMs } from '../process/request-memory.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { SetReceipt } from '../quorum/write/set-siblings.ts'
-import type {
-  IncrementReceipt,
-  IncrementRequest,
-  KeyService,
-  KeyView,
-  PutRequest,
-  RequestOptions,
-  SetRequest,
-  StableView,
-  TouchRequest,
-  WriteReceipt,
-  WriteRequest
+import {
+  type IncrementReceipt,
+  type IncrementRequest,
+  type KeyService,
+  type KeyView,
+  keyStateOf,
+  type PutRequest,
+  type RequestOptions,
+  type SetRequest,
+  type StableView,
+  type TouchRequest,
+  type WriteReceipt,
+  type WriteRequest
 } from './data-request.ts'
 import {
   checkApplied,
@@ -35,16 +36,21 @@ import {
   touchCommand
 } from './key-changes.ts'
 
+type ConsistentKeysContext = Pick<CoordinatorContext, 'config' | 'clock' | 'cluster' | 'memory'>
+
+/** A read without reserved memory. The proposer withholds a large value, and reports only its size. */
 const smallRead = reservedRead(0)
-/** A version that is only shown to the client needs no identity. */
+/** A repeated read reserves this multiple of the value's size. Otherwise it would never catch up with a value that keeps growing. */
+const growthMargin = 1.25
+/** The dot of a version that is only shown to the client, which never sees dots. */
 const noDot = { actor: makeActor('0'.repeat(incarnationLength), 1), counter: 1 }
 
 /** Serves the keys of consistent buckets. Each request is one command. Errors: those of `CommandRouter.run` and `checkApplied`. */
 export class ConsistentKeys implements KeyService {
-  readonly #context: CoordinatorContext
+  readonly #context: ConsistentKeysContext
   readonly #commands: CommandRouter
 
-  constructor(context: CoordinatorContext, commands: CommandRouter) {
+  constructor(context: ConsistentKeysContext, commands: CommandRouter) {
     this.#context = context
     this.#commands = commands
     commands.register(keyChanges)
@@ -104,16 +110,16 @@ export class ConsistentKeys implements KeyService {
     return receiptOf(reply)
   }
 
-  /** The request has one sibling. A key cannot have a second one, so `add` keeps a present value. */
+  /** Imports one value. A consistent key cannot have siblings, so the mode `add` keeps a value that is present. */
   async set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
     const [sibling] = request.siblings
     assert(sibling !== undefined, 'a set has a sibling')
     const { value: bytes, contentType, meta, expiresAtMs } = sibling
-    const command = putCommand(
-      { bytes, contentType, meta, expiresAtMs: expiresAtMs ?? 0 },
-      expiresAtMs === undefined ? this.#ttlMs(bucket, {}) : 0,
-      request.ifPresent === 'replace' ? {} : { ifNoneMatch: '*' }
-    )
+    const value = { bytes, contentType, meta, expiresAtMs: expiresAtMs ?? 0 }
+    // The bucket's TTL applies only to a value that brings no expiry of its own.
+    const ttlMs = expiresAtMs === undefined ? this.#ttlMs(bucket, {}) : 0
+    const conditions = request.ifPresent === 'replace' ? {} : { ifNoneMatch: '*' }
+    const command = putCommand(value, ttlMs, conditions)
     const { result } = await this.#write(key, command, request)
     return isApplied(result) ? { outcome: 'written', written: 1 } : { outcome: 'kept', written: 0 }
   }
@@ -123,8 +129,9 @@ export class ConsistentKeys implements KeyService {
     const { timeoutMs = config.http.defaultTimeoutMs } = request
     const deadlineMs = clock.monotonic() + timeoutMs
     const first = await this.#commands.run(key, smallRead, timeoutMs, request.trace)
-    const bytes = withheldBytesOf(first.result)
-    const reply = bytes === 0 ? first : await this.#readLarge(key, request, bytes, deadlineMs)
+    const withheldBytes = withheldBytesOf(first.result)
+    const reply =
+      withheldBytes === 0 ? first : await this.#readLarge(key, request, withheldBytes, deadlineMs)
     const versions = reply.result.length === 0 ? [] : decodeObject(reply.result)
     return { view: viewOf(reply, versions), versions, isSloppy: false }
   }
@@ -137,6 +144,7 @@ export class ConsistentKeys implements KeyService {
     deadlineMs: number
   ): Promise<CommandReply> {
     const { clock, memory } = this.#context
+    // Only the default timeout grows with the size of the value.
     const endMs = deadlineMs + (request.timeoutMs === undefined ? transferMs(size) : 0)
     const leftMs = () => Math.max(0, Math.ceil(endMs - clock.monotonic()))
     const hold = memory.partOf(request.memory)
@@ -147,43 +155,39 @@ export class ConsistentKeys implements KeyService {
         const reply = await this.#commands.run(key, reservedRead(bytes), leftMs(), request.trace)
         const grownBytes = withheldBytesOf(reply.result)
         if (grownBytes === 0) return reply
-        // Without a margin, the read would never catch up with a value that keeps growing.
-        bytes = Math.ceil(grownBytes * 1.25)
+        bytes = Math.ceil(grownBytes * growthMargin)
       }
     } finally {
       hold.release()
     }
   }
 
+  /** Runs a command that writes, unless its client has left. */
   async #write(key: ObjectKey, command: Command, request: WriteRequest): Promise<CommandReply> {
     const { config, clock } = this.#context
-    const { timeoutMs = config.http.defaultTimeoutMs + transferMs(command.argument.length) } =
-      request
+    const timeoutMs =
+      request.timeoutMs ?? config.http.defaultTimeoutMs + transferMs(command.argument.length)
     const deadlineMs = clock.monotonic() + timeoutMs
     try {
       await request.stillWanted?.()
     } catch (thrown) {
       throw notApplied(thrown)
     }
-    return this.#commands.run(
-      key,
-      command,
-      Math.max(0, Math.ceil(deadlineMs - clock.monotonic())),
-      request.trace
-    )
+    const leftMs = Math.max(0, Math.ceil(deadlineMs - clock.monotonic()))
+    return this.#commands.run(key, command, leftMs, request.trace)
   }
 
-  #ttlMs(bucket: string, { ttlSeconds }: TouchRequest): number {
-    return Math.ceil(
-      1000 * (ttlSeconds ?? this.#context.cluster.propertiesOf(bucket).ttlSeconds ?? 0)
-    )
+  /** Returns the TTL of the request, or else that of the bucket. 0 means that the value never expires. */
+  #ttlMs(bucket: string, request: TouchRequest): number {
+    const ttlSeconds = request.ttlSeconds ?? this.#context.cluster.propertiesOf(bucket).ttlSeconds
+    return Math.ceil(1000 * (ttlSeconds ?? 0))
   }
 }
 
-/** The proposer has decided whether the value has expired. This node's clock must not decide again. */
+/** Returns the key as the client sees it. The proposer has decided whether the value has expired, so this node's clock is not consulted. */
 function viewOf({ revision, answered, asked }: CommandReply, versions: Versions): KeyView {
   const siblings = versions.filter(({ tombstone }) => !tombstone)
-  const state = siblings.length > 0 ? 'found' : versions.length > 0 ? 'deleted' : 'none'
+  const state = keyStateOf(siblings, versions)
   const etag = state === 'found' ? String(revision) : ''
   return { state, siblings, context: null, etag, revision, answered, asked, hinted: 0 }
 }

@@ -98,6 +98,12 @@ export interface KeyView extends ReplicaCounts {
   readonly revision?: bigint
 }
 
+export interface StableReadOptions {
+  readonly r: QuorumSpec
+  /** Whether fallbacks may count for unreachable replicas. */
+  readonly sloppy: boolean
+}
+
 /** A key as a watch sees it. */
 export interface StableView extends Pick<KeyReadResult, 'versions' | 'isSloppy'> {
   readonly view: KeyView
@@ -123,11 +129,17 @@ export interface IncrementReceipt extends WriteReceipt {
 /** Serves the keys of one type of bucket. `DataService` has checked the names and the limits. */
 export interface KeyService {
   get(bucket: string, key: ObjectKey, request: RequestOptions): Promise<KeyView>
-  getStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<StableView>
+  getStable(key: ObjectKey, options: StableReadOptions): Promise<StableView>
   put(bucket: string, key: ObjectKey, request: PutRequest): Promise<WriteReceipt>
   delete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<WriteReceipt>
   /** The request has at least one sibling, and only those that `survivorsOf` has kept. */
   set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt>
+}
+
+/** Returns the state of a key that has these versions, of which `live` have a value that has not expired. */
+export function keyStateOf(live: Versions, versions: Versions): KeyView['state'] {
+  if (live.length > 0) return 'found'
+  return versions.length > 0 ? 'deleted' : 'none'
 }
 
 const etagBytes = 8

@@ -1,12 +1,12 @@
 import { AnnealError } from '../../core/errors.ts'
 import { keyBytes, keyText } from '../../core/key-text.ts'
 import { keyBytesCeiling } from '../../core/limits.ts'
-import type { QuorumSpec } from '../../ring/replication.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import { isRemoval } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import {
+  type BucketType,
   bucketDropped,
   compareGenerations,
   modeOf,
@@ -31,6 +31,7 @@ import type {
   PutRequest,
   RequestOptions,
   SetRequest,
+  StableReadOptions,
   StableView,
   TouchRequest,
   WriteReceipt,
@@ -41,9 +42,21 @@ import { PlainKeys } from './plain-keys.ts'
 import type { QuorumAccess } from './quorum-access.ts'
 import { type Quotas, quotaExceeded } from './quotas.ts'
 
+/** The requests that only one type of bucket serves, as an error names them. */
 const specialties = { crdt: 'documents', consistent: 'increment and touch' }
+/** How often a request starts again because a new generation of its bucket has overtaken it. */
 const generationsPerRequestMax = 4
-const always = () => true
+
+/** Tells whether a write may add bytes to a key that has a value. */
+type Grows = (view: KeyView) => boolean
+
+const alwaysGrows: Grows = () => true
+
+/** The service for each type of bucket. */
+interface KeyServices extends Record<BucketType, KeyService> {
+  readonly crdt: DocumentKeys
+  readonly consistent: ConsistentKeys
+}
 
 /** The entry point of the requests on one key. It checks names and limits, and passes each request to the service for its bucket's type. */
 export class DataService {
@@ -51,7 +64,7 @@ export class DataService {
   readonly #context: CoordinatorContext
   readonly #transitions: BucketTransitions
   readonly #quotas: Quotas
-  readonly #services
+  readonly #services: KeyServices
 
   constructor(
     context: CoordinatorContext,
@@ -82,8 +95,8 @@ export class DataService {
   }
 
   /** Reads a key for a watch. Errors: those of `ReadCoordinator.readStable` or `CommandRouter.run`. */
-  getStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<StableView> {
-    return this.#serviceOf(key).getStable(key, r, sloppy)
+  getStable(key: ObjectKey, options: StableReadOptions): Promise<StableView> {
+    return this.#serviceOf(key).getStable(key, options)
   }
 
   /**
@@ -94,10 +107,7 @@ export class DataService {
     return this.#write('any', bucket, name, request, (key) => {
       checkValueSize(request, this.#context.config.limits)
       checkContentType(request.contentType)
-      // The limit is the longest sibling. With their sum, each round of concurrent puts would multiply it.
-      const grows = ({ context, siblings }: KeyView) =>
-        siblings.every(({ size }) => request.value.length > size) ||
-        (typeOf(key) !== 'lww' && typeOf(key) !== 'consistent' && request.context !== context)
+      const grows: Grows = (view) => putGrows(request, typeOf(key), view)
       return this.#withinQuota(bucket, key, request, grows, () =>
         this.#serviceOf(key).put(bucket, key, request)
       )
@@ -132,7 +142,7 @@ export class DataService {
   /** Adds to the number in a consistent key. Errors: `wrong_type`, `bad_parameter` for an overflow, and those of `put`. */
   increment(bucket: string, name: string, request: IncrementRequest): Promise<IncrementReceipt> {
     return this.#write('consistent', bucket, name, request, (key) =>
-      this.#withinQuota(bucket, key, request, always, () =>
+      this.#withinQuota(bucket, key, request, alwaysGrows, () =>
         this.#services.consistent.increment(bucket, key, request)
       )
     )
@@ -159,7 +169,7 @@ export class DataService {
     return this.acrossGenerations(bucket, 'write', request, async () => {
       const { cluster, config, clock } = this.#context
       const { number: generation, type } = cluster.generationOf(bucket)
-      if (type !== (request.type ?? type)) {
+      if (request.type !== undefined && request.type !== type) {
         const message = `bucket ${JSON.stringify(bucket)} has the type ${type} and not ${request.type}: it may have been dropped`
         throw new AnnealError('precondition_failed', message)
       }
@@ -170,21 +180,27 @@ export class DataService {
       const write = () => this.#serviceOf(key).set(bucket, key, { ...request, siblings })
       const receipt = request.ignoresQuota
         ? write()
-        : this.#withinQuota(bucket, key, request, always, write)
+        : this.#withinQuota(bucket, key, request, alwaysGrows, write)
       return { ...(await receipt), generation }
     })
   }
 
-  /** Runs a listing with `acrossGenerations`. */
+  /** Runs a listing, and repeats it if a new generation of the bucket has overtaken it. Errors: as `acrossGenerations`. */
   listInCurrentGeneration<T>(bucket: string, attempt: () => Promise<T>): Promise<T> {
     return this.acrossGenerations(bucket, 'read', {}, attempt)
   }
 
   /** Validates a bucket and a key, and returns their object key. Errors: as `checkName`. */
   checkKey(bucket: string, name: string): ObjectKey {
-    // Only a consistent bucket can have keys that are not UTF-8. A URL cannot name them.
-    const mayBeBinary = this.#context.cluster.generationOf(bucket).type === 'consistent'
-    return keyOf(this.checkBucket(bucket), this.checkName('key', name, mayBeBinary))
+    const { type } = this.#context.cluster.generationOf(bucket)
+    return keyOf(this.checkBucket(bucket), this.checkKeyName(name, type))
+  }
+
+  /** Validates the name of a key for a type of bucket, and returns its bytes. Errors: as `checkName`. */
+  checkKeyName(name: string, type: BucketType): Buffer {
+    // Only a consistent bucket can have keys that are not UTF-8. A name that is far too long is not worth decoding.
+    if (type !== 'consistent' || name.length > keyBytesCeiling) return this.checkName('key', name)
+    return this.#checkBytes('key', name, keyBytes(name))
   }
 
   /** Validates a bucket's name, and returns the stored bucket of its current generation. Errors: as `checkName`. */
@@ -194,8 +210,11 @@ export class DataService {
   }
 
   /** Validates a name and returns its bytes. Errors: `bad_key` if it is empty, too long, or not well-formed Unicode. */
-  checkName(what: 'bucket' | 'key', text: string, mayBeBinary = false): Buffer {
-    const bytes = mayBeBinary && text.length <= keyBytesCeiling ? keyBytes(text) : Buffer.from(text)
+  checkName(what: 'bucket' | 'key', text: string): Buffer {
+    return this.#checkBytes(what, text, Buffer.from(text))
+  }
+
+  #checkBytes(what: 'bucket' | 'key', text: string, bytes: Buffer): Buffer {
     const { maxKeyBytes } = this.#context.config.limits
     if (bytes.length === 0) throw new AnnealError('bad_key', `the ${what} is empty`)
     if (bytes.length > maxKeyBytes) {
@@ -220,8 +239,9 @@ export class DataService {
     attempt: () => Promise<T>
   ): Promise<T> {
     const { cluster, config } = this.#context
-    const { timeoutMs = config.http.defaultTimeoutMs } = request
+    const timeoutMs = request.timeoutMs ?? config.http.defaultTimeoutMs
     const isRead = access === 'read'
+    // Consistent buckets and the others mark a request without an effect by different details.
     const refuse = (thrown: unknown): never => {
       const isCommand = cluster.generationOf(bucket).type === 'consistent'
       throw isCommand ? notApplied(thrown) : notStored(thrown)
@@ -237,6 +257,7 @@ export class DataService {
       } catch (thrown) {
         const error = AnnealError.from(thrown)
         if (error instanceof LaterGenerationError) {
+          // The client's context names a generation that this node does not know, so the node asks its peers for it.
           const { isEnough } = await spread(this.#context, [], {
             until: isDecidingQuorum,
             timeoutMs
@@ -258,29 +279,30 @@ export class DataService {
 
   /**
    * Runs a write, unless it adds to a bucket that has reached a quota. Only in such a bucket is the key read first.
-   * `grows` tells whether the write may add bytes to a key that has a value.
    */
   #withinQuota<T>(
     bucket: string,
     key: ObjectKey,
     request: WriteRequest,
-    grows: (view: KeyView) => boolean,
+    grows: Grows,
     write: () => Promise<T>
   ): Promise<T> {
-    const checked = this.#quotas.reached(bucket)?.then(async (quota) => {
+    const reached = this.#quotas.reached(bucket)
+    if (reached === null) return write()
+    const checked = reached.then(async (quota) => {
       if (quota === undefined) return
-      const view = await this.#serviceOf(key)
-        .get(bucket, key, { ...request, context: undefined })
-        .catch((thrown) => Promise.reject(notStored(notApplied(thrown))))
+      const view = await this.#readWithoutContext(bucket, key, request).catch((thrown: unknown) => {
+        throw notStored(notApplied(thrown))
+      })
       if (view.state !== 'found' || (quota === 'maxBytes' && grows(view)))
         throw quotaExceeded(`bucket ${JSON.stringify(bucket)}`, quota)
     })
-    return checked?.then(write) ?? write()
+    return checked.then(write)
   }
 
-  /** Runs a write, unless it needs another type of bucket. */
+  /** Runs a write in the current generation of its bucket. Errors: `wrong_type` if the write needs another type of bucket. */
   #write<T>(
-    type: keyof typeof specialties | 'any',
+    neededType: keyof typeof specialties | 'any',
     bucket: string,
     name: string,
     request: WriteRequest,
@@ -288,27 +310,49 @@ export class DataService {
   ): Promise<T> {
     return this.acrossGenerations(bucket, 'write', request, () => {
       const key = this.checkKey(bucket, name)
-      const refuse = async (reason: string) => {
-        // This node may not have heard of the bucket's type yet. A replica that has refuses the read, and the request starts again.
-        // The read's own result does not matter, and neither does its failure.
-        await this.#serviceOf(key)
-          .get(bucket, key, { ...request, context: undefined })
-          .catch(() => {})
-        const message = `bucket ${JSON.stringify(bucket)} has the type ${typeOf(key)}, ${reason}`
-        throw new AnnealError('wrong_type', message)
-      }
-      if (request.isStrict && request.conditions?.ifNoneMatch && typeOf(key) !== 'consistent')
-        return refuse(
+      const type = typeOf(key)
+      const claimsKey = request.isStrict && request.conditions?.ifNoneMatch
+      if (claimsKey && type !== 'consistent') {
+        const reason =
           'so several clients could claim this key at once: claim keys in a bucket of the type consistent'
-        )
-      if (type === 'any' || typeOf(key) === type) return run(key)
-      return refuse(
-        `and only a ${type} bucket has ${specialties[type]}: use a bucket of that type, or give a bucket without keys {"type":"${type}"}`
-      )
+        return this.#refuseType(bucket, key, request, reason)
+      }
+      if (neededType === 'any' || neededType === type) return run(key)
+      const reason = `and only a ${neededType} bucket has ${specialties[neededType]}: use a bucket of that type, or give a bucket without keys {"type":"${neededType}"}`
+      return this.#refuseType(bucket, key, request, reason)
     })
+  }
+
+  /**
+   * Rejects with `wrong_type`. It reads the key first, because this node may not have heard of the bucket's new type. A
+   * replica that knows the new generation refuses the read and tells this node, and the request then starts again.
+   */
+  async #refuseType(
+    bucket: string,
+    key: ObjectKey,
+    request: WriteRequest,
+    reason: string
+  ): Promise<never> {
+    await this.#readWithoutContext(bucket, key, request).catch(() => {})
+    const message = `bucket ${JSON.stringify(bucket)} has the type ${typeOf(key)}, ${reason}`
+    throw new AnnealError('wrong_type', message)
+  }
+
+  /** Reads the key of a write with the options of that write, but without waiting for the versions in its context. */
+  #readWithoutContext(bucket: string, key: ObjectKey, request: WriteRequest): Promise<KeyView> {
+    return this.#serviceOf(key).get(bucket, key, { ...request, context: undefined })
   }
 }
 
+/** Whether a put adds bytes to a key: it has a longer value than any before, or it may add a sibling. */
+function putGrows(request: PutRequest, type: BucketType, { context, siblings }: KeyView): boolean {
+  // The value is compared with the longest sibling. With their sum, each round of concurrent puts could multiply the size.
+  if (siblings.every(({ size }) => request.value.length > size)) return true
+  const keepsSiblings = type !== 'lww' && type !== 'consistent'
+  return keepsSiblings && request.context !== context
+}
+
+/** Whether the error of a write proves that the write has had no effect. */
 function hadNoEffect({ code, details }: AnnealError): boolean {
   const isRefusal = code === 'precondition_failed' || code === 'wrong_type'
   return isRefusal || details['stored'] === false || details['applied'] === false

@@ -33,13 +33,16 @@ import { QuorumKeys } from './quorum-keys.ts'
 
 type ShownKey = Omit<KeyView, keyof ReplicaCounts>
 
+/** How a document is shown: as plain JSON, or as the state that `set` accepts. */
+type DocumentForm = 'json' | 'state'
+
 const noDocument: ShownKey = { state: 'none', siblings: [], context: null, etag: '' }
 
 /** Serves the documents of `crdt` buckets. */
 export class DocumentKeys extends QuorumKeys implements KeyService {
   /**
-   * Up to 256 patches share one version, and each gets the merged object, from this node or from a peer. Without this
-   * memory, each of them would join the whole document again.
+   * A cache of the document that was shown last. Up to 256 patches share one version, and the receipt of each has the
+   * document. Without the cache, each of them would merge the whole document again.
    */
   #lastShown: { readonly id: string; readonly shown: Promise<ShownKey> } | null = null
 
@@ -51,7 +54,7 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
     return this.patch(bucket, key, { ...request, operations: [deleteKey] })
   }
 
-  /** Imports a document as a patch. Two documents cannot be siblings, so `add` keeps a present one. */
+  /** Imports a document as a patch. Two documents cannot be siblings, so the mode `add` keeps a document that is present. */
   async set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
     const { clock, cluster } = this.context
     const { siblings, ifPresent } = request
@@ -63,7 +66,8 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
     const isPresent = liveVersions(found, nowMs).length > 0
     if (isPresent && ifPresent !== 'replace') return { outcome: 'kept', written: 0 }
     const { ttlSeconds } = cluster.propertiesOf(bucket)
-    const expiresAtMs = siblings[0]?.expiresAtMs ?? (ttlSeconds ? nowMs + ttlSeconds * 1000 : 0)
+    const defaultExpiresAtMs = ttlSeconds ? nowMs + ttlSeconds * 1000 : 0
+    const expiresAtMs = siblings[0]?.expiresAtMs ?? defaultExpiresAtMs
     const given = siblings.map(({ value }) => value)
     const patch = await this.#inTurn(totalLength(given) + valueBytesOf(found), request, () => ({
       operations: isPresent ? [deleteKey] : [],
@@ -77,6 +81,7 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
     return { outcome: 'written', written: 1 }
   }
 
+  /** Applies the operations of a request to a document, in one write. */
   async patch(bucket: string, key: ObjectKey, request: PatchRequest): Promise<WriteReceipt> {
     const { clock, cluster } = this.context
     const { operations, ttlSeconds } = request
@@ -84,22 +89,17 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
     const seen = this.quorum.decodeContext(key, request)
     const found = await this.#readBeforePatch(bucket, key, request, seen)
     const removes = operations.some(isRemoval)
-    // The state that was read is complete, and the context may have had no room for all of it.
-    const isUnchanged =
-      seen === null
-        ? replacesChecked(request.conditions)
-        : found.length > 0 && found.every(({ dot }) => covers(seen.context, dot))
-    const observed =
-      removes && isUnchanged
-        ? await this.#inTurn(valueBytesOf(found), request, () =>
-            wholeObservationOf(found, clock.now())
-          )
-        : seen && (seen.observed ?? nothingObserved)
+    let observed: Patch['observed'] = null
+    if (removes && this.#hasSeenAll(found, seen, request)) {
+      // A context may have had no room for the whole observation, so it is taken from the state that was read.
+      const observe = () => wholeObservationOf(found, clock.now())
+      observed = await this.#inTurn(valueBytesOf(found), request, observe)
+    } else if (removes && seen !== null) observed = seen.observed ?? nothingObserved
     const patch = {
       operations,
       ttlMs: ttlSeconds === undefined ? null : ttlSeconds * 1000,
       defaultTtlMs: (cluster.propertiesOf(bucket).ttlSeconds ?? 0) * 1000,
-      observed: removes ? observed : null
+      observed
     }
     const write = writeOfPatch(patch, found)
     const terms = { ...request, returnObject: true }
@@ -108,7 +108,7 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
     const view = await this.viewOf(key, { ...result, versions: result.versions ?? [] }, request)
     return {
       context: view.context ?? '',
-      etag: view.etag || etagOf(result),
+      etag: view.state === 'found' ? view.etag : etagOf(result),
       expiresAtMs,
       coordinator,
       answered,
@@ -116,6 +116,12 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
       hinted,
       view: write.deletesDocument ? null : view
     }
+  }
+
+  /** Whether the client has seen all versions that were found: by its context, or else by its conditions. */
+  #hasSeenAll(found: Versions, seen: ClientContext | null, request: PatchRequest): boolean {
+    if (seen === null) return replacesChecked(request.conditions)
+    return found.length > 0 && found.every(({ dot }) => covers(seen.context, dot))
   }
 
   /**
@@ -127,15 +133,16 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
     key: ObjectKey,
     request: PatchRequest,
     seen: ClientContext | null
-  ) {
+  ): Promise<Versions> {
     const { conditions, operations } = request
     if (conditions === undefined && !operations.some(isRemoval)) return []
     const read = (r: QuorumSpec | undefined) =>
       this.quorum.read(bucket, key, { ...request, r }, seen)
     try {
       const found = await read(request.r).catch((thrown: unknown) => {
-        const isShort = AnnealError.from(thrown).code === 'quorum_unavailable'
-        if (!isShort || request.r !== undefined || conditions !== undefined) throw thrown
+        const lacksReplicas = AnnealError.from(thrown).code === 'quorum_unavailable'
+        const needsReadQuorum = request.r !== undefined || conditions !== undefined
+        if (!lacksReplicas || needsReadQuorum) throw thrown
         return read(this.quorum.writeQuorum(bucket, request))
       })
       if (conditions !== undefined) checkConditions(request, await this.viewOf(key, found, request))
@@ -150,17 +157,21 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
     { versions, answered, asked, hinted }: Omit<KeyReadResult, 'isSloppy'>,
     request: RequestOptions
   ): Promise<KeyView> {
-    const { asState = false } = request
+    const form = request.asState ? 'state' : 'json'
     const atMs = this.context.clock.now()
-    const id = `${asState} ${versions.map(etagOf)} ${liveVersions(versions, atMs).length} ${key.id}`
+    // The number of live versions is part of the id, because a version can expire between two requests.
+    const id = `${form} ${versions.map(etagOf)} ${liveVersions(versions, atMs).length} ${key.id}`
     if (this.#lastShown?.id !== id) {
-      const show = () => this.#show(key, versions, atMs, asState)
+      const show = () => this.#show(key, versions, atMs, form)
       this.#lastShown = { id, shown: this.#inTurn(valueBytesOf(versions), request, show) }
     }
     return { ...(await this.#lastShown.shown), answered, asked, hinted }
   }
 
-  /** Runs work on states of `bytes` in its turn. They count as memory of the request meanwhile, so further reads wait. */
+  /**
+   * Runs work on document states in its turn, because such work blocks the event loop. While it waits, the `bytes` of the
+   * states count as memory of the request, which holds further reads back.
+   */
   async #inTurn<T>(bytes: number, request: RequestOptions, work: () => T): Promise<T> {
     const { memory, documentTurns } = this.context
     const waiting = memory.partOf(request.memory)
@@ -172,28 +183,29 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
   }
 
   /** Shows the versions of a document as one value. */
-  #show(key: ObjectKey, versions: Versions, atMs: number, asState: boolean): ShownKey {
+  #show(key: ObjectKey, versions: Versions, atMs: number, form: DocumentForm): ShownKey {
     if (versions.length === 0) return noDocument
     const { version, state } = showDocument(versions, atMs)
-    const siblings = (version === null ? [] : [version])
-      .map(asShownAt(atMs))
-      .map((one) => (asState ? asExported(one, state) : one))
     const context = encodeContext(this.context.keys, key, {
       ...headsOf(versions),
       observed: observationOf(state)
     })
-    return { state: version ? 'found' : 'deleted', siblings, context, etag: etagOfAll(siblings) }
+    if (version === null) return { state: 'deleted', siblings: [], context, etag: etagOfAll([]) }
+    const shown = asShownAt(atMs)(version)
+    const siblings = [form === 'state' ? asExported(shown, state) : shown]
+    return { state: 'found', siblings, context, etag: etagOfAll(siblings) }
   }
 }
 
-/** What a context from another generation of the bucket has seen. */
+/** The observation of a context from another generation of the bucket, which has seen nothing of this document. */
 const nothingObserved = observationOf(emptyDocument())
 
+/** Returns an observation of everything in a document, without the limit that a client's context has. */
 function wholeObservationOf(versions: Versions, nowMs: number): Buffer {
   return observationOf(showDocument(versions, nowMs).state, Infinity)
 }
 
-/** The coordinator of a removal must know the versions that were `found` before it. */
+/** Returns the write for a patch. A removal names the versions that were `found` before it, because its coordinator must know them. */
 function writeOfPatch(patch: Patch, found: Versions): PatchWrite {
   const { operations, imported } = patch
   const heads = operations.some(isRemoval) ? headsOf(found) : null
@@ -205,7 +217,7 @@ function writeOfPatch(patch: Patch, found: Versions): PatchWrite {
   }
 }
 
-/** A context that names only these versions. */
+/** Returns a context that names only these versions. */
 function headsOf(versions: Versions): ClientContext {
   const dots = versions.slice(0, contextEntriesMax).map(({ dot }) => dot)
   const context = new Map(

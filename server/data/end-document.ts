@@ -22,9 +22,9 @@ export async function endDocument(
   const { selfId, replicasOf, clock } = context
   if (replicasOf(key)[0] !== selfId || !canReadAllCopies(context, key)) return
   const nowMs = clock.agreedMs()
-  const { versions } = await quorum.readStable(key, 'all', false)
+  const { versions } = await quorum.readStable(key, { r: 'all', sloppy: false })
   if (!versions.some(isState) || liveStates(versions, nowMs).length > 0) return
-  const again = await quorum.readStable(key, 'all', false)
+  const again = await quorum.readStable(key, { r: 'all', sloppy: false })
   if (!sameVersions(versions, again.versions) || !canReadAllCopies(context, key)) return
   const write = superseding({ ...deleteWriteOf(null), coversAllHeld: false }, versions)
   await quorum.coordinate(

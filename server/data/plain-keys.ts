@@ -18,13 +18,14 @@ import {
 import { chooseReader } from '../quorum/read/forward-read.ts'
 import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
-import type { KeyWrite } from '../quorum/write/key-write.ts'
+import type { WriteResult } from '../quorum/write/key-write.ts'
 import { type SetReceipt, siblingsToWrite } from '../quorum/write/set-siblings.ts'
-import { replacesChecked } from './conditions.ts'
+import { type Conditions, replacesChecked } from './conditions.ts'
 import {
   etagOf,
   type KeyService,
   type KeyView,
+  keyStateOf,
   type PutRequest,
   type RequestOptions,
   type SetRequest,
@@ -34,6 +35,7 @@ import {
 import {
   asShownAt,
   checkConditions,
+  type DeferredRead,
   deleteWriteOf,
   etagOfAll,
   putWriteOf
@@ -46,12 +48,8 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     const seen = this.quorum.decodeContext(key, request)
     const ttlSeconds =
       request.ttlSeconds ?? this.context.cluster.propertiesOf(bucket).ttlSeconds ?? 0
-    return this.#write(
-      bucket,
-      key,
-      putWriteOf(request, expiryAfter(ttlSeconds * 1000), seen),
-      request
-    )
+    const write = putWriteOf(request, expiryAfter(ttlSeconds * 1000), seen)
+    return this.#write(bucket, key, write, request)
   }
 
   delete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<WriteReceipt> {
@@ -59,6 +57,7 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     return this.#write(bucket, key, write, request)
   }
 
+  /** Imports siblings in one write. It skips those that the key already has, unless it replaces the key. */
   async set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
     const { cluster, clock } = this.context
     const startedMs = clock.monotonic()
@@ -66,24 +65,27 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     const nowMs = clock.now()
     const held = liveVersions(versions, nowMs)
     const { ttlSeconds } = cluster.propertiesOf(bucket)
+    const defaultExpiresAtMs = ttlSeconds ? nowMs + ttlSeconds * 1000 : 0
     const wanted = siblingsToWrite(request.siblings, held, request)
     const [first, ...siblings] = wanted.map((sibling) => ({
       ...sibling,
-      expiresAtMs: sibling.expiresAtMs ?? (ttlSeconds ? nowMs + ttlSeconds * 1000 : 0)
+      expiresAtMs: sibling.expiresAtMs ?? defaultExpiresAtMs
     }))
     if (first === undefined) return { outcome: 'kept', written: 0 }
     const isReplacing = request.ifPresent === 'replace'
+    // Siblings that are added to a live key supersede nothing. Otherwise they supersede its values or its tombstones.
     const seen = isReplacing || held.length === 0 ? this.#seenByClient(versions) : []
-    // An earlier attempt may have reached only the coordinator, where the read did not find it.
     const write = {
       ...putWriteOf(first, expiryAt(first.expiresAtMs), null),
       siblings,
+      // A replacement also covers an earlier attempt that has reached only the coordinator, and that the read has missed.
       coversAllHeld: isReplacing
     }
     await this.quorum.coordinate(bucket, key, superseding(write, seen), request, startedMs)
     return { outcome: 'written', written: 1 + siblings.length }
   }
 
+  /** Runs a put or a delete. It reads the key first if the request has conditions, or is a delete without a context. */
   async #write(
     bucket: string,
     key: ObjectKey,
@@ -92,16 +94,12 @@ export class PlainKeys extends QuorumKeys implements KeyService {
   ): Promise<WriteReceipt> {
     const startedMs = this.context.clock.monotonic()
     let write = given
-    let deferred: Pick<KeyWrite, 'readQuorum' | 'readHere'> | undefined
+    let deferred: DeferredRead | undefined
     if (request.conditions !== undefined) {
       const found = await this.quorum.readBeforeWrite(bucket, key, request)
       checkConditions(request, this.viewOf(key, found))
-      const replaces = replacesChecked(request.conditions)
-      if (request.context === undefined && (given.kind === 'delete' || replaces)) {
-        // A delete that names a version must not remove versions that the check did not see.
-        const coversAllHeld = given.coversAllHeld && !replaces
-        write = { ...superseding(given, this.#seenByClient(found.versions)), coversAllHeld }
-      }
+      if (request.context === undefined)
+        write = this.#supersedingChecked(given, request.conditions, found.versions)
     } else if (given.coversAllHeld) {
       const readHere = async () =>
         superseding(given, await this.#readForDelete(bucket, key, request))
@@ -110,10 +108,23 @@ export class PlainKeys extends QuorumKeys implements KeyService {
       else deferred = { readQuorum: this.#deleteReadQuorum(bucket, request), readHere }
     }
     const result = await this.quorum.coordinate(bucket, key, write, request, startedMs, deferred)
+    return this.#receiptOf(key, result)
+  }
+
+  /** Gives a conditional write without a context the versions that its check has found, if it is meant to replace them. */
+  #supersedingChecked(write: PlainWrite, conditions: Conditions, checked: Versions): PlainWrite {
+    const replaces = replacesChecked(conditions)
+    if (write.kind !== 'delete' && !replaces) return write
+    // A delete that names a version must not remove versions that the check did not see.
+    const coversAllHeld = write.coversAllHeld && !replaces
+    return { ...superseding(write, this.#seenByClient(checked)), coversAllHeld }
+  }
+
+  #receiptOf(key: ObjectKey, result: WriteResult): WriteReceipt {
     const { answered, asked, hinted, coordinator, versions, expiresAtMs } = result
     const { context, headsOnly, contextTimeMs: timeMs } = result
     const token = this.#encodeContext(key, { context, headsOnly, timeMs })
-    const view = versions && this.viewOf(key, { versions, answered, asked, hinted })
+    const view = versions === null ? null : this.viewOf(key, { versions, answered, asked, hinted })
     const etag = etagOf(result)
     return { context: token, etag, expiresAtMs, coordinator, answered, asked, hinted, view }
   }
@@ -133,13 +144,16 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     throw new AnnealError('quorum_unavailable', message, details)
   }
 
-  /** A read of one replica may be answered by the coordinator alone. The write needs `w` replicas anyway. */
+  /**
+   * Returns the quorum of the read before a delete. It uses `w` instead of an `r` of one replica: the coordinator could
+   * answer such a read alone, and the write needs `w` replicas anyway.
+   */
   #deleteReadQuorum(bucket: string, request: RequestOptions): QuorumSpec {
     const r = this.quorum.readQuorum(bucket, request)
     if (r !== 1 && r !== 'one') return r
     const w = this.quorum.writeQuorum(bucket, request)
     const replicas = replicaCount(this.context.cluster.ring.replication)
-    // The write reports a `w` that is out of range.
+    // An invalid `w` is left to the write, so that the error names the right parameter.
     return typeof w === 'number' && (w < 1 || w > replicas) ? r : w
   }
 
@@ -160,7 +174,7 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     const { clock, contextEntriesMax } = this.context
     const nowMs = clock.now()
     const siblings = liveVersions(versions, nowMs).map(asShownAt(nowMs))
-    const state = siblings.length > 0 ? 'found' : versions.length > 0 ? 'deleted' : 'none'
+    const state = keyStateOf(siblings, versions)
     const seen = siblings.length === versions.length ? versions : this.#seenByClient(versions)
     const { context: vector, headsOnly } = contextOfShown(seen, contextEntriesMax)
     const shown = { context: vector, headsOnly, timeMs: latestTimeOf(versions) }

@@ -20,7 +20,7 @@ import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
 import { type ClientContext, decodeContext } from '../quorum/signed-context.ts'
-import type { KeyWrite } from '../quorum/write/key-write.ts'
+import type { KeyWrite, WriteResult } from '../quorum/write/key-write.ts'
 import type { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
 import { isRefusal, notStored, timedOutBeforeStart } from '../quorum/write/write-errors.ts'
 import { unmetCondition } from './conditions.ts'
@@ -29,22 +29,31 @@ import {
   type KeyView,
   type RequestOptions,
   type SetRequest,
+  type StableReadOptions,
   type WriteRequest
 } from './data-request.ts'
 
+type QuorumAccessContext = Pick<CoordinatorContext, 'config' | 'clock' | 'cluster' | 'keys'>
+
+/** The read that a delete without a context leaves to the coordinator of its write. */
+export type DeferredRead = Pick<KeyWrite, 'readQuorum' | 'readHere'>
+
+const writeAttemptsMax = 2
+
 /** Turns requests into the quorum reads and writes that plain keys and documents share, with the defaults of their bucket. */
 export class QuorumAccess {
-  readonly #context: CoordinatorContext
+  readonly #context: QuorumAccessContext
   readonly #reads: ReadCoordinator
   readonly #writes: WriteCoordinator
 
-  constructor(context: CoordinatorContext, reads: ReadCoordinator, writes: WriteCoordinator) {
+  constructor(context: QuorumAccessContext, reads: ReadCoordinator, writes: WriteCoordinator) {
     this.#context = context
     this.#reads = reads
     this.#writes = writes
   }
 
-  readStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<KeyReadResult> {
+  /** Reads a key with the default timeout. Errors: those of `ReadCoordinator.readStable`. */
+  readStable(key: ObjectKey, { r, sloppy }: StableReadOptions): Promise<KeyReadResult> {
     const timeoutMs = this.#context.config.http.defaultTimeoutMs
     return this.#reads.readStable(key, {
       r,
@@ -55,36 +64,33 @@ export class QuorumAccess {
     })
   }
 
-  /** Returns null for a request without a context. */
+  /** Decodes the context of a request, or returns null if it has none. Errors: `bad_context`. */
   decodeContext(key: ObjectKey, { context }: RequestOptions): ClientContext | null {
     return context === undefined ? null : decodeContext(this.#context.keys, key, context)
   }
 
-  read(bucket: string, key: ObjectKey, request: RequestOptions, atLeast: ClientContext | null) {
+  /** Reads a key. The result includes what the client has seen in `atLeast`. Errors: those of `ReadCoordinator.read`. */
+  read(
+    bucket: string,
+    key: ObjectKey,
+    request: RequestOptions,
+    atLeast: ClientContext | null
+  ): Promise<KeyReadResult> {
     const { http, replication } = this.#context.config
-    const {
-      timeoutMs = http.defaultTimeoutMs,
-      sloppy = replication.sloppy,
-      memory,
-      caller,
-      trace
-    } = request
-    const r = this.readQuorum(bucket, request)
-
-    const isDefaultTimeout = request.timeoutMs === undefined
     return this.#reads.read(key, {
-      r,
-      timeoutMs,
-      isDefaultTimeout,
-      sloppy,
+      r: this.readQuorum(bucket, request),
+      timeoutMs: request.timeoutMs ?? http.defaultTimeoutMs,
+      isDefaultTimeout: request.timeoutMs === undefined,
+      sloppy: request.sloppy ?? replication.sloppy,
       atLeast,
-      memory,
-      caller,
-      trace
+      memory: request.memory,
+      caller: request.caller,
+      trace: request.trace
     })
   }
 
-  readBeforeWrite(bucket: string, key: ObjectKey, request: RequestOptions) {
+  /** Reads a key for a write that has not started. Errors: those of `read`, with the detail `stored: false`. */
+  readBeforeWrite(bucket: string, key: ObjectKey, request: RequestOptions): Promise<KeyReadResult> {
     return this.read(bucket, key, request, null).catch((thrown: unknown) => {
       throw notStored(thrown)
     })
@@ -95,17 +101,22 @@ export class QuorumAccess {
     return request.isKnownAbsent ? [] : (await this.readBeforeWrite(bucket, key, request)).versions
   }
 
+  /**
+   * Runs a write. Its timeout counts from the monotonic time `startedMs`, so that a read before the write shares it.
+   * Errors: `timeout`, and those of `WriteCoordinator.write`.
+   */
   async coordinate(
     bucket: string,
     key: ObjectKey,
     write: Write,
     request: WriteRequest,
     startedMs: number,
-    deferred?: Pick<KeyWrite, 'readQuorum' | 'readHere'>
-  ) {
+    deferred?: DeferredRead
+  ): Promise<WriteResult> {
     const { config, clock } = this.#context
-    const { timeoutMs = config.http.defaultTimeoutMs + transferMs(bytesOfWrite(write)) } = request
-    for (let isRetry = false; ; isRetry = true) {
+    const timeoutMs =
+      request.timeoutMs ?? config.http.defaultTimeoutMs + transferMs(bytesOfWrite(write))
+    for (let attempt = 1; ; attempt++) {
       const leftMs = Math.ceil(timeoutMs - (clock.monotonic() - startedMs))
       if (leftMs <= 0) throw timedOutBeforeStart(timeoutMs)
       try {
@@ -125,19 +136,22 @@ export class QuorumAccess {
           returnObject: request.returnObject === true
         })
       } catch (thrown) {
-        // Most clients are still waiting after a process pause, so check again and retry once.
+        // A write is refused, and has stored nothing, if a process pause has delayed it. Its client is usually still
+        // waiting, which the next attempt checks again.
         const hasTime = clock.monotonic() - startedMs < timeoutMs
-        const isTooLate = isRefusal(thrown) && AnnealError.from(thrown).code === 'overloaded'
-        if (isRetry || !hasTime || !isTooLate) throw thrown
+        const wasRefusedAsLate = isRefusal(thrown) && AnnealError.from(thrown).code === 'overloaded'
+        if (attempt === writeAttemptsMax || !hasTime || !wasRefusedAsLate) throw thrown
       }
     }
   }
 
+  /** Returns the `r` of the request, or else that of the bucket, or else that of the node. */
   readQuorum(bucket: string, { r }: RequestOptions): QuorumSpec {
     const { cluster, config } = this.#context
     return r ?? cluster.propertiesOf(bucket).r ?? config.replication.r
   }
 
+  /** Returns the `w` of the request, or else that of the bucket, or else that of the node. */
   writeQuorum(bucket: string, { w }: RequestOptions): QuorumSpec {
     const { cluster, config } = this.#context
     return w ?? cluster.propertiesOf(bucket).w ?? config.replication.w
@@ -158,6 +172,7 @@ export function checkConditions(
   if (unmet !== null) throw new AnnealError('precondition_failed', unmet)
 }
 
+/** Returns the function that gives a version the time which a client sees as `Last-Modified`. */
 export function asShownAt(nowMs: number): (version: Version) => Version {
   return (version) => {
     const timeMs = lastModifiedMs(version.timeMs, nowMs)
@@ -165,6 +180,7 @@ export function asShownAt(nowMs: number): (version: Version) => Version {
   }
 }
 
+/** Returns the ETag of a key with these siblings. It is empty for a key without a value. */
 export function etagOfAll(siblings: Versions): string {
   const [first] = siblings
   if (first === undefined) return ''

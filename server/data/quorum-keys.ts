@@ -1,8 +1,7 @@
-import type { QuorumSpec } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { KeyReadResult } from '../quorum/read/key-read.ts'
-import type { KeyView, RequestOptions, StableView } from './data-request.ts'
+import type { KeyView, RequestOptions, StableReadOptions, StableView } from './data-request.ts'
 import type { QuorumAccess } from './quorum-access.ts'
 
 /** The reads of keys that are served by quorums. Plain keys and documents differ only in how they show the versions. */
@@ -20,8 +19,8 @@ export abstract class QuorumKeys {
     return this.viewOf(key, await this.quorum.read(bucket, key, request, atLeast), request)
   }
 
-  async getStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<StableView> {
-    const result = await this.quorum.readStable(key, r, sloppy)
+  async getStable(key: ObjectKey, options: StableReadOptions): Promise<StableView> {
+    const result = await this.quorum.readStable(key, options)
     return { ...result, view: await this.viewOf(key, result, {}) }
   }
 

@@ -66,8 +66,8 @@ export class Quotas {
   }
 }
 
-/** `subject` names the bucket. */
-export function quotaExceeded(subject: string, quota: string): AnnealError {
+/** Returns the error for a write to a full bucket. `subject` names the bucket in the message. */
+export function quotaExceeded(subject: string, quota: QuotaName): AnnealError {
   const message = `${subject} has reached its quota ${quota}, so nothing was stored: delete keys, or raise the quota with \`anneal bucket\``
   return new AnnealError('quota_exceeded', message, { quota, stored: false, applied: false })
 }

@@ -279,7 +279,7 @@ function destinationOf(needs: BackupNeeds): Destination {
     beginEra: (ballot, bucket) => eras.begin(ballot, bucket),
     async rehearse({ bucket, key, versions }, { type, w }) {
       const mode = modeOf({ bucket: storedBucket(bucket, { number: 0, type }) })
-      data.checkName('key', key, type === 'consistent')
+      data.checkKeyName(key, type)
       checkSiblings(survivorsOf(siblingsOf(versions), mode, clock.now()), config.limits)
       // Only a bucket without keys gets another type.
       if (type !== cluster.propertiesOf(bucket).type) return false

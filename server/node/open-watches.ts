@@ -93,7 +93,7 @@ function watchedData(
     checkBucketName: (bucket) => data.checkName('bucket', bucket),
     checkKey: (bucket, key) => data.checkKey(bucket, key),
     get: (bucket, key, options) => data.get(bucket, key, options),
-    getStable: (key, { r, sloppy }) => data.getStable(key, r, sloppy),
+    getStable: (key, options) => data.getStable(key, options),
     page: (request) => listings.page({ ...request, timeoutMs: config.http.defaultTimeoutMs }),
     holdFor: (request) => memory.partOf(request)
   }

@@ -108,7 +108,7 @@ test('a stable read spreads a new version that lies beside a resurrected one', a
   assert.equal(rows[0]?.length, 3)
   await cluster.settle(Promise.all(rows.map((row, i) => rollBack(cluster.nodeAt(i), row))))
   const dotsOf = (versions: Versions) => versions.map(({ dot }) => dot)
-  const { versions } = await cluster.settle(data.getStable(key, 2, false))
+  const { versions } = await cluster.settle(data.getStable(key, { r: 2, sloppy: false }))
   assert.deepEqual(dotsOf(versions), dotsOf(fresh))
   assert.deepEqual(dotsOf([...held(1), ...held(2)]), dotsOf(fresh))
 })
