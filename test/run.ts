@@ -1,8 +1,9 @@
-import { readdirSync } from 'node:fs'
-import { availableParallelism } from 'node:os'
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import { availableParallelism, tmpdir } from 'node:os'
 import { join, relative, resolve, sep } from 'node:path'
 import { run } from 'node:test'
 import { ProgressReport } from './house/progress-report.ts'
+import { groupTestFiles, writeGroupModule } from './house/shared-processes.ts'
 import { buildProgram } from './processes/harness/program.ts'
 
 const usage = `npm test [-- SELECTION | FILE_OR_FOLDER...]
@@ -38,9 +39,24 @@ if (unknown !== undefined) {
 }
 const files = testFiles.filter((file) => wanted.some((argument) => selects(argument, file)))
 
+const groupModules = mkdtempSync(join(tmpdir(), 'anneal-tests-'))
+process.on('exit', () => rmSync(groupModules, { recursive: true, force: true }))
+/** The module that each process runs, and its title in the report. */
+const titles = new Map<string, string>()
+for (const group of groupTestFiles(files.map((file) => join(root, file)))) {
+  const [first = '', ...others] = group
+  if (others.length === 0) {
+    titles.set(first, relative(root, first))
+    continue
+  }
+  const path = join(groupModules, `${titles.size}.mjs`)
+  writeGroupModule(path, group)
+  titles.set(path, `${relative(root, first)} and ${others.length} more`)
+}
+
 buildProgram()
 const events = run({
-  files,
+  files: [...titles.keys()],
   cwd: root,
   // One extra process, because some tests wait for a disk or a timer.
   concurrency: availableParallelism() + 1,
@@ -53,8 +69,9 @@ const events = run({
 })
 // An aborted run must fail.
 process.exitCode = 1
-const report = new ProgressReport(files.length, {
-  forbidsSkips: 'TEST_FORBID_SKIPS' in process.env
+const report = new ProgressReport(titles.size, {
+  forbidsSkips: 'TEST_FORBID_SKIPS' in process.env,
+  titles
 })
 for await (const event of events) process.stdout.write(report.add(event))
 process.exitCode = report.isSuccess ? 0 : 1

@@ -8,19 +8,27 @@ import { inspect } from 'node:util'
  */
 type Complete = EventData.TestComplete & { readonly entryFile?: string }
 
-/** Formats a test run: a line per finished file, each failure immediately and again at the end, then the totals. */
+interface ReportOptions {
+  /** Whether a skipped test or suite counts as a failure. */
+  readonly forbidsSkips?: boolean
+  /** What to print instead of the path of a file. */
+  readonly titles?: ReadonlyMap<string, string>
+}
+
+/** Formats a test run: a line per finished process, each failure immediately and again at the end, then the totals. */
 export class ProgressReport {
   readonly #files: number
   readonly #forbidsSkips: boolean
+  readonly #titles: ReadonlyMap<string, string>
   readonly #passed = new Map<string, number>()
   readonly #failed: string[] = []
   #ended = 0
   #isSuccess = false
 
-  /** With `forbidsSkips`, a skipped test or suite counts as a failure. */
-  constructor(files: number, { forbidsSkips = false } = {}) {
+  constructor(files: number, { forbidsSkips = false, titles = new Map() }: ReportOptions = {}) {
     this.#files = files
     this.#forbidsSkips = forbidsSkips
+    this.#titles = titles
   }
 
   /**
@@ -73,7 +81,7 @@ export class ProgressReport {
     const seconds = (details.duration_ms / 1000).toFixed(1)
     const tests = this.#passed.get(resolve(name)) ?? 0
     const mark = details.passed ? '✔' : '✖'
-    return `${failure}${mark} ${place} ${name}: ${tests} passed, ${seconds} s\n`
+    return `${failure}${mark} ${place} ${this.#titles.get(name) ?? name}: ${tests} passed, ${seconds} s\n`
   }
 
   /** Returns an empty string for a suite or file whose failed test has already been reported. */
@@ -81,7 +89,7 @@ export class ProgressReport {
     const { error } = details
     const { failureType, cause } = (error ?? {}) as { failureType?: string; cause?: unknown }
     if (failureType === 'subtestsFailed') return ''
-    const title = `✖ ${name} (${relative('.', file)}:${line}:${column})\n`
+    const title = `✖ ${this.#titles.get(name) ?? name} (${relative('.', file)}:${line}:${column})\n`
     this.#failed.push(title)
     const reason = inspect(cause instanceof Error ? cause : error)
     return `${title}${reason.replaceAll(/^/gm, '    ')}\n`
