@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import fc from 'fast-check'
-import { Compile } from 'typebox/compile'
+import { Compile, type Validator } from 'typebox/compile'
 import { ClusterProcess } from '../../../processes/harness/cluster-process.ts'
 import { describe, jsonOf, type Received, send } from '../../../support/http-request.ts'
 
@@ -148,6 +148,9 @@ const ownHeaders = [
   'x-cursor'
 ]
 
+/** The compiled schemas of the responses. Compiling one takes longer than a request. */
+const validators = new Map<Shape, Validator>()
+
 /** Checks that the status, the headers and the body are as documented, and that a valid request is not called malformed. */
 function checkAnswer(call: string, { responses }: Operation, answer: Received): void {
   const described = responses[answer.status]
@@ -161,7 +164,8 @@ function checkAnswer(call: string, { responses }: Operation, answer: Received): 
   const { schema } = described.content[type] ?? described.content['*/*'] ?? {}
   assert.ok(schema !== undefined, `${call}: ${type} is not described: ${describe(answer)}`)
   if (type.endsWith('json') && schema.format !== 'binary') {
-    const validator = Compile(schema)
+    const validator = validators.get(schema) ?? Compile(schema)
+    validators.set(schema, validator)
     const value: unknown = JSON.parse(answer.text)
     assert.ok(validator.Check(value), `${call}: ${JSON.stringify(validator.Errors(value))}`)
   }
