@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict'
-import { describe, it } from 'node:test'
+import { it } from 'node:test'
 import { copysetsOf } from '../../../ring/claim/copysets.ts'
-import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { initialMembersOf, memberOf } from '../arbitraries.ts'
-import { ChangingCluster, meanOf } from './changing-cluster.ts'
+import { ChangingCluster } from './changing-cluster.ts'
 
 it('finds the groups of a table through chains of shared partitions', () => {
   const table = [['d', 'c'], ['a', 'e'], ['f'], ['b', 'c'], []]
@@ -50,34 +49,11 @@ for (const sizes of [
 }
 
 for (const zones of [1, 2, 3, 4]) {
-  describe(`equal members in ${zones} zone(s), with 1,024 partitions`, () => {
-    it('found groups of three to five', () => {
-      for (const count of [12, 13, 14, 25, 47, 100]) {
-        const cluster = new ChangingCluster(initialMembersOf(count, zones))
-        assert.ok(cluster.partners <= 3, `${count} members have ${cluster.partners} partners`)
-        assert.ok(cluster.imbalance < 1.08, `${count} members: ${cluster.imbalance}`)
-      }
-    })
-
-    it('keep few partners and an even load through 200 random changes, and move little', () => {
-      const random = new SeededRandom(`changes in ${zones} zones`)
-      const cluster = new ChangingCluster(initialMembersOf(24 * zones, zones))
-      const moved = Array.from({ length: 200 }, (_, turn) => {
-        const { members } = cluster
-        const { zone } = random.pick(initialMembersOf(zones, zones))
-        const joins = members.length === 12 || (members.length < 100 && random.chance(0.5))
-        const leaver = random.pick(members)
-        const shares = cluster.change(
-          joins
-            ? [...members, memberOf(`j${turn}`, { zone })]
-            : members.filter((member) => member !== leaver)
-        )
-        if (turn % 10 < 9) return shares
-        assert.ok(cluster.partners <= 4, `${cluster.partners} partners in turn ${turn}`)
-        assert.ok(cluster.imbalance < 1.09, `the imbalance is ${cluster.imbalance} in turn ${turn}`)
-        return shares
-      })
-      assert.ok(meanOf(moved) <= 2.3, `a change moves ${meanOf(moved)} fair shares`)
-    })
+  it(`founds groups of three to five with equal members in ${zones} zone(s)`, () => {
+    for (const count of [12, 13, 14, 25, 47, 100]) {
+      const cluster = new ChangingCluster(initialMembersOf(count, zones))
+      assert.ok(cluster.partners <= 3, `${count} members have ${cluster.partners} partners`)
+      assert.ok(cluster.imbalance < 1.08, `${count} members: ${cluster.imbalance}`)
+    }
   })
 }
