@@ -12,11 +12,13 @@ export function startDescribedCluster(
   more: Partial<ClusterView> = {},
   shape?: RingOptions
 ) {
+  // On a busy machine, describing a large cluster takes longer than the command waits for a response.
+  const { overview } = describeCluster(fakeView(nodes, more, shape))
   return startFakeNode(t, (_, response) =>
     sendJson(response, 200, {
       node: { id: 'n1', version: '1.0.0', state: 'ready', uptimeSeconds: 61 },
       cluster: { name: 'c', epoch: 'e1', members: [] },
-      overview: describeCluster(fakeView(nodes, more, shape)).overview
+      overview
     })
   )
 }

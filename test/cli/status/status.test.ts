@@ -6,8 +6,6 @@ import { run } from '../fake-terminal.ts'
 import { filling } from '../node/fake-membership.ts'
 
 const down = { isDown: true }
-const entry = { id: '1', node: 'n2', detail: '', startedMs: Date.now() - 3_600_000, finishedMs: 1 }
-const backup = { ...entry, kind: 'backup', subject: 'backup to /b\u001b[2J', outcome: 'done' }
 const repair = {
   ...{
     id: 'r1',
@@ -29,6 +27,9 @@ const repair = {
 }
 
 test('status says what the health means, and lists the members and the history', async (t) => {
+  const startedMs = Date.now() - 3_600_000
+  const entry = { id: '1', node: 'n2', detail: '', startedMs, finishedMs: 1 }
+  const backup = { ...entry, kind: 'backup', subject: 'backup to /b\u001b[2J', outcome: 'done' }
   const node = await startDescribedCluster(t, [{}, {}], { history: [backup] })
   const { exitCode, stdout, stderr } = await run(['status', '--node', node.url])
   assert.deepEqual([exitCode, stderr], [0, ''])
