@@ -96,7 +96,7 @@ async function noteAbsentees(parts: MembershipParts): Promise<void> {
   const reachable = reachableNodes(parts)
   const records = ring.memberIds
     .filter((id) => !reachable.includes(id))
-    .map((id) => absentees.set(id, true))
+    .map((id) => absentees.add(id))
   await table.persisted
   const { unreached } = await spread(parts, records, { until: 'all', timeoutMs })
   const silent = unreached.find((id) => reachable.includes(id))

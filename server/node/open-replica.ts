@@ -69,7 +69,7 @@ export async function openReplica(needs: ReplicaNeeds): Promise<Replica> {
   const voteStandings = standings.forVotes((partition) => ballots.hasVoted(partition))
   watermarks.ofPeers.onBehindForVotes = (partition) => ballots.markDamaged(partition)
   watermarks.ofPeers.onBehind = (partition) => {
-    if (filled.has(partition)) cluster.standing.setHadLoss(true)
+    if (filled.has(partition)) cluster.standing.noteLostRows()
   }
   cluster.beforeNewLayout((next, layouts) =>
     enterLayout(needs, { watermarks, filled, ballots }, next, layouts)
@@ -168,7 +168,7 @@ function endLossIfRepaired({ cluster, placement }: NodeNetwork, standings: Stand
   if (!cluster.standing.hadLoss) return
   for (let partition = 0; partition < partitions; partition++)
     if (isReplica(partition) && standings.mayLackWrites(partition)) return
-  cluster.standing.setHadLoss(false)
+  cluster.standing.noteRowsRepaired()
 }
 
 async function openBallots({ ports, storage, network }: ReplicaNeeds): Promise<Ballots> {

@@ -143,7 +143,7 @@ export async function pullRecords(
       const isWhole = page.clusterId === clusterId && cluster.self?.state !== 'removed'
       if (isWhole && !isPartial && loss === '') table.noteCaughtUp()
       if (isWhole) cluster.standing.noteFetched(peer.id, loss)
-      if (isWhole && mayAdmit) absentees.set(peer.id, false)
+      if (isWhole && mayAdmit) absentees.readmit(peer.id)
       return { isWhole, metadata }
     }
     // A peer that repeats a page would keep this round open for ever.

@@ -38,9 +38,16 @@ export class Absentees {
     return (this.#counts.get(id) ?? 0) % 2 === 1
   }
 
-  /** Returns the record, for the caller to spread. */
-  set(id: string, isAbsent: boolean): EncodedRecord {
-    return this.#counts.put(id, (this.#counts.get(id) ?? 0) + Number(this.has(id) !== isAbsent))
+  /** Makes the node an absentee. Returns the record, for the caller to spread. */
+  add(id: string): EncodedRecord {
+    const count = this.#counts.get(id) ?? 0
+    return this.#counts.put(id, this.has(id) ? count : count + 1)
+  }
+
+  /** Admits an absentee again. */
+  readmit(id: string): void {
+    const count = this.#counts.get(id) ?? 0
+    this.#counts.put(id, this.has(id) ? count + 1 : count)
   }
 
   /** Whether a record comes from an absentee, and could end a generation of this node. Errors: DecodeError. */

@@ -98,10 +98,17 @@ export class TableStanding {
     this.#reconsider()
   }
 
-  /** Notes that rows are lost, or that every partition has since been equal with its other replicas. */
-  setHadLoss(hadLoss: boolean): void {
-    if (hadLoss === this.#hadLoss) return
-    this.#hadLoss = hadLoss
+  /** Notes that this node has lost rows. */
+  noteLostRows(): void {
+    if (this.#hadLoss) return
+    this.#hadLoss = true
+    this.#save(this.#loss, this.#founder).catch(() => {})
+  }
+
+  /** Notes that every partition has been equal with its other replicas since the loss of rows. */
+  noteRowsRepaired(): void {
+    if (!this.#hadLoss) return
+    this.#hadLoss = false
     this.#save(this.#loss, this.#founder).catch(() => {})
   }
 

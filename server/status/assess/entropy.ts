@@ -40,17 +40,10 @@ export function backlogsOf(
   for (const [partition, { copies, keys }] of states.entries()) {
     for (const { node, state } of copies) {
       // The counts of equal replicas differ too, by writes in transit and by tombstones that are being collected.
-      if (
-        state === 'verified' ||
-        state === 'unverified' ||
-        !ring.replicas(partition).includes(node)
-      )
-        continue
-      increaseCount(
-        lacking,
-        node,
-        keys - (liveness.member(node)?.answer?.keys.counts[partition] ?? keys)
-      )
+      if (state === 'verified' || state === 'unverified') continue
+      if (!ring.replicas(partition).includes(node)) continue
+      const ownKeys = liveness.member(node)?.answer?.keys.counts[partition] ?? keys
+      increaseCount(lacking, node, keys - ownKeys)
     }
   }
   return liveness.members.map(({ id, region }) => {
@@ -91,7 +84,8 @@ export function secondsToConverge(nodes: readonly NodeBacklog[]): number | null 
     perSecond: Math.max(0, node.convergingPerSecond - node.divergingPerSecond)
   }))
   if (nodes.some(({ isGrowing }) => isGrowing)) return null
-  return Math.ceil(secondsLeft(tasks) ?? 0) || null
+  const seconds = secondsLeft(tasks) ?? 0
+  return seconds > 0 ? Math.ceil(seconds) : null
 }
 
 /** Reports the members that fall further behind. */
