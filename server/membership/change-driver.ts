@@ -1,125 +1,170 @@
 import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
 import { formatChangeSteps } from '../../core/change-steps.ts'
-import { findById, idsOf, sumOf } from '../../core/lists.ts'
-import { type ChangeStep, includesMember, layoutStates } from '../../ring/layout.ts'
-import {
-  advance,
-  announce,
-  isCancel,
-  type Proposal,
-  propose
-} from '../../ring/membership/transitions.ts'
-import { type Ring, targetOf } from '../../ring/ring.ts'
-import type { Progress } from '../peers/codec/frames.ts'
-import { hostNamesOf, type MembershipParts, reachableNodes } from './membership-parts.ts'
+import { sumOf } from '../../core/lists.ts'
+import { type Layout, layoutStates } from '../../ring/layout.ts'
+import { advance, announce, type Proposal } from '../../ring/membership/transitions.ts'
+import type { Ring } from '../../ring/ring.ts'
+import { AutomaticChanges } from './automatic-changes.ts'
+import { type MembershipParts, reachableNodes } from './membership-parts.ts'
 import { holdupsOf, type Survey } from './phase-conditions.ts'
-import { describePlan } from './plan.ts'
-import { askProgress, hasHandedOver, totalMoved } from './progress.ts'
+import {
+  type MovedTotals,
+  type ProgressAnswers,
+  type ProgressReports,
+  totalMoved
+} from './progress.ts'
 
+interface ChangeDriverOptions
+  extends Pick<
+    MembershipParts,
+    'selfId' | 'cluster' | 'peers' | 'clock' | 'random' | 'log' | 'pollMs'
+  > {
+  readonly progress: Pick<ProgressReports, 'ask' | 'hasHandedOver'>
+  /** Returns the dangers for which an operator's commit of the proposal would need force. */
+  readonly warningsOf: (proposal: Proposal, answers: ProgressAnswers) => readonly string[]
+}
+
+/** The state that the newest layout reaches when the ring's phase ends. */
 const nextState = { filling: 'inForce', joint: 'complete', handover: 'settled' } as const
 /** How long a node must be silent before a change may go on without it. This is longer than a restart. */
 const longGoneMs = 30_000
+/** A change counts as stalled if the surveys have found the same work left for this long. */
 const stalledMs = 10_000
-/** How long the driver waits for more nodes with `cluster.autoJoin` before it commits their join. */
-const autoJoinSettleMs = 5000
+const layoutIdBytes = 8
+
+const stateWords = {
+  announced: 'in its filling phase: the new replicas receive their data',
+  inForce: 'in its joint phase: requests need a quorum in the old and the new layout',
+  complete: 'in its handover phase: the former replicas hand over their rows',
+  settled: 'settled'
+}
 
 /**
- * Advances a membership change through its phases, and joins the nodes that have `cluster.autoJoin`. Any node could do
- * this safely at any time. To save messages, only the reachable member with the lowest id does.
+ * Advances a membership change through its phases, and starts the automatic changes. Any node could do this safely at
+ * any time. To save messages, only the reachable member with the lowest id does.
  */
 export class ChangeDriver {
-  readonly #parts: MembershipParts
+  readonly #options: ChangeDriverOptions
+  readonly #automatic: AutomaticChanges
   /** When each node was first found silent, by the monotonic clock. */
   readonly #silentSinceMs = new Map<string, number>()
-  /** The latest answer of each node about the newest layout, so that the totals do not fall while one is down. */
-  #latest = { layout: '', answers: new Map<string, Progress>() }
-  #joiners = { ids: '', sinceMs: 0, hasWarned: false }
+  /** The latest answer of each node about one layout. They are kept so that the totals do not fall while a node is down. */
+  #latest: { readonly layoutId: string | undefined; readonly answers: ProgressAnswers } | null =
+    null
   /** The work that the latest survey found, and when a survey first found it. */
-  #workLeft = { description: '', sinceMs: 0 }
-  /** The surplus processes of this host, if this node is one of them, and the newest layout when it learned that. */
-  #leavers = { ids: [] as readonly string[], sinceLayout: 0, hasWarned: false }
-  #logged: string
+  #workLeft: { readonly description: string; readonly sinceMs: number } | null = null
+  /** The newest layout as it was when this node started, or last logged its state. */
+  #logged: Layout | undefined
 
-  constructor(parts: MembershipParts) {
-    this.#parts = parts
-    this.#logged = this.#describeNewest()
-    parts.cluster.onChange(() => this.#logState())
+  constructor(options: ChangeDriverOptions) {
+    const { selfId, cluster, peers, clock, log, progress, warningsOf } = options
+    this.#options = options
+    this.#automatic = new AutomaticChanges({
+      selfId,
+      cluster,
+      peers,
+      clock,
+      log,
+      progress,
+      warningsOf,
+      announce: (proposal) => this.announce(proposal)
+    })
+    this.#logged = cluster.newestLayout
+    cluster.onChange(() => this.#logState())
   }
 
   /** Runs one step of the background task, and resolves with the delay before the next. */
   readonly run = async (): Promise<number> => {
-    const { selfId, cluster, peers, pollMs } = this.#parts
+    const { selfId, cluster, peers, pollMs } = this.#options
     this.#markLeft()
-    await this.#autoLeave()
+    await this.#automatic.leaveIfDue()
     const { phase, memberIds } = cluster.ring
     const isDriver = memberIds.find(peers.isRunning) === selfId
     if (!isDriver || peers.awaited.length > 0) return pollMs
-    if (phase === 'settled' || phase === 'handover') await this.#autoJoin()
+    if (phase === 'settled' || phase === 'handover') await this.#automatic.joinIfDue()
     const { ring } = cluster
     if (ring.phase === 'settled') return pollMs
     const { moved, holdups } = await this.survey()
     if (cluster.ring === ring && holdups.size === 0) this.#advance(nextState[ring.phase], moved)
-    return cluster.ring === ring && ring.phase !== 'joint' ? pollMs / 2 : pollMs / 5
+    // The driver polls faster during a change. It polls fastest in a phase that has just begun, which may have no work,
+    // and in the joint phase, in which every request needs two quorums.
+    const isPressing = cluster.ring !== ring || ring.phase === 'joint'
+    return isPressing ? pollMs / 5 : pollMs / 2
   }
 
-  /** Makes these nodes, of which this node is one, leave in one change as soon as that has no dangers. */
+  /** See `AutomaticChanges.leaveTogether`. */
   leaveTogether(ids: readonly string[]): void {
-    const sinceLayout = this.#parts.cluster.newestLayout?.number ?? 0
-    this.#leavers = { ids, sinceLayout, hasWarned: false }
+    this.#automatic.leaveTogether(ids)
   }
 
   /** Whether this node is outside the ring and holds no data, and no running change may still ask it about that. */
   get isDispensable(): boolean {
-    const { selfId, cluster } = this.#parts
+    const { selfId, cluster, progress } = this.#options
     const { phase, memberIds } = cluster.ring
     const isOutside = !memberIds.includes(selfId) && cluster.self?.state !== 'normal'
-    return phase === 'settled' && isOutside && hasHandedOver(this.#parts)
+    return phase === 'settled' && isOutside && progress.hasHandedOver
   }
 
   /** Asks all nodes what the running change waits for. The result is void if the ring has changed meanwhile. */
   async survey(): Promise<Survey> {
-    const { cluster, clock } = this.#parts
+    const { cluster, peers, clock, progress } = this.#options
     const { ring, metadata, digest: metadataDigest } = cluster
-    const reachable = reachableNodes(this.#parts)
-    const answers = await askProgress(this.#parts, reachable)
+    const reachable = reachableNodes({ cluster, peers })
+    const answers = await progress.ask(reachable)
     const nowMs = clock.monotonic()
     for (const id of ring.memberIds) {
       if (answers.has(id)) this.#silentSinceMs.delete(id)
-      else this.#silentSinceMs.set(id, this.#silentSinceMs.get(id) ?? nowMs)
+      else if (!this.#silentSinceMs.has(id)) this.#silentSinceMs.set(id, nowMs)
     }
-    const layout = metadata.layouts.at(-1)?.id ?? ''
-    const earlier = layout === this.#latest.layout ? this.#latest.answers : []
-    if (cluster.ring === ring) this.#latest = { layout, answers: new Map([...earlier, ...answers]) }
     const isLongGone = (id: string) => nowMs - (this.#silentSinceMs.get(id) ?? nowMs) >= longGoneMs
     const holdups = holdupsOf({ metadata, metadataDigest, ring, answers, reachable, isLongGone })
-    const latest = this.#latest.answers
+
+    if (cluster.ring === ring) this.#remember(metadata.layouts.at(-1)?.id, answers)
+    const latest: ProgressAnswers = this.#latest?.answers ?? new Map()
     const moved = totalMoved(latest)
     const description = describeWorkLeft(ring, { answers, holdups, moved })
-    if (description !== this.#workLeft.description) this.#workLeft = { description, sinceMs: nowMs }
+    if (this.#workLeft?.description !== description)
+      this.#workLeft = { description, sinceMs: nowMs }
     const isStalled = nowMs - this.#workLeft.sinceMs >= stalledMs
     return { answers, latest, holdups, moved, isStalled }
   }
 
   /** Announces a layout and returns its number. Errors: those of `announce`. */
   announce(proposal: Proposal): number {
-    const { selfId, cluster, random } = this.#parts
-    const announcement = { id: `${selfId}/${toHex(random.bytes(8))}`, nowMs: this.#nowMs }
-    cluster.merge(announce(cluster.metadata, cluster.ring, proposal, announcement))
-    return cluster.newestLayout?.number ?? 0
-  }
-
-  get #nowMs(): number {
-    return Math.max(0, Math.floor(this.#parts.clock.now()))
-  }
-
-  #advance(state: (typeof nextState)[keyof typeof nextState], moved: Survey['moved']): void {
-    const { cluster } = this.#parts
+    const { selfId, cluster, random } = this.#options
+    const id = `${selfId}/${toHex(random.bytes(layoutIdBytes))}`
+    cluster.merge(announce(cluster.metadata, cluster.ring, proposal, { id, nowMs: this.#nowMs }))
     const newest = cluster.newestLayout
+    assert(newest !== undefined, 'a node that has announced a layout knows one')
+    return newest.number
+  }
+
+  /** The wall-clock time as a layout stores it: a whole number that is not negative. */
+  get #nowMs(): number {
+    return Math.max(0, Math.floor(this.#options.clock.now()))
+  }
+
+  /** Adds answers to the latest ones. Those about another layout are dropped. */
+  #remember(layoutId: string | undefined, answers: ProgressAnswers): void {
+    const latest = this.#latest
+    const earlier = latest !== null && latest.layoutId === layoutId ? latest.answers : []
+    this.#latest = { layoutId, answers: new Map([...earlier, ...answers]) }
+  }
+
+  #advance(
+    state: 'inForce' | 'complete' | 'settled',
+    { rowsMoved, bytesMoved }: MovedTotals
+  ): void {
+    const { cluster } = this.#options
     const before = layoutStates[layoutStates.indexOf(state) - 1]
-    assert(newest?.state === before, 'the newest layout advances by one state at a time')
+    assert(
+      cluster.newestLayout?.state === before,
+      'the newest layout advances by one state at a time'
+    )
+    // The facts of a layout merge by their maximum, so a time of 0 leaves the stored one as it is.
     const finishedMs = state === 'complete' ? this.#nowMs : 0
-    cluster.merge(advance(cluster.metadata, { state, finishedMs, ...moved }))
+    cluster.merge(advance(cluster.metadata, { state, finishedMs, rowsMoved, bytesMoved }))
   }
 
   /**
@@ -127,89 +172,21 @@ export class ChangeDriver {
    * for another node.
    */
   #markLeft(): void {
-    const { selfId, cluster, log } = this.#parts
+    const { selfId, cluster, progress, log } = this.#options
     const record = cluster.metadata.members.get(selfId)
     const isOutside = !cluster.ring.memberIds.includes(selfId)
-    if (!isOutside || record?.state !== 'normal' || !hasHandedOver(this.#parts)) return
+    if (!isOutside || record?.state !== 'normal' || !progress.hasHandedOver) return
     cluster.putMember({ ...record, state: 'left' })
     log.info({}, 'this node has left the cluster and holds no data; it can be stopped')
   }
 
-  async #autoJoin(): Promise<void> {
-    const { cluster, peers, clock } = this.#parts
-    const waiting = cluster.others.filter(({ id }) => cluster.isWaiting(id) && peers.isUp(id))
-    const answers = await askProgress(this.#parts, idsOf(waiting))
-    const ids = [...answers].flatMap(([id, { autoJoin }]) => (autoJoin ? [id] : []))
-    const nowMs = clock.monotonic()
-    if (ids.join() !== this.#joiners.ids) {
-      this.#joiners = { ids: ids.join(), sinceMs: nowMs, hasWarned: false }
-    }
-    if (ids.length === 0 || nowMs - this.#joiners.sinceMs < autoJoinSettleMs) return
-    this.#joiners.sinceMs = nowMs
-    await this.#announceIfSafe('join', ids, this.#joiners)
-  }
-
-  /**
-   * The first of the leavers announces their leave. It does so again if a concurrent change has won, but after a cancel only
-   * once it has restarted.
-   */
-  async #autoLeave(): Promise<void> {
-    const { selfId, cluster, peers, log } = this.#parts
-    const { ring } = cluster
-    const ids = this.#leavers.ids.filter((id) => includesMember(targetOf(ring), id))
-    if (ids[0] !== selfId || isChanging(ring) || peers.awaited.length > 0) return
-    if (this.#isLeaveCancelled) {
-      this.#leavers.ids = []
-      const advice =
-        'restart this host with the former node.processes, or with the present one to leave'
-      log.warn({ nodes: ids }, `the leave of the surplus processes was cancelled: ${advice}`)
-      return
-    }
-    await this.#announceIfSafe('leave', ids, this.#leavers)
-  }
-
-  /** Announces that the nodes join or leave, unless the plan has warnings. It logs the warnings once for each `group`. */
-  async #announceIfSafe(
-    action: keyof typeof waitingWords,
-    ids: readonly string[],
-    group: { hasWarned: boolean }
-  ): Promise<void> {
-    const { cluster, log } = this.#parts
-    const { ring } = cluster
-    const sizes = await askProgress(this.#parts, reachableNodes(this.#parts), true)
-    if (cluster.ring !== ring || isChanging(ring)) return
-    if (action === 'join' && !ids.every((id) => cluster.isWaiting(id))) return
-    const names = action === 'join' ? hostNamesOf(this.#parts).shorten(ids) : ids
-    const steps = names.map((node) => ({ action, node }))
-    const proposal = propose(cluster.metadata, ring, steps, (id) => sizes.has(id))
-    const { warnings } = describePlan(this.#parts, proposal, sizes)
-    if (warnings.length === 0) this.announce(proposal)
-    else if (!group.hasWarned) {
-      group.hasWarned = true
-      log.warn({ nodes: ids, warnings }, waitingWords[action])
-    }
-  }
-
-  get #isLeaveCancelled(): boolean {
-    const { selfId, cluster } = this.#parts
-    const { layouts } = cluster.metadata
-    const isOwnLeave = (step: ChangeStep) => step.action === 'leave' && step.node === selfId
-    return layouts
-      .filter((layout) => layout.number > this.#leavers.sinceLayout && isCancel(layout))
-      .some(({ parent }) => findById(layouts, parent)?.steps.some(isOwnLeave))
-  }
-
-  #describeNewest(): string {
-    const { newestLayout } = this.#parts.cluster
-    return `${newestLayout?.id} ${newestLayout?.state}`
-  }
-
+  /** Logs each state of a change once. Layout 0 founds the cluster, and is no change. */
   #logState(): void {
-    const { cluster, log } = this.#parts
+    const { cluster, log } = this.#options
     const newest = cluster.newestLayout
-    if (newest === undefined || newest.number === 0 || this.#logged === this.#describeNewest())
-      return
-    this.#logged = this.#describeNewest()
+    if (newest === undefined || newest.number === 0) return
+    if (newest.id === this.#logged?.id && newest.state === this.#logged.state) return
+    this.#logged = newest
     const fields = { layout: newest.number, changes: formatChangeSteps(newest.steps) }
     log.info(fields, `the membership change is ${stateWords[newest.state]}`)
   }
@@ -228,21 +205,4 @@ function describeWorkLeft(
     return `${id} ${partitions.length} ${sumOf(partitions, (one) => rows[one] ?? 0)}`
   })
   return `${epoch} ${phase === 'filling' ? moved.rowsMoved : 0} ${byNode}`
-}
-
-/** Whether a change is running that has not reached its handover. */
-function isChanging({ phase }: Ring): boolean {
-  return phase === 'filling' || phase === 'joint'
-}
-
-const waitingWords = {
-  join: 'nodes wait to join; see `anneal node join` and `plan`',
-  leave: 'the surplus processes wait to leave'
-}
-
-const stateWords = {
-  announced: 'in its filling phase: the new replicas receive their data',
-  inForce: 'in its joint phase: requests need a quorum in the old and the new layout',
-  complete: 'in its handover phase: the former replicas hand over their rows',
-  settled: 'settled'
 }

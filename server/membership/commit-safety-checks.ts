@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
+import { assert } from '../../core/assert.ts'
 import { distinct, idsOf, splitBy, sumOf } from '../../core/lists.ts'
 import { showSize } from '../../core/wording.ts'
 import { partitionShortages } from '../../ring/groups.ts'
@@ -9,10 +10,11 @@ import type { Proposal } from '../../ring/membership/transitions.ts'
 import { isMetBy, majority, regionalMajorities } from '../../ring/quorum.ts'
 import { countedRegion, replicaCount, unnamedRegion } from '../../ring/replication.ts'
 import { allPartitions, type Ring, targetOf } from '../../ring/ring.ts'
-import { hostNamesOf, type MembershipParts } from './membership-parts.ts'
+import { hostNamesOf } from './membership-parts.ts'
 import type { ProgressAnswers } from './progress.ts'
-import { withoutIntactMajority } from './recovery.ts'
+import { type DiskFacts, withoutIntactMajority } from './recovery.ts'
 
+/** What the plan says about one node. */
 interface Receiver {
   readonly id: string
   readonly host: string
@@ -26,7 +28,7 @@ const diskHeadroom = 1.25
 
 /** Lists the dangers of the change itself. They make a commit need force, as do the `setupDangers` that it adds. */
 export function dangersOf(
-  parts: MembershipParts,
+  parts: DiskFacts,
   proposal: Proposal,
   nodes: readonly Receiver[],
   answers: ProgressAnswers
@@ -34,66 +36,101 @@ export function dangersOf(
   const { ring } = parts.cluster
   const hosts = hostNamesOf(parts)
   const byHost = splitBy(nodes, ({ host }) => host)
-  const atRisk = lostByRemoval(parts, proposal, answers).length
-  const lostVotes = `without ${hosts.shorten(proposal.dead).join(', ')}, consistent keys have no majority of intact disks: in ${atRisk} partitions, confirmed writes may be lost`
+  const current = targetOf(ring)
+  const isGrowing = proposal.members.length > current.members.length
   return [
-    ...lostMajorities(ring, proposal, answers, hosts),
-    ...(atRisk === 0 ? [] : [lostVotes]),
-    ...nodeDangers(parts, proposal, answers, hosts),
+    ...removalDangers(ring, proposal, hosts),
+    ...silenceDangers(ring, proposal, answers, hosts),
+    ...consistencyDangers(parts, proposal, answers, hosts),
+    ...stepDangers(parts, proposal, answers, hosts),
     ...byHost.flatMap((group) => receiverDangers(group, answers, hosts)),
-    ...regionDangers(targetOf(ring), proposal, hosts),
-    ...spreadDangers(targetOf(ring), proposal),
-    ...(proposal.members.length > targetOf(ring).members.length ? partitionShortages(proposal) : [])
+    ...misplacedMembers(current, proposal, hosts),
+    ...indispensableRegions(current, proposal),
+    ...spreadDangers(current, proposal),
+    ...(isGrowing ? partitionShortages(proposal) : [])
   ]
 }
 
-function lostMajorities(
+/** Warns of the partitions that lose the majority of their replicas, or all of them, with the dead nodes. */
+function removalDangers(ring: Ring, proposal: Proposal, hosts: HostNames): string[] {
+  const dead = deadAfter(ring, proposal)
+  const isAlive = (id: string) => !dead.has(id)
+  const lost = allPartitions(ring).filter((partition) =>
+    ring.inForce.some((layout) => !isMetBy(regionalMajorities(layout, partition), isAlive))
+  )
+  const emptied = allPartitions(ring).filter((partition) => !ring.replicas(partition).some(isAlive))
+  const dangers: string[] = []
+  if (lost.length > 0) {
+    const names = hosts.shorten([...dead]).join(', ')
+    dangers.push(
+      `without ${names}, ${lost.length} partitions lose the majority of their replicas: confirmed writes that only those nodes hold are lost`
+    )
+  }
+  if (emptied.length > 0) {
+    dangers.push(`${emptied.length} partitions lose all their replicas: all their keys are lost`)
+  }
+  return dangers
+}
+
+/** Warns if the change would have to wait, because too few replicas of an old or the new layout have answered. */
+function silenceDangers(
   ring: Ring,
   proposal: Proposal,
   answers: ProgressAnswers,
   hosts: HostNames
 ): string[] {
-  const dead = new Set([...ring.dead, ...proposal.dead])
-  const isLost = (partition: number) =>
-    ring.inForce.some(
-      (layout) => !isMetBy(regionalMajorities(layout, partition), (id) => !dead.has(id))
-    )
-  const isEmptied = (partition: number) => ring.replicas(partition).every((id) => dead.has(id))
+  const dead = deadAfter(ring, proposal)
   const missedMajorities = (partition: number) =>
     [
       ...regionalMajorities(proposal, partition),
       ...ring.inForce.flatMap((layout) => regionalMajorities(layout, partition, dead))
     ].filter((needed) => !isMetBy([needed], (id) => answers.has(id)))
-  const all = allPartitions(ring)
-  const [lost, emptied] = [isLost, isEmptied].map((test) => all.filter(test).length)
-  const blocked = all.map(missedMajorities).filter(({ length }) => length > 0)
-  // The change does not need the silent members of other groups.
-  const silent = blocked
-    .flat()
-    .flatMap(({ replicas }) => replicas.filter((id) => !answers.has(id)))
-    .sort()
+  const blocked = allPartitions(ring)
+    .map(missedMajorities)
+    .filter((missed) => missed.length > 0)
+  if (blocked.length === 0) return []
+  // Only the silent replicas of these majorities are named. The change does not need the other silent members.
+  const silent = blocked.flat().flatMap(({ replicas }) => replicas.filter((id) => !answers.has(id)))
+  const names = hosts.shorten(silent.sort()).join(', ')
   return [
-    lost &&
-      `without ${hosts.shorten([...dead]).join(', ')}, ${lost} partitions lose the majority of their replicas: confirmed writes that only those nodes hold are lost`,
-    emptied && `${emptied} partitions lose all their replicas: all their keys are lost`,
-    blocked.length &&
-      `${blocked.length} partitions have no reachable majority, and the change waits until they have: bring back ${hosts.shorten(silent).join(', ')}, or remove them if they are dead`
-  ].filter((danger) => typeof danger === 'string')
+    `${blocked.length} partitions have no reachable majority, and the change waits until they have: bring back ${names}, or remove them if they are dead`
+  ]
+}
+
+/** Warns if consistent keys may lose confirmed writes. See `lostByRemoval`. */
+function consistencyDangers(
+  parts: DiskFacts,
+  proposal: Proposal,
+  answers: ProgressAnswers,
+  hosts: HostNames
+): string[] {
+  const atRisk = lostByRemoval(parts, proposal, answers)
+  if (atRisk.length === 0) return []
+  const names = hosts.shorten(proposal.dead).join(', ')
+  return [
+    `without ${names}, consistent keys have no majority of intact disks: in ${atRisk.length} partitions, confirmed writes may be lost`
+  ]
+}
+
+/** The nodes that count as dead once the proposal is in force. */
+function deadAfter(ring: Ring, proposal: Proposal): Set<string> {
+  return new Set([...ring.dead, ...proposal.dead])
 }
 
 /**
  * The partitions that a removal leaves without a majority of intact disks. A forced commit accepts their loss.
  *
- * A partition with a silent replica is left to `anneal recover`. Otherwise: a node is cut off, and the other members drop a
- * bucket. An operator removes one dead member on that node, which makes all others absentees. They are never admitted again.
+ * A partition with a silent replica is left to `anneal recover`, because accepting a loss marks every unreachable member
+ * as an absentee. Otherwise this could happen: a node is cut off, and the other members drop a bucket. On the node that is
+ * cut off, an operator removes one dead member. That makes all other members absentees, and they are never admitted again.
  */
 export function lostByRemoval(
-  parts: MembershipParts,
+  parts: DiskFacts,
   proposal: Proposal,
   answers: ProgressAnswers
 ): number[] {
   const { ring } = parts.cluster
-  const dead = new Set([...ring.dead, ...proposal.dead])
+  const dead = deadAfter(ring, proposal)
   return withoutIntactMajority(parts, answers, dead).filter((partition) => {
     const replicas = ring.replicas(partition)
     const survivors = replicas.filter((id) => !dead.has(id))
@@ -101,16 +138,18 @@ export function lostByRemoval(
   })
 }
 
-function nodeDangers(
-  { cluster }: MembershipParts,
+/** Warns of a removal of a running node, and of a leave of a silent one. In both cases the other step is the right one. */
+function stepDangers(
+  { cluster }: Pick<DiskFacts, 'cluster'>,
   proposal: Proposal,
   answers: ProgressAnswers,
   hosts: HostNames
 ): string[] {
   const current = targetOf(cluster.ring)
-  const { dead = [] } = cluster.newestLayout ?? {}
+  const dead = cluster.newestLayout?.dead ?? []
   const known = new HostNames(cluster.metadata.members.values())
-  const named = (name: string, test: (id: string) => boolean) =>
+  // Returns those nodes of a node or host that depart and pass the test.
+  const departing = (name: string, test: (id: string) => boolean) =>
     hosts.shorten(known.idsOf(name).filter((id) => !includesMember(proposal, id) && test(id)))
   const leavesSilently = (id: string) =>
     !answers.has(id) &&
@@ -118,46 +157,48 @@ function nodeDangers(
     (includesMember(current, id) || dead.includes(id))
   return proposal.steps.flatMap((step) => {
     if (step.action === 'remove') {
-      return named(step.node, (id) => answers.has(id)).map(
+      return departing(step.node, (id) => answers.has(id)).map(
         (name) =>
           `${name} is running: a removed node hands nothing over and can never return; use \`anneal node leave\``
       )
     }
     if (step.action !== 'leave') return []
-    return named(step.node, leavesSilently).map(
+    return departing(step.node, leavesSilently).map(
       (name) =>
         `${name} does not answer and cannot hand over its rows: start it, or use \`anneal node remove\` if it is dead`
     )
   })
 }
 
-/** Lists the members that would not serve their region as the operator may expect, and the regions that cannot be missed. */
-function regionDangers(before: Placement, after: Placement, hosts: HostNames): string[] {
+/** Warns of the members that would not serve their region as the operator may expect. */
+function misplacedMembers(before: Placement, after: Placement, hosts: HostNames): string[] {
   const { replication } = after
   const misplaced = after.members.flatMap((member) => {
     const name = hosts.hostOf(member.id)
     const { region } = member
-    const isIdle = includesMember(before, member.id) && !holdsData(before.replication, member)
-    if (!holdsData(replication, member) && !isIdle) {
+    const wasIdle = includesMember(before, member.id) && !holdsData(before.replication, member)
+    if (!holdsData(replication, member) && !wasIdle) {
       return `${name} would hold nothing: its region "${region}" has no replicas. Let it leave, or use \`anneal node replicas\``
     }
-    const isKnown = region === '' || before.members.some((other) => other.region === region)
+    const isKnown =
+      region === unnamedRegion || before.members.some((other) => other.region === region)
     if (isKnown || !replication.has(unnamedRegion)) return []
     return `${name} is in the region "${region}", but the cluster has no regions: that region would get no copies of its own, and each_quorum would not wait for it. Name the region of the members, and use \`anneal node replicas\``
   })
+  return distinct(misplaced)
+}
+
+/** Warns if the numbers of replicas change so that no majority is left without some region. */
+function indispensableRegions(before: Placement, { replication }: Placement): string[] {
+  if (replication.size === 1 || isDeepStrictEqual(before.replication, replication)) return []
   const total = replicaCount(replication)
   const needed = [...replication]
     .filter(([, copies]) => total - copies < majority(total))
     .map(([region]) => region)
-  if (
-    needed.length === 0 ||
-    replication.size === 1 ||
-    isDeepStrictEqual(before.replication, replication)
-  )
-    return distinct(misplaced)
+  if (needed.length === 0) return []
+  const regions = `${needed.length > 1 ? 'both regions,' : 'the region'} ${needed.join(' and ')}`
   return [
-    ...new Set(misplaced),
-    `consistent keys need ${needed.length > 1 ? 'both regions,' : 'the region'} ${needed.join(' and ')}: they and all requests with \`quorum\` need ${majority(total)} of the ${total} replicas, and stop everywhere while such a region is down or cut off`
+    `consistent keys need ${regions}: they and all requests with \`quorum\` need ${majority(total)} of the ${total} replicas, and stop everywhere while such a region is down or cut off`
   ]
 }
 
@@ -179,7 +220,9 @@ function receiverDangers(
   const neededBytes =
     bytesIn * diskHeadroom + Math.max(0, ...disks.map((disk) => disk.reservedBytes))
   if (bytesIn === 0 || neededBytes <= freeBytes) return dangers
-  const name = hosts.hostOf(nodes[0]?.id ?? '')
+  const [first] = nodes
+  assert(first !== undefined, 'a host that receives data has a node')
+  const name = hosts.hostOf(first.id)
   return [
     ...dangers,
     `the disk of ${name} is too small: it has ${showSize(freeBytes)} free, and needs ${showSize(neededBytes)} to take ${showSize(bytesIn)}`
@@ -196,9 +239,11 @@ function spreadDangers(before: Placement, after: Placement): string[] {
       const count = (level: 'host' | 'zone') => new Set(local.map((member) => member[level])).size
       return { hosts: count('host'), zones: count('zone') }
     }
-    const [was, now] = [spreadOf(before), spreadOf(after)]
+    const was = spreadOf(before)
+    const now = spreadOf(after)
     const place = region === unnamedRegion ? '' : ` in region ${region}`
-    if (copies - now.hosts > Math.max(0, copiesBefore - was.hosts)) {
+    const hostsLackingBefore = Math.max(0, copiesBefore - was.hosts)
+    if (copies - now.hosts > hostsLackingBefore) {
       const effect =
         region === unnamedRegion || now.hosts >= majority(copies)
           ? 'keys have fewer copies'

@@ -1,10 +1,10 @@
+import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
 import { idsOf, mapById } from '../../core/lists.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import { pause } from '../../core/waiting.ts'
-import type { Member } from '../../ring/member.ts'
-import { hostCountOf } from '../../ring/member.ts'
+import { hostCountOf, type Member } from '../../ring/member.ts'
 import { announce, propose } from '../../ring/membership/transitions.ts'
 import { objectsRange } from '../../storage/rows/keys.ts'
 import { hasOnlyOwnSeeds } from '../config/processes.ts'
@@ -48,12 +48,13 @@ export class Founding {
   readonly #agreedWith = new Set<string>()
   #isFounding = false
   /**
-   * The directory has rows, so this node has lost its metadata. Only an operator may give the rows a new cluster. Null
-   * until `start` has looked.
+   * Whether the directory has rows, which means that this node has lost its metadata. Only an operator may give those rows
+   * a new cluster. Null until `start` has looked.
    */
   #hasRows: boolean | null = null
   /** The rows are in a damaged database that the node has set aside. */
   #isSetAside = false
+  /** Why the automatic founding has not happened yet, for `waitingReason`. */
   #lastRefusal: string | null = null
   #timer: TimerHandle | null = null
   #isStopped = false
@@ -70,14 +71,15 @@ export class Founding {
     this.#isSetAside = true
   }
 
-  /** Calls `init` by itself if the settings ask for that. A cluster of one exists when this resolves. */
+  /** Begins the automatic founding, if the settings ask for one. A node that runs alone has its cluster when this resolves. */
   async start(): Promise<void> {
     const { cluster, store } = this.#parts
     if (cluster.id !== null) return
     this.#hasRows = this.#isSetAside || (await store.scan(objectsRange, 1)).rows.length > 0
-    if (this.#hasRows || this.#expectedNodes === 0) return
-    if (this.#expectedNodes === 1) await this.#listenForCluster()
-    if (!this.#isStopped) await this.#foundOnceComplete()
+    const expected = this.#expectedHosts
+    if (this.#hasRows || expected === null) return
+    if (expected === 1) await this.#listenForCluster()
+    if (!this.#isStopped) await this.#foundOnceComplete(expected)
   }
 
   /**
@@ -90,8 +92,9 @@ export class Founding {
     const untilMs = clock.monotonic() + foundingDelayMs
     this.#lastRefusal = `it founds a new one unless an existing cluster dials it within ${foundingDelayMs / 1000} seconds`
     log.info({}, `this node belongs to no cluster: ${this.#lastRefusal}`)
-    while (cluster.id === null && !this.#isStopped && clock.monotonic() < untilMs)
+    while (cluster.id === null && !this.#isStopped && clock.monotonic() < untilMs) {
       await pause(timers, retryMs)
+    }
   }
 
   /** Whether this member would found a second cluster if it lost its disk while no other host could dial it. */
@@ -100,7 +103,7 @@ export class Founding {
     const siblings = cluster.others.filter(({ host }) => host === cluster.self?.host)
     const seeds = config.seeds.filter((seed) => !siblings.some(({ peer }) => peer === seed))
     const hasOtherHosts = cluster.others.length > siblings.length
-    return hasOtherHosts && this.#expectedNodes === 1 && hasOnlyOwnSeeds(seeds, [config.node])
+    return hasOtherHosts && this.#expectedHosts === 1 && hasOnlyOwnSeeds(seeds, [config.node])
   }
 
   stop(): void {
@@ -108,7 +111,7 @@ export class Founding {
     this.#parts.timers.clear(this.#timer)
   }
 
-  /** Resolves once the cluster is durable on one node. Errors: `cluster_exists`, `not_ready`, `disk_full`. */
+  /** Founds the cluster for an operator, and resolves once it is durable on one node. Errors: `cluster_exists`, `not_ready`, `disk_full`. */
   async init(): Promise<{ members: string[] }> {
     const { clock, timers } = this.#parts
     const deadlineMs = clock.monotonic() + patienceMs
@@ -143,7 +146,7 @@ export class Founding {
     }
   }
 
-  /** Whether this process has taken part in founding the cluster. Ask when the node enters the cluster. */
+  /** Whether this process has taken part in founding the cluster. Read it at the moment when the node enters the cluster. */
   get hasTakenPart(): boolean {
     const { selfId, cluster } = this.#parts
     const proposers = [...this.#agreedWith, ...(this.#isFounding ? [selfId] : [])]
@@ -153,13 +156,19 @@ export class Founding {
 
   /** Says why this empty node serves nothing, and what to do. */
   get waitingReason(): string {
-    const [met, expected] = [this.#metHosts, this.#expectedNodes]
-    const orJoin = 'or add a member of an existing cluster to its seeds'
     if (this.#hasRows) return `this node ${this.#lostCluster}`
-    const state = `this node belongs to no cluster, and ${met} of ${expected} expected nodes have met`
-    const obstacle = this.#obstacle ?? (met >= expected ? this.#lastRefusal : null)
-    if (expected > 0) return `${state}: ${obstacle ?? `start the others, ${orJoin}`}`
-    return `this node belongs to no cluster: ${obstacle === null ? '' : `${obstacle}; then `}run \`anneal init\` to found one, ${orJoin}`
+    const expected = this.#expectedHosts
+    const obstacle = this.#obstacle
+    const orJoin = 'or add a member of an existing cluster to its seeds'
+    if (expected === null) {
+      const init = `run \`anneal init\` to found one, ${orJoin}`
+      const advice = obstacle === null ? init : `${obstacle}; then ${init}`
+      return `this node belongs to no cluster: ${advice}`
+    }
+    const met = this.#metHosts
+    const refusal = met >= expected ? this.#lastRefusal : null
+    const advice = obstacle ?? refusal ?? `start the others, ${orJoin}`
+    return `this node belongs to no cluster, and ${met} of ${expected} expected nodes have met: ${advice}`
   }
 
   /** Says why a node that has rows belongs to no cluster, and what to do. */
@@ -167,29 +176,32 @@ export class Founding {
     return this.#isSetAside ? setAsideDatabase : lostMetadata
   }
 
-  /** The number of hosts that found the cluster by themselves, or 0 if the node waits for an operator. */
-  get #expectedNodes(): number {
+  /** The number of hosts that found the cluster by themselves once they have met. Null if the node waits for an operator. */
+  get #expectedHosts(): number | null {
     const { cluster, node, seeds } = this.#parts.config
-    return cluster.expectedNodes || (hasOnlyOwnSeeds(seeds, [node]) ? 1 : 0)
+    if (cluster.expectedNodes > 0) return cluster.expectedNodes
+    return hasOnlyOwnSeeds(seeds, [node]) ? 1 : null
   }
 
-  async #foundOnceComplete(): Promise<void> {
+  /** Tries to found the cluster if the expected hosts have met, and repeats that until this node belongs to one. */
+  async #foundOnceComplete(expected: number): Promise<void> {
     const { cluster, timers } = this.#parts
-    const isComplete = this.#metHosts >= this.#expectedNodes && this.#obstacle === null
+    const isComplete = this.#metHosts >= expected && this.#obstacle === null
     if (isComplete) {
       await this.#attempt('automatic').catch((thrown: unknown) => {
         this.#lastRefusal = AnnealError.from(thrown).message
       })
     }
     if (cluster.id !== null || this.#isStopped) return
-    this.#timer = timers.set(() => void this.#foundOnceComplete(), retryMs)
+    this.#timer = timers.set(() => void this.#foundOnceComplete(expected), retryMs)
   }
 
-  /** Resolves with the ids of the initial members. */
+  /** Founds the cluster, or asks the node with the lowest id to do so. Resolves with the ids of the initial members. */
   async #attempt(origin: Origin): Promise<string[]> {
     const met = this.#checkedNodes(origin)
     const ids = idsOf(met)
-    const [lowest = ''] = ids
+    const [lowest] = ids
+    assert(lowest !== undefined, 'a node counts itself among the nodes that have met')
     if (lowest === this.#parts.selfId) await this.#found(met, origin)
     else await this.#ask(lowest, met, origin, foundTimeoutMs)
     return ids
@@ -199,6 +211,7 @@ export class Founding {
     await this.#parts.disk.unlessFull(this.#agreeAndCommit(met, origin))
   }
 
+  /** Gets the agreement of all other nodes, and commits layout 0. The first of `met` is this node. */
   async #agreeAndCommit(met: readonly Member[], origin: Origin): Promise<void> {
     const { selfId, cluster, clock, random, log } = this.#parts
     this.#isFounding = true
@@ -215,6 +228,7 @@ export class Founding {
       const proposal = propose(metadata, cluster.ring, steps, () => true)
       const announcement = { id: `${selfId}/${id}`, nowMs: Math.max(0, Math.floor(clock.now())) }
       await cluster.found(announce(metadata, cluster.ring, proposal, announcement))
+      // Gossip may have brought another cluster first. The check then throws `cluster_exists`.
       if (cluster.id !== id) this.#checkEmpty()
       log.info({ cluster: id, members: cluster.ring.memberIds }, 'founded the cluster')
     } finally {
@@ -236,7 +250,7 @@ export class Founding {
     throw new AnnealError(outcome.code, outcome.message)
   }
 
-  /** Returns the nodes that have met, if this node can take part in founding a cluster now. */
+  /** Returns the nodes that have met. Errors: `cluster_exists` or `not_ready` if this node cannot take part in a founding now. */
   #checkedNodes(origin: Origin): readonly Member[] {
     const { selfId } = this.#parts
     this.#checkEmpty()
@@ -249,6 +263,7 @@ export class Founding {
     return this.#met
   }
 
+  /** Errors: `cluster_exists` if this node belongs to a cluster. */
   #checkEmpty(): void {
     const { selfId, cluster } = this.#parts
     if (cluster.id === null) return
@@ -267,11 +282,11 @@ export class Founding {
   }
 
   /**
-   * A seed that may belong to a cluster. Once this node and its empty seeds are as many hosts as expected, a minority of
-   * silent seeds is passed over. Half of the seeds are not, because they could found a second cluster on the other side
-   * of a network partition.
+   * The address of a seed that may belong to a cluster, if there is one. Once this node and its empty seeds are as many
+   * hosts as expected, silent seeds are ignored if they are a minority. If they were half of the seeds, they could found a
+   * second cluster on the other side of a network partition.
    *
-   * Other empty nodes do not count. Otherwise: n1 and n2 lose their disks while n3 is down, the operator starts n4, and
+   * Empty nodes that are no seeds do not count. Otherwise: n1 and n2 lose their disks while n3 is down, the operator starts n4, and
    * the three found a cluster that answers "not found" for the keys on n3.
    */
   get #doubtfulSeed(): string | undefined {
@@ -290,14 +305,16 @@ export class Founding {
   get #obstacle(): string | null {
     const { selfId, config, cluster, peers } = this.#parts
     // Each node must agree to the founding, so no host takes part with only some of its processes.
-    const missing = missingSiblings(this.#parts)
-    if (missing > 0)
+    const missing = missingSiblings({ selfId, config, cluster, peers })
+    if (missing > 0) {
       return `node ${selfId} is waiting for ${missing} more of the processes of its host`
+    }
     const seed = this.#doubtfulSeed
     if (seed !== undefined) {
       const refusal = peers.refusals.find(({ address }) => address === seed)
-      if (refusal !== undefined)
+      if (refusal !== undefined) {
         return `node ${selfId} and its seed ${seed} refuse each other: ${refusal.detail}`
+      }
       return `the seed ${seed} of node ${selfId} has not answered, and may belong to a cluster: start that node, or remove it from the seeds`
     }
     const silent = [...this.#agreedWith].find((id) => !peers.isUp(id))
@@ -316,6 +333,7 @@ export class Founding {
   }
 }
 
+/** Lists the nodes as an `init` request names them. Two nodes agree only if their lists are equal. */
 function describe(nodes: readonly Member[]): string[] {
   return nodes.map(({ id, peer }) => `${id} at ${peer}`)
 }

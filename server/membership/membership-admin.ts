@@ -1,59 +1,105 @@
 import type { Static } from 'typebox'
 import { AnnealError, notReady } from '../../core/errors.ts'
 import { membersMax } from '../../core/limits.ts'
-import { type ChangeStep, setStep } from '../../ring/layout.ts'
+import { type ChangeStep, type Placement, setStep } from '../../ring/layout.ts'
 import { refuseChange } from '../../ring/membership/region-steps.ts'
 import { addSteps, restatesLayout } from '../../ring/membership/steps.ts'
 import { type Proposal, propose, proposeCancel } from '../../ring/membership/transitions.ts'
 import { countedRegion } from '../../ring/replication.ts'
 import { targetOf } from '../../ring/ring.ts'
 import { removedNotice } from '../cluster/own-record.ts'
+import type { Progress } from '../peers/codec/frames.ts'
 import { ChangeDriver } from './change-driver.ts'
 import { lostByRemoval } from './commit-safety-checks.ts'
 import { type MembershipParts, reachableNodes } from './membership-parts.ts'
 import { movedRecords } from './new-addresses.ts'
-import { describePlan } from './plan.ts'
-import { askProgress, ownProgress } from './progress.ts'
-import { acceptLoss, planRecovery } from './recovery.ts'
+import { describePlan, type MembershipPlan, type PlanParts } from './plan.ts'
+import { type ProgressAnswers, ProgressReports } from './progress.ts'
+import { acceptLoss, type LossPlan, planRecovery, type RecoveryParts } from './recovery.ts'
 import type { stageSchema } from './schemas.ts'
-import { describeMembership } from './status.ts'
+import {
+  describeMembers,
+  describeMembership,
+  type MembershipReport,
+  type MembersOverview
+} from './status.ts'
 
 export type StageRequest = Static<typeof stageSchema>
 
 const gossipTimeoutMs = 2000
+/** The most attempts at an operation that a concurrent change has overtaken. */
 const attemptsMax = 3
+/** Each node may have one step about its membership, and one about its attributes. */
+const stagedStepsMax = 2 * membersMax
+/** The version of the staged steps has 32 bits on the wire. */
+const stagedVersionMax = 2 ** 32 - 1
 
 /**
- * Lets an operator stage, plan, commit and cancel membership changes. Every method but `status` first merges the
- * metadata of the reachable nodes, and rejects with `not_ready` while this node does not know the cluster.
+ * Lets an operator stage, plan, commit and cancel membership changes. A method that plans or changes anything first
+ * merges the metadata of the reachable nodes, and rejects with `not_ready` while this node does not know the cluster.
  */
 export class MembershipAdmin {
   readonly driver: ChangeDriver
-  readonly #parts: MembershipParts
+  readonly #parts: Pick<MembershipParts, 'selfId' | 'config' | 'cluster' | 'peers' | 'disk' | 'log'>
+  readonly #planParts: PlanParts
+  readonly #recoveryParts: RecoveryParts
+  readonly #progress: ProgressReports
 
   constructor(parts: MembershipParts) {
-    this.#parts = parts
-    this.driver = new ChangeDriver(parts)
+    const { selfId, config, cluster, peers, disk, log, clock, timers, random, pollMs } = parts
+    const { store, trees, hints, remoteHints, handover, entropy } = parts
+    const { membershipCatchUps, ballotCatchUps, backupTimes, eras, onRecovery } = parts
+    this.#parts = { selfId, config, cluster, peers, disk, log }
+    this.#planParts = { cluster, config, clock, backupTimes, ballotCatchUps }
+    this.#recoveryParts = { selfId, cluster, peers, timers, eras, ballotCatchUps, onRecovery, log }
+    this.#progress = new ProgressReports({
+      selfId,
+      config,
+      cluster,
+      peers,
+      timers,
+      store,
+      trees,
+      disk,
+      hints,
+      remoteHints,
+      membershipCatchUps,
+      ballotCatchUps,
+      handover,
+      entropy
+    })
+    this.driver = new ChangeDriver({
+      selfId,
+      cluster,
+      peers,
+      clock,
+      random,
+      log,
+      pollMs,
+      progress: this.#progress,
+      warningsOf: (proposal, answers) => describePlan(this.#planParts, proposal, answers).warnings
+    })
   }
 
-  /** Reports this node's progress to a peer. */
-  progress(wantsSizes: boolean) {
-    return ownProgress(this.#parts, wantsSizes)
+  /** Answers a peer that asks for this node's progress. */
+  progress(request: { readonly wantsSizes: boolean }): Promise<Progress> {
+    return this.#progress.own(request)
   }
 
   /** Describes the members and the staged steps. Unlike `status`, it asks no peer. */
-  describe() {
-    const { change: _, history: __, ...described } = describeMembership(this.#parts, null)
-    return described
+  describe(): MembersOverview {
+    return describeMembers(this.#parts)
   }
 
-  async status() {
+  /** Describes the members and their changes. It asks the nodes about a running change, and again if its phase ends meanwhile. */
+  async status(): Promise<MembershipReport> {
     const { cluster } = this.#parts
     for (let attempt = 1; ; attempt++) {
       const { ring } = cluster
       const survey = ring.phase === 'settled' ? null : await this.driver.survey()
-      if (cluster.ring === ring || attempt === attemptsMax)
+      if (cluster.ring === ring || attempt === attemptsMax) {
         return describeMembership(this.#parts, survey)
+      }
     }
   }
 
@@ -66,7 +112,7 @@ export class MembershipAdmin {
   async stage(request: StageRequest): Promise<readonly ChangeStep[]> {
     const addresses = addressesIn(request)
     if (addresses.size > 0) {
-      await this.#move(addresses, request.force === true)
+      await this.#move(addresses, request)
       return this.#parts.cluster.metadata.staged.steps
     }
     await this.#prepare()
@@ -75,7 +121,8 @@ export class MembershipAdmin {
       const steps = addSteps(cluster.metadata.staged.steps, stepsOf(request)).filter(
         (step) => !restatesLayout(step, targetOf(cluster.ring))
       )
-      if (steps.length > 2 * membersMax) refuseChange('too many steps are staged')
+      if (steps.length > stagedStepsMax) refuseChange('too many steps are staged')
+      // The proposal is not needed yet. Making it refuses steps that are impossible.
       this.#propose(steps)
       this.#setStaged(steps)
       const { version } = cluster.metadata.staged
@@ -87,6 +134,7 @@ export class MembershipAdmin {
     }
   }
 
+  /** Forgets all staged steps. */
   async discard(): Promise<void> {
     await this.#prepare()
     this.#setStaged([])
@@ -94,16 +142,24 @@ export class MembershipAdmin {
   }
 
   /** Describes what the staged steps would move. Errors: `impossible_change` if they have become impossible. */
-  async plan() {
+  async plan(): Promise<MembershipPlan> {
+    await this.#prepare()
     const answers = await this.#askSizes()
-    return describePlan(this.#parts, this.#proposeStaged(), answers)
+    return describePlan(this.#planParts, this.#proposeStaged(), answers)
   }
 
   /** Announces the planned layout. Errors: `impossible_change`, `plan_changed`, `plan_has_warnings`. */
-  async commit({ digest, force = false }: { digest: string; force?: boolean }) {
+  async commit({
+    digest,
+    force = false
+  }: {
+    digest: string
+    force?: boolean
+  }): Promise<{ layout: number }> {
+    await this.#prepare()
     const answers = await this.#askSizes()
     const proposal = this.#proposeStaged()
-    const { warnings, ...plan } = describePlan(this.#parts, proposal, answers)
+    const plan = describePlan(this.#planParts, proposal, answers)
     if (plan.digest !== digest) {
       const message =
         'the staged steps, the members or the dangers have changed since that plan: look at the plan again'
@@ -112,65 +168,62 @@ export class MembershipAdmin {
     if (proposal.steps.length === 0) {
       refuseChange('nothing is staged: stage a step such as a join first')
     }
-    const { replication } = targetOf(this.#parts.cluster.ring)
-    for (const region of proposal.replication.keys()) {
-      const isEmpty = proposal.members.every(
-        (one) => countedRegion(proposal.replication, one) !== region
-      )
-      if (isEmpty && !replication.has(region))
-        refuseChange(`the new region ${region} would have no node: stage the join of its nodes too`)
-    }
+    checkNewRegions(targetOf(this.#parts.cluster.ring), proposal)
     const isForced = force || proposal.steps.some((step) => step.action === 'remove' && step.force)
+    const { warnings } = plan
     if (warnings.length > 0 && !isForced) {
       const message = `the plan has dangers, so the commit needs force: ${warnings.join('; ')}`
       throw new AnnealError('plan_has_warnings', message, { warnings })
     }
-    const lost = lostByRemoval(this.#parts, proposal, answers)
+    const lost = lostByRemoval(this.#planParts, proposal, answers)
     const layout = this.driver.announce(proposal)
     this.#setStaged([])
     await this.#spread()
     // The commit has succeeded in any case. If a node misses this, the status asks for `anneal recover`.
-    if (lost.length > 0) await acceptLoss(this.#parts, lost, proposal.dead).catch(() => {})
+    if (lost.length > 0) await acceptLoss(this.#recoveryParts, lost, proposal.dead).catch(() => {})
     return { layout }
   }
 
   /** Describes what `recover` would give up. */
-  async planRecovery() {
-    return planRecovery(this.#parts, await this.#askSizes())
+  async planRecovery(): Promise<LossPlan> {
+    await this.#prepare()
+    return planRecovery(this.#recoveryParts, await this.#askSizes())
   }
 
   /** Lets the partitions without a majority of intact disks serve again. Errors: `plan_has_warnings`, `quorum_unavailable`. */
-  async recover(isConfirmed: boolean) {
+  async recover({ force }: { readonly force: boolean }): Promise<LossPlan> {
     const plan = await this.planRecovery()
     const { partitions, down, warnings } = plan
     if (partitions.length === 0) return plan
-    if (!isConfirmed) {
+    if (!force) {
       const message = `the recovery needs ?force=true: ${warnings.join('; ')}`
       throw new AnnealError('plan_has_warnings', message, { warnings })
     }
-    await acceptLoss(this.#parts, partitions, down)
+    await acceptLoss(this.#recoveryParts, partitions, down)
     return plan
   }
 
   /** Announces the members from before the running change. The layout is null if no change runs. */
-  async cancel() {
+  async cancel(): Promise<{ layout: number | null }> {
     await this.#prepare()
     const proposal = proposeCancel(this.#parts.cluster.metadata)
-    const layout = proposal && this.driver.announce(proposal)
+    const layout = proposal === null ? null : this.driver.announce(proposal)
     await this.#spread()
     return { layout }
   }
 
   /** Records new peer addresses. It does not wait for the peers, because they may be unreachable until it is done. */
-  async #move(addresses: ReadonlyMap<string, string>, isForced: boolean): Promise<void> {
+  async #move(addresses: ReadonlyMap<string, string>, { force }: StageRequest): Promise<void> {
     const { selfId, config, cluster, peers, log } = this.#parts
     await this.#gossip()
     this.#checkInCluster()
     const { misplacedNotice } = cluster
     if (misplacedNotice !== null) {
+      // This node runs at another address than its record says, so it may be a copy of a member. The only move that it
+      // accepts is its own, with force, and that makes it a separate cluster.
       const advertised = config.node.advertisePeer ?? config.node.peer
       const isOwnMove = addresses.size === 1 && addresses.get(selfId) === advertised
-      if (!isOwnMove || !isForced) refuseChange(misplacedNotice)
+      if (!isOwnMove || force !== true) refuseChange(misplacedNotice)
       cluster.separate()
       return this.#spread()
     }
@@ -203,27 +256,27 @@ export class MembershipAdmin {
   #setStaged(steps: readonly ChangeStep[]): void {
     const { selfId: writer, cluster } = this.#parts
     const { metadata } = cluster
-    if (steps.length + metadata.staged.steps.length === 0) return
-    const version = Math.min(metadata.staged.version + 1, 2 ** 32 - 1)
+    if (steps.length === 0 && metadata.staged.steps.length === 0) return
+    const version = Math.min(metadata.staged.version + 1, stagedVersionMax)
     cluster.merge({ ...metadata, staged: { version, writer, steps } })
   }
 
   /**
-   * Merges the metadata of the nodes, and asks them for the sizes of their data. It asks again if a running change enters
-   * its next ring epoch meanwhile, because some nodes would then seem to be down.
+   * Asks the reachable nodes for the sizes of their data. A node in another ring epoch gives no answer and would seem to be
+   * down. So if an answer is missing, this gossips and asks again: once in any case, and once more if the ring has changed.
    */
-  async #askSizes() {
-    await this.#prepare()
+  async #askSizes(): Promise<ProgressAnswers> {
     for (let attempt = 1; ; attempt++) {
       const { ring } = this.#parts.cluster
       const reachable = reachableNodes(this.#parts)
-      const answers = await askProgress(this.#parts, reachable, true)
+      const answers = await this.#progress.ask(reachable, { wantsSizes: true })
       if (answers.size === reachable.length || attempt === attemptsMax) return answers
       await this.#gossip()
       if (this.#parts.cluster.ring === ring && attempt > 1) return answers
     }
   }
 
+  /** Merges the metadata of the reachable nodes. Errors: `not_ready` if this node may not know the whole cluster. */
   async #prepare(): Promise<void> {
     const { cluster, peers } = this.#parts
     await this.#gossip()
@@ -254,6 +307,15 @@ export class MembershipAdmin {
   }
 }
 
+/** Errors: `impossible_change` if the proposal gives replicas to a new region that has no member. */
+function checkNewRegions(current: Placement, { replication, members }: Proposal): void {
+  for (const region of replication.keys()) {
+    const hasMember = members.some((member) => countedRegion(replication, member) === region)
+    if (hasMember || current.replication.has(region)) continue
+    refuseChange(`the new region ${region} would have no node: stage the join of its nodes too`)
+  }
+}
+
 function cannotChange(problem: string): AnnealError {
   return notReady(`cannot change the members: ${problem}`)
 }
@@ -265,13 +327,17 @@ function addressesIn(request: StageRequest): ReadonlyMap<string, string> {
     attributes.flatMap(([id, { peer }]) => (peer === undefined ? [] : [[id, peer] as const]))
   )
   const isMove = (step: ChangeStep) =>
-    step.action === 'set' && (step.zone ?? step.region ?? step.weight) === undefined
+    step.action === 'set' &&
+    step.zone === undefined &&
+    step.region === undefined &&
+    step.weight === undefined
   if (addresses.size === 0 || stepsOf(request).every(isMove)) return addresses
   const problem =
     'a new peer address takes effect at once, and other steps are staged: send them separately'
   refuseChange(problem)
 }
 
+/** Translates a request into steps. Errors: `impossible_change` if it names a node twice. */
 function stepsOf(request: StageRequest): ChangeStep[] {
   const { join = [], leave = [], remove = [], replace = {}, set = {}, replicas, force } = request
   const named = [...join, ...leave, ...remove, ...Object.entries(replace).flat()]
@@ -282,7 +348,9 @@ function stepsOf(request: StageRequest): ChangeStep[] {
   return [
     ...join.map((node): ChangeStep => ({ action: 'join', node })),
     ...leave.map((node): ChangeStep => ({ action: 'leave', node })),
-    ...remove.map((node): ChangeStep => ({ action: 'remove', node, ...(force && { force }) })),
+    ...remove.map(
+      (node): ChangeStep => (force ? { action: 'remove', node, force } : { action: 'remove', node })
+    ),
     ...Object.entries(replace).map(([node, by]): ChangeStep => ({ action: 'replace', node, by })),
     ...Object.entries(set).map(([node, attributes]) => setStep(node, attributes)),
     ...(replicas === undefined ? [] : [{ action: 'replicas', replicas } as const])

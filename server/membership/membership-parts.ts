@@ -16,7 +16,7 @@ import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { DiskWatch } from '../process/disk-watch.ts'
 
-/** The parts of a node that membership changes depend on. */
+/** The parts of a node that membership changes depend on. Only `MembershipAdmin` gets them all; the others pick theirs. */
 export interface MembershipParts {
   readonly selfId: string
   readonly config: Config
@@ -43,14 +43,17 @@ export interface MembershipParts {
 }
 
 /** This node and all peers that are up, whether or not they are members. */
-export function reachableNodes({ cluster, peers }: MembershipParts): string[] {
+export function reachableNodes({
+  cluster,
+  peers
+}: Pick<MembershipParts, 'cluster' | 'peers'>): string[] {
   return idsOf(
     cluster.members.filter(({ id, state }) => state !== 'removed' && peers.isRunning(id))
   )
 }
 
 /** The names of the nodes that have neither left nor been removed. */
-export function hostNamesOf({ cluster }: MembershipParts): HostNames {
+export function hostNamesOf({ cluster }: Pick<MembershipParts, 'cluster'>): HostNames {
   return new HostNames(cluster.members.filter(isPresent))
 }
 

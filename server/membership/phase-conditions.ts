@@ -4,7 +4,7 @@ import { copiesOn, hasReached, includesMember, layoutsSince } from '../../ring/l
 import { isMetBy, regionalMajorities } from '../../ring/quorum.ts'
 import { allPartitions, isMoving, type Ring, targetOf } from '../../ring/ring.ts'
 import type { ClusterMetadata } from '../cluster/cluster-metadata.ts'
-import type { ProgressAnswers, totalMoved } from './progress.ts'
+import type { MovedTotals, ProgressAnswers } from './progress.ts'
 
 /** The facts about a membership change in one ring epoch. */
 export interface ChangeFacts {
@@ -27,7 +27,7 @@ export interface Survey {
   /** The same, and the last answers of the nodes that are silent now. */
   readonly latest: ProgressAnswers
   readonly holdups: Holdups
-  readonly moved: ReturnType<typeof totalMoved>
+  readonly moved: MovedTotals
   /** Whether this node's surveys have shown no progress for some seconds. */
   readonly isStalled: boolean
 }
@@ -78,8 +78,8 @@ function nodesAwaited(
     mark('a change waits for a majority of the new replicas')
     return wanted.filter((id) => !isDone(id))
   }
-  const working =
-    ring.phase === 'filling' ? ring.pending(partition) : isMoving(ring, partition) ? wanted : []
+  if (ring.phase === 'joint' && !isMoving(ring, partition)) return []
+  const working = ring.phase === 'filling' ? ring.pending(partition) : wanted
   return working.filter((id) => !isDone(id) && !excused.has(id))
 }
 

@@ -2,7 +2,7 @@ import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
 import { mapById, sumOf } from '../../core/lists.ts'
 import { sortedByKey } from '../../core/order.ts'
-import { copiesOn, type Placement } from '../../ring/layout.ts'
+import { type ChangeStep, copiesOn, type Placement } from '../../ring/layout.ts'
 import { firstFilledFor, sourcesFor } from '../../ring/membership/sources.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
 import { type Ring, targetOf } from '../../ring/ring.ts'
@@ -22,8 +22,54 @@ interface Shift {
   readonly bytes: number
 }
 
-/** Works out what a proposal would move. `planSchema` describes the fields. */
-export function describePlan(parts: MembershipParts, proposal: Proposal, answers: ProgressAnswers) {
+/** The parts of a node that a plan reads. */
+export type PlanParts = Pick<
+  MembershipParts,
+  'cluster' | 'config' | 'clock' | 'backupTimes' | 'ballotCatchUps'
+>
+
+/** What a proposal would move, and its dangers. `planSchema` describes the fields. */
+export interface MembershipPlan {
+  readonly digest: string
+  readonly changes: readonly ChangeStep[]
+  readonly removed: readonly string[]
+  readonly reasons: string[]
+  readonly moves: PlannedMove[]
+  readonly nodes: PlannedNode[]
+  readonly partitions: Pick<Shift, 'id' | 'before' | 'after'>[]
+  readonly etaSeconds: number
+  readonly warnings: string[]
+  readonly notes: string[]
+}
+
+interface PlannedMove {
+  /** Null if no replica of these partitions is left. */
+  readonly from: string | null
+  readonly to: string
+  readonly partitions: number
+  readonly rows: number
+  readonly bytes: number
+}
+
+interface PlannedNode {
+  readonly id: string
+  readonly host: string
+  readonly zone: string
+  readonly partitionsBefore: number
+  readonly partitionsAfter: number
+  readonly rowsIn: number
+  readonly bytesIn: number
+  readonly rowsOut: number
+  readonly bytesOut: number
+  readonly freeBytes: number | null
+}
+
+/** Works out the plan of a proposal from the sizes that the nodes have reported. */
+export function describePlan(
+  parts: PlanParts,
+  proposal: Proposal,
+  answers: ProgressAnswers
+): MembershipPlan {
   const { cluster, config } = parts
   const { ring } = cluster
   const shifts = shiftsOf(ring, proposal, answers)
@@ -38,8 +84,7 @@ export function describePlan(parts: MembershipParts, proposal: Proposal, answers
   const { added, notes } = setupDangersOf(parts, proposal, answers)
   const warnings =
     steps.length === 0 ? [] : dangersOf(parts, proposal, nodes, answers).concat(added)
-  // The digest covers the dangers, so that force accepts only the ones that the operator has seen. It omits the figures
-  // after the colon, which may drift.
+  // The digest covers the dangers, so that force accepts only the ones that the operator has seen.
   const dangers = warnings.map(gistOf)
   const shown = JSON.stringify([base, steps, dead, members, replicas, dangers])
   return {
@@ -57,7 +102,11 @@ export function describePlan(parts: MembershipParts, proposal: Proposal, answers
 }
 
 /** Splits the dangers of the planned layout into those that the change adds, and the notes about those that exist already. */
-function setupDangersOf(parts: MembershipParts, proposal: Proposal, answers: ProgressAnswers) {
+function setupDangersOf(
+  parts: PlanParts,
+  proposal: Proposal,
+  answers: ProgressAnswers
+): Record<'added' | 'notes', string[]> {
   const textsFor = (layout: Placement) =>
     setupDangers(parts, layout, (id) => answers.get(id)?.processes).map(
       ({ text, advice }) => `${text}; ${advice}`
@@ -69,11 +118,14 @@ function setupDangersOf(parts: MembershipParts, proposal: Proposal, answers: Pro
   return { added, notes }
 }
 
-function gistOf(danger: string) {
-  return danger.split(':')[0]
+/** Returns the text before the first colon, which identifies a danger. The figures after it may drift. */
+function gistOf(danger: string): string {
+  const [gist = danger] = danger.split(':')
+  return gist
 }
 
 function shiftsOf(ring: Ring, proposal: Proposal, answers: ProgressAnswers): Shift[] {
+  // Each node with data has sampled the size of its rows. The plan uses the mean of those samples.
   const samples = [...answers.values()].map(({ rowBytes }) => rowBytes).filter((size) => size > 0)
   const rowBytes = sumOf(samples, (size) => size / samples.length)
   return proposal.replicas.flatMap((after, id) => {
@@ -88,17 +140,21 @@ function total(shifts: readonly Shift[], field: 'rows' | 'bytes'): number {
   return sumOf(shifts, (shift) => shift[field])
 }
 
-const gains = (id: string) => (shift: Shift) =>
-  shift.after.includes(id) && !shift.before.includes(id)
-const loses = (id: string) => (shift: Shift) =>
-  shift.before.includes(id) && !shift.after.includes(id)
+function gainedBy(id: string, shifts: readonly Shift[]): Shift[] {
+  return shifts.filter(({ before, after }) => after.includes(id) && !before.includes(id))
+}
 
+function lostBy(id: string, shifts: readonly Shift[]): Shift[] {
+  return shifts.filter(({ before, after }) => before.includes(id) && !after.includes(id))
+}
+
+/** Lists, for each receiving node, the partitions that it gets from each source. */
 function movesOf(
   ring: Ring,
   proposal: Proposal,
   shifts: readonly Shift[],
   answers: ProgressAnswers
-) {
+): PlannedMove[] {
   return proposal.members.flatMap((member) => {
     const sourceOf = ({ id }: Shift) => {
       const sources = sourcesFor(ring, id, member)
@@ -108,7 +164,7 @@ function movesOf(
         null
       )
     }
-    const bySource = Map.groupBy(shifts.filter(gains(member.id)), sourceOf)
+    const bySource = Map.groupBy(gainedBy(member.id, shifts), sourceOf)
     return [...bySource.keys()].sort().map((from) => {
       const moved = bySource.get(from) ?? []
       const sizes = { rows: total(moved, 'rows'), bytes: total(moved, 'bytes') }
@@ -122,12 +178,13 @@ function nodesOf(
   proposal: Proposal,
   shifts: readonly Shift[],
   answers: ProgressAnswers
-) {
+): PlannedNode[] {
   const current = ring.inForce.at(-1) ?? proposal
   const members = mapById([...current.members, ...proposal.members])
 
   return sortedByKey(members).map(([id, { host, zone }]) => {
-    const [gained, lost] = [shifts.filter(gains(id)), shifts.filter(loses(id))]
+    const gained = gainedBy(id, shifts)
+    const lost = lostBy(id, shifts)
     return {
       id,
       host,

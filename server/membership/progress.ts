@@ -11,142 +11,207 @@ import { type MembershipParts, missingSiblings } from './membership-parts.ts'
 /** The progress of the nodes that answered, by id. */
 export type ProgressAnswers = ReadonlyMap<string, Progress>
 
+/** What the nodes have received for the newest layout. */
+export interface MovedTotals {
+  readonly rowsMoved: number
+  readonly bytesMoved: number
+}
+
+interface ProgressRequest {
+  /** Whether the answer should include the mean size of a row. The node reads some rows to find it. */
+  readonly wantsSizes: boolean
+}
+
+type ProgressOptions = Pick<
+  MembershipParts,
+  | 'selfId'
+  | 'config'
+  | 'cluster'
+  | 'peers'
+  | 'timers'
+  | 'store'
+  | 'trees'
+  | 'disk'
+  | 'hints'
+  | 'remoteHints'
+  | 'membershipCatchUps'
+  | 'ballotCatchUps'
+  | 'handover'
+  | 'entropy'
+>
+
+/** What this node has left to do in the present phase. */
+interface PhaseWork {
+  readonly waiting: number[]
+  /** Why the work is stalled, or null if it advances. */
+  readonly problem: string | null
+  readonly rowsPerSecond: number
+}
+
 const timeoutMs = 3000
 const sampledPartitions = 8
 const sampledRows = 32
-/** The joint rings in which their node has fetched the gossiped table. */
-const fetchedIn = new WeakSet<Ring>()
+/** The limit of a total. A layout stores the totals, and must stay valid whatever the peers have reported. */
+const totalMax = 2 ** 52
 
-/** Describes how far this node is in the present ring epoch. Resolves once those facts are on disk. */
-export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): Promise<Progress> {
-  const { selfId, cluster, membershipCatchUps, handover, trees, disk, entropy } = parts
-  const { ring } = cluster
-  const { phase } = ring
-  const { rows: rowsMoved, bytes: bytesMoved } = membershipCatchUps.moved
-  const rows = allPartitions(ring).map((partition) => Math.max(0, trees.keysIn(partition)))
-  // Until this node has fetched the table, the change waits for it in all its partitions.
-  const lacksTable = phase === 'joint' && !fetchedIn.has(ring)
-  if (lacksTable) void fetchTable(parts)
-  const tableHoldups = lacksTable
-    ? allPartitions(ring).filter((one) => ring.holds(one, selfId))
-    : []
-  const waiting = distinct([
-    ...membershipCatchUps.waiting,
-    ...parts.ballotCatchUps.holdups,
-    ...tableHoldups
-  ])
-  const work =
-    phase === 'handover'
-      ? {
-          waiting: handover.leftovers,
-          reason: handoverProblem(parts),
-          rowsPerSecond: handover.deletionRate.perSecond
-        }
-      : {
-          waiting,
-          reason: membershipCatchUps.problem || ballotProblem(parts),
-          rowsPerSecond: sumOf(entropy.accounts(), (one) =>
-            one.node === selfId ? one.convergingPerSecond : 0
-          )
-        }
-  const facts = {
-    ...work,
-    unsound: parts.ballotCatchUps.unsound,
-    lacksRecords: !cluster.standing.isWhole,
-    hasHandedOver: hasHandedOver(parts),
-    ...(disk.space && { freeBytes: disk.space.freeBytes }),
-    reservedBytes: disk.minFreeBytes ?? 0,
-    isFull: disk.full !== null,
-    processes: processCount(parts.config),
-    autoJoin: joinsByItself(parts),
-    metadataDigest: cluster.digest
+/** Reports how far this node is in a membership change, and asks the other nodes for their reports. */
+export class ProgressReports {
+  readonly #options: ProgressOptions
+  /** The joint rings in which this node has fetched the gossiped table. */
+  readonly #fetchedIn = new WeakSet<Ring>()
+
+  constructor(options: ProgressOptions) {
+    this.#options = options
   }
-  const rowBytes = wantsSizes ? await sampleRowBytes(parts, rows) : 0
-  // A node that forgot the epoch in a crash would confirm writes by the old layout again.
-  if (phase !== 'settled') await disk.unlessFull(parts.store.sync())
-  return { kind: 'progress', ...facts, rowsMoved, bytesMoved, rows, rowBytes }
-}
 
-/**
- * Fetches the gossiped table in a joint ring. Otherwise the new members could miss a generation, or a fence, that only
- * the old members have stored.
- */
-async function fetchTable(parts: MembershipParts): Promise<void> {
-  const { ring } = parts.cluster
-  const { isEnough } = await spread(parts, [], { until: isDecidingQuorum, timeoutMs })
-  if (isEnough) fetchedIn.add(ring)
-}
+  /**
+   * Asks the nodes for their progress. A node of another ring epoch gives no answer, and neither does a node that cannot
+   * sync its disk.
+   */
+  async ask(
+    ids: readonly string[],
+    { wantsSizes }: ProgressRequest = { wantsSizes: false }
+  ): Promise<ProgressAnswers> {
+    const { selfId, peers } = this.#options
+    const ask = (id: string) =>
+      id === selfId
+        ? this.own({ wantsSizes }).catch(() => null)
+        : peers.ask(id, 'small', { kind: 'askProgress', wantsSizes }, timeoutMs)
+    const answers = await Promise.all(ids.map(async (id) => [id, await ask(id)] as const))
+    return new Map(
+      answers.flatMap(([id, answer]) => (answer?.kind === 'progress' ? [[id, answer]] : []))
+    )
+  }
 
-/**
- * Whether this node asks to be joined. A further process of a host that is a member always does. It waits for its
- * siblings, so that they join in one change.
- */
-function joinsByItself(parts: MembershipParts): boolean {
-  const { config, cluster } = parts
-  const isOwnHost = ({ host }: { readonly host: string }) => host === cluster.self?.host
-  const isAdded = processCount(config) > 1 && targetOf(cluster.ring).members.some(isOwnHost)
-  return (config.cluster.autoJoin || isAdded) && missingSiblings(parts) === 0
-}
+  /** Describes how far this node is in the present ring epoch. Resolves once those facts are on disk. */
+  async own({ wantsSizes }: ProgressRequest): Promise<Progress> {
+    const { config, cluster, membershipCatchUps, ballotCatchUps, store, trees, disk } =
+      this.#options
+    const { ring } = cluster
+    const { rows: rowsMoved, bytes: bytesMoved } = membershipCatchUps.moved
+    const rows = allPartitions(ring).map((partition) => Math.max(0, trees.keysIn(partition)))
+    if (this.#lacksTable) void this.#fetchTable()
+    const work = ring.phase === 'handover' ? this.#handoverWork() : this.#catchUpWork()
+    // These facts are read before the first `await`, so that they all belong to one ring epoch.
+    const facts = {
+      waiting: work.waiting,
+      // On the wire, an empty reason means none.
+      reason: work.problem ?? '',
+      rowsPerSecond: work.rowsPerSecond,
+      unsound: ballotCatchUps.unsound,
+      lacksRecords: !cluster.standing.isWhole,
+      hasHandedOver: this.hasHandedOver,
+      ...(disk.space && { freeBytes: disk.space.freeBytes }),
+      reservedBytes: disk.minFreeBytes ?? 0,
+      isFull: disk.full !== null,
+      processes: processCount(config),
+      autoJoin: this.#joinsByItself,
+      metadataDigest: cluster.digest
+    }
+    const rowBytes = wantsSizes ? await this.#sampleRowBytes(rows) : 0
+    // A node that forgot the epoch in a crash would confirm writes by the old layout again.
+    if (ring.phase !== 'settled') await disk.unlessFull(store.sync())
+    return { kind: 'progress', ...facts, rowsMoved, bytesMoved, rows, rowBytes }
+  }
 
-/** Whether this node holds nothing that the replicas lack. A member's hints are covered by the reports instead. */
-export function hasHandedOver(parts: MembershipParts): boolean {
-  const { selfId, cluster, handover, hints, remoteHints } = parts
-  const hasWrites = hints.targets.length > 0 || remoteHints.hasWritesInFlight
-  return handover.isFinished && (cluster.ring.memberIds.includes(selfId) || !hasWrites)
-}
+  /** Whether this node holds nothing that the replicas lack. A member's hints are covered by the reports instead. */
+  get hasHandedOver(): boolean {
+    const { selfId, cluster, handover, hints, remoteHints } = this.#options
+    const hasWrites = hints.targets.length > 0 || remoteHints.hasWritesInFlight
+    return handover.isFinished && (cluster.ring.memberIds.includes(selfId) || !hasWrites)
+  }
 
-/** Says that this node has its rows and waits only for the catch-ups of consistent keys; empty otherwise. */
-function ballotProblem({ membershipCatchUps, ballotCatchUps }: MembershipParts): string {
-  const isHeldUp = membershipCatchUps.waiting.length === 0 && ballotCatchUps.holdups.length > 0
-  if (!isHeldUp || ballotCatchUps.report === null) return ''
-  return 'it must catch up on consistent keys with a majority of intact replicas (see `anneal status` if this lasts)'
-}
+  get #lacksTable(): boolean {
+    const { ring } = this.#options.cluster
+    return ring.phase === 'joint' && !this.#fetchedIn.has(ring)
+  }
 
-/** Why the handover of this node does not advance; empty if it does. */
-function handoverProblem({ selfId, cluster, handover, hints, peers }: MembershipParts): string {
-  const { memberIds } = cluster.ring
-  const awaited = memberIds.includes(selfId) ? [] : except(hints.targets, selfId)
-  const problem =
-    handover.problem || (awaited.length > 0 ? `it has hints for ${awaited.join(', ')}` : '')
-  const full = memberIds.filter((id) => peers.fullDisk(id) !== null)
-  if (problem === '' || full.length === 0) return problem
-  return `${problem}; the disk is nearly full on ${full.join(', ')}`
-}
+  /**
+   * Fetches the gossiped table in a joint ring. Otherwise the new members could miss a generation, or a fence, that only
+   * the old members have stored.
+   */
+  async #fetchTable(): Promise<void> {
+    const { cluster, peers, timers } = this.#options
+    const { ring } = cluster
+    const { isEnough } = await spread({ cluster, peers, timers }, [], {
+      until: isDecidingQuorum,
+      timeoutMs
+    })
+    if (isEnough) this.#fetchedIn.add(ring)
+  }
 
-async function sampleRowBytes(
-  { store }: MembershipParts,
-  rows: readonly number[]
-): Promise<number> {
-  const sampled = [...rows.keys()].filter((i) => rows[i] !== 0).slice(0, sampledPartitions)
-  const sizes: number[] = []
-  for (const partition of sampled) {
-    const slice = await store.scan(partitionRange(partition, rows.length), sampledRows)
-    for (const { key, row } of slice.rows) {
-      const large = row?.versions.filter(isLargeValue) ?? []
-      sizes.push(key.row.length + (row?.objectBytes.length ?? 0) + valueBytesOf(large))
+  #catchUpWork(): PhaseWork {
+    const { selfId, cluster, membershipCatchUps, ballotCatchUps, entropy } = this.#options
+    const { ring } = cluster
+    // Until this node has fetched the table, the change waits for it in all its partitions.
+    const withoutTable = this.#lacksTable
+      ? allPartitions(ring).filter((one) => ring.holds(one, selfId))
+      : []
+    const waiting = distinct([
+      ...membershipCatchUps.waiting,
+      ...ballotCatchUps.holdups,
+      ...withoutTable
+    ])
+    const problem = membershipCatchUps.problem ?? this.#ballotProblem()
+    const accounts = entropy.accounts().filter(({ node }) => node === selfId)
+    return { waiting, problem, rowsPerSecond: sumOf(accounts, (one) => one.convergingPerSecond) }
+  }
+
+  /** Says that this node has its rows, and waits only for the catch-ups of consistent keys. Null if that is not so. */
+  #ballotProblem(): string | null {
+    const { membershipCatchUps, ballotCatchUps } = this.#options
+    const isHeldUp = membershipCatchUps.waiting.length === 0 && ballotCatchUps.holdups.length > 0
+    if (!isHeldUp || ballotCatchUps.report === null) return null
+    return 'it must catch up on consistent keys with a majority of intact replicas (see `anneal status` if this lasts)'
+  }
+
+  #handoverWork(): PhaseWork {
+    const { leftovers, deletionRate } = this.#options.handover
+    return {
+      waiting: leftovers,
+      problem: this.#handoverProblem(),
+      rowsPerSecond: deletionRate.perSecond
     }
   }
-  return sum(sizes) / (sizes.length || 1)
-}
 
-/**
- * Asks the nodes for their progress. A node of another ring epoch gives no answer, and neither does a node that cannot
- * sync its disk.
- */
-export async function askProgress(
-  parts: MembershipParts,
-  ids: readonly string[],
-  wantsSizes = false
-): Promise<ProgressAnswers> {
-  const { selfId, peers } = parts
-  const ask = (id: string) =>
-    id === selfId
-      ? ownProgress(parts, wantsSizes).catch(() => null)
-      : peers.ask(id, 'small', { kind: 'askProgress', wantsSizes }, timeoutMs)
-  const answers = await Promise.all(ids.map(async (id) => [id, await ask(id)] as const))
-  return new Map(
-    answers.flatMap(([id, answer]) => (answer?.kind === 'progress' ? [[id, answer]] : []))
-  )
+  #handoverProblem(): string | null {
+    const { selfId, cluster, handover, hints, peers } = this.#options
+    const { memberIds } = cluster.ring
+    const awaited = memberIds.includes(selfId) ? [] : except(hints.targets, selfId)
+    if (handover.problem === null && awaited.length === 0) return null
+    const problem = handover.problem ?? `it has hints for ${awaited.join(', ')}`
+    const full = memberIds.filter((id) => peers.fullDisk(id) !== null)
+    return full.length === 0 ? problem : `${problem}; the disk is nearly full on ${full.join(', ')}`
+  }
+
+  /**
+   * Whether this node asks to be joined. A further process of a host that is a member always does. It waits for its
+   * siblings, so that they join in one change.
+   */
+  get #joinsByItself(): boolean {
+    const { selfId, config, cluster, peers } = this.#options
+    const isOwnHost = ({ host }: { readonly host: string }) => host === cluster.self?.host
+    const isAdded = processCount(config) > 1 && targetOf(cluster.ring).members.some(isOwnHost)
+    if (!config.cluster.autoJoin && !isAdded) return false
+    return missingSiblings({ selfId, config, cluster, peers }) === 0
+  }
+
+  /** Returns the mean size of a few rows in bytes, or 0 if there are none. `rows` has the number of rows by partition. */
+  async #sampleRowBytes(rows: readonly number[]): Promise<number> {
+    const sampled = [...rows.keys()].filter((i) => rows[i] !== 0).slice(0, sampledPartitions)
+    const sizes: number[] = []
+    for (const partition of sampled) {
+      const slice = await this.#options.store.scan(
+        partitionRange(partition, rows.length),
+        sampledRows
+      )
+      for (const { key, row } of slice.rows) {
+        const large = row?.versions.filter(isLargeValue) ?? []
+        sizes.push(key.row.length + (row?.objectBytes.length ?? 0) + valueBytesOf(large))
+      }
+    }
+    return sizes.length === 0 ? 0 : sum(sizes) / sizes.length
+  }
 }
 
 /** Returns the number of rows in a partition, as counted by the replica that has the most. */
@@ -155,10 +220,10 @@ export function rowsIn(answers: ProgressAnswers, partition: number): number {
 }
 
 /** Adds up what the nodes have received for the newest layout. */
-export function totalMoved(answers: ProgressAnswers): { rowsMoved: number; bytesMoved: number } {
-  const add = (field: 'rowsMoved' | 'bytesMoved') => {
+export function totalMoved(answers: ProgressAnswers): MovedTotals {
+  const totalOf = (field: 'rowsMoved' | 'bytesMoved') => {
     const total = sumOf([...answers.values()], (progress) => progress[field])
-    return Number.isSafeInteger(total) && total > 0 ? Math.min(total, 2 ** 52) : 0
+    return Number.isSafeInteger(total) && total > 0 ? Math.min(total, totalMax) : 0
   }
-  return { rowsMoved: add('rowsMoved'), bytesMoved: add('bytesMoved') }
+  return { rowsMoved: totalOf('rowsMoved'), bytesMoved: totalOf('bytesMoved') }
 }

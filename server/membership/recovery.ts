@@ -7,11 +7,27 @@ import { spread } from '../peers/spread-records.ts'
 import { type MembershipParts, reachableNodes } from './membership-parts.ts'
 import type { ProgressAnswers } from './progress.ts'
 
+/** The parts of a node that tell which disks are intact. */
+export type DiskFacts = Pick<MembershipParts, 'cluster' | 'ballotCatchUps'>
+
+/** The parts of a node that a recovery changes. */
+export type RecoveryParts = DiskFacts &
+  Pick<MembershipParts, 'selfId' | 'peers' | 'timers' | 'eras' | 'onRecovery' | 'log'>
+
+/** What `anneal recover` gives up. `recoverySchema` describes the fields. */
+export interface LossPlan {
+  readonly partitions: number[]
+  readonly unreachable: number[]
+  readonly down: string[]
+  readonly lost: string[]
+  readonly warnings: string[]
+}
+
 const timeoutMs = 5000
 
 /** The partitions whose consistent keys have no majority of intact disks. A node that does not answer may have lost its disk. */
 export function withoutIntactMajority(
-  { cluster: { ring }, ballotCatchUps }: MembershipParts,
+  { cluster: { ring }, ballotCatchUps }: DiskFacts,
   answers: ProgressAnswers,
   dead: ReadonlySet<string>
 ): number[] {
@@ -25,7 +41,7 @@ export function withoutIntactMajority(
 
 /** The partitions without a majority of serving replicas, if some member waits for the records of the others. */
 function withoutWholeMajority(
-  { cluster: { ring } }: MembershipParts,
+  { cluster: { ring } }: DiskFacts,
   answers: ProgressAnswers
 ): number[] {
   if (!ring.memberIds.some((id) => answers.get(id)?.lacksRecords)) return []
@@ -33,30 +49,40 @@ function withoutWholeMajority(
   return allPartitions(ring).filter((one) => !isVotingMajority(ring, one, isWhole))
 }
 
-/** Describes what `anneal recover` would give up. `recoverySchema` explains the fields. */
-export function planRecovery(parts: MembershipParts, answers: ProgressAnswers) {
+/** Describes what `anneal recover` would give up. */
+export function planRecovery(parts: DiskFacts, answers: ProgressAnswers): LossPlan {
   const { ring, metadata } = parts.cluster
   const dead = new Set([...ring.dead, ...(metadata.layouts.at(-1)?.dead ?? [])])
   const isUp = (id: string) => answers.has(id)
+  const hasRunningMajority = (partition: number) =>
+    ring.inForce.every((layout) => isMetBy(layoutMajority(layout, partition, dead), isUp))
   const { partitions = [], unreachable = [] } = Object.groupBy(
     new Set([
       ...withoutIntactMajority(parts, answers, dead),
       ...withoutWholeMajority(parts, answers)
     ]),
-    (one) => (isVotingMajority({ ...ring, dead }, one, isUp) ? 'partitions' : 'unreachable')
+    (one) => (hasRunningMajority(one) ? 'partitions' : 'unreachable')
   )
   const replicas = distinct(partitions.flatMap((one) => ring.replicas(one))).sort()
   const down = replicas.filter((id) => !isUp(id))
-  const lost = replicas.filter(
-    (id) => answers.get(id)?.unsound.length || answers.get(id)?.lacksRecords
-  )
-  const warnings = [
-    partitions.length > 0 &&
-      `in ${amount(partitions.length, 'partition')}, confirmed writes that reached only ${names([...down, ...lost].sort())} may be lost: a counter may go back, a deleted key may return, a bucket may have an earlier type, a revoked access token may work again, and a held lock may be free`,
-    down.length > 0 && `those writes may be intact on ${names(down)}: try to start that first`,
-    unreachable.length > 0 &&
+  const lost = replicas.filter((id) => {
+    const answer = answers.get(id)
+    return answer !== undefined && (answer.unsound.length > 0 || answer.lacksRecords)
+  })
+  const warnings: string[] = []
+  if (partitions.length > 0) {
+    warnings.push(
+      `in ${amount(partitions.length, 'partition')}, confirmed writes that reached only ${names([...down, ...lost].sort())} may be lost: a counter may go back, a deleted key may return, a bucket may have an earlier type, a revoked access token may work again, and a held lock may be free`
+    )
+  }
+  if (down.length > 0) {
+    warnings.push(`those writes may be intact on ${names(down)}: try to start that first`)
+  }
+  if (unreachable.length > 0) {
+    warnings.push(
       `most replicas of ${amount(unreachable.length, 'partition')} are down, which this cannot mend: start them, with empty directories if their disks are lost`
-  ].filter((warning) => typeof warning === 'string')
+    )
+  }
   return { partitions, unreachable, down, lost, warnings }
 }
 
@@ -67,7 +93,7 @@ export function planRecovery(parts: MembershipParts, answers: ProgressAnswers) {
  * Errors: `quorum_unavailable` if a node that is up does not answer; those of `Eras.begin`.
  */
 export async function acceptLoss(
-  parts: MembershipParts,
+  parts: RecoveryParts,
   partitions: readonly number[],
   absent: readonly string[]
 ): Promise<void> {
@@ -91,7 +117,8 @@ export async function acceptLoss(
   )
 }
 
-async function noteAbsentees(parts: MembershipParts): Promise<void> {
+/** Records the unreachable members as absentees on all nodes that are up. Errors: `quorum_unavailable`. */
+async function noteAbsentees(parts: RecoveryParts): Promise<void> {
   const { ring, absentees, table } = parts.cluster
   const reachable = reachableNodes(parts)
   const records = ring.memberIds

@@ -50,7 +50,7 @@ const attributes = optionalFields({
   })
 })
 
-/** Each name is that of a node, or of a host, which means all its nodes. */
+/** The body of a request that stages steps. Each name in it is that of a node, or of a host, which means all its nodes. */
 export const stageSchema = optionalFields({
   join: nodeIds('Running nodes or hosts that wait to join'),
   leave: nodeIds('Running members or hosts that hand over their rows'),
@@ -82,11 +82,13 @@ const step = Type.Object({
   force: Type.Optional(anyBoolean)
 })
 
+/** The field that names a node's host. */
 export const host = text('The machine. It is the id of a node that runs alone')
 const steps = Type.Array(step)
 const partitionList = (description: string) => Type.Array(anyInteger, { description })
 const share = Type.Number({ description: 'Its fraction of all copies, from 0 to 1' })
 
+/** The answer to a request that stages steps. */
 export const stagedSchema = Type.Object({ staged: steps })
 
 const member = Type.Object({
@@ -142,6 +144,7 @@ const pastChange = Type.Object({
   outcome: Type.Enum(['running', 'completed', 'cancelled', 'superseded'])
 })
 
+/** The members, the running change and the past ones. */
 export const membershipSchema = Type.Object({
   layout: count('The number of the newest layout; 0 until the first change'),
   state: Type.Enum(['settled', 'filling', 'joint']),
@@ -157,6 +160,7 @@ export const membershipSchema = Type.Object({
   history: Type.Array(pastChange, { description: 'The latest changes, the oldest first' })
 })
 
+/** What the staged steps would move, and their dangers. */
 export const planSchema = Type.Object({
   digest: text('Identifies this plan in a commit'),
   changes: steps,
@@ -200,15 +204,18 @@ export const planSchema = Type.Object({
   notes: Type.Array(text('A danger that exists already, and remains after the change'))
 })
 
+/** The body of a request that commits a plan. */
 export const commitSchema = Type.Object(
   { digest: text('From the plan'), force: Type.Optional(anyBoolean) },
   { additionalProperties: false }
 )
 
+/** The answer to a commit or a cancel. */
 export const announcedSchema = Type.Object({
   layout: nullable(count('The announced layout; null if there was no change to cancel'))
 })
 
+/** What a recovery gives up. */
 export const recoverySchema = Type.Object({
   partitions: partitionList('The partitions that go on without a majority of intact disks'),
   unreachable: partitionList(

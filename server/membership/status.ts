@@ -1,6 +1,7 @@
 import { ascending } from '../../core/order.ts'
 import { isoTime, optionalIsoTime } from '../../core/wording.ts'
-import { hasReached, type Layout } from '../../ring/layout.ts'
+import { type ChangeStep, hasReached, type Layout } from '../../ring/layout.ts'
+import type { Member } from '../../ring/member.ts'
 import { pastChangesOf } from '../../ring/membership/history.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import { isMoving, targetOf } from '../../ring/ring.ts'
@@ -15,8 +16,60 @@ const work = {
   handover: 'is handing over its rows'
 }
 
-/** Describes the members and their changes. `membershipSchema` describes the fields. */
-export function describeMembership(parts: MembershipParts, survey: Survey | null) {
+type StatusParts = Pick<MembershipParts, 'cluster' | 'peers'>
+
+/** The members and the staged steps. `membershipSchema` describes the fields of this and the following types. */
+export interface MembersOverview {
+  readonly layout: number
+  readonly state: 'settled' | 'filling' | 'joint'
+  readonly replicas: number
+  readonly regions: Record<string, number>
+  readonly members: MemberStatus[]
+  readonly staged: readonly ChangeStep[]
+}
+
+export interface MembershipReport extends MembersOverview {
+  readonly change: RunningChange | null
+  readonly history: RecordedChange[]
+}
+
+interface MemberStatus
+  extends Pick<Member, 'id' | 'host' | 'state' | 'zone' | 'region' | 'weight'> {
+  readonly waiting: boolean
+  readonly up: boolean
+  readonly share: number
+}
+
+interface ChangeSummary {
+  readonly changes: readonly ChangeStep[]
+  readonly started: string
+  readonly rowsMoved: number
+  readonly bytesMoved: number
+}
+
+interface RunningChange extends ChangeSummary {
+  readonly phase: 'filling' | 'joint' | 'handover'
+  readonly partitions: { readonly done: number; readonly total: number; readonly waiting: number[] }
+  readonly progress: number
+  readonly etaSeconds: number | null
+  readonly waitingFor: AwaitedNode[]
+}
+
+interface AwaitedNode {
+  readonly node: string
+  readonly name?: string
+  readonly partitions: number
+  readonly reason: string
+}
+
+interface RecordedChange extends ChangeSummary {
+  readonly layout: number
+  readonly finished: string | null
+  readonly outcome: 'running' | 'completed' | 'cancelled' | 'superseded'
+}
+
+/** Describes the members and the staged steps, as this node knows them. */
+export function describeMembers(parts: StatusParts): MembersOverview {
   const { cluster, peers } = parts
   const { ring, metadata } = cluster
   const target = targetOf(ring)
@@ -24,18 +77,25 @@ export function describeMembership(parts: MembershipParts, survey: Survey | null
   const shares = Map.groupBy(copies, (id) => id)
   const members = cluster.members.filter(isPresent).map((member) => {
     const { id, host, state, zone, region, weight } = member
-    const share = (shares.get(id)?.length ?? 0) / (copies.length || 1)
+    const share = copies.length === 0 ? 0 : (shares.get(id)?.length ?? 0) / copies.length
     const up = peers.isRunning(id)
     return { id, host, state, waiting: cluster.isWaiting(id), up, zone, region, weight, share }
   })
-  const newest = cluster.newestLayout
   return {
-    layout: newest?.number ?? 0,
+    layout: cluster.newestLayout?.number ?? 0,
     state: ring.phase === 'handover' ? 'settled' : ring.phase,
     replicas: replicaCount(target.replication),
     regions: Object.fromEntries(target.replication),
     members,
-    staged: metadata.staged.steps,
+    staged: metadata.staged.steps
+  }
+}
+
+/** Describes the members and their changes. `survey` is null if no change is running. */
+export function describeMembership(parts: StatusParts, survey: Survey | null): MembershipReport {
+  const { metadata, newestLayout: newest } = parts.cluster
+  return {
+    ...describeMembers(parts),
     change: newest && survey ? describeChange(parts, newest, survey) : null,
     history: pastChangesOf(metadata.layouts).map(({ layout, outcome, finishedMs }) => ({
       layout: layout.number,
@@ -49,7 +109,7 @@ export function describeMembership(parts: MembershipParts, survey: Survey | null
   }
 }
 
-function describeChange(parts: MembershipParts, layout: Layout, survey: Survey) {
+function describeChange(parts: StatusParts, layout: Layout, survey: Survey): RunningChange | null {
   const { ring, metadata } = parts.cluster
   const { phase } = ring
   if (phase === 'settled') return null
@@ -71,7 +131,7 @@ function describeChange(parts: MembershipParts, layout: Layout, survey: Survey) 
   }
 }
 
-function waitsOf(parts: MembershipParts, { holdups, answers }: Survey, doing: string) {
+function waitsOf(parts: StatusParts, { holdups, answers }: Survey, doing: string): AwaitedNode[] {
   const hosts = hostNamesOf(parts)
   const { isRunning } = parts.peers
   return [...holdups].map(([node, partitions]) => {
@@ -80,7 +140,8 @@ function waitsOf(parts: MembershipParts, { holdups, answers }: Survey, doing: st
     const silence = isRunning(node)
       ? 'has not answered yet'
       : `is down: start it, or run \`anneal node remove ${name}\` if that id will never return`
-    const reason = answer ? doing + (answer.reason && `; ${answer.reason}`) : silence
+    const activity = answer?.reason ? `${doing}; ${answer.reason}` : doing
+    const reason = answer === undefined ? silence : activity
     return { node, ...(name !== node && { name }), partitions: partitions.length, reason }
   })
 }

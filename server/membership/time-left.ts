@@ -38,7 +38,7 @@ export function estimateChange(
   phase: keyof typeof shares,
   survey: Survey,
   { total, waiting }: Record<'total' | 'waiting', number>
-) {
+): { readonly progress: number; readonly etaSeconds: number | null } {
   const { latest, holdups } = survey
   const most = allPartitions(ring).map((partition) => rowsIn(latest, partition))
   const fills = [...(phase === 'filling' ? holdups : [])].map(([id, unfilled]) => {

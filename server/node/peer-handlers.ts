@@ -193,7 +193,7 @@ function repairHandlersOf({
     antiEntropy: (request, origin) =>
       new Promise((respond) => repair.service.handle(decodeRequest(request), origin, respond)),
     report: (request, { nodeId }) => repair.reports.answer(request, nodeId),
-    askProgress: ({ wantsSizes }) => repair.membership.progress(wantsSizes),
+    askProgress: ({ wantsSizes }) => repair.membership.progress({ wantsSizes }),
     async compareLeaves({ partition, digests }) {
       checkInput(isReplica(partition), 'not a replica of the partition')
       return {

@@ -79,7 +79,7 @@ export function registerMembershipRoutes(app: App, membership: MembershipApi): v
   app.get('/admin/recover', planRecovery, () => membership.planRecovery())
 
   app.post('/admin/recover', recover, async (request) => {
-    const done = await membership.recover(request.query.force === true)
+    const done = await membership.recover({ force: request.query.force === true })
     request.audited = { subject: { down: done.down, lost: done.lost } }
     return done
   })

@@ -112,7 +112,7 @@ export const bucketScripts = {
       await start(s, 'CAB')
       assert.equal(await s.cluster.sim.settle(put(s, 'C', 'locks', ifAbsent)), 'quorum_unavailable')
       assert.match(s.node('A').lifecycle.unreadiness, /a majority has lost its disks/)
-      await s.cluster.sim.settle(s.node('A').membership.recover(true))
+      await s.cluster.sim.settle(s.node('A').membership.recover({ force: true }))
       assert.equal(await s.cluster.sim.settle(put(s, 'B', 'plain')), 'ok')
     }
   },
@@ -123,7 +123,7 @@ export const bucketScripts = {
       await lockWithoutC(s)
       s.host('B').replaceDisk(new Map())
       await start(s, 'BC')
-      await sim.settle(s.node('C').membership.recover(true))
+      await sim.settle(s.node('C').membership.recover({ force: true }))
       await sim.settle(s.node('C').data.put('locks', 'later', value))
       await start(s, 'A')
       await s.repair('ABC')

@@ -84,7 +84,7 @@ export const fillScripts = {
       for (const name of 'BC') await s.restart(name, new Map())
       await s.catchUp('ABC')
       s.connect('ABC')
-      await s.cluster.sim.settle(s.node('A').membership.recover(true))
+      await s.cluster.sim.settle(s.node('A').membership.recover({ force: true }))
       await s.catchUp('ABC')
       for (const name of 'BC')
         assert.deepEqual(s.node(name).repair.ballots.catchUps.abstentions, [])

@@ -177,7 +177,7 @@ export const operationScripts = {
       await s.restart('B', new Map())
       await s.catchUp('ABCD')
       assert.deepEqual([s.votes('B'), losses()], [false, []])
-      await s.cluster.sim.settle(s.node('C').membership.recover(true))
+      await s.cluster.sim.settle(s.node('C').membership.recover({ force: true }))
       s.connect('ABCD')
       await s.cluster.settled()
       await s.untilSettled()

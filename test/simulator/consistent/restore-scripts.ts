@@ -70,7 +70,7 @@ const resume = async (s: Stage, name: string, watcher: Watcher) =>
   (await watch(s, name, watcher)).ending?.code ?? 'resumed'
 
 const recover = (s: Stage, name: string) =>
-  s.cluster.sim.settle(s.node(name).membership.recover(true))
+  s.cluster.sim.settle(s.node(name).membership.recover({ force: true }))
 
 const timed = (play: Script['play'], replicas = 3): Script => ({
   hasTimedBallots: true,
@@ -130,7 +130,7 @@ const lostMajority = (disaster: (s: Stage, old: Map<string, DiskImage>) => Promi
     const lost = await put(s, 'A', 'lost')
     await disaster(s, old)
     assert.equal(await get(s, 'C'), 'refused')
-    const unconfirmed = s.cluster.sim.settle(s.node('C').membership.recover(false))
+    const unconfirmed = s.cluster.sim.settle(s.node('C').membership.recover({ force: false }))
     await assert.rejects(unconfirmed, /confirmed writes that reached only n. and n. may be lost/)
     await recover(s, 'B')
     await s.catchUp('ABC')

@@ -140,7 +140,7 @@ export class SimCluster {
   /** Like `start`, after a majority has lost its disks. The nodes must refuse to serve until an operator accepts the loss. */
   async startAfterLoss(): Promise<boolean> {
     assert.equal(await this.start(15_000), false, 'the emptied nodes wait')
-    await this.settle(this.nodeAt(0).membership.recover(true))
+    await this.settle(this.nodeAt(0).membership.recover({ force: true }))
     return this.untilReady(60_000)
   }
 
