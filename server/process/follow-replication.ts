@@ -1,7 +1,15 @@
 import type { Log } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { DatabaseDirectory } from '../../storage/leveldb/database-directory.ts'
-import type { ClusterState } from '../cluster/cluster-state.ts'
+
+/** What a node knows about its cluster. */
+interface KnownCluster {
+  /** Null while the node belongs to no cluster. */
+  readonly id: string | null
+  readonly ring: Ring
+  readonly standing: { readonly isWhole: boolean; readonly hadLoss: boolean }
+  onChange(listener: () => void): void
+}
 
 const refillPollMs = 1000
 
@@ -10,7 +18,7 @@ const refillPollMs = 1000
  * and whether it is still being refilled. Returns a function that stops this and waits for the last record.
  */
 export function followReplication(
-  cluster: Pick<ClusterState, 'id' | 'ring' | 'standing' | 'onChange'>,
+  cluster: KnownCluster,
   selfId: string,
   files: DatabaseDirectory,
   log: Log
