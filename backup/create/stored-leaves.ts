@@ -1,10 +1,11 @@
 import { assert } from '../../core/assert.ts'
 import { checkInput, DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition, mebi } from '../../core/limits.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
 import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
 import { numberOf } from '../format/archive.ts'
-import { type BackupManifest, bytesOfPacks } from '../format/manifest.ts'
+import { type BackupManifest, bytesOfPacks, noPack } from '../format/manifest.ts'
 import { type PackFile, type PackIndex, packNamePattern, readIndex } from '../format/pack.ts'
 import type { BackupRun } from './backup-run.ts'
 
@@ -98,12 +99,12 @@ export class StoredLeaves {
   /** The chosen leaves and their packs. */
   toManifest(): Pick<BackupManifest, 'packs' | 'packOfLeaf' | 'rows'> {
     const packs: PackFile[] = []
-    const renumbered = new Uint32Array(this.#packs.length + 1)
+    const renumbered = new Map<number, number>()
     const packOfLeaf = this.#packOfLeaf.map((number, at) => {
       const pack = this.#isChosen[at] === 1 ? this.#packs[number - 1] : undefined
-      if (pack === undefined) return 0
-      renumbered[number] ||= packs.push(pack)
-      return renumbered[number] ?? 0
+      if (pack === undefined) return noPack
+      // `push` returns the new length, which is the pack's number in the manifest.
+      return getOrCreate(renumbered, number, () => packs.push(pack))
     })
     return { packs, packOfLeaf, rows: this.rows }
   }

@@ -9,8 +9,8 @@ import { BackupReader, findBackups } from './backup-reader.ts'
  * Reads one backup or all of them, newest first and each pack once. The job's counts of rows and keys are those of the
  * newest. Errors: `backup_failed` if anything is damaged or missing, or the newest backup is incomplete.
  */
-export async function verifyBackups(options: BackupJobContext, wanted?: string): Promise<void> {
-  const { archive, job } = options
+export async function verifyBackups(context: BackupJobContext, wanted?: string): Promise<void> {
+  const { archive, job } = context
   const { target } = archive
   const ids = (await findBackups(archive, wanted)).reverse()
   const intactPacks = new Set<string>()
@@ -26,7 +26,7 @@ export async function verifyBackups(options: BackupJobContext, wanted?: string):
     if (isUnreadable && manifest.isKeyMismatch && ++keyMismatches === ids.length) {
       throw backupFailed(`${target.name}/${manifest.problem}`)
     }
-    const problems = isUnreadable ? [manifest.problem] : await check(options, manifest, intactPacks)
+    const problems = isUnreadable ? [manifest.problem] : await check(context, manifest, intactPacks)
     const gap =
       isUnreadable || manifest.missingNodes.length === 0 ? null : describeIncomplete(manifest)
     if (id === job.backup) gapOfNewest = gap
@@ -51,18 +51,19 @@ export async function verifyBackups(options: BackupJobContext, wanted?: string):
     throw backupFailed(`${gapOfNewest}; \`anneal backup create\` writes a complete one`)
 }
 
+/** Reads one backup, and returns its problems. It counts the rows and keys only of the job's own backup, the newest. */
 async function check(
-  options: BackupJobContext,
+  context: BackupJobContext,
   manifest: BackupManifest,
   intactPacks: Set<string>
-) {
-  const { job } = options
-  const { problems } = await new BackupReader(options, manifest).read((keys, bytes) => {
+): Promise<string[]> {
+  const { job } = context
+  const { problems } = await new BackupReader(context, manifest).read((keys, bytes) => {
     for (const { versions } of manifest.id === job.backup ? keys : []) {
       job.counts.rows++
       if (liveVersions(versions, manifest.startedMs).length > 0) job.counts.keys++
     }
-    return pace(options, bytes)
+    return pace(context, bytes)
   }, intactPacks)
   return [...problems]
 }
