@@ -6,13 +6,21 @@ import { addCommand, type CliCommand, type Invocation } from '../common/command.
 import { failedExit } from '../common/exit.ts'
 import { table } from '../common/format.ts'
 import { listOf, secondsFrom, wholeNumber } from '../common/options.ts'
-
-import { keyCountMax, keyDistributions } from './keys.ts'
-import type { LoadPlan, LoadResult } from './run-load.ts'
+import { type KeyDistribution, keyCountMax, keyDistributions } from './keys.ts'
+import type { LoadOperation, LoadTarget } from './load-connection.ts'
+import type { LoadResult } from './run-load.ts'
 
 /** Blind writes would pile up as siblings, so their bucket keeps only the last write. */
 const lww = { bucket: 'bench-put', type: 'lww', operation: 'put' } as const
 const siblings = { bucket: 'bench-update', type: 'siblings', operation: 'upsert' } as const
+
+interface Workload {
+  /** The bucket, and how it is filled. */
+  readonly data: typeof lww | typeof siblings
+  readonly operation: LoadOperation
+  /** The fraction of the operations that are gets instead. */
+  readonly readShare?: number
+}
 
 /** The letters name the workloads of B. Cooper et al., "Benchmarking Cloud Serving Systems with YCSB", 2010. */
 const workloads = {
@@ -27,8 +35,14 @@ const workloads = {
 
 type WorkloadName = keyof typeof workloads
 
-interface BenchOptions extends Omit<LoadPlan, 'urls' | 'bucket' | 'operation'> {
+interface BenchOptions {
   readonly workloads: readonly WorkloadName[]
+  readonly distribution: KeyDistribution
+  readonly keys: number
+  readonly valueBytes: number
+  readonly connections: number
+  readonly rate?: number
+  readonly seconds: number
   readonly warmupSeconds: number
 }
 
@@ -62,29 +76,33 @@ async function bench(invocation: Invocation<BenchOptions>): Promise<void> {
   const { describeErrors, runLoad } = await import('./run-load.ts')
   const { client, connection, options, terminal, print } = invocation
   const progress = (step: string) => terminal.err(`${step}\n`)
-  const load = {
-    ...options,
+  const { keys, distribution, rate } = options
+  const targetFor = (bucket: string): LoadTarget => ({
     urls: client.nodes,
+    connections: options.connections,
+    bucket,
+    valueBytes: options.valueBytes,
     token: tokenFromEnvironment(terminal.env),
     tls: tlsFromEnvironment(terminal.env)
-  }
+  })
   const clients = client.nodes.map((url) => connection.clientFor({ nodes: [url] }))
   const buckets = new Set(options.workloads.map((name) => workloads[name].data))
   for (const { bucket, type, operation } of buckets) {
-    progress(`writing ${options.keys} keys to bucket ${bucket}`)
+    progress(`writing ${keys} keys to bucket ${bucket}`)
     await prepareBucket(clients, bucket, type)
-    const onProgress = (written: number) => progress(`wrote ${written} of ${options.keys} keys`)
-    await fillBucket({ ...load, bucket, operation, onProgress })
+    const onProgress = (written: number) => progress(`wrote ${written} of ${keys} keys`)
+    await fillBucket({ ...targetFor(bucket), keys, operation, onProgress })
   }
 
   const results: (LoadResult & { readonly workload: WorkloadName })[] = []
   for (const workload of options.workloads) {
-    const { data, ...mix } = workloads[workload]
-    const plan = { ...load, ...mix, bucket: data.bucket }
+    const { data, operation, readShare = 0 }: Workload = workloads[workload]
+    const plan = { ...targetFor(data.bucket), operation, readShare, keys, distribution, rate }
     progress(`${workload}: warming up for ${options.warmupSeconds} s`)
     await runLoad({ ...plan, seconds: options.warmupSeconds })
     progress(`${workload}: measuring for ${options.seconds} s`)
-    results.push({ workload, ...(await runLoad(plan)) })
+    const result = await runLoad({ ...plan, seconds: options.seconds })
+    results.push({ workload, ...result })
   }
   const head = ['workload', 'ops/s', 'p50 ms', 'p99 ms', 'p99.9 ms', 'max ms', 'errors']
   const rows = results.map(({ workload, opsPerSecond, p50Ms, p99Ms, p999Ms, maxMs, errors }) => [

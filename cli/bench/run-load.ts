@@ -26,7 +26,16 @@ export interface LoadPlan extends LoadTarget {
 export type ErrorCounts = Record<string, number>
 
 /** The result of a load. The rate and the latencies cover only the successful operations. */
-export type LoadResult = Readonly<ReturnType<typeof loadResultOf>>
+export interface LoadResult {
+  readonly operations: number
+  readonly seconds: number
+  readonly opsPerSecond: number
+  readonly p50Ms: number
+  readonly p99Ms: number
+  readonly p999Ms: number
+  readonly maxMs: number
+  readonly errors: ErrorCounts
+}
 
 /** Runs a load until its time is up or `stop` aborts. Rejects only if a node cannot be reached at the start. */
 export function runLoad(plan: LoadPlan, stop?: AbortSignal): Promise<LoadResult> {
@@ -64,7 +73,7 @@ export function runLoad(plan: LoadPlan, stop?: AbortSignal): Promise<LoadResult>
 }
 
 /** Computes a result from the latencies of the successful operations, in microseconds. */
-export function loadResultOf(micros: Histogram, seconds: number, errors: ErrorCounts) {
+export function loadResultOf(micros: Histogram, seconds: number, errors: ErrorCounts): LoadResult {
   const percentileMs = (percentile: number) => micros.getValueAtPercentile(percentile) / 1000
   return {
     operations: micros.totalCount,

@@ -18,7 +18,18 @@ export interface CertificateOptions {
   readonly renew?: boolean
 }
 
-export type CreatedCertificates = Awaited<ReturnType<typeof create>>
+/** The document of `anneal cert create --json`. `cert` and `key` are the paths of the files. */
+export interface CreatedCertificates {
+  readonly ca: KeyPair & { readonly isNew: boolean }
+  readonly certificates: readonly CreatedCertificate[]
+}
+
+interface CreatedCertificate extends KeyPair {
+  readonly name: string
+  /** The DNS names and IP addresses. A client certificate has none. */
+  readonly hosts: readonly string[]
+  readonly expires: string
+}
 
 const dayMs = 86_400_000
 const authorityDays = 3653
@@ -30,32 +41,38 @@ const namePattern = /^[A-Za-z0-9][\w.-]{0,63}$/
 const hostPattern = /^(?=.{1,253}$)(\*\.)?[\w-]+(\.[\w-]+)*$/
 
 /** Writes the certificates and keys, and a CA if the directory has none. Errors: CliExit. */
-export function createCertificates(names: readonly string[], options: CertificateOptions) {
+export function createCertificates(
+  names: readonly string[],
+  options: CertificateOptions
+): Promise<CreatedCertificates> {
   return create(names, options).catch((thrown: unknown) => {
     if (!(thrown instanceof Error && 'syscall' in thrown)) throw thrown
     throw failedExit(`cannot use ${options.dir}: ${thrown.message}`)
   })
 }
 
-async function create(names: readonly string[], options: CertificateOptions) {
+async function create(
+  names: readonly string[],
+  options: CertificateOptions
+): Promise<CreatedCertificates> {
   const { dir, days } = options
   const subjects = names.map((name) => subjectOf(name, options))
   const twice = subjects.find(({ name }, at) => subjects.findIndex((s) => s.name === name) < at)
   if (twice !== undefined) throw usageExit(`${twice.name} is named twice`)
   await mkdir(dir, { recursive: true })
   const nowMs = Date.now()
-  const { pair, endMs, ...ca } = await openAuthority(dir, nowMs)
+  const { cert, key, isNew, pair, endMs } = await openAuthority(dir, nowMs)
   const untilMs = Math.min(nowMs + days * dayMs, endMs)
-  const certificates = []
-  for (const subject of subjects) {
-    const paths = pathsOf(dir, subject.name)
+  const certificates: CreatedCertificate[] = []
+  for (const { name, hosts } of subjects) {
+    const paths = pathsOf(dir, name)
     await writePair(
       paths,
-      await issueCertificate(pair, { ...subject, fromMs: nowMs - backdateMs, untilMs })
+      await issueCertificate(pair, { name, hosts, fromMs: nowMs - backdateMs, untilMs })
     )
-    certificates.push({ ...subject, ...paths, expires: isoTime(untilMs) })
+    certificates.push({ name, hosts, cert: paths.cert, key: paths.key, expires: isoTime(untilMs) })
   }
-  return { ca, certificates }
+  return { ca: { cert, key, isNew }, certificates }
 }
 
 function subjectOf(written: string, { dir, host, client, renew }: CertificateOptions) {

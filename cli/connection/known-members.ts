@@ -22,15 +22,22 @@ export function fileOfKnownMembers(url: string, env: Terminal['env']): string | 
 /** Reads the cache file. Returns null if it is missing or damaged. */
 export function readKnownMembers(file: string): KnownMembers | null {
   try {
-    const known: KnownMembers = JSON.parse(readFileSync(file, 'utf8'))
-    const texts = [
-      ...known.clusterIds.values(),
-      ...known.members.flatMap(({ id, http }) => [id, http])
-    ]
-    return texts.every((text) => typeof text === 'string') ? known : null
+    const known: unknown = JSON.parse(readFileSync(file, 'utf8'))
+    return isKnownMembers(known) ? known : null
   } catch {
     return null
   }
+}
+
+/** Checks the names and the addresses. A damaged epoch or time only makes the command learn the members again. */
+function isKnownMembers(value: unknown): value is KnownMembers {
+  if (typeof value !== 'object' || value === null) return false
+  if (!('clusterIds' in value && Array.isArray(value.clusterIds))) return false
+  if (!('members' in value && Array.isArray(value.members))) return false
+  return (
+    value.clusterIds.every((id) => typeof id === 'string') &&
+    value.members.every((one) => typeof one?.id === 'string' && typeof one.http === 'string')
+  )
 }
 
 export function writeKnownMembers(file: string, known: KnownMembers): void {

@@ -36,7 +36,7 @@ export function demoActions(cluster: DemoCluster): RunCommand {
         return result
       }
       if (command.kind === 'kill') return await kill(cluster, command.node, say)
-      return await revive(cluster, command.node, diverged.size === 0, say)
+      return await revive(cluster, command.node, diverged, say)
     } finally {
       busyWith = null
     }
@@ -53,12 +53,17 @@ async function kill(cluster: DemoCluster, id: string | null, say: Say) {
   return { killed: node.id }
 }
 
-async function revive(cluster: DemoCluster, id: string | null, resumesRepair: boolean, say: Say) {
+async function revive(
+  cluster: DemoCluster,
+  id: string | null,
+  diverged: ReadonlySet<NodeProcess>,
+  say: Say
+) {
   const wanted = id === null ? cluster.nodes : [cluster.node(id)]
   const nodes = wanted.filter((node) => !node.isRunning)
   await cluster.start(nodes)
-  // A node may have been down when the demo resumed background repair.
-  if (resumesRepair) for (const { client } of nodes) await client.switchRepair('resume')
+  // Repair stays paused while a node has diverged. Otherwise a node may have been down when the demo resumed it.
+  if (diverged.size === 0) for (const { client } of nodes) await client.switchRepair('resume')
   if (nodes.length === 0) say(`${id ?? 'every node'} is running`)
   else say(`restarted ${showNodeIds(nodes)}; the other nodes deliver the missed writes`)
   return { revived: idsOf(nodes) }

@@ -16,7 +16,12 @@ const writers = 64
  * Makes a node lose keys: copies its data, writes the keys, then restores the copy. All replicas acknowledged the writes, so
  * there are no hints and only anti-entropy finds the loss. Background repair stays paused until `demo repair`.
  */
-export async function diverge(cluster: DemoCluster, node: NodeProcess, keys: number, say: Say) {
+export async function diverge(
+  cluster: DemoCluster,
+  node: NodeProcess,
+  keys: number,
+  say: Say
+): Promise<{ diverged: string; keysMissing: number; partitionsDiffering: number }> {
   const { id, data } = node.options.flags
   const [first = node] = cluster.nodes
   const copy = `${data}.copy`

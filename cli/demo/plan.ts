@@ -10,11 +10,23 @@ export interface DemoOptions {
   readonly redisPort?: number
 }
 
+/** The flags of `anneal start` for one node of the demo. */
+type DemoNodeFlags = {
+  readonly id: string
+  readonly data: string
+  readonly http: string
+  readonly peer: string
+  readonly redis?: string
+  readonly seeds: string
+  readonly zone: string
+  readonly set: string
+}
+
 export const defaultHttpPort = 8801
 export const defaultRedisPort = 6381
 
 /** Returns the `anneal start` flags of each node. Throws CliExit if the port ranges overlap or are too high. */
-export function planDemo(options: DemoOptions, directory: string) {
+export function planDemo(options: DemoOptions, directory: string): DemoNodeFlags[] {
   const { nodes, httpPort, peerPort } = options
   // A demo on other ports may run beside the default one, and must not take its Redis ports.
   const redisPort = options.redisPort ?? (httpPort === defaultHttpPort ? defaultRedisPort : null)

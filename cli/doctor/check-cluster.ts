@@ -60,7 +60,9 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
 const outcomes = { problem: 'fail', warning: 'warn', info: 'note' } as const
 
 /** Sorts the findings of the cluster's overview into checks. */
-export async function checkCluster(client: AnnealClient) {
+export async function checkCluster(
+  client: AnnealClient
+): Promise<{ checks: DoctorCheck[]; history: StatusReport['history'] }> {
   let report: StatusReport
   try {
     report = await fetchReport(client)

@@ -46,7 +46,7 @@ function showRepair(repair: Repair): string {
 }
 
 /** Returns one line for each activity that is running or waiting. */
-export function activityLines({ repairs, change, waits, entropy }: StatusReport) {
+export function activityLines({ repairs, change, waits, entropy }: StatusReport): string[] {
   return [
     ...(change ? [`running: ${showSteps(change.changes)}, ${showChangeProgress(change)}`] : []),
     ...showRepairs(repairs).map((text) => `running: ${text}`),
