@@ -15,7 +15,7 @@ export interface RedisApi {
   readonly tls: TlsEndpoint | null
 }
 
-export interface KeyListingRequest {
+interface KeyListingRequest {
   readonly prefix: Buffer
   /** The `last` of the previous page, or null for the first page. */
   readonly after: Buffer | null
@@ -23,7 +23,7 @@ export interface KeyListingRequest {
   readonly trace: Trace
 }
 
-export interface KeyListing {
+interface KeyListing {
   /** In the order of their bytes. */
   readonly keys: readonly Buffer[]
   /** Null after the last page. */

@@ -49,7 +49,7 @@ export interface KeysPage {
   readonly last: Buffer | null
 }
 
-export interface KeysPageRequest {
+interface KeysPageRequest {
   readonly prefix: string
   /** The `last` of the previous page, or null for the first page. */
   readonly after: Buffer | null

@@ -30,7 +30,7 @@ export interface Transaction {
   isBroken: boolean
 }
 
-export interface WatchedKey {
+interface WatchedKey {
   readonly database: number
   readonly key: string
   readonly revision: bigint

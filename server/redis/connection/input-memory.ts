@@ -1,7 +1,7 @@
 import type { Gateway } from '../../gateway/gateway.ts'
 import type { Hold } from '../../process/fair-share.ts'
 
-export interface InputMemoryOptions {
+interface InputMemoryOptions {
   readonly gateway: Pick<Gateway, 'memory' | 'waitForMemory'>
   readonly waitMs: number
   /** Closes the connection, because the node needs its memory and the client makes no progress. */

@@ -34,7 +34,7 @@ export interface KeyWork {
 /** The reply to each command of a `KeyWork`, or null if the watched key has changed and nothing has run. */
 export type KeyReplies = readonly EncodedReply[] | null
 
-export interface KeyQueuesOptions {
+interface KeyQueuesOptions {
   readonly session: Session
   readonly replies: ReplyQueue
   readonly databases: Databases

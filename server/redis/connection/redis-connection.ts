@@ -15,7 +15,7 @@ import { KeyQueues } from './key-queues.ts'
 import { ReplyQueue, type ReplySlot } from './reply-queue.ts'
 import { bytesOfWords, type ParsedCommand, RequestParser } from './request-parser.ts'
 
-export interface RedisConnectionOptions {
+interface RedisConnectionOptions {
   readonly session: Session
   /** The connection's place within the limit of connections. */
   readonly place: ConnectionSlot

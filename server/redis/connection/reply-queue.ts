@@ -12,7 +12,7 @@ export interface ReplySlot {
   reply: Buffer | null
 }
 
-export interface ReplyQueueOptions {
+interface ReplyQueueOptions {
   readonly socket: Socket
   /** The hold in which the queue books its replies. */
   readonly memory: Hold

@@ -7,7 +7,7 @@ import { redisWordsMax } from '../limits.ts'
 /** A `stranger` has not authenticated yet, and may send only small commands. */
 type Sender = 'authenticated' | 'stranger'
 
-export interface ParserLimits {
+interface ParserLimits {
   readonly wordBytesMax: number
   /** As `bytesOfWords` counts them. */
   readonly commandBytesMax: number

@@ -14,7 +14,7 @@ export const opcodes = {
 } as const
 
 /** An instruction uses either the operands `b` and `c`, or `bx`, or `offset`. They share their bits. */
-export interface Instruction {
+interface Instruction {
   readonly opcode: number
   readonly a: number
   readonly b: number
