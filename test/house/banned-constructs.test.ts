@@ -67,6 +67,19 @@ const bans: readonly Ban[] = [
     examples: ["  inject: ['globals.ts'],"]
   },
   {
+    // A spread hides what a part needs, and supplies its optional options without a trace.
+    construct: 'dependencies that are passed by a spread',
+    pattern:
+      /\.\.\.(this\.#)?(core|assembled|ports)\s*[,}]|new [A-Z]\w*\(\s*\{[\w\s,]*\.\.\.((this\.#)?(options|parts|context|sources|node)\b|new )/,
+    examples: [
+      'return { ...core, replica }',
+      'new Responder({ ...ports, onOpen })',
+      'new PeerLink({ ...this.#options, address })',
+      'new Discovery({\n  cluster,\n  ...options\n})',
+      'new OverviewService({ view, ...new OwnStatus(node) })'
+    ]
+  },
+  {
     construct: 'a word that hides who acts',
     pattern: /\b(whoever|nobody|somebody|anybody|stood still)\b/i,
     examples: ['// Whoever asks first wins.']
