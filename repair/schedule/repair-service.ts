@@ -432,7 +432,7 @@ function createPlanner(options: RoundPlannerOptions, ledger: Ledger): RoundPlann
       ring: options.ring,
       isUp: options.isUp,
       upForMs: options.upForMs,
-      regionOf: options.regionOf,
+      countedRegionOf: options.countedRegionOf,
       hasRoom: options.hasRoom,
       isBehind: options.isBehind,
       isPeerRepairing: options.isPeerRepairing,

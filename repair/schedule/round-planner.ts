@@ -22,7 +22,8 @@ export interface RoundPlannerOptions {
   /** The number of hints that this node has delivered since its start. */
   readonly hintsDelivered: () => number
   readonly upForMs: (peer: string) => number
-  readonly regionOf: (id: string) => string
+  /** The region in which a member holds replicas. It is empty unless replicas are counted by region. */
+  readonly countedRegionOf: (id: string) => string
   /** A number that grows with every change of the partition's rows. */
   readonly changesIn: (partition: number) => number
   readonly trees: Pick<MerkleTrees, 'changes'>
@@ -122,10 +123,10 @@ export class RoundPlanner {
 
   /** The shared partitions that a round with the peer has to compare now. */
   roundWith(peer: string, shared: readonly number[]): number[] {
-    const { selfId, regionOf, facts } = this.#options
+    const { selfId, countedRegionOf, facts } = this.#options
     // This node fetches the proofs of other pairs from a neighbour. Another region sends its proofs as updates, so it is
     // asked only after the rows have been calm for a long time.
-    const isNear = regionOf(peer) === regionOf(selfId)
+    const isNear = countedRegionOf(peer) === countedRegionOf(selfId)
     const fetchesProofs = isNear || this.stageWith(peer) === stagesMax
     return shared.filter((partition) => {
       const isStale = this.#isStale(peer, partition)
@@ -176,8 +177,8 @@ export class RoundPlanner {
 
   /** Whether this node and the peer are in one region, or are the partition's delegates between theirs. */
   #isRegular(peer: string, partition: number): boolean {
-    const { selfId, regionOf, upForMs } = this.#options
-    if (regionOf(peer) === regionOf(selfId)) return true
+    const { selfId, countedRegionOf, upForMs } = this.#options
+    if (countedRegionOf(peer) === countedRegionOf(selfId)) return true
     if (!this.#isDelegate(selfId, partition, this.#isRunning)) return false
     // The links to a region return one by one. If the first to return became the delegate for all, rows would cross twice.
     const isReturning = upForMs(peer) < returnMs
@@ -190,9 +191,9 @@ export class RoundPlanner {
    * region. So is a replica that is behind, because its neighbours have the rows that it would fetch from the other region.
    */
   #isDelegate(id: string, partition: number, countsAsUp: (id: string) => boolean): boolean {
-    const { ring, hasRoom, isBehind, regionOf } = this.#options
+    const { ring, hasRoom, isBehind, countedRegionOf } = this.#options
     const replicas = ring().replicas(partition)
-    const neighbours = replicas.filter((other) => regionOf(other) === regionOf(id))
+    const neighbours = replicas.filter((other) => countedRegionOf(other) === countedRegionOf(id))
     const isPreferred = (other: string) => hasRoom(other) && !isBehind(other)
     return counterpart(neighbours, partition, countsAsUp, isPreferred) === id
   }

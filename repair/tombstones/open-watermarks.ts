@@ -30,7 +30,8 @@ interface OpenOptions extends Omit<WatermarksOptions, 'onChange' | 'flush'> {
  */
 export async function openWatermarks(options: OpenOptions): Promise<Watermarks> {
   const { store, timers, onWatermark, onReports } = options
-  const { selfId, partitions, replicasOf, regionOf, isRingUnknown, isChanging, onInSync } = options
+  const { selfId, partitions, replicasOf, countedRegionOf, isRingUnknown, isChanging, onInSync } =
+    options
   const pending: ('table' | ListChange)[] = []
   const save = () => {
     if (pending.includes('table')) store.saveTable(packTable(watermarks.reports.table))
@@ -48,7 +49,7 @@ export async function openWatermarks(options: OpenOptions): Promise<Watermarks> 
     selfId,
     partitions,
     replicasOf,
-    regionOf,
+    countedRegionOf,
     isRingUnknown,
     isChanging,
     onInSync,

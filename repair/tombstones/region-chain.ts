@@ -30,7 +30,8 @@ export interface RegionStatement {
   readonly complete: ByName
 }
 
-interface RegionChainOptions extends Pick<WatermarksOptions, 'selfId' | 'replicasOf' | 'regionOf'> {
+interface RegionChainOptions
+  extends Pick<WatermarksOptions, 'selfId' | 'replicasOf' | 'countedRegionOf'> {
   /** The counters that this node has proven with each of these peers. Without peers, they are the reported counters. */
   readonly provenWith: (peers: readonly string[], partition: number) => WatermarkVector
 }
@@ -57,9 +58,9 @@ export class RegionChain {
 
   /** Whether the partition has several regions, and several replicas in one of them. */
   appliesTo(partition: number): boolean {
-    const { replicasOf, regionOf } = this.#options
+    const { replicasOf, countedRegionOf } = this.#options
     const replicas = replicasOf(partition)
-    const regions = new Set(replicas.map(regionOf)).size
+    const regions = new Set(replicas.map(countedRegionOf)).size
     return regions > 1 && regions < replicas.length
   }
 
@@ -84,7 +85,7 @@ export class RegionChain {
     statement: RegionStatement,
     proven: WatermarkVector
   ): void {
-    const { selfId, replicasOf, regionOf } = this.#options
+    const { selfId, replicasOf, countedRegionOf } = this.#options
     const heard = getOrCreate(this.#heard, partition, () => ({
       gathered: new Map(),
       complete: new Map(),
@@ -95,12 +96,12 @@ export class RegionChain {
       const before = heard[list].get(name) ?? noWatermark
       heard[list].set(name, joinWatermarks(before, meetWatermarks(proven, vector)))
     }
-    const regions = distinct(replicasOf(partition).map(regionOf))
+    const regions = distinct(replicasOf(partition).map(countedRegionOf))
     for (const region of regions) {
       raise('gathered', region, statement.gathered.get(region))
       raise('complete', region, statement.complete.get(region))
     }
-    if (regionOf(peer) !== regionOf(selfId)) return
+    if (countedRegionOf(peer) !== countedRegionOf(selfId)) return
     const gathered = regions.map((region) => statement.gathered.get(region) ?? noWatermark)
     raise('floors', peer, gathered.reduce(meetWatermarks))
   }
@@ -111,9 +112,9 @@ export class RegionChain {
   }
 
   #derive(partition: number): RegionStatement {
-    const { selfId, replicasOf, regionOf, provenWith } = this.#options
+    const { selfId, replicasOf, countedRegionOf, provenWith } = this.#options
     const heard = this.#heard.get(partition)
-    const byRegion = Map.groupBy(replicasOf(partition), regionOf)
+    const byRegion = Map.groupBy(replicasOf(partition), countedRegionOf)
     const gathered = new Map<string, WatermarkVector>()
     const complete = new Map<string, WatermarkVector>()
     for (const [region, ids] of byRegion) {
@@ -122,9 +123,9 @@ export class RegionChain {
       complete.set(region, heard?.complete.get(region) ?? noWatermark)
     }
     // For its own region, a node trusts only its disk and the word of each neighbour.
-    const neighbours = except(byRegion.get(regionOf(selfId)) ?? [], selfId)
+    const neighbours = except(byRegion.get(countedRegionOf(selfId)) ?? [], selfId)
     const floors = neighbours.map((id) => heard?.floors.get(id) ?? noWatermark)
-    complete.set(regionOf(selfId), floors.reduce(meetWatermarks, leastOf(gathered)))
+    complete.set(countedRegionOf(selfId), floors.reduce(meetWatermarks, leastOf(gathered)))
     return { gathered, complete }
   }
 }

@@ -11,8 +11,8 @@ export interface WatermarksOptions {
    * in the rows of a former replica.
    */
   readonly isChanging: () => boolean
-  /** Must be the same on all nodes of one ring epoch. */
-  readonly regionOf: (id: string) => string
+  /** The region in which a member holds replicas. It must be the same on all nodes of one ring epoch. */
+  readonly countedRegionOf: (id: string) => string
   /** Persists a change, after all rows staged so far. */
   readonly onChange: (change: WatermarkChange) => void
   /** Stages the changes that `onChange` has deferred. */

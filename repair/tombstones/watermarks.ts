@@ -44,7 +44,7 @@ export class Watermarks {
   readonly #deferredDamage = new Set<number>()
 
   constructor(options: WatermarksOptions) {
-    const { selfId, partitions, replicasOf, regionOf, isChanging, onChange } = options
+    const { selfId, partitions, replicasOf, countedRegionOf, isChanging, onChange } = options
     this.#options = options
     const archives = new IncarnationArchives((archive) => onChange({ archive }))
     const reports = new KnownReports(archives, () => {
@@ -59,7 +59,7 @@ export class Watermarks {
       const pairs = peers.map((peer) => makePair(selfId, peer))
       return proofs.provenBy(pairs, partition)
     }
-    const chain = new RegionChain({ selfId, replicasOf, regionOf, provenWith })
+    const chain = new RegionChain({ selfId, replicasOf, countedRegionOf, provenWith })
     this.reports = reports
     this.#proofs = proofs
     this.#vectors = vectors
@@ -175,10 +175,11 @@ export class Watermarks {
    * of data, one session is not enough, because that peer may have missed a write too.
    */
   hasUnprovenPartner(partition: number): boolean {
-    const { replicasOf, selfId, regionOf } = this.#options
+    const { replicasOf, selfId, countedRegionOf } = this.#options
     // In a chain of proofs, most replicas never compare with another region.
     const isPartner = (id: string) =>
-      id !== selfId && (regionOf(id) === regionOf(selfId) || !this.#isChained(partition))
+      id !== selfId &&
+      (countedRegionOf(id) === countedRegionOf(selfId) || !this.#isChained(partition))
     return replicasOf(partition).some(
       (id) => isPartner(id) && !this.sessions.isProvenWith(id, partition)
     )
@@ -204,7 +205,7 @@ export class Watermarks {
    * the partition has no chain. Call it only if the node may vouch (see `PartitionStanding`).
    */
   makeStatement(peer: string, partition: number): RegionStatement | null {
-    const { selfId, regionOf } = this.#options
+    const { selfId, countedRegionOf } = this.#options
     if (!this.#isChained(partition)) return null
     const statement = this.#chain.statement(partition)
     // Peers may conclude a watermark from the statement. If the node forgot it in a restart, that watermark would exceed
@@ -212,8 +213,8 @@ export class Watermarks {
     const stated = this.#vectors.get('stated', partition)
     const floor = joinWatermarks(stated, leastOf(statement.gathered))
     if (floor !== stated) this.#vectors.set('stated', partition, floor)
-    const region = regionOf(selfId)
-    return regionOf(peer) === region ? statement : statementAbout(region, statement)
+    const region = countedRegionOf(selfId)
+    return countedRegionOf(peer) === region ? statement : statementAbout(region, statement)
   }
 
   /** Adopts the statement that a peer made before a session, as far as the session proved `table`. */

@@ -89,7 +89,7 @@ function createService(
     refusal: () => health.writesRefused('value')?.message ?? null,
     ring: placement.ring,
     newestLayout: () => cluster.newestLayout,
-    regionOf: (id) => cluster.ring.regionOf(id),
+    countedRegionOf: (id) => cluster.ring.regionOf(id),
     isFar: (id) => cluster.isFar(id),
     isUp: (id) => peers.isUp(id),
     upForMs: (peer) => peers.upForMs(peer),

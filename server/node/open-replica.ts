@@ -128,7 +128,7 @@ function openNodeWatermarks(
     partitions,
     isRingUnknown,
     isChanging,
-    regionOf: (id) => cluster.ring.regionOf(id),
+    countedRegionOf: (id) => cluster.ring.regionOf(id),
     replicasOf: (partition) => {
       const replicas = cluster.ring.replicas(partition)
       return cluster.ring.pending(partition).includes(selfId) ? [...replicas, selfId] : replicas

@@ -85,7 +85,7 @@ export async function openReplica(
     store: new WatermarkStore(store, 1),
     timers: { set: () => ({}), clear() {}, atEndOfTick: scheduleSave },
     log: silentLog,
-    regionOf: () => '',
+    countedRegionOf: () => '',
     onInSync() {},
     onWatermark() {},
     onReports() {}

@@ -46,7 +46,7 @@ class Replica {
       selfId: id,
       partitions: 1,
       replicasOf: () => ids,
-      regionOf,
+      countedRegionOf: regionOf,
       onChange: () => {},
       onInSync() {},
       flush() {}

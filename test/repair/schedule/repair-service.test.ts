@@ -94,7 +94,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
     isBehind: () => false,
     isPeerRepairing: () => false,
     hintsDelivered: () => 0,
-    regionOf: () => '',
+    countedRegionOf: () => '',
     // Clients write all the time.
     changesIn: () => time.nowMs,
     trees: {

@@ -33,7 +33,7 @@ describe('the rounds between two regions', () => {
         isPeerRepairing: () => false,
         hintsDelivered: () => 0,
         upForMs: () => time.nowMs,
-        regionOf: (id) => id.slice(0, 2),
+        countedRegionOf: (id) => id.slice(0, 2),
         changesIn: () => 0,
         trees: { changes: 0 },
         lag: { awaitsProof: () => !hasProof },

@@ -66,7 +66,7 @@ test('a node neither accepts nor proves an archive until it has all of it', (t) 
     partitions: 1,
     replicasOf,
     onChange() {},
-    regionOf: () => '',
+    countedRegionOf: () => '',
     onInSync() {},
     flush() {}
   })

@@ -27,7 +27,7 @@ function openNode(selfId: string, peer: () => Node, monotonic = () => 0): Node {
     partitions,
     replicasOf: () => replicas,
     onChange: () => {},
-    regionOf: () => '',
+    countedRegionOf: () => '',
     onInSync() {},
     flush() {}
   })

@@ -26,7 +26,7 @@ function node(selfId: string) {
     partitions: partitions.length,
     replicasOf: () => ['n1', 'n2', 'n3'],
     onChange: () => {},
-    regionOf: () => '',
+    countedRegionOf: () => '',
     onInSync() {},
     flush() {}
   })

@@ -43,7 +43,7 @@ function open(selfId: string, replicas: readonly string[] = ['n1', 'n2', 'n3']) 
       if (change !== 'table' && 'list' in change) changes.push(change)
     },
     onInSync: (partition) => level.push(partition),
-    regionOf: () => '',
+    countedRegionOf: () => '',
     flush() {}
   })
   return { watermarks, changes, level }
@@ -172,7 +172,7 @@ describe('a watermark', () => {
       partitions,
       replicasOf,
       onChange: () => {},
-      regionOf: () => '',
+      countedRegionOf: () => '',
       onInSync() {},
       flush() {}
     })
