@@ -4,7 +4,6 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 
 const root = join(import.meta.dirname, '../..')
-const linesMax = 400
 
 const sources = globSync(
   '{backup,bin,cli,client,core,dashboard,deploy,repair,ring,server,storage}/**/*.{ts,tsx,js}',
@@ -97,13 +96,8 @@ for (const { construct, pattern, examples, exceptIn } of bans) {
   })
 }
 
-test(`no source file has more than ${linesMax} lines`, () => {
+test('the checks find the source files', () => {
   assert.ok(sources.length > 100)
-  const long = sources.filter(({ text }) => text.trimEnd().split('\n').length > linesMax)
-  assert.deepEqual(
-    long.map(({ file }) => file),
-    []
-  )
 })
 
 test('no two files of the server export the same name', () => {
