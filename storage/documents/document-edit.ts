@@ -15,8 +15,12 @@ import type { Tag, WriterProgress } from './writers.ts'
 const counterMax = BigInt(Number.MAX_SAFE_INTEGER)
 /** Concurrent increments can take a counter beyond its range, and its export must still be accepted. */
 const copiedCounterMax = 2n ** 64n
-/** A delete copies the entries that it leaves. Without a limit, a thousand deletes of one large field exhaust the heap. */
+/**
+ * The deletes of one patch may copy this many entries. A delete copies those that its client has not seen, so a thousand
+ * deletes of one large field would otherwise exhaust the heap.
+ */
 const copiedEntriesMax = 100_000
+const shownPathLengthMax = 200
 
 /** The writer of a patch. `counter` is that of the new version. */
 export type Author = Pick<Tag, 'writer'> & Pick<WriterProgress, 'counter'>
@@ -38,33 +42,37 @@ export class DocumentEdit {
     this.#put(state.writers, writer, { timeMs, counter, closedIn: 0 })
   }
 
-  /** Errors: `wrong_type`; `bad_body` if a counter would leave its range, or the deletes cost too much; those of `Sight`. Call `rollBack` after an error. */
+  /**
+   * Applies one operation. The caller calls `rollBack` after an error.
+   *
+   * Errors: `wrong_type`; `bad_body` if a counter would leave its range, or the deletes cost too much; those of `Sight`.
+   */
   apply({ op, path, argument }: PatchOperation): void {
-    if (op === 'delete') return this.#delete(path)
-    if (op === 'remove') return this.#remove(path, factCodes.element + argument)
-    if (op === 'increment') return this.#increment(path, BigInt(argument))
-    if (op === 'add') {
-      const set = this.#reach(path, 'set')
-      this.#record(set, factCodes.set)
-      return this.#record(set, factCodes.element + argument)
+    switch (op) {
+      case 'delete':
+        return this.#delete(path)
+      case 'remove':
+        return this.#remove(path, factCodes.element + argument)
+      case 'increment':
+        return this.#increment(path, BigInt(argument))
+      case 'add':
+        return this.#add(path, factCodes.element + argument)
+      case 'set':
+        return this.#set(path, factCodes.register + argument)
     }
-    const register = this.#reach(path, 'register')
-    for (const fact of [...register.facts.keys()]) this.#put(register.facts, fact, undefined)
-    this.#record(register, factCodes.register + argument)
   }
 
-  /** Adds the fields of another document. Errors: DecodeError or SyntaxError if that is forged. */
+  /** Adds the fields of another document. Errors: DecodeError or SyntaxError if its state is malformed. */
   copy(from: Field, to = this.#state.root): void {
+    // The state comes from a client, so its JSON is parsed and written again instead of being trusted.
     const checked = (json: string) => canonicalJson(JSON.parse(json))
     for (const [name, source] of from.children) {
       const type = typeOfField(source)
       if (type === null) continue
       const field = to.children.get(name) ?? emptyField()
       this.#put(to.children, name, field)
-      this.#record(
-        field,
-        factCodes[type] + (type === 'register' ? checked(registerOf(source)) : '')
-      )
+      if (type === 'register') this.#record(field, factCodes.register + checked(registerOf(source)))
+      else this.#record(field, factCodes[type])
       if (type === 'object') this.copy(source, field)
       else if (type === 'set') {
         for (const json of elementsOf(source))
@@ -80,8 +88,21 @@ export class DocumentEdit {
     }
   }
 
+  /** Takes back all changes of this edit. */
   rollBack(): void {
     for (const undo of this.#undo.splice(0).reverse()) undo()
+  }
+
+  #add(path: readonly string[], fact: string): void {
+    const set = this.#reach(path, 'set')
+    this.#record(set, factCodes.set)
+    this.#record(set, fact)
+  }
+
+  #set(path: readonly string[], fact: string): void {
+    const register = this.#reach(path, 'register')
+    for (const earlier of [...register.facts.keys()]) this.#put(register.facts, earlier, undefined)
+    this.#record(register, fact)
   }
 
   #increment(path: readonly string[], by: bigint): void {
@@ -118,15 +139,19 @@ export class DocumentEdit {
       const message = `the deletes of this patch go through more than ${copiedEntriesMax} fields and elements: nothing was written; delete each field only once, or split the patch`
       throw badBody(message)
     }
-    const parent = this.#find(path.slice(0, -1)) ?? field
-    for (const name of path.length === 0 ? [...field.children.keys()] : path.slice(-1)) {
+    // The empty path deletes the whole key, which means each field of the root.
+    const parentPath = path.slice(0, -1)
+    const parent = this.#find(parentPath) ?? field
+    const names = path.length === 0 ? [...field.children.keys()] : path.slice(-1)
+    for (const name of names) {
       const child = parent.children.get(name) ?? emptyField()
-      const rest = this.#sight.restOf(child, [...path.slice(0, -1), name])
+      const rest = this.#sight.restOf(child, [...parentPath, name])
       this.#copiedEntries += entriesOf(rest)
       this.#put(parent.children, name, isVacant(rest) ? undefined : rest)
     }
   }
 
+  /** Returns the field at a path, if it exists. Errors: `wrong_type` if a field above it is no object. */
   #find(path: readonly string[]): Field | undefined {
     let field: Field | undefined = this.#state.root
     for (const [depth, name] of path.entries()) {
@@ -154,6 +179,7 @@ export class DocumentEdit {
     this.#put(field.facts, fact, [this.#tag])
   }
 
+  /** Sets an entry of a map, or deletes it for undefined, and records how to undo that. */
   #put<Value>(map: Map<string, Value>, key: string, value: Value | undefined): void {
     const write = (one: Value | undefined) =>
       one === undefined ? map.delete(key) : map.set(key, one)
@@ -175,6 +201,7 @@ function checkType(field: Field | undefined, path: readonly string[], wanted: Fi
   throw new AnnealError('wrong_type', message, { fieldType: type })
 }
 
+/** Formats a path for an error message. */
 function shown(path: readonly string[]): string {
-  return JSON.stringify(formatPointer(path).slice(0, 200))
+  return JSON.stringify(formatPointer(path).slice(0, shownPathLengthMax))
 }

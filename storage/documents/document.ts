@@ -43,7 +43,10 @@ export const factCodes = {
 
 const removalPrefix = '-'
 
-/** The name under which a delta lists the tags that it has removed from a fact. A patch gives a register only one value. */
+/**
+ * Returns the name under which a delta lists the tags that it has removed from a fact. All values of a register share one
+ * name, because a tag belongs to only one of them.
+ */
 export function removalOf(fact: string): string {
   return removalPrefix + (fact.startsWith(factCodes.register) ? factCodes.register : fact)
 }
@@ -58,6 +61,7 @@ export function isRemovalName(fact: string): boolean {
  */
 export const stateKinds = ['full', 'delta', 'unconfirmed', 'outline'] as const
 
+/** The state of a document: its fields, and the writers whose patches it has seen. */
 export interface Document extends WriterTable {
   readonly kind: (typeof stateKinds)[number]
   root: Field
@@ -83,6 +87,7 @@ export function emptyDocument(): Document {
   }
 }
 
+/** Whether a field holds nothing, so that its parent can drop it. */
 export function isVacant({ facts, children, counter }: Field): boolean {
   return facts.size === 0 && children.size === 0 && counter === null
 }
@@ -102,7 +107,7 @@ export function copyField(field: Field): Field {
   return mapFields(field, ({ facts, counter }) => ({ facts: new Map(facts), counter }))
 }
 
-/** The counter of a field, unless it is deleted. A deleted counter stays for a while, to be subtracted from concurrent states. */
+/** Returns the counter of a field, unless it is deleted. A deleted counter stays for a while, to be subtracted from concurrent states. */
 export function liveCounterOf(field: Field): Counter | null {
   return field.facts.has(factCodes.counter) ? field.counter : null
 }
@@ -124,21 +129,16 @@ interface Side {
  */
 export function join(given: readonly Document[]): Document {
   const full = given.filter(({ kind }) => kind !== 'delta').sort((a, b) => b.round - a.round)
+  // The leader is the state of the latest round, which decides which writers have retired.
   const [leader = emptyDocument()] = full
   if (given.every((state) => state === leader)) return leader
-  // Only a row that has reverted holds such a state, and the leader has all its patches.
+  // A state from a retired round exists only in a row that has reverted. The leader has all its patches.
   const isOutdated = (state: Document) =>
     state.kind === 'full' &&
     isSameDocument(state, leader) &&
     Math.max(1, state.round) <= retiredThrough(leader)
   const states = given.filter((state) => !isOutdated(state))
-  const writers = new Map<Writer, WriterProgress>()
-  for (const [writer, progress] of states.flatMap((state) => [...state.writers])) {
-    const other = writers.get(writer) ?? progress
-    const closedIn = Math.max(other.closedIn, progress.closedIn)
-    writers.set(writer, { ...(other.timeMs > progress.timeMs ? other : progress), closedIn })
-  }
-  for (const [writer, progress] of writers) if (hasRetired(leader, progress)) writers.delete(writer)
+  const writers = joinWriters(states, leader)
   const founders = new Set(states.flatMap((state) => foundersFrom(state, leader)))
   const kind = full.length === given.length ? 'full' : 'unconfirmed'
   const joined: Document = { ...leader, kind, writers, founders: [...founders] }
@@ -149,7 +149,22 @@ export function join(given: readonly Document[]): Document {
   return joined
 }
 
-/** Only a document without rounds gains founders. A delta may name those of an earlier document, so only its own count. */
+/** Returns the furthest progress of each writer that the leader has not retired. */
+function joinWriters(states: readonly Document[], leader: Document): Map<Writer, WriterProgress> {
+  const writers = new Map<Writer, WriterProgress>()
+  for (const [writer, progress] of states.flatMap((state) => [...state.writers])) {
+    const other = writers.get(writer) ?? progress
+    const latest = other.timeMs > progress.timeMs ? other : progress
+    writers.set(writer, { ...latest, closedIn: Math.max(other.closedIn, progress.closedIn) })
+  }
+  for (const [writer, progress] of writers) if (hasRetired(leader, progress)) writers.delete(writer)
+  return writers
+}
+
+/**
+ * Returns the founders that a state adds to the join. A state from before the first round adds none once the leader has had
+ * a round. A delta may name the founders of an earlier document, so it adds only those that are its own writers.
+ */
 function foundersFrom(
   { kind, round, founders, writers }: Document,
   leader: Document
@@ -158,33 +173,40 @@ function foundersFrom(
   return kind === 'delta' ? founders.filter((writer) => writers.has(writer)) : founders
 }
 
+/** Joins the fields that the states have at one path, and all fields below them. */
 function joinFields(result: WriterTable, sides: readonly Side[]): Field {
-  const joined = emptyField()
-  for (const { field } of sides) {
-    for (const [fact, tags] of field?.facts ?? []) {
-      if (isRemovalName(fact)) continue
-      for (const tag of tags) {
-        const kept = joined.facts.get(fact) ?? []
-        const same = findTag(kept, tag)
-        if (
-          same ? same.closedIn >= tag.closedIn : sides.some((side) => hasRemoved(side, fact, tag))
-        )
-          continue
-        joined.facts.set(fact, [...kept.filter((other) => other !== same), tag])
-      }
-    }
-  }
+  const joined: Field = { facts: joinFacts(sides), children: new Map(), counter: null }
   for (const name of new Set(sides.flatMap(({ field }) => [...(field?.children.keys() ?? [])]))) {
     const below = sides.map(({ state, field }) => ({ state, field: field?.children.get(name) }))
     const child = joinFields(result, below)
     if (!isVacant(child)) joined.children.set(name, child)
   }
   const counter = sides.some(({ field }) => field?.counter) ? joinCounters(result, sides) : null
-  joined.counter =
-    counter === null || joined.facts.has(factCodes.counter) ? counter : cleared(counter, result)
+  if (counter === null) return joined
+  const isDeleted = !joined.facts.has(factCodes.counter)
+  joined.counter = isDeleted ? cleared(counter, result) : counter
   return joined
 }
 
+/** Keeps each tag that no state has removed. Of two copies of a tag, the one with the later `closedIn` stays. */
+function joinFacts(sides: readonly Side[]): Field['facts'] {
+  const facts: Field['facts'] = new Map()
+  for (const { field } of sides) {
+    for (const [fact, tags] of field?.facts ?? []) {
+      if (isRemovalName(fact)) continue
+      for (const tag of tags) {
+        const kept = facts.get(fact) ?? []
+        const copy = findTag(kept, tag)
+        if (copy !== undefined && copy.closedIn >= tag.closedIn) continue
+        if (copy === undefined && sides.some((side) => hasRemoved(side, fact, tag))) continue
+        facts.set(fact, [...kept.filter((other) => other !== copy), tag])
+      }
+    }
+  }
+  return facts
+}
+
+/** Whether a state has seen the tag and lacks it, or is a delta that lists the tag as removed. */
 function hasRemoved({ state, field }: Side, fact: string, tag: Tag): boolean {
   if (hasSeen(state, tag)) return findTag(field?.facts.get(fact), tag) === undefined
   return findTag(field?.facts.get(removalOf(fact)), tag) !== undefined
@@ -197,7 +219,7 @@ export function findTag(
   return tags?.find((tag) => tag.timeMs === timeMs && tag.writer === writer)
 }
 
-/** Returns null if no increment is left, and the field therefore needs no counter. */
+/** Joins the counters of a field. Returns null if no increment is left, and the field therefore needs no counter. */
 function joinCounters(result: WriterTable, sides: readonly Side[]): Counter | null {
   const isListed = ({ writer }: Tag) => result.writers.has(writer)
   // The states of the latest round have the same base, unless one of them has dropped the counter as deleted.

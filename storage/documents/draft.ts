@@ -16,17 +16,21 @@ import type { Writer } from './writers.ts'
 
 interface DraftTerms extends Author, StateLimits {
   readonly nowMs: number
+  /** The new version is a full state. Otherwise it is a delta. */
   readonly isFull: boolean
   /** The delta that the new one replaces. */
   readonly earlier: StoredState | undefined
 }
 
+/** The creation and the expiry of a document. Of two concurrent expiries, the one with the higher rank wins. */
 interface Expiry extends Pick<Lifetime, 'createdMs' | 'expiryRank'> {
   readonly expiresAtMs: number
 }
 
-/** The rank of an expiry that a delta has not named. The delta's row may be outdated, so any other expiry wins. */
+/** The rank of an expiry that a delta has only inherited. The delta's row may be outdated, so any other expiry wins. */
 const guessedRank = 0
+/** The lowest rank of an expiry that is not a guess. */
+const certainRankMin = 1
 
 /** The next version of a document, while patches are applied to the join of its row. */
 export class Draft {
@@ -35,11 +39,13 @@ export class Draft {
   readonly #size: StateSize
   /** The fields before the patches. Null for a full state. */
   readonly #before: Field | null
+  /** The writers whose changes a delta holds. */
   readonly #writers: Set<Writer>
   #timeMs: number
   /** Null while the document does not exist. */
   #expiry: Expiry | null
   #hasDeletedKey = false
+  /** A patch of this version, or of the delta that it replaces, has brought the expiry forward. */
   #hasShortened: boolean
 
   constructor(row: JoinedRow, terms: DraftTerms) {
@@ -79,7 +85,7 @@ export class Draft {
       state,
       { writer, counter },
       timeMs,
-      observed && decodeDocument(observed)
+      observed === null ? null : decodeDocument(observed)
     )
     try {
       for (const operation of patch.operations) edit.apply(operation)
@@ -91,15 +97,19 @@ export class Draft {
     }
     this.#writers.add(writer)
     this.#timeMs = timeMs
-    if (deletesKey(patch) && !imported && !state.root.children.values().some(typeOfField)) {
+    // A field that the client has not seen survives the delete, and keeps the document alive.
+    if (deletesKey(patch) && !imported && !hasVisibleField(state)) {
       this.#expiry = null
       this.#hasDeletedKey = true
-    } else this.#updateExpiry(patch)
+    } else {
+      this.#updateExpiry(patch)
+    }
   }
 
   #updateExpiry({ ttlMs, defaultTtlMs, imported }: Patch): void {
     const { nowMs, isFull } = this.#terms
-    const expiresAtMs = imported?.expiresAtMs ?? (ttlMs && nowMs + ttlMs)
+    const expiresAtMs =
+      imported?.expiresAtMs ?? (ttlMs === null ? null : expiryTimeAfter(ttlMs, nowMs))
     const known = this.#expiry
     if (expiresAtMs !== null) {
       this.#expiry = { createdMs: known?.createdMs ?? nowMs, expiresAtMs, expiryRank: this.#timeMs }
@@ -107,16 +117,16 @@ export class Draft {
     } else if (known === null) {
       // The bucket's TTL wins over those of a deleted document, and loses to one that a concurrent patch names.
       const deletes = this.#row.stored.map(({ version }) => version).filter((one) => one.tombstone)
-      const expiryRank = isFull ? Math.max(guessedRank + 1, latestTimeOf(deletes)) : guessedRank
+      const expiryRank = isFull ? Math.max(certainRankMin, latestTimeOf(deletes)) : guessedRank
       this.#expiry = {
         createdMs: nowMs,
-        expiresAtMs: defaultTtlMs && nowMs + defaultTtlMs,
+        expiresAtMs: expiryTimeAfter(defaultTtlMs, nowMs),
         expiryRank
       }
     }
   }
 
-  /** A deleted document is a tombstone that keeps the state, which says what the delete has seen. */
+  /** Returns the content of the new version. A deleted document is a tombstone that keeps the state, which says what the delete has seen. */
   payload(): Payload {
     const { nowMs, earlier, isFull } = this.#terms
     const { state, live } = this.#row
@@ -125,6 +135,7 @@ export class Draft {
     )
     const tombstone = this.#expiry === null
     const { createdMs = nowMs, expiryRank = guessedRank, expiresAtMs = 0 } = this.#expiry ?? {}
+    // A delta does not supersede the other states of the row, so it lists those that its delete has ended.
     const ended =
       this.#hasDeletedKey && !isFull ? live.filter((one) => one !== earlier?.version) : []
     const deleted = [...(earlier?.version.lifetime.deleted ?? []), ...ended.map(({ dot }) => dot)]
@@ -159,9 +170,18 @@ export class Draft {
   }
 }
 
+function hasVisibleField({ root }: Document): boolean {
+  return root.children.values().some((field) => typeOfField(field) !== null)
+}
+
+/** Returns the time of expiry for a time to live. In both, 0 means never. */
+function expiryTimeAfter(ttlMs: number, nowMs: number): number {
+  return ttlMs === 0 ? 0 : nowMs + ttlMs
+}
+
 /**
- * The new version takes over the expiry of the document. A delta takes its rank only if it has named a TTL before.
- * The result is null if the document does not exist.
+ * Returns the expiry that the new version takes over from the document, or null if the document does not exist. A delta
+ * takes over the rank too only if the delta that it replaces has named a TTL.
  */
 function inheritedExpiry(
   { live, expiring }: JoinedRow,
@@ -170,9 +190,9 @@ function inheritedExpiry(
   if (expiring === null) return null
   const replaced = live.filter((version) => isFull || version === earlier?.version)
   const createdMs = Math.min(nowMs, ...replaced.map(({ lifetime }) => lifetime.createdMs))
-  const named = isFull
-    ? expiring
-    : replaced.find(({ lifetime }) => lifetime.expiryRank > guessedRank)
-  const expiryRank = named ? Math.max(guessedRank + 1, expiring.lifetime.expiryRank) : guessedRank
+  const isCertain = isFull || replaced.some(({ lifetime }) => lifetime.expiryRank > guessedRank)
+  const expiryRank = isCertain
+    ? Math.max(certainRankMin, expiring.lifetime.expiryRank)
+    : guessedRank
   return { createdMs, expiresAtMs: expiring.expiresAtMs, expiryRank }
 }

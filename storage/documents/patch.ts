@@ -24,7 +24,7 @@ export interface Patch {
   readonly ttlMs: number | null
   /** The time to live of a document that the patch creates without naming one. */
   readonly defaultTtlMs: number
-  /** The encoded state that the client has read, which limits what the patch removes. Null: no limit. */
+  /** The encoded state that the client has read, which limits what the patch removes. If it is null, the patch removes whatever the coordinator holds. */
   readonly observed: Uint8Array | null
   /** A document whose fields the patch adds after its operations. */
   readonly imported?: ImportedDocument | undefined
@@ -33,7 +33,7 @@ export interface Patch {
 export interface ImportedDocument {
   readonly writer: Writer
   readonly state: Uint8Array
-  /** 0 means never. */
+  /** The time of expiry, or 0 for never. */
   readonly expiresAtMs: number
 }
 
@@ -57,7 +57,7 @@ export function isRemoval({ op }: PatchOperation): boolean {
 /** Each level of a path may create a field, which takes about this much beside its name. */
 const fieldBytes = 16
 
-/** Roughly the bytes that a patch adds to a state. It has fewer in a message. */
+/** Estimates the bytes that a patch adds to a state. Its encoded form is smaller. */
 export function bytesOfPatch({ operations, imported }: Patch): number {
   return operations.reduce(
     (sum, { path, argument }) =>
@@ -88,7 +88,9 @@ function parseOperation(given: unknown): PatchOperation {
   const op = operationNames.find((name) => name === fields.get('op'))
   if (op === undefined) throw badBody(`op must be one of ${operationNames.join(', ')}`)
   const path = parsePointer(fields.get('path'))
-  const known = ['op', 'path', ...(op === 'delete' ? [] : [op === 'increment' ? 'by' : 'value'])]
+  const known = ['op', 'path']
+  if (op === 'increment') known.push('by')
+  else if (op !== 'delete') known.push('value')
   if (fields.keys().some((name) => !known.includes(name))) {
     throw badBody(`${op} takes only ${known.join(', ')}`)
   }
@@ -120,6 +122,7 @@ export function formatPointer(path: readonly string[]): string {
   return path.map((name) => `/${name.replaceAll('~', '~0').replaceAll('/', '~1')}`).join('')
 }
 
+/** Encodes a patch for its coordinator. The TTL is stored plus one, so that 0 can stand for null. */
 export function encodePatch({
   operations,
   ttlMs,
@@ -139,10 +142,10 @@ export function encodePatch({
   return out.finish()
 }
 
-/** Errors: DecodeError. */
+/** Decodes a patch from a peer. Errors: DecodeError. */
 export function decodePatch(bytes: Uint8Array): Patch {
   const reader = new ByteReader(bytes)
-  const ttlMs = reader.varint() - 1
+  const ttlPlusOne = reader.varint()
   const defaultTtlMs = reader.varint()
   const observed = reader.lengthPrefixed()
   const operations = reader.list((): PatchOperation => {
@@ -163,7 +166,7 @@ export function decodePatch(bytes: Uint8Array): Patch {
   return {
     imported,
     operations,
-    ttlMs: ttlMs < 0 ? null : ttlMs,
+    ttlMs: ttlPlusOne === 0 ? null : ttlPlusOne - 1,
     defaultTtlMs,
     observed: observed.length === 0 ? null : observed
   }
