@@ -29,10 +29,14 @@ export interface LevelDb extends Level<Buffer, Buffer> {
 type RowIterator = AbstractIterator<unknown, Buffer, Buffer>
 type AnyLevel = AbstractLevel<string | Buffer | Uint8Array, Buffer, Buffer>
 
-/** Twice LevelDB's default. It halves the index of a table, and the system calls that write one. */
+/** The size of a block is twice LevelDB's default. That halves the index of a table, and the system calls that write one. */
 const blockBytes = 8 * 1024
-// LevelDB reserves these for its log, manifest and lock.
+/** LevelDB reserves this many file descriptors for its log, manifest and lock. */
 const openFilesBesideTables = 10
+const levelCount = 7
+/** A compaction reads one table and its overlaps in the next level, which has ten times as many tables. */
+const tablesPerCompaction = 12
+const belowAllKeys = Buffer.of(0)
 const bufferEncodings = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
 
 /** Opens or creates a LevelDB. Errors: `internal`, with advice for the operator. */
@@ -49,6 +53,7 @@ export async function openLevel(directory: string, options: LevelOptions): Promi
   }
 }
 
+/** Writes the fences, and adds the sync barrier and the operations on tables to an open LevelDB. */
 async function prepare(level: LevelDb, options: LevelOptions): Promise<Database> {
   const database = adaptLevel(level)
 
@@ -56,10 +61,11 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
   const flush = () => level.compactRange(belowAllKeys, belowAllKeys)
   await putFences(database, flush)
   const { writeBufferBytes, tableBytes } = options
+  let statsText = level.getProperty('leveldb.stats')
   // The start has written the log of the previous run as a table. No batch of this run has caused that.
-  const recoveredBytes = parseStats(level.getProperty('leveldb.stats')).writtenBytes
-  let [statsText, memoryBytes] = ['', 0]
-  const stats = () => {
+  const recoveredBytes = parseStats(statsText).writtenBytes
+  let memoryBytes = 0
+  const stats = (): LevelStats => {
     // Metrics may be read while the node stops, and a closed database throws.
     if (level.status === 'open') {
       statsText = level.getProperty('leveldb.stats')
@@ -75,7 +81,7 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
     await flush()
     if (range.from.equals(range.to)) return true
     if (compactionBytes(stats(), tableBytes) > freeBytes) return false
-    // LevelDB may meanwhile move dead rows to a new, deeper level, which that call does not reach.
+    // During a call of `compactDeepest`, LevelDB may move dead rows to a new, deeper level, which needs another call.
     const depth = () => stats().levelBytes.findLastIndex((bytes) => bytes > 0)
     let depthBefore: number
     do {
@@ -97,7 +103,7 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
         return compacting
       }
     },
-    // The library would close the database during a compaction.
+    // The library does not wait for a running compaction before it closes the database.
     close: () => compacting.catch(() => false).then(() => database.close())
   }
 }
@@ -112,7 +118,7 @@ async function compactDeepest(level: LevelDb, { from, to }: RowRange): Promise<v
 }
 
 /**
- * The space that a compaction needs before it frees any: levels 0 and 1 together, or deeper down one table and its
+ * Returns the space that a compaction needs before it frees any: levels 0 and 1 together, or deeper down one table and its
  * overlaps.
  */
 function compactionBytes({ levelBytes }: LevelStats, tableBytes: number): number {
@@ -135,10 +141,6 @@ function parseStats(text: string): Omit<LevelStats, 'writeBufferBytes' | 'memory
   }
   return { ...totals, levelBytes }
 }
-
-const levelCount = 7
-/** Each level has ten times the tables of the one before. */
-const tablesPerCompaction = 12
 
 /**
  * Writes the missing fences. Those after the objects get a table of their own: with any earlier row in it, that table
@@ -249,6 +251,7 @@ async function endIteration(
     const extra = await iterator.next()
     if (extra === undefined || bytesOfRows([extra]) <= leftBytesMax) return
   }
+  // One more read replaces the large result. It finds nothing below the range, or reads only the last row again.
   iterator.seek(isFull ? belowAllKeys : last[0])
   await iterator.nextv(1)
 }
@@ -270,9 +273,7 @@ export async function newestOf(
   }
 }
 
-const belowAllKeys = Buffer.of(0)
-
-/** Only an empty result of `nextv` marks the end of the range. */
+/** Reads up to `limit` rows. `nextv` may return fewer rows than exist, so only an empty result marks the end of the range. */
 async function readAll(iterator: RowIterator, limit: number): Promise<[Buffer, Buffer][]> {
   const rows = await iterator.nextv(limit)
   while (rows.length > 0 && rows.length < limit && !isCutShort(rows)) {
@@ -296,18 +297,22 @@ export function explainFirstReads(directory: string, thrown: unknown): unknown {
 }
 
 function explain(directory: string, thrown: unknown): AnnealError {
-  const whatToDo = isLocked(thrown)
-    ? 'Another process has it open: stop that one, or give this node a data directory of its own.'
-    : areFilesDamaged(thrown)
-      ? 'The files are damaged. Move the directory away and start again: the node fetches its data from the other replicas.'
-      : 'Check that the directory exists, is writable and that its disk is not full.'
-  const message = `cannot open the database in ${directory}: ${rootMessage(thrown)}. ${whatToDo}`
+  const message = `cannot open the database in ${directory}: ${rootMessage(thrown)}. ${adviceFor(thrown)}`
   return new AnnealError('internal', message, {}, thrown)
+}
+
+function adviceFor(thrown: unknown): string {
+  if (isLocked(thrown))
+    return 'Another process has it open: stop that one, or give this node a data directory of its own.'
+  if (areFilesDamaged(thrown))
+    return 'The files are damaged. Move the directory away and start again: the node fetches its data from the other replicas.'
+  return 'Check that the directory exists, is writable and that its disk is not full.'
 }
 
 /** Whether another process has the database open. */
 export function isLocked(thrown: unknown): boolean {
-  return Object(rootCause(thrown)).code === 'LEVEL_LOCKED'
+  const cause = rootCause(thrown)
+  return cause instanceof Error && 'code' in cause && cause.code === 'LEVEL_LOCKED'
 }
 
 /** Creates a directory and its parents. Node's recursive `mkdir` never returns below /proc. */

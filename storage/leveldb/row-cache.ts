@@ -1,16 +1,22 @@
+import { assert } from '../../core/assert.ts'
 import { hashOfRowKey } from '../rows/keys.ts'
 
+/** The bytes of an entry before its key. */
 const headBytes = 8
+const keyLengthOffset = 4
+const rowLengthOffset = 6
 const alignment = 8
+/** A row can take one of this many slots of the index. */
 const ways = 4
 /** A larger row would evict dozens of others. */
 const entryBytesMax = 16 * 1024
 /** Gives the index more slots than rows, so that collisions are rare. */
 const bytesPerSlot = 128
+/** The content of an unused slot. The ring begins with a gap, so that no entry has this offset. */
 const free = 0
 /** Room for a row to grow in place: three version vector entries and the local actor. */
 const growthBytes = 72
-/** The reference bit. It is free in the length, which is aligned. */
+/** Marks an entry that was read since its last move. It is the lowest bit of the entry's length, which is always even. */
 const inUse = 1
 /** One insertion gives at most this many entries a second chance. */
 const movesMax = 32
@@ -46,23 +52,27 @@ export class RowCache {
   /** Returns a copy of the row. */
   get(rowKey: Buffer): Buffer | undefined {
     const slot = this.#slotOf(rowKey)
-    if (slot < 0) return undefined
+    if (slot === null) return undefined
     const at = this.#entryAt(slot)
     this.#ring[at] = (this.#ring[at] ?? 0) | inUse
-    const start = at + headBytes + this.#ring.readUInt16LE(at + 4)
-    return Buffer.from(this.#ring.subarray(start, start + this.#ring.readUInt16LE(at + 6)))
+    const start = at + headBytes + this.#ring.readUInt16LE(at + keyLengthOffset)
+    return Buffer.from(
+      this.#ring.subarray(start, start + this.#ring.readUInt16LE(at + rowLengthOffset))
+    )
   }
 
   /** Like `set`, but evicts nothing for a row that is not cached yet. */
   setIfRoom(rowKey: Buffer, bytes: Buffer): void {
     const end = this.#head + roomFor(rowKey, bytes)
-    const hasRoom = this.#oldestEnd === alignment && end <= this.#ring.length
-    if (hasRoom || this.#slotOf(rowKey) >= 0) this.set(rowKey, bytes)
+    const isFirstRound = this.#oldestEnd === alignment
+    const hasRoom = isFirstRound && end <= this.#ring.length
+    if (hasRoom || this.#slotOf(rowKey) !== null) this.set(rowKey, bytes)
   }
 
+  /** Caches a row, or replaces its cached bytes. A row that is too large is only removed. */
   set(rowKey: Buffer, bytes: Buffer): void {
     const known = this.#slotOf(rowKey)
-    if (known >= 0) {
+    if (known !== null) {
       const at = this.#entryAt(known)
       const needed = headBytes + rowKey.length + bytes.length
       if (needed <= this.#lengthAt(at)) return this.#writeBytes(at, rowKey.length, bytes)
@@ -72,15 +82,15 @@ export class RowCache {
     if (length > Math.min(entryBytesMax, this.#ring.length - alignment)) return
     const at = this.#makeRoom(length)
     this.#ring.writeUInt32LE(length, at)
-    this.#ring.writeUInt16LE(rowKey.length, at + 4)
+    this.#ring.writeUInt16LE(rowKey.length, at + keyLengthOffset)
     rowKey.copy(this.#ring, at + headBytes)
     this.#writeBytes(at, rowKey.length, bytes)
-    this.#slots[this.#freeSlot(rowKey)] = at / alignment
+    this.#slots[this.#slotForNew(rowKey)] = at / alignment
   }
 
   delete(rowKey: Buffer): void {
     const slot = this.#slotOf(rowKey)
-    if (slot >= 0) this.#slots[slot] = free
+    if (slot !== null) this.#slots[slot] = free
   }
 
   clear(): void {
@@ -95,34 +105,36 @@ export class RowCache {
   }
 
   #writeBytes(at: number, keyLength: number, bytes: Buffer): void {
-    this.#ring.writeUInt16LE(bytes.length, at + 6)
+    this.#ring.writeUInt16LE(bytes.length, at + rowLengthOffset)
     bytes.copy(this.#ring, at + headBytes + keyLength)
   }
 
-  /** Returns -1 if the row is not cached. */
-  #slotOf(rowKey: Buffer): number {
+  /** Returns the slot of a row, or null if it is not cached. */
+  #slotOf(rowKey: Buffer): number | null {
     const first = this.#firstSlot(rowKey, 0)
     for (let slot = first; slot < first + ways; slot++) {
       const at = this.#entryAt(slot)
       if (at !== free && this.#isOf(at, rowKey)) return slot
     }
-    return -1
+    return null
   }
 
-  #freeSlot(rowKey: Buffer): number {
+  /** Returns an unused slot of the row's set. If all are used, the hash chooses the one whose entry is evicted. */
+  #slotForNew(rowKey: Buffer): number {
     const first = this.#firstSlot(rowKey, 0)
     const slot = this.#slotWith(first, free)
-    return slot >= 0 ? slot : first + (Math.floor(hashOfRowKey(rowKey) / this.#sets) % ways)
+    return slot ?? first + (Math.floor(hashOfRowKey(rowKey) / this.#sets) % ways)
   }
 
   #isOf(at: number, rowKey: Buffer): boolean {
     const { length } = rowKey
-    if (this.#ring.readUInt16LE(at + 4) !== length) return false
+    if (this.#ring.readUInt16LE(at + keyLengthOffset) !== length) return false
     const start = at + headBytes
     for (let i = 0; i < length; i++) if (this.#ring[start + i] !== rowKey[i]) return false
     return true
   }
 
+  /** Returns the first slot of the set for the row key that begins at `start`. */
   #firstSlot(bytes: Buffer, start: number): number {
     return (hashOfRowKey(bytes, start) % this.#sets) * ways
   }
@@ -131,38 +143,44 @@ export class RowCache {
     return this.#ring.readUInt32LE(at) & ~inUse
   }
 
+  /** Evicts entries until `length` bytes are free at the head, and returns their offset. */
   #makeRoom(length: number): number {
     let moves = 0
     for (;;) {
       if (this.#head + length > this.#ring.length) this.#beginRound()
       if (this.#oldest >= Math.min(this.#head + length, this.#oldestEnd)) break
-      if (this.#passOldest(moves < movesMax)) moves++
+      if (moves < movesMax && this.#moveOldestIfInUse()) moves++
+      else this.#evictOldest()
     }
     const at = this.#head
     this.#head += length
+    assert(this.#head <= this.#ring.length, 'an entry ends within the ring')
     return at
   }
 
+  /** Moves the head back to the start of the ring. The entries that it has written become the oldest ones. */
   #beginRound(): void {
-    while (this.#oldest < this.#oldestEnd) this.#passOldest(false)
+    while (this.#oldest < this.#oldestEnd) this.#evictOldest()
     this.#oldest = alignment
     this.#oldestEnd = this.#head
     this.#head = alignment
   }
 
-  /** Evicts the oldest entry or gives it a second chance. Returns whether it was kept. */
-  #passOldest(mayMove: boolean): boolean {
+  #evictOldest(): void {
+    const slot = this.#slotOfEntry(this.#oldest)
+    if (slot !== null) this.#slots[slot] = free
+    this.#oldest += this.#lengthAt(this.#oldest)
+  }
+
+  /** Gives the oldest entry its second chance if it has been read, by moving it to the head. Returns whether it did. */
+  #moveOldestIfInUse(): boolean {
     const at = this.#oldest
     const isInUse = ((this.#ring[at] ?? 0) & inUse) !== 0
+    const slot = isInUse ? this.#slotOfEntry(at) : null
+    if (slot === null) return false
     const length = this.#lengthAt(at)
     this.#oldest += length
-    const slot = this.#slotWith(this.#firstSlot(this.#ring, at + headBytes), at)
-    if (slot < 0) return false
-    if (!isInUse || !mayMove) {
-      this.#slots[slot] = free
-      return false
-    }
-    // The head never passes the oldest entry, so the entry fits.
+    assert(this.#head <= at, 'the head never passes the oldest entry')
     this.#ring.copyWithin(this.#head, at, at + length)
     this.#ring.writeUInt32LE(length, this.#head)
     this.#slots[slot] = this.#head / alignment
@@ -170,15 +188,21 @@ export class RowCache {
     return true
   }
 
-  /** Returns the slot that refers to an entry, in the set that begins at `first`, or -1. */
-  #slotWith(first: number, at: number): number {
+  /** Returns the slot of an entry, or null if the entry was deleted or replaced. */
+  #slotOfEntry(at: number): number | null {
+    return this.#slotWith(this.#firstSlot(this.#ring, at + headBytes), at)
+  }
+
+  /** Returns the slot that refers to an entry, in the set that begins at `first`, or null. */
+  #slotWith(first: number, at: number): number | null {
     for (let slot = first; slot < first + ways; slot++) {
       if (this.#entryAt(slot) === at) return slot
     }
-    return -1
+    return null
   }
 }
 
+/** Returns the length of a new entry. */
 function roomFor(rowKey: Buffer, bytes: Buffer): number {
   const length = headBytes + rowKey.length + bytes.length + growthBytes
   return Math.ceil(length / alignment) * alignment

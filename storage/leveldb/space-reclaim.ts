@@ -16,7 +16,7 @@ export interface ReclaimOptions {
   readonly counters: SpaceCounters
   readonly throttle: Pick<Throttle, 'isSlowing'>
   readonly disk: {
-    /** Not null while the disk refuses values. */
+    /** Describes the lack of space while the disk refuses values; otherwise null. */
     readonly full: object | null
     /** Measures the free space that a compaction may use. */
     spareBytes(): Promise<number>
@@ -37,8 +37,20 @@ export interface RequestedCompaction {
   readonly reason: string | null
 }
 
-/** `requested` and `sweep` compact all areas; `dead` only the areas that have their share of the dead bytes. */
+/**
+ * Why the rows are compacted. An *area* is one of the key ranges for which `SpaceCounters` counts dead bytes.
+ * - `requested`: an operator has asked for it. All areas are compacted.
+ * - `sweep`: the disk is full. All areas are compacted.
+ * - `dead`: many rows have died. Only the areas that have their share of the dead bytes are compacted.
+ */
 type ReclaimRound = 'requested' | 'sweep' | 'dead'
+
+/** A round in progress. */
+interface RunningRound {
+  readonly round: ReclaimRound
+  /** The dead bytes were at `urgentShare` when the round began. */
+  readonly isUrgent: boolean
+}
 
 const pollMs = 2000
 /** A round starts at this many dead bytes and this share of the database, while more rows keep dying. */
@@ -46,12 +58,15 @@ const whileGrowing = { bytes: 32 * mebi, share: 1 / 3 }
 /** These limits apply instead once the dead bytes grow by less than `settledGrowth` between two polls. */
 const onceSettled = { bytes: mebi, share: 1 / 20 }
 const settledGrowth = 0.002
+/** While the disk is full, a round starts at this many dead bytes. */
 const whileFullBytes = 64 * 1024
 /** From this share on, the disk would fill up if compaction waited for the clients' load to end. */
 const urgentShare = 1 / 2
 /** A step flushes the write buffer, so it waits while level 0 has this many tables. */
 const levelZeroTablesBehind = 8
 const stepBytesMin = 16 * mebi
+/** While the node is busy with clients, the reclaim sleeps this many times as long as its last step took. */
+const busySleepPerWork = 4
 /** A range is cut within this many first bytes of its keys. */
 const bisectedBytes = 128
 const lacksSpace =
@@ -68,7 +83,7 @@ export class SpaceReclaim {
   #requested: RequestedCompaction = { state: 'none', progress: 0, reason: null }
   #running: Promise<void> | null = null
   #isStopped = false
-  /** A crash loses the latest counts, so a full disk has all areas compacted once. */
+  /** Whether all areas have been compacted since the start. A crash loses the latest counts, so a full disk needs that once. */
   #hasSwept = false
   #polledDeadBytes = 0
   /** How long the previous step of the round took. */
@@ -116,6 +131,7 @@ export class SpaceReclaim {
     await this.#attempt(this.#save())
   }
 
+  /** Logs the failure of some work, and ends a requested compaction with it. */
   async #attempt(work: Promise<void>): Promise<void> {
     try {
       await work
@@ -178,16 +194,17 @@ export class SpaceReclaim {
   async #round(round: ReclaimRound): Promise<void> {
     const { counters, log } = this.#options
     const { deadBytes } = counters
-    // Skipping the steps with less than half the average leaves less than half of the dead bytes.
+    // A step is skipped if its share of dead bytes is below half the average. Less than half of all dead bytes then remain.
     const deadPerByteMin = deadBytes / Math.max(1, await this.#sizeOf(0, areas.length)) / 2
     const isUrgent = this.#deadShare >= urgentShare
     this.#stepMs = 0
     for (let first = 0; first < areas.length; ) {
       const { end, bytes } = await this.#planStep(first)
       const dead = counters.deadIn(first, end)
-      if (round !== 'dead' || (dead > 0 && dead >= bytes * deadPerByteMin)) {
+      const isWorthwhile = dead > 0 && dead >= bytes * deadPerByteMin
+      if (round !== 'dead' || isWorthwhile) {
         const clear = counters.prepareClear(first, end)
-        if (!(await this.#compactInSteps(rangeOf(first, end), round, isUrgent))) return
+        if (!(await this.#compactInSteps(rangeOf(first, end), { round, isUrgent }))) return
         clear()
         // A round without sleeps can take hours, and a crash would lose the counts of all that time.
         await this.#save()
@@ -201,7 +218,7 @@ export class SpaceReclaim {
     log.debug({ round, deadBytes }, 'compacted dead rows')
   }
 
-  /** Finds the most areas from `first` on that hold two write buffers, and at least one. */
+  /** Finds the longest run of areas from `first` on that fits into one step. It has at least one area. */
   async #planStep(first: number): Promise<{ end: number; bytes: number }> {
     const bytesMax = this.#stepBytesMax
     let end = first + 1
@@ -214,13 +231,13 @@ export class SpaceReclaim {
   }
 
   /** Sleeps in proportion to the previous step, and while LevelDB or the clients need the compaction thread. */
-  async #awaitTurn(round: ReclaimRound, isUrgent: boolean, stepMs: number): Promise<void> {
+  async #awaitTurn({ round, isUrgent }: RunningRound, stepMs: number): Promise<void> {
     const { clock, throttle, budget } = this.#options
     const sinceMs = clock.monotonic()
     const sleepPerWork = () => {
       if (round === 'requested' || this.#isDiskFull) return 0
       if (isUrgent || this.#deadShare >= urgentShare) return 1
-      return (budget.isBusy ? 4 : 1) / budget.rateFraction
+      return (budget.isBusy ? busySleepPerWork : 1) / budget.rateFraction
     }
     while (this.#isWanted(round)) {
       const isBehind = this.#levels.stats().levelZeroTables >= levelZeroTablesBehind
@@ -235,19 +252,20 @@ export class SpaceReclaim {
   /** Removes the deleted entries of the key index where they would slow listings down. */
   async #compactIndex(): Promise<void> {
     for (const range of await this.#options.counters.indexDeletions.takeDenseRanges(this.#levels)) {
-      if (!(await this.#compactInSteps(range, 'dead', false))) return
+      if (!(await this.#compactInSteps(range, { round: 'dead', isUrgent: false }))) return
     }
   }
 
-  /** Returns false if the round is no longer wanted, or the disk has too little room. */
-  async #compactInSteps(range: RowRange, round: ReclaimRound, isUrgent: boolean): Promise<boolean> {
+  /** Compacts a range. Returns false if the round is no longer wanted, or the disk has too little room. */
+  async #compactInSteps(range: RowRange, running: RunningRound): Promise<boolean> {
+    const { round } = running
     const { store, clock } = this.#options
     for (let { from } = range; from !== range.to; ) {
-      await this.#awaitTurn(round, isUrgent, this.#stepMs)
+      await this.#awaitTurn(running, this.#stepMs)
       if (!this.#isWanted(round)) return false
       const startedMs = clock.monotonic()
       const to = await this.#endOfStep({ from, to: range.to })
-      // The counters include staged changes.
+      // The counters include staged changes, so those must reach LevelDB before the compaction.
       await store.written()
       if (!(await this.#levels.compact({ from, to }, await this.#options.disk.spareBytes()))) {
         if (round === 'requested') throw new Error(lacksSpace)
@@ -260,13 +278,16 @@ export class SpaceReclaim {
     return true
   }
 
-  /** Cuts a range that is too large for one step, such as the key index, by bisecting its keys. */
+  /** Returns the key at which the next step ends. A range that is too large for one step, such as the key index, is bisected. */
   async #endOfStep({ from, to }: RowRange): Promise<Buffer> {
     const bytesMax = 2 * this.#stepBytesMax
     if ((await this.#levels.sizeOf({ from, to })) <= bytesMax) return to
+    // A key is read as a number of fixed length, so that two keys have a middle.
     const numberOf = (key: Buffer) =>
       BigInt(`0x${Buffer.concat([key], bisectedBytes).toString('hex')}`)
-    for (let [low, high] = [numberOf(from), numberOf(to)]; high - low > 1n; ) {
+    let low = numberOf(from)
+    let high = numberOf(to)
+    while (high - low > 1n) {
       const middle = (low + high) / 2n
       const end = Buffer.from(middle.toString(16).padStart(2 * bisectedBytes, '0'), 'hex')
       const bytes = await this.#levels.sizeOf({ from, to: end })
@@ -281,7 +302,10 @@ export class SpaceReclaim {
     return Math.max(2 * this.#levels.stats().writeBufferBytes, stepBytesMin)
   }
 
-  /** If a scan is reading a table when a compaction replaces it, LevelDB keeps the file until the next flush. */
+  /**
+   * Flushes the write buffer, by compacting an empty range. If a scan is reading a table when a compaction replaces it,
+   * LevelDB keeps the file until the next flush.
+   */
   async #deleteObsoleteTables(): Promise<void> {
     const { from } = spaceRange
     this.#mayHaveObsoleteTables = false

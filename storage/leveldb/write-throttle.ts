@@ -58,14 +58,18 @@ export class WriteThrottle implements Throttle {
   readonly #clock: Clock
   #stats: LevelStats | null = null
   #sampledMs = -Infinity
+  /** The statistics from the start of the running measurement of the speed. */
   #measuredFrom: LevelStats | null = null
+  /** The speed of compaction, in bytes a millisecond. */
   #speed = assumedSpeed
+  /** The allowed rate of writes. It is infinite while LevelDB keeps up, and 0 once level 0 is full. */
   #bytesPerMs = Infinity
   /** The time up to which earlier batches have used the allowance. */
   #usedUntilMs = -Infinity
   /** The time up to which background writers have used their share. */
   #backgroundUntilMs = -Infinity
   #slowsUntilMs = -Infinity
+  /** When the running batch was handed to the disk, or null if none is running. */
   #writingSinceMs: number | null = null
   /** Whether the previous batch was written beyond the limit of the memory. */
   #lackedMemory = false
@@ -90,7 +94,7 @@ export class WriteThrottle implements Throttle {
   get pendingBytesMax(): number {
     if (this.#disk.levels === null) return Infinity
     const nowMs = this.#sample()
-    const isStalled = nowMs - (this.#writingSinceMs ?? nowMs) >= stalledMs
+    const isStalled = this.#writingSinceMs !== null && nowMs - this.#writingSinceMs >= stalledMs
     return isStalled ? 0 : this.#bytesPerMs * waitMsMax
   }
 
@@ -102,7 +106,8 @@ export class WriteThrottle implements Throttle {
     if (!this.isSlowing) return true
     const nowMs = this.#clock.monotonic()
     if (nowMs < this.#backgroundUntilMs) return false
-    // A node whose hint was refused waits for its other hints, and then for its next poll. It may use the share of both waits.
+    // After a refusal, the sender of a hint waits for its other hints and then for its next poll. The allowance of both waits
+    // stays available to it.
     const fromMs = Math.max(this.#backgroundUntilMs, nowMs - 2 * waitMsMax)
     const takesMs = (waitMsMax * bytes) / (this.pendingBytesMax * backgroundShare)
     this.#backgroundUntilMs = Math.min(fromMs + takesMs, nowMs + waitMsMax)
@@ -120,16 +125,18 @@ export class WriteThrottle implements Throttle {
     if (this.#disk.levels === null) return this.#disk.batch(operations, options)
     const bytes = sumOf(operations, operationBytes)
     this.writtenBytes += bytes
-    const delayMs = this.#delayFor(bytes)
+    const delayMs = this.#takeAllowance(bytes)
     if (delayMs < 1) return this.#write(operations, options)
     this.delayedMs += delayMs
     this.#slowsUntilMs = this.#usedUntilMs + burstMs
     return this.#sleep(delayMs).then(() => this.#write(operations, options))
   }
 
-  #delayFor(bytes: number): number {
+  /** Charges a batch to the allowance, and returns how long it must wait. */
+  #takeAllowance(bytes: number): number {
     const nowMs = this.#sample()
-    // New writes are refused. Accepted writes, and the node's own records, still fit into the write buffer.
+    // At a rate of 0 the store refuses new writes. Those that it has accepted, and the node's own records, still fit into the
+    // write buffer.
     if (this.#bytesPerMs === 0) return 0
     const fromMs = Math.max(this.#usedUntilMs, nowMs - burstMs)
     this.#usedUntilMs = Math.min(fromMs + bytes / this.#bytesPerMs, nowMs + waitMsMax)
@@ -148,7 +155,10 @@ export class WriteThrottle implements Throttle {
     }
   }
 
-  async #write(operations: DatabaseOperation[], options: { readonly sync: boolean }) {
+  async #write(
+    operations: DatabaseOperation[],
+    options: { readonly sync: boolean }
+  ): Promise<void> {
     // The first batch beyond the limit must not wait, because only a write makes LevelDB flush an overfilled buffer.
     if (this.#lackedMemory && this.#lacksMemory) await this.#awaitFlush()
     this.#lackedMemory = this.#lacksMemory
@@ -179,10 +189,11 @@ export class WriteThrottle implements Throttle {
   }
 
   #measureSpeed(stats: LevelStats): void {
-    const from = this.#measuredFrom ?? stats
+    this.#measuredFrom ??= stats
+    const from = this.#measuredFrom
     const seconds = stats.compactionSeconds - from.compactionSeconds
-    this.#measuredFrom = seconds < measuredSecondsMin ? from : stats
     if (seconds < measuredSecondsMin) return
+    this.#measuredFrom = stats
     // A compaction that drops dead rows reads more than it writes.
     const bytes = Math.max(stats.readBytes - from.readBytes, stats.writtenBytes - from.writtenBytes)
     this.#speed = Math.max(bytes, mebi) / (seconds * 1000)
@@ -191,6 +202,8 @@ export class WriteThrottle implements Throttle {
 
 /** LevelDB compacts level 0 from this many tables on. */
 const levelZeroTrigger = 4
+const levelOneBytesMax = 10 * mebi
+const levelGrowth = 10
 
 /**
  * Estimates the bytes that LevelDB must rewrite until level 0 is empty. It first compacts the deeper levels that are
@@ -199,12 +212,15 @@ const levelZeroTrigger = 4
  */
 export function compactionDebt({ levelBytes, levelZeroTables }: LevelStats): number {
   const [levelZero = 0, levelOne = 0] = levelBytes
-  let debt = levelZeroTables < levelZeroTrigger ? 0 : levelZero + Math.min(levelOne, 10 * mebi)
+  let debt =
+    levelZeroTables < levelZeroTrigger ? 0 : levelZero + Math.min(levelOne, levelOneBytesMax)
   let excess = 0
   for (let level = 1; level < levelBytes.length - 1; level++) {
     const bytes = (levelBytes[level] ?? 0) + excess
-    excess = Math.max(0, bytes - 10 ** level * mebi)
-    if (excess > 0) debt += excess * (1 + (levelBytes[level + 1] ?? 0) / bytes)
+    const bytesMax = levelOneBytesMax * levelGrowth ** (level - 1)
+    const nextLevelBytes = levelBytes[level + 1] ?? 0
+    excess = Math.max(0, bytes - bytesMax)
+    if (excess > 0) debt += excess * (1 + nextLevelBytes / bytes)
   }
   return Math.round(debt)
 }
