@@ -264,7 +264,7 @@ export class HintPass {
     try {
       await hints.withHints([target], key, () => {
         if (epoch !== ringEpoch()) return
-        const result = hints.deleteIfUnchanged(target, key, objectHash, reliesOnOwnRow)
+        const result = hints.deleteIfUnchanged(target, key, objectHash, { reliesOnOwnRow })
         if (result === 'deleted') countDeletion(this.#totals, target, how)
       })
     } catch (error) {

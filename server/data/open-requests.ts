@@ -1,5 +1,5 @@
 import type { Quorum } from '../../ring/quorum.ts'
-import type { NameRange } from '../../storage/counts/bucket-counts.ts'
+import type { NameRange } from '../../storage/counts/stored-counts.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { CommandRouter } from '../paxos/command-router.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'

@@ -14,7 +14,11 @@ import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import type { AppliedWrite, Held } from '../../storage/versions/apply-write.ts'
 import { decodeDots } from '../../storage/versions/dots-codec.ts'
-import { decodeForeignObject, valueBytesOf } from '../../storage/versions/object-codec.ts'
+import {
+  decodeForeignObject,
+  decodeWholeObject,
+  valueBytesOf
+} from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfIngest, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Inspected } from '../peers/codec/frames.ts'
@@ -92,7 +96,7 @@ export class LocalReplica {
 
   /** As `receive`, but for a loaded row, and returns as soon as the object is staged. Errors: also DecodeError. */
   takeBytes({ key, object, isStreamed }: ShippedRow, sender: string, isWanted: () => boolean) {
-    const versions = decodeForeignObject(object, isStreamed)
+    const versions = isStreamed ? decodeWholeObject(object) : decodeForeignObject(object)
     beforeIngest(this.#store, versions)
     return this.#ingest.take(key, versions, sender, object, isWanted)
   }

@@ -81,7 +81,7 @@ export class ReplicaService {
     }
     const key = keyOf(request.bucket, request.key)
     if (request.fallback)
-      return handoff.store.withHints(null, key, () => this.#readHints(key, request))
+      return handoff.store.withAllHints(key, () => this.#readHints(key, request))
     await standings.startupWait(key, origin.nodeId)
     // The large values are loaded only if the reply will contain them.
     const values = (row: Row) =>

@@ -18,39 +18,44 @@ export function addCount(sum: Count, { keys, expiring, bytes }: Count, sign = 1)
   return sum
 }
 
+/** Adds a count to the sum of its key. */
+export function addToSums<Key>(sums: Map<Key, Count>, key: Key, count: Count): void {
+  sums.set(key, addCount(sums.get(key) ?? { ...noCount }, count))
+}
+
 export function isZeroCount({ keys, expiring, bytes }: Count): boolean {
   return keys === 0 && expiring === 0 && bytes === 0
 }
 
-/** The count of one stored bucket in one partition. It is void unless `stamp` is the partition's current one. */
+/** The count of one stored bucket in one partition. It is void unless `scanId` is the partition's current one. */
 export interface Cell extends Count {
-  readonly stamp: number
+  readonly scanId: number
 }
 
 /**
  * Counts by stored bucket and partition. It is the content of a bucket's row, and of a record of changes:
  *
- *   (bucket | number of cells | (partition | stamp 4 | keys | expiring | bytes)*)*        the last three are zigzag varints
+ *   (bucket | number of cells | (partition | scan id 4 | keys | expiring | bytes)*)*        the last three are zigzag varints
  */
 export class CountTable {
   /** By the stored bucket as Latin-1, then by partition. */
   readonly buckets = new Map<string, Map<number, Cell>>()
   cellCount = 0
 
-  /** Adds to a cell, or replaces one that has another stamp. */
+  /** Adds to a cell, or replaces one that has another scan id. */
   add(bucket: string, partition: number, change: Cell): void {
     const cells = getOrCreate(this.buckets, bucket, () => new Map())
     const cell = cells.get(partition)
     if (cell === undefined) this.cellCount++
-    if (cell?.stamp !== change.stamp) cells.set(partition, { ...change })
+    if (cell?.scanId !== change.scanId) cells.set(partition, { ...change })
     else addCount(cell, change)
   }
 
-  /** Adds the cells that are not void. `stamps` has the current stamp of each partition. */
-  addBuckets(buckets: Iterable<[string, ReadonlyMap<number, Cell>]>, stamps: Uint32Array): this {
+  /** Adds the cells that are not void. `scanIds` has the current scan id of each partition. */
+  addBuckets(buckets: Iterable<[string, ReadonlyMap<number, Cell>]>, scanIds: Uint32Array): this {
     for (const [bucket, cells] of buckets) {
       for (const [partition, cell] of cells) {
-        if (cell.stamp === stamps[partition]) this.add(bucket, partition, cell)
+        if (cell.scanId === scanIds[partition]) this.add(bucket, partition, cell)
       }
     }
     return this
@@ -63,8 +68,8 @@ export class CountTable {
       const cells = [...all].filter(([, cell]) => !isZeroCount(cell))
       if (cells.length === 0) continue
       writer.varint(bucket.length).latin1(bucket).varint(cells.length)
-      for (const [partition, { stamp, keys, expiring, bytes }] of cells) {
-        writer.varint(partition).uint32(stamp)
+      for (const [partition, { scanId, keys, expiring, bytes }] of cells) {
+        writer.varint(partition).uint32(scanId)
         for (const figure of [keys, expiring, bytes]) writer.varint(zigzag(figure))
       }
     }
@@ -82,8 +87,14 @@ export class CountTable {
     while (reader.remaining > 0) {
       const bucket = latin1Of(reader.lengthPrefixed())
       for (let left = reader.varint(); left > 0; left--) {
-        const [partition, stamp] = [reader.varint(), reader.uint32()]
-        table.add(bucket, partition, { stamp, keys: figure(), expiring: figure(), bytes: figure() })
+        const partition = reader.varint()
+        const scanId = reader.uint32()
+        table.add(bucket, partition, {
+          scanId,
+          keys: figure(),
+          expiring: figure(),
+          bytes: figure()
+        })
       }
     }
     return table

@@ -36,7 +36,12 @@ import {
 export interface HintStoreOptions {
   readonly store: Pick<
     Store,
-    'withRows' | 'readSystemRow' | 'changeSystemRows' | 'scanSystemRows' | 'checkRoom'
+    | 'withRows'
+    | 'readSystemRow'
+    | 'changeSystemRows'
+    | 'changeSystemRowsAsBarrier'
+    | 'scanSystemRows'
+    | 'checkRoom'
   >
   readonly clock: Clock
   readonly log: Log
@@ -51,12 +56,19 @@ export interface HintStoreOptions {
   readonly followDamage: (callback: (row: Buffer, reason: string) => void) => void
 }
 
+/** The versions of one key that one node has missed. */
 export interface Hint extends HintKey, HintContent {
   /** The target must acknowledge this `hashObject(versions)` before the hint is deleted. */
   readonly objectHash: Uint8Array
   readonly bytes: number
 }
 
+interface DeletionTerms {
+  /** This node's own row counts as a copy of the write, so it must reach the disk before the deletion. */
+  readonly reliesOnOwnRow: boolean
+}
+
+/** The outcome of `put`. After an `overflow`, nothing is stored, because the hints of the target have reached their limit. */
 export type HintPut =
   | { readonly kind: 'stored'; readonly durable: Promise<void> }
   | { readonly kind: 'overflow' }
@@ -83,7 +95,7 @@ export class HintStore {
       scan: (range) => this.#slice(range, sliceRowsMax),
       decode: (row) => {
         const hint = this.#read(row)
-        return hint && this.#indexed(hint)
+        return hint === null ? null : this.#indexed(hint)
       }
     })
   }
@@ -92,7 +104,9 @@ export class HintStore {
   static async open(options: HintStoreOptions): Promise<HintStore> {
     const hints = new HintStore(options)
     // Subscribe before the first read, because damage is reported only once.
-    options.followDamage((row, reason) => isHintRowKey(row) && hints.#drop(row, reason))
+    options.followDamage((row, reason) => {
+      if (isHintRowKey(row)) hints.#drop(row, reason)
+    })
     for (let from: Buffer | null = allHints.from; from !== null; ) {
       const slice: Slice<SystemRow> = await options.store.scanSystemRows(
         { from, to: allHints.to },
@@ -118,16 +132,22 @@ export class HintStore {
     return this.#indexer.isReady
   }
 
-  /** The rows to load for a key's hints, as `Needs.systemRows`. */
+  /** Returns the rows to load for a key's hints, as `Needs.systemRows`. */
   rowsOf(targets: readonly string[], key: ObjectKey): WantedRow[] {
     // Until the scan has seen all hints, any of them may be huge.
     const bytes = this.isReady ? this.#largestBytes : Infinity
     return targets.map((target) => ({ key: hintRowKey(target, key), bytes }))
   }
 
-  /** Like `Store.withRows`, for the hints of a key. With null, it loads those of all targets. */
-  withHints<T>(targets: readonly string[] | null, key: ObjectKey, use: () => T) {
-    const systemRows = () => this.rowsOf(targets ?? this.targets, key)
+  /** Like `Store.withRows`, for the hints of a key for these targets. */
+  withHints<T>(targets: readonly string[], key: ObjectKey, use: () => T): T | Promise<Awaited<T>> {
+    const systemRows = () => this.rowsOf(targets, key)
+    return this.#options.store.withRows(key, { row: false, systemRows }, use)
+  }
+
+  /** Like `withHints`, for all targets, including those that get their first hint during the wait. */
+  withAllHints<T>(key: ObjectKey, use: () => T): T | Promise<Awaited<T>> {
+    const systemRows = () => this.rowsOf(this.targets, key)
     return this.#options.store.withRows(key, { row: false, systemRows }, use)
   }
 
@@ -136,9 +156,10 @@ export class HintStore {
    * Otherwise this node could deny having a hint that it has received, and the watermark would pass the write.
    */
   async beforePut<T>(target: string, key: ObjectKey, versions: Versions, use: () => T): Promise<T> {
-    const { store, partitionOf } = this.#options
+    const { store, clock, partitionOf } = this.#options
     const bytes = valueBytesOf(versions)
-    const arriving = { target, partition: partitionOf(key), bytes, storedMs: 0, versions }
+    const storedMs = toStoredMs(clock.now())
+    const arriving = { target, partition: partitionOf(key), bytes, storedMs, versions }
     const needs: Needs = {
       row: false,
       systemRows: () => this.rowsOf([target], key),
@@ -161,7 +182,10 @@ export class HintStore {
     return { kind: 'stored', durable: store.changeSystemRows(changes) }
   }
 
-  /** Like `put`, but the caller stages the changes, synchronously. Returns null if the target is full. */
+  /**
+   * Like `put`, but returns the changes of the rows. The index and the counters include the hint at once, so the caller must
+   * stage those changes before it awaits anything. Returns null if the hints of the target have reached their limit.
+   */
   change(
     target: string,
     key: ObjectKey,
@@ -175,7 +199,8 @@ export class HintStore {
     const row = hintRowKey(target, key)
     const content = encodeHint({ storedMs, versions: merged })
     const bytes = row.length + content.length
-    if (this.#indexer.index.bytesOf(target) - (held?.bytes ?? 0) + bytes > bytesPerTargetMax) {
+    const bytesOfOthers = this.#indexer.index.bytesOf(target) - (held?.bytes ?? 0)
+    if (bytesOfOthers + bytes > bytesPerTargetMax) {
       this.counters.overflowed++
       return null
     }
@@ -183,7 +208,7 @@ export class HintStore {
     this.onHint?.(key)
     this.#largestBytes = Math.max(this.#largestBytes, bytes)
     const hint = { target, partition: partitionOf(key), bytes, storedMs, versions: merged }
-    this.#indexer.noteChange(row, held && this.#indexed(held), hint)
+    this.#indexer.noteChange(row, held === null ? null : this.#indexed(held), hint)
     return [
       { type: 'put', key: row, content },
       { type: 'put', key: hintEntryKey(target, key), content: noBytes }
@@ -206,10 +231,12 @@ export class HintStore {
     return merged
   }
 
+  /** The partitions in which this node may hold hints. */
   get places(): Pick<HintPlaces, 'isEmpty' | 'periodOf' | 'encode'> {
     return this.#indexer.places
   }
 
+  /** The nodes for which this node may hold hints. */
   get targets(): readonly string[] {
     return this.#indexer.places.targets
   }
@@ -223,7 +250,7 @@ export class HintStore {
     return this.#indexer.index.countFor(target)
   }
 
-  /** The age of the target's oldest indexed hint. Null means that it has none. */
+  /** Returns the age of the target's oldest indexed hint, or null if it has none. */
   oldestMs(target: string): number | null {
     return this.#indexer.index.oldestMs(target, this.#options.clock.now())
   }
@@ -250,9 +277,10 @@ export class HintStore {
     const keys = rows.flatMap(({ key, content }) =>
       content === null ? [] : [parseHintRowKey(key).key]
     )
-    const head = hintsOf(target).from.length
-    const nextRow = next && Buffer.concat([objectsRange.from, next.subarray(head)])
-    return { keys, next: nextRow }
+    if (next === null) return { keys, next }
+    // After its prefix and its target, the key of a hint continues like that of the object.
+    const names = next.subarray(hintsOf(target).from.length)
+    return { keys, next: Buffer.concat([objectsRange.from, names]) }
   }
 
   /** Reads one slice of a target's hinted keys within a bucket, in the order of the range. */
@@ -264,31 +292,31 @@ export class HintStore {
     )
   }
 
-  /**
-   * Deletes the hint unless versions were merged in since the acknowledgement. Set `reliesOnOwnRow` if this node's row
-   * counts as a copy: that row must reach the disk first.
-   */
+  /** Deletes the hint, unless further versions were merged into it after the target acknowledged `objectHash`. */
   deleteIfUnchanged(
     target: string,
     key: ObjectKey,
     objectHash: Uint8Array,
-    reliesOnOwnRow = false
+    { reliesOnOwnRow }: DeletionTerms = { reliesOnOwnRow: false }
   ): 'deleted' | 'changed' | 'gone' {
     const held = this.get(target, key)
     if (held === null) return 'gone'
     if (!equalBytes(held.objectHash, objectHash)) return 'changed'
     const row = hintRowKey(target, key)
     this.#indexer.noteChange(row, this.#indexed(held), null)
+    const { store } = this.#options
+    const deletions = deletionsOf([row, hintEntryKey(target, key)])
+    const durable = reliesOnOwnRow
+      ? store.changeSystemRowsAsBarrier(deletions)
+      : store.changeSystemRows(deletions)
     // If a crash loses the deletion, the hint is delivered again.
-    void this.#options.store
-      .changeSystemRows(deletionsOf([row, hintEntryKey(target, key)]), reliesOnOwnRow)
-      .catch(() => {})
+    durable.catch(() => {})
     return 'deleted'
   }
 
   /**
-   * The least counter in any hint, per partition and incarnation. A report must stay below it. Null until the index is
-   * complete.
+   * Returns the least counter in any hint, by partition and incarnation. This node's reports for the watermark must stay
+   * below it. Returns null until the index is complete, and restarts a scan for the index that has failed.
    */
   ownDotsByPartition(
     incarnations: ReadonlySet<Incarnation>
@@ -298,8 +326,8 @@ export class HintStore {
     return HintIndex.leastDots([this.#indexer.index, this.#arriving], incarnations)
   }
 
-  #indexed(hint: Hint): IndexedHint {
-    return { ...hint, partition: this.#options.partitionOf(hint.key) }
+  #indexed({ target, key, bytes, storedMs, versions }: Hint): IndexedHint {
+    return { target, partition: this.#options.partitionOf(key), bytes, storedMs, versions }
   }
 
   /** Decodes a hint. If it is damaged, this drops it and returns null. */

@@ -30,8 +30,16 @@ interface EntryCounts {
   cursor: Buffer
 }
 
+/** The keys of one slice of intact and of damaged entries. The next slice begins at `cursor`. */
+interface EntrySlice {
+  readonly keys: readonly ObjectKey[]
+  readonly damaged: readonly ObjectKey[]
+  readonly cursor: Buffer
+}
+
 type Correction = 'added' | 'removed' | 'unneeded'
 
+/** A pass yields after it has compared this many partitions. */
 const partitionsPerStep = 256
 
 /**
@@ -43,7 +51,7 @@ export class IndexCheck implements RowFollower {
   /** The entries that were added or removed since the node started. */
   corrected = 0
   readonly #options: IndexCheckOptions
-  /** Null unless a pass is running. */
+  /** The counts of the running pass, or null if none is running. */
   #counts: EntryCounts | null = null
   #isIndexDamaged = false
   readonly #doubted = new Set<number>()
@@ -74,7 +82,10 @@ export class IndexCheck implements RowFollower {
     this.#isIndexDamaged = true
   }
 
-  /** Schedules a pass, unless one is running: each pass meets the same unreadable blocks, so the passes would never end. */
+  /**
+   * Schedules a pass if blocks of the index are unreadable. A running pass schedules none: each pass would meet the same
+   * blocks, and the passes would never end.
+   */
   unreadable({ from }: RowRange): void {
     if (from[0] === indexPrefix && this.#counts === null) this.#isIndexDamaged = true
   }
@@ -87,11 +98,10 @@ export class IndexCheck implements RowFollower {
 
   /** Runs one pass, and yields after each slice. Errors: those of the store. */
   async *pass(): AsyncGenerator<void> {
-    const { trees, log, ready } = this.#options
+    const { trees, log } = this.#options
     const before = this.corrected
     const entries = new Int32Array(trees.partitions * leavesPerPartition)
     const counts = { entries, cursor: indexRange.from }
-    const hasStrays = new Set<number>()
     this.#isIndexDamaged = false
     this.#doubted.clear()
     this.#counts = counts
@@ -99,22 +109,13 @@ export class IndexCheck implements RowFollower {
       for await (const { keys, damaged, cursor } of this.#slices()) {
         for (const key of keys) this.#count(counts, key, 1)
         counts.cursor = cursor
-        for (const key of damaged)
-          if ((await this.#correct(key)) !== 'removed') this.#count(counts, key, 1)
+        for (const key of damaged) {
+          const correction = await this.#correct(key)
+          if (correction !== 'removed') this.#count(counts, key, 1)
+        }
         yield
       }
-      for (const partition of allPartitions(trees)) {
-        await ready(partition)
-        const { leaves } = trees.of(partition)
-        for (let leaf = 0; leaf < leavesPerPartition; leaf++) {
-          const id = partition * leavesPerPartition + leaf
-          if (entries[id] === leaves.count(leaf)) continue
-          yield* this.#addMissing(counts, partition, leaf)
-          if (entries[id] !== leaves.count(leaf)) hasStrays.add(id)
-        }
-        if ((partition + 1) % partitionsPerStep === 0) yield
-      }
-      if (hasStrays.size > 0) yield* this.#removeStrays(hasStrays)
+      yield* this.#correctLeaves(counts)
     } catch (thrown) {
       this.#isIndexDamaged = true
       throw thrown
@@ -128,11 +129,30 @@ export class IndexCheck implements RowFollower {
       )
   }
 
-  async *#slices() {
+  /** Corrects the entries of each leaf whose tree has another number of rows. */
+  async *#correctLeaves(counts: EntryCounts): AsyncGenerator<void> {
+    const { trees, ready } = this.#options
+    const leavesWithStrays = new Set<number>()
+    for (const partition of allPartitions(trees)) {
+      await ready(partition)
+      const { leaves } = trees.of(partition)
+      for (let leaf = 0; leaf < leavesPerPartition; leaf++) {
+        const id = partition * leavesPerPartition + leaf
+        if (counts.entries[id] === leaves.count(leaf)) continue
+        yield* this.#addMissing(counts, partition, leaf)
+        if (counts.entries[id] !== leaves.count(leaf)) leavesWithStrays.add(id)
+      }
+      if ((partition + 1) % partitionsPerStep === 0) yield
+    }
+    if (leavesWithStrays.size > 0) yield* this.#removeStrays(leavesWithStrays)
+  }
+
+  /** Reads the whole index in order. */
+  async *#slices(): AsyncGenerator<EntrySlice> {
     const { store } = this.#options
     for (let from: Buffer | null = indexRange.from; from !== null; ) {
       const { rows, next } = await store.scanReadableSystemRows(
-        { ...indexRange, from },
+        { from, to: indexRange.to },
         sliceRowsMax
       )
       const keys: ObjectKey[] = []
@@ -147,11 +167,12 @@ export class IndexCheck implements RowFollower {
     }
   }
 
+  /** Gives each row of a leaf its entry. */
   async *#addMissing(counts: EntryCounts, partition: number, leaf: number): AsyncGenerator<void> {
     const { store, trees } = this.#options
     const range = trees.rangeOf(partition, leaf, leaf + 1)
     for (let from: Buffer | null = range.from; from !== null; ) {
-      const { rows, next } = await store.scan({ ...range, from }, sliceRowsMax)
+      const { rows, next } = await store.scan({ from, to: range.to }, sliceRowsMax)
       // The key of a damaged row may be wrong. The write that heals the row adds its entry.
       const intact = rows.filter(({ row }) => row !== null)
       const add = async ({ key }: ScannedRow) => {
@@ -163,6 +184,7 @@ export class IndexCheck implements RowFollower {
     }
   }
 
+  /** Removes the entries without a row from these leaves. The index is not ordered by leaf, so this reads all of it again. */
   async *#removeStrays(leaves: ReadonlySet<number>): AsyncGenerator<void> {
     for await (const { keys } of this.#slices()) {
       const suspects = keys.filter((key) => leaves.has(this.#leafOf(key)))
@@ -175,12 +197,14 @@ export class IndexCheck implements RowFollower {
   #correct(key: ObjectKey): Correction | Promise<Correction> {
     const { store } = this.#options
     const rowKey = indexRowKey(key)
-    const needs = { row: true, skipsCache: true, systemRows: () => [{ key: rowKey, bytes: 0 }] }
+    const needs = { row: true, skipsCache: true, systemRows: () => [{ key: rowKey }] }
     return store.withRows(key, needs, (): Correction => {
+      // A damaged row keeps its entry.
       const hasRow = unlessDamaged(() => store.read(key) !== null) ?? true
-      const isIntact = store.readSystemRow(rowKey) !== null
-      if (hasRow && isIntact) return 'unneeded'
-      if (hasRow || isIntact) this.corrected++
+      const hasIntactEntry = store.readSystemRow(rowKey) !== null
+      if (hasRow && hasIntactEntry) return 'unneeded'
+      // With neither, the entry is damaged or the key has just been removed.
+      if (hasRow || hasIntactEntry) this.corrected++
       void store.changeSystemRows([hasRow ? indexAddition(key) : indexRemoval(key)])
       return hasRow ? 'added' : 'removed'
     })

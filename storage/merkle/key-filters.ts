@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { ByteReader, ByteWriter, equalBytes, totalLength } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import type { Hasher } from '../../core/hash.ts'
@@ -14,7 +15,13 @@ const probes = 6
 const layerKeysMin = 256
 /** A bit is addressed by an unsigned 32-bit number. */
 const layerBytesMax = 2 ** 28
-const stampBytes = 16
+const treeHashBytes = 16
+/** A new layer has room for the keys of its partition times this. */
+const headroom = 1.25
+/** A further layer has room for at least this multiple of the keys of all earlier layers. */
+const layerGrowth = 2
+/** The multiplier of Fibonacci hashing, which spreads the high half of a ring position over all 32 bits. */
+const goldenRatio = 0x9e3779b1
 const filtersPerBatch = 8
 
 /**
@@ -46,10 +53,11 @@ class KeyFilter {
     return this.#layers.some((layer) => probe(layer, rowKey, 'test'))
   }
 
-  /** Call `grow` first if the filter is full. */
+  /** Adds a key to the last layer. The caller calls `grow` first if the filter is full. */
   add(rowKey: Buffer): void {
     const layer = this.#layers.at(-1)
-    if (layer !== undefined) probe(layer, rowKey, 'set')
+    assert(layer !== undefined && this.#room > 0, 'a filter grows before it takes a key')
+    probe(layer, rowKey, 'set')
     this.#room--
   }
 
@@ -62,6 +70,7 @@ class KeyFilter {
     this.#room = Math.max(layerKeysMin, Math.ceil(keys))
     const allowed = Math.min(Math.floor(bytesMax) - this.bytes, layerBytesMax)
     const bytes = Math.min(bytesFor(this.#room), allowed)
+    // A small layer would soon answer yes for every key, so the last layer takes the further keys instead.
     if (bytes > this.bytes / 2 || this.#layers.length === 0) {
       this.#layers.push(new Uint8Array(Math.max(bytes, bytesFor(layerKeysMin))))
     }
@@ -77,7 +86,7 @@ class KeyFilter {
 /** Tests or sets the bits of a key. Returns false if the test finds a bit that is not set. */
 function probe(layer: Uint8Array, rowKey: Buffer, action: 'test' | 'set'): boolean {
   const first = hashOfRowKey(rowKey)
-  const step = Math.imul(pieceOf(rowKey, 32), 0x9e3779b1) | 1
+  const step = Math.imul(pieceOf(rowKey, 32), goldenRatio) | 1
   for (let i = 0; i < probes; i++) {
     const bit = ((first + Math.imul(i, step)) >>> 0) % (layer.length * 8)
     const byte = layer[bit >>> 3] ?? 0
@@ -86,6 +95,11 @@ function probe(layer: Uint8Array, rowKey: Buffer, action: 'test' | 'set'): boole
     else if ((byte & mask) === 0) return false
   }
   return true
+}
+
+/** Returns null if damage has changed the length of the key. */
+function partitionOfFilterRow(rowKey: Buffer): number | null {
+  return rowKey.length === filterRowKey(0).length ? rowKey.readUInt16BE(1) : null
 }
 
 /** A filter that is being built by a scan of its partition. */
@@ -100,7 +114,7 @@ export interface FilterBuild {
  * Knows which keys are certainly not on disk, so that a new key needs no lookup (docs/decisions/0064-key-filters.md).
  *
  * A filter must contain every key of its partition, or a write would replace a row without merging it. A partition
- * therefore has a filter only from an undisturbed scan of all its rows, or from a saved one whose stamp matches its tree.
+ * therefore has a filter only from an undisturbed scan of all its rows, or from a saved one that carries the hash of its tree.
  *
  *   f | partition 2   ->   hash of the tree's leaves 16 | room | (length | layer)*
  */
@@ -110,7 +124,7 @@ export class KeyFilters {
   readonly #bytesMax: number
   readonly #filters = new Map<number, KeyFilter>()
   readonly #builds = new Map<number, FilterBuild>()
-  /** The stamps of the saved filters. */
+  /** The tree hashes with which the filters were saved, by partition. */
   readonly #saved = new Map<number, Uint8Array>()
 
   /** `bytesMax` is the memory for all filters together. */
@@ -133,7 +147,7 @@ export class KeyFilters {
     if (build !== undefined) this.add(partition, build.filter, rowKey)
   }
 
-  /** Drops a partition's filter, because its rows are not what the writes have left. */
+  /** Drops a partition's filter, because rows may have appeared that it does not contain. */
   discard(partition: number): void {
     this.#filters.delete(partition)
     this.#builds.delete(partition)
@@ -167,16 +181,20 @@ export class KeyFilters {
   adopt(store: Store, saved: readonly SystemRow[]): void {
     const stale: Buffer[] = []
     for (const { key, content } of saved) {
-      const partition = key.length === filterRowKey(0).length ? key.readUInt16BE(1) : -1
-      const stamp = this.#stampOf(partition)
-      if (stamp === null || !content || !equalBytes(stamp, content.subarray(0, stampBytes))) {
+      const partition = partitionOfFilterRow(key)
+      const treeHash = partition === null ? null : this.#treeHashOf(partition)
+      const isCurrent =
+        treeHash !== null &&
+        content !== null &&
+        equalBytes(treeHash, content.subarray(0, treeHashBytes))
+      if (partition === null || !isCurrent) {
         mark('a saved key filter does not match its tree')
         stale.push(key)
         continue
       }
-      this.#saved.set(partition, stamp)
-      const filter = KeyFilter.decode(content.subarray(stampBytes))
-      // The memory budget may have been lowered.
+      this.#saved.set(partition, treeHash)
+      const filter = KeyFilter.decode(content.subarray(treeHashBytes))
+      // A filter far above its share is left unused, because the memory budget has been lowered since it was saved.
       const bytesMax = Math.max(2 * this.#shareOf(partition), layerKeysMin * bitsPerKey)
       if (filter.bytes <= bytesMax) this.#filters.set(partition, filter)
     }
@@ -185,14 +203,16 @@ export class KeyFilters {
 
   /** Saves the filters of the partitions that have changed. */
   async save(store: Store): Promise<void> {
-    let [durable, count] = [Promise.resolve(), 0]
+    let durable = Promise.resolve()
+    let count = 0
     for (const [partition, filter] of this.#filters) {
-      const stamp = this.#stampOf(partition)
+      const treeHash = this.#treeHashOf(partition)
       const saved = this.#saved.get(partition)
-      if (stamp === null || (saved !== undefined && equalBytes(saved, stamp))) continue
-      const content = filter.encode(new ByteWriter().bytes(stamp)).finish()
+      if (treeHash === null || (saved !== undefined && equalBytes(saved, treeHash))) continue
+      const content = filter.encode(new ByteWriter().bytes(treeHash)).finish()
       durable = store.changeSystemRows([{ type: 'put', key: filterRowKey(partition), content }])
-      if (++count % filtersPerBatch === 0) await durable
+      count++
+      if (count % filtersPerBatch === 0) await durable
     }
     await durable
   }
@@ -200,9 +220,9 @@ export class KeyFilters {
   /** Adds a key to a filter of the partition, and grows that filter if it is full. */
   add(partition: number, filter: KeyFilter, rowKey: Buffer): void {
     if (filter.isFull) {
-      // The first layer takes the existing keys and a quarter more. Each further layer about triples the capacity.
-      const keys = this.#keysIn(partition) * 1.25
-      filter.grow(Math.max(keys, (2 * 8 * filter.bytes) / bitsPerKey), this.#shareOf(partition))
+      const capacity = (8 * filter.bytes) / bitsPerKey
+      const keys = Math.max(headroom * this.#keysIn(partition), layerGrowth * capacity)
+      filter.grow(keys, this.#shareOf(partition))
     }
     filter.add(rowKey)
   }
@@ -211,14 +231,14 @@ export class KeyFilters {
     return this.#trees[partition]?.keys ?? 0
   }
 
-  /** Divides the memory in proportion to the partitions' keys. */
+  /** Returns the bytes that the filter of a partition may use, in proportion to its keys. */
   #shareOf(partition: number): number {
     const total = sumOf(this.#trees, ({ keys }) => keys)
     return (this.#bytesMax * this.#keysIn(partition)) / Math.max(1, total)
   }
 
-  /** Identifies the rows of a partition. Null if a start would have to recount any of them. */
-  #stampOf(partition: number): Uint8Array | null {
+  /** Returns a hash that identifies the rows of a partition, or null if a start would have to recount any of them. */
+  #treeHashOf(partition: number): Uint8Array | null {
     const tree = this.#trees[partition]
     if (tree === undefined || !tree.hasCheckpoint || tree.distrusted.size > 0) return null
     return this.#hasher(tree.leaves.toBytes())

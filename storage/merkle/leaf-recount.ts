@@ -55,7 +55,7 @@ export async function recountLeaves(
         if (!tree.distrusted.has(leaf)) differing.push(leaf)
         marks.push(...trees.markDirty(partition, leaf))
       }
-      tree.distrusted.set(leaf, false)
+      tree.distrusted.delete(leaf)
     }
     result.end = end
     for (const leaf of differing) result.faulty.add(leaf)

@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { LeafSums } from './leaf-sums.ts'
 import { levelsOf, type TreeLevels } from './tree-snapshot.ts'
@@ -11,9 +12,14 @@ class LeafSet {
     return this.#members[leaf] === 1
   }
 
-  set(leaf: number, isMember: boolean): void {
-    this.size += Number(isMember) - Number(this.has(leaf))
-    this.#members[leaf] = Number(isMember)
+  add(leaf: number): void {
+    if (!this.has(leaf)) this.size++
+    this.#members[leaf] = 1
+  }
+
+  delete(leaf: number): void {
+    if (this.has(leaf)) this.size--
+    this.#members[leaf] = 0
   }
 
   clear(): void {
@@ -58,6 +64,7 @@ export class MerkleTree {
 
   /** Replaces the digest of one row in its leaf. Null means that the row is absent. */
   change(leaf: number, removed: Uint8Array | null, added: Uint8Array | null): void {
+    assert(removed !== null || added !== null, 'a change has a row before or after it')
     this.leaves.change(leaf, removed, added)
     this.keys += Number(added !== null) - Number(removed !== null)
     this.changes++

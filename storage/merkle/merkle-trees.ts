@@ -14,7 +14,7 @@ import {
 import { isConsistentLeaf } from '../rows/object-key.ts'
 import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Slice } from '../rows/staged-rows.ts'
-import type { RowWatcher } from '../rows/store-options.ts'
+import type { ClosingBatch, RowWatcher } from '../rows/store-options.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
 import { KeyFilters } from './key-filters.ts'
 import { leafRangesOf } from './leaf-ranges.ts'
@@ -39,6 +39,7 @@ export interface LeafRange {
 export interface LeafObserver extends LeafRange {
   /** `removed` and `added` are the digests of the row before and after. */
   changed(key: ObjectKey, leaf: number, removed: Uint8Array | null, added: Uint8Array | null): void
+  /** The row is damaged, so its leaf must be recounted. */
   distrusted(key: ObjectKey, leaf: number): void
 }
 
@@ -66,7 +67,7 @@ export interface MerkleTreesOptions {
  * The caller must stage the system row changes that a method returns before it awaits anything.
  */
 export class MerkleTrees implements RowWatcher {
-  /** A power of two. */
+  /** The number of partitions, which is a power of two. */
   readonly partitions: number
   /** Hashes a row key and an object hash to the keyed digest that the row adds to its leaf. */
   readonly entryDigest: Hasher
@@ -74,9 +75,10 @@ export class MerkleTrees implements RowWatcher {
   readonly followers = new Set<RowFollower>()
   readonly journal = new TreeJournal((partition) => this.of(partition))
   readonly filters: KeyFilters
-  /** Called when leaves need a recount. Must not access rows synchronously. */
+  /** Called when leaves need a recount. It must not access rows synchronously. */
   onDistrust: (partition: number) => void = () => {}
   readonly #trees: readonly MerkleTree[]
+  /** This many leading bits of a ring position number its leaf across all partitions. */
   readonly #bits: number
   #lastSnapshot = 0
 
@@ -87,6 +89,7 @@ export class MerkleTrees implements RowWatcher {
     this.filters = new KeyFilters(this.#trees, hasher, filterBytes)
     this.#bits = Math.log2(partitions * leavesPerPartition)
     assert(Number.isInteger(this.#bits), 'the partitions are a power of two')
+    assert(this.#bits <= 32, 'the first four bytes of a ring position determine its leaf')
   }
 
   of(partition: number): MerkleTree {
@@ -111,6 +114,7 @@ export class MerkleTrees implements RowWatcher {
     return sumOf(this.#trees, ({ changes }) => changes)
   }
 
+  /** Returns the number of rows in a partition, including tombstones. */
   keysIn(partition: number): number {
     return this.of(partition).keys
   }
@@ -120,6 +124,7 @@ export class MerkleTrees implements RowWatcher {
     return new TreeSnapshot(0, partition, this.of(partition).levels()).root
   }
 
+  /** Returns the present state of a tree under a new id. Later writes do not change it. */
   snapshot(partition: number): TreeSnapshot {
     return new TreeSnapshot(++this.#lastSnapshot, partition, this.of(partition).levels())
   }
@@ -134,6 +139,7 @@ export class MerkleTrees implements RowWatcher {
     return new TreeSnapshot(++this.#lastSnapshot, partition, levelsOf(sums))
   }
 
+  /** Whether no leaf of the partition waits for a recount. */
   isTrusted(partition: number): boolean {
     return this.of(partition).distrusted.size === 0
   }
@@ -143,14 +149,15 @@ export class MerkleTrees implements RowWatcher {
     this.of(partition).unconfirmed.clear()
   }
 
+  /** Replaces a row in its leaf. `before` and `after` are its object hashes, or null if it is absent. */
   change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): void {
     if (before === null && after === null) return
     const { partition, leaf } = this.leafOf(key)
     // A row with an unchanged hash is recorded too. A power cut may keep it and lose the batch that first wrote it.
     this.journal.note(partition, leaf)
     if (before !== null && after !== null && equalBytes(before, after)) return
-    const removed = before && this.entryDigest(key.row, before)
-    const added = after && this.entryDigest(key.row, after)
+    const removed = before === null ? null : this.entryDigest(key.row, before)
+    const added = after === null ? null : this.entryDigest(key.row, after)
     this.of(partition).change(leaf, removed, added)
     if (before === null) this.filters.noteNewKey(partition, key.row)
     if (before === null || after === null) {
@@ -175,11 +182,12 @@ export class MerkleTrees implements RowWatcher {
     for (const follower of this.followers) follower.doubt(partition)
   }
 
+  /** Schedules a recount of the leaf of a damaged row, whose former digest is unknown. */
   distrust(key: ObjectKey): SystemRowChange[] {
     const { partition, leaf } = this.leafOf(key)
     this.doubt(partition)
     this.filters.discard(partition)
-    this.of(partition).distrusted.set(leaf, true)
+    this.of(partition).distrusted.add(leaf)
     for (const observer of this.observers) {
       if (contains(observer, partition, leaf)) observer.distrusted(key, leaf)
     }
@@ -197,14 +205,17 @@ export class MerkleTrees implements RowWatcher {
     return [{ type: 'put', key: dirtyRowKey(partition, leaf), content: noBytes }]
   }
 
-  closeBatch(dependsOnEarlier: boolean): SystemRowChange | null {
-    return this.journal.closeBatch(dependsOnEarlier)
+  closeBatch(batch: ClosingBatch): SystemRowChange | null {
+    return this.journal.closeBatch(batch)
   }
 
-  /** The leaves to recount. Nearby ones share a range, because one slice reads several leaves anyway. */
+  /** Returns the leaves to recount. Nearby ones share a range, because one slice reads several leaves anyway. */
   distrustedRanges(partition: number): { first: number; end: number }[] {
     const { keys, distrusted } = this.of(partition)
-    const gapMax = Math.ceil((sliceRowsMax / 4) * (leavesPerPartition / (keys + 1024)))
+    // A range may span trusted leaves with about a quarter of a slice of rows. Each leaf counts as one row more than it has,
+    // because the count of a distrusted leaf may be too low.
+    const leavesPerRow = leavesPerPartition / (keys + leavesPerPartition)
+    const gapMax = Math.ceil((sliceRowsMax / 4) * leavesPerRow)
     const leaves = [...Array(leavesPerPartition).keys()].filter((leaf) => distrusted.has(leaf))
     return leafRangesOf(leaves, gapMax)
   }

@@ -47,7 +47,7 @@ export class RowScrub {
   async #restoreEntry(entry: DueEntry): Promise<void> {
     const { store } = this.#options
     const { kind, timeMs, key } = entry
-    const systemRows = () => [{ key: dueRowKey(entry), bytes: 0 }]
+    const systemRows = () => [{ key: dueRowKey(entry) }]
     const isMissing = () => store.readSystemRow(dueRowKey(entry)) === null
     // Most entries exist, and their rows need not be read again.
     if (!(await store.withRows(key, { row: false, systemRows }, isMissing))) return

@@ -129,8 +129,8 @@ export class TreeCheckpoints {
     for (let leaf = 0; leaf < leavesPerPartition; leaf++) {
       if (leaves !== null) tree.replace(leaf, leaves, leaf)
       if (leaves !== null && !tree.dirty.has(leaf)) continue
-      tree.distrusted.set(leaf, true)
-      tree.unconfirmed.set(leaf, !this.#store.isNew)
+      tree.distrusted.add(leaf)
+      if (!this.#store.isNew) tree.unconfirmed.add(leaf)
     }
     if (tree.distrusted.size === 0) return
     if (!this.#store.isNew) this.#trees.doubt(partition)

@@ -3,6 +3,7 @@ import { ByteWriter } from '../../core/bytes.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { journalHeadKey, journalRange, journalRowKey } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
+import type { ClosingBatch } from '../rows/store-options.ts'
 import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
 import { leafBytes } from './leaf-sums.ts'
 import type { MerkleTree } from './merkle-tree.ts'
@@ -61,7 +62,7 @@ export class TreeJournal {
   }
 
   /** See `RowWatcher.closeBatch`. */
-  closeBatch(dependsOnEarlier: boolean): SystemRowChange | null {
+  closeBatch({ dependsOnEarlier }: ClosingBatch): SystemRowChange | null {
     const changed = this.#changed
     // An empty record shows whether a damaged log has lost the rows that a proof in this batch relies on.
     if (changed.size === 0 && !(dependsOnEarlier && this.#next > 0)) return null
@@ -126,7 +127,7 @@ export class TreeJournal {
       this.#first = Math.min(end, from + deletionsPerBatch)
       const keys = Array.from({ length: this.#first - from }, (_, i) => journalRowKey(from + i))
       // The batch is a write barrier. Otherwise a power cut could keep a later head and leave these records behind it for ever.
-      await store.changeSystemRows([...deletionsOf(keys), headAt(this.#first)], true)
+      await store.changeSystemRowsAsBarrier([...deletionsOf(keys), headAt(this.#first)])
     }
     return result
   }

@@ -27,6 +27,7 @@ export interface TreeKeeperOptions {
   readonly events: { onLeafMismatch(partition: number, leaf: number): void }
 }
 
+/** The work and the findings of one call of `scrubFrom`. */
 export interface ScrubStep {
   rows: number
   /** The size of the rows, their large values and the verified tables. */
@@ -38,12 +39,16 @@ export interface ScrubStep {
 
 /** After this time without a change, all checkpoints are written, and the disk can be idle. */
 const calmMs = 20_000
-/** An empty replica receives rows in key order. Checkpoints between them would make LevelDB compact most of them again. */
+/**
+ * The checkpoints of recounted partitions are written only this often. An empty replica receives rows in key order, and
+ * checkpoints between them would make LevelDB compact most of them again.
+ */
 const recountedEveryMs = 60_000
-/** Keeps a node with few partitions from writing checkpoints all the time. */
+/** The journal may always grow to this cost. A node with few partitions would otherwise write checkpoints all the time. */
 const journalCostMin = 65_536
-/** Scattered leaves are read together, so that their waits for the disk overlap. */
+/** This many groups of leaves are read at once, so that their waits for the disk overlap. */
 const scansAtOnce = 16
+const loggedLeavesMax = 16
 
 /** Keeps the Merkle trees consistent with the rows across restarts, crashes and damage. */
 export class TreeKeeper {
@@ -54,7 +59,11 @@ export class TreeKeeper {
   readonly #context: RecountContext
   readonly #restorer: TreeRestorer
   readonly #verifying = new Map<number, Promise<readonly number[]>>()
-  #lastChange = { changes: -1, atMs: 0 }
+  /** The number of changes in the trees at the last call of `checkpointDue`; null before the first. */
+  #seenChanges: number | null = null
+  /** When that number last rose. It is null once the checkpoints include those changes. */
+  #changedMs: number | null = null
+  /** When the checkpoints of recounted partitions are written next. */
   #recountedDueMs: number
 
   private constructor(options: TreeKeeperOptions) {
@@ -80,6 +89,7 @@ export class TreeKeeper {
     return keeper
   }
 
+  /** Whether no leaf of the partition waits for a recount. */
   isReady(partition: number): boolean {
     return this.#trees.isTrusted(partition)
   }
@@ -89,7 +99,7 @@ export class TreeKeeper {
     return this.#restorer.ready(partition)
   }
 
-  /** Lists ascending leaves. Recounts and reports a leaf that does not match its rows. */
+  /** Lists the rows of some leaves, which must be in ascending order. A leaf that does not match its rows is recounted and reported. */
   async listAll(partition: number, leaves: readonly number[]): Promise<readonly LeafListing[]> {
     while (!this.isReady(partition)) await this.ready(partition)
     const listings: LeafListing[] = []
@@ -140,10 +150,14 @@ export class TreeKeeper {
       await this.ready(partition)
       const { leaves } = this.#trees.of(partition)
       let end = first
-      while (end < leavesPerPartition && planned < rowsMax) planned += leaves.count(end++)
+      while (end < leavesPerPartition && planned < rowsMax) {
+        planned += leaves.count(end)
+        end++
+      }
       const { rows, bytes, faulty } = await this.#scrub({ partition, first, end })
       step.rows += rows
-      step.bytes += bytes + (await this.#checkTables(rows, end - first, 1))
+      const tableBytes = await this.#checkTables({ rows, leaves: end - first, passes: 1 })
+      step.bytes += bytes + tableBytes
       step.faultyLeaves += faulty.size
       const next: number = partition * leavesPerPartition + end
       step.next = next < this.#trees.partitions * leavesPerPartition ? next : null
@@ -158,10 +172,11 @@ export class TreeKeeper {
   async checkpointDue(): Promise<void> {
     const nowMs = this.#options.clock.monotonic()
     const { changes, journal, partitions } = this.#trees
-    if (changes !== this.#lastChange.changes) this.#lastChange = { changes, atMs: nowMs }
-    const hasCalmedDown = nowMs - this.#lastChange.atMs >= calmMs
+    if (changes !== this.#seenChanges) this.#changedMs = nowMs
+    this.#seenChanges = changes
+    const hasCalmedDown = this.#changedMs !== null && nowMs - this.#changedMs >= calmMs
     if (hasCalmedDown || journal.cost > Math.max(journalCostMin, partitions * leavesPerPartition)) {
-      this.#lastChange.atMs = Infinity
+      this.#changedMs = null
       await this.checkpoints.writeAll()
     } else if (nowMs >= this.#recountedDueMs) {
       this.#recountedDueMs = nowMs + recountedEveryMs
@@ -169,6 +184,7 @@ export class TreeKeeper {
     }
   }
 
+  /** Stops recounting leaves, and waits for the running recount. */
   stopCounting(): Promise<void> {
     return this.#restorer.stop()
   }
@@ -182,13 +198,15 @@ export class TreeKeeper {
 
   async #verify(partition: number): Promise<readonly number[]> {
     const { rows, faulty } = await this.#scrub({ partition, first: 0, end: leavesPerPartition })
-    // The running pass may have checked a table before its damage, so a whole pass must follow it.
-    await this.#checkTables(rows, leavesPerPartition, 2)
+    // The running pass may have checked a table before it was damaged, so a second, whole pass must follow it.
+    await this.#checkTables({ rows, leaves: leavesPerPartition, passes: 2 })
     await this.ready(partition)
     return [...faulty].sort(ascending)
   }
 
-  async #scrub(range: LeafRange) {
+  async #scrub(
+    range: LeafRange
+  ): Promise<{ rows: number; faulty: ReadonlySet<number>; bytes: number }> {
     await this.ready(range.partition)
     const scrub = new RowScrub(this.#options)
     const { rows, faulty } = await recountLeaves(this.#context, range, scrub)
@@ -196,10 +214,15 @@ export class TreeKeeper {
   }
 
   /**
-   * Verifies tables in step with the scrubbed rows, `passes` times for all rows. A scan uses neither the filters nor the
-   * index keys of a table, so only their checksums show that a lookup would miss a row.
+   * Verifies a share of the tables, and returns their bytes. Once all rows are scrubbed, each table has been verified `passes`
+   * times. A scan uses neither the filters nor the index keys of a table, so only their checksums show that a lookup would
+   * miss a row.
    */
-  async #checkTables(rows: number, leaves: number, passes: number): Promise<number> {
+  async #checkTables({
+    rows,
+    leaves,
+    passes
+  }: Record<'rows' | 'leaves' | 'passes', number>): Promise<number> {
     const { checkTables, trees } = this.#options
     if (checkTables === undefined) return 0
     const allRows = sumOf(allPartitions(trees), (partition) => trees.keysIn(partition))
@@ -209,7 +232,7 @@ export class TreeKeeper {
 
   #noteMismatch(partition: number, leaves: readonly number[]): void {
     this.#options.log.error(
-      { partition, leaves: leaves.slice(0, 16), count: leaves.length },
+      { partition, leaves: leaves.slice(0, loggedLeavesMax), count: leaves.length },
       'rows do not match the Merkle tree; fetching them from the other replicas'
     )
     this.#trees.filters.discard(partition)

@@ -8,14 +8,16 @@ import type { FoundRow, Slice } from './staged-rows.ts'
 type Scan = (range: RowRange, visit: (found: Slice<FoundRow>) => void) => Promise<void>
 
 /**
- * Makes a function like `Store.withRows` for many items. It uses those whose key has no row, and skips the others. If the keys
+ * Like `Store.withRows`, for many items. It uses those whose key has no row, and skips the others. If the keys
  * ascend and lie close together, one scan takes the place of all lookups, and costs next to nothing while the range is empty.
  */
-export function absentRowsOf(scan: Scan, loader: RowLoader, damage: DamageList) {
-  return async <T extends { readonly key: ObjectKey }>(
-    items: readonly T[],
-    use: (item: T, index: number) => void
-  ): Promise<void> => {
+export type WithAbsentRows = <T extends { readonly key: ObjectKey }>(
+  items: readonly T[],
+  use: (item: T, index: number) => void
+) => Promise<void>
+
+export function absentRowsOf(scan: Scan, loader: RowLoader, damage: DamageList): WithAbsentRows {
+  return async (items, use) => {
     const [first, last] = [items[0]?.key, items.at(-1)?.key]
     if (first === undefined || last === undefined || first.id > last.id) return
     const to = rowAfter(last.row)

@@ -17,7 +17,7 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  *   x | time 6 | position 8 | bucket length 2 | bucket | key                       the object has a value that expires
  *   c | partition 2                                                             the checkpoint of a Merkle tree
  *   d | partition 2 | leaf 2                                                    a start must recount the leaf
- *   e | name                                                                    the keys and bytes of a bucket, see bucket-counts.ts
+ *   e | name                                                                    the keys and bytes of a bucket, see stored-counts.ts
  *   f | partition 2                                                             a filter of its keys, see key-filters.ts
  *   g | …                                                                       changes of those counts
  *   h | target length 1 | target | position 8 | bucket length 2 | bucket | key     a hint, see hint-row.ts
@@ -54,7 +54,11 @@ const positionLength = 8
 const timeLength = 6
 const bucketLengthOffset = positionOffset + positionLength
 const bucketOffset = bucketLengthOffset + 2
-const dotLength = incarnationLength + 6 + 6
+const counterLength = 6
+/** An incarnation, an actor epoch and a counter. */
+const dotLength = incarnationLength + 2 * counterLength
+const checkpointKeyLength = 3
+const dirtyKeyLength = 5
 
 /**
  * Permanent rows after the hints, the objects, the quarantine, the large values and the due indexes. LevelDB skips deleted
@@ -69,6 +73,7 @@ export const fenceRowKeys: readonly Buffer[] = [
   expiryPrefix + 1
 ].map((prefix) => Buffer.of(prefix))
 
+/** The name of a client's key, in the forms that the ring and the database use. */
 export interface ObjectKey {
   /** The name and the generation: see stored-bucket.ts. */
   readonly bucket: Uint8Array
@@ -99,10 +104,12 @@ export function isObjectRowKey(row: Uint8Array): boolean {
   return row[0] === objectPrefix
 }
 
+/** Parses the key of an object's row. The result shares its memory. Errors: DecodeError. */
 export function parseObjectKey(row: Uint8Array): ObjectKey {
   checkInput(isObjectRowKey(row), 'not the key of an object')
   const reader = new ByteReader(row, bucketLengthOffset)
-  const bucket = reader.bytes(reader.uint8() * 256 + reader.uint8())
+  const bucketLength = (reader.uint8() << 8) | reader.uint8()
+  const bucket = reader.bytes(bucketLength)
   const key = reader.bytes(reader.remaining)
   const bytes = asBuffer(row)
   const ringPosition = bytes.subarray(positionOffset, bucketLengthOffset)
@@ -120,7 +127,7 @@ export function parseValueRowKey(rowKey: Uint8Array): ObjectKey {
   return parseObjectKey(withPrefix(objectPrefix, rowKey.subarray(0, -dotLength)))
 }
 
-/** The large values of an object. May include those of keys that start with its key. */
+/** Returns the range of an object's large values. It may include those of longer keys that start with the object's key. */
 export function valuesOfKey(key: ObjectKey): RowRange {
   const from = withPrefix(valuePrefix, key.row)
   return { from, to: Buffer.concat([from, Buffer.alloc(dotLength, 0xff)]) }
@@ -128,6 +135,7 @@ export function valuesOfKey(key: ObjectKey): RowRange {
 
 /** The large values of a range of objects. */
 export function valuesOfRange({ from, to }: RowRange): RowRange {
+  // The end of the last range begins with the byte after the prefix of the objects, so the prefix is shifted and not set.
   const shifted = (row: Buffer) => withPrefix((row[0] ?? 0) + valuePrefix - objectPrefix, row)
   return { from: shifted(from), to: shifted(to) }
 }
@@ -152,6 +160,7 @@ export function isDueRowKey(rowKey: Uint8Array): boolean {
   return rowKey[0] === expiryPrefix || rowKey[0] === tombstonePrefix
 }
 
+/** Parses the key of an entry in a due index. Errors: DecodeError. */
 export function parseDueRowKey(rowKey: Buffer): DueEntry {
   checkInput(isDueRowKey(rowKey) && rowKey.length > timeLength, 'not the key of an index entry')
   const key = parseObjectKey(withPrefix(objectPrefix, rowKey.subarray(timeLength)))
@@ -188,6 +197,11 @@ export function countChangesKey(number: number): Buffer {
 
 function numberedRowKey(prefix: number, number: number): Buffer {
   return new ByteWriter(7).uint8(prefix).uint48(number).finish()
+}
+
+/** Returns the number in a key from `journalRowKey` or `countChangesKey`. */
+export function numberOfRowKey(rowKey: Buffer): number {
+  return rowKey.readUIntBE(1, 6)
 }
 
 export function countRowKey(name: Uint8Array): Buffer {
@@ -239,7 +253,7 @@ export const journalRange = kindRange(journalPrefix)
 export const journalHeadKey = journalRange.from
 export const dirtyRange = kindRange(dirtyPrefix)
 
-/** The first `bits` bits of the ring position, at most 32: the object's partition or leaf. */
+/** Returns the first `bits` bits of the ring position, which number the object's partition or leaf. `bits` is at most 32. */
 export function pieceOf(objectRow: Buffer, bits: number): number {
   const first = objectRow.readUInt32BE(positionOffset)
   // Two shifts, because JavaScript treats a shift by 32 as a shift by 0.
@@ -263,6 +277,7 @@ export function kindRange(prefix: number): RowRange {
   return { from: Buffer.of(prefix), to: Buffer.of(prefix + 1) }
 }
 
+/** Returns the least object key whose ring position begins with these 32 bits, or the end of all objects. */
 function boundary(positionHigh: number): Buffer {
   if (positionHigh >= 0x1_0000_0000) return Buffer.of(objectPrefix + 1)
   return new ByteWriter(5).uint8(objectPrefix).uint32(positionHigh).finish()
@@ -273,15 +288,19 @@ export function isMalformed(row: Buffer): boolean {
   const kind = row[0]
   if (kind === objectPrefix) return !endsWithNames(row, positionOffset)
   if (isDueRowKey(row)) return !endsWithNames(row, 1 + timeLength)
-  if (kind === hintPrefix) return row.length < 2 || !endsWithNames(row, 2 + row.readUInt8(1))
-  if (kind === indexPrefix) return row.length < 3 || row.length < 3 + row.readUInt16BE(1)
-  if (kind === checkpointPrefix) return row.length !== checkpointLength
-  return kind === dirtyPrefix && row.length !== dirtyLength
+  if (kind === hintPrefix) {
+    const targetOffset = 2
+    return row.length < targetOffset || !endsWithNames(row, targetOffset + row.readUInt8(1))
+  }
+  if (kind === indexPrefix) {
+    const nameOffset = 3
+    return row.length < nameOffset || row.length < nameOffset + row.readUInt16BE(1)
+  }
+  if (kind === checkpointPrefix) return row.length !== checkpointKeyLength
+  return kind === dirtyPrefix && row.length !== dirtyKeyLength
 }
 
-const checkpointLength = 3
-const dirtyLength = 5
-
+/** Whether the key has room for a ring position and a bucket from `offset` on. */
 function endsWithNames(row: Buffer, offset: number): boolean {
   const head = offset + positionLength + 2
   return row.length >= head && row.length >= head + row.readUInt16BE(head - 2)

@@ -8,10 +8,11 @@ import type { DiskReads, RowReadResult } from './disk-reads.ts'
 import { isObjectRowKey, type ObjectKey } from './keys.ts'
 import { decodeCheckedRow, decodeRow, type Row } from './row-codec.ts'
 
-/** A row to load. `bytes` is its expected size, or 0 if it is small. */
+/** A row to load. */
 export interface WantedRow {
   readonly key: Buffer
-  readonly bytes: number
+  /** The expected size of a row that may be large. */
+  readonly bytes?: number
 }
 
 /** The rows that an operation on one key reads. The functions are called again after each wait, and must not throw. */
@@ -78,9 +79,10 @@ class KeyQueue {
   }
 }
 
+/** The read of one row from the disk, for the operations of a queue. */
 interface Fetch {
   readonly queue: KeyQueue
-  /** Null while the read is in flight. */
+  /** The row, or null while the read is in flight. */
   loaded: LoadedRow | null
 }
 
@@ -88,7 +90,7 @@ interface Fetch {
 const operationBytes = 1024
 
 /**
- * Brings rows into memory, so that the store can read and change them without waiting (decision 0056).
+ * Brings rows into memory, so that the store can read and change them without waiting (docs/decisions/0056-rows-are-loaded-first.md).
  *
  * A fetch starts only while its row is not staged, and staging a write discards the fetch. A fetched row is therefore
  * always the current one. Otherwise a write could land after the fetch, and a later one would start from the old row and
@@ -132,12 +134,13 @@ export class RowLoader {
     const fetched = this.#fetches.get(id)?.loaded
     if (fetched) return fetched
     const { isAbsent, database } = this.#options
+    // The cache holds only rows that have passed their checksum.
     const checked = isObjectRowKey(rowKey) ? database.rowCache?.get(rowKey) : undefined
     if (checked !== undefined)
       return { id, result: checked, row: decodeCheckedRow(checked), value: null }
     const stored = database.getSync(rowKey)
-    const result = stored === undefined && isAbsent(rowKey) ? null : stored
-    return result === undefined ? undefined : { id, result, row: null, value: null }
+    if (stored !== undefined) return { id, result: stored, row: null, value: null }
+    return isAbsent(rowKey) ? { id, result: null, row: null, value: null } : undefined
   }
 
   /** Like `find`, for a row that the running operation has named in its needs. */
@@ -214,6 +217,7 @@ export class RowLoader {
       if (queue.fetchesInFlight > 0) break
       operations.shift()
       this.#waitingBytes -= next.bytes
+      assert(this.#waitingBytes >= 0, 'every waiting operation is counted')
       next.run()
     }
     queue.isRunning = false
@@ -223,7 +227,7 @@ export class RowLoader {
     for (const id of queue.rowIds) this.#fetches.delete(id)
   }
 
-  #fetch(queue: KeyQueue, { key, bytes }: WantedRow, needs: Needs): void {
+  #fetch(queue: KeyQueue, { key, bytes = 0 }: WantedRow, needs: Needs): void {
     const { skipsCache = false } = needs
     const id = latin1Of(key)
     if (this.#fetches.get(id)?.queue === queue) return
@@ -238,7 +242,9 @@ export class RowLoader {
         if (isIntact && result instanceof Buffer && !skipsCache)
           this.#options.database.rowCache?.set(key, result)
       }
-      if (--queue.fetchesInFlight === 0) this.#advance(queue)
+      assert(queue.fetchesInFlight > 0, 'a fetch ends once')
+      queue.fetchesInFlight--
+      if (queue.fetchesInFlight === 0) this.#advance(queue)
     }
     this.#options.reads.get({ key, bytes, isBackground: skipsCache, done })
   }
@@ -248,7 +254,8 @@ export class RowLoader {
 export function rowOf(rowKey: Buffer, loaded: LoadedRow): Row | null {
   const { result } = loaded
   if (result instanceof Error) throw result
-  loaded.row ??= result && decodeRow(rowKey, result)
+  if (result === null) return null
+  loaded.row ??= decodeRow(rowKey, result)
   return loaded.row
 }
 

@@ -65,6 +65,7 @@ export function rowOperations(
   for (const version of largeOnlyIn(row, current)) {
     const rowKey = valueRowKey(key, version.dot)
     checkInput(version.value !== null, 'a new version lacks its large value')
+    assert(version.value.length === version.size, 'a version knows the size of its value')
     operations.push({ type: 'put', key: rowKey, value: encodeSealed(rowKey, version.value) })
   }
   for (const version of largeOnlyIn(current, row)) {

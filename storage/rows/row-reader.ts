@@ -10,15 +10,18 @@ import { intactRowOf, type Needs, type RowLoader, rowOf, type WantedRow } from '
 import type { IntactVersions, StoredRow } from './row-operations.ts'
 import type { FoundRow, Slice, StagedRows } from './staged-rows.ts'
 
-/** `row` is null if it is damaged. */
+/** An object that a scan has found. `row` is null if it is damaged. */
 export interface ScannedRow {
   readonly key: ObjectKey
   readonly row: Row | null
 }
 
+/** The row from which a mutation starts. */
 export interface RowForChange {
   readonly stored: StoredRow
+  /** The row that the mutation sees. It is null if the row is missing or any part of it is damaged. */
   readonly current: Row | null
+  /** The remaining versions of a row that has lost large values; otherwise null. */
   readonly intact: IntactVersions | null
 }
 
@@ -40,18 +43,18 @@ export class RowReader {
     this.#options = options
   }
 
-  /** Returns what an operation lacks of the object: its row, or else the large values. */
+  /** Returns the object's row if it is not in memory, and otherwise the large values that the operation still needs. */
   missing(key: ObjectKey, needs: Needs): readonly WantedRow[] {
     const { staged, loader, damage } = this.#options
     let row = staged.get(key.id)?.row
     if (row === undefined) {
       const loaded = loader.pin(key)
-      if (loaded === undefined) return [{ key: key.row, bytes: 0 }]
+      if (loaded === undefined) return [{ key: key.row }]
       row = intactRowOf(key.row, loaded)
     }
     if (row === null || isPlainObject(row.objectBytes)) return []
 
-    // A change tries the damaged values again, and keeps the others.
+    // A change of a damaged row needs all values: it reads the damaged ones again, and keeps the intact ones.
     const versions = damage.get(key.id) === undefined ? needs.values?.(row) : row.versions
     return (versions ?? [])
       .filter(lacksValue)
@@ -73,7 +76,7 @@ export class RowReader {
     return this.#verify(key, () => rowOf(key.row, loaded))
   }
 
-  /** Reads the row for a mutation. `current` is null if any part of it is damaged. */
+  /** Reads the row for a mutation. */
   readForChange(key: ObjectKey): RowForChange {
     try {
       const stored = this.readStagedOrRow(key)
@@ -88,6 +91,7 @@ export class RowReader {
     }
   }
 
+  /** Fills in the large values, which must be loaded. Errors: DamagedRowError. */
   withValues(key: ObjectKey, versions: Versions): Versions {
     return versions.map((version) =>
       lacksValue(version) ? { ...version, value: this.#readValue(key, version) } : version
@@ -101,21 +105,25 @@ export class RowReader {
     if (!hasLargeValue(this.readStagedOrRow(key)?.versions ?? [], version.dot)) {
       throw new AnnealError('internal', 'cannot read the value of a superseded version')
     }
-    throw this.#damaged(key, value, this.#options.damage.addValue(key.id, version.dot))
+    const isNew = this.#options.damage.addValue(key.id, version.dot)
+    if (isNew) this.#options.onDamage(key, messageOf(value))
+    throw new DamagedRowError(messageOf(value))
   }
 
+  /** Decodes the wanted rows of a slice, and leaves out staged deletions. */
   decodeSlice(slice: Slice<FoundRow>, isWanted?: (rowKey: Buffer) => boolean): Slice<ScannedRow> {
     const rows: ScannedRow[] = []
     for (const [rowKey, found] of slice.rows) {
       if (isWanted?.(rowKey) === false) continue
       const key = parseObjectKey(rowKey)
-      if (this.#hasDamagedValue(key)) rows.push({ key, row: null })
-      else if (Buffer.isBuffer(found))
-        rows.push({
-          key,
-          row: unlessDamaged(() => this.#verify(key, () => decodeRow(key.row, found)))
-        })
-      else if (found.row !== null) rows.push({ key, row: found.row })
+      if (this.#hasDamagedValue(key)) {
+        rows.push({ key, row: null })
+      } else if (Buffer.isBuffer(found)) {
+        const row = unlessDamaged(() => this.#verify(key, () => decodeRow(key.row, found)))
+        rows.push({ key, row })
+      } else if (found.row !== null) {
+        rows.push({ key, row: found.row })
+      }
     }
     return { rows, next: slice.next }
   }
@@ -124,7 +132,7 @@ export class RowReader {
     return Array.isArray(this.#options.damage.get(key.id))
   }
 
-  /** Whether the object's row does not refer to this large value. A damaged row might. */
+  /** Whether the object's row does not refer to this large value. The result is false for a damaged row, which might refer to it. */
   isStrayValue(key: ObjectKey, rowKey: Buffer): boolean {
     const refersToIt = (one: Version) =>
       isLargeValue(one) && valueRowKey(key, one.dot).equals(rowKey)
@@ -169,24 +177,21 @@ export class RowReader {
 
   /** Runs `decode`, and records whether the row is damaged or readable again. */
   #verify(key: ObjectKey, decode: () => Row | null): Row | null {
-    const { damage, onReadable } = this.#options
+    const { damage, onDamage, onReadable } = this.#options
     let row: Row | null
     try {
       row = decode()
     } catch (thrown) {
       throwIfTransient(thrown)
-      throw this.#damaged(key, thrown, damage.addRow(key.id))
+      const reason = messageOf(thrown)
+      const isNew = damage.addRow(key.id)
+      if (isNew) onDamage(key, reason)
+      throw new DamagedRowError(reason)
     }
     if (damage.get(key.id) === 'row') {
       damage.healed(key.id)
       onReadable(key)
     }
     return row
-  }
-
-  #damaged(key: ObjectKey, thrown: unknown, isNew: boolean): DamagedRowError {
-    const reason = messageOf(thrown)
-    if (isNew) this.#options.onDamage(key, reason)
-    return new DamagedRowError(reason)
   }
 }

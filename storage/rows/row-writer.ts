@@ -1,4 +1,5 @@
-import { type DotGenerator, encodeIdentity } from '../versions/dot-generator.ts'
+import { assert } from '../../core/assert.ts'
+import { type DotGenerator, encodeIdentity, type RunState } from '../versions/dot-generator.ts'
 import type { DamageList } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
 import type { DueIndex } from './due-index.ts'
@@ -64,6 +65,7 @@ export class RowWriter {
     alongside: readonly SystemRowChange[]
   ): Promise<void> {
     const { damage, dueIndex, staged, onReplace } = this.#state
+    assert(row === null || row.versions.length > 0, 'a row without versions is deleted')
     // A row with a damaged value counts as missing.
     const known = damage.get(key.id) === undefined ? stored : 'damaged'
     const changes = [...dueIndex.change(key, known, row), ...alongside]
@@ -72,23 +74,25 @@ export class RowWriter {
     else if (stored === null || stored === 'damaged') changes.push(indexAddition(key))
     const before = known === 'damaged' ? null : known
     this.#options.trees.change(key, before?.objectHash ?? null, row?.objectHash ?? null)
-    const durable = this.addToBatch(operations, changes, keepsLargeValue(before, row))
+    const order = keepsLargeValue(before, row) ? 'barrier' : 'ordinary'
+    const durable = this.addToBatch(operations, changes, order)
     staged.add(key.id, { rowKey: key.row, row, content: null })
     damage.healed(key.id)
     onReplace(key, before, row)
     return durable
   }
 
-  /** Adds operations and system rows to the open batch, and returns that batch's promise. */
+  /** Adds operations and system rows to the open batch, and returns that batch's promise. A barrier syncs all earlier batches first. */
   addToBatch(
     operations: DatabaseOperation[],
     changes: readonly SystemRowChange[],
-    isBarrier: boolean
+    order: 'ordinary' | 'barrier'
   ): Promise<void> {
     const { dotGenerator, loader, meta, staged, systemRows } = this.#state
     for (const change of changes) operations.push(systemRowOperation(change))
-    if (!dotGenerator.isRecorded) operations.push(this.identityOperation(false))
-    const sync = isBarrier || this.#options.durability === 'fsync' || operations.some(needsBarrier)
+    if (!dotGenerator.isRecorded) operations.push(this.identityOperation('running'))
+    const sync =
+      order === 'barrier' || this.#options.durability === 'fsync' || operations.some(needsBarrier)
     const durable = this.commit.add(operations, sync)
     loader.noteWrites(operations)
     meta.noteWrites(operations)
@@ -99,7 +103,9 @@ export class RowWriter {
 
   /** Adds the rows that summarize a batch. They are read only at the start, so they are not staged. */
   #withSummaries(operations: DatabaseOperation[]): DatabaseOperation[] {
-    const record = this.#options.trees.closeBatch(operations.some(needsBarrier))
+    const record = this.#options.trees.closeBatch({
+      dependsOnEarlier: operations.some(needsBarrier)
+    })
     const summaries = [record, this.#state.dueIndex.closeBatch()].filter(
       (change) => change !== null
     )
@@ -107,9 +113,9 @@ export class RowWriter {
     return operations.concat(summaries.map(systemRowOperation))
   }
 
-  /** Returns the write of the identity row. `clean` records a clean stop. */
-  identityOperation(clean: boolean): DatabaseOperation {
-    const identity = this.#state.dotGenerator.recordIdentity(clean)
+  /** Returns the write of the identity row. */
+  identityOperation(state: RunState): DatabaseOperation {
+    const identity = this.#state.dotGenerator.recordIdentity(state)
     const value = encodeSealed(identityKey, encodeIdentity(identity))
     return { type: 'put', key: identityKey, value }
   }

@@ -34,6 +34,9 @@ interface StagedBatch {
   readonly rows: Map<string, StagedRow>
 }
 
+/** Receives a range in which a scan has skipped unreadable blocks. */
+export type OnUnreadable = (range: RowRange, reason: string) => void
+
 export interface StagedRowsOptions {
   readonly database: Database
   readonly reads: DiskReads
@@ -53,6 +56,7 @@ export class StagedRows {
     this.#options = options
   }
 
+  /** Returns the latest staged change of a row. */
   get(id: string): StagedRow | undefined {
     return this.#batches[1]?.rows.get(id) ?? this.#batches[0]?.rows.get(id)
   }
@@ -68,6 +72,7 @@ export class StagedRows {
     assert(this.#batches.length <= 2, 'at most one batch is open and one is being written')
   }
 
+  /** Stages a row in the batch that `begin` has selected. */
   add(id: string, staged: StagedRow): void {
     const open = this.#batches.at(-1)
     assert(open !== undefined, 'a row is staged in an open batch')
@@ -83,13 +88,13 @@ export class StagedRows {
 
   /**
    * Passes up to `limit` rows to `visit`, including staged deletions. The slice is current until `visit` returns.
-   * With `onUnreadable`, unreadable blocks are reported and skipped; without it, the database's error is thrown.
+   * Unreadable blocks are reported to `onUnreadable` and skipped. If that is null, the database's error is thrown.
    */
   async slice<T>(
     range: ScanRange,
     limit: number,
     visit: (slice: Slice<FoundRow>) => T,
-    onUnreadable?: (range: RowRange, reason: string) => void
+    onUnreadable: OnUnreadable | null
   ): Promise<T> {
     const changed = new Map<string, StagedRow>()
     const read = () => {
@@ -104,17 +109,17 @@ export class StagedRows {
     try {
       const stored = await this.#options.reads.scan(read)
       const checked = new Set<Buffer>()
-      for (let some = this.#suspects(stored, checked); some.length > 0; ) {
-        await this.#readAgain(some, checked)
-        some = this.#suspects(stored, checked)
+      // Further rows of the slice may turn out to be damaged during each wait.
+      let suspects = this.#suspects(stored, checked)
+      while (suspects.length > 0) {
+        await this.#readAgain(suspects, checked)
+        suspects = this.#suspects(stored, checked)
       }
       const { rows, next } = overlay(stored, changed, range, limit)
-      const malformed = rows.filter(([key, found]) => found instanceof Buffer && isMalformed(key))
-      if (malformed.length > 0)
-        this.#options.onMalformed(
-          malformed.map(([key]) => key),
-          range
-        )
+      const malformed = rows
+        .filter(([key, found]) => found instanceof Buffer && isMalformed(key))
+        .map(([key]) => key)
+      if (malformed.length > 0) this.#options.onMalformed(malformed, range)
       return visit({ rows: rows.filter(([key]) => !isMalformed(key)), next })
     } finally {
       this.#slices.delete(changed)
@@ -124,20 +129,20 @@ export class StagedRows {
   async #readSlice(
     range: ScanRange,
     limit: number,
-    onUnreadable?: (range: RowRange, reason: string) => void
+    onUnreadable: OnUnreadable | null
   ): Promise<StoredEntry[]> {
     const { database } = this.#options
     try {
       return await database.slice(range.from, range.to, limit, range.reverse)
     } catch (thrown) {
-      if (!isDamage(thrown) || !onUnreadable) throw thrown
+      if (!isDamage(thrown) || onUnreadable === null) throw thrown
       const readable = await database.sliceReadable(range.from, range.to, limit, range.reverse)
       onUnreadable(range, messageOf(thrown))
       return readable
     }
   }
 
-  /** Selects the rows that count as damaged. A scan may skip such a row's block and show an older, intact copy. */
+  /** Selects the unchecked rows that are known to be damaged. A scan may have skipped the block of such a row, and found an older copy. */
   #suspects(stored: readonly StoredEntry[], checked: ReadonlySet<Buffer>): StoredEntry[] {
     const { damage } = this.#options
     if (damage.isEmpty) return []
@@ -160,26 +165,29 @@ export class StagedRows {
 
 type StoredEntry = [key: Buffer, bytes: Buffer]
 
+/** Merges the staged changes into a slice from the database. */
 function overlay(
   stored: StoredEntry[],
   changed: ReadonlyMap<string, StagedRow>,
   { from, to, reverse = false }: ScanRange,
   limit: number
 ): Slice<FoundRow> {
+  const continuationAfter = ([key]: FoundRow) => (reverse ? key : rowAfter(key))
   // If the database stopped early, changed rows after its last row belong to the next slice.
-  const cutAt = isCutShort(stored) ? stored.at(-1) : undefined
-  const beyond = ([key]: FoundRow) => (reverse ? key : rowAfter(key))
-  const cut = cutAt && beyond(cutAt)
-  const [first, end] = reverse ? [cut ?? from, to] : [from, cut ?? to]
+  const lastBeforeCut = isCutShort(stored) ? stored.at(-1) : undefined
+  const cut = lastBeforeCut === undefined ? null : continuationAfter(lastBeforeCut)
+  const covered = reverse ? { from: cut ?? from, to } : { from, to: cut ?? to }
   let rows: FoundRow[] = stored
   if (changed.size > 0) {
     rows = stored.filter(([key]) => !changed.has(latin1Of(key)))
     for (const staged of changed.values()) {
       const { rowKey } = staged
-      if (rowKey.compare(first) >= 0 && rowKey.compare(end) < 0) rows.push([rowKey, staged])
+      if (rowKey.compare(covered.from) >= 0 && rowKey.compare(covered.to) < 0)
+        rows.push([rowKey, staged])
     }
-    rows = rows.sort(([a], [b]) => (reverse ? -1 : 1) * compareBytes(a, b)).slice(0, limit)
+    rows.sort(([a], [b]) => (reverse ? compareBytes(b, a) : compareBytes(a, b)))
+    rows = rows.slice(0, limit)
   }
-  const last = rows.length >= limit ? rows.at(-1) : cutAt
-  return { rows, next: last === undefined ? null : beyond(last) }
+  const lastOfFullSlice = rows.length >= limit ? rows.at(-1) : undefined
+  return { rows, next: lastOfFullSlice === undefined ? cut : continuationAfter(lastOfFullSlice) }
 }

@@ -44,6 +44,12 @@ export interface StoreEvents {
   onFailure(error: AnnealError): void
 }
 
+/** A batch that is about to be written. */
+export interface ClosingBatch {
+  /** The batch has rows that need a write barrier. See write-barriers.ts. */
+  readonly dependsOnEarlier: boolean
+}
+
 /** Observes objects synchronously. The changes that it returns join the same batch. */
 export interface RowWatcher {
   /** Receives the row's object hashes. Null means missing or damaged. */
@@ -55,7 +61,7 @@ export interface RowWatcher {
   /** The row is damaged, so its previous hash is unknown. */
   distrust(key: ObjectKey): SystemRowChange[]
   /** Returns a last change for the batch that is about to be written. That batch holds all changes staged so far. */
-  closeBatch(dependsOnEarlier: boolean): SystemRowChange | null
+  closeBatch(batch: ClosingBatch): SystemRowChange | null
 }
 
 export interface Change<T> {

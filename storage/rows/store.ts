@@ -4,7 +4,7 @@ import { batchBytesMax, sliceRowsMax } from '../../core/limits.ts'
 import { DotGenerator, type Identity } from '../versions/dot-generator.ts'
 import { encodeObject, isLargeValue, isPlainObject } from '../versions/object-codec.ts'
 import { lacksValue, type Versions } from '../versions/version.ts'
-import { absentRowsOf } from './absent-rows.ts'
+import { absentRowsOf, type WithAbsentRows } from './absent-rows.ts'
 import { DamageList } from './damage.ts'
 import { respondToDamage } from './damage-response.ts'
 import { isEmptyDatabase, type Throttle } from './database.ts'
@@ -26,12 +26,33 @@ import { type Needs, RowLoader, type WantedRow } from './row-loader.ts'
 import { makeRow, removalsOfDamage, rowOperations, withIntact } from './row-operations.ts'
 import { RowReader, type ScannedRow } from './row-reader.ts'
 import { RowWriter } from './row-writer.ts'
-import { type FoundRow, type ScanRange, type Slice, StagedRows } from './staged-rows.ts'
+import {
+  type FoundRow,
+  type OnUnreadable,
+  type ScanRange,
+  type Slice,
+  StagedRows
+} from './staged-rows.ts'
 import type { Alongside, Change, Mutation, StoreEvents, StoreOptions } from './store-options.ts'
 import { strayValueSweeper } from './stray-values.ts'
 import { type SystemRow, type SystemRowChange, SystemRows } from './system-rows.ts'
 
-const written = Promise.resolve()
+/** What the store reads from the database before it is built. */
+interface FoundAtStart {
+  readonly meta: MetaRows
+  /** The identity of the previous run, or null if none is readable. */
+  readonly last: Identity | null
+  readonly isNew: boolean
+}
+
+interface SystemRowsOptions {
+  /** The number of rows in one read. */
+  readonly limit?: number
+  /** See `scanReadableSystemRows`. */
+  readonly skipsUnreadable?: boolean
+}
+
+const alreadyDurable = Promise.resolve()
 
 /**
  * Reads and changes all rows. A mutation reads, merges and stages without an `await`, so two writers never start from
@@ -56,20 +77,15 @@ export class Store {
   readonly deleteStrayValues: (range: RowRange) => void
   readonly dotGenerator: DotGenerator
   readonly dueIndex: DueIndex
-  readonly withAbsentRows: ReturnType<typeof absentRowsOf>
-  readonly #onUnreadable: (range: RowRange, reason: string) => void
+  readonly withAbsentRows: WithAbsentRows
+  readonly #onUnreadable: OnUnreadable
   /** The database was empty at the start, so it cannot have lost rows. */
   readonly isNew: boolean
   /** Set only while keys are watched. It receives the same calls as `StoreEvents.onReplace`. */
   onRowChange: StoreEvents['onReplace'] | null = null
   #closing = false
 
-  private constructor(
-    options: StoreOptions,
-    meta: MetaRows,
-    last: Identity | null,
-    isNew: boolean
-  ) {
+  private constructor(options: StoreOptions, { meta, last, isNew }: FoundAtStart) {
     const { database } = options
     this.#options = options
     this.isNew = isNew
@@ -112,7 +128,7 @@ export class Store {
     })
     this.#commit = this.#writer.commit
     const scan = <T>(range: ScanRange, visit: (found: Slice<FoundRow>) => T) =>
-      this.#slice(range, sliceRowsMax, visit)
+      this.#readableSlice(range, sliceRowsMax, visit)
     this.withAbsentRows = absentRowsOf(scan, loader, damage)
     this.deleteStrayValues = strayValueSweeper({
       store: this,
@@ -129,13 +145,13 @@ export class Store {
     const meta = await MetaRows.load(options.database, options.log)
     const last = meta.readIdentity()
     const isNew = last === null && (await isEmptyDatabase(options.database))
-    const store = new Store(options, meta, last, isNew)
-    await options.database.batch([store.#writer.identityOperation(false)], { sync: true })
+    const store = new Store(options, { meta, last, isNew })
+    await options.database.batch([store.#writer.identityOperation('running')], { sync: true })
     const { incarnation } = store.dotGenerator
-    const kept = last?.clean === true
+    const afterCleanStop = last?.clean === true
     options.log.info(
-      { incarnation: toHex(latin1Bytes(incarnation)), afterCleanStop: kept },
-      kept ? 'storage opened after a clean stop' : 'storage opened'
+      { incarnation: toHex(latin1Bytes(incarnation)), afterCleanStop },
+      afterCleanStop ? 'storage opened after a clean stop' : 'storage opened'
     )
     return store
   }
@@ -162,7 +178,7 @@ export class Store {
     return this.#reader.read(key)
   }
 
-  /** Returns the keys of damaged rows, round-robin. */
+  /** Returns up to `countMax` keys of damaged rows. The next call begins with the keys that this one has left out. */
   damagedKeys(countMax: number): ObjectKey[] {
     return this.#damage.take(countMax).map((id) => parseObjectKey(latin1Bytes(id)))
   }
@@ -202,8 +218,8 @@ export class Store {
   }
 
   /**
-   * Like `mutate`, for a change that frees space. It is never refused as `overloaded`, or clients that fill the batches
-   * would keep dead rows on the disk. The caller waits for `written` between its changes while `hasRoom` is false.
+   * Like `mutate`, for a change that frees space. It is never refused as `overloaded`, because clients that fill the
+   * batches would otherwise keep dead rows on the disk. The caller waits for `written` between its changes while `hasRoom` is false.
    */
   shrink<T>(
     key: ObjectKey,
@@ -217,11 +233,11 @@ export class Store {
       const changes = alongside?.({ row: current, result }) ?? []
       const durable =
         changes.length > 0 ? this.changeSystemRows(changes) : this.#staged.durable(key.id)
-      return { result, row: current, durable: durable ?? written }
+      return { result, row: current, durable: durable ?? alreadyDurable }
     }
     const row = makeRow(intact === null ? next : withIntact(next, intact))
     const changes = alongside?.({ row, result }) ?? []
-    // These go first, because the row may write the same values again.
+    // The damaged values are deleted first, because the row may write the same values again.
     const removals = removalsOfDamage(key, this.#damage.get(key.id))
     const operations = [...removals, ...rowOperations(key, current, row)]
     if (stored === 'damaged') this.deleteStrayValues(valuesOfKey(key))
@@ -251,24 +267,35 @@ export class Store {
   }
 
   /**
-   * Changes system rows atomically. `isBarrier` syncs all earlier batches first. Bookkeeping must continue under
-   * overload, so callers that store user data call `checkRoom` first.
+   * Changes system rows atomically, and resolves once they are durable. Bookkeeping must continue under overload, so this
+   * is never refused. A caller that stores user data calls `checkRoom` first.
    */
-  changeSystemRows(changes: readonly SystemRowChange[], isBarrier = false): Promise<void> {
+  changeSystemRows(changes: readonly SystemRowChange[]): Promise<void> {
     this.#checkOpen()
-    return this.#writer.addToBatch([], changes, isBarrier)
+    return this.#writer.addToBatch([], changes, 'ordinary')
+  }
+
+  /** Like `changeSystemRows`, but a power cut cannot keep these changes and lose earlier ones. */
+  changeSystemRowsAsBarrier(changes: readonly SystemRowChange[]): Promise<void> {
+    this.#checkOpen()
+    return this.#writer.addToBatch([], changes, 'barrier')
   }
 
   /** Reads one slice of system rows. Rejects if files are unreadable. */
   scanSystemRows(range: ScanRange, limit: number): Promise<Slice<SystemRow>> {
-    return this.#slice(range, limit, (found) => this.#systemRows.decodeSlice(found), false)
+    return this.#slice(range, limit, (found) => this.#systemRows.decodeSlice(found), null)
   }
 
-  /** Yields all system rows in a range, reading `limit` at a time. See `scanReadableSystemRows` for `skipsUnreadable`. */
-  async *systemRowsIn(range: RowRange, { limit = sliceRowsMax, skipsUnreadable = false } = {}) {
-    const scan = skipsUnreadable ? 'scanReadableSystemRows' : 'scanSystemRows'
+  /** Yields all system rows in a range. */
+  async *systemRowsIn(
+    range: RowRange,
+    { limit = sliceRowsMax, skipsUnreadable = false }: SystemRowsOptions = {}
+  ): AsyncGenerator<SystemRow> {
     for (let from: Buffer | null = range.from; from !== null; ) {
-      const slice: Slice<SystemRow> = await this[scan]({ from, to: range.to }, limit)
+      const rest: RowRange = { from, to: range.to }
+      const slice = skipsUnreadable
+        ? await this.scanReadableSystemRows(rest, limit)
+        : await this.scanSystemRows(rest, limit)
       yield* slice.rows
       from = slice.next
     }
@@ -276,12 +303,12 @@ export class Store {
 
   /** Like `scanSystemRows`, but skips unreadable blocks. Use it for rows that can be rebuilt. */
   scanReadableSystemRows(range: ScanRange, limit: number): Promise<Slice<SystemRow>> {
-    return this.#slice(range, limit, (found) => this.#systemRows.decodeSlice(found))
+    return this.#readableSlice(range, limit, (found) => this.#systemRows.decodeSlice(found))
   }
 
   /** Reads one slice of objects in key order, staged changes included. */
   scan(range: RowRange, limit: number): Promise<Slice<ScannedRow>> {
-    return this.#slice(range, limit, (found) => this.#reader.decodeSlice(found))
+    return this.#readableSlice(range, limit, (found) => this.#reader.decodeSlice(found))
   }
 
   /** Passes one slice of objects to `visit` before any other mutation can run. Decodes only the wanted rows. */
@@ -291,7 +318,7 @@ export class Store {
     isWanted?: (rowKey: Buffer) => boolean
   ): Promise<T> {
     const decode = (found: Slice<FoundRow>) => visit(this.#reader.decodeSlice(found, isWanted))
-    return this.#slice(range, sliceRowsMax, decode)
+    return this.#readableSlice(range, sliceRowsMax, decode)
   }
 
   /** Starts a new incarnation, because the data on disk is in doubt. */
@@ -308,12 +335,12 @@ export class Store {
     else this.#loader.forget()
   }
 
-  /** False while the disk cannot keep up with the writes. */
+  /** Whether the disk keeps up with the writes. */
   get hasRoom(): boolean {
     return this.#commit.hasRoom
   }
 
-  /** Null if the database never holds batches back. */
+  /** The throttle of the database, or null if it never holds batches back. */
   get throttle(): Throttle | null {
     return this.#options.database.throttle
   }
@@ -323,7 +350,7 @@ export class Store {
     return bytes > batchBytesMax && this.#commit.isBacklogged
   }
 
-  /** Errors: `overloaded` if too many bytes wait to be written. */
+  /** Throws `overloaded` if too many bytes wait to be written. */
   checkRoom(): void {
     this.#commit.checkRoom()
   }
@@ -342,7 +369,7 @@ export class Store {
   sync(): Promise<void> {
     this.#checkOpen()
     if (this.#options.durability === 'fsync') return this.#commit.written()
-    return this.#writer.addToBatch([this.#writer.identityOperation(false)], [], true)
+    return this.#writer.addToBatch([this.#writer.identityOperation('running')], [], 'barrier')
   }
 
   /** The bytes that are staged and not yet written. */
@@ -356,7 +383,9 @@ export class Store {
     try {
       if (this.#commit.failure === null) {
         await this.#commit.drained()
-        await this.#options.database.batch([this.#writer.identityOperation(true)], { sync: true })
+        await this.#options.database.batch([this.#writer.identityOperation('stopped')], {
+          sync: true
+        })
       }
     } finally {
       await this.#options.database.close()
@@ -369,6 +398,7 @@ export class Store {
     if (this.#closing) throw notReady('this node is stopping; try another one')
   }
 
+  /** Returns the rows that an operation needs and that are not in memory. */
   #missing(key: ObjectKey, needs: Needs): readonly WantedRow[] {
     // With nothing to load, the operation runs at once, and its first read throws.
     if (this.#closing || this.#commit.failure !== null) return []
@@ -380,11 +410,20 @@ export class Store {
     ]
   }
 
+  /** Reads a slice, and reports and skips unreadable blocks. */
+  #readableSlice<T>(
+    range: ScanRange,
+    limit: number,
+    visit: (found: Slice<FoundRow>) => T
+  ): Promise<T> {
+    return this.#slice(range, limit, visit, this.#onUnreadable)
+  }
+
   async #slice<T>(
     range: ScanRange,
     limit: number,
     visit: (found: Slice<FoundRow>) => T,
-    skipsUnreadable = true
+    onUnreadable: OnUnreadable | null
   ): Promise<T> {
     this.#checkOpen()
     // The errors of a database that closed meanwhile must not count as damage.
@@ -392,7 +431,6 @@ export class Store {
       this.#checkOpen()
       return visit(found)
     }
-    const onUnreadable = skipsUnreadable ? this.#onUnreadable : undefined
     return this.#staged.slice(range, limit, visitIfOpen, onUnreadable)
   }
 }

@@ -6,7 +6,7 @@ import { deletionsOf, type SystemRowChange } from './system-rows.ts'
 
 interface StrayValuesOptions {
   readonly store: Pick<RowLoader, 'withRows'> & {
-    changeSystemRows(changes: readonly SystemRowChange[], isBarrier: boolean): Promise<void>
+    changeSystemRowsAsBarrier(changes: readonly SystemRowChange[]): Promise<void>
   }
   /** Reads the first slice of a range. */
   readonly scan: (range: RowRange) => Promise<Slice<FoundRow>>
@@ -38,7 +38,7 @@ export function strayValueSweeper({
       const key = parseValueRowKey(rowKey)
       await store.withRows(key, rowOnly, () => {
         // The batch is a write barrier. Otherwise a power cut could bring back the old row without its value.
-        if (isStray(key, rowKey)) void store.changeSystemRows(deletionsOf([rowKey]), true)
+        if (isStray(key, rowKey)) void store.changeSystemRowsAsBarrier(deletionsOf([rowKey]))
       })
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown

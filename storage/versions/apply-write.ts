@@ -257,7 +257,8 @@ function addEarlierWrites(
 
 /**
  * Closes gaps of a row's context within an interval. A write to a row that the coordinator does not remember leaves a gap,
- * because the row may have lost a sibling. A proof of that write would have revealed the loss. See decision 0008.
+ * because the row may have lost a sibling. A proof of that write would have revealed the loss. See
+ * docs/decisions/0008-reverted-rows.md.
  */
 function closeProvenGaps(
   known: Map<Actor, number>,
@@ -268,6 +269,7 @@ function closeProvenGaps(
     .filter((other) => other > actor && isOfIncarnation(other, incarnationOf(actor)))
     .map(epochOf)
     .filter((epoch) => epoch - 1 <= counter)
+  // A gap closes if the write after it is proven, or if too many later gaps exist.
   const end = epochs.findLast(
     (epoch, i) => i < epochs.length - unprovenGapsMax || isProven?.({ actor, counter: epoch })
   )

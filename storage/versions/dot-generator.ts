@@ -8,6 +8,7 @@ import { RecentDots } from './recent-dots.ts'
 import { type ConflictMode, contextOf, type Version, type Versions } from './version.ts'
 import {
   type Actor,
+  counterMax,
   covers,
   type Dot,
   epochOf,
@@ -26,6 +27,9 @@ export interface Identity {
   /** The latest incarnations of this directory that generated a dot. */
   readonly writers: readonly Incarnation[]
 }
+
+/** Whether the node is running, or has written everything for a clean stop. */
+export type RunState = 'running' | 'stopped'
 
 /** A row before a write. */
 export interface RowBeforeWrite {
@@ -47,7 +51,7 @@ export interface GeneratedDot {
 }
 
 const format = 1
-/** The identity keeps this many writers. An older one is in the report table, or else is ended later as an orphan. */
+/** The identity keeps this many writers. An older one is in the report table already, or the cluster ends it later as an orphan. */
 const writersMax = 16
 /** A node with more open stamps draws a new incarnation, which has none. */
 const openStampsMax = 32_768
@@ -63,10 +67,12 @@ export class DotGenerator {
   readonly #random: RandomSource
   #incarnation: Incarnation
   #counter = 0
+  /** The incarnations that have written and ended, the oldest first. */
   readonly #ended: Incarnation[]
-  #recorded = ''
+  /** The last incarnation that the identity row lists as a writer. */
+  #recorded: Incarnation | null = null
   readonly #generated: RecentDots
-  /** By ring position. See `openStampsOf`. */
+  /** The open stamps, by the ring position of their key. See `openStampsOf`. */
   readonly #openStamps = new Map<string, readonly Timed[]>()
   #openStampCount = 0
 
@@ -92,15 +98,16 @@ export class DotGenerator {
     return this.#ended
   }
 
-  /** False from an incarnation's first dot until the next call of `recordIdentity`. */
+  /** Whether the identity row is current. It is not from an incarnation's first dot until the next call of `recordIdentity`. */
   get isRecorded(): boolean {
     return this.#counter === 0 || this.#recorded === this.#incarnation
   }
 
   /** Returns the identity and counts it as recorded. The caller must write it. */
-  recordIdentity(clean: boolean): Identity {
+  recordIdentity(state: RunState): Identity {
     if (this.#counter > 0) this.#recorded = this.#incarnation
     const writers = this.#counter > 0 ? [...this.#ended, this.#incarnation] : this.#ended
+    const clean = state === 'stopped'
     return { incarnation: this.#incarnation, clean, writers: writers.slice(-writersMax) }
   }
 
@@ -123,6 +130,7 @@ export class DotGenerator {
   generateDot(key: ObjectKey, row: RowBeforeWrite, unseen: Versions = []): GeneratedDot {
     const incarnation = this.#incarnation
     const counter = ++this.#counter
+    assert(counter <= counterMax, 'a counter fits into a row key')
     const localActor = this.#actorOn(key, row) ?? makeActor(incarnation, counter)
     let epoch = Math.max(epochOf(localActor), row.epochMin ?? 0)
     for (const { dot } of [...unseen, ...this.openStampsOf(key)]) {
@@ -143,7 +151,8 @@ export class DotGenerator {
    * Returns null if the row may lack such a write, because it came from another node, was deleted in between, or has
    * reverted to an older state.
    */
-  #actorOn(key: ObjectKey, { localActor, context, timeMs, mode }: RowBeforeWrite): Actor | null {
+  #actorOn(key: ObjectKey, row: RowBeforeWrite): Actor | null {
+    const { localActor, context } = row
     let newest: Actor | null = null
     let counter = 0
     for (const [actor, last] of context) {
@@ -151,15 +160,19 @@ export class DotGenerator {
       newest = actor
       counter = last
     }
-    const last = this.#generated.last(key)
-    const knowsLast =
-      mode === 'lww'
-        ? timeMs >= last
-        : last === 0 ||
-          covers(context, { actor: makeActor(this.#incarnation, last), counter: last })
+    const knowsLast = this.#knowsLastWrite(key, row)
     if (newest === null || !knowsLast) return null
     if (localActor !== null && isOfIncarnation(localActor, this.#incarnation)) return localActor
-    return last > 0 ? newest : null
+    return this.remembers(key) ? newest : null
+  }
+
+  /** Whether the row has this node's last write of the key, as far as the node remembers one. */
+  #knowsLastWrite(key: ObjectKey, { context, timeMs, mode }: RowBeforeWrite): boolean {
+    // `RecentDots` holds the time of the write in an `lww` bucket, and otherwise its counter.
+    const last = this.#generated.last(key)
+    if (last === 0) return true
+    if (mode === 'lww') return timeMs >= last
+    return covers(context, { actor: makeActor(this.#incarnation, last), counter: last })
   }
 
   /** Whether this node would notice that the row lacks its last write of the key. */
@@ -190,7 +203,7 @@ export class DotGenerator {
   }
 
   /**
-   * The stamps that this node has issued for the key and that its row may lack, oldest first. Another replica may have
+   * Returns the stamps that this node has issued for the key and that its row may lack, oldest first. Another replica may have
    * stored them, so an interval that covered one would delete a write that no client has seen.
    */
   openStampsOf({ ringPosition }: ObjectKey): readonly Timed[] {
@@ -241,6 +254,7 @@ export function encodeIdentity(identity: Identity): Buffer {
   return writer.latin1(identity.writers.join('')).finish()
 }
 
+/** Errors: DecodeError. */
 export function decodeIdentity(bytes: Uint8Array): Identity {
   const reader = new ByteReader(bytes)
   reader.expectFormat('identity', format)

@@ -52,6 +52,10 @@ const unusedFlag = 64
 const stateFlag = 128
 const contentFlags = contentTypeFlag | metaFlag
 
+/** Estimates for the size of the buffer that `encodeObject` starts with. It grows if they are too low. */
+const usualBytes = { object: 32, version: 120, contextEntry: 20 }
+
+/** Whether the value is stored in a row of its own. */
 export function isLargeValue(version: { readonly size: number }): boolean {
   return version.size > inlineValueBytesMax
 }
@@ -68,14 +72,19 @@ export function valueBytesOf(versions: Versions): number {
 
 /** Whether the object is one inline value without expiry. Both forms are then identical. */
 export function isPlainObject(bytes: Uint8Array): boolean {
-  const flags = bytes[2] ?? tombstoneFlag
-  return bytes[1] === 1 && (flags & (tombstoneFlag | omittedFlag | expiryFlag)) === 0
+  // The format is followed by the number of versions, and then by the flags of the first.
+  const count = bytes[1]
+  const flags = bytes[2]
+  if (count !== 1 || flags === undefined) return false
+  return (flags & (tombstoneFlag | omittedFlag | expiryFlag)) === 0
 }
 
+/** Encodes an object. In the `whole` form, its large values must be in memory. */
 export function encodeObject(versions: Versions, form: ObjectForm): Buffer {
-  let capacity = 32
+  let capacity = usualBytes.object
   for (const version of versions) {
-    capacity += 120 + version.causalContext.size * 20 + version.contentType.length
+    capacity += usualBytes.version + version.contentType.length
+    capacity += version.causalContext.size * usualBytes.contextEntry
     if (version.value !== null) capacity += version.value.length
   }
   const writer = new ByteWriter(capacity)
@@ -134,24 +143,28 @@ function decodeAccepted(reader: ByteReader): Versions {
   return [version]
 }
 
-// Rejects an object in which only some large values are omitted. It would not encode back to the same bytes.
+/** Rejects an object in which only some large values are omitted. It would not encode back to the same bytes. */
 function refuseMixedForms(versions: Versions): void {
   const large = versions.filter(isLargeValue)
+  const omitted = large.filter(({ value }) => value === null)
   checkInput(
-    new Set(large.map(({ value }) => value === null)).size <= 1,
+    omitted.length === 0 || omitted.length === large.length,
     'only some large values are omitted'
   )
 }
 
-/**
- * Decodes a whole object from a peer and verifies its content hashes, as far as the content still exists. `hasChecksum`
- * says that a checksum has verified the bytes already.
- */
-export function decodeForeignObject(bytes: Uint8Array | ByteReader, hasChecksum = false): Versions {
+/** Decodes a whole object from a peer, whose bytes a checksum has verified. Errors: DecodeError. */
+export function decodeWholeObject(bytes: Uint8Array | ByteReader): Versions {
   const versions = decodeObject(bytes)
+  checkInput(!versions.some(lacksValue), 'a value is missing')
+  return versions
+}
+
+/** Decodes a whole object from a peer, and verifies its content hashes as far as the content still exists. Errors: DecodeError. */
+export function decodeForeignObject(bytes: Uint8Array | ByteReader): Versions {
+  const versions = decodeWholeObject(bytes)
   for (const version of versions) {
-    checkInput(!lacksValue(version), 'a value is missing')
-    if (hasChecksum || isExpiredRemnant(version)) continue
+    if (isExpiredRemnant(version)) continue
     checkInput(
       equalBytes(hashContent(version.dot, version), version.contentHash),
       'a version does not match its content hash'
@@ -160,7 +173,7 @@ export function decodeForeignObject(bytes: Uint8Array | ByteReader, hasChecksum 
   return versions
 }
 
-/** Throws DecodeError if a forwarded write would produce a version that cannot be decoded. */
+/** Throws DecodeError if a forwarded write would produce a version that cannot be decoded. It encodes and decodes the content to find out. */
 export function checkForeignContent({
   contentType,
   meta
@@ -235,10 +248,10 @@ function decodeMeta(reader: ByteReader): Meta {
   if (count === 0 || count > metaEntriesMax) throw new DecodeError(`${count} meta entries`)
   const start = reader.offset
   const meta: [string, string][] = []
-  let previous = ''
+  let previous: string | null = null
   for (let i = 0; i < count; i++) {
     const name = reader.string()
-    if (i > 0 && name <= previous) throw new DecodeError('meta entries out of order')
+    if (previous !== null && name <= previous) throw new DecodeError('meta entries out of order')
     previous = name
     meta.push([name, reader.string()])
   }

@@ -18,7 +18,8 @@ export type Actor = string
 export type Incarnation = string
 
 export const incarnationLength = 8
-const actorLength = incarnationLength + 6
+const epochLength = 6
+const actorLength = incarnationLength + epochLength
 
 /** The highest counter. Row keys store a counter in 6 bytes. */
 export const counterMax = 2 ** 48 - 1
@@ -39,8 +40,8 @@ export const emptyVector: VersionVector = new Map()
 
 /** Builds an actor. `epoch` is the actor epoch, the lowest counter that the actor's dots can have. */
 export function makeActor(incarnation: Incarnation, epoch: number): Actor {
-  const bytes = Buffer.allocUnsafe(6)
-  bytes.writeUIntBE(epoch, 0, 6)
+  const bytes = Buffer.allocUnsafe(epochLength)
+  bytes.writeUIntBE(epoch, 0, epochLength)
   return incarnation + latin1Of(bytes)
 }
 
@@ -48,13 +49,14 @@ export function incarnationOf(actor: Actor): Incarnation {
   return actor.slice(0, incarnationLength)
 }
 
+/** Returns the actor epoch, which is the first counter of the actor's interval. */
 export function epochOf(actor: Actor): number {
   let epoch = 0
   for (let i = incarnationLength; i < actorLength; i++) epoch = epoch * 256 + actor.charCodeAt(i)
   return epoch
 }
 
-export function isOfIncarnation(actor: Actor, incarnation: string): boolean {
+export function isOfIncarnation(actor: Actor, incarnation: Incarnation): boolean {
   return actor.startsWith(incarnation)
 }
 
@@ -133,12 +135,16 @@ export function missingFrom(a: VersionVector, b: VersionVector): Dot[] {
 /** Joins adjacent and overlapping intervals. */
 export function condensed(vector: VersionVector): VersionVector {
   const intervals = new Map<Actor, number>()
-  let first: Actor = ''
+  // The interval that is being extended begins at the epoch of `first`, and ends with the counter `last`.
+  let first: Actor | null = null
   let last = 0
   for (const [actor, counter] of sortedByKey(vector)) {
-    const isAdjacent = sameIncarnation(first, actor) && epochOf(actor) <= last + 1
-    if (!isAdjacent) first = actor
-    last = isAdjacent ? Math.max(last, counter) : counter
+    if (first !== null && sameIncarnation(first, actor) && epochOf(actor) <= last + 1) {
+      last = Math.max(last, counter)
+    } else {
+      first = actor
+      last = counter
+    }
     intervals.set(first, last)
   }
   return intervals
@@ -187,10 +193,10 @@ export function encodeVector(writer: ByteWriter, vector: VersionVector): void {
 export function decodeVector(reader: ByteReader): VersionVector {
   const size = reader.varint()
   const vector = new Map<Actor, number>()
-  let previous = ''
+  let previous: Actor | null = null
   for (let i = 0; i < size; i++) {
     const actor = decodeActor(reader)
-    checkInput(actor > previous, 'a version vector out of order')
+    checkInput(previous === null || actor > previous, 'a version vector out of order')
     previous = actor
     vector.set(actor, decodeCounter(reader, actor))
   }
@@ -201,6 +207,7 @@ export function encodeDot(writer: ByteWriter, dot: Dot): void {
   writer.latin1(dot.actor).varint(dot.counter)
 }
 
+/** Decodes a dot. Errors: DecodeError. */
 export function decodeDot(reader: ByteReader): Dot {
   const actor = decodeActor(reader)
   return { actor, counter: decodeCounter(reader, actor) }

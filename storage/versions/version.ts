@@ -15,6 +15,7 @@ import {
   type VersionVector
 } from './version-vector.ts'
 
+/** Whether concurrent writes stay side by side, or the one with the latest timestamp wins. */
 export type ConflictMode = 'siblings' | 'lww'
 
 /** The metadata of a value. The names are in lower case, sorted and unique. */
@@ -32,13 +33,13 @@ export interface Payload {
   readonly timeMs: number
   /** The time of expiry, or 0 for never. */
   readonly expiresAtMs: number
-  /** Bytes of the value. */
+  /** The length of the value in bytes. */
   readonly size: number
   /** Null for a plain tombstone, and for a large value that was not read. */
   readonly value: Uint8Array | null
-  /** Set exactly in a consistent bucket, where an object has one version. */
+  /** The ballot and the revision. Only a version in a consistent bucket has them, and it has no siblings. */
   readonly acceptance?: Acceptance | undefined
-  /** Set exactly if the value is the state of a document. */
+  /** The times of a document. Only a version whose value is the state of a document has them. */
   readonly lifetime?: Lifetime | undefined
 }
 
@@ -67,16 +68,19 @@ export function isOrderedByDot(versions: Versions): boolean {
   })
 }
 
+/** The bits of the first byte that a content hash covers after the dot. Stored hashes depend on these values. */
+const hashedFlags = { tombstone: 1, logicalTime: 2, acceptance: 8, lifetime: 16 } as const
+
 /** Computes `Version.contentHash`. The value must be in memory. */
 export function hashContent(dot: Dot, payload: Payload): Uint8Array {
   const writer = new ByteWriter()
   encodeDot(writer, dot)
   const logical = logicalPartOf(payload.timeMs)
   writer.uint8(
-    (payload.tombstone ? 1 : 0) |
-      (logical > 0 ? 2 : 0) |
-      (payload.acceptance ? 8 : 0) |
-      (payload.lifetime ? 16 : 0)
+    (payload.tombstone ? hashedFlags.tombstone : 0) |
+      (logical > 0 ? hashedFlags.logicalTime : 0) |
+      (payload.acceptance ? hashedFlags.acceptance : 0) |
+      (payload.lifetime ? hashedFlags.lifetime : 0)
   )
   if (payload.lifetime) encodeLifetime(writer, payload.lifetime)
   if (payload.acceptance) encodeAcceptance(writer, payload.acceptance)
@@ -111,6 +115,7 @@ export function contextOf(versions: Versions): Map<Actor, number> {
   return context
 }
 
+/** Returns the latest timestamp of the versions, or 0 if there are none. */
 export function latestTimeOf(versions: Versions): number {
   let latest = 0
   for (const version of versions) if (version.timeMs > latest) latest = version.timeMs
@@ -126,7 +131,7 @@ export function isLive(version: Version, nowMs: number): boolean {
   return !version.tombstone && (version.expiresAtMs === 0 || version.expiresAtMs > nowMs)
 }
 
-/** The values that a client sees. */
+/** Returns the values that a client sees. */
 export function liveVersions(versions: Versions, nowMs: number): Versions {
   if (versions.some(isState)) return liveStates(versions, nowMs)
   return versions.filter((version) => isLive(version, nowMs))
@@ -142,7 +147,7 @@ export function deadSinceMs({ tombstone, timeMs, expiresAtMs, lifetime }: Versio
   return Math.max(Math.floor(timeMs), expiresAtMs)
 }
 
-/** The time since `deadSinceMs`; negative before it. */
+/** Returns the time since `deadSinceMs`, which is negative before it. */
 export function deadForMs(version: Version, nowMs: number): number {
   return nowMs - deadSinceMs(version)
 }
@@ -172,7 +177,9 @@ export function hasDot(versions: Versions, dot: Dot): boolean {
 
 /** Whether two objects have the same dots. */
 export function sameVersions(a: Versions, b: Versions): boolean {
-  return a.length === b.length && a.every(({ dot }, i) => b[i] && sameDot(dot, b[i].dot))
+  return (
+    a.length === b.length && a.every(({ dot }, i) => b[i] !== undefined && sameDot(dot, b[i].dot))
+  )
 }
 
 /** Whether the version has a large value that was not read. */

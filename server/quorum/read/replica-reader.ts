@@ -64,7 +64,7 @@ export class ReplicaReader {
     const use = () => this.#readLocal(read)
     const values = (row: Row) => reservedVersions(row, read.reservedBytes)
     const answer = read.fallback
-      ? hintStore.withHints(null, read.key, use)
+      ? hintStore.withAllHints(read.key, use)
       : store.withRows(read.key, { row: true, values }, use)
     return answer instanceof Promise ? this.#awaitDisk(read, answer) : answer
   }

@@ -12,7 +12,7 @@ test('a node that recounts its rows shows no number of keys and no difference', 
   const key = data.checkKey('b', 'k')
   const { partition, leaf } = trees.leafOf(key)
   trees.of(partition).change(leaf, new Uint8Array(16), null)
-  trees.of(partition).distrusted.set(leaf, true)
+  trees.of(partition).distrusted.add(leaf)
   const { nodes, replicas } = (await cluster.settle(overview.collect())).overview
   assert.equal(replicas.differing, 0)
   assert.deepEqual(

@@ -163,7 +163,7 @@ export function identityTarget(seed: string): FuzzTarget {
       dotGenerator.generateDot(objectKey, newRow)
       dotGenerator.renew()
     }
-    return encodeIdentity(dotGenerator.recordIdentity(index % 2 === 0))
+    return encodeIdentity(dotGenerator.recordIdentity(index % 2 === 0 ? 'stopped' : 'running'))
   })
   const run = (input: Buffer): Verdict => {
     const identity = attempt(() => decodeIdentity(input), 'decode error')

@@ -139,6 +139,7 @@ test('every scan reports unreadable hint files', async () => {
       withRows: (key, needs, use) => store.withRows(key, needs, use),
       readSystemRow: (row) => store.readSystemRow(row),
       changeSystemRows: (changes) => store.changeSystemRows(changes),
+      changeSystemRowsAsBarrier: (changes) => store.changeSystemRowsAsBarrier(changes),
       checkRoom: () => {},
       scanSystemRows: (range, limit) =>
         isDamaged ? Promise.reject(corrupt) : store.scanSystemRows(range, limit)
@@ -280,6 +281,7 @@ describe('hints', () => {
         withRows: (key, needs, use) => store.withRows(key, needs, use),
         readSystemRow: (row) => store.readSystemRow(row),
         changeSystemRows: (changes) => store.changeSystemRows(changes),
+        changeSystemRowsAsBarrier: (changes) => store.changeSystemRowsAsBarrier(changes),
         checkRoom: () => store.checkRoom(),
         scanSystemRows: async (range, limit) => {
           const slice = await store.scanSystemRows(range, limit)
@@ -357,7 +359,7 @@ describe('hints', () => {
     before.hints.put('n1', keyOf('a'), first)
     await before.settle()
     isFlooded = true
-    const reading = before.hints.withHints(null, keyOf('a'), () => before.hints.heldFor(keyOf('a')))
+    const reading = before.hints.withAllHints(keyOf('a'), () => before.hints.heldFor(keyOf('a')))
     before.endTick()
     await assert.rejects(Promise.resolve(reading), { code: 'overloaded' })
     await assert.rejects(open(flooded), /Too many open files/)

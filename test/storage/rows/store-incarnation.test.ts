@@ -169,7 +169,7 @@ describe('a store that is closing', () => {
     await closing
     await durable
     assert.ok(database.getSync(key.row))
-    assert.deepEqual(identityOn(database), { ...store.dotGenerator.recordIdentity(true) })
+    assert.deepEqual(identityOn(database), { ...store.dotGenerator.recordIdentity('stopped') })
   })
 
   test('generates no dot after the mark of a clean stop', async () => {
