@@ -1,5 +1,5 @@
-import type { Clock } from './ports.ts'
 import { sumOf } from './lists.ts'
+import type { Clock } from './ports.ts'
 
 interface Sample {
   readonly atMs: number

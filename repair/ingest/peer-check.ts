@@ -13,12 +13,7 @@ import {
   ended,
   type WatermarkVector
 } from '../tombstones/watermark-vector.ts'
-import {
-  type Conclusions,
-  type PeerCheckVote,
-  type PeerCheckVotes,
-  type Tally
-} from './resurrection-rule.ts'
+import type { Conclusions, PeerCheckVote, PeerCheckVotes, Tally } from './resurrection-rule.ts'
 
 interface PeerCheckOptions {
   readonly selfId: string

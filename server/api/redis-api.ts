@@ -1,6 +1,6 @@
 import type { Trace } from '../../core/trace.ts'
-import type { NameRange } from '../../storage/counts/stored-counts.ts'
 import type { Count } from '../../storage/counts/count-table.ts'
+import type { NameRange } from '../../storage/counts/stored-counts.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import type { QuotaName } from '../cluster/buckets/bucket-record.ts'
 import type { Command, CommandReply } from '../paxos/command.ts'

@@ -16,7 +16,7 @@ export type BackgroundReport = ReportOf<typeof backgroundSchema>
 export type WatermarkReport = NodeRepairReport['watermarks']
 export type RunReport = ReportOf<typeof runSchema>
 export type HintsReport = ReportOf<typeof hintsSchema>
-export type KeyReplicas = ReportOf<typeof inspectionSchema>
+type KeyReplicas = ReportOf<typeof inspectionSchema>
 export type QuarantineEntry = ReportOf<typeof quarantinedSchema>
 export type CompactionReport = ReportOf<typeof compactionSchema>
 

@@ -1,6 +1,6 @@
-import { isoTime } from '../../core/wording.ts'
 import { redact } from '../../core/redaction.ts'
 import { parseTraceparent } from '../../core/trace.ts'
+import { isoTime } from '../../core/wording.ts'
 import type { NodeEnvironment } from '../api/environment.ts'
 import type { StatisticsApi } from '../api/gateway-api.ts'
 import type { GatewayOperation } from './request-treatments.ts'

@@ -15,7 +15,7 @@ import {
   type Versions
 } from '../../../storage/versions/version.ts'
 import { type Actor, isOfIncarnation } from '../../../storage/versions/version-vector.ts'
-import { type PlainWrite } from '../../../storage/versions/write.ts'
+import type { PlainWrite } from '../../../storage/versions/write.ts'
 import { newRow, withoutTrees } from '../../storage/open-store.ts'
 import type { SeededRandom } from '../../support/seeded-random.ts'
 import { silentLog } from '../../support/silent-log.ts'
