@@ -212,13 +212,13 @@ for (const type of ['siblings', 'consistent']) {
 
 test('an export and a listing fail if their bucket is dropped meanwhile', async () => {
   const text = 'x'.repeat(1000)
-  const lines = Array.from({ length: 1100 }, (_, i) => JSON.stringify({ key: `k${i}`, text }))
+  const lines = Array.from({ length: 2100 }, (_, i) => JSON.stringify({ key: `k${i}`, text }))
   await anneal('import --into going', lines.join('\n'))
   const { cursor } = await client.list('going', { limit: 1 })
   const child = spawnAnneal(['export', 'going'], env)
   const closed = once(child, 'close')
   let exported = ''
-  // The first page exceeds the pipe, so the export waits for the drop.
+  // A busy node shortens pages. Even so, the pages before the last exceed the pipe, and the export waits for the drop.
   for await (const chunk of child.stdout) {
     if (exported === '') await client.dropBucket('going')
     exported += chunk
