@@ -177,7 +177,7 @@ describe('repair in a simulated cluster', () => {
     const { id } = runs.start({ mode: 'full', dryRun: false, partitions: null })
     await cluster.time.runUntil(() => runs.status(id).state !== 'running', 60_000)
     const { state, reason, counters, partitions } = runs.status(id)
-    assert.deepEqual([state, reason], ['done', ''])
+    assert.deepEqual([state, reason], ['done', null])
     assert.deepEqual(partitions, { done: 32, total: 32 })
     assert.deepEqual([counters.differences, counters.rowsSent, counters.rowsReceived], [30, 30, 0])
     assert.equal(isEqual(cluster), true)
