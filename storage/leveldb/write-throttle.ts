@@ -18,6 +18,11 @@ const waitMsMax = 1000
 const burstMs = 250
 /** The part of the rate that background writers get while batches are held back. */
 const backgroundShare = 0.2
+/**
+ * Background writers may use their share of this much idle time at once. After a refusal, the sender of a hint waits twice:
+ * for its other hints, and then for its next poll.
+ */
+const backgroundBurstMs = 2 * waitMsMax
 /** A stall that LevelDB ends within this time needs no throttle. */
 const harmlessMs = 500
 /** A batch that takes this long has met a stalled disk. Further writes would only time out behind it. */
@@ -44,9 +49,6 @@ export interface ThrottleOptions {
  * Slows all writers evenly before LevelDB stops them. LevelDB accepts writes at any rate until level 0 is full, and
  * then blocks them until its compactions have caught up, which can take minutes. The throttle spreads the room that is
  * left in level 0 over the time that the compaction debt will take.
- *
- * It also holds batches back while a flush leaves no memory for them. The budget therefore needs room for only one full
- * write buffer (see docs/internals/storage.md).
  */
 export class WriteThrottle implements Throttle {
   /** The keys and values of all batches since the start. */
@@ -54,48 +56,47 @@ export class WriteThrottle implements Throttle {
   /** The total time for which batches were held back. */
   delayedMs = 0
   readonly #disk: Pick<Database, 'batch' | 'levels'>
-  readonly #memoryBytesMax: number
   readonly #clock: Clock
-  #stats: LevelStats | null = null
-  #sampledMs = -Infinity
-  /** The statistics from the start of the running measurement of the speed. */
-  #measuredFrom: LevelStats | null = null
-  /** The speed of compaction, in bytes a millisecond. */
-  #speed = assumedSpeed
-  /** The allowed rate of writes. It is infinite while LevelDB keeps up, and 0 once level 0 is full. */
-  #bytesPerMs = Infinity
+  readonly #rate: RateSampler
+  readonly #flush: FlushGate
   /** The time up to which earlier batches have used the allowance. */
   #usedUntilMs = -Infinity
   /** The time up to which background writers have used their share. */
   #backgroundUntilMs = -Infinity
+  /** The throttle counts as slowing up to this time, because it has held a batch back. */
   #slowsUntilMs = -Infinity
   /** When the running batch was handed to the disk, or null if none is running. */
   #writingSinceMs: number | null = null
-  /** Whether the previous batch was written beyond the limit of the memory. */
-  #lackedMemory = false
   readonly #sleep: Sleeper['sleep']
   /** Ends all delays, so that a stopping node can write its last batches. */
   readonly close: () => void
 
   constructor({ disk, memoryBytesMax, clock, timers }: ThrottleOptions) {
     this.#disk = disk
-    this.#memoryBytesMax = memoryBytesMax
     this.#clock = clock
+    this.#rate = new RateSampler(disk)
+    this.#flush = new FlushGate({
+      lacksMemory: () => {
+        const { stats } = this
+        return stats !== null && stats.memoryBytes > memoryBytesMax
+      },
+      sleep: (ms) => this.#sleepForFlush(ms)
+    })
     const { sleep, close } = createSleeper(timers)
     this.#sleep = sleep
     this.close = close
   }
 
   get stats(): LevelStats | null {
-    this.#sample()
-    return this.#stats
+    return this.#rate.sample(this.#clock.monotonic()).stats
   }
 
   get pendingBytesMax(): number {
     if (this.#disk.levels === null) return Infinity
-    const nowMs = this.#sample()
+    const nowMs = this.#clock.monotonic()
+    const { bytesPerMs } = this.#rate.sample(nowMs)
     const isStalled = this.#writingSinceMs !== null && nowMs - this.#writingSinceMs >= stalledMs
-    return isStalled ? 0 : this.#bytesPerMs * waitMsMax
+    return isStalled ? 0 : bytesPerMs * waitMsMax
   }
 
   get isSlowing(): boolean {
@@ -106,10 +107,10 @@ export class WriteThrottle implements Throttle {
     if (!this.isSlowing) return true
     const nowMs = this.#clock.monotonic()
     if (nowMs < this.#backgroundUntilMs) return false
-    // After a refusal, the sender of a hint waits for its other hints and then for its next poll. The allowance of both waits
-    // stays available to it.
-    const fromMs = Math.max(this.#backgroundUntilMs, nowMs - 2 * waitMsMax)
-    const takesMs = (waitMsMax * bytes) / (this.pendingBytesMax * backgroundShare)
+    const fromMs = Math.max(this.#backgroundUntilMs, nowMs - backgroundBurstMs)
+    const bytesPerWait = this.pendingBytesMax * backgroundShare
+    // While writes are refused, the share is empty, and any size takes the longest wait.
+    const takesMs = bytesPerWait === 0 ? Infinity : (waitMsMax * bytes) / bytesPerWait
     this.#backgroundUntilMs = Math.min(fromMs + takesMs, nowMs + waitMsMax)
     return true
   }
@@ -134,34 +135,29 @@ export class WriteThrottle implements Throttle {
 
   /** Charges a batch to the allowance, and returns how long it must wait. */
   #takeAllowance(bytes: number): number {
-    const nowMs = this.#sample()
+    const nowMs = this.#clock.monotonic()
+    const { bytesPerMs } = this.#rate.sample(nowMs)
     // At a rate of 0 the store refuses new writes. Those that it has accepted, and the node's own records, still fit into the
     // write buffer.
-    if (this.#bytesPerMs === 0) return 0
+    if (bytesPerMs === 0) return 0
     const fromMs = Math.max(this.#usedUntilMs, nowMs - burstMs)
-    this.#usedUntilMs = Math.min(fromMs + bytes / this.#bytesPerMs, nowMs + waitMsMax)
-    return this.#bytesPerMs === Infinity ? 0 : this.#usedUntilMs - nowMs
+    this.#usedUntilMs = Math.min(fromMs + bytes / bytesPerMs, nowMs + waitMsMax)
+    return bytesPerMs === Infinity ? 0 : this.#usedUntilMs - nowMs
   }
 
-  get #lacksMemory(): boolean {
-    return (this.stats?.memoryBytes ?? 0) > this.#memoryBytesMax
-  }
-
-  async #awaitFlush(): Promise<void> {
-    for (let ms = 0; ms < flushWaitMsMax && this.#lacksMemory; ms += sampleEveryMs) {
-      this.delayedMs += sampleEveryMs
-      this.#slowsUntilMs = Math.max(this.#slowsUntilMs, this.#clock.monotonic() + burstMs)
-      await this.#sleep(sampleEveryMs)
-    }
+  /** Holds a batch back for a flush. Background writers give way during that time. */
+  #sleepForFlush(ms: number): Promise<unknown> {
+    this.delayedMs += ms
+    this.#slowsUntilMs = Math.max(this.#slowsUntilMs, this.#clock.monotonic() + burstMs)
+    return this.#sleep(ms)
   }
 
   async #write(
     operations: DatabaseOperation[],
     options: { readonly sync: boolean }
   ): Promise<void> {
-    // The first batch beyond the limit must not wait, because only a write makes LevelDB flush an overfilled buffer.
-    if (this.#lackedMemory && this.#lacksMemory) await this.#awaitFlush()
-    this.#lackedMemory = this.#lacksMemory
+    if (this.#flush.isClosed) await this.#flush.wait()
+    this.#flush.noteBatch()
     this.#writingSinceMs = this.#clock.monotonic()
     try {
       await this.#disk.batch(operations, options)
@@ -169,23 +165,46 @@ export class WriteThrottle implements Throttle {
       this.#writingSinceMs = null
     }
   }
+}
 
-  /** Updates the rate if the statistics are old, and returns the time. It needs no timer, so an idle node stays idle. */
-  #sample(): number {
-    const nowMs = this.#clock.monotonic()
-    if (nowMs - this.#sampledMs < sampleEveryMs) return nowMs
+/** The state of LevelDB at one time, and the rate of writes that it allows. */
+interface RateSample {
+  /** Null if the database has no tables. */
+  readonly stats: LevelStats | null
+  /** The rate is infinite while LevelDB keeps up, and 0 once level 0 is full. */
+  readonly bytesPerMs: number
+}
+
+/** Derives the allowed rate of writes from the statistics of LevelDB. It needs no timer, so an idle node stays idle. */
+class RateSampler {
+  readonly #disk: Pick<Database, 'levels'>
+  #latest: RateSample = { stats: null, bytesPerMs: Infinity }
+  #sampledMs = -Infinity
+  /** The statistics from the start of the running measurement of the speed. */
+  #measuredFrom: LevelStats | null = null
+  /** The speed of compaction, in bytes a millisecond. */
+  #speed = assumedSpeed
+
+  constructor(disk: Pick<Database, 'levels'>) {
+    this.#disk = disk
+  }
+
+  /** Takes a new sample if the latest one is older than `sampleEveryMs`, and returns the latest one. */
+  sample(nowMs: number): RateSample {
+    if (nowMs - this.#sampledMs < sampleEveryMs) return this.#latest
     this.#sampledMs = nowMs
     const stats = this.#disk.levels?.stats() ?? null
-    this.#stats = stats
-    if (stats === null) return nowMs
-    this.#measureSpeed(stats)
+    if (stats !== null) this.#measureSpeed(stats)
+    const bytesPerMs = stats === null ? this.#latest.bytesPerMs : this.#rateFor(stats)
+    this.#latest = { stats, bytesPerMs }
+    return this.#latest
+  }
+
+  #rateFor(stats: LevelStats): number {
     const debtMs = compactionDebt(stats) / this.#speed
+    if (debtMs < harmlessMs) return Infinity
     const roomTables = Math.max(0, levelZeroTablesMax - stats.levelZeroTables)
-    this.#bytesPerMs =
-      debtMs < harmlessMs
-        ? Infinity
-        : (roomTables * stats.writeBufferBytes) / (debtMs * safetyFactor)
-    return nowMs
+    return (roomTables * stats.writeBufferBytes) / (debtMs * safetyFactor)
   }
 
   #measureSpeed(stats: LevelStats): void {
@@ -197,6 +216,44 @@ export class WriteThrottle implements Throttle {
     // A compaction that drops dead rows reads more than it writes.
     const bytes = Math.max(stats.readBytes - from.readBytes, stats.writtenBytes - from.writtenBytes)
     this.#speed = Math.max(bytes, mebi) / (seconds * 1000)
+  }
+}
+
+interface FlushGateOptions {
+  /** Whether LevelDB occupies more memory than it may. */
+  readonly lacksMemory: () => boolean
+  readonly sleep: (ms: number) => Promise<unknown>
+}
+
+/**
+ * Holds batches back while a flush leaves no memory for them. The memory budget therefore needs room for only one full
+ * write buffer (see docs/internals/storage.md).
+ */
+class FlushGate {
+  readonly #options: FlushGateOptions
+  /** Whether the previous batch was written beyond the limit of the memory. */
+  #lackedMemory = false
+
+  constructor(options: FlushGateOptions) {
+    this.#options = options
+  }
+
+  /** The first batch beyond the limit must not wait, because only a write makes LevelDB flush an overfilled buffer. */
+  get isClosed(): boolean {
+    return this.#lackedMemory && this.#options.lacksMemory()
+  }
+
+  /** Waits until the flush has freed memory, for at most `flushWaitMsMax`. */
+  async wait(): Promise<void> {
+    const { lacksMemory, sleep } = this.#options
+    for (let ms = 0; ms < flushWaitMsMax && lacksMemory(); ms += sampleEveryMs) {
+      await sleep(sampleEveryMs)
+    }
+  }
+
+  /** Records that a batch is handed to the disk. */
+  noteBatch(): void {
+    this.#lackedMemory = this.#options.lacksMemory()
   }
 }
 

@@ -216,3 +216,16 @@ test('hints get a small share of the rate while their target slows the writes of
   assert.ok(hints() >= 30 && hints() <= 80, `${hints()} hints are left`)
   assert.ok(await cluster.time.runUntil(() => hints() === 0, 120_000))
 })
+
+test('an empty background write at a rate of 0 does not lift the limit on later ones', () => {
+  const time = new VirtualTime()
+  const throttle = new WriteThrottle({
+    disk: { batch: async () => {}, levels: levelsWith(() => statsOf(1000, [0, 600, 400])) },
+    memoryBytesMax: 32 * mebi,
+    clock: time.clock,
+    timers: time.timers
+  })
+  assert.equal(throttle.pendingBytesMax, 0)
+  assert.equal(throttle.admitBackground(0), true)
+  assert.equal(throttle.admitBackground(mebi), false)
+})
