@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { compareBytes } from '../../core/bytes.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
@@ -90,7 +91,7 @@ export class IndexCheck implements RowFollower {
     if (from[0] === indexPrefix && this.#counts === null) this.#isIndexDamaged = true
   }
 
-  cameOrWent(key: ObjectKey, change: 1 | -1): void {
+  rowCountChanged(key: ObjectKey, change: 1 | -1): void {
     const counts = this.#counts
     if (counts !== null && compareBytes(indexRowKey(key), counts.cursor) < 0)
       this.#count(counts, key, change)
@@ -212,7 +213,9 @@ export class IndexCheck implements RowFollower {
 
   #count({ entries }: EntryCounts, key: ObjectKey, change: number): void {
     const id = this.#leafOf(key)
-    entries[id] = (entries[id] ?? 0) + change
+    const count = entries[id]
+    assert(count !== undefined, 'every key belongs to a leaf')
+    entries[id] = count + change
   }
 
   #leafOf(key: ObjectKey): number {

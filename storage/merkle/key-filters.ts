@@ -22,6 +22,8 @@ const headroom = 1.25
 const layerGrowth = 2
 /** The multiplier of Fibonacci hashing, which spreads the high half of a ring position over all 32 bits. */
 const goldenRatio = 0x9e3779b1
+/** A saved filter above this multiple of its share is left unused, because the memory budget has been lowered since. */
+const savedSharesMax = 2
 const filtersPerBatch = 8
 
 /**
@@ -153,8 +155,8 @@ export class KeyFilters {
     this.#builds.delete(partition)
   }
 
-  /** Returns the build that a scan from this leaf starts or continues, or null if there is none. */
-  buildFrom(partition: number, leaf: number): FilterBuild | null {
+  /** Starts a build for a scan from leaf 0. A scan from a later leaf gets the build that has reached that leaf, or null. */
+  startOrContinueBuild(partition: number, leaf: number): FilterBuild | null {
     if (leaf === 0) this.#builds.set(partition, { partition, filter: new KeyFilter(), nextLeaf: 0 })
     const build = this.#builds.get(partition)
     return build?.nextLeaf === leaf ? build : null
@@ -194,8 +196,7 @@ export class KeyFilters {
       }
       this.#saved.set(partition, treeHash)
       const filter = KeyFilter.decode(content.subarray(treeHashBytes))
-      // A filter far above its share is left unused, because the memory budget has been lowered since it was saved.
-      const bytesMax = Math.max(2 * this.#shareOf(partition), layerKeysMin * bitsPerKey)
+      const bytesMax = Math.max(savedSharesMax * this.#shareOf(partition), layerKeysMin * bitsPerKey)
       if (filter.bytes <= bytesMax) this.#filters.set(partition, filter)
     }
     if (stale.length > 0) void store.changeSystemRows(deletionsOf(stale))

@@ -36,7 +36,7 @@ export async function recountLeaves(
   const { from, to } = trees.rangeOf(partition, first, range.end)
   const sums = new LeafSums(range.end - first)
   const result: RecountResult = { rows: 0, end: first, faulty: new Set() }
-  const build = trees.filters.buildFrom(partition, first)
+  const build = trees.filters.startOrContinueBuild(partition, first)
   let cursor = from
   const observer: LeafObserver = {
     ...range,

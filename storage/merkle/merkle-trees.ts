@@ -21,7 +21,10 @@ import { leafRangesOf } from './leaf-ranges.ts'
 import { LeafSums } from './leaf-sums.ts'
 import { MerkleTree } from './merkle-tree.ts'
 import { TreeJournal } from './tree-journal.ts'
-import { levelsOf, TreeSnapshot } from './tree-snapshot.ts'
+import { digestOfNode, levelsOf, TreeSnapshot } from './tree-snapshot.ts'
+
+/** A range that is recounted may span a run of trusted leaves with about this many rows. */
+const gapRowsMax = sliceRowsMax / 4
 
 export interface LeafPlace {
   readonly partition: number
@@ -46,11 +49,13 @@ export interface LeafObserver extends LeafRange {
 /** Keeps something that is derived from the rows, and learns from the trees when it may have become wrong. */
 export interface RowFollower {
   /** Rows of the partition may have appeared, vanished or changed without a write. */
-  doubt(partition: number): void
+  doubt?(partition: number): void
+  /** Leaves of the partition wait for a recount. The follower must not access rows synchronously. */
+  needsRecount?(partition: number): void
   /** A scan has skipped blocks in this range, which may hold any kind of row. */
   unreadable?(range: RowRange): void
   /** A row was staged where there was none (1), or was removed (-1). */
-  cameOrWent?(key: ObjectKey, change: 1 | -1): void
+  rowCountChanged?(key: ObjectKey, change: 1 | -1): void
   /** A recount has read the rows [from, cursor). They are current until this returns. */
   scanned?(partition: number, from: Buffer, slice: Slice<ScannedRow>, cursor: Buffer): void
 }
@@ -71,16 +76,16 @@ export class MerkleTrees implements RowWatcher {
   readonly partitions: number
   /** Hashes a row key and an object hash to the keyed digest that the row adds to its leaf. */
   readonly entryDigest: Hasher
+  /** The scans in progress. Each observes its own range of leaves until it ends. */
   readonly observers = new Set<LeafObserver>()
+  /** The followers stay for the life of the trees, and learn about all partitions. */
   readonly followers = new Set<RowFollower>()
   readonly journal = new TreeJournal((partition) => this.of(partition))
   readonly filters: KeyFilters
-  /** Called when leaves need a recount. It must not access rows synchronously. */
-  onDistrust: (partition: number) => void = () => {}
   readonly #trees: readonly MerkleTree[]
   /** This many leading bits of a ring position number its leaf across all partitions. */
   readonly #bits: number
-  #lastSnapshot = 0
+  #lastSnapshotId = 0
 
   constructor({ partitions, hasher, filterBytes }: MerkleTreesOptions) {
     this.partitions = partitions
@@ -121,12 +126,12 @@ export class MerkleTrees implements RowWatcher {
 
   /** Returns the root hash. It is equal on two replicas if and only if they hold the same versions of the same keys. */
   root(partition: number): Uint8Array {
-    return new TreeSnapshot(0, partition, this.of(partition).levels()).root
+    return digestOfNode(this.of(partition).levels(), 0, 0)
   }
 
   /** Returns the present state of a tree under a new id. Later writes do not change it. */
   snapshot(partition: number): TreeSnapshot {
-    return new TreeSnapshot(++this.#lastSnapshot, partition, this.of(partition).levels())
+    return new TreeSnapshot(++this.#lastSnapshotId, partition, this.of(partition).levels())
   }
 
   /** Like `snapshot`, as if only the leaves of consistent keys had rows. */
@@ -136,7 +141,7 @@ export class MerkleTrees implements RowWatcher {
       if (isConsistentLeaf(partition * leavesPerPartition + leaf, this.partitions))
         sums.set(leaf, this.of(partition).leaves, leaf)
     }
-    return new TreeSnapshot(++this.#lastSnapshot, partition, levelsOf(sums))
+    return new TreeSnapshot(++this.#lastSnapshotId, partition, levelsOf(sums))
   }
 
   /** Whether no leaf of the partition waits for a recount. */
@@ -161,7 +166,7 @@ export class MerkleTrees implements RowWatcher {
     this.of(partition).change(leaf, removed, added)
     if (before === null) this.filters.noteNewKey(partition, key.row)
     if (before === null || after === null) {
-      for (const follower of this.followers) follower.cameOrWent?.(key, after === null ? -1 : 1)
+      for (const follower of this.followers) follower.rowCountChanged?.(key, after === null ? -1 : 1)
     }
     for (const observer of this.observers) {
       if (contains(observer, partition, leaf)) observer.changed(key, leaf, removed, added)
@@ -179,7 +184,12 @@ export class MerkleTrees implements RowWatcher {
 
   /** See `RowFollower.doubt`. */
   doubt(partition: number): void {
-    for (const follower of this.followers) follower.doubt(partition)
+    for (const follower of this.followers) follower.doubt?.(partition)
+  }
+
+  /** See `RowFollower.needsRecount`. */
+  requestRecount(partition: number): void {
+    for (const follower of this.followers) follower.needsRecount?.(partition)
   }
 
   /** Schedules a recount of the leaf of a damaged row, whose former digest is unknown. */
@@ -191,7 +201,7 @@ export class MerkleTrees implements RowWatcher {
     for (const observer of this.observers) {
       if (contains(observer, partition, leaf)) observer.distrusted(key, leaf)
     }
-    this.onDistrust(partition)
+    this.requestRecount(partition)
     return this.markDirty(partition, leaf)
   }
 
@@ -212,10 +222,9 @@ export class MerkleTrees implements RowWatcher {
   /** Returns the leaves to recount. Nearby ones share a range, because one slice reads several leaves anyway. */
   distrustedRanges(partition: number): { first: number; end: number }[] {
     const { keys, distrusted } = this.of(partition)
-    // A range may span trusted leaves with about a quarter of a slice of rows. Each leaf counts as one row more than it has,
-    // because the count of a distrusted leaf may be too low.
+    // Each leaf counts as one row more than it has, because the count of a distrusted leaf may be too low.
     const leavesPerRow = leavesPerPartition / (keys + leavesPerPartition)
-    const gapMax = Math.ceil((sliceRowsMax / 4) * leavesPerRow)
+    const gapMax = Math.ceil(gapRowsMax * leavesPerRow)
     const leaves = [...Array(leavesPerPartition).keys()].filter((leaf) => distrusted.has(leaf))
     return leafRangesOf(leaves, gapMax)
   }

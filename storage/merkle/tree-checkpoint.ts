@@ -134,7 +134,7 @@ export class TreeCheckpoints {
     }
     if (tree.distrusted.size === 0) return
     if (!this.#store.isNew) this.#trees.doubt(partition)
-    this.#trees.onDistrust(partition)
+    this.#trees.requestRecount(partition)
   }
 
   /** Whether the next start may believe every leaf of the partition. */

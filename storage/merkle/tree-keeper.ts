@@ -37,6 +37,14 @@ export interface ScrubStep {
   next: number | null
 }
 
+/** The rows and leaves that a scrub has covered, which determine the share of the tables that it verifies. */
+interface TableShare {
+  readonly rows: number
+  readonly leaves: number
+  /** How often each table is verified while all rows are scrubbed once. */
+  readonly passes: number
+}
+
 /** After this time without a change, all checkpoints are written, and the disk can be idle. */
 const calmMs = 20_000
 /**
@@ -208,21 +216,21 @@ export class TreeKeeper {
     range: LeafRange
   ): Promise<{ rows: number; faulty: ReadonlySet<number>; bytes: number }> {
     await this.ready(range.partition)
-    const scrub = new RowScrub(this.#options)
+    const { store, clock, timers } = this.#options
+    const scrub = new RowScrub({ store, clock, timers })
     const { rows, faulty } = await recountLeaves(this.#context, range, scrub)
     return { rows, faulty, bytes: scrub.bytes }
   }
 
   /**
-   * Verifies a share of the tables, and returns their bytes. Once all rows are scrubbed, each table has been verified `passes`
-   * times. A scan uses neither the filters nor the index keys of a table, so only their checksums show that a lookup would
-   * miss a row.
+   * Verifies a share of the tables, and returns their bytes. A scan uses neither the filters nor the index keys of a table,
+   * so only their checksums show that a lookup would miss a row.
    */
   async #checkTables({
     rows,
     leaves,
     passes
-  }: Record<'rows' | 'leaves' | 'passes', number>): Promise<number> {
+  }: TableShare): Promise<number> {
     const { checkTables, trees } = this.#options
     if (checkTables === undefined) return 0
     const allRows = sumOf(allPartitions(trees), (partition) => trees.keysIn(partition))

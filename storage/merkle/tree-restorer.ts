@@ -21,7 +21,7 @@ export class TreeRestorer {
     this.#log = log
     this.#sleeper = createSleeper(timers)
     this.#context = context
-    context.trees.onDistrust = (partition) => this.#enqueue(partition)
+    context.trees.followers.add({ needsRecount: (partition) => this.#enqueue(partition) })
   }
 
   /** See `TreeKeeper.ready`. */

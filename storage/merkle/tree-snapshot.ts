@@ -16,6 +16,14 @@ export function levelsOf(leaves: LeafSums): TreeLevels {
   return levels
 }
 
+/** Returns the 16-byte digest of a node. Levels 0 to 3 have 1, 16, 256 and 1024 nodes. Throws for any other node. */
+export function digestOfNode(levels: TreeLevels, level: number, index: number): Buffer {
+  const bytes = levels[level] ?? noBytes
+  const end = (index + 1) * leafBytes
+  assert(Number.isInteger(index) && index >= 0 && end <= bytes.length, 'the tree has this node')
+  return bytes.subarray(end - digestBytes, end)
+}
+
 /** An immutable copy of a partition's Merkle tree. */
 export class TreeSnapshot {
   /** Unique in this process. */
@@ -43,11 +51,8 @@ export class TreeSnapshot {
     return this.node(0, 0)
   }
 
-  /** The 16-byte digest of a node. Levels 0 to 3 have 1, 16, 256 and 1024 nodes. Throws for any other node. */
+  /** See `digestOfNode`. */
   node(level: number, index: number): Buffer {
-    const bytes = this.#levels[level] ?? noBytes
-    const end = (index + 1) * leafBytes
-    assert(Number.isInteger(index) && index >= 0 && end <= bytes.length, 'the tree has this node')
-    return bytes.subarray(end - digestBytes, end)
+    return digestOfNode(this.#levels, level, index)
   }
 }
