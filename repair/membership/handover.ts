@@ -194,7 +194,7 @@ export class Handover {
     if (next !== null) return
     this.#compared.delete(partition)
     // A scan misses the rows in a damaged block, so they are looked up among the store's damaged keys.
-    for (const key of store.damagedKeys(sliceRowsMax)) {
+    for (const key of store.nextDamagedKeys(sliceRowsMax)) {
       if (trees.leafOf(key).partition === partition)
         await this.#removeRow(ring, key, 'turnIntoHint')
     }

@@ -70,7 +70,7 @@ async function healDamage(parts: MaintenanceParts): Promise<void> {
       ? droppedRows.deleteRow(key)
       : readFromAll(key)
   // The reads fail while this replica is damaged, but they still repair it.
-  await Promise.allSettled(store.damagedKeys(healedKeysMax).map(heal))
+  await Promise.allSettled(store.nextDamagedKeys(healedKeysMax).map(heal))
 }
 
 /**

@@ -94,22 +94,22 @@ export class DocumentEdit {
   }
 
   #add(path: readonly string[], fact: string): void {
-    const set = this.#reach(path, 'set')
+    const set = this.#findOrCreate(path, 'set')
     this.#record(set, factCodes.set)
     this.#record(set, fact)
   }
 
   #set(path: readonly string[], fact: string): void {
-    const register = this.#reach(path, 'register')
+    const register = this.#findOrCreate(path, 'register')
     for (const earlier of [...register.facts.keys()]) this.#put(register.facts, earlier, undefined)
     this.#record(register, fact)
   }
 
   #increment(path: readonly string[], by: bigint): void {
-    const field = this.#reach(path, 'counter')
+    const field = this.#findOrCreate(path, 'counter')
     const value = valueOfCounter(field.counter) + by
     if ((by > 0n && value > counterMax) || (by < 0n && value < -counterMax)) {
-      const message = `the counter ${shown(path)} would be ${value} and must stay within ±${counterMax}: nothing was written`
+      const message = `the counter ${quotedPath(path)} would be ${value} and must stay within ±${counterMax}: nothing was written`
       throw badBody(message)
     }
     this.#addToCounter(field, by)
@@ -162,7 +162,7 @@ export class DocumentEdit {
   }
 
   /** Returns the field, and creates it if needed. The objects above it are tagged, so that they survive a concurrent delete. */
-  #reach(path: readonly string[], type: FieldType): Field {
+  #findOrCreate(path: readonly string[], type: FieldType): Field {
     checkType(this.#find(path), path, type)
     let field = this.#state.root
     for (const [depth, name] of path.entries()) {
@@ -197,11 +197,11 @@ function checkType(field: Field | undefined, path: readonly string[], wanted: Fi
   const type = typeOfField(field)
   if (type === null || type === wanted) return
   const named = (one: FieldType) => (one === 'object' ? 'an object' : `a ${one}`)
-  const message = `the field ${shown(path)} is ${named(type)}, and the operation needs ${named(wanted)}: nothing was written; delete the field to give it another type`
+  const message = `the field ${quotedPath(path)} is ${named(type)}, and the operation needs ${named(wanted)}: nothing was written; delete the field to give it another type`
   throw new AnnealError('wrong_type', message, { fieldType: type })
 }
 
 /** Formats a path for an error message. */
-function shown(path: readonly string[]): string {
+function quotedPath(path: readonly string[]): string {
   return JSON.stringify(formatPointer(path).slice(0, shownPathLengthMax))
 }

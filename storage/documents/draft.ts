@@ -69,8 +69,8 @@ export class Draft {
         refusals.set(patch, AnnealError.from(thrown))
       }
     }
-    const [first = null] = refusals.values()
-    return refusals.size === patches.length ? first : null
+    if (refusals.size !== patches.length) return null
+    return refusals.values().next().value ?? null
   }
 
   #apply(patch: Patch): void {
@@ -174,7 +174,7 @@ function hasVisibleField({ root }: Document): boolean {
   return root.children.values().some((field) => typeOfField(field) !== null)
 }
 
-/** Returns the time of expiry for a time to live. In both, 0 means never. */
+/** Returns the time of expiry for a time to live. A time to live of 0 never ends, and versions store that as the time 0. */
 function expiryTimeAfter(ttlMs: number, nowMs: number): number {
   return ttlMs === 0 ? 0 : nowMs + ttlMs
 }

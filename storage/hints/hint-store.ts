@@ -1,5 +1,6 @@
 import { equalBytes, noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
+import { keyText } from '../../core/key-text.ts'
 import { sliceRowsMax } from '../../core/limits.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { areFilesDamaged } from '../rows/damage.ts'
@@ -94,7 +95,7 @@ export class HintStore {
     this.#indexer = new HintIndexer({
       scan: (range) => this.#slice(range, sliceRowsMax),
       decode: (row) => {
-        const hint = this.#read(row)
+        const hint = this.#decodeOrDrop(row)
         return hint === null ? null : this.#indexed(hint)
       }
     })
@@ -215,10 +216,10 @@ export class HintStore {
     ]
   }
 
-  /** Returns null if the hint is missing or damaged. */
+  /** Reads the target's hint for a key. Returns null if it is missing or damaged. */
   get(target: string, key: ObjectKey): Hint | null {
     const row = hintRowKey(target, key)
-    return this.#read({ key: row, content: this.#options.store.readSystemRow(row) })
+    return this.#decodeOrDrop({ key: row, content: this.#options.store.readSystemRow(row) })
   }
 
   /** Merges the key's hints for all targets. A fallback answers reads with this. */
@@ -264,7 +265,7 @@ export class HintStore {
     const range = hintsOf(target)
     const slice = { from: from ?? range.from, to: range.to }
     const { rows, next } = await this.#slice(slice, limit)
-    return { hints: rows.flatMap((row) => this.#read(row) ?? []), next }
+    return { hints: rows.map((row) => this.#decodeOrDrop(row)).filter((hint) => hint !== null), next }
   }
 
   /** Reads one slice of a target's hinted keys. `range` and `next` are object row keys. */
@@ -274,9 +275,7 @@ export class HintStore {
     limit: number
   ): Promise<{ readonly keys: readonly ObjectKey[]; readonly next: Buffer | null }> {
     const { rows, next } = await this.#slice(hintsWithin(target, range), limit)
-    const keys = rows.flatMap(({ key, content }) =>
-      content === null ? [] : [parseHintRowKey(key).key]
-    )
+    const keys = rows.filter(({ content }) => content !== null).map(({ key }) => parseHintRowKey(key).key)
     if (next === null) return { keys, next }
     // After its prefix and its target, the key of a hint continues like that of the object.
     const names = next.subarray(hintsOf(target).from.length)
@@ -330,8 +329,8 @@ export class HintStore {
     return { target, partition: this.#options.partitionOf(key), bytes, storedMs, versions }
   }
 
-  /** Decodes a hint. If it is damaged, this drops it and returns null. */
-  #read({ key: row, content }: SystemRow): Hint | null {
+  /** Returns the hint of a row, or null if the row is missing or the hint was damaged. */
+  #decodeOrDrop({ key: row, content }: SystemRow): Hint | null {
     if (content === null) return null
     const { target, key } = parseHintRowKey(row)
     try {
@@ -352,7 +351,7 @@ export class HintStore {
     const { target, key } = parseHintRowKey(row)
     this.counters.damaged++
     log.error(
-      { target, bucket: bucketNameOf(key.bucket), key: String(key.key), reason },
+      { target, bucket: bucketNameOf(key.bucket), key: keyText(key.key), reason },
       'a hint is damaged and was dropped; its partition is repaired soon'
     )
     onRangeMissed(partitionOf(key), target)

@@ -65,6 +65,12 @@ const urgentShare = 1 / 2
 /** A step flushes the write buffer, so it waits while level 0 has this many tables. */
 const levelZeroTablesBehind = 8
 const stepBytesMin = 16 * mebi
+/** A step is planned to be as large as this many write buffers. */
+const writeBuffersPerStep = 2
+/** A range is bisected only if it exceeds the planned size of a step by this factor. */
+const stepTolerance = 2
+/** A bisection ends at a part that has at least this share of the tolerated size. */
+const bisectedShareMin = 1 / 4
 /** While the node is busy with clients, the reclaim sleeps this many times as long as its last step took. */
 const busySleepPerWork = 4
 /** A range is cut within this many first bytes of its keys. */
@@ -83,7 +89,7 @@ export class SpaceReclaim {
   #requested: RequestedCompaction = { state: 'none', progress: 0, reason: null }
   #running: Promise<void> | null = null
   #isStopped = false
-  /** Whether all areas have been compacted since the start. A crash loses the latest counts, so a full disk needs that once. */
+  /** Whether all areas have been compacted since the start. A full disk causes one such sweep, because a crash loses the latest counts. */
   #hasSwept = false
   #polledDeadBytes = 0
   /** How long the previous step of the round took. */
@@ -194,8 +200,9 @@ export class SpaceReclaim {
   async #round(round: ReclaimRound): Promise<void> {
     const { counters, log } = this.#options
     const { deadBytes } = counters
+    const deadPerByteAverage = deadBytes / Math.max(1, await this.#sizeOf(0, areas.length))
     // A step is skipped if its share of dead bytes is below half the average. Less than half of all dead bytes then remain.
-    const deadPerByteMin = deadBytes / Math.max(1, await this.#sizeOf(0, areas.length)) / 2
+    const deadPerByteMin = deadPerByteAverage / 2
     const isUrgent = this.#deadShare >= urgentShare
     this.#stepMs = 0
     for (let first = 0; first < areas.length; ) {
@@ -280,7 +287,7 @@ export class SpaceReclaim {
 
   /** Returns the key at which the next step ends. A range that is too large for one step, such as the key index, is bisected. */
   async #endOfStep({ from, to }: RowRange): Promise<Buffer> {
-    const bytesMax = 2 * this.#stepBytesMax
+    const bytesMax = stepTolerance * this.#stepBytesMax
     if ((await this.#levels.sizeOf({ from, to })) <= bytesMax) return to
     // A key is read as a number of fixed length, so that two keys have a middle.
     const numberOf = (key: Buffer) =>
@@ -292,14 +299,14 @@ export class SpaceReclaim {
       const end = Buffer.from(middle.toString(16).padStart(2 * bisectedBytes, '0'), 'hex')
       const bytes = await this.#levels.sizeOf({ from, to: end })
       if (bytes > bytesMax) high = middle
-      else if (bytes < bytesMax / 4) low = middle
+      else if (bytes < bytesMax * bisectedShareMin) low = middle
       else return end
     }
     return to
   }
 
   get #stepBytesMax(): number {
-    return Math.max(2 * this.#levels.stats().writeBufferBytes, stepBytesMin)
+    return Math.max(writeBuffersPerStep * this.#levels.stats().writeBufferBytes, stepBytesMin)
   }
 
   /**
@@ -319,7 +326,8 @@ export class SpaceReclaim {
 
 /** The keys of the areas [first, end). */
 function rangeOf(first: number, end: number): RowRange {
-  const [from, to] = [areas[first]?.from, areas[end - 1]?.to]
+  const from = areas[first]?.from
+  const to = areas[end - 1]?.to
   assert(from !== undefined && to !== undefined, 'the areas exist')
   return { from, to }
 }

@@ -1,3 +1,4 @@
+import { keyText } from '../../core/key-text.ts'
 import { toHex } from '../../core/bytes.ts'
 import type { DamageList } from './damage.ts'
 import type { ObjectKey, RowRange } from './keys.ts'
@@ -38,7 +39,7 @@ export function respondToDamage(
     },
     onReadable(key: ObjectKey): void {
       log.warn(
-        { bucket: bucketNameOf(key.bucket), key: String(key.key) },
+        { bucket: bucketNameOf(key.bucket), key: keyText(key.key) },
         'a row is readable again'
       )
       distrust(key)

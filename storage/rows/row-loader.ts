@@ -110,7 +110,7 @@ export class RowLoader {
     this.#options = options
   }
 
-  /** See `Store.withRows`. */
+  /** Runs `use` once the rows in `needs` are in memory. See `Store.withRows`. */
   withRows<T>(key: ObjectKey, needs: Needs, use: () => T): T | Promise<Awaited<T>> {
     const queue = this.#queues.get(key.id)
     // A call from within an operation on the same key is part of that operation.
@@ -192,7 +192,7 @@ export class RowLoader {
         reject(thrown)
       }
     }
-    // A large object has a reservation of its own, and must not get the small operations refused.
+    // A large object has a reservation of its own. Its size is capped here, or it would cause small operations to be refused.
     const bytes = operationBytes + Math.min(needs.heldBytes ?? 0, batchBytesMax)
     this.#waitingBytes += bytes
     const known = this.#queues.get(key.id)

@@ -43,8 +43,8 @@ export class RowReader {
     this.#options = options
   }
 
-  /** Returns the object's row if it is not in memory, and otherwise the large values that the operation still needs. */
-  missing(key: ObjectKey, needs: Needs): readonly WantedRow[] {
+  /** Pins the object's row, and returns the large values that the operation still needs. If the row is not in memory, returns that row. */
+  pinAndListMissing(key: ObjectKey, needs: Needs): readonly WantedRow[] {
     const { staged, loader, damage } = this.#options
     let row = staged.get(key.id)?.row
     if (row === undefined) {
@@ -80,7 +80,7 @@ export class RowReader {
   readForChange(key: ObjectKey): RowForChange {
     try {
       const stored = this.readStagedOrRow(key)
-      const lost = stored === null ? [] : this.#damagedValues(key, stored)
+      const lost = stored === null ? [] : this.#recheckDamagedValues(key, stored)
       if (stored === null || lost.length === 0) return { stored, current: stored, intact: null }
       const versions = stored.versions.filter((version) => !lost.includes(version))
       const filled = this.withValues(key, versions)
@@ -99,7 +99,7 @@ export class RowReader {
   }
 
   #readValue(key: ObjectKey, version: Version): Buffer {
-    const value = this.#valueOf(key, version)
+    const value = this.#verifyValue(key, version)
     if (Buffer.isBuffer(value)) return value
     throwIfTransient(value)
     if (!hasLargeValue(this.readStagedOrRow(key)?.versions ?? [], version.dot)) {
@@ -139,8 +139,8 @@ export class RowReader {
     return unlessDamaged(() => !this.readStagedOrRow(key)?.versions.some(refersToIt)) ?? false
   }
 
-  /** Returns a loaded large value, or the reason why it is unreadable. */
-  #valueOf(key: ObjectKey, version: Version): Buffer | Error {
+  /** Verifies a loaded large value, once. Returns the value, or the reason why it is unreadable. */
+  #verifyValue(key: ObjectKey, version: Version): Buffer | Error {
     const rowKey = valueRowKey(key, version.dot)
     const loaded = this.#options.loader.get(rowKey, latin1Of(rowKey))
     const { result } = loaded
@@ -155,15 +155,18 @@ export class RowReader {
     return hasLength ? loaded.value : new DecodeError('a value of another length')
   }
 
-  /** Returns the versions whose values are still damaged. It reads each one again, because the error may have been transient. */
-  #damagedValues(key: ObjectKey, row: Row): Versions {
+  /**
+   * Reads the values that are listed as damaged again, because the error may have been transient. Removes the readable
+   * ones from the list, and returns the versions of the others.
+   */
+  #recheckDamagedValues(key: ObjectKey, row: Row): Versions {
     const { damage, onReadable } = this.#options
     const known = damage.get(key.id)
     if (known === undefined || known === 'row') return []
     const suspects = row.versions.filter(({ dot }) => includesDot(known, dot))
     const damaged = suspects.filter((version) => {
       // A staged version may still have its value.
-      const value = lacksValue(version) ? this.#valueOf(key, version) : null
+      const value = lacksValue(version) ? this.#verifyValue(key, version) : null
       if (value instanceof Error) throwIfTransient(value)
       return value instanceof Error
     })

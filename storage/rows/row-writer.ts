@@ -46,7 +46,7 @@ export class RowWriter {
       pendingBytesMax: () =>
         Math.min(options.pendingBytesMax, database.throttle?.pendingBytesMax ?? Infinity),
       onBatch: (report) => {
-        state.staged.oldestWritten()
+        state.staged.dropOldestBatch()
         events.onBatch(report)
       },
       onFailure: events.onFailure

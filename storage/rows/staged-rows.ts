@@ -58,6 +58,7 @@ export class StagedRows {
 
   /** Returns the latest staged change of a row. */
   get(id: string): StagedRow | undefined {
+    // There are at most two batches, and the second is the newer one.
     return this.#batches[1]?.rows.get(id) ?? this.#batches[0]?.rows.get(id)
   }
 
@@ -66,7 +67,7 @@ export class StagedRows {
     return this.#batches.findLast(({ rows }) => rows.has(id))?.durable
   }
 
-  /** Selects the batch that `add` fills. Every batch must be announced, so that `oldestWritten` drops the right one. */
+  /** Selects the batch that `add` fills. Every batch must be announced, so that `dropOldestBatch` drops the right one. */
   begin(durable: Promise<void>): void {
     if (this.#batches.at(-1)?.durable !== durable) this.#batches.push({ durable, rows: new Map() })
     assert(this.#batches.length <= 2, 'at most one batch is open and one is being written')
@@ -81,7 +82,7 @@ export class StagedRows {
   }
 
   /** Drops the rows of the batch that has just been written. The database has them now. */
-  oldestWritten(): void {
+  dropOldestBatch(): void {
     const oldest = this.#batches.shift()
     assert(oldest !== undefined, 'every written batch was announced')
   }

@@ -178,8 +178,8 @@ export class Store {
     return this.#reader.read(key)
   }
 
-  /** Returns up to `countMax` keys of damaged rows. The next call begins with the keys that this one has left out. */
-  damagedKeys(countMax: number): ObjectKey[] {
+  /** Returns the next `countMax` keys of damaged rows, at most. Repeated calls go round all such keys. */
+  nextDamagedKeys(countMax: number): ObjectKey[] {
     return this.#damage.take(countMax).map((id) => parseObjectKey(latin1Bytes(id)))
   }
 
@@ -402,7 +402,7 @@ export class Store {
   #missing(key: ObjectKey, needs: Needs): readonly WantedRow[] {
     // With nothing to load, the operation runs at once, and its first read throws.
     if (this.#closing || this.#commit.failure !== null) return []
-    const ofObject = needs.row ? this.#reader.missing(key, needs) : []
+    const ofObject = needs.row ? this.#reader.pinAndListMissing(key, needs) : []
     const ofSystem = needs.systemRows?.() ?? []
     return [
       ...ofObject,

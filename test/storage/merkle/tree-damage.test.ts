@@ -289,7 +289,7 @@ describe('damage', () => {
     }
     await fail()
     assert.notEqual(world.store.read(key(7)), null)
-    assert.deepEqual(world.store.damagedKeys(16), [])
+    assert.deepEqual(world.store.nextDamagedKeys(16), [])
     await assertExact(world)
     await fail()
     put(world.store, key(7), writeOf('new'))

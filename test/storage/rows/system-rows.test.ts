@@ -183,7 +183,7 @@ describe('a system row', () => {
     }
     assert.equal(store.readSystemRow(entry), null)
     assert.throws(() => store.read(keyOf('a')))
-    assert.deepEqual(store.damagedKeys(16), [keyOf('a')])
+    assert.deepEqual(store.nextDamagedKeys(16), [keyOf('a')])
   })
 })
 
