@@ -265,7 +265,10 @@ export class HintStore {
     const range = hintsOf(target)
     const slice = { from: from ?? range.from, to: range.to }
     const { rows, next } = await this.#slice(slice, limit)
-    return { hints: rows.map((row) => this.#decodeOrDrop(row)).filter((hint) => hint !== null), next }
+    return {
+      hints: rows.map((row) => this.#decodeOrDrop(row)).filter((hint) => hint !== null),
+      next
+    }
   }
 
   /** Reads one slice of a target's hinted keys. `range` and `next` are object row keys. */
@@ -275,7 +278,9 @@ export class HintStore {
     limit: number
   ): Promise<{ readonly keys: readonly ObjectKey[]; readonly next: Buffer | null }> {
     const { rows, next } = await this.#slice(hintsWithin(target, range), limit)
-    const keys = rows.filter(({ content }) => content !== null).map(({ key }) => parseHintRowKey(key).key)
+    const keys = rows
+      .filter(({ content }) => content !== null)
+      .map(({ key }) => parseHintRowKey(key).key)
     if (next === null) return { keys, next }
     // After its prefix and its target, the key of a hint continues like that of the object.
     const names = next.subarray(hintsOf(target).from.length)

@@ -196,7 +196,10 @@ export class KeyFilters {
       }
       this.#saved.set(partition, treeHash)
       const filter = KeyFilter.decode(content.subarray(treeHashBytes))
-      const bytesMax = Math.max(savedSharesMax * this.#shareOf(partition), layerKeysMin * bitsPerKey)
+      const bytesMax = Math.max(
+        savedSharesMax * this.#shareOf(partition),
+        layerKeysMin * bitsPerKey
+      )
       if (filter.bytes <= bytesMax) this.#filters.set(partition, filter)
     }
     if (stale.length > 0) void store.changeSystemRows(deletionsOf(stale))

@@ -166,7 +166,8 @@ export class MerkleTrees implements RowWatcher {
     this.of(partition).change(leaf, removed, added)
     if (before === null) this.filters.noteNewKey(partition, key.row)
     if (before === null || after === null) {
-      for (const follower of this.followers) follower.rowCountChanged?.(key, after === null ? -1 : 1)
+      for (const follower of this.followers)
+        follower.rowCountChanged?.(key, after === null ? -1 : 1)
     }
     for (const observer of this.observers) {
       if (contains(observer, partition, leaf)) observer.changed(key, leaf, removed, added)

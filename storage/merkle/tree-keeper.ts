@@ -226,11 +226,7 @@ export class TreeKeeper {
    * Verifies a share of the tables, and returns their bytes. A scan uses neither the filters nor the index keys of a table,
    * so only their checksums show that a lookup would miss a row.
    */
-  async #checkTables({
-    rows,
-    leaves,
-    passes
-  }: TableShare): Promise<number> {
+  async #checkTables({ rows, leaves, passes }: TableShare): Promise<number> {
     const { checkTables, trees } = this.#options
     if (checkTables === undefined) return 0
     const allRows = sumOf(allPartitions(trees), (partition) => trees.keysIn(partition))

@@ -1,5 +1,5 @@
-import { keyText } from '../../core/key-text.ts'
 import { toHex } from '../../core/bytes.ts'
+import { keyText } from '../../core/key-text.ts'
 import type { DamageList } from './damage.ts'
 import type { ObjectKey, RowRange } from './keys.ts'
 import type { StoreOptions } from './store-options.ts'
