@@ -162,7 +162,7 @@ for (const [condition, levelZeroTables] of [
     const { state, reason, counters } = runs.status(id)
     assert.deepEqual(
       [state, reason, counters.rowsReceived, counters.refused],
-      ['done', '', rows, 0]
+      ['done', null, rows, 0]
     )
   })
 }
