@@ -73,7 +73,7 @@ export class KeyWait implements Watcher {
       for (let leftMs = deadlineMs - clock.monotonic(); leftMs > 0; ) {
         const dueInMs = this.#dueInMs()
         await this.alarm.sleep(Math.min(leftMs, dueInMs))
-        await subscriptions.turn()
+        await subscriptions.turns.take()
         // The wait ends with a read, because a node that has just been cut off gets no notices.
         const isDue = dueInMs < leftMs || clock.monotonic() >= deadlineMs
         const result = this.#mayHaveChanged || isDue ? await this.#read() : null

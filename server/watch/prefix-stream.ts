@@ -213,7 +213,8 @@ export class PrefixStream implements Watcher {
 
   /**
    * Brings the cursor to `start` by listing the prefix. If the cursor holds an interrupted scan, the stream finishes that scan
-   * first. No second scan is needed if the digests show that the client has every change beyond that scan's target.
+   * first. It then compares the digest of that scan with the digest of all changes after the scan's target. If they are
+   * equal, the client has every change, and no second scan is needed.
    */
   async #scan(start: Checkpoint): Promise<void> {
     const interrupted = this.#cursor.scan
@@ -294,7 +295,7 @@ export class PrefixStream implements Watcher {
         reads.read(keyOf(this.#bucket, latin1Bytes(key)), quorum, this.#unsent)
       const results = await Promise.allSettled(wave.map(read))
       await this.#renewBookmark()
-      await Promise.all(wave.map(() => subscriptions.turn()))
+      await Promise.all(wave.map(() => subscriptions.turns.take()))
       this.#throwIfEnded()
       const sentBytes = this.#handleWave(wave, results, cause)
       // The values must not stay in memory while the stream waits for a slow client.

@@ -9,8 +9,9 @@ import { outOfMemory } from '../process/request-memory.ts'
 import type { KeyPage } from '../quorum/list/listings.ts'
 import type { Bookmark } from './bookmarks.ts'
 import { SharedWork } from './shared-work.ts'
-import { type Subscriptions, watchQuorum } from './subscriptions.ts'
+import type { Subscriptions } from './subscriptions.ts'
 import type { WatchedCluster, WatchedData, WatchPeers } from './watch-ports.ts'
+import { watchQuorum } from './watch-quorum.ts'
 
 interface StreamReadsParts {
   readonly cluster: Pick<WatchedCluster, 'ring' | 'otherIds' | 'fetchRecords'>
@@ -51,7 +52,7 @@ export class StreamReads {
    */
   async read(key: ObjectKey, quorum: ReadQuorum, hold: Hold): Promise<StableView> {
     const name = `${quorum} ${key.id}`
-    await this.#parts.subscriptions.turn(name)
+    await this.#parts.subscriptions.turns.take(name)
     const result = await this.#reads.run(name, () =>
       this.#parts.data.getStable(key, { r: watchQuorum, sloppy: quorum === 'sloppy' })
     )
@@ -66,7 +67,7 @@ export class StreamReads {
   async page(bucket: Buffer, prefix: Buffer, after: Buffer | null): Promise<KeyPage> {
     const name = JSON.stringify([bucket, prefix, after].map((bytes) => bytes?.toString('latin1')))
     const all = keysWithPrefix(bucket, prefix)
-    await this.#parts.subscriptions.turn(name)
+    await this.#parts.subscriptions.turns.take(name)
     return this.#pages.run(name, () =>
       this.#parts.data.page({
         range: after === null ? all : keysAfter(all, after),
@@ -104,7 +105,7 @@ export class StreamReads {
       const { cluster } = this.#parts
       const { unreached } = await cluster.fetchRecords(recordsTimeoutMs)
       const reached = cluster.ring().memberIds.filter((id) => !unreached.includes(id))
-      if (this.#parts.subscriptions.isQuorum(reached)) return
+      if (this.#parts.subscriptions.quorum.isMetBy(reached)) return
       const message = `cannot tell whether the cursor has expired: ${unreached.join(', ')} did not answer; retry later`
       throw new AnnealError('quorum_unavailable', message)
     })

@@ -1,6 +1,5 @@
 import { latin1Of } from '../../core/bytes.ts'
-import { AnnealError, notReady } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/maps.ts'
+import { type AnnealError, notReady } from '../../core/errors.ts'
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 import { deadlinesOf, withTimeLimit } from '../../core/waiting.ts'
 import {
@@ -9,8 +8,6 @@ import {
   noWatermark,
   type WatermarkVector
 } from '../../repair/tombstones/watermark-vector.ts'
-import { countHosts } from '../../ring/hosts.ts'
-import { isMetBy, majority } from '../../ring/quorum.ts'
 import { allPartitions, type Ring } from '../../ring/ring.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { Bookmarks } from './bookmarks.ts'
@@ -20,6 +17,8 @@ import { SharedWork } from './shared-work.ts'
 import { keyIn, type Topic, TopicIndex } from './topics.ts'
 import type { Alarm } from './watch-client.ts'
 import type { WatchedCluster, WatchedReplica, WatchPeers } from './watch-ports.ts'
+import { WatchQuorum } from './watch-quorum.ts'
+import { WatcherTurns } from './watcher-turns.ts'
 
 /** A bound on the changes of a bucket: the writes at or below a watermark, and the expiries up to a time. */
 export interface Checkpoint {
@@ -60,19 +59,17 @@ interface SubscriptionsParts {
   readonly bookmarks: Bookmarks
 }
 
-/** The quorum of a watch. It is a majority of the replicas, in this node's region if there are regions. */
-export const watchQuorum = 'local_quorum'
-
-/** The interval between two ticks. In a small cluster, each tick runs a round. */
-const tickMs = 1000
+/** The interval between two checks of the feeds. In a small cluster, each check runs a round. */
+const checkIntervalMs = 1000
+/** A node that has been up for less than this may have restarted since the previous check. */
+const recentlyUpMs = 2 * checkIntervalMs
+/** The id of a feed is a random 32-bit number. */
+const feedIds = 2 ** 32
 const subscribeTimeoutMs = 4000
 /** How long a round waits for a silent node. */
 const roundPatienceMs = 1000
-/** The watchers are told after the node has been cut off for this many ticks in a row. */
-const cutOffTicksMax = 10
-/** The most results of `isQuorum` that are cached. */
-const knownNodeSetsMax = 256
-const concurrentTurns = 32
+/** The watchers are told after the node has been cut off for this many checks in a row. */
+const cutOffChecksMax = 10
 
 /**
  * The watching node's side of a watch. It subscribes to the topics of its watchers on every node, passes the notices on,
@@ -82,28 +79,26 @@ const concurrentTurns = 32
 export class Subscriptions {
   readonly notifier: Notifier
   readonly bookmarks: Bookmarks
+  readonly quorum: WatchQuorum
+  readonly turns: WatcherTurns
   readonly #parts: SubscriptionsParts
   readonly #owner: FeedOwner
   readonly #index = new TopicIndex<Watcher>()
   readonly #watchers = new Map<Watcher, Baseline>()
   readonly #feeds = new Map<string, Feed>()
-  /** The results of `isQuorum` in the current ring. */
-  readonly #quorums = new Map<string, boolean>()
   readonly #rounds = new SharedWork(1)
-  readonly #turns = new SharedWork(concurrentTurns)
-  /** The ring to which `#quorums` applies. */
-  #ring: Ring
   /** The watermark of the latest round. */
   #watermark = noWatermark
   #timer: TimerHandle | null = null
-  #ticks = 0
-  #cutOffTicks = 0
+  #checks = 0
+  #cutOffChecks = 0
   #isStopping = false
 
   constructor(parts: SubscriptionsParts) {
     const { timers, cluster, peers, replica, bookmarks } = parts
     this.#parts = parts
-    this.#ring = cluster.ring()
+    this.quorum = new WatchQuorum(cluster, peers)
+    this.turns = new WatcherTurns(timers)
     this.bookmarks = bookmarks
     this.notifier = new Notifier({
       timers,
@@ -122,16 +117,16 @@ export class Subscriptions {
           : peers.ask(node, 'small', request, subscribeTimeoutMs),
       isWanted: (topic) => this.#index.has(topic),
       onSubscribed: (topics) => {
-        for (const topic of topics) this.#findGaps(this.#index.followersOf(topic))
+        for (const topic of topics) this.#reportGaps(this.#index.followersOf(topic))
       },
       onLost: (feed) => {
         if (this.#feeds.get(feed.node) === feed) this.#feeds.delete(feed.node)
-        this.#findGaps()
+        this.#reportGaps()
       }
     }
     cluster.onChange(() => {
       this.#openFeeds()
-      this.#findGaps()
+      this.#reportGaps()
     })
     cluster.onBucketChange(() => {
       for (const watcher of this.#watchers.keys()) watcher.onRound(null)
@@ -146,8 +141,8 @@ export class Subscriptions {
     this.#watchers.set(watcher, { ring: this.#parts.cluster.ring(), feeds: [] })
     if (isNew) for (const feed of this.#feeds.values()) feed.update(watcher.topic)
     this.#openFeeds()
-    this.#findGaps([watcher])
-    this.#scheduleTick()
+    this.#reportGaps([watcher])
+    this.#scheduleCheck()
   }
 
   /** Removes a watcher, and unsubscribes from its topic if no other watcher follows it. */
@@ -178,47 +173,6 @@ export class Subscriptions {
     return this.#rounds.run('round', () => this.#runRound())
   }
 
-  /**
-   * Resolves when a watcher may do one read or send one event. Each tick of the event loop has only a few turns, so that other
-   * requests get in between. Callers that give the same name while it waits share one turn.
-   */
-  turn(name: unknown = Symbol()): Promise<void> {
-    const { timers } = this.#parts
-    return this.#turns.run(name, () => new Promise<void>((resolve) => timers.atEndOfTick(resolve)))
-  }
-
-  /** Whether these nodes include the quorum of a watch in every partition. */
-  isQuorum(nodes: readonly string[]): boolean {
-    const { cluster } = this.#parts
-    const ring = cluster.ring()
-    if (ring !== this.#ring || this.#quorums.size >= knownNodeSetsMax) this.#quorums.clear()
-    this.#ring = ring
-    const name = nodes.toSorted().join(' ')
-    const isMetIn = (partition: number) =>
-      isMetBy(cluster.quorumOf(watchQuorum, partition), (id) => nodes.includes(id))
-    return getOrCreate(this.#quorums, name, () => allPartitions(ring).every(isMetIn))
-  }
-
-  /**
-   * Returns an error if this node is cut off, and otherwise null. A node that is cut off gets no notices and starts no
-   * reads, so without this check its watchers would look healthy for ever.
-   *
-   * The node must reach a majority of the hosts in its region, because no other node there would serve its clients better.
-   * A host that is alone in its region is always such a majority, so it must reach a majority of the whole cluster instead.
-   */
-  cutOffError(): AnnealError | null {
-    const { cluster, peers } = this.#parts
-    const { selfId } = cluster
-    const ring = cluster.ring()
-    const near = ring.memberIds.filter((id) => ring.regionOf(id) === ring.regionOf(selfId))
-    const region = countHosts(ring, near, peers.isRunning)
-    const { hosts, passing } =
-      region.hosts > 1 ? region : countHosts(ring, ring.memberIds, peers.isRunning)
-    if (hosts === 0 || passing >= majority(hosts)) return null
-    const message = `node ${selfId} reaches only ${passing} of ${hosts} hosts and may miss changes; continue on another node`
-    return new AnnealError('quorum_unavailable', message)
-  }
-
   /** Ends all watchers, and refuses new ones. */
   stop(): void {
     this.#isStopping = true
@@ -237,40 +191,41 @@ export class Subscriptions {
     const { cluster, peers, random } = this.#parts
     for (const node of [cluster.selfId, ...cluster.ring().memberIds]) {
       if (this.#feeds.has(node) || !peers.isRunning(node)) continue
-      const feed = new Feed(this.#owner, node, Math.floor(random.fraction() * 2 ** 32))
+      const feed = new Feed(this.#owner, node, Math.floor(random.fraction() * feedIds))
       this.#feeds.set(node, feed)
       for (const topic of this.#index.topics) feed.update(topic)
     }
   }
 
   /**
-   * A watcher has no gap while a quorum of the feeds of its baseline is unbroken, because the last replica of that quorum
-   * to store a write sends a notice. Otherwise it must read again, as soon as it has a feed that the baseline lacks.
+   * Calls `onGap` on the watchers that may have missed a notice. A watcher misses none while a quorum of the feeds of its
+   * baseline is unbroken, because the last replica of that quorum to store a write sends a notice. A watcher that has lost
+   * this quorum must read its keys again. It is told so once it has a new feed, or when the ring has changed.
    */
-  #findGaps(watchers: Iterable<Watcher> = this.#watchers.keys()): void {
+  #reportGaps(watchers: Iterable<Watcher> = this.#watchers.keys()): void {
     for (const watcher of watchers) {
       const baseline = this.#watchers.get(watcher)
       if (baseline === undefined) continue
       const current = this.#feedsOf(watcher.topic)
       const unbroken = current.filter((feed) => baseline.feeds.includes(feed))
       const hasNewFeed = unbroken.length < current.length
-      const hasGap = hasNewFeed && !this.isQuorum(unbroken.map(({ node }) => node))
+      const hasGap = hasNewFeed && !this.quorum.isMetBy(unbroken.map(({ node }) => node))
       if (hasGap || baseline.ring !== this.#parts.cluster.ring()) watcher.onGap()
     }
   }
 
-  /** Schedules the next tick, unless one is scheduled or running. The ticks stop when the last watcher has gone. */
-  #scheduleTick(): void {
+  /** Schedules the next check, unless one is scheduled or running. The checks stop when the last watcher has gone. */
+  #scheduleCheck(): void {
     if (this.#timer !== null) return
     this.#timer = this.#parts.timers.set(() => {
-      void this.#tick().then(() => this.#afterTick())
-    }, tickMs)
+      void this.#checkFeeds().then(() => this.#afterCheck())
+    }, checkIntervalMs)
   }
 
-  #afterTick(): void {
+  #afterCheck(): void {
     this.#timer = null
     this.#detectCutOff()
-    if (this.#watchers.size > 0) this.#scheduleTick()
+    if (this.#watchers.size > 0) this.#scheduleCheck()
     else this.#feeds.clear()
   }
 
@@ -278,22 +233,23 @@ export class Subscriptions {
    * Runs a round if one is due. Between the rounds of a large cluster, only the feeds of nodes that are down or have just come up
    * are renewed, because those are probably lost.
    */
-  async #tick(): Promise<void> {
+  async #checkFeeds(): Promise<void> {
     const { cluster, peers } = this.#parts
-    this.#ticks++
-    if (this.#ticks % renewalSeconds(cluster.ring()) === 0) {
+    this.#checks++
+    if (this.#checks % renewalSeconds(cluster.ring()) === 0) {
       await this.round()
       return
     }
-    for (const [node, feed] of this.#feeds) if (peers.upForMs(node) < 2 * tickMs) void feed.report()
+    for (const [node, feed] of this.#feeds)
+      if (peers.upForMs(node) < recentlyUpMs) void feed.report()
     this.#openFeeds()
     for (const watcher of this.#watchers.keys()) watcher.onRound(null)
   }
 
   #detectCutOff(): void {
-    const error = this.#watchers.size > 0 ? this.cutOffError() : null
-    this.#cutOffTicks = error === null ? 0 : this.#cutOffTicks + 1
-    if (error === null || this.#cutOffTicks < cutOffTicksMax) return
+    const error = this.#watchers.size > 0 ? this.quorum.cutOffError() : null
+    this.#cutOffChecks = error === null ? 0 : this.#cutOffChecks + 1
+    if (error === null || this.#cutOffChecks < cutOffChecksMax) return
     for (const watcher of this.#watchers.keys()) watcher.onCutOff(error)
   }
 
@@ -320,7 +276,7 @@ export class Subscriptions {
     for (const [watcher, baseline] of this.#watchers) {
       const unbroken = reports.filter(({ feed }) => baseline.feeds.includes(feed))
       const isSameRing = baseline.ring === ring && cluster.ring() === ring
-      const hasAllNotices = isSameRing && this.isQuorum(unbroken.map(({ feed }) => feed.node))
+      const hasAllNotices = isSameRing && this.quorum.isMetBy(unbroken.map(({ feed }) => feed.node))
       watcher.onRound(hasAllNotices ? checkpoint : null)
     }
     return this.#watermark

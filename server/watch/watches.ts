@@ -92,7 +92,7 @@ export class Watches {
       typeof from === 'object'
         ? this.#streamParts.cursors.decode({ bucket, prefix }, from.cursor)
         : initialCursor(cluster.generationOf(bucket), cluster.eraOf(bucket))
-    const cutOff = this.subscriptions.cutOffError()
+    const cutOff = this.subscriptions.quorum.cutOffError()
     if (cutOff !== null) throw cutOff
     this.counts.prefix++
     try {
