@@ -6,6 +6,7 @@ import { allPartitions } from '../../../ring/ring.ts'
 import { Fallbacks } from '../../quorum/sloppy-quorum.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { Liveness } from './liveness.ts'
+import { reportedDiskRefusal } from './reported.ts'
 
 /** Which keys clients can read and write with the default quorums. */
 export interface Availability {
@@ -36,7 +37,7 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
   const isBehind = liveness.listedIn(({ behind }) => behind)
   const full = idsOf(
     members.filter(({ answer, isReachable, acceptsWrites }) =>
-      answer ? answer.facts.diskRefusal !== '' : isReachable && !acceptsWrites
+      answer ? reportedDiskRefusal(answer.facts) !== null : isReachable && !acceptsWrites
     )
   )
   const canWrite = (id: string) => isUp(id) && !full.includes(id)

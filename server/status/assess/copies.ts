@@ -137,7 +137,9 @@ function stateAfterRestart(
   if (!own || keys === undefined || !replicas.includes(node)) return null
   const isVerifiedSinceStart = verifiedMs >= own.facts.startedMs
   if (isVerifiedSinceStart) return null
-  const answers = replicas.flatMap((id) => liveness.member(id)?.answer ?? [])
+  const answers = replicas
+    .map((id) => liveness.member(id)?.answer ?? null)
+    .filter((answer) => answer !== null)
   if (answers.every((answer) => (answer.keys.counts[partition] ?? 0) <= keys)) return null
   const isIdle = answers.every(
     ({ facts, repairs }) =>
@@ -146,7 +148,10 @@ function stateAfterRestart(
   return isIdle ? 'differs' : 'repairing'
 }
 
-/** Drops the verification of a pair if `b` forgot it at its last start, because `b` may have another disk now. */
+/**
+ * Returns the pair without its verification if `b` has restarted since and no longer remembers that verification. Node `b` may
+ * have another disk now.
+ */
 function withoutForgotten(
   pair: ReplicaPair,
   all: readonly ReplicaPair[],
@@ -166,6 +171,7 @@ function withoutForgotten(
 function linkedMs(pairs: readonly ReplicaPair[], from: string, to: string): number {
   // For each replica, the oldest verification in the best chain that leads to it.
   const best = new Map([[from, Infinity]])
+  /** Extends the best chain to `near` by a pair. Returns whether that has given `far` a better chain. */
   const extend = (near: string, far: string, equalMs: number): boolean => {
     const ms = Math.min(best.get(near) ?? neverMs, equalMs)
     if (ms <= (best.get(far) ?? neverMs)) return false

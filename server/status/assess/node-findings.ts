@@ -1,5 +1,4 @@
 import { distinct, idsOf } from '../../../core/lists.ts'
-import { maxBy } from '../../../core/order.ts'
 import { amount, names, namesThat } from '../../../core/wording.ts'
 import { partitionShortages } from '../../../ring/groups.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
@@ -9,6 +8,12 @@ import { freeSpace, openFilesAdvice, openFilesWanted } from '../machine-limits.t
 import type { Finding } from '../schemas.ts'
 import { findByHost, finding } from './finding.ts'
 import { type AnsweredMember, answeredOf, type Liveness } from './liveness.ts'
+import {
+  reportedDiskRefusal,
+  reportedUnreadiness,
+  reportsClusterTime,
+  reportsOpenFileLimit
+} from './reported.ts'
 
 /** Above this share of the open-file limit, few descriptors are left for connections. */
 const openFilesShareMax = 0.8
@@ -73,9 +78,10 @@ function* reachabilityFindings(
 function ownProblems({ waiting, state, facts }: AnsweredMember, id: string): Finding[] {
   const severity = waiting ? 'warning' : 'problem'
   const found = facts.refusals.map((text) => finding(severity, 'reachability', text, lookAtLogs))
-  if (facts.unreadiness !== '') {
+  const unreadiness = reportedUnreadiness(facts)
+  if (unreadiness !== null) {
     const condition = state === 'removed' ? 'is not a member and is not ready' : 'is not ready'
-    const text = `${id} ${condition}: ${facts.unreadiness}`
+    const text = `${id} ${condition}: ${unreadiness}`
     found.push(finding(severity, 'reachability', text, `check the log of ${id}`))
   }
   for (const text of facts.strangers) {
@@ -168,7 +174,7 @@ function* membershipFindings(
 
 /** Warns if the members run different releases. */
 function versionFindings({ members }: ClusterView): Finding[] {
-  const releases = new Set(members.flatMap(({ answer }) => answer?.facts.release ?? []))
+  const releases = new Set(answeredOf(members).map(({ facts }) => facts.release))
   const text = `the members run mixed versions: ${[...releases].sort().join(', ')}`
   const advice = 'finish the upgrade. A cluster should run mixed versions only briefly'
   return releases.size > 1 ? [finding('warning', 'versions', text, advice)] : []
@@ -187,16 +193,15 @@ function featureLevelFindings({ members, featureLevel }: ClusterView, hosts: Hos
 /** Names the hosts whose clocks are far from the cluster's time, or that cannot establish that time. */
 function clockFindings(machines: readonly Machine[]): Finding[] {
   const advice = 'synchronize the clocks (chrony, systemd-timesyncd)'
-  // A node reports an `agreedMs` of 0 while it does not know the cluster's time.
   const unsure = machines.filter(({ nodes }) =>
-    nodes.every(({ figures }) => figures.agreedMs === 0)
+    nodes.every(({ figures }) => !reportsClusterTime(figures))
   )
   if (unsure.length > 1 && unsure.length === machines.length) {
     const text = `the clocks of ${unsure.map(({ name }) => name).join(' and ')} disagree, so consistent keys are unavailable`
     return [finding('problem', 'clocks', text, `${advice}, or start another member`)]
   }
   return machines.flatMap(({ name, nodes }) => {
-    const mostExact = maxBy(nodes, ({ clock }) => -clock.errorMs)
+    const mostExact = memberWithLeast(nodes, ({ clock }) => clock.errorMs)
     const { offsetMs, errorMs } = mostExact.clock
     const apartMs = Math.abs(offsetMs)
     if (apartMs - errorMs <= skewMs.warning) return []
@@ -215,16 +220,16 @@ function clockFindings(machines: readonly Machine[]): Finding[] {
 function diskFindings({ name, nodes }: Machine): Finding[] {
   const advice =
     'free or add disk space there, or delete keys. A node with less free space than `limits.minFreeDiskBytes` refuses new values, but still serves reads and most deletes'
-  const refusal = nodes.map(({ facts }) => facts.diskRefusal).find((text) => text !== '')
+  const refusal = nodes.map(({ facts }) => reportedDiskRefusal(facts)).find((text) => text !== null)
   if (refusal !== undefined) return [finding('problem', 'disks', refusal, advice)]
-  const fullest = maxBy(nodes, ({ figures }) => -figures.diskFreeBytes).figures
+  const fullest = memberWithLeast(nodes, ({ figures }) => figures.diskFreeBytes).figures
   const { isLow, shown } = freeSpace(fullest.diskFreeBytes, fullest.diskBytes)
   return isLow ? [finding('warning', 'disks', `the disk of ${name} has ${shown}`, advice)] : []
 }
 
 /** Reports the nodes that are near their limit on open files, or whose limit is low. */
 function* openFileFindings(liveness: Liveness): Iterable<Finding> {
-  const limited = liveness.answered.filter(({ figures }) => figures.openFilesMax > 0)
+  const limited = liveness.answered.filter(({ figures }) => reportsOpenFileLimit(figures))
   for (const { id, figures } of limited) {
     if (figures.openFiles <= figures.openFilesMax * openFilesShareMax) continue
     const text = `${liveness.names([id])} has ${figures.openFiles} files open, and its limit is ${figures.openFilesMax}`
@@ -235,4 +240,12 @@ function* openFileFindings(liveness: Liveness): Iterable<Finding> {
     const text = `${liveness.names(idsOf(group))} may open only ${limit} files`
     yield finding('warning', 'files', text, openFilesAdvice)
   }
+}
+
+/** Returns the first of the members with the lowest measure. The list must not be empty. */
+function memberWithLeast(
+  members: readonly AnsweredMember[],
+  measure: (member: AnsweredMember) => number
+): AnsweredMember {
+  return members.reduce((least, next) => (measure(next) < measure(least) ? next : least))
 }

@@ -8,6 +8,7 @@ import type { CopyState, Finding, Overview, PartitionMap } from '../schemas.ts'
 import { neverMs, type PartitionState } from './copies.ts'
 import { finding } from './finding.ts'
 import type { AnsweredMember, Liveness } from './liveness.ts'
+import { reportedDifferenceReasons } from './reported.ts'
 
 /** Verification and hints are overdue after this many repair intervals, as in the alert AnnealRepairAge. */
 const overdueIntervals = 20
@@ -170,11 +171,9 @@ function unrepairedFindings(
 ): Finding[] {
   const { nodes, partitions } = differencesOf(view, states, ['differs'])
   if (partitions === 0) return []
-  const reasons = liveness.answered.flatMap(({ ledger }) =>
-    ledger.peers.map(({ reason }) => reason)
-  )
-  const reason = reasons.find((each) => each !== '' && each !== foundByDryRun)
-  const text = `${liveness.namesThat(nodes, 'differs', 'differ')} from the other replicas in ${amount(partitions, 'partition')} that no repair is working on${reason ? ` (${reason})` : ''}`
+  const reasons = liveness.answered.flatMap(reportedDifferenceReasons)
+  const reason = reasons.find((each) => each !== foundByDryRun)
+  const text = `${liveness.namesThat(nodes, 'differs', 'differ')} from the other replicas in ${amount(partitions, 'partition')} that no repair is working on${reason === undefined ? '' : ` (${reason})`}`
   return [finding('problem', 'differences', text, 'run `anneal repair --all`')]
 }
 
