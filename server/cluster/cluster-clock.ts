@@ -134,7 +134,7 @@ export class ClusterClock implements Clock {
     this.#isOnlyHost = isOnlyHost()
     if (this.#isOnlyHost) return this.#agree(this.#currentOffsetMs)
     const hosts = otherHosts()
-    const heard = hosts.flatMap((ids) => this.#readingOfHost(ids) ?? [])
+    const heard = hosts.map((ids) => this.#readingOfHost(ids)).filter((one) => one !== undefined)
     const askedMs = this.monotonic()
     const readings = [this.#readingOf(system.now(), askedMs), ...heard]
     const votes = readings.map((one) => voteOf(this.#offsetMs, one))

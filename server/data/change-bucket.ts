@@ -12,7 +12,6 @@ import {
 } from '../cluster/buckets/bucket-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { EncodedRecord } from '../cluster/table/records.ts'
-import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
 import { spread } from '../peers/spread-records.ts'
 import type { DiskWatch } from '../process/disk-watch.ts'
@@ -25,7 +24,7 @@ interface BucketCoordinator {
   readonly selfId: string
   readonly cluster: ClusterState
   readonly peers: Peers
-  readonly config: Config
+  readonly config: { readonly http: { readonly defaultTimeoutMs: number } }
   readonly clock: Clock
   readonly timers: Timers
   readonly requests: {

@@ -36,6 +36,12 @@ const intervalMs = 2000
 const resumeFactor = 1.1
 /** The least free space that is kept for compactions by default. */
 export const reserveBytesMin = 256 * mebi
+/** By default, at most this share of a small disk is kept free. */
+const freeShareMax = 1 / 2
+/** The share of the reserve that must be free for each kind of write that may use the reserve. */
+const reserveShares = { moves: 1 / 2, deletes: 1 / 4, any: 1 / 16 }
+/** The disk is measured at least this many times while writes use up the distance to the next threshold. */
+const measurementsPerDistance = 10
 
 /** The free bytes below which the node refuses each kind of write. Each threshold is lower than the one before. */
 interface Thresholds {
@@ -59,9 +65,14 @@ function thresholdsOf(
   workingBytes: number
 ): Thresholds {
   const wanted = Math.max(workingBytes, reserveBytesMin)
-  const values = minFreeBytes ?? Math.min(wanted, Math.ceil(totalBytes / 2))
+  const values = minFreeBytes ?? Math.min(wanted, Math.ceil(totalBytes * freeShareMax))
   const reserve = Math.min(values, wanted)
-  return { values, moves: reserve / 2, deletes: reserve / 4, any: reserve / 16 }
+  return {
+    values,
+    moves: reserve * reserveShares.moves,
+    deletes: reserve * reserveShares.deletes,
+    any: reserve * reserveShares.any
+  }
 }
 
 /**
@@ -154,7 +165,7 @@ export class DiskWatch {
     const { freeBytes } = this.#latest.space
     const { values, deletes } = this.#latest.needed
     const distance = freeBytes - (freeBytes < values ? deletes : values)
-    if (this.#writtenBytes > distance / 10) void this.#measure()
+    if (this.#writtenBytes > distance / measurementsPerDistance) void this.#measure()
   }
 
   /** Stops the measurements, and lets the writes that are held back continue. */

@@ -21,6 +21,8 @@ const unsizedMessage: Message = { held: 0, isSmall: false }
 const smallShare = 1 / 128
 /** The fraction of the reserve that a small message may use, even if its party is beyond its fair share. */
 const smallClaim = 1 / 4
+/** The fraction of the reserve that results which exist already may use. */
+const resultClaim = 1 / 2
 /** How often the waiters look for holds that have stalled meanwhile. */
 const retryMs = 100
 /** A retry that is this late shows that the event loop was blocked, so the node itself may have stalled the transfers. */
@@ -137,10 +139,13 @@ export class FairShare {
     return true
   }
 
-  /** Whether a hold may keep a result that exists already. A result may use up to half of the reserve. */
-  mayKeep(hold: Hold, amount: number): boolean {
+  /** As `makeRoom`, for a result that exists already. A result may use up to half of the reserve. */
+  makeRoomForResult(hold: Hold, amount: number): boolean {
     const { limit, reserve } = this.rules
-    return this.makeRoom(hold, amount, this.message(amount)) || this.#counted < limit + reserve / 2
+    return (
+      this.makeRoom(hold, amount, this.message(amount)) ||
+      this.#counted < limit + reserve * resultClaim
+    )
   }
 
   /** Lets a hold wait for room. Resolves with true once the hold has grown, or with false after `waitMs`. */
@@ -306,7 +311,7 @@ export class Hold {
 
   /** Counts a result that exists already. Returns false if too many results are waiting for their clients. */
   tryKeep(amount: number): boolean {
-    if (!this.#share.mayKeep(this, amount)) return false
+    if (!this.#share.makeRoomForResult(this, amount)) return false
     this.resize(this.amount + amount)
     return true
   }

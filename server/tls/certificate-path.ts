@@ -171,7 +171,8 @@ function clientAuthority(
   const lowest = sound.filter(([link]) => link !== undefined && !parents.has(link))
   const candidates = lowest.length > 0 ? lowest : paths
   // A path ends with the first of its certificates that expires.
-  return lastToEnd(candidates.flatMap((path) => firstToEnd(path) ?? []))
+  const ends = candidates.map((path) => firstToEnd(path)).filter((link) => link !== undefined)
+  return lastToEnd(ends)
 }
 
 /** Returns the public authorities if the chain leads to one of them, and otherwise null. */

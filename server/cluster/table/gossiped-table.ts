@@ -151,11 +151,12 @@ export class GossipedTable {
 
   /** Returns this node's records that have the same ids as the given ones, but other values. */
   superseding(records: readonly EncodedRecord[]): EncodedRecord[] {
-    const found = records.flatMap(({ kind, key, value }) => {
+    const found: EncodedRecord[] = []
+    for (const { kind, key, value } of records) {
       const id = idOf(kind, key)
       const ours = this.#groups.get(this.#groupOf(kind, id))?.get(id)
-      return ours === undefined || equalBytes(ours.value, value) ? [] : [ours]
-    })
+      if (ours !== undefined && !equalBytes(ours.value, value)) found.push(ours)
+    }
     return distinct(found)
   }
 
