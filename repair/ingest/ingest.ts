@@ -1,6 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { asBuffer, noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
+import { keyText } from '../../core/key-text.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { unlessDamaged } from '../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -314,7 +315,7 @@ export class Ingest {
     this.counters.resurrections += changes.length
     const dots = versions.map(({ dot }) => formatDot(dot))
     log.warn(
-      { bucket: bucketNameOf(key.bucket), key: String(key.key), from, dots },
+      { bucket: bucketNameOf(key.bucket), key: keyText(key.key), from, dots },
       'quarantined a resurrected version, possibly from an old disk; see `anneal quarantine`'
     )
     return changes
@@ -336,8 +337,8 @@ export class Ingest {
 /** Returns the ballot of a consistent key's object, or null for any other. Errors: DecodeError if the object does not suit its bucket. */
 function ballotOf(key: ObjectKey, [first]: Versions): number | null {
   if (first === undefined) return null
-  const ballot = first.acceptance?.ballot ?? 0
-  const hasBallot = ballot > 0
+  const ballot = first.acceptance?.ballot
+  const hasBallot = ballot !== undefined && ballot > 0
   const needsBallot = typeOf(key) === 'consistent'
   if (hasBallot !== needsBallot) {
     throw new DecodeError(

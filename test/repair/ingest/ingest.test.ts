@@ -9,6 +9,7 @@ import { TombstoneCollector } from '../../../repair/tombstones/tombstone-collect
 import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import type { Database } from '../../../storage/rows/database.ts'
+import { makeObjectKey } from '../../../storage/rows/keys.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
 import { decodeObject, encodeObject } from '../../../storage/versions/object-codec.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
@@ -23,6 +24,7 @@ import {
 } from '../../storage/open-store.ts'
 import { causalHistories, statesOf } from '../../storage/versions/causal-history.ts'
 import { expectMarks } from '../../support/expect-marks.ts'
+import { silentLog } from '../../support/silent-log.ts'
 import { type OpenedReplica, openReplica, standingsOf } from '../open-replica.ts'
 
 const key = keyOf('k')
@@ -85,6 +87,15 @@ describe('a proven version that the replica lacks', () => {
     )
     assert.equal(entry?.from, 'n2')
     assert.equal(replica.ingest.counters.resurrections, 1)
+  })
+
+  test('is logged under the exact text of its key, even if that is not UTF-8', async (t) => {
+    const warn = t.mock.method(silentLog, 'warn')
+    const { replica, versions, floor } = await prepared()
+    replica.answers.set('n3', { vote: 'lacks', floor })
+    const binaryKey = makeObjectKey(Buffer.alloc(8), Buffer.from('bucket'), Buffer.of(0x6b, 0xff))
+    await replica.ingest.receive(binaryKey, versions, 'n2')
+    assert.partialDeepStrictEqual(warn.mock.calls.at(-1)?.arguments[0], { key: 'k\udcff' })
   })
 
   test('raises one alarm however often it arrives', async () => {
