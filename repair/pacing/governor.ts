@@ -82,7 +82,10 @@ export class Governor {
     this.#load = this.#sample()
     const pace = this.#control.step(this.#load)
     this.budget.setRate(pace.bytesPerSecond, this.#control.fraction)
-    if (pace.state !== before.state) log.info(pace, `repair is ${pace.state}`)
+    if (pace.state !== before.state) {
+      const { state, bytesPerSecond, reason } = pace
+      log.info({ state, bytesPerSecond, reason: reason ?? '' }, `repair is ${state}`)
+    }
     if (!this.#control.isIdle || this.#load.foregroundP99Ms !== null) this.#schedule()
   }
 

@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { mebi } from '../../core/limits.ts'
 import { ascending } from '../../core/order.ts'
 
@@ -23,14 +24,11 @@ export interface RateLimits {
   readonly pendingBytesTarget: number
 }
 
-/** How fast repair may run. */
-export interface Pace {
-  readonly state: 'running' | 'slowed' | 'paused'
-  /** 0 while paused. */
-  readonly bytesPerSecond: number
-  /** Why the rate is reduced; empty at the full rate. */
-  readonly reason: string
-}
+/** How fast repair may run. `reason` tells an operator why the rate is reduced. */
+export type Pace =
+  | { readonly state: 'running'; readonly bytesPerSecond: number; readonly reason: null }
+  | { readonly state: 'slowed'; readonly bytesPerSecond: number; readonly reason: string }
+  | { readonly state: 'paused'; readonly bytesPerSecond: 0; readonly reason: string }
 
 /** The resource that is closest to its limit, or furthest beyond it. */
 interface Pressure {
@@ -67,14 +65,14 @@ export class RateControl {
   #fraction = 1
   #wantsPause = false
   #overloadedSteps = 0
-  /** Describes the latest overload. It is shown only while the rate is reduced, so never before the first. */
-  #cause = ''
+  /** Describes the latest overload. Null before the first one. */
+  #cause: string | null = null
   #pace: Pace
 
   constructor(limits: RateLimits) {
     this.#limits = limits
     this.#baseline = new LatencyBaseline(limits)
-    this.#pace = { state: 'running', bytesPerSecond: limits.bytesPerSecondMax, reason: '' }
+    this.#pace = { state: 'running', bytesPerSecond: limits.bytesPerSecondMax, reason: null }
   }
 
   get pace(): Pace {
@@ -103,7 +101,7 @@ export class RateControl {
       this.#decrease(pressure.ratio)
     } else this.#increase()
     if (load.isUrgent) this.#fraction = Math.max(this.#fraction, urgentFractionMin)
-    this.#pace = this.#paceFor(load, this.#explain(load, latencyMs, pressure))
+    this.#pace = this.#paceFor(load, latencyMs, pressure)
     return this.#pace
   }
 
@@ -131,6 +129,7 @@ export class RateControl {
 
   /** Tells an operator about the latest overload, and what has become of it. */
   #explain({ isUrgent }: GovernorSample, latencyMs: number, { source, ratio }: Pressure): string {
+    assert(this.#cause !== null, 'only an overload reduces the rate')
     const { latencyTargetMs } = this.#limits
     if (ratio > 1 && isUrgent) {
       return `${this.#cause}; not pausing while a node is behind or a membership change runs`
@@ -144,12 +143,15 @@ export class RateControl {
     return this.#cause
   }
 
-  #paceFor({ isUrgent }: GovernorSample, reason: string): Pace {
-    if (this.#wantsPause && !isUrgent) return { state: 'paused', bytesPerSecond: 0, reason }
+  #paceFor(load: GovernorSample, latencyMs: number, pressure: Pressure): Pace {
+    const { isUrgent } = load
     const { bytesPerSecondMax } = this.#limits
-    if (this.#fraction === 1) {
-      return { state: 'running', bytesPerSecond: bytesPerSecondMax, reason: '' }
+    const isPaused = this.#wantsPause && !isUrgent
+    if (!isPaused && this.#fraction === 1) {
+      return { state: 'running', bytesPerSecond: bytesPerSecondMax, reason: null }
     }
+    const reason = this.#explain(load, latencyMs, pressure)
+    if (isPaused) return { state: 'paused', bytesPerSecond: 0, reason }
     const full = isUrgent ? bytesPerSecondMax : Math.min(bytesPerSecondMax, politeBytesPerSecond)
     return { state: 'slowed', bytesPerSecond: this.#fraction * full, reason }
   }
@@ -168,6 +170,8 @@ const staleSteps = 4
 const stepsToMeetTarget = 20
 /** The factor by which repair may slow down requests that miss the target even without it. */
 const slowdownMax = 1.5
+/** The quantile of the latencies during the pauses that serves as the baseline. */
+const baselineQuantile = 0.75
 
 interface LatencySample {
   readonly latencyMs: number
@@ -231,7 +235,8 @@ class LatencyBaseline {
    */
   #measuredLimitMs(): number {
     const sorted = this.#samples.toSorted(ascending)
-    const baselineMs = sorted[Math.floor(0.75 * sorted.length)] ?? 0
+    const baselineMs = sorted[Math.floor(baselineQuantile * sorted.length)]
+    if (baselineMs === undefined) return this.#targetMs
     return baselineMs > this.#targetMs ? baselineMs * slowdownMax : this.#targetMs
   }
 }

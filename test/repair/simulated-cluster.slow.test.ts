@@ -125,7 +125,7 @@ describe('repair in a simulated cluster', () => {
       assert.equal(view.state, 'found')
     }
     // No node still waits for a session.
-    assert.doesNotMatch(cluster.nodeAt(1).repair.governor.pace.reason, /answers no reads/)
+    assert.doesNotMatch(cluster.nodeAt(1).repair.governor.pace.reason ?? '', /answers no reads/)
   })
 
   it('deletes a row with a corrupted key and restores the original', async () => {

@@ -66,8 +66,14 @@ describe('rate control', () => {
   })
 
   it('slows down for a late event loop and for a disk that is behind', () => {
-    assert.match(stepped([{ ...calm, eventLoopDelayMs: 70 }]).pace.reason, /event loop is 70 ms/)
-    assert.match(stepped([{ ...alone, pendingBytes: 2048 }]).pace.reason, /2 KiB wait for the disk/)
+    assert.match(
+      stepped([{ ...calm, eventLoopDelayMs: 70 }]).pace.reason ?? '',
+      /event loop is 70 ms/
+    )
+    assert.match(
+      stepped([{ ...alone, pendingBytes: 2048 }]).pace.reason ?? '',
+      /2 KiB wait for the disk/
+    )
   })
 
   it('does not pause an urgent repair, and gives the reason', () => {
@@ -83,7 +89,7 @@ describe('rate control', () => {
     const control = stepped(times(10, slow(400)))
     assert.equal(control.pace.state, 'paused')
     assert.equal(control.step(calm).state, 'slowed')
-    assert.match(control.pace.reason, /400 ms is above 50 ms; that is over/)
+    assert.match(control.pace.reason ?? '', /400 ms is above 50 ms; that is over/)
     assert.ok(control.pace.bytesPerSecond > 0 && control.pace.bytesPerSecond < 100_000)
     for (const observation of times(41, calm)) control.step(observation)
     assert.equal(control.pace.state, 'running')
@@ -95,7 +101,7 @@ describe('rate control', () => {
     for (const observation of times(10, slow(200))) control.step(observation)
     assert.equal(control.pace.state, 'slowed')
     assert.match(
-      control.pace.reason,
+      control.pace.reason ?? '',
       /200 ms is above 50 ms; requests were slow without repair too/
     )
     for (const observation of times(41, slow(290))) control.step(observation)
@@ -116,7 +122,7 @@ describe('rate control', () => {
     const control = stepped(times(20, { ...slow(200), isUrgent: true }))
     assert.equal(control.pace.bytesPerSecond, half)
     for (const seen of times(10, { ...slow(200), isUrgent: true })) control.step(seen)
-    assert.match(control.pace.reason, /requests were slow without repair too/)
+    assert.match(control.pace.reason ?? '', /requests were slow without repair too/)
     for (const seen of times(41, { ...slow(200), isUrgent: true })) control.step(seen)
     assert.equal(control.pace.state, 'running')
   })

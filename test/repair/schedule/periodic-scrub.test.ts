@@ -10,7 +10,7 @@ const rowBytes = 100
 /** A node with evenly filled leaves, whose time passes only in the sleeps of the scrub. */
 function nodeWith(rowsPerLeaf: number, bytesPerSecond = 2 ** 30) {
   const records = new Map<string, Buffer>()
-  const node = { nowMs: 0, pace: { state: 'running', bytesPerSecond, reason: '' } as Pace }
+  const node = { nowMs: 0, pace: { state: 'running', bytesPerSecond, reason: null } as Pace }
   const start = () =>
     new PeriodicScrub({
       store: {
