@@ -43,9 +43,11 @@ interface RegionChainOptions
 type Heard = Record<'gathered' | 'complete' | 'floors', Map<string, WatermarkVector>>
 
 /**
- * Concludes a watermark from a chain of sessions, so that each pair of regions needs only one: up to a delegate, across,
- * and down again. A replica that is equal with a peer has whatever the peer had gathered before that session. See
- * docs/internals/watermarks.md#regions.
+ * Derives a watermark from a chain of sessions, so that each pair of regions needs only one session between them.
+ *
+ * The chain has three links. A replica compares itself with the delegate of its region, the delegates of two regions compare
+ * themselves, and the second delegate compares itself with the other replicas of its region. When a session finds two
+ * replicas equal, each has every write that the other had gathered before it. See docs/internals/watermarks.md#regions.
  */
 export class RegionChain {
   readonly #options: RegionChainOptions
@@ -78,7 +80,7 @@ export class RegionChain {
     this.#statements.clear()
   }
 
-  /** Adopts the statement that a peer made before a session, as far as the session has `proven`. */
+  /** Adopts the statement that a peer made before a session. Each vector is capped at `proven`, the counters that the session has proven. */
   adopt(
     partition: number,
     peer: string,
@@ -122,7 +124,8 @@ export class RegionChain {
       gathered.set(region, joinWatermarks(direct, heard?.gathered.get(region) ?? noWatermark))
       complete.set(region, heard?.complete.get(region) ?? noWatermark)
     }
-    // For its own region, a node trusts only its disk and the word of each neighbour.
+    // This node does not adopt a peer's claim that its own region is complete. It takes the minimum of what it has
+    // gathered itself and of what each other replica of the region has stated directly.
     const neighbours = except(byRegion.get(countedRegionOf(selfId)) ?? [], selfId)
     const floors = neighbours.map((id) => heard?.floors.get(id) ?? noWatermark)
     complete.set(countedRegionOf(selfId), floors.reduce(meetWatermarks, leastOf(gathered)))
@@ -130,7 +133,7 @@ export class RegionChain {
   }
 }
 
-/** The minimum over all regions. */
+/** Returns the least counters among the vectors of all regions. */
 export function leastOf(vectors: ByName): WatermarkVector {
   assert(vectors.size > 0, 'a partition has a replica in some region')
   return vectors.values().reduce(meetWatermarks)
@@ -145,7 +148,11 @@ export function statementAbout(
   return { gathered: pick(gathered), complete: pick(complete) }
 }
 
-const statementLimits = new Map(RegionStatementSchema.fields.map((field) => [field, 256]))
+/** The most regions, and the most vectors, that a peer's statement may list. */
+const statementEntriesMax = 256
+const statementLimits = new Map(
+  RegionStatementSchema.fields.map((field) => [field, statementEntriesMax])
+)
 
 /** Returns a string that is equal for equal statements, and cheaper than their encoding. */
 export const fingerprintOf = memoize(({ gathered, complete }: RegionStatement): string =>
@@ -158,14 +165,15 @@ export const fingerprintOf = memoize(({ gathered, complete }: RegionStatement): 
 /** Encodes a statement for a peer. Regions with equal vectors share one copy. */
 export function encodeStatement({ gathered, complete }: RegionStatement): Buffer {
   const vectors = new Map<string, Buffer>()
-  const indexOf = (vector: WatermarkVector) => {
+  // Adds the vector to the message unless an equal one is there, and returns its index.
+  const addVector = (vector: WatermarkVector) => {
     vectors.set(nameOfWatermark(vector), encodeWatermark(vector))
     return [...vectors.keys()].indexOf(nameOfWatermark(vector))
   }
   const regions = sortedByKey(gathered).map(([name, vector]) => ({
     name,
-    gatheredIndex: indexOf(vector),
-    completeIndex: indexOf(complete.get(name) ?? noWatermark)
+    gatheredIndex: addVector(vector),
+    completeIndex: addVector(complete.get(name) ?? noWatermark)
   }))
   const message = create(RegionStatementSchema, { vectors: [...vectors.values()], regions })
   return ownBytes(toBinary(RegionStatementSchema, message))

@@ -99,7 +99,7 @@ export class ReportExchange {
    */
   async askAboutHints(peer: string, partners: ReadonlySet<string>): Promise<Reported | null> {
     this.#reporter.report()
-    const ids = [...this.#reporter.unsettled().keys()].slice(0, aboutMax)
+    const ids = [...this.#reporter.refreshUnsettled().keys()].slice(0, aboutMax)
     const { remoteHints, dotGenerator, watermarks } = this.#options
     const answered = remoteHints.ask(peer, ids)
     const about = answered === null ? noBytes : encodeIds(ids)
@@ -155,7 +155,9 @@ export class ReportExchange {
   /** Returns as many of the archives that the message asks for as fit into one answer. */
   #archivesFor({ wantedArchives }: Report | Reported): Buffer[] {
     const { archives } = this.#options.watermarks.reports
-    const found = decodeIds(wantedArchives, wantedMax).flatMap((id) => archives.bytesOf(id) ?? [])
+    const found = decodeIds(wantedArchives, wantedMax)
+      .map((id) => archives.bytesOf(id))
+      .filter((bytes) => bytes !== null)
     const fitting: Buffer[] = []
     let bytes = 0
     for (const archive of found) {

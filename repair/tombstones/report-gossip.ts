@@ -145,7 +145,7 @@ export class ReportGossip {
   /** The members whose last contact is too old. */
   #due(ageMs: Record<'updates' | 'idle', number>, partners: ReadonlySet<string>): string[] {
     const { members, watermarks, clock, isUp, isInCircle } = this.#options
-    const { awaited } = this.#reporter
+    const awaited = this.#reporter.refreshAwaited()
     return members().others.filter((peer) => {
       const contact = this.#contacts.get(peer)
       if (contact === undefined || !isUp(peer)) return true

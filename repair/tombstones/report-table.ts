@@ -37,6 +37,11 @@ export function isSettled({ upTo, lower }: IncarnationReport): boolean {
   return upTo === ended && lower.size === 0
 }
 
+/** Returns the name that an archive's entry has in place of a member. It encodes the level. */
+export function archiveMemberAt(level: number): string {
+  return `#${level}`
+}
+
 /** Returns the level of an archive's entry. An ordinary incarnation is at level 0. */
 export function archiveLevelOf({ member }: IncarnationReport): number {
   return /^#\d$/.test(member) ? Number(member.slice(1)) : 0

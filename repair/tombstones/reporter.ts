@@ -9,7 +9,13 @@ import type { Incarnation } from '../../storage/versions/version-vector.ts'
 import { archiveLevelMax } from './incarnation-archives.ts'
 import type { KnownReports } from './known-reports.ts'
 import { type HintedDots, meetHintedDots, type RemoteHints } from './remote-hints.ts'
-import { archiveLevelOf, type IncarnationReport, isSettled, lowerNowhere } from './report-table.ts'
+import {
+  archiveLevelOf,
+  archiveMemberAt,
+  type IncarnationReport,
+  isSettled,
+  lowerNowhere
+} from './report-table.ts'
 import { ended } from './watermark-vector.ts'
 import type { WatermarksOptions } from './watermarks-options.ts'
 
@@ -28,6 +34,7 @@ export interface ReporterOptions {
   readonly partitionsAwaiting: (member: string) => readonly number[] | null
 }
 
+/** The fewest and the most settled entries that one archive replaces. */
 const archiveEntriesMin = 16
 const archiveEntriesMax = 4096
 
@@ -36,7 +43,7 @@ export class Reporter {
   readonly #options: ReporterOptions
   readonly #reports: KnownReports
   readonly #placeholders = new Map<string, Incarnation>()
-  /** The results of `#partitionsHeldBy`, by incarnation and member. */
+  /** The results of `#recordHeldPartitions`, by incarnation and member. */
   readonly #held = new Map<string, number[]>()
 
   constructor(options: ReporterOptions, reports: KnownReports) {
@@ -45,11 +52,11 @@ export class Reporter {
   }
 
   /**
-   * The unsettled incarnations that this node reports on, each with its member: its own, those of removed members, and
-   * orphans. The table supplies the node's own incarnations that a lost or old disk has forgotten. This also removes
-   * the orphans that have found an owner or a report.
+   * Drops the orphans that have found an owner or a report, and returns the unsettled incarnations that this node reports
+   * on, each with its member. They are its own, those of removed members, and the remaining orphans. The table supplies
+   * the node's own incarnations that a lost or old disk has forgotten.
    */
-  unsettled(): Map<Incarnation, string> {
+  refreshUnsettled(): Map<Incarnation, string> {
     const { selfId, dotGenerator, members, remoteHints } = this.#options
     const { table, orphans } = this.#reports
     const owners = [selfId, ...members().removed]
@@ -70,10 +77,10 @@ export class Reporter {
     return found
   }
 
-  /** The members whose next answer could raise a report of this node. */
-  get awaited(): string[] {
+  /** Refreshes the unsettled incarnations, and returns the members whose next answer could raise a report about them. */
+  refreshAwaited(): string[] {
     const { remoteHints, members } = this.#options
-    const ids = [...this.unsettled().keys()]
+    const ids = [...this.refreshUnsettled().keys()]
     return members().others.filter((peer) => {
       const hinted = [...remoteHints.least([peer]).values()]
       return ids.some((id) => this.#owesAnswer(peer, id) || hinted.some((dots) => dots.has(id)))
@@ -84,7 +91,7 @@ export class Reporter {
   report(): void {
     const { selfId, dotGenerator, members, hinted, remoteHints } = this.#options
     const { others } = members()
-    const unsettled = this.unsettled()
+    const unsettled = this.refreshUnsettled()
     const local = hinted(new Set(unsettled.keys()))
     const hints = local === null ? null : meetHintedDots(local, remoteHints.least(others))
     const table = new Map([[this.#placeholderOf(selfId), plainReport(selfId, 0)]])
@@ -98,8 +105,8 @@ export class Reporter {
       }
       const last = id === dotGenerator.incarnation ? dotGenerator.counter : ended
       // A member that has not answered may hold hints. If their partitions are unknown too, the report stays at 0.
-      const unknown = silent.flatMap((peer) => this.#partitionsHeldBy(peer, id))
-      const isBounded = unknown.every((partition) => partition !== null)
+      const held = silent.map((peer) => this.#recordHeldPartitions(peer, id))
+      const isBounded = held.every((partitions) => partitions !== null)
       const upTo = hints !== null && isBounded ? remoteHints.settledUpTo(id, last) : 0
       const lower = new Map<number, number>()
       for (const [partition, counters] of hints ?? []) {
@@ -107,7 +114,7 @@ export class Reporter {
         if (least !== undefined && least <= upTo) lower.set(partition, least - 1)
       }
       if (isBounded && upTo > 0) {
-        for (const partition of unknown) lower.set(partition, 0)
+        for (const partition of held.flat()) lower.set(partition, 0)
       }
       table.set(id, { member, upTo, lower })
     }
@@ -131,25 +138,33 @@ export class Reporter {
     for (const [level, entries] of byLevel) {
       while (level <= archiveLevelMax && entries.length >= archiveEntriesMin) {
         const ids = entries.splice(0, archiveEntriesMax).map(([id]) => id)
-        created.set(archives.create(level, ids), plainReport(`#${level}`, ended))
+        created.set(archives.create(level, ids), plainReport(archiveMemberAt(level), ended))
       }
     }
     this.#reports.learn(created)
     return created.size > 0
   }
 
-  /** Whether the peer has yet to tell its hints for the incarnation. This node tracks those of its running one by itself. */
+  /**
+   * Whether the peer has yet to say which hints it holds for the incarnation. No answer is needed for the running
+   * incarnation, because this node tracks those hints itself.
+   */
   #owesAnswer(peer: string, id: Incarnation): boolean {
     const { dotGenerator, remoteHints } = this.#options
     return id !== dotGenerator.incarnation && !remoteHints.hasAnswered(peer, id)
   }
 
   /**
-   * The partitions in which a member that has not answered may hold hints with the writes of an ended incarnation; null if that
-   * could be any. It may have been a fallback in an earlier ring, so the partitions that hints held down in the last report count
-   * too. The first result stays, because a later ring gives the member other partitions, but none of these writes.
+   * Returns the partitions in which a silent member may hold hints with the writes of an ended incarnation, or null if
+   * they could be in any partition.
+   *
+   * The member may have been a fallback in an earlier ring. So the result includes the partitions for which the last
+   * report gave a lower counter because of hints.
+   *
+   * The first result is recorded and reused. A later ring may give the member other partitions, but the incarnation has
+   * ended and sends it no more writes.
    */
-  #partitionsHeldBy(peer: string, id: Incarnation): number[] | null {
+  #recordHeldPartitions(peer: string, id: Incarnation): number[] | null {
     const { dotGenerator, partitionsAwaiting } = this.#options
     // Without the coordinator's disk, a hint in any partition may be the last copy of a write.
     if (!dotGenerator.ended.includes(id)) return null

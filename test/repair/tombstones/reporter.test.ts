@@ -24,7 +24,8 @@ function open(options: Partial<ReporterOptions> = {}) {
   const reporter = new Reporter({ ...defaults, ...options }, reports)
   /** Reports after these peers have answered that they hold no hints. */
   const reportAfter = (...peers: string[]) => {
-    for (const peer of peers) remoteHints.ask(peer, [...reporter.unsettled().keys()])?.(new Map())
+    for (const peer of peers)
+      remoteHints.ask(peer, [...reporter.refreshUnsettled().keys()])?.(new Map())
     reporter.report()
   }
   const counter = (id: string, partition = 0) =>
@@ -67,7 +68,7 @@ describe('a report', () => {
     assert.deepEqual(counters(), [3, 3, 3])
     reportAfter('n3')
     assert.deepEqual(counters(), [ended, ended, 3])
-    assert.deepEqual([...reporter.unsettled().keys()], ['running.'])
+    assert.deepEqual([...reporter.refreshUnsettled().keys()], ['running.'])
   })
 
   test('waits for a member that is down only where it is a fallback, or where hints were reported', () => {
@@ -80,7 +81,7 @@ describe('a report', () => {
     assert.deepEqual(counters(), [5, 5, 3])
     reportAfter('n2')
     assert.deepEqual(counters(), [ended, 5, 3])
-    assert.deepEqual(reporter.awaited, ['n3'])
+    assert.deepEqual(reporter.refreshAwaited(), ['n3'])
     reportAfter('n3')
     assert.deepEqual(counters(), [ended, ended, ended])
   })
@@ -102,9 +103,9 @@ describe('a report', () => {
     const { reports, remoteHints, reporter } = open({ dotGenerator })
     reports.learn(new Map([['removed.', reportOf('n9', 3)]]))
     remoteHints.ask('n2', ['removed.'])?.(new Map([[0, new Map([['removed.', 2]])]]))
-    assert.deepEqual(reporter.awaited, ['n2', 'n3'])
+    assert.deepEqual(reporter.refreshAwaited(), ['n2', 'n3'])
     reports.learn(new Map([['removed.', reportOf('n9', ended)]]))
-    assert.deepEqual(reporter.awaited, [])
+    assert.deepEqual(reporter.refreshAwaited(), [])
   })
 
   test('omits an incarnation that has not written', () => {
