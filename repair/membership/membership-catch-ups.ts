@@ -77,7 +77,7 @@ export class MembershipCatchUps implements CatchUpGoals {
 
   /** The partitions that still need a session. */
   get waiting(): readonly number[] {
-    return [...this.#current().keys()]
+    return [...this.#syncFindings().keys()]
   }
 
   /** Why the catch-ups are stalled, or null if they make progress. */
@@ -104,21 +104,21 @@ export class MembershipCatchUps implements CatchUpGoals {
   }
 
   /**
-   * Assigns each partition to the nearest peer that can help, and puts those with the fewest running copies first. A
-   * partition that has no source left is marked as filled instead.
+   * Marks the partitions that have no source left as filled, and returns the sessions that the others need. Each
+   * partition goes to the nearest peer that can help. The partitions with the fewest running copies come first.
    */
-  wanted(): WantedCatchUp[] {
+  review(): WantedCatchUp[] {
     const { filled, refusal, copiesOf } = this.#options
     const hasRoom = refusal() === null
-    const ready = [...this.#current()].filter(
+    const ready = [...this.#syncFindings()].filter(
       ([partition]) => (hasRoom || filled.has(partition)) && this.#outgoing.isFree(partition)
     )
     ready.sort(([a], [b]) => copiesOf(a) - copiesOf(b))
-    const byPeer = Map.groupBy(ready, ([partition, found]) => this.#choosePeer(partition, found))
+    const byPeer = Map.groupBy(ready, ([partition, found]) => this.#takeNextPeer(partition, found))
     const wanted: WantedCatchUp[] = []
     for (const [peer, group] of byPeer) {
       const partitions = group.map(([partition]) => partition)
-      if (peer === null) this.#handleUnreachable(partitions)
+      if (peer === null) this.#finishOrReport(partitions)
       else wanted.push({ peer, partitions })
     }
     // The peer with the most partitions goes first, so that all sources finish together.
@@ -132,12 +132,12 @@ export class MembershipCatchUps implements CatchUpGoals {
       filled.has(partition) ? 'proofs' : 'fills'
     )
     const partitions = [...fills.slice(0, fillsPerSession), ...proofs]
-    const findings = this.#current()
+    const findings = this.#syncFindings()
     const conclude = (outcome: SessionOutcome, failures: number) => {
       const { rowsReceived: rows, dataBytesReceived: bytes } = outcome.counters
       this.rowsReceived += rows
       // A session of an earlier ring epoch proves nothing, but its rows still count as moved.
-      if (findings !== this.#current()) return this.#finish([], [], { rows, bytes })
+      if (findings !== this.#syncFindings()) return this.#finish([], [], { rows, bytes })
       for (const partition of partitions) this.#note(peer, partition, outcome)
       const caughtUp = partitions.filter((partition) => hasCaughtUp(outcome, partition))
       this.#finish(partitions, caughtUp, { rows, bytes })
@@ -146,8 +146,8 @@ export class MembershipCatchUps implements CatchUpGoals {
     return { partitions, conclude }
   }
 
-  /** Returns the findings of the present ring epoch. A new epoch starts afresh, because only its own sessions count. */
-  #current(): Map<number, Findings> {
+  /** Discards the findings if the ring epoch has changed, and returns the present ones. Only the sessions of the present epoch count. */
+  #syncFindings(): Map<number, Findings> {
     const ring = this.#options.ring()
     if (ring === this.#ring) return this.#findings
     this.#ring = ring
@@ -193,7 +193,7 @@ export class MembershipCatchUps implements CatchUpGoals {
   }
 
   /** Chooses the nearest peer that has not failed, and starts over once all have. Null means that none is up. */
-  #choosePeer(partition: number, found: Findings): string | null {
+  #takeNextPeer(partition: number, found: Findings): string | null {
     const reachable = this.#preferred(partition, found).filter(this.#options.isUp)
     if (reachable.every((id) => found.failed.has(id))) found.failed.clear()
     return reachable.find((id) => !found.failed.has(id)) ?? null
@@ -210,7 +210,7 @@ export class MembershipCatchUps implements CatchUpGoals {
   }
 
   /** Handles the partitions for which no peer is up. It finishes those that have no source left, and reports the others. */
-  #handleUnreachable(partitions: readonly number[]): void {
+  #finishOrReport(partitions: readonly number[]): void {
     this.#finish(partitions, [], nothingMoved)
     for (const partition of partitions) {
       const found = this.#findings.get(partition)
@@ -236,7 +236,7 @@ export class MembershipCatchUps implements CatchUpGoals {
     const [first] = outcome.partitions.values()
     const isBusy = outcome.end === 'busy' || first?.verdict === 'busy'
     if (failures === 0) this.#lastProblem = null
-    else if (!isBusy) this.#lastProblem = `${peer}: ${outcome.reason || first?.reason}`
+    else if (!isBusy) this.#lastProblem = `${peer}: ${failureReasonOf(outcome)}`
     else if (failures > usualRefusals) this.#lastProblem = waitsForTurn + peer
   }
 
@@ -267,4 +267,11 @@ export class MembershipCatchUps implements CatchUpGoals {
     const isGone = (id: string) => !isUp(id) && newestLayout()?.dead.includes(id) === true
     return this.#candidates(partition, found).every((id) => found.unfilled.has(id) || isGone(id))
   }
+}
+
+/** Tells an operator why no partition has caught up in a session. */
+function failureReasonOf({ end, reason, partitions }: SessionOutcome): string {
+  if (reason !== '') return reason
+  const [first] = partitions.values()
+  return first?.reason ?? `the session compared no partition (${end})`
 }

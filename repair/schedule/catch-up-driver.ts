@@ -13,8 +13,8 @@ import type { QueueEntry } from './session-queue.ts'
 export interface CatchUpGoals {
   /** The rank of the sessions in the queue, and the name under which they are reported. */
   readonly kind: 'ballots' | 'membership'
-  /** The sessions that would help now, the most urgent first. */
-  wanted(): readonly WantedCatchUp[]
+  /** Settles the goals that need no session, and returns the sessions that would help now, the most urgent first. */
+  review(): readonly WantedCatchUp[]
   /** Chooses the partitions of a session among the wanted ones that are in no other session. */
   begin(peer: string, free: readonly number[]): PlannedCatchUp
 }
@@ -64,7 +64,7 @@ export class CatchUpDriver {
 
   /** Returns the entries for the session queue. */
   queued(): QueueEntry[] {
-    return this.#goals.wanted().map(({ peer, partitions }) => ({
+    return this.#goals.review().map(({ peer, partitions }) => ({
       peer,
       partitions,
       reason: this.#goals.kind,

@@ -141,7 +141,7 @@ export class BallotCatchUps implements CatchUpGoals {
     this.reconsider()
   }
 
-  wanted(): WantedCatchUp[] {
+  review(): WantedCatchUp[] {
     // A missing vote is more urgent than a low bound.
     const { votes = [], others = [] } = Object.groupBy(this.#open, ({ attempt }) =>
       attempt?.goal === 'vote' ? 'votes' : 'others'

@@ -63,13 +63,13 @@ function setUp(options: { readonly answer?: Script } = {}) {
   const records = new Map<string, Buffer>()
   const world = {
     ring: ringWith('n1', 'n2', 'n3'),
-    pace: { state: 'running', bytesPerSecond: 1, reason: '' } satisfies Pace as Pace,
+    pace: { state: 'running', bytesPerSecond: 1, reason: null } satisfies Pace as Pace,
     awaitsVotes: false,
     concurrency: 2
   }
   const ring = () => world.ring
   const service = new RepairService({
-    ballotCatchUps: { kind: 'ballots', wanted: () => [], begin: () => assert.fail() },
+    ballotCatchUps: { kind: 'ballots', review: () => [], begin: () => assert.fail() },
     awaitsVotes: () => world.awaitsVotes,
     selfId: 'n1',
     enabled: true,
@@ -259,7 +259,7 @@ describe('the repair service', () => {
     await time.advance(5 * intervalMs)
     assert.equal(begun.length, 0)
     assert.equal(service.reasonFor('n3'), 'paused: foreground p99 83 ms is above 50 ms')
-    world.pace = { state: 'running', bytesPerSecond: 1, reason: '' }
+    world.pace = { state: 'running', bytesPerSecond: 1, reason: null }
     await time.advance(1500)
     assert.equal(begun.length, 2)
   })

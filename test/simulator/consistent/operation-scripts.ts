@@ -338,7 +338,7 @@ export const operationScripts = {
       await s.catchUp('ABCD', 'askProgress')
       await s.cluster.untilPhase('joint')
       const { membershipCatchUps } = s.node('D').repair.service
-      membershipCatchUps.wanted = () => []
+      membershipCatchUps.review = () => []
       assert.ok(membershipCatchUps.waiting.includes(s.k.partition))
       await s.catchUp('ABCD', 'askProgress')
       assert.deepEqual(s.node('D').repair.ballots.catchUps.holdups, [])
