@@ -71,10 +71,12 @@ export class Grouping {
     const loadOf = ({ members, partitions }: Home) => partitions.size / this.#capacityOf(members)
     const loadWithOneMore = ({ members, partitions }: Home) =>
       (partitions.size + 1) / this.#capacityOf(members)
-    const emptiest = () => maxBy(homes, (home) => -loadWithOneMore(home))
+    const emptiest = () =>
+      homes.reduce((best, home) => (loadWithOneMore(home) < loadWithOneMore(best) ? home : best))
     for (const [partition, ids] of table.entries()) {
       // The emptiest group comes first, so that it wins a tie.
-      const candidates = [emptiest(), ...ids.flatMap((id) => homeOf.get(id) ?? [])]
+      const holders = ids.map((id) => homeOf.get(id)).filter((home) => home !== undefined)
+      const candidates = [emptiest(), ...holders]
       maxBy(candidates, (home) => copiesIn(home, partition)).partitions.add(partition)
     }
     // The fullest group passes partitions to the emptiest for as long as that evens out the load.

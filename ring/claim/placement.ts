@@ -92,7 +92,7 @@ export function partOf<Member extends Claimant>(
   members: readonly Member[]
 ): Member[][] {
   const byId = mapById(members)
-  return table.map((ids) => ids.flatMap((id) => byId.get(id) ?? []))
+  return table.map((ids) => ids.map((id) => byId.get(id)).filter((member) => member !== undefined))
 }
 
 /** The number of copies that a member has beyond its quota. It is negative if the member lacks some. */

@@ -214,7 +214,7 @@ function receiverDangers(
   const dangers = hosts
     .shorten(silent)
     .map((name) => `${name} would get partitions, but does not answer`)
-  const disks = nodes.flatMap(({ id }) => answers.get(id) ?? [])
+  const disks = nodes.map(({ id }) => answers.get(id)).filter((answer) => answer !== undefined)
   const freeBytes = Math.min(...disks.map((disk) => disk.freeBytes ?? Infinity))
   const bytesIn = sumOf(nodes, (node) => node.bytesIn)
   const neededBytes =

@@ -293,7 +293,10 @@ export class Founding {
     const { selfId, config, cluster, peers } = this.#parts
     const { seeds } = peers
     const { expectedNodes } = config.cluster
-    const empty = [selfId, ...seeds.flatMap((seed) => (seed.kind === 'empty' ? seed.nodeId : []))]
+    const empty = [
+      selfId,
+      ...seeds.filter((seed) => seed.kind === 'empty').map((seed) => seed.nodeId)
+    ]
     const emptyHosts = new Set(empty.map((id) => cluster.member(id)?.host ?? id))
     const doubtful = seeds.filter(({ kind }) => kind !== 'empty')
     const isComplete = expectedNodes > 0 && emptyHosts.size >= expectedNodes
@@ -326,7 +329,8 @@ export class Founding {
     }
     // A seed is up before its member record has arrived. A founding in between would leave it out.
     const unrecorded = peers.seeds
-      .flatMap((one) => (one.kind === 'empty' ? one.nodeId : []))
+      .filter((seed) => seed.kind === 'empty')
+      .map((seed) => seed.nodeId)
       .filter((id) => cluster.member(id) === undefined)
     const [connecting] = [...peers.awaited, ...unrecorded]
     return connecting === undefined ? null : `node ${selfId} is still connecting to ${connecting}`

@@ -1,6 +1,7 @@
+import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
-import { mapById, sumOf } from '../../core/lists.ts'
+import { mapById, sum, sumOf } from '../../core/lists.ts'
 import { sortedByKey } from '../../core/order.ts'
 import { type ChangeStep, copiesOn, type Placement } from '../../ring/layout.ts'
 import { firstFilledFor, sourcesFor } from '../../ring/membership/sources.ts'
@@ -79,16 +80,13 @@ export function describePlan(
     Math.max(0, ...living.map((node) => node[field]))
   const secondsAtCap = most('bytesIn') / config.repair.maxBytesPerSecond
   const seconds = plannedSeconds(shifts.length, most('rowsIn'), most('rowsOut'), secondsAtCap)
-  const { members, replicas, steps, dead } = proposal
+  const { steps, dead } = proposal
   const base = cluster.newestLayout?.id ?? ring.epoch
   const { added, notes } = setupDangersOf(parts, proposal, answers)
   const warnings =
     steps.length === 0 ? [] : dangersOf(parts, proposal, nodes, answers).concat(added)
-  // The digest covers the dangers, so that force accepts only the ones that the operator has seen.
-  const dangers = warnings.map(gistOf)
-  const shown = JSON.stringify([base, steps, dead, members, replicas, dangers])
   return {
-    digest: toHex(hash128(Buffer.from(shown))),
+    digest: digestOf(base, proposal, warnings),
     changes: steps,
     removed: dead,
     reasons: reasonsForMoves(ring.inForce.at(-1) ?? proposal, proposal),
@@ -99,6 +97,16 @@ export function describePlan(
     warnings,
     notes
   }
+}
+
+/**
+ * Returns the digest by which a commit names the plan that the operator has seen. `base` identifies the layout that the
+ * plan starts from. The digest covers the dangers, so that force accepts only the ones that were shown.
+ */
+function digestOf(base: string, proposal: Proposal, warnings: readonly string[]): string {
+  const { members, replicas, steps, dead } = proposal
+  const shown = JSON.stringify([base, steps, dead, members, replicas, warnings.map(gistOf)])
+  return toHex(hash128(Buffer.from(shown)))
 }
 
 /** Splits the dangers of the planned layout into those that the change adds, and the notes about those that exist already. */
@@ -127,13 +135,15 @@ function gistOf(danger: string): string {
 function shiftsOf(ring: Ring, proposal: Proposal, answers: ProgressAnswers): Shift[] {
   // Each node with data has sampled the size of its rows. The plan uses the mean of those samples.
   const samples = [...answers.values()].map(({ rowBytes }) => rowBytes).filter((size) => size > 0)
-  const rowBytes = sumOf(samples, (size) => size / samples.length)
-  return proposal.replicas.flatMap((after, id) => {
+  const rowBytes = samples.length === 0 ? 0 : sum(samples) / samples.length
+  const shifts: Shift[] = []
+  for (const [id, after] of proposal.replicas.entries()) {
     const before = ring.inForce.at(-1)?.replicas[id] ?? []
-    if (before.length === after.length && before.every((node) => after.includes(node))) return []
+    if (before.length === after.length && before.every((node) => after.includes(node))) continue
     const rows = rowsIn(answers, id)
-    return { id, before, after, rows, bytes: Math.round(rows * rowBytes) }
-  })
+    shifts.push({ id, before, after, rows, bytes: Math.round(rows * rowBytes) })
+  }
+  return shifts
 }
 
 function total(shifts: readonly Shift[], field: 'rows' | 'bytes'): number {
@@ -166,9 +176,15 @@ function movesOf(
     }
     const bySource = Map.groupBy(gainedBy(member.id, shifts), sourceOf)
     return [...bySource.keys()].sort().map((from) => {
-      const moved = bySource.get(from) ?? []
-      const sizes = { rows: total(moved, 'rows'), bytes: total(moved, 'bytes') }
-      return { from, to: member.id, partitions: moved.length, ...sizes }
+      const moved = bySource.get(from)
+      assert(moved !== undefined, 'a source has partitions')
+      return {
+        from,
+        to: member.id,
+        partitions: moved.length,
+        rows: total(moved, 'rows'),
+        bytes: total(moved, 'bytes')
+      }
     })
   })
 }
