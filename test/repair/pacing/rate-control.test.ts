@@ -28,12 +28,14 @@ const beatMs = 250
 const times = (count: number, observation: GovernorSample) =>
   Array.from({ length: count }, (_, i) => ({ ...observation, nowMs: i * beatMs }))
 
+const stateOf = (control: RateControl) => control.pace.state
+
 const mean = (values: readonly number[]) => values.reduce((a, b) => a + b, 0) / values.length
 
 describe('rate control', () => {
   it('ignores event-loop delay if there are no requests', () => {
     const { pace } = stepped(times(20, { ...alone, eventLoopDelayMs: 500 }))
-    assert.deepEqual(pace, { state: 'running', bytesPerSecond: 1_000_000, reason: '' })
+    assert.deepEqual(pace, { state: 'running', bytesPerSecond: 1_000_000, reason: null })
   })
 
   it('slows ordinary repair down from 16 MiB a second if the limit is higher', () => {
@@ -87,25 +89,25 @@ describe('rate control', () => {
 
   it('resumes at a low rate and returns to the full rate', () => {
     const control = stepped(times(10, slow(400)))
-    assert.equal(control.pace.state, 'paused')
+    assert.equal(stateOf(control), 'paused')
     assert.equal(control.step(calm).state, 'slowed')
     assert.match(control.pace.reason ?? '', /400 ms is above 50 ms; that is over/)
     assert.ok(control.pace.bytesPerSecond > 0 && control.pace.bytesPerSecond < 100_000)
     for (const observation of times(41, calm)) control.step(observation)
-    assert.equal(control.pace.state, 'running')
+    assert.equal(stateOf(control), 'running')
   })
 
   it('resumes against a measured baseline if the pause does not help', () => {
     const control = stepped(times(20, slow(200)))
-    assert.equal(control.pace.state, 'paused')
+    assert.equal(stateOf(control), 'paused')
     for (const observation of times(10, slow(200))) control.step(observation)
-    assert.equal(control.pace.state, 'slowed')
+    assert.equal(stateOf(control), 'slowed')
     assert.match(
       control.pace.reason ?? '',
       /200 ms is above 50 ms; requests were slow without repair too/
     )
     for (const observation of times(41, slow(290))) control.step(observation)
-    assert.equal(control.pace.state, 'running')
+    assert.equal(stateOf(control), 'running')
     assert.equal(control.step(slow(310)).state, 'slowed')
   })
 
@@ -124,7 +126,7 @@ describe('rate control', () => {
     for (const seen of times(10, { ...slow(200), isUrgent: true })) control.step(seen)
     assert.match(control.pace.reason ?? '', /requests were slow without repair too/)
     for (const seen of times(41, { ...slow(200), isUrgent: true })) control.step(seen)
-    assert.equal(control.pace.state, 'running')
+    assert.equal(stateOf(control), 'running')
   })
 
   it('adds up short pauses to one baseline', () => {
@@ -161,7 +163,7 @@ describe('rate control', () => {
     assert.equal(stepped(times(20, behind)).pace.state, 'paused')
     const { pace } = stepped(times(40, behind))
     assert.equal(pace.bytesPerSecond, lowest)
-    assert.match(pace.reason, /3 KiB wait for the disk/)
+    assert.match(pace.reason ?? '', /3 KiB wait for the disk/)
   })
 
   it('keeps a twentieth of its rate in each minute under any load', () => {
@@ -201,7 +203,7 @@ describe('rate control', () => {
           assert.ok(bytesPerSecond <= limits.bytesPerSecondMax)
           assert.equal(bytesPerSecond === 0, state === 'paused')
           assert.ok(bytesPerSecond >= half || !seen.isUrgent)
-          assert.equal(reason === '', state === 'running')
+          assert.equal(reason === null, state === 'running')
           const isCalm =
             (seen.foregroundP99Ms === null ||
               Math.max(seen.foregroundP99Ms, seen.eventLoopDelayMs) <= 50) &&
