@@ -4,6 +4,7 @@ import { keyText } from '../../core/key-text.ts'
 import { getOrCreate } from '../../core/maps.ts'
 import type { Clock } from '../../core/ports.ts'
 import { isoTime } from '../../core/wording.ts'
+import type { QuorumSpec } from '../../ring/quorum.ts'
 import { joinForRestore } from '../../storage/documents/document-versions.ts'
 import type { Quarantined, QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import { bucketNameOf, modeOf, typeOf } from '../../storage/rows/stored-bucket.ts'
@@ -13,7 +14,6 @@ import { emptyVector } from '../../storage/versions/version-vector.ts'
 import { expiryAfter, type Write, type WriteContext } from '../../storage/versions/write.ts'
 import type { QuarantineApi, QuarantineEntry } from '../api/repair-api.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import type { Config } from '../config/schema.ts'
 import type { ConsistentKeys } from '../data/consistent-keys.ts'
 import { etagOf } from '../data/data-request.ts'
 import type { DataService } from '../data/data-service.ts'
@@ -24,10 +24,13 @@ import type { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
 interface QuarantineParts {
   readonly selfId: string
   readonly clock: Clock & { agreedMs(): number }
-  readonly config: Config
-  readonly disk: DiskWatch
+  /** The write quorum of a restore. */
+  readonly w: QuorumSpec
+  /** The time limit of each read and write of a restore. */
+  readonly timeoutMs: number
+  readonly disk: Pick<DiskWatch, 'checkRoom' | 'unlessFull'>
   readonly cluster: Pick<ClusterState, 'generations'>
-  readonly quarantine: QuarantineStore
+  readonly quarantine: Pick<QuarantineStore, 'list' | 'get' | 'drop'>
   readonly reads: Pick<ReadCoordinator, 'read'>
   readonly writes: Pick<WriteCoordinator, 'write'>
   readonly consistentKeys: Pick<ConsistentKeys, 'get' | 'set'>
@@ -73,24 +76,24 @@ export class QuarantineAdmin implements QuarantineApi {
   }
 
   async #restore(id: string): Promise<void> {
-    const { quarantine, writes, clock, config, disk, cluster } = this.#parts
+    const { quarantine, writes, clock, w, timeoutMs, disk, cluster } = this.#parts
     const entry = await quarantine.get(id)
     if (entry === null || cluster.generations.isDropped(entry.key.bucket)) throw this.#notFound(id)
     const wantedMs = clock.monotonic()
     const change = writeOf(entry, clock.now())
-    // Without room to drop the entry, the value could be restored twice.
+    // A full disk would keep the entry after the write, and the operator could then restore the value twice.
     disk.checkRoom()
     if (typeOf(entry.key) === 'consistent') await this.#restoreConsistent(entry)
     else if (entry.version.lifetime) await this.#restoreDocument(entry)
-    else if (!(await this.#isRestored(entry))) {
+    else if ((await this.#checkRestorable(entry)) === 'missing') {
       await writes.write({
         key: entry.key,
         change,
-        w: config.replication.w,
+        w,
         localRegion: undefined,
         sloppy: false,
         returnObject: false,
-        timeoutMs: config.http.defaultTimeoutMs,
+        timeoutMs,
         wantedMs,
         stillWanted: undefined,
         notAfterMs: null,
@@ -101,27 +104,31 @@ export class QuarantineAdmin implements QuarantineApi {
   }
 
   /**
-   * Whether the key already has the value. Several nodes may have quarantined the same version, and restoring it from
-   * each would create identical siblings.
+   * Reads the key, and returns whether the value is already present. Several nodes may have quarantined the same version,
+   * and restoring it from each would create identical siblings.
+   *
+   * Errors: `precondition_failed` if the key has another value in an `lww` bucket, and the quorum errors.
    */
-  async #isRestored({ id, key, version }: Quarantined): Promise<boolean> {
-    const { reads, clock, config } = this.#parts
-    const timeoutMs = config.http.defaultTimeoutMs
+  async #checkRestorable({ id, key, version }: Quarantined): Promise<'present' | 'missing'> {
+    const { reads, clock, timeoutMs } = this.#parts
     const read = { r: 'quorum', timeoutMs, sloppy: false, atLeast: null } as const
     const { versions } = await reads.read(key, read)
     const live = liveVersions(versions, clock.agreedMs())
-    if (live.some((one) => isEquivalent(one, version))) return true
-    if (modeOf(key) !== 'lww' || live.length === 0) return false
+    if (live.some((one) => isEquivalent(one, version))) return 'present'
+    if (modeOf(key) !== 'lww' || live.length === 0) return 'missing'
     throw hasValueAgain(id, key)
   }
 
-  /** Imports the fields of the version, unless the key has a document. That document may have counted the same patches. */
+  /**
+   * Writes the fields of the version as a new document. It refuses if the key has a document, because that document may
+   * already include the same patches, and its counters would then count them twice.
+   */
   async #restoreDocument({ id, key, version }: Quarantined): Promise<void> {
     const { data } = this.#parts
     const [exported] = joinForRestore([version], 0)
     if (!exported?.value) return
     const siblings = [{ ...exported, value: exported.value }]
-    const { outcome } = await data.set(bucketNameOf(key.bucket), String(key.key), {
+    const { outcome } = await data.set(bucketNameOf(key.bucket), keyText(key.key), {
       siblings,
       ifPresent: 'keep',
       ignoresQuota: true

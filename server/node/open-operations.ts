@@ -141,7 +141,8 @@ function openQuarantineAdmin({
   requests
 }: OperationsNeeds): QuarantineAdmin {
   return new QuarantineAdmin({
-    config: ports.config,
+    w: ports.config.replication.w,
+    timeoutMs: ports.config.http.defaultTimeoutMs,
     disk: storage.disk,
     selfId: network.selfId,
     cluster: network.cluster,
