@@ -1,22 +1,26 @@
 import { setImmediate, setTimeout } from 'node:timers/promises'
 import { assert } from '../../core/assert.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
-import type { Span, Trace } from '../../core/trace.ts'
+import type { Span, Trace, Tracer } from '../../core/trace.ts'
+import type { NodeEnvironment } from '../api/environment.ts'
+import type { AdmissionApi, StatisticsApi } from '../api/gateway-api.ts'
 import {
   checkAllBuckets,
   checkGrant,
   type Grant,
   type Role
 } from '../cluster/access/permissions.ts'
-import { type Hold, openGroup, strangers } from '../process/fair-share.ts'
+import { type FairShare, type Hold, openGroup, strangers } from '../process/fair-share.ts'
 import type { Party } from '../process/party-usage.ts'
 import type { AuditedCaller } from './audit-log.ts'
-import { isRejection, type Rejection } from './authenticator.ts'
+import { type Authenticator, isRejection, type Rejection } from './authenticator.ts'
 import type { Credential } from './credential.ts'
-import type { Gateway } from './gateway.ts'
+import type { RequestMetrics } from './request-metrics.ts'
 import { type GatewayOperation, requestTreatments } from './request-treatments.ts'
+import type { ResumeGate } from './resume-gate.ts'
 import { reportSlowRequest } from './slow-request.ts'
 import { joinBatch, loadOf } from './tick-batching.ts'
+import type { TokenRates } from './token-rates.ts'
 
 /** What the gateway needs to know about the sender of a request. Each protocol implements it. */
 export interface Caller extends AuditedCaller {
@@ -26,6 +30,28 @@ export interface Caller extends AuditedCaller {
   readonly id?: string | number
   /** The client's W3C header, unchecked. */
   readonly traceparent?: string | undefined
+}
+
+/** The checks that a request must pass, and the limits that it counts against. */
+interface TicketChecks {
+  readonly authenticator: Pick<Authenticator, 'identify'>
+  readonly rates: Pick<TokenRates, 'take'>
+  readonly admission: Pick<AdmissionApi, 'unreadiness' | 'wasPaused'>
+  readonly resumeGate: Pick<ResumeGate, 'opened'>
+  readonly memory: Pick<FairShare, 'hold'>
+  readonly dataRequests: Pick<FairShare, 'hold' | 'used'>
+  readonly adminRequests: Pick<FairShare, 'hold' | 'used'>
+  readonly scans: Pick<FairShare, 'hold'>
+  readonly batches: Pick<FairShare, 'hold'>
+}
+
+/** The parts of the gateway that a ticket uses: the checks, and the places where it records the request. */
+interface TicketGateway extends TicketChecks {
+  readonly environment: NodeEnvironment
+  readonly statistics: StatisticsApi
+  readonly metrics: Pick<RequestMetrics, 'record'>
+  /** Null if tracing is off. */
+  readonly tracer: Tracer | null
 }
 
 /** The scope of a request that names no bucket, or whose handler hides the buckets that the access token does not match. */
@@ -40,18 +66,19 @@ export type Scope = string | typeof noBucket | typeof everyBucket
 const catchUpMs = 100
 /** How many buckets the record of a slow request names. */
 const notedBucketsMax = 8
+const noNodes: readonly string[] = []
 
 /**
- * Takes one request through the gateway. A protocol calls `refusal` and `checkReady` when the request begins,
+ * Takes one request through the gateway. A protocol calls `authorize` and `checkReady` when the request begins,
  * `start` once it has arrived completely, and `finish` when it answers, also with an error.
  */
 export class Ticket implements Trace {
   span: Span | null = null
-  waitedFor: Trace['waitedFor'] = ''
+  waitedFor: Trace['waitedFor'] = noNodes
   readonly party: Party
   /** The memory of the request. Its body, its reads and writes and its response each take a part. */
   readonly memory: Hold
-  readonly #gateway: Gateway
+  readonly #gateway: TicketGateway
   readonly #caller: Caller
   #operation: GatewayOperation
   readonly #arrivedMs: number
@@ -68,7 +95,7 @@ export class Ticket implements Trace {
   #isFinished = false
   readonly #buckets: string[] = []
 
-  constructor(gateway: Gateway, caller: Caller, operation: GatewayOperation) {
+  constructor(gateway: TicketGateway, caller: Caller, operation: GatewayOperation) {
     const identity = gateway.authenticator.identify(caller.credential)
     const group = isRejection(identity) ? strangers : (identity.name ?? openGroup)
     this.party = { group, address: caller.address }
@@ -80,7 +107,7 @@ export class Ticket implements Trace {
     this.#arrivedMs = gateway.environment.clock.monotonic()
   }
 
-  /** What the client may do. Read it only after `refusal` has returned null. */
+  /** What the client may do. Read it only after `authorize` has returned null. */
   get grant(): Grant {
     assert(!isRejection(this.#identity), 'the request is authorised')
     return this.#identity
@@ -91,8 +118,11 @@ export class Ticket implements Trace {
     return this.#identity.name
   }
 
-  /** Returns why the client may not make the request, or null if it may. It does not throw, so that a flood of wrong tokens is cheap. */
-  refusal(role: Role, scope: Scope): Rejection | AnnealError | null {
+  /**
+   * Checks that the client may make the request, and notes the bucket if it may. Returns the reason for a refusal, or null.
+   * It does not throw, so that a flood of wrong tokens is cheap.
+   */
+  authorize(role: Role, scope: Scope): Rejection | AnnealError | null {
     const identity = this.#identity
     if (isRejection(identity)) return identity
     try {
@@ -105,7 +135,7 @@ export class Ticket implements Trace {
     }
   }
 
-  /** Remembers a bucket of the request, in case it turns out slow. `refusal` does this for the buckets that it allows. */
+  /** Remembers a bucket of the request, in case it turns out slow. `authorize` does this for the buckets that it allows. */
   noteBucket(bucket: string): void {
     if (this.#buckets.length < notedBucketsMax && !this.#buckets.includes(bucket))
       this.#buckets.push(bucket)
@@ -119,7 +149,7 @@ export class Ticket implements Trace {
 
   /**
    * Counts `count` requests against the rate of the access token, of which `paid` were counted before. Call it only after
-   * `refusal` has returned null. Errors: `rate_limited`.
+   * `authorize` has returned null. Errors: `rate_limited`.
    */
   charge(count: number, paid = 0): void {
     const { grant } = this
@@ -217,9 +247,9 @@ export class Ticket implements Trace {
   }
 
   /**
-   * Refuses a write whose client gave up during a process pause. Otherwise: the client times out and writes a newer value
-   * through another node, this node resumes, and the abandoned write supersedes the newer one. The remaining writes of
-   * a batch are refused after any disconnect.
+   * Refuses a write whose client gave up during a process pause. Without this check a write could be lost: the client times
+   * out and writes a newer value through another node, this node resumes, and the abandoned write supersedes the newer one.
+   * The remaining writes of a batch are refused after any disconnect.
    *
    * Resolves with the monotonic time at which the client was known to be waiting. Errors: `not_ready`.
    */
@@ -265,7 +295,7 @@ export class Ticket implements Trace {
       operation: this.#operation,
       status,
       durationMs,
-      waitedFor: String(this.waitedFor) || null,
+      waitedFor: this.waitedFor.length === 0 ? null : String(this.waitedFor),
       traceparent: this.span?.traceparent ?? this.#caller.traceparent,
       buckets: this.#buckets,
       tokenName: this.tokenName

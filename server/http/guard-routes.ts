@@ -6,7 +6,7 @@ import { everyBucket, noBucket, type Scope } from '../gateway/admission-ticket.t
 import { HttpCall, largeBodyBytes } from './http-call.ts'
 import type { App, HttpContext } from './http-context.ts'
 import { sendCommandError, sendError } from './problem.ts'
-import { checkRequest, refusalOf } from './request-checks.ts'
+import { authorizeCall, checkRequest } from './request-checks.ts'
 import { sendLargeBody } from './response.ts'
 import { accessOfRoute, type RouteAccess } from './schemas/route-roles.ts'
 
@@ -65,8 +65,8 @@ export function guardRoutes(app: App, http: HttpContext, health: HealthApi): voi
       await health.started
     const isAction = role === 'admin' && request.method !== 'GET' && request.method !== 'HEAD'
     const scope = scopeOf(request, buckets)
-    if (isAction && call.ticket.refusal(role, scope) === null) auditWhenClosed(request)
-    const refusal = refusalOf(call, role, scope)
+    if (isAction && call.ticket.authorize(role, scope) === null) auditWhenClosed(request)
+    const refusal = authorizeCall(call, role, scope)
     if (refusal !== null) throw refusal
     checkRequest(call)
     if (role !== 'none') {
@@ -101,7 +101,7 @@ export function refuseUnrouted(http: HttpContext, reply: FastifyReply, error: Er
   request.call = new HttpCall(http, request.id, reply.raw, 'other')
   // The path may be that of a consistent key.
   const send = request.url.startsWith('/kv/') ? sendCommandError : sendError
-  send(reply, refusalOf(request.call, 'read', noBucket) ?? error)
+  send(reply, authorizeCall(request.call, 'read', noBucket) ?? error)
 }
 
 function admit({ call }: FastifyRequest): Promise<void> {

@@ -17,7 +17,10 @@ export const largeBodyBytes = 16 * 1024
  * The longest path in an audit line. The log limits only the number of lines, so a client must not choose their length.
  */
 const pathCharactersMax = 256
-/** Secrets are redacted in this much of a URL before it is shortened, because the part of a secret would not be recognised. */
+/**
+ * How much of a URL is searched for secrets. It is more than an audit line shows, because a secret that is cut off would
+ * not be recognised.
+ */
 const redactedCharactersMax = 16 * pathCharactersMax
 /** Matches the name of a token in a path if it is so long that it may be a root token, sent there by mistake. */
 const longTokenName = /(?<=^\/admin\/tokens\/).{16,}/
@@ -118,7 +121,7 @@ export class HttpCall implements Caller, WatchClient {
    * Errors: `overloaded` if there is no room, or if the client has disconnected.
    */
   growResponse(bytes: number): void {
-    const hold = this.#openResponseHold()
+    const hold = this.#ensureResponseHold()
     if (hold === null) throw new AnnealError('overloaded', 'the client has disconnected')
     if (bytes === 0) return
     const { rules, used } = this.http.gateway.memory
@@ -126,9 +129,12 @@ export class HttpCall implements Caller, WatchClient {
     if (isTooLong || !hold.tryKeep(bytes)) throw overloaded(`requests hold ${used} bytes`)
   }
 
-  /** Counts a response that is already built, and so cannot be refused. If memory is short, stalled transfers are still evicted for it. */
+  /**
+   * Counts a response that is already built, and so cannot be refused. If memory is short, it evicts stalled transfers, and
+   * then exceeds the limit if it must.
+   */
   countResponse(bytes: number): void {
-    const hold = bytes < largeBodyBytes ? null : this.#openResponseHold()
+    const hold = bytes < largeBodyBytes ? null : this.#ensureResponseHold()
     if (hold === null || bytes <= hold.amount) return
     if (!hold.tryGrow(bytes - hold.amount)) hold.resize(bytes)
   }
@@ -172,7 +178,7 @@ export class HttpCall implements Caller, WatchClient {
   }
 
   /** Returns the hold of the response, and creates it on first use. Returns null after a disconnect, because no `close` event would release it. */
-  #openResponseHold(): Hold | null {
+  #ensureResponseHold(): Hold | null {
     if (this.request.socket.destroyed) return null
     if (this.#responseHold !== null) return this.#responseHold
     const hold = this.ticket.memory.part()
@@ -183,7 +189,8 @@ export class HttpCall implements Caller, WatchClient {
 }
 
 /** Returns the bearer token of an `Authorization` header, or null if it has none. */
-export function bearerCredential(header = ''): Credential | null {
+export function bearerCredential(header?: string): Credential | null {
+  if (header === undefined) return null
   const token = /^bearer +([!-~]+)$/i.exec(header)?.[1]
   return token === undefined ? null : credentialOf(token)
 }

@@ -60,6 +60,16 @@ interface HttpServerOptions {
   readonly extraRoutes?: ExtraRoutes
 }
 
+/** Percent-encoding turns one byte of a key into at most three characters. */
+const charactersPerKeyByte = 3
+/** The router accepts keys of this many times the limit, so that their route can say in its error how long they are. */
+const routedKeyFactor = 4
+/** The head of a request has room for two keys, such as the prefix and the cursor of a listing. */
+const keysPerHead = 2
+/** The room in the head of a request for everything but keys and the causal context. */
+const otherHeadBytes = 16 * 1024
+const keepAliveMs = 75_000
+
 /** Serves a node over HTTP. Errors: AnnealError if the address cannot be bound. */
 export async function startHttpServer(
   api: NodeApi,
@@ -105,23 +115,24 @@ function createApp(http: HttpContext): App {
     schemaController: {
       compilersFactory: { buildValidator: noCompiler, buildSerializer: noCompiler }
     },
-    // A key that is somewhat too long reaches its route, whose error says how long it is.
-    routerOptions: { maxParamLength: config.limits.maxKeyBytes * 12 }
+    routerOptions: {
+      maxParamLength: config.limits.maxKeyBytes * charactersPerKeyByte * routedKeyFactor
+    }
   }).withTypeProvider()
 }
 
 /** Returns a server that passes the requests of each connection to `route`, one after the other. */
 function createNodeServer({ environment, gateway }: HttpContext, route: RequestListener): Server {
   const { limits, http } = environment.config
-  const encodedKeyBytes = limits.maxKeyBytes * 3
+  const encodedKeyBytes = limits.maxKeyBytes * charactersPerKeyByte
   const options = {
-    // `checkRequest` requires it, with a better error.
+    // `checkRequest` refuses a request without a `Host` header, and gives a better error.
     requireHostHeader: false,
     // `HttpListener` enforces these timeouts.
     requestTimeout: 0,
     headersTimeout: 0,
-    keepAliveTimeout: 75_000,
-    maxHeaderSize: 2 * encodedKeyBytes + givenContextCharactersMax + 16 * 1024
+    keepAliveTimeout: keepAliveMs,
+    maxHeaderSize: keysPerHead * encodedKeyBytes + givenContextCharactersMax + otherHeadBytes
   }
   const serve: RequestListener = (request, response) =>
     afterEarlierRequests(response, gateway.memory, () => route(request, response))
@@ -140,7 +151,7 @@ async function registerRoutes(app: App, http: HttpContext, api: NodeApi): Promis
   const { environment, gateway, host } = http
   const { config, release } = environment
   const replicaCount = () => api.status.replicaCount()
-  // A route keeps the error handler that was set when it was registered, and CORS registers one.
+  // The error handler comes first, because CORS registers a route, and a route keeps the handler that was set at that time.
   app.setErrorHandler((thrown, _request, reply) => sendError(reply, thrown))
   await allowOrigins(app, config.http.cors.origins)
   guardRoutes(app, http, api.health)
@@ -153,8 +164,19 @@ async function registerRoutes(app: App, http: HttpContext, api: NodeApi): Promis
   await registerOpenApi(app, release, replicaCount)
   registerKeyRoutes(app, api.keys, api.watches)
   registerListRoutes(app, api.keys)
-  registerBatchRoute(app, http, api.keys)
-  registerWatchRoute(app, api.watches, api.health)
+  registerBatchRoute(app, {
+    keys: api.keys,
+    runningRequestsMax: config.limits.maxInFlightRequests,
+    memory: gateway.memory,
+    audit: gateway.audit,
+    statistics: gateway.statistics
+  })
+  registerWatchRoute(app, {
+    watches: api.watches,
+    health: api.health,
+    statistics: gateway.statistics,
+    log: environment.log
+  })
   registerClientRingRoute(app, api.status)
   registerBucketRoutes(app, api.buckets)
   registerAdminRoutes(app, api.status, api.storage)

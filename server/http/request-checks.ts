@@ -8,8 +8,8 @@ import type { RequestFailure } from './problem.ts'
 
 const probeUrl = /^\/(livez|readyz)(\?|$)/
 
-/** Returns the reason why the client may not make the request, or null. */
-export function refusalOf(
+/** Checks the client's certificate, and authorises the ticket. Returns the reason for a refusal, or null. */
+export function authorizeCall(
   { http, request, ticket }: HttpCall,
   role: Role | 'none',
   scope: Scope
@@ -18,7 +18,7 @@ export function refusalOf(
     ? clientCertificateProblem(request.socket)
     : null
   if (problem === null || probeUrl.test(request.url ?? ''))
-    return role === 'none' ? null : ticket.refusal(role, scope)
+    return role === 'none' ? null : ticket.authorize(role, scope)
   const advice = "send one from the cluster's CA (ANNEAL_CLIENT_CERT and ANNEAL_CLIENT_KEY)"
   return new AnnealError('unauthenticated', `${problem}: ${advice}`)
 }

@@ -26,7 +26,7 @@ interface Schema {
 
 interface Violation {
   readonly kind: 'wrong-value' | 'unknown-field'
-  /** Such as `ops[2].key`. Empty for the root. */
+  /** The path of the value within the body or the query, such as `ops[2].key`. The path of the root is empty. */
   readonly path: string
   readonly value: unknown
   /** The schema of the value or, if the field is unknown, of its parent. */
@@ -129,9 +129,12 @@ function parameterError({ kind, path, value, schema }: Violation): AnnealError {
 }
 
 function bodyError({ kind, path, value, schema }: Violation): AnnealError {
-  if (kind === 'unknown-field')
-    return badBody(`${path || '""'} is not a field of this call: ${takes(schema)}`, { field: path })
-  const field = path || 'the body'
+  if (kind === 'unknown-field') {
+    // JSON allows a field whose name is empty.
+    const name = path === '' ? '""' : path
+    return badBody(`${name} is not a field of this call: ${takes(schema)}`, { field: path })
+  }
+  const field = path === '' ? 'the body' : path
   const problem = excess(value, schema) ?? `${show(value)}: it must be ${allowed(schema)}`
   return badBody(`${field} is ${problem}`, { field })
 }
@@ -144,6 +147,7 @@ function excess(value: unknown, { maxProperties = Infinity }: Schema): string | 
     : null
 }
 
+/** Lists the fields that an object may have, for an error message. */
 function takes({ properties = {} }: Schema): string {
   return `it takes ${Object.keys(properties).join(', ') || 'none'}`
 }

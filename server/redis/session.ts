@@ -157,7 +157,7 @@ export class Session implements Caller {
 
   /** Checks the access token again, so a revocation applies to the next command. Errors: ReplyError. */
   authorize(role: Role, scope: Scope): void {
-    const refusal = this.#access.reauthenticate() ?? this.#access.refusal(role, scope)
+    const refusal = this.#access.reauthenticate() ?? this.#access.authorize(role, scope)
     if (refusal === null) {
       this.mayWrite = hasRole(this.grant, 'write')
       return

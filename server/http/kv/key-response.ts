@@ -140,8 +140,8 @@ function siblingsResponse(
 ): HttpResponse {
   const isMultipart = prefersOverJson(call.request.headers.accept, 'multipart/mixed')
   const bytes = valueBytesOf(siblings)
-  // Reserve the memory before the body is built. Base64 adds a third.
-  call.holdResponse(isMultipart ? bytes : Math.ceil((bytes * 4) / 3))
+  // The memory is reserved before the body is built.
+  call.holdResponse(isMultipart ? bytes : base64LengthOf(bytes))
   headers['last-modified'] = httpDate(latestTimeOf(siblings))
   if (!isMultipart) {
     headers['content-type'] = 'application/json; charset=utf-8'
@@ -150,6 +150,11 @@ function siblingsResponse(
   const boundary = randomUUID()
   headers['content-type'] = `multipart/mixed; boundary=${boundary}`
   return { status: 300, headers, body: siblingsAsMultipart(siblings, boundary) }
+}
+
+/** Returns the length of `bytes` bytes in base64 without padding. Every three bytes become four characters. */
+function base64LengthOf(bytes: number): number {
+  return Math.ceil((bytes * 4) / 3)
 }
 
 function quorumHeaders(result: KeyView | WriteReceipt): ResponseHeaders {
@@ -174,8 +179,9 @@ function readHeaders(view: KeyView): ResponseHeaders {
 /** Adds the headers that a 304 shares with the full response. */
 function addCacheHeaders(headers: ResponseHeaders, { etag, siblings }: KeyView): void {
   headers['etag'] = `"${etag}"`
+  const [first] = siblings
   if (siblings.length > 1) headers['vary'] = 'Accept'
-  else addExpiry(headers, siblings[0]?.expiresAtMs ?? 0)
+  else if (first !== undefined) addExpiry(headers, first.expiresAtMs)
 }
 
 /** Adds `X-Expires`, unless the expiry is 0, which means never. The standard `Expires` header would allow caches to serve the value until then. */

@@ -3,16 +3,29 @@ import { AnnealError, badBody, type ErrorCode } from '../../../core/errors.ts'
 import { optionalIsoTime } from '../../../core/wording.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import type { KeysApi } from '../../api/data-api.ts'
+import type { StatisticsApi } from '../../api/gateway-api.ts'
 import type { KeyView, WriteReceipt, WriteRequest } from '../../data/data-request.ts'
+import type { AuditLog } from '../../gateway/audit-log.ts'
 import { joinBatch, requestsPerTick } from '../../gateway/tick-batching.ts'
+import type { FairShare } from '../../process/fair-share.ts'
 import type { HttpCall } from '../http-call.ts'
-import type { App, HttpContext } from '../http-context.ts'
+import type { App } from '../http-context.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
 import { readResult } from '../kv/read-result.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { defaultContentType, jsonWithList } from '../kv/value-formats.ts'
 import { problemOf, withApplied } from '../problem.ts'
 import { type BatchOperation, batchSchema } from '../schemas/batch.ts'
+
+/** The parts of the node that the route uses. */
+interface BatchRouteParts {
+  readonly keys: KeysApi
+  /** The setting `limits.maxInFlightRequests`. */
+  readonly runningRequestsMax: number
+  readonly memory: Pick<FairShare, 'hold'>
+  readonly audit: Pick<AuditLog, 'refusal'>
+  readonly statistics: Pick<StatisticsApi, 'countProblem' | 'countBucketRequests' | 'observeKey'>
+}
 
 /** The fields of a result that the metrics need. `code` is present if the operation has failed. */
 interface ResultStatus {
@@ -34,19 +47,20 @@ interface ReceiptJson {
   readonly expires: string | null
 }
 
+/** The share of the limit on running requests that one batch may take. A larger batch might never be admitted. */
+const batchShareMax = 0.25
 const setFields: readonly (keyof BatchOperation)[] = ['siblings', 'ifPresent', 'copies', 'type']
 
 /** `POST /kv/batch`: many operations in one request, each with its own result. A batch is not atomic. */
-export function registerBatchRoute(app: App, { environment }: HttpContext, keys: KeysApi): void {
-  // A batch that takes more of the limit might never be admitted.
-  const partsMax = Math.min(requestsPerTick, environment.config.limits.maxInFlightRequests / 4)
+export function registerBatchRoute(app: App, route: BatchRouteParts): void {
+  const partsMax = Math.min(requestsPerTick, route.runningRequestsMax * batchShareMax)
   const config = { countParts: (body: unknown) => countParts(body, partsMax) }
   app.post('/kv/batch', { schema: batchSchema, config }, async ({ query, body, call }, reply) => {
     const { ticket } = call
     // The request has paid for one operation when it began.
     ticket.charge(Math.max(1, body.ops.length), 1)
     const options = { ...optionsOf(call, query), stillWanted: () => ticket.checkStillWanted() }
-    const results = await new BatchRun(keys, call, options).runAll(body.ops)
+    const results = await new BatchRun(route, call, options).runAll(body.ops)
     const parts = jsonWithList({ atomic: false }, 'results', results)
     return reply.type('application/json; charset=utf-8').send(Buffer.concat(parts))
   })
@@ -70,7 +84,7 @@ function keyOf({ bucket, key }: BatchOperation): string {
 
 /** Runs the operations of one batch. */
 class BatchRun {
-  readonly #keys: KeysApi
+  readonly #route: BatchRouteParts
   readonly #call: HttpCall
   /** The options of the request, which apply to all operations. */
   readonly #options: WriteRequest
@@ -79,8 +93,8 @@ class BatchRun {
   /** The audit log gets only the first refusal of a batch. */
   #hasAuditedRefusal = false
 
-  constructor(keys: KeysApi, call: HttpCall, options: WriteRequest) {
-    this.#keys = keys
+  constructor(route: BatchRouteParts, call: HttpCall, options: WriteRequest) {
+    this.#route = route
     this.#call = call
     this.#options = options
   }
@@ -102,24 +116,24 @@ class BatchRun {
         lastByKey.set(key, result)
         results.push(result)
         // Every operation on a document reads the document.
-        const isDocument = this.#keys.typeOf(operation.bucket) === 'crdt'
+        const isDocument = this.#route.keys.typeOf(operation.bucket) === 'crdt'
         if (operation.op === 'get' || isDocument) reads.push(result)
       }
       if (from + requestsPerTick >= operations.length) break
       // The reads finish before more operations start, because their values take memory.
       await Promise.all([joinBatch(ticket.party, 1), ...reads])
-      // The remaining operations are refused if the access token has ended.
+      // The remaining operations are refused if the access token has expired or has been revoked.
       ticket.reauthenticate()
     }
     return Promise.all(results)
   }
 
   async #runAndRecord(operation: BatchOperation): Promise<Buffer[]> {
-    const { ticket, http } = this.#call
+    const { ticket } = this.#call
     const { status, code, json } = await this.#runIfAllowed(operation)
     if (ticket.hasParts) {
       if (operation.op !== 'set') ticket.finishPart(operation.op, status)
-      if (code !== undefined) http.gateway.statistics.countProblem(code)
+      if (code !== undefined) this.#route.statistics.countProblem(code)
     }
     return json
   }
@@ -128,24 +142,24 @@ class BatchRun {
   async #runIfAllowed(operation: BatchOperation): Promise<OperationResult> {
     const { op, bucket, key } = operation
     const { ticket } = this.#call
-    const { gateway } = this.#call.http
+    const { audit, statistics } = this.#route
     const access = op === 'get' ? 'read' : 'write'
-    const refusal = ticket.refusal(access, bucket)
+    const refusal = ticket.authorize(access, bucket)
     if (refusal !== null) {
-      if (!this.#hasAuditedRefusal) gateway.audit.refusal(this.#call, ticket.tokenName, refusal)
+      if (!this.#hasAuditedRefusal) audit.refusal(this.#call, ticket.tokenName, refusal)
       this.#hasAuditedRefusal = true
       return resultOf(problemOf(withApplied(refusal)))
     }
-    gateway.countBucket(bucket.toWellFormed())
-    gateway.statistics.observeKey(access, bucket, key)
-    // If the operations shared the memory of the request, all of them could overdraw the limit at once.
-    const memory = gateway.memory.hold(ticket.party)
+    statistics.countBucketRequests(bucket.toWellFormed(), 1)
+    statistics.observeKey(access, bucket, key)
+    // Each operation gets a hold of its own. If they shared the hold of the request, all of them could exceed the limit at once.
+    const memory = this.#route.memory.hold(ticket.party)
     try {
       return await this.#run(operation, { ...this.#options, memory })
     } catch (thrown) {
       const error = AnnealError.from(thrown)
       const isCommand =
-        op === 'increment' || op === 'touch' || this.#keys.typeOf(bucket) === 'consistent'
+        op === 'increment' || op === 'touch' || this.#route.keys.typeOf(bucket) === 'consistent'
       return resultOf(problemOf(isCommand ? withApplied(error) : error))
     }
   }
@@ -158,7 +172,7 @@ class BatchRun {
     const options = {
       ...shared,
       conditions: hasConditions ? { ifMatch, ifNoneMatch } : undefined,
-      context: operation.context || undefined,
+      context: contextOf(operation),
       asState: operation.state
     }
     switch (op) {
@@ -182,7 +196,7 @@ class BatchRun {
   async #get({ bucket, key }: BatchOperation, options: WriteRequest): Promise<OperationResult> {
     if (options.conditions !== undefined) throw badBody('a get takes no ifMatch or ifNoneMatch')
     this.#checkRoom()
-    const view = await this.#keys.get(bucket, key, options)
+    const view = await this.#route.keys.get(bucket, key, options)
     this.#checkRoom()
     const result = resultOfView(view)
     this.#growResponse(totalLength(result.json))
@@ -193,7 +207,7 @@ class BatchRun {
     checkPlainWrite(operation)
     const { bucket, key, value, contentType = defaultContentType, ttl } = operation
     if (value === undefined) throw badBody('a put needs a value, in base64')
-    const receipt = await this.#keys.put(bucket, key, {
+    const receipt = await this.#route.keys.put(bucket, key, {
       ...options,
       value: decodeValue(value, 'a put'),
       contentType,
@@ -205,7 +219,7 @@ class BatchRun {
 
   async #delete(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
     checkPlainWrite(operation)
-    const receipt = await this.#keys.delete(operation.bucket, operation.key, options)
+    const receipt = await this.#route.keys.delete(operation.bucket, operation.key, options)
     const { status, context, etag, revision } = receiptJson(receipt)
     return resultOf({ status, context, etag, revision })
   }
@@ -215,7 +229,7 @@ class BatchRun {
     checkFields(operation, ['ops', 'ttl', 'context', 'ifMatch', 'ifNoneMatch'])
     const { bucket, key, ops, ttl } = operation
     const request = { ...options, operations: parseOperations(ops), ttlSeconds: ttl ?? undefined }
-    const { view, context, etag } = await this.#keys.patch(bucket, key, request)
+    const { view, context, etag } = await this.#route.keys.patch(bucket, key, request)
     const receipt = resultOf({ status: 204, context, etag })
     if (view?.state !== 'found') return receipt
     const result = resultOfView(view)
@@ -231,7 +245,7 @@ class BatchRun {
     checkFields(operation, ['by', 'ttl', 'ifMatch', 'ifNoneMatch'])
     const { bucket, key, by, ttl } = operation
     const request = { ...options, ttlSeconds: ttl ?? undefined, by: BigInt(by ?? 1) }
-    const receipt = await this.#keys.increment(bucket, key, request)
+    const receipt = await this.#route.keys.increment(bucket, key, request)
     const value = btoa(String(receipt.value))
     return resultOf({ ...receiptJson(receipt), status: 200, contentType: 'text/plain', value })
   }
@@ -240,7 +254,7 @@ class BatchRun {
     checkFields(operation, ['ttl', 'ifMatch', 'ifNoneMatch'])
     const { bucket, key, ttl } = operation
     const request = { ...options, ttlSeconds: ttl ?? undefined }
-    return resultOf(receiptJson(await this.#keys.touch(bucket, key, request)))
+    return resultOf(receiptJson(await this.#route.keys.touch(bucket, key, request)))
   }
 
   async #set(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
@@ -251,7 +265,7 @@ class BatchRun {
       )
     }
     const request = { ...options, siblings: siblings.map(siblingOfJson), ifPresent, copies, type }
-    return resultOf({ status: 200, ...(await this.#keys.set(bucket, key, request)) })
+    return resultOf({ status: 200, ...(await this.#route.keys.set(bucket, key, request)) })
   }
 
   /** Fails if the response is already full or the client has disconnected. Errors: `overloaded`. */
@@ -269,6 +283,11 @@ class BatchRun {
       throw thrown
     }
   }
+}
+
+/** Returns the causal context of an operation. A client may send null or an empty string for none. */
+function contextOf({ context }: BatchOperation): string | undefined {
+  return context === null || context === '' ? undefined : context
 }
 
 /** Refuses a put or a delete that has the fields of a set or a patch. Errors: `bad_body`. */

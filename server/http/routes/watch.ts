@@ -1,8 +1,10 @@
 import type { FastifyReply } from 'fastify'
 import { AnnealError } from '../../../core/errors.ts'
 import { getOrCreate } from '../../../core/maps.ts'
+import type { Log } from '../../../core/ports.ts'
 import { operation, optionalFields, text, yesOrNo } from '../../../core/schema-parts.ts'
 import type { WatchesApi } from '../../api/data-api.ts'
+import type { StatisticsApi } from '../../api/gateway-api.ts'
 import type { HealthApi } from '../../api/health-api.ts'
 import type { KeyView } from '../../data/data-request.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
@@ -42,30 +44,59 @@ const schema = {
   headers: optionalFields({ 'Last-Event-ID': text('As `since`, which it overrides') })
 }
 
+/** The parts of the node that the route uses. */
+interface WatchRouteParts {
+  readonly watches: WatchesApi
+  readonly health: Pick<HealthApi, 'isStopping'>
+  readonly statistics: Pick<StatisticsApi, 'countProblem'>
+  readonly log: Log
+}
+
+/** The data of a `delete` event, and of a `put` event without its value. */
+interface ChangeJson {
+  readonly key: string
+  /** Null for a delete. */
+  readonly etag: string | null
+}
+
 /** A client that takes no data for this long is disconnected. */
 const stalledMsMax = 10_000
+/** How often a stream that waits for its client checks whether the client has stalled. */
 const readerCheckMs = 200
 /** A stream does not wait for its client until this many bytes are pending. */
 const pendingBytesMax = 64 * 1024
-/** Streams that have shared a read share its encoding too. */
+/** The JSON of each view. Several streams may send the result of the same read, which is then encoded only once. */
 const encodedViews = new WeakMap<KeyView, Buffer[]>()
 
 /** `GET /watch/{bucket}`: the changes under a prefix, as server-sent events. */
-export function registerWatchRoute(app: App, watches: WatchesApi, health: HealthApi): void {
+export function registerWatchRoute(
+  app: App,
+  { watches, health, statistics, log }: WatchRouteParts
+): void {
   app.get('/watch/:bucket', { schema, exposeHeadRoute: false }, async (request, reply) => {
     const { params, query, call } = request
     const client = new EventStream(reply, query.values === true ? 'values' : 'etags', health)
     // A browser repeats the first URL when it reconnects, so the header is newer than the query.
-    const cursor = request.headers['last-event-id']?.toString() || query.since
+    const header = request.headers['last-event-id']?.toString()
+    const cursor = isCursor(header) ? header : query.since
     const withoutCursor = query.initial === false ? 'now' : 'present'
-    const from = cursor ? { cursor } : withoutCursor
+    const from = isCursor(cursor) ? { cursor } : withoutCursor
     await watches
       .stream({ bucket: params.bucket, prefix: query.prefix ?? '', from, client })
       .catch((thrown: unknown) => {
         if (!call.response.headersSent) throw thrown
-        client.end(AnnealError.from(thrown))
+        const error = AnnealError.from(thrown)
+        if (error.code === 'internal') log.error({ ...call.describe(), error }, 'a watch failed')
+        if (!call.isConnected) return
+        statistics.countProblem(error.code)
+        client.end(error)
       })
   })
+}
+
+/** Whether the client has given a cursor. An empty header or parameter counts as absent. */
+function isCursor(given: string | undefined): given is string {
+  return given !== undefined && given !== ''
 }
 
 /** What the event of a put carries beside the key. */
@@ -77,13 +108,13 @@ class EventStream implements StreamClient {
   readonly #reply: FastifyReply
   readonly #call: HttpCall
   readonly #content: EventContent
-  readonly #health: HealthApi
+  readonly #health: WatchRouteParts['health']
   /** The memory of the events that the client has not read yet. */
   readonly #unread: Hold
   readonly #writer: SlicedWriter
   #stalledMs = 0
 
-  constructor(reply: FastifyReply, content: EventContent, health: HealthApi) {
+  constructor(reply: FastifyReply, content: EventContent, health: WatchRouteParts['health']) {
     const { call } = reply.request
     this.#reply = reply
     this.#call = call
@@ -157,20 +188,18 @@ class EventStream implements StreamClient {
 
   /** Ends the response with an `error` event. It has no id, so the client keeps its cursor. */
   end(error: AnnealError): void {
-    const call = this.#call
-    const { environment, gateway } = call.http
-    if (error.code === 'internal')
-      environment.log.error({ ...call.describe(), error }, 'a watch failed')
-    if (!call.isConnected) return
-    gateway.statistics.countProblem(error.code)
     const event = Buffer.from(`event: error\ndata: ${JSON.stringify(problemOf(error))}\n\n`)
-    this.#writer.write([event], () => call.response.end())
+    this.#writer.write([event], () => this.#call.response.end())
   }
 
   #dataOf(event: WatchEvent): Buffer[] {
     if (event.type === 'put' && this.#content === 'values')
       return getOrCreate(encodedViews, event.view, () => readResult(event.view, { key: event.key }))
-    const etag = event.type === 'put' ? event.view.etag : null
-    return [Buffer.from(JSON.stringify('key' in event ? { key: event.key, etag } : {}))]
+    if (!('key' in event)) return [Buffer.from('{}')]
+    const change: ChangeJson = {
+      key: event.key,
+      etag: event.type === 'put' ? event.view.etag : null
+    }
+    return [Buffer.from(JSON.stringify(change))]
   }
 }
