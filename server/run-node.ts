@@ -305,8 +305,8 @@ function connectionsMax({ limits, storage }: Config): number {
 }
 
 /**
- * Decodes the source map, which the first stack trace does and which takes some tens of milliseconds. Otherwise that pause
- * would come with the first link that fails, in the middle of a failover.
+ * Makes Node.js decode the source map now. It does so for the first stack trace, which takes some tens of milliseconds.
+ * Otherwise that pause would come with the first link that fails, in the middle of a failover.
  */
 function loadSourceMap(): void {
   void new Error().stack

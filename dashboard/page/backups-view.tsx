@@ -104,8 +104,8 @@ function confirmBackup(node: string): ActionToConfirm {
 
 function StoredBackups({ activity, polling }: { activity: BackupActivity; polling: Polling }) {
   const node = activity.scheduler?.node
-  const endTimes = activity.jobs.flatMap(({ finishedAt }) => finishedAt ?? [])
-  // This text changes when another node lists the target, and when a job ends.
+  const endTimes = activity.jobs.map(({ finishedAt }) => finishedAt).filter((at) => at !== null)
+  // The listing is fetched again whenever this text changes: when another node has the schedule, or when a job ends.
   const reloadOn = `${node} ${endTimes.join()}`
 
   async function fetchListing(): Promise<BackupListing | undefined> {

@@ -28,8 +28,10 @@ interface PairSummary {
   readonly oldestEqualSeconds: number | null
 }
 
+/** How many repair intervals a full round may be late. */
+const graceIntervals = 2
 /** After this many repair intervals, an equal pair counts as waiting again. */
-const staleIntervals = fullRoundIntervals + 2
+const staleIntervals = fullRoundIntervals + graceIntervals
 
 /** Returns the body of `GET /admin/repair`, without the watermarks. */
 export function repairReport(

@@ -179,7 +179,7 @@ function backupTimesOf(network: NodeNetwork, timers: Timers): BackupTimes {
   const toAll = { until: 'all', timeoutMs: exchangeTimeoutMs } as const
   return {
     of: (series) =>
-      [...records].flatMap(([key, { startedMs }]) => (key.startsWith(series) ? [startedMs] : [])),
+      [...records].filter(([key]) => key.startsWith(series)).map(([, { startedMs }]) => startedMs),
     async set(series, startedMs) {
       const key = `${series}/${selfId}`
       const version = (records.get(key)?.version ?? 0) + 1
@@ -281,7 +281,7 @@ function destinationOf(needs: BackupNeeds): Destination {
       const mode = modeOf({ bucket: storedBucket(bucket, { number: 0, type }) })
       data.checkKeyName(key, type)
       checkSiblings(survivorsOf(siblingsOf(versions), mode, clock.now()), config.limits)
-      // Only a bucket without keys gets another type.
+      // A restore changes the type only of a bucket without keys, so the key cannot be present.
       if (type !== cluster.propertiesOf(bucket).type) return false
       // A read from as many replicas as the write needs fails where the write would.
       await data.get(bucket, key, { r: (w ?? config.replication.w) as QuorumSpec })

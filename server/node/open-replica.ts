@@ -136,7 +136,8 @@ function openNodeWatermarks(
     store: new WatermarkStore(store, partitions),
     onWatermark: (partition) => ages.reset(partition),
     onInSync: (partition) => trees.confirm(partition),
-    // Later writes of this incarnation would be taken for resurrected versions.
+    // If a peer reports a higher counter than this node has reached, the node has lost writes. It needs a new incarnation,
+    // because its next writes would reuse those counters and be taken for resurrected versions.
     onReports: (reports) => {
       const { incarnation, counter } = store.dotGenerator
       if ((reports.upTo(incarnation) ?? 0) <= counter) return

@@ -105,7 +105,10 @@ export class OwnStatus {
     }
   }
 
-  /** Lets the time of the start follow a correction of the cluster's time. Jitter is ignored, so that the facts stay equal. */
+  /**
+   * Recomputes when this node started, because the cluster's time may have been corrected. It ignores small differences,
+   * since every change of the facts makes the node send them to its peers again.
+   */
   #updateStartTime(): void {
     const { network, lifecycle } = this.#sources
     const startedMs = Math.floor(network.clock.now() - lifecycle.uptimeMs)

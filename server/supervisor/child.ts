@@ -34,11 +34,13 @@ export interface ChildOwner {
   onExit(child: Child, ending: Ending): void
 }
 
+/** The delay before the first restart, and the longest delay. */
 const backoffMs = { first: 100, max: 10_000 }
 /** A process that has run for this long starts again with the first backoff. */
 const stableMs = 60_000
+const spareHeartbeats = 5
 /** The time limit of a call. It is longer than the watchdog needs to kill a frozen process. */
-const callTimeoutMs = (missedHeartbeatsMax + 5) * heartbeatMs
+const callTimeoutMs = (missedHeartbeatsMax + spareHeartbeats) * heartbeatMs
 
 /** One member of a host, and the process that currently runs it. */
 export class Child {
@@ -161,8 +163,8 @@ export class Child {
   }
 
   /**
-   * Kills a process that hangs. The kernel would go on giving it connections of the shared port, and its join, leave or
-   * stop would never end.
+   * Kills a process that hangs. Otherwise the kernel would go on giving it connections of the shared port, and its join,
+   * leave or stop would never end.
    */
   #checkHeartbeat(): void {
     const { pid, report } = this

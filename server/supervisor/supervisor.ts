@@ -53,7 +53,7 @@ class Supervisor implements ChildOwner {
   readonly #surplus: readonly string[]
   readonly log: AdjustableLog
   settings: SettingsInForce
-  /** The processes that have not been ready yet. Until they are, a rolling restart must not go on to the next host. */
+  /** The processes that have not been ready yet. A rolling restart must wait for them before it goes on to the next host. */
   readonly #starting: Set<Child>
   /** The surplus processes that have left the cluster and are draining. */
   readonly #retiring = new Set<Child>()
@@ -123,7 +123,8 @@ class Supervisor implements ChildOwner {
       if (!isClean && this.#exitCode === 0) this.#exitCode = 1
       return this.#endIfStopped()
     }
-    // While any process serves or may yet serve, the others are tried again and again, because their fault may be mended.
+    // The host stops only if no process has ever served. Otherwise a failed process is restarted again and again, because
+    // the operator may yet mend its fault.
     const isHopeless = [...this.#children].every((one) => one.cannotStart || !one.wasStarted)
     if (typeof ending === 'number' && ending !== 0 && isHopeless) {
       this.log.error(fields, 'no process can start: stopping the host')

@@ -62,7 +62,7 @@ type StepName = keyof typeof stepKinds
 interface StepFormProps {
   membership: MembershipJson
   /** Receives the body for `POST /admin/topology/stage`. */
-  onStage: (body: object) => void
+  onStage: (body: Partial<Record<StepName, unknown>>) => void
 }
 
 /** The form for one step of a membership change. The style sheet hides its disabled fields. */

@@ -68,11 +68,16 @@ export function sessionMetrics(
 
 /** The metrics of when the partitions were last verified. */
 export function ledgerMetrics(service: RepairService, clock: Clock): MetricTable {
-  const oldestSeconds = ({ id, partitions }: RepairPeer) =>
-    partitions.reduce<number | null>((oldest, partition) => {
-      const equalMs = service.ledger.entry(partition, id).lastEqualMs ?? -Infinity
-      return Math.max(oldest ?? 0, (clock.now() - equalMs) / 1000)
-    }, null)
+  const oldestSeconds = ({ id, partitions }: RepairPeer): number | null => {
+    if (partitions.length === 0) return null
+    let oldest = 0
+    for (const partition of partitions) {
+      const { lastEqualMs } = service.ledger.entry(partition, id)
+      const seconds = lastEqualMs === null ? Infinity : (clock.now() - lastEqualMs) / 1000
+      oldest = Math.max(oldest, seconds)
+    }
+    return oldest
+  }
   return {
     anneal_repair_oldest_equal_age_seconds: [
       'Longest time since a partition was verified equal with the peer; +Inf if one never was',
