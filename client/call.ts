@@ -12,8 +12,8 @@ export interface Call {
   /** The time that the server may take. */
   readonly serverTimeoutMs?: number | undefined
   readonly signal?: AbortSignal | undefined
-  /** Whether the call is always safe to retry. Default: true for GET and HEAD. */
-  readonly isRead?: boolean
+  /** Whether the call may be sent again although a node may have applied it. Default: true for GET and HEAD. */
+  readonly isSafeToRetry?: boolean
   /** Whether the answer has `chunks`. The time limit then ends with the headers. */
   readonly isStream?: boolean
   /** For a call that waits: returns the call for the next node, which waits only for the time that is left. */

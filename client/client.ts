@@ -190,7 +190,7 @@ export class AnnealClient extends DataClient {
   async revokeToken(nameOrId: string): Promise<Revocation> {
     const path = `/admin/tokens/${segment('token', nameOrId)}`
     // Repeating a revocation does no harm.
-    return this.caller.json({ ...call('DELETE', path), isRead: true }, 'tokens', 'unreached')
+    return this.caller.json({ ...call('DELETE', path), isSafeToRetry: true }, 'tokens', 'unreached')
   }
 
   /** Returns the partitions of the ring and their replicas. */
@@ -266,7 +266,7 @@ export class AnnealClient extends DataClient {
   async listBackups(access: BackupAccess = {}): Promise<BackupListing> {
     const list = call('POST', '/admin/backups/list', access)
     return this.caller.json(
-      { ...list, isRead: true, serverTimeoutMs: listBackupsMs },
+      { ...list, isSafeToRetry: true, serverTimeoutMs: listBackupsMs },
       'backups',
       'problems'
     )

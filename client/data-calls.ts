@@ -86,16 +86,16 @@ export function putCall(
   return { ...put, body: bytesOf(value) }
 }
 
-/** Builds a batch. It counts as a read, and so is safe to repeat, only if all its operations are gets. */
+/** Builds a batch. It is safe to retry only if all its operations are gets. */
 export function batchCall(operations: readonly BatchOperation[], options: BatchOptions): Call {
   const ops = operations.map(operationAsJson)
-  const isRead = operations.every((operation) => operation.op === 'get')
+  const isSafeToRetry = operations.every((operation) => operation.op === 'get')
   const path = withQuery('/kv/batch', {
     ...callQuery(options, 'r', 'w'),
     r: options.r,
     w: options.w
   })
-  return { ...call('POST', path, { ops }), isRead, ...callLimits(options) }
+  return { ...call('POST', path, { ops }), isSafeToRetry, ...callLimits(options) }
 }
 
 export function listCall(bucket: string, options: ListOptions): Call {

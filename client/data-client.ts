@@ -171,7 +171,7 @@ export class DataClient {
     const results = await send()
     const isRefused = results[0]?.code === 'quorum_unavailable' && results.every(isUnavailable)
     // The failed node is now avoided, so a batch of reads is sent once more, to another node.
-    return request.isRead && isRefused ? send() : results
+    return request.isSafeToRetry && isRefused ? send() : results
   }
 
   /** Returns one page of the keys of a bucket, in order. A page may be short, or empty, although it has a cursor. */

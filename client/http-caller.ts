@@ -21,6 +21,8 @@ const serverDefaultMs = 5000
 const identifyMs = 2000
 /** The errors of a node that may be cut off from its peers, or may have left the cluster. */
 const dueToNodeCodes = ['quorum_unavailable', 'unauthenticated', 'unexpected_answer']
+/** Bad Gateway, Service Unavailable and Gateway Timeout. */
+const unavailableStatuses = [502, 503, 504]
 
 export interface AnnealClientOptions {
   /** Base URLs of one or more nodes of a cluster, such as `http://127.0.0.1:8801`. The first is preferred. */
@@ -114,7 +116,10 @@ export class HttpCaller {
     return (await this.json<Record<string, T>>(call, name))[name] as T
   }
 
-  /** Resolves with an accepted answer. The records of a node that is cut off may be outdated, so the next node is asked too. */
+  /**
+   * Sends a call, and resolves with an answer that the call accepts. If the answer comes from a node that is cut off
+   * from its peers, it may be outdated, so the call is sent again to the next node.
+   */
   async call(call: Call): Promise<Answer> {
     const answer = await this.#failOver(call)
     if (!answer.headers.has('x-cut-off')) return answer
@@ -131,7 +136,7 @@ export class HttpCaller {
         return await this.#attempt(route, call, deadlineMs)
       } catch (thrown) {
         if (!(thrown instanceof AnnealClientError)) throw thrown
-        thrown.mayBeApplied = !isRead(call) && !wasNotApplied(thrown)
+        thrown.mayBeApplied = !isSafeToRetry(call) && !wasNotApplied(thrown)
         if (thrown.code !== 'unreachable') route.refusal = thrown
         if (mayWaitFor(thrown, deadlineMs)) await sleep(thrown.retryAfterMs, call.signal)
         else await this.#advanceOrThrow(route, thrown, deadlineMs)
@@ -192,7 +197,7 @@ export class HttpCaller {
   async #attempt(route: Route, call: Call, callDeadlineMs: number): Promise<Answer> {
     const { node } = route
     const leftMs = callDeadlineMs - performance.now()
-    const mayTryAnother = isRead(call) && !route.isAtLastNode
+    const mayTryAnother = isSafeToRetry(call) && !route.isAtLastNode
     const timeoutMs = mayTryAnother ? attemptTimeoutMs(leftMs, call) : leftMs
     // The calls of a batch share a time limit, which only first attempts have in common.
     const batcher = call.key !== undefined && route.isFirstAttempt ? this.#batcher : null
@@ -306,15 +311,16 @@ class Route {
 }
 
 /**
- * Returns the time limit of one attempt. It leaves time for another node, but lets the server use its whole timeout if
- * that fits.
+ * Returns the time limit of one attempt. It is half of the time that is left, so that another node can be tried. It
+ * is longer if the server's own timeout needs more and still fits.
  */
 function attemptTimeoutMs(leftMs: number, { serverTimeoutMs = serverDefaultMs }: Call): number {
   const answeredMs = serverTimeoutMs + transitMs
-  return answeredMs < leftMs ? Math.max(leftMs / 2, answeredMs) : leftMs / 2
+  const halfMs = leftMs / 2
+  return answeredMs < leftMs ? Math.max(halfMs, answeredMs) : halfMs
 }
 
-/** Whether a call that was over its token's rate has the time to wait, and then to be sent to the same node again. */
+/** Whether the node has refused a call because of its token's rate limit, and the call has time to wait and try again. */
 function mayWaitFor(
   { status, retryAfterMs, mayBeApplied }: AnnealClientError,
   deadlineMs: number
@@ -323,8 +329,8 @@ function mayWaitFor(
   return status === 429 && retryAfterMs > 0 && !mayBeApplied && hasTime
 }
 
-function isRead({ method, isRead }: Call): boolean {
-  return isRead ?? (method === 'GET' || method === 'HEAD')
+function isSafeToRetry({ method, isSafeToRetry }: Call): boolean {
+  return isSafeToRetry ?? (method === 'GET' || method === 'HEAD')
 }
 
 /**
@@ -332,7 +338,9 @@ function isRead({ method, isRead }: Call): boolean {
  * so a missed quorum counts. So does the error page of a proxy.
  */
 export function isUnavailable({ code, status }: { code?: string; status: number }): boolean {
-  return code === 'unreachable' || ([502, 503, 504].includes(status) && code !== 'bucket_dropped')
+  return (
+    code === 'unreachable' || (unavailableStatuses.includes(status) && code !== 'bucket_dropped')
+  )
 }
 
 /**

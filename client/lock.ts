@@ -42,8 +42,10 @@ export interface Lock {
 }
 
 const ttlSecondsMax = 604_800
-/** The time to live of a claim. */
+/** The time to live of a claim, which is the first of the two writes that take a lock. */
 const claimSeconds = 5
+const leaseIdBytes = 18
+const renewalsPerLease = 3
 const retryMs = 200
 const retriesMin = 2
 /** How long a failed attempt to take the lock waits for its release. */
@@ -70,7 +72,7 @@ export class Lease implements Lock {
   readonly #bucket: string
   readonly #key: string
   readonly #options: LockOptions
-  readonly #id = toBase64(crypto.getRandomValues(new Uint8Array(18)))
+  readonly #id = toBase64(crypto.getRandomValues(new Uint8Array(leaseIdBytes)))
   readonly #ended = new AbortController()
   /** Whether a claim may have reached the cluster. */
   #hasClaimed = false
@@ -163,7 +165,7 @@ export class Lease implements Lock {
 
   async #keepRenewing(): Promise<void> {
     const ttlMs = this.#options.ttlSeconds * 1000
-    const intervalMs = ttlMs / 3
+    const intervalMs = ttlMs / renewalsPerLease
     let pauseMs = intervalMs
     while (!this.signal.aborted) {
       await sleep(pauseMs, this.signal)

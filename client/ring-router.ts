@@ -51,6 +51,8 @@ export interface RingRequests {
   identify(node: string): Promise<Answer>
 }
 
+/** In `RingJson`, the region of each member of a cluster that has no regions. */
+const noRegion = ''
 /** The least time between two fetches. Nodes disagree on the ring for a moment after each change. */
 const refetchMs = 1000
 const refetchAfterFailureMs = 15_000
@@ -139,7 +141,7 @@ export class RingRouter {
     this.#isFetching = false
   }
 
-  /** Takes over a ring that the member with the id `source` has sent. */
+  /** Adopts a ring that the member with the id `source` has sent. */
   #adopt(ring: RingJson, source: string | undefined): void {
     const members: Member[] = ring.members.map(({ id, region, http, shared = http }) => ({
       id,
@@ -155,8 +157,8 @@ export class RingRouter {
     this.#version = ring.version
     if (givenMembers.every((member) => member !== undefined)) this.#isOn = true
     if (!this.#isOn) return
-    // The client keeps its first region. An empty one does not count, because a cluster may get regions later.
-    if (this.#region === null || this.#region === '') {
+    // The client keeps the first region that it learns. A cluster without regions may get them later.
+    if (this.#region === null || this.#region === noRegion) {
       const entry = givenMembers[0] ?? members.find(({ id }) => id === source)
       this.#region = entry?.region ?? null
     }
