@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../core/errors.ts'
 import { RecentRate } from '../core/recent-rate.ts'
 import { isoTime, optionalIsoTime } from '../core/wording.ts'
+import { ByteRateLimit } from './byte-rate-limit.ts'
 
 export type Action = 'create' | 'verify' | 'restore'
 
@@ -14,7 +15,7 @@ type JobPhase = 'waiting' | 'copying' | 'cleaning' | 'checking' | 'restoring'
 
 type JobState = 'running' | 'done' | 'failed' | 'cancelled'
 
-/** What a job has done so far. A count that does not apply to its action stays 0. */
+/** What a job has done so far. The API shows all counts for every action. */
 interface JobCounts {
   /** The rows of the backup, including tombstones. */
   rows: number
@@ -68,6 +69,10 @@ interface JobOptions {
 
 /** The most problems that a job keeps, and the most notes. */
 const linesMax = 100
+/** A timer cannot wait for less. The rate limit adds a shorter wait to the next one. */
+const sleepMsMin = 1
+/** The status shows the progress in thousandths. */
+const progressSteps = 1000
 const clock = { monotonic: () => performance.now() }
 
 /** One create, verify or restore: its progress, its outcome, and the means to stop it. */
@@ -96,9 +101,7 @@ export class Job {
   readonly #problems = new Set<string>()
   readonly #notes = new Set<string>()
   readonly #stopping: AbortController
-  readonly #bytesPerSecondMax: number
-  /** When the rate limit allows the next bytes, by `performance.now`. */
-  #paidUntilMs = 0
+  readonly #rateLimit: ByteRateLimit
   /** The completed fraction of the phase. */
   #fraction = 0
   #state: JobState = 'running'
@@ -112,7 +115,7 @@ export class Job {
     this.nowMs = nowMs
     this.startedMs = nowMs()
     this.#stopping = stopping
-    this.#bytesPerSecondMax = bytesPerSecondMax
+    this.#rateLimit = new ByteRateLimit(bytesPerSecondMax)
   }
 
   get signal(): AbortSignal {
@@ -177,10 +180,8 @@ export class Job {
   /** Waits as long as the rate limit requires for these bytes. Rejects once the job is cancelled. */
   async pace(bytes: number): Promise<void> {
     this.signal.throwIfAborted()
-    const nowMs = performance.now()
-    this.#paidUntilMs =
-      Math.max(this.#paidUntilMs, nowMs) + (1000 * bytes) / this.#bytesPerSecondMax
-    if (this.#paidUntilMs > nowMs + 1) await this.sleep(this.#paidUntilMs - nowMs)
+    const waitMs = this.#rateLimit.charge(bytes, performance.now())
+    if (waitMs > sleepMsMin) await this.sleep(waitMs)
   }
 
   /** Resolves after `ms`. Rejects as soon as the job is cancelled. */
@@ -190,7 +191,7 @@ export class Job {
   }
 
   status(): JobStatus {
-    const { id, action, target, backup, reason, state } = this
+    const { id, action, target, backup, reason, state, counts } = this
     const fraction = this.#fraction
     const perSecond = state === 'running' ? this.#rate.perSecond : 0
     return {
@@ -203,9 +204,16 @@ export class Job {
       reason,
       startedAt: isoTime(this.startedMs),
       finishedAt: optionalIsoTime(this.#finishedMs),
-      progress: Math.floor(fraction * 1000) / 1000,
+      progress: Math.floor(fraction * progressSteps) / progressSteps,
       etaSeconds: perSecond > 0 ? Math.ceil((1 - fraction) / perSecond) : null,
-      ...this.counts,
+      rows: counts.rows,
+      rowsSent: counts.rowsSent,
+      bytes: counts.bytes,
+      keys: counts.keys,
+      restored: counts.restored,
+      skipped: counts.skipped,
+      failed: counts.failed,
+      expired: counts.expired,
       removed: [...this.removed],
       problems: [...this.#problems],
       notes: [...this.#notes]
