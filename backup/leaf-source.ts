@@ -1,3 +1,4 @@
+import { assert } from '../core/assert.ts'
 import { ByteWriter, noBytes } from '../core/bytes.ts'
 import { AnnealError, checkInput, DecodeError } from '../core/errors.ts'
 import { leavesPerPartition, mebi, messageBytesMax, sliceRowsMax } from '../core/limits.ts'
@@ -48,8 +49,10 @@ export interface LeafSourceOptions {
 
 /** A response ends with the leaf that reaches this size. */
 const responseBytes = mebi
-/** The most bytes of rows in one response. The margin keeps the whole message within its limit. */
-const leafBytesMax = messageBytesMax - 8 * responseBytes
+/** The part of a message that is kept free of rows, so that the whole message stays within its limit. */
+const messageMarginBytes = 8 * mebi
+/** The most bytes of rows in one response. */
+const leafBytesMax = messageBytesMax - messageMarginBytes
 /** Starting a scan costs as much as skipping this many rows. */
 const rowsSkippedMax = 16
 /** A request that has waited this long for the budget is refused as overloaded, and its sender asks again. */
@@ -118,10 +121,11 @@ export class LeafSource {
     leaves: readonly number[],
     peer: string
   ): Promise<LeavesRead> {
-    const { trees, budget } = this.#options
+    const { store, trees, generations, budget } = this.#options
     checkLeaves(leaves)
-    const response = new ResponseBuilder(this.#options, leaves)
+    const response = new ResponseBuilder({ store, trees, generations }, leaves)
     // One scan passes over unwanted leaves if they are likely to hold fewer rows than a new scan costs.
+    // The added key avoids a division by zero for an empty partition.
     const gapMax = (rowsSkippedMax * leavesPerPartition) / (trees.keysIn(partition) + 1)
     for (const { first, end } of leafRangesOf(leaves, gapMax)) {
       const { from, to } = trees.rangeOf(partition, first, end)
@@ -163,9 +167,11 @@ function checkLeaves(leaves: readonly number[]): void {
   )
 }
 
+type ResponseBuilderOptions = Pick<LeafSourceOptions, 'store' | 'trees' | 'generations'>
+
 /** Copies the bytes of scanned rows, and adds up their digests. Most objects are never decoded. */
 class ResponseBuilder {
-  readonly #options: LeafSourceOptions
+  readonly #options: ResponseBuilderOptions
   /** For each leaf of the partition, its position in the request. */
   readonly #positions = new Int16Array(leavesPerPartition).fill(notRequested)
   readonly #writer = new ByteWriter()
@@ -177,7 +183,7 @@ class ResponseBuilder {
   #position = 0
   #isFull = false
 
-  constructor(options: LeafSourceOptions, leaves: readonly number[]) {
+  constructor(options: ResponseBuilderOptions, leaves: readonly number[]) {
     this.#options = options
     this.#sums = new LeafSums(leaves.length)
     this.#count = leaves.length
@@ -215,7 +221,8 @@ class ResponseBuilder {
     const { store, trees, generations } = this.#options
     if (generations.isDropped(key.bucket)) return
     const { partition, leaf } = trees.leafOf(key)
-    const position = this.#positions[leaf] ?? 0
+    const position = this.#positions[leaf]
+    assert(position !== undefined, 'every key lies in a leaf of its partition')
     const before = this.#writer.length
     const startsLeaf = position > this.#position
     if (!this.#isFull && startsLeaf && before >= responseBytes) {

@@ -64,7 +64,7 @@ export class PartitionCopy {
   readonly #partition: number
   /** The leaves that are not yet in the backup, ascending. An attempt continues where the previous one failed. */
   readonly #open = new Set(Array(leavesPerPartition).keys())
-  /** Since when the attempts fail without progress, and how many leaves were open then. Null before the first failure. */
+  /** The time of the first failure since the last progress, and the number of open leaves then. Null before any failure. */
   #stall: { readonly sinceMs: number; readonly openLeaves: number } | null = null
 
   constructor(options: CopyOptions, partition: number) {
@@ -99,7 +99,7 @@ export class PartitionCopy {
 
   /**
    * Pauses before the next attempt. After `retryForMs` without progress it fails the backup, or gives up the unreadable
-   * nodes if the operator allows that. An overloaded node is alive, so its refusals start the time again.
+   * nodes if the operator allows that. An overloaded node is alive, so each of its refusals restarts that period.
    */
   async #waitOrGiveUp(failure: Error): Promise<void> {
     const { job, allowsIncomplete, missingNodes } = this.#options
@@ -149,7 +149,7 @@ export class PartitionCopy {
     while (wanted.length > 0) {
       const block = await view.fetch(node, leavesForOneRequest(wanted, tree))
       wanted.splice(0, block.leaves.length)
-      // If the rows add up to another sum, they were written meanwhile or are damaged.
+      // A leaf whose rows do not add up to the sum in the tree was written meanwhile, or is damaged.
       const sums = LeafSums.fromBytes(block.sums)
       const isProven = (leaf: number, position: number) => tree.isEqual(leaf, sums, position)
       const proven = block.leaves.filter(isProven)

@@ -14,7 +14,7 @@ import {
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { type Archive, numberOf } from '../format/archive.ts'
-import { type PackedRow, rowCountAt } from '../format/block.ts'
+import { type Leaf, type PackedRow, rowCountAt } from '../format/block.ts'
 import {
   type BackupManifest,
   listBackupIds,
@@ -131,9 +131,11 @@ export class BackupReader {
       // A create counts the bytes that it writes, and not those that it reads back.
       if (job.action !== 'create') job.counts.bytes += block.length
       const leaves = (await this.#unlessDamaged(pack, block.read())) ?? []
-      const rows = leaves.flatMap(({ leaf, rows }) =>
-        this.#markRead(number, block.partition, leaf) ? rows : []
-      )
+      const wanted: Leaf[] = []
+      for (const one of leaves) {
+        if (this.#markRead(number, block.partition, one.leaf)) wanted.push(one)
+      }
+      const rows = wanted.flatMap((one) => one.rows)
       for (let done = 0; done < rows.length; ) {
         const keys = await this.#unlessDamaged(pack, this.#decodeBatch(rows, done))
         if (keys === null) break

@@ -364,7 +364,7 @@ class Restore {
   }
 }
 
-/** Returns the properties of the buckets that had others than the default. */
+/** Returns the properties of the buckets whose properties differed from the default. */
 function savedPropertiesOf({ buckets }: BackupManifest): Map<string, SavedProperties> {
   const saved = new Map<string, SavedProperties>()
   for (const { name, properties } of buckets) {
@@ -373,7 +373,7 @@ function savedPropertiesOf({ buckets }: BackupManifest): Map<string, SavedProper
   return saved
 }
 
-/** Returns the values of a row, including expired ones. A document is one value, as it is now or as it was just before its expiry. */
+/** Returns the values of a row, including expired ones. A document counts as one value. An expired one has its last state before the expiry. */
 function valuesOf(row: Versions, nowMs: number): Versions {
   if (!row.some(isState)) return row.filter(({ tombstone }) => !tombstone)
   const endMs = Math.max(...sharedExpiries(row).values().map(expiryOf))
