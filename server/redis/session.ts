@@ -13,7 +13,7 @@ import { asByteString } from './error-replies.ts'
 import { type Protocol, ReplyError } from './reply.ts'
 import type { ScriptSender } from './scripts/script-job.ts'
 
-/** Stands for the access token on a node without authentication. It accepts any password, so all clients count as one. */
+/** The id of the access token in messages and tables, on a node without authentication. All its clients share this id. */
 const anyToken = ''
 /** How much of the hash of an access token identifies it. */
 const tokenIdBytes = 16
@@ -43,7 +43,7 @@ export class Session implements Caller {
   readonly address: string
   /** Whether the node requires an access token. */
   readonly needsToken: boolean
-  /** What the client has said about itself, by the names that CLIENT INFO shows. */
+  /** What the client has said about itself, by the names that CLIENT INFO shows. As in Redis, an empty text clears a label. */
   readonly labels = { name: '', 'lib-name': '', 'lib-ver': '' }
   /** The channels and the patterns, by the command that has added them. */
   readonly subscriptions = { subscribe: new Set<string>(), psubscribe: new Set<string>() }
@@ -63,7 +63,7 @@ export class Session implements Caller {
   readonly #nodeId: string
   readonly #clock: Clock
   readonly #openedMs: number
-  /** This ticket never starts. It holds the connection's identity and memory. */
+  /** The ticket that holds the connection's identity and memory. It stands for no request, so it is never started. */
   #access: Ticket
 
   constructor(gateway: Gateway, socket: Socket, id: number) {

@@ -70,7 +70,7 @@ const resultKind = { replies: 1, repliesOfSlowScripts: 2, repliesTooLarge: 3 }
 
 /** What it costs to decode and encode one byte of a collection. */
 const valueByteSteps = 30
-/** Cheaper lists are not counted, because a connection runs only some dozen lists at once. */
+/** A list with fewer steps is not counted in `stepsInTick`, because a connection runs only some dozen lists at once. */
 const countedStepsMin = 50_000
 
 /**
@@ -242,7 +242,8 @@ class RunningList {
 
   /** Errors: DecodeError for an unknown command. */
   runCommand(words: readonly string[]): void {
-    const command = keyCommands.get(words[0]?.toLowerCase() ?? '')
+    const [name] = words
+    const command = name === undefined ? undefined : keyCommands.get(name.toLowerCase())
     checkInput(command !== undefined, 'a list has an unknown Redis command')
     const target = this.#nextTarget()
     this.#addReply(target, encodeReply(execute(command, target, words), this.#header.protocol))

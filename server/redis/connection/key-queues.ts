@@ -71,14 +71,17 @@ interface List {
   readonly sender: ScriptSender | null
 }
 
-/** The replies of a list may be this large without a reservation. Otherwise the list has no effect, and runs again with one. */
+/**
+ * The most bytes of replies that a list may have without reserving memory. A list with larger replies has no effect, and
+ * runs again with a reservation.
+ */
 const smallReplyBytes = 32 * 1024
 const batchBytesMax = 256 * 1024
 const batchListsMax = 32
-/** The number of lists is limited, because each round holds the value of its key, whose size this node cannot know beforehand. */
+/** The most lists that run at once. Each round holds the value of its key, whose size this node cannot know beforehand. */
 const runningListsMax = 64
 const scriptWindowMax = 64
-const runningBytesMax = 4 * batchBytesMax
+const runningBytesMax = 1024 * 1024
 const listJobsMax = 512
 
 /**
@@ -203,7 +206,7 @@ export class KeyQueues {
     this.#runningBytes += bytes
     try {
       ticket.checkReady()
-      // Without a client that has to read the replies, a pipeline could read gigabytes or run scripts for minutes in vain.
+      // After the client has disconnected, its pipeline could otherwise read gigabytes or run scripts for minutes in vain.
       if ((isReadOnly || scriptLists > 0) && session.socket.destroyed)
         throw notReady('the client has disconnected')
       await ticket.start(bytes, lists.length)
@@ -263,7 +266,10 @@ export class KeyQueues {
     else this.#scriptWindow = Math.min(scriptWindowMax, this.#scriptWindow + 1)
   }
 
-  /** Runs a list again whose replies were too large: at once if half of the memory stays free, and otherwise in its turn. */
+  /**
+   * Repeats a list whose replies were too large. It runs at once if half of the node's memory for clients stays free.
+   * Otherwise it waits until its reply is the next one that the client needs.
+   */
   #repeatWithRoom(list: List, neededBytes: number): void {
     const { used, rules } = this.#options.clientMemory
     const repeated = { ...list, replyBytesMax: neededBytes + smallReplyBytes }

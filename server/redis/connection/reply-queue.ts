@@ -25,7 +25,7 @@ interface ReplyQueueOptions {
 }
 
 const readerCheckMs = 200
-/** A connection may always have this backlog. The connection limit bounds it. */
+/** The backlog that a connection may have even if the node is short of memory. The limit on connections bounds the total. */
 const smallBacklogBytes = 16 * 1024
 /** The memory that the writer needs for each write that waits. */
 const writeOverheadBytes = 256
@@ -111,7 +111,7 @@ export class ReplyQueue {
     this.commandBytes += commandBytes
   }
 
-  /** Counts a part of a reply. It exists already, so it cannot be refused. */
+  /** Counts the memory of a part of a reply. The part is already in memory, so this cannot fail. */
   grow(slot: ReplySlot, bytes: number): void {
     slot.replyBytes += bytes
     this.#book(bytes)

@@ -36,7 +36,9 @@ export const clientHandlers: readonly Handler[] = [
   define('echo', 2, (_, [text = '']) => text),
   define('select', 2, select),
   define('client|id', 2, ({ session }) => session.id),
-  define('client|getname', 2, ({ session }) => session.labels.name || null),
+  define('client|getname', 2, ({ session: { labels } }) =>
+    labels.name === '' ? null : labels.name
+  ),
   define('client|setname', 3, ({ session }, [name = '']) => {
     session.labels.name = checkLabel('Client names', name)
     return ok

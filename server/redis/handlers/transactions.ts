@@ -1,6 +1,7 @@
 /** MULTI, EXEC and WATCH. The commands of a transaction that use the same key run in one round of that key. */
 
 import { assert } from '../../../core/assert.ts'
+import { checkInput } from '../../../core/errors.ts'
 import { readRevision } from '../commands/command-list.ts'
 import { fail } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
@@ -117,7 +118,7 @@ async function watch(
 ): Promise<Reply> {
   refuseInTransaction(session, 'watch')
   const { database, watched: earlier } = session
-  // The mark stays if any of the following steps fails.
+  // The session stays marked as failed if any of the following steps throws.
   session.watched = 'failed'
   if (others.some((other) => other !== key)) refuseCommand('watch', needsSeveralKeys)
   if (earlier === 'failed') fail('an earlier WATCH has failed: send UNWATCH first')
@@ -238,6 +239,11 @@ async function runOnKey(
     transaction: { watchedRevision }
   })
   if (replies === null) return false
-  for (const [i, reply] of replies.entries()) held[i]?.outcome.resolve([reply])
+  for (const [i, reply] of replies.entries()) {
+    const command = held[i]
+    // The replies may come from another node, so this is an error and not an assertion.
+    checkInput(command !== undefined, 'a transaction has got more replies than it has commands')
+    command.outcome.resolve([reply])
+  }
   return true
 }
