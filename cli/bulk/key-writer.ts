@@ -42,6 +42,8 @@ const jsonCharacterBytesMax = 6
 const batchesInFlightMax = 3
 /** The statuses that refuse only one line. The import continues after them. */
 const lineStatuses = [400, 409, 413]
+/** The statuses of a successful read: one value, siblings, and no value. */
+const readStatuses = [200, 300, 404]
 
 /** Sends the keys of an import to the cluster, in a few concurrent batches. */
 export class KeyWriter {
@@ -92,8 +94,8 @@ export class KeyWriter {
       })
       this.#inFlight.push(writing)
     }
-    while (this.#inFlight.length > (this.#failure === null ? inFlightMax : 0))
-      await this.#inFlight.shift()
+    const allowedInFlight = () => (this.#failure === null ? inFlightMax : 0)
+    while (this.#inFlight.length > allowedInFlight()) await this.#inFlight.shift()
     if (this.#failure !== null) throw this.#failure
   }
 
@@ -165,7 +167,7 @@ export class KeyWriter {
   async #hasOtherValue({ bucket, key, siblings }: KeyLine): Promise<boolean> {
     return withRetries(async () => {
       const read = resultAt(await this.#client.batch([{ op: 'get', bucket, key }]), 0)
-      if (![200, 300, 404].includes(read.status)) throw batchErrorOf(read, this.#client)
+      if (!readStatuses.includes(read.status)) throw batchErrorOf(read, this.#client)
       return valuesOf(read).some(
         (value) => !siblings.some((given) => equalBytes(value, given.value))
       )
@@ -227,6 +229,7 @@ function requestBytesOf({ bucket, key, siblings }: KeyLine): number {
   let bytes = jsonOverheadBytes + jsonCharacterBytesMax * (bucket.length + key.length)
   for (const { value, meta, contentType, expires, lastModified } of siblings) {
     const texts = [contentType, expires, lastModified, ...meta].join()
+    // Base64 takes four characters for three bytes.
     const base64Bytes = Math.ceil((value.length * 4) / 3)
     bytes += jsonOverheadBytes + base64Bytes + jsonCharacterBytesMax * texts.length
   }

@@ -37,6 +37,7 @@ const readCommands = new Map([
 const memoryBytesMax = 2 * valueBytesCeiling
 /** The reply to PTTL for a key that does not exist. For a key that never expires, it is -1. */
 const missingKeyTtl = -2
+const keysPerScan = 500
 const bytesAtOnce = 16 * mebi
 /** The assumed size of a key, if the server does not permit MEMORY USAGE. */
 const unknownBytes = mebi / 4
@@ -78,7 +79,8 @@ export class RedisSource {
     await this.#send(['SELECT', String(database)])
     let cursor = '0'
     do {
-      const [next, keys] = await this.#send<[Buffer, Buffer[]]>(['SCAN', cursor, 'COUNT', '500'])
+      const scan = ['SCAN', cursor, 'COUNT', String(keysPerScan)]
+      const [next, keys] = await this.#send<[Buffer, Buffer[]]>(scan)
       cursor = String(next)
       const described = await Promise.all(keys.map((key) => this.#describe(key)))
       for (const group of groupsBySize(described)) {
@@ -93,6 +95,7 @@ export class RedisSource {
       this.#send<string>(['TYPE', key]),
       this.#send<number | null>(['MEMORY', 'USAGE', key], unknownBytes)
     ])
+    // MEMORY USAGE replies with null for a key that was deleted since the scan.
     return { key, type, bytes: bytes ?? 0 }
   }
 
@@ -112,6 +115,7 @@ export class RedisSource {
     ])
     if (leftMs === missingKeyTtl || content === null) return null
     if (content instanceof Error) {
+      // In the Redis protocol, the first word of an error is its code.
       if (!content.message.startsWith('WRONGTYPE')) this.#fail(content)
       // The key has got another type since it was described.
       return this.#read(await this.#describe(key))
