@@ -24,6 +24,19 @@ type ImportCommand = Invocation<{
   readonly w?: Quorum
 }>
 
+/** The result of an import, as `--json` prints it. */
+interface ImportJson {
+  readonly lines: number
+  readonly written: number
+  readonly kept: number
+  readonly expired: number
+  readonly revived: number
+  readonly siblingsDropped: number
+  readonly bad: number
+  readonly badLines: readonly { readonly line: number; readonly detail: string }[]
+  readonly cutShort: boolean
+}
+
 /** The longest line. It has room for the largest key, with 64 MiB of siblings, in base64. */
 const lineMebibytesMax = 96
 /** The JSON document lists at most this many bad lines. Stderr names all of them. */
@@ -148,7 +161,18 @@ async function importKeys(invocation: ImportCommand, file?: string): Promise<voi
     if (isRedrawn) await terminal.out(clearLine)
   }
   const { counts, badLines, whyCutShort } = report
-  await print({ ...counts, badLines, cutShort: whyCutShort !== null }, () => `${report.summary}\n`)
+  const json: ImportJson = {
+    lines: counts.lines,
+    written: counts.written,
+    kept: counts.kept,
+    expired: counts.expired,
+    revived: counts.revived,
+    siblingsDropped: counts.siblingsDropped,
+    bad: counts.bad,
+    badLines,
+    cutShort: whyCutShort !== null
+  }
+  await print(json, () => `${report.summary}\n`)
   if (whyCutShort !== null && !options.partial) {
     throw failedExit(`${whyCutShort}; export again, or accept it with --partial`)
   }
