@@ -40,6 +40,8 @@ const defaultSilenceMs = 15_000
 const pageBytesMax = 2 * mebi
 const pagesMax = 5000
 const transientStatuses = [408, 429, 500, 502, 503, 504]
+const rangeNotSatisfiable = 416
+const insufficientStorage = 507
 const nameCharactersMax = 255
 /** An upload is hashed in parts of this size, so that the event loop can run in between. */
 const hashedAtOnceBytes = 512 * 1024
@@ -129,7 +131,7 @@ export class S3Target implements Target {
         const { Code: code, $metadata } = thrown as S3Failure
         if (code === 'NoSuchKey') return null
         // The range starts after the end of the file.
-        if ($metadata?.httpStatusCode === 416) return noBytes
+        if ($metadata?.httpStatusCode === rangeNotSatisfiable) return noBytes
         throw thrown
       }
     })
@@ -215,7 +217,8 @@ function describeNetworkError(failure: S3Failure): string {
   if (isStall(failure)) return 'the request timed out'
   const { code = '' } = failure
   // The error for a host with several addresses has no message.
-  const reason = messageOf(failure).split('\n')[0] || code
+  const [firstLine] = messageOf(failure).split('\n')
+  const reason = firstLine === undefined || firstLine === '' ? code : firstLine
   const isDistrusted = /SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY)/.test(code)
   return isDistrusted ? `${reason}; set AWS_CA_BUNDLE to a file with the store's CA` : reason
 }
@@ -226,6 +229,6 @@ function describeRefusal(status: number, { Code: code }: S3Failure): string {
   if (status < 300) return notS3
   const hasCode = code !== undefined && /^\w{1,64}$/.test(code)
   const answer = hasCode ? `the store answered ${status} ${code}` : `the store answered ${status}`
-  if (status === 507) return `${answer}; ${fullAdvice}`
+  if (status === insufficientStorage) return `${answer}; ${fullAdvice}`
   return hasCode && Object.hasOwn(advice, code) ? `${answer}; ${advice[code]}` : answer
 }
