@@ -188,7 +188,8 @@ function getRange(key: OpenKey, args: readonly string[]): Reply {
   const [start, end] = [integerOf(args[0]), integerOf(args[1])]
   const value = key.string() ?? ''
   if (start < 0n && start > end) return ''
-  const offsetOf = (index: bigint) => Math.max(0, Number(index) + (index < 0n ? value.length : 0))
+  const offsetOf = (index: bigint) =>
+    index < 0n ? Math.max(0, value.length + Number(index)) : Number(index)
   return value.slice(offsetOf(start), offsetOf(end) + 1)
 }
 

@@ -35,7 +35,10 @@ const windowCommands = 512
 const windowBytes = mebi
 /** A connection may have this many unfinished keys without booking them. The connection limit bounds the total. */
 const uncountedKeys = 16
-/** How long a closed connection discards input. Unread input would reset it, and the client could lose its last replies. */
+/**
+ * How long a connection discards input after its last reply. Closing a socket with unread input resets it, and the
+ * client could then lose its last replies.
+ */
 const lingerMs = 500
 
 /** Serves the socket of one client. It reads commands as far as the window and the memory allow, and starts them in order. */
@@ -101,7 +104,7 @@ export class RedisConnection {
     this.#advance()
   }
 
-  /** Does all that has become possible: it starts commands, pauses or resumes the socket, and ends the connection. */
+  /** Takes every step that is now possible: it starts commands, pauses or resumes the socket, and ends the connection. */
   readonly #advance = (): void => {
     const socket = this.#socket
     const session = this.#session

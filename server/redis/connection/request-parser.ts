@@ -31,12 +31,13 @@ const strangerBulkBytesMax = 16 * 1024
 const otherProtocol = /[^\t\r -\xff]| HTTP\/\d\.\d\r?$|^(post|host:)\s/i
 
 const wordOverheadBytes = 64
-/** A buffer that grows gets this much room for its unread bytes, so that a long word is not copied for every chunk. */
+/** When the buffer grows, it gets this multiple of its unread bytes, so that a long word is not copied for every chunk. */
 const growthFactor = 1.5
 const star = '*'.charCodeAt(0)
 const dollar = '$'.charCodeAt(0)
 const carriageReturn = '\r'.charCodeAt(0)
 const lineFeed = '\n'.charCodeAt(0)
+const crlfBytes = 2
 
 /** The memory that a parsed command takes. */
 export function bytesOfWords(words: readonly string[]): number {
@@ -145,7 +146,7 @@ export class RequestParser {
       this.#at = Math.min(end, this.#buffer.length)
       this.#bulkBytes = end - this.#at
     }
-    if (end + 2 > this.#buffer.length) return false
+    if (end + crlfBytes > this.#buffer.length) return false
     checkInput(
       this.#buffer[end] === carriageReturn && this.#buffer[end + 1] === lineFeed,
       'invalid CRLF in request'
@@ -154,7 +155,7 @@ export class RequestParser {
       this.#command.push(this.#buffer.toString('latin1', this.#at, end))
       this.#commandBytes += bytes + wordOverheadBytes
     }
-    this.#at = end + 2
+    this.#at = end + crlfBytes
     this.#bulkBytes = null
     return true
   }
@@ -162,11 +163,11 @@ export class RequestParser {
   /** Reads the line that announces an array or a word: one byte as a marker, and the text of a length. */
   #readLine(tooLong: string): { marker: number; text: string } | null {
     const end = this.#find(carriageReturn, tooLong)
-    if (end === null || end + 2 > this.#buffer.length) return null
+    if (end === null || end + crlfBytes > this.#buffer.length) return null
     checkInput(this.#buffer[end + 1] === lineFeed, 'invalid CRLF in request')
     const marker = this.#buffer.readUInt8(this.#at)
     const text = this.#buffer.toString('latin1', this.#at + 1, end)
-    this.#at = end + 2
+    this.#at = end + crlfBytes
     return { marker, text }
   }
 
