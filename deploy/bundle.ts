@@ -12,10 +12,10 @@ const programs = [
 ]
 /**
  * classic-level has a native module, and must share the classes of abstract-level with the bundle.
- * lua-redis-wasm loads its WebAssembly from its own folder.
+ * wasmoon-lua5.1 loads its WebAssembly from its own folder.
  * The Redis client is large, and only `anneal import` loads it.
  */
-export const external = ['classic-level', 'abstract-level', 'lua-redis-wasm', '@redis/client']
+export const external = ['classic-level', 'abstract-level', 'wasmoon-lua5.1', '@redis/client']
 // CommonJS libraries load the modules of Node.js with `require`.
 const requireShim = [
   "import { createRequire as requireFrom } from 'node:module'",

@@ -6,8 +6,9 @@ import { join } from 'node:path'
 import { showJson } from '../../cli/common/terminal.ts'
 import { nodeVersion, readManifest, root } from './manifest.ts'
 
-/** The native module of classic-level contains these libraries. */
+/** The native module of classic-level contains LevelDB and Snappy. wasmoon-lua5.1 contains Lua, but not its licence. */
 const nativeLicences = {
+  Lua: 'deploy/release/LUA-LICENSE',
   LevelDB: 'node_modules/classic-level/deps/leveldb/leveldb-1.20/LICENSE',
   Snappy: 'node_modules/classic-level/deps/snappy/snappy/COPYING'
 }

@@ -10,8 +10,8 @@ import { OpenKey } from '../commands/open-key.ts'
 import { needsSeveralKeys, refusals } from '../commands/refused.ts'
 import { keyCommands } from '../commands/table.ts'
 import { encodeReply, error, type Reply, status } from '../reply.ts'
-import { type LuaSandbox, ScriptStopped } from './lua-sandbox.ts'
-import type { ScriptJob, ScriptResult } from './script-job.ts'
+import type { LuaSandbox } from './lua-sandbox.ts'
+import { type ScriptJob, type ScriptResult, ScriptStopped } from './script-job.ts'
 
 const { reads, writes } = commandsOf('scripts')
 

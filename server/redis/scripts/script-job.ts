@@ -37,3 +37,6 @@ export function stoppedResult(reason: string): ScriptResult {
   const text = `ERR the script was stopped and has changed nothing, because ${reason}; see ${referencePage}`
   return { reply: encodeReply(error(text), 2) }
 }
+
+/** Ends a script, whose changes are then discarded. The message completes "the script was stopped, because". */
+export class ScriptStopped extends Error {}

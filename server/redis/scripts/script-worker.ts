@@ -4,8 +4,8 @@ import { Writable } from 'node:stream'
 import { parentPort } from 'node:worker_threads'
 import { LRUCache } from 'lru-cache'
 import { evaluateScript } from './evaluate-script.ts'
-import { LuaSandbox, ScriptStopped } from './lua-sandbox.ts'
-import { type ScriptJob, type ScriptResult, stoppedResult } from './script-job.ts'
+import { LuaSandbox } from './lua-sandbox.ts'
+import { type ScriptJob, type ScriptResult, ScriptStopped, stoppedResult } from './script-job.ts'
 
 /** By access token. Each may fill 64 MiB, and a new one takes about 10 ms. */
 const sandboxes = new LRUCache<string, LuaSandbox>({ max: 4 })
@@ -24,7 +24,7 @@ async function run(job: ScriptJob): Promise<ScriptResult> {
   }
 }
 
-// The engine prints a line when it runs out of memory, which does not belong into the node's log.
+// Emscripten prints a warning for a string that is not UTF-8, which does not belong in the node's log.
 globalThis.console = new Console(new Writable({ write: (_chunk, _encoding, done) => done() }))
 parentPort?.on('message', async (job: ScriptJob) => parentPort?.postMessage(await run(job)))
 parentPort?.postMessage('ready')

@@ -1,4 +1,4 @@
-/** The engine's own `format` cuts integers off at 32 bits. A script must get Valkey's answer or be refused. */
+/** Lua's own `format` cuts integers off at 32 bits in WebAssembly. Every way to call it must give Valkey's answer. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { LocalKey } from '../commands/local-key.ts'
@@ -6,7 +6,7 @@ import { lacksValkey, openPipeline, startValkey } from './valkey.ts'
 
 const args = ['1800000000000', '%d']
 
-const likeValkey = [
+const sources = [
   'local function t(name) return name .. ":%d" end return t("user"):format(7)',
   'local function t(name) return {format = function(_, n) return name .. n end} end return t("user"):format(7)',
   "local m = {} function m:format(x) return 'id ' .. x end return {m:format(7), m:format(ARGV[1])}",
@@ -21,10 +21,7 @@ const likeValkey = [
   `return loadstring("return string.format('%d', ...)")(2^40)`,
   `return loadstring([[return loadstring("return string.format('%x', 2^40)")()]])()`,
   `local parts = {"return string.format(", "'%d', 2^40)"} return load(function() return table.remove(parts, 1) end)()`,
-  "return {select(2, loadstring('retur 1')), select(2, pcall(loadstring('error(\"x\")')))}"
-]
-
-const refused = [
+  "return {select(2, loadstring('retur 1')), select(2, pcall(loadstring('error(\"x\")')))}",
   "return ('%d'):format(2^40)",
   "return ('%d'):format('1800000000000')",
   "return ('%x'):format(-1)",
@@ -42,24 +39,18 @@ const refused = [
   "return _G.string.format('%d', 2^40)",
   `return _G.loadstring("return string.format('%d', 2^40)")()`,
   `return pcall(loadstring, "return ('%d'):format(2^40)")`,
+  "return ('')['for' .. 'mat']('%d', 2^40)",
+  'local m = {} function m:format(x) return x end return {m:format(1), ARGV[2]:format(ARGV[1])}',
+  "return ('%s:%d'):format(KEYS[1], ARGV[1])",
   `local many = {${Array.from({ length: 300 }, (_, i) => i)}} return ('%d'):format(2^40)`
 ]
 
 test('scripts that format reply as in Valkey', { skip: lacksValkey }, async (t) => {
   const valkey = await openPipeline(t, await startValkey(t))
-  for (const source of likeValkey) {
+  for (const source of sources) {
     const [expected] = await valkey([['EVAL', source, '1', 'k', ...args]])
     await t.test(source, async () => {
       assert.equal(await new LocalKey().script(source, ...args), expected)
     })
   }
 })
-
-for (const source of refused) {
-  test(`a script that could cut an integer off is refused: ${source.slice(0, 80)}`, async () => {
-    const key = new LocalKey()
-    const reply = await key.script(`redis.call('set', KEYS[1], 1)\n${source}`, ...args)
-    assert.match(reply, /^-ERR the script was stopped .* write string\.format\(pattern, \.\.\.\)/)
-    assert.equal(key.value, null)
-  })
-}
