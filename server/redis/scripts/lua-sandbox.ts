@@ -48,12 +48,12 @@ export class LuaSandbox {
 
   private constructor(lua: LuaModule) {
     this.#lua = lua
-    this.#allocator = lua.addFunction(
+    this.#allocator = lua.module.addFunction(
       (_userData, block, oldBytes, newBytes) => this.#allocate(block, oldBytes, newBytes),
       'iiiii'
     )
-    this.#hook = lua.addFunction((state) => this.#countInstructions(state), 'vii')
-    this.#dispatcher = lua.addFunction((state) => this.#dispatch(state), 'ii')
+    this.#hook = lua.module.addFunction((state) => this.#countInstructions(state), 'vii')
+    this.#dispatcher = lua.module.addFunction((state) => this.#dispatch(state), 'ii')
   }
 
   /** Returns the reply of the script, which may be its error. Errors: ScriptStopped, and those of `script.call`. */
@@ -61,9 +61,9 @@ export class LuaSandbox {
     this.#instructions = 0
     let reply: Reply
     try {
-      const state = this.#lua._lua_newstate(this.#allocator, nullPointer)
+      const state = this.#lua.lua_newstate(this.#allocator, nullPointer)
       reply = this.#evaluate(state, script)
-      this.#lua._lua_close(state)
+      this.#lua.lua_close(state)
     } catch (thrown) {
       this.isBroken = true
       throw thrown instanceof RangeError ? stackOverflow() : thrown
@@ -98,19 +98,19 @@ export class LuaSandbox {
     this.#pushFunction(stack, describeError)
     const errorHandler = stack.top
     stack.pushCopy(script)
-    this.#lua._lua_sethook(state, this.#hook, countMask, instructionsPerHook)
-    const hasFailed = this.#lua._lua_pcall(state, 0, 1, errorHandler) !== 0
+    this.#lua.lua_sethook(state, this.#hook, countMask, instructionsPerHook)
+    const hasFailed = this.#lua.lua_pcall(state, 0, 1, errorHandler) !== 0
     if (hasFailed) return error(stack.stringAt(stack.top))
     return replyAt(stack, stack.top, redis.protocol)
   }
 
   /** The libraries `io`, `package` and `debug` are never opened. The prelude removes the unsafe parts of the others. */
   #openStandardLibraries(state: Pointer): void {
-    this.#lua._luaopen_base(state)
-    this.#lua._luaopen_math(state)
-    this.#lua._luaopen_os(state)
-    this.#lua._luaopen_string(state)
-    this.#lua._luaopen_table(state)
+    this.#lua.luaopen_base(state)
+    this.#lua.luaopen_math(state)
+    this.#lua.luaopen_os(state)
+    this.#lua.luaopen_string(state)
+    this.#lua.luaopen_table(state)
   }
 
   /** Pushes a table of the libraries that are written in TypeScript. The prelude installs them. */
@@ -144,7 +144,7 @@ export class LuaSandbox {
   }
 
   #dispatch(state: Pointer): number {
-    const hostFunction = this.#functions[this.#lua._lua_tonumber(state, firstUpvalueIndex)]
+    const hostFunction = this.#functions[this.#lua.lua_tonumber(state, firstUpvalueIndex)]
     assert(hostFunction !== undefined, 'a script has only the functions of its own state')
     return hostFunction(new LuaStack(this.#lua, state))
   }
@@ -155,8 +155,10 @@ export class LuaSandbox {
     this.#usedBytes += (newBytes >>> 0) - oldBytes
     if (this.#usedBytes > memoryMibMax * 2 ** 20)
       throw new ScriptStopped(`it needs more than ${memoryMibMax} MiB of memory`)
-    if (newBytes !== 0) return this.#lua._realloc(block, newBytes)
-    this.#lua._free(block)
+    const { module } = this.#lua
+    if (newBytes !== 0)
+      return module.ccall('realloc', 'number', ['number', 'number'], [block, newBytes])
+    module.ccall('free', null, ['number'], [block])
     return nullPointer
   }
 

@@ -1,5 +1,5 @@
 import { assert } from '../../../core/assert.ts'
-import { latin1Bytes } from '../../../core/bytes.ts'
+import { latin1Bytes, latin1Of } from '../../../core/bytes.ts'
 import { type LuaModule, nullPointer, type Pointer } from './lua-api.ts'
 import { ScriptStopped } from './script-job.ts'
 
@@ -27,8 +27,6 @@ const globalsIndex = -10_002
 const originals = { byte: 1, format: 2 } as const
 /** The free slots that Lua guarantees to a C function. */
 const spareSlots = 20
-/** From this length on, it pays to try reading a string as ASCII first. */
-const longStringBytes = 64
 /** A string is read in pieces, because each byte takes one of the 8000 slots of a stack. */
 const readPieceBytes = 4096
 /** A string is pushed in pieces, because Emscripten copies each one to the C stack. */
@@ -54,26 +52,27 @@ export class LuaStack {
 
   /** The index of the value on top, which is also the number of values. */
   get top(): number {
-    return this.#lua._lua_gettop(this.#state)
+    return this.#lua.lua_gettop(this.#state)
   }
 
   /** Removes all values above the index. */
   truncate(index: number): void {
-    this.#lua._lua_settop(this.#state, index)
+    this.#lua.lua_settop(this.#state, index)
   }
 
   /** Pops a value, and stores it at the index. */
   replace(index: number): void {
-    this.#lua._lua_replace(this.#state, index)
+    this.#lua.lua_replace(this.#state, index)
   }
 
   /** Makes room for the values that one step of a loop or one level of a recursion pushes. */
   reserve(slots = spareSlots): void {
-    if (this.#lua._lua_checkstack(this.#state, slots) === 0) this.fail('stack overflow')
+    if (this.#lua.lua_checkstack(this.#state, slots) === 0) this.fail('stack overflow')
   }
 
   typeAt(index: number): LuaType {
-    return types[this.#lua._lua_type(this.#state, index)] ?? 'no value'
+    const code: number = this.#lua.lua_type(this.#state, index)
+    return types[code] ?? 'no value'
   }
 
   /** Tells whether an optional argument was left out or is nil. */
@@ -83,7 +82,7 @@ export class LuaStack {
 
   /** Tells whether the value is a number, or a string that Lua converts to one. */
   isNumeric(index: number): boolean {
-    return this.#lua._lua_isnumber(this.#state, index) !== 0
+    return this.#lua.lua_isnumber(this.#state, index) !== 0
   }
 
   /** Tells whether the value is a string, or a number, which Lua converts to one. */
@@ -93,22 +92,24 @@ export class LuaStack {
   }
 
   booleanAt(index: number): boolean {
-    return this.#lua._lua_toboolean(this.#state, index) !== 0
+    return this.#lua.lua_toboolean(this.#state, index) !== 0
   }
 
   /** Raises Lua's error for a bad argument if the index has no value. */
   requireValue(index: number): void {
-    this.#lua._luaL_checkany(this.#state, index)
+    this.#lua.luaL_checkany(this.#state, index)
   }
 
   /** Raises Lua's error for a bad argument unless the value is text. A number becomes a string in place. */
   requireText(index: number): void {
-    this.#lua._luaL_checklstring(this.#state, index, nullPointer)
+    // The package's own binding would decode the string.
+    const args = [this.#state, index, nullPointer]
+    this.#lua.module.ccall('luaL_checklstring', null, ['number', 'number', 'number'], args)
   }
 
   /** Raises Lua's error for a bad argument unless the value is numeric. */
   numberAt(index: number): number {
-    return this.#lua._luaL_checknumber(this.#state, index)
+    return this.#lua.luaL_checknumber(this.#state, index)
   }
 
   /** Reads an optional argument, and drops its fraction. */
@@ -119,38 +120,39 @@ export class LuaStack {
   /** Reads a value that passes `requireText`. */
   stringAt(index: number): string {
     this.requireText(index)
-    const length = this.#lua._lua_objlen(this.#state, index)
+    const length = this.#lua.lua_objlen(this.#state, index)
     this.#countRead(length)
-    const ascii = length >= longStringBytes ? this.#asciiAt(index) : null
-    return ascii ?? this.#bytesAt(index, length)
+    return this.#asciiAt(index) ?? this.#bytesAt(index, length)
   }
 
   /** Reads a string in one call, or returns null. Emscripten decodes UTF-8 up to a zero byte, so the result is verified. */
   #asciiAt(index: number): string | null {
     const { top } = this
-    const args = [this.#state, index, nullPointer]
-    const text = this.#lua.ccall('lua_tolstring', 'string', ['number', 'number', 'number'], args)
+    const text = this.#lua.lua_tolstring(this.#state, index, nullPointer)
     if (Buffer.byteLength(text) !== text.length) return null
+    this.reserve()
     this.pushString(text)
-    const isExact = this.#lua._lua_rawequal(this.#state, index, top + 1) !== 0
+    const isExact = this.#lua.lua_rawequal(this.#state, index, top + 1) !== 0
     this.truncate(top)
     return isExact ? text : null
   }
 
-  /** Reads any string, through Lua's `string.byte`. */
+  /** Reads any string. Lua prints its bytes as hexadecimal digits, which takes far fewer calls than reading each one. */
   #bytesAt(index: number, length: number): string {
     const { top } = this
     let text = ''
     for (let start = 0; start < length; start += readPieceBytes) {
       const count = Math.min(readPieceBytes, length - start)
+      this.pushOriginal('format')
+      this.pushString('%02x'.repeat(count))
       this.pushOriginal('byte')
       this.pushCopy(index)
       this.pushNumber(start + 1)
       this.pushNumber(start + count)
       this.call(3, count)
-      const bytes: number[] = []
-      for (let i = 1; i <= count; i++) bytes.push(this.#lua._lua_tonumber(this.#state, top + i))
-      text += String.fromCharCode(...bytes)
+      this.call(1 + count, 1)
+      const digits = this.#lua.lua_tolstring(this.#state, top + 1, nullPointer)
+      text += latin1Of(Buffer.from(digits, 'hex'))
       this.truncate(top)
     }
     return text
@@ -166,7 +168,7 @@ export class LuaStack {
   pushField(table: number, name: string): number {
     this.reserve()
     this.pushString(name)
-    this.#lua._lua_rawget(this.#state, table)
+    this.#lua.lua_rawget(this.#state, table)
     return this.top
   }
 
@@ -177,7 +179,7 @@ export class LuaStack {
     this.reserve()
     for (let position = 1; position <= length; position++) {
       this.#countRead(0)
-      this.#lua._lua_rawgeti(this.#state, table, position)
+      this.#lua.lua_rawgeti(this.#state, table, position)
       results.push(read(top + 1))
       this.truncate(top)
     }
@@ -188,7 +190,7 @@ export class LuaStack {
   countItems(table: number): number {
     const { top } = this
     for (let count = 0; ; count++) {
-      this.#lua._lua_rawgeti(this.#state, table, count + 1)
+      this.#lua.lua_rawgeti(this.#state, table, count + 1)
       const isEnd = this.isAbsent(top + 1)
       this.truncate(top)
       if (isEnd) return count
@@ -202,7 +204,7 @@ export class LuaStack {
     const results: T[] = []
     this.reserve()
     this.pushNil()
-    while (this.#lua._lua_next(this.#state, table) !== 0) {
+    while (this.#lua.lua_next(this.#state, table) !== 0) {
       this.#countRead(0)
       // The callback gets a copy, because reading a number as a string would change the key that `next` continues from.
       this.pushCopy(cursor)
@@ -226,47 +228,47 @@ export class LuaStack {
   }
 
   pushNil(): void {
-    this.#lua._lua_pushnil(this.#state)
+    this.#lua.lua_pushnil(this.#state)
   }
 
   /** Pushes `cjson.null`, which is the only userdata that a script can have. */
   pushNull(): void {
-    this.#lua._lua_pushlightuserdata(this.#state, nullPointer)
+    this.#lua.lua_pushlightuserdata(this.#state, nullPointer)
   }
 
   pushBoolean(value: boolean): void {
-    this.#lua._lua_pushboolean(this.#state, Number(value))
+    this.#lua.lua_pushboolean(this.#state, Number(value))
   }
 
   pushNumber(value: number): void {
-    this.#lua._lua_pushnumber(this.#state, value)
+    this.#lua.lua_pushnumber(this.#state, value)
   }
 
   pushString(text: string): void {
     const pieceCount = Math.ceil(text.length / pushPieceBytes)
-    this.reserve(pieceCount + 1)
+    if (pieceCount > 1) this.reserve(pieceCount + 1)
     for (let start = 0; start < text.length; start += pushPieceBytes) {
       const piece = latin1Bytes(text.slice(start, start + pushPieceBytes))
       const args = [this.#state, piece, piece.length]
-      this.#lua.ccall('lua_pushlstring', null, ['number', 'array', 'number'], args)
+      this.#lua.module.ccall('lua_pushlstring', null, ['number', 'array', 'number'], args)
     }
-    this.#lua._lua_concat(this.#state, pieceCount)
+    if (pieceCount !== 1) this.#lua.lua_concat(this.#state, pieceCount)
   }
 
   /** Pushes a C function with one upvalue. */
   pushClosure(callback: Pointer, upvalue: number): void {
     this.pushNumber(upvalue)
-    this.#lua._lua_pushcclosure(this.#state, callback, 1)
+    this.#lua.lua_pushcclosure(this.#state, callback, 1)
   }
 
   pushCopy(index: number): void {
-    this.#lua._lua_pushvalue(this.#state, index)
+    this.#lua.lua_pushvalue(this.#state, index)
   }
 
   /** Pushes an empty table, and returns its index. */
   pushTable(): number {
     this.reserve()
-    this.#lua._lua_createtable(this.#state, 0, 0)
+    this.#lua.lua_createtable(this.#state, 0, 0)
     return this.top
   }
 
@@ -281,12 +283,12 @@ export class LuaStack {
 
   /** Pops a value, and stores it in the table. */
   setItem(table: number, position: number): void {
-    this.#lua._lua_rawseti(this.#state, table, position)
+    this.#lua.lua_rawseti(this.#state, table, position)
   }
 
   /** Pops a value and the key below it, and stores them in the table. */
   setEntry(table: number): void {
-    this.#lua._lua_rawset(this.#state, table)
+    this.#lua.lua_rawset(this.#state, table)
   }
 
   /** Pushes the function that the source compiles to, or else the compiler's message, and returns its index. */
@@ -313,23 +315,24 @@ export class LuaStack {
   /** Pushes a function of the string library as Lua itself defines it. */
   pushOriginal(name: keyof typeof originals): void {
     this.reserve()
-    this.#lua._lua_rawgeti(this.#state, registryIndex, originals[name])
+    this.#lua.lua_rawgeti(this.#state, registryIndex, originals[name])
   }
 
   /** Calls the function below the arguments, and replaces them all by its results. */
   call(argumentCount: number, resultCount: number): void {
-    this.#lua._lua_call(this.#state, argumentCount, resultCount)
+    this.#lua.lua_call(this.#state, argumentCount, resultCount)
   }
 
   /** Raises the value on top as an error in Lua. */
   raise(): never {
-    return this.#lua._lua_error(this.#state)
+    this.#lua.lua_error(this.#state)
+    assert(false, 'lua_error does not return')
   }
 
   /** Returns the position of a running function, such as `user_script:3: `. Level 1 is the caller. A C function has none. */
   positionAt(level: number): string {
     const { top } = this
-    this.#lua._luaL_where(this.#state, level)
+    this.#lua.luaL_where(this.#state, level)
     const position = this.stringAt(top + 1)
     this.truncate(top)
     return position
@@ -344,8 +347,7 @@ export class LuaStack {
 
   /** Raises Lua's error for a bad argument. */
   failArgument(index: number, reason: string): never {
-    const args = [this.#state, index, reason]
-    this.#lua.ccall('luaL_argerror', null, ['number', 'number', 'string'], args)
+    this.#lua.luaL_argerror(this.#state, index, reason)
     assert(false, 'luaL_argerror does not return')
   }
 }
