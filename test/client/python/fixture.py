@@ -1,4 +1,4 @@
-"""Uses the pytest fixture, for test-node.slow.test.ts."""
+"""Uses the pytest fixture, for test-node.long.test.ts."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Prints the partitions of the keys on the standard input, for ring-aware-python.slow.test.ts."""
+"""Prints the partitions of the keys on the standard input, for ring-aware-python.long.test.ts."""
 
 import json
 import sys

@@ -343,7 +343,7 @@ export class ClientRequests {
 
   /**
    * Draws a quorum. The checks take `all` for the configured number of replicas. Where a forced plan leaves fewer hosts than
-   * that, a client asks for all of them by their number, and `too-few-hosts.slow.test.ts` covers the name.
+   * that, a client asks for all of them by their number, and `too-few-hosts.long.test.ts` covers the name.
    */
   #quorum({ cluster: { ring } }: Node): QuorumSpec {
     const quorum = this.#random.pick(this.#places.quorums)

@@ -117,7 +117,7 @@ test('every command prints with --json the fields that the reference names', asy
   await assertAsDocumented('config show')
   await writeFile(`${cluster.directory}/checked.yaml`, 'log: {level: warn}')
   await assertAsDocumented('config check', `${cluster.directory}/checked.yaml`)
-  // This cluster is founded already, so init.slow.test.ts checks the output of `init`.
+  // This cluster is founded already, so init.long.test.ts checks the output of `init`.
   seen.add('init  0')
   const unseen = [...documented].flatMap(([at, sets]) =>
     sets.map((_, i) => `${at} ${i}`).filter((line) => !seen.has(line))
