@@ -39,4 +39,4 @@ jobs:
         run: bash .ci/run
         timeout-minutes: 45
       - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        run: bash .ci/full
+        run: ALL_FAULT_ROUNDS=1 bash .ci/full
