@@ -247,7 +247,12 @@ class Layer {
 
 /** Formats a value as one short line without control characters. */
 function show(value: unknown): string {
-  return truncate(redact(JSON.stringify(value) ?? String(value)))
+  try {
+    return truncate(redact(JSON.stringify(value) ?? String(value)))
+  } catch {
+    // An alias in YAML can make a cycle.
+    return 'a value that contains itself'
+  }
 }
 
 function truncate(text: string): string {

@@ -197,3 +197,7 @@ test('hostile values stay on one line of bounded length', () => {
   assert.ok(problem.message.length < 300)
   assert.ok(!problem.message.includes('\n') && !problem.message.includes('\u001b'))
 })
+
+test('a value that contains itself is refused', () => {
+  assert.match(only(inFile('seeds: &loop [*loop]')).message, /a value that contains itself/)
+})
