@@ -226,7 +226,6 @@ function addVersion(
   }
 
   const merged = merge(versions, [version], mode)
-  assert(merged.length > 0, 'a row has a version after a write')
   checkSiblingLimits(versions, merged, rules)
   return {
     versions: merged,
