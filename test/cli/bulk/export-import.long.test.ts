@@ -213,7 +213,8 @@ for (const type of ['siblings', 'consistent']) {
 test('an export and a listing fail if their bucket is dropped meanwhile', async () => {
   const text = 'x'.repeat(1000)
   const lines = Array.from({ length: 2100 }, (_, i) => JSON.stringify({ key: `k${i}`, text }))
-  await anneal('import --into going', lines.join('\n'))
+  const imported = await anneal('import --into going', lines.join('\n'))
+  assert.equal(imported.exitCode, 0, imported.stderr)
   const { cursor } = await client.list('going', { limit: 1 })
   const child = spawnAnneal(['export', 'going'], env)
   const closed = once(child, 'close')
@@ -223,7 +224,7 @@ test('an export and a listing fail if their bucket is dropped meanwhile', async 
     if (exported === '') await client.dropBucket('going')
     exported += chunk
   }
-  assert.deepEqual(await closed, [1, null])
+  assert.deepEqual(await closed, [1, null], `the export has ${exported.length} characters`)
   assert.doesNotMatch(exported, /"more":false/)
   await assert.rejects(client.list('going', { cursor: cursor ?? '' }), { code: 'cursor_expired' })
 })
