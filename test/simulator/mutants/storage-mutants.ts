@@ -284,7 +284,7 @@ export const storageMutants: readonly Mutant[] = [
         file: store,
         find: 'return { result, row, durable: this.#writer.stage(key, stored, row, operations, changes) }',
         replace:
-          'this.#writer.stage(key, stored, row, operations, changes)\n    return { result, row, durable: written }'
+          'this.#writer.stage(key, stored, row, operations, changes)\n    return { result, row, durable: alreadyDurable }'
       }
     ]
   },
