@@ -3,9 +3,8 @@ import type { Timers } from '../../core/ports.ts'
 import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import { BucketCounts } from '../../storage/counts/bucket-counts.ts'
-import { stackDatabase } from '../../storage/leveldb/database-stack.ts'
 import { SpaceCounters } from '../../storage/leveldb/space-counters.ts'
-import { WriteThrottle } from '../../storage/leveldb/write-throttle.ts'
+import { throttled, WriteThrottle } from '../../storage/leveldb/write-throttle.ts'
 import { IndexCheck } from '../../storage/merkle/index-check.ts'
 import { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
@@ -100,21 +99,23 @@ export async function openNodeStorage(
   })
   const space = new SpaceCounters()
   const memoryBytesMax = budget.writeBufferBytes + budget.flushOverlapBytes + budget.blockCacheBytes
+  let opened: Store | null = null
+  const disk = watchDisk(ports, () => opened?.pendingBytes ?? 0)
   const throttle = new WriteThrottle({
     clock: machineClock,
     timers,
     disk: database,
-    memoryBytesMax
+    memoryBytesMax,
+    room: () => disk.room
   })
-  let opened: Store | null = null
-  const disk = watchDisk(ports, () => opened?.pendingBytes ?? 0)
   const counts = new BucketCounts(trees)
   const { events, health } = watchStore(ports, observers, disk, space, counts)
   const readRounds = new ReadRounds(timers)
   const store = await Store.open({
     random: ports.random,
     log: ports.log,
-    database: stackDatabase(database, { rowCacheBytes, space, throttle, room: () => disk.room }),
+    database: throttled(database, throttle),
+    rowCacheBytes,
     timers: afterSending(timers, readRounds),
     readRounds,
     durability: config.durability,
@@ -256,6 +257,7 @@ function watchStore(
   const damageListeners: DamageListener[] = []
   let failure: AnnealError | null = null
   const events: StoreEvents = {
+    onWrite: (operations) => space.noteBatch(operations),
     onBatch({ operations, bytes }) {
       metrics.batches.inc()
       metrics.batchOperations.inc(operations)

@@ -180,7 +180,6 @@ export async function openFiles(directory: string, options: LevelOptions): Promi
 export function adaptLevel(level: AnyLevel): Database {
   return {
     getSync: () => undefined,
-    rowCache: null,
     levels: null,
     throttle: null,
     getMany: (keys) => level.getMany(keys),

@@ -43,6 +43,13 @@ export interface ThrottleOptions {
   readonly memoryBytesMax: number
   readonly clock: Clock
   readonly timers: Timers
+  /** Returns null if the disk has room for a batch, and otherwise a promise that resolves when it has. */
+  readonly room: () => Promise<void> | null
+}
+
+/** Returns the database that the store uses: it reads from the disk, and writes through the throttle. */
+export function throttled(disk: Database, throttle: WriteThrottle): Database {
+  return { ...disk, throttle, batch: (operations, options) => throttle.batch(operations, options) }
 }
 
 /**
@@ -57,6 +64,7 @@ export class WriteThrottle implements Throttle {
   delayedMs = 0
   readonly #disk: Pick<Database, 'batch' | 'levels'>
   readonly #clock: Clock
+  readonly #room: ThrottleOptions['room']
   readonly #rate: RateSampler
   readonly #flush: FlushGate
   /** The time up to which earlier batches have used the allowance. */
@@ -71,7 +79,8 @@ export class WriteThrottle implements Throttle {
   /** Ends all delays, so that a stopping node can write its last batches. */
   readonly close: () => void
 
-  constructor({ disk, memoryBytesMax, clock, timers }: ThrottleOptions) {
+  constructor({ disk, memoryBytesMax, clock, timers, room }: ThrottleOptions) {
+    this.#room = room
     this.#disk = disk
     this.#clock = clock
     this.#rate = new RateSampler(disk)
@@ -121,8 +130,14 @@ export class WriteThrottle implements Throttle {
     }
   }
 
-  /** Writes a batch once the rate allows it. Calls must not overlap. */
+  /** Writes a batch once the disk has room for it, and the rate allows it. Calls must not overlap. */
   batch(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void> {
+    const room = this.#room()
+    if (room === null) return this.#pace(operations, options)
+    return room.then(() => this.#pace(operations, options))
+  }
+
+  #pace(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void> {
     if (this.#disk.levels === null) return this.#disk.batch(operations, options)
     const bytes = sumOf(operations, operationBytes)
     this.writtenBytes += bytes

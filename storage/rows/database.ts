@@ -18,21 +18,11 @@ export interface Database {
   slice(from: Buffer, to: Buffer, limit: number, reverse?: boolean): Promise<[Buffer, Buffer][]>
   /** A slow `slice` that skips unreadable blocks. A row whose newest copy is lost has no bytes. */
   sliceReadable: Database['slice']
-  /** Null if no rows are cached. */
-  readonly rowCache: VerifiedRows | null
   /** Null if the database has no tables to compact, because it lies in memory. */
   readonly levels: Levels | null
   /** Null if batches are never held back. */
   readonly throttle: Throttle | null
   close(): Promise<void>
-}
-
-/** A cache of object rows that were encoded or verified here. A hit needs no checksum. */
-interface VerifiedRows {
-  get(key: Buffer): Buffer | undefined
-  /** Offers a row that has passed its checksum. No write of that row may have been staged since it was read. */
-  set(key: Buffer, bytes: Buffer): void
-  clear(): void
 }
 
 /** The tables of a log-structured database, and their compaction. */

@@ -1,9 +1,14 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { checkInput, DecodeError } from '../../core/errors.ts'
 import { checksum64, checksumBytes, digestBytes } from '../../core/hash.ts'
-import { decodeObject, isPlainObject } from '../versions/object-codec.ts'
+import {
+  decodeObject,
+  isPlainObject,
+  roomForObject,
+  writeObject
+} from '../versions/object-codec.ts'
 import { lacksValue, type Versions } from '../versions/version.ts'
-import { type Actor, decodeActor } from '../versions/version-vector.ts'
+import { type Actor, actorLength, decodeActor } from '../versions/version-vector.ts'
 
 /** An object as this node stores it. */
 export interface Row {
@@ -29,16 +34,32 @@ const localActorFlag = 1
 /** The checksum, format, flags, local actor and hash of a row. */
 export const rowHeadBytes = 40
 
+/** A row to encode. Without `objectBytes`, its versions are encoded straight into the row. */
+interface RowContent extends Omit<Row, 'objectBytes'> {
+  readonly objectBytes?: Buffer | null | undefined
+}
+
 /** checksum 8 | format | flags | [local actor 14] | object hash 16 | object */
-export function encodeRow(rowKey: Uint8Array, row: Row): Buffer {
-  const writer = new ByteWriter(rowHeadBytes + row.objectBytes.length)
+export function encodeRow(rowKey: Uint8Array, row: RowContent): Buffer {
+  const { objectBytes } = row
+  const writer = new ByteWriter(
+    rowHeadBytes + (objectBytes?.length ?? roomForObject(row.versions, 'row'))
+  )
   writer.uint32(0).uint32(0)
   writer.uint8(format).uint8(row.localActor === null ? 0 : localActorFlag)
   if (row.localActor !== null) writer.latin1(row.localActor)
-  writer.bytes(row.objectHash).bytes(row.objectBytes)
+  writer.bytes(row.objectHash)
+  if (objectBytes) writer.bytes(objectBytes)
+  else writeObject(writer, row.versions, 'row')
   const bytes = writer.finish()
   bytes.set(checksum64(rowKey, bytes.subarray(checksumBytes)))
   return bytes
+}
+
+/** Returns the object in the result of `encodeRow`, without a copy. */
+export function objectBytesIn(bytes: Buffer): Buffer {
+  const hasLocalActor = bytes[checksumBytes + 1] === localActorFlag
+  return bytes.subarray(hasLocalActor ? rowHeadBytes : rowHeadBytes - actorLength)
 }
 
 /**

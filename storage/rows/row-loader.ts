@@ -2,10 +2,12 @@ import { assert } from '../../core/assert.ts'
 import { latin1Of } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { batchBytesMax } from '../../core/limits.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import type { Versions } from '../versions/version.ts'
 import type { Database, DatabaseOperation } from './database.ts'
 import type { DiskReads, RowReadResult } from './disk-reads.ts'
 import { isObjectRowKey, type ObjectKey } from './keys.ts'
+import type { RowCache } from './row-cache.ts'
 import { decodeCheckedRow, decodeRow, type Row } from './row-codec.ts'
 
 /** A row to load. */
@@ -49,6 +51,8 @@ export interface LoadedRow {
 
 export interface RowLoaderOptions {
   readonly database: Database
+  /** Null if no rows are cached. It holds only object rows that this node has encoded or verified, so a hit needs no checksum. */
+  readonly cache: RowCache | null
   readonly reads: DiskReads
   /** Above this many bytes of waiting operations, further ones are refused. */
   readonly waitingBytesMax: number
@@ -69,8 +73,9 @@ interface WaitingOperation {
 class KeyQueue {
   readonly key: ObjectKey
   readonly operations: WaitingOperation[] = []
-  /** The ids of the rows that were fetched for this queue. They are released when it is empty. */
+  /** The ids of the rows that were fetched for this queue. They are released when it is empty and has no keeper. */
   readonly rowIds = new Set<string>()
+  keepers = 0
   fetchesInFlight = 0
   isRunning = false
 
@@ -133,9 +138,9 @@ export class RowLoader {
     if (this.#pinned?.id === id) return this.#pinned
     const fetched = this.#fetches.get(id)?.loaded
     if (fetched) return fetched
-    const { isAbsent, database } = this.#options
+    const { isAbsent, database, cache } = this.#options
     // The cache holds only rows that have passed their checksum.
-    const checked = isObjectRowKey(rowKey) ? database.rowCache?.get(rowKey) : undefined
+    const checked = isObjectRowKey(rowKey) ? cache?.get(rowKey) : undefined
     if (checked !== undefined)
       return { id, result: checked, row: decodeCheckedRow(checked), value: null }
     const stored = database.getSync(rowKey)
@@ -157,6 +162,17 @@ export class RowLoader {
     return loaded
   }
 
+  /** See `Store.keepRows`. */
+  keep(key: ObjectKey): () => void {
+    const queue = this.#queues.get(key.id)
+    assert(queue?.isRunning === true, 'only an operation that has waited keeps its rows')
+    queue.keepers++
+    return () => {
+      queue.keepers--
+      this.#releaseIfIdle(queue)
+    }
+  }
+
   /** Runs an operation on an object that is known to have no row on the disk. */
   asAbsent(id: string, use: () => void): void {
     this.#pinned = { id, result: null, row: null, value: null }
@@ -167,15 +183,22 @@ export class RowLoader {
     }
   }
 
-  /** Discards the fetches of rows that are being staged. */
+  /** Discards the fetches of rows that are being staged, and updates the cache. The staged rows shadow it until they are written. */
   noteWrites(operations: readonly DatabaseOperation[]): void {
-    if (this.#fetches.size === 0) return
-    for (const { key } of operations) this.#fetches.delete(latin1Of(key))
+    const { cache } = this.#options
+    for (const operation of operations) {
+      const { key } = operation
+      if (this.#fetches.size > 0) this.#fetches.delete(latin1Of(key))
+      if (!isObjectRowKey(key)) continue
+      // A row that was never read is cached only while there is room, so that a repair does not evict the working set.
+      if (operation.type === 'put') cache?.setIfRoom(key, operation.value)
+      else cache?.delete(key)
+    }
   }
 
   /** Drops all rows that were read before damage was found, except those of the running operation. */
   forget(): void {
-    this.#options.database.rowCache?.clear()
+    this.#options.cache?.clear()
     for (const [id, { queue }] of this.#fetches) if (!queue.isRunning) this.#fetches.delete(id)
   }
 
@@ -195,13 +218,9 @@ export class RowLoader {
     // A large object has a reservation of its own. Its size is capped here, or it would cause small operations to be refused.
     const bytes = operationBytes + Math.min(needs.heldBytes ?? 0, batchBytesMax)
     this.#waitingBytes += bytes
-    const known = this.#queues.get(key.id)
-    const queue = known ?? new KeyQueue(key)
-    queue.operations.push({ needs, bytes, run })
-    if (known === undefined) {
-      this.#queues.set(key.id, queue)
-      this.#advance(queue)
-    }
+    const queue = getOrCreate(this.#queues, key.id, () => new KeyQueue(key))
+    const isFirst = queue.operations.push({ needs, bytes, run }) === 1
+    if (isFirst && !queue.isRunning) this.#advance(queue)
     return promise
   }
 
@@ -222,8 +241,12 @@ export class RowLoader {
     }
     queue.isRunning = false
     this.#pinned = outer
-    if (operations.length > 0) return
-    this.#queues.delete(key.id)
+    this.#releaseIfIdle(queue)
+  }
+
+  #releaseIfIdle(queue: KeyQueue): void {
+    if (queue.operations.length > 0 || queue.keepers > 0 || queue.isRunning) return
+    this.#queues.delete(queue.key.id)
     for (const id of queue.rowIds) this.#fetches.delete(id)
   }
 
@@ -240,7 +263,7 @@ export class RowLoader {
         fetch.loaded = { id, result, row: null, value: null }
         const isIntact = isObjectRowKey(key) && intactRowOf(key, fetch.loaded) !== null
         if (isIntact && result instanceof Buffer && !skipsCache)
-          this.#options.database.rowCache?.set(key, result)
+          this.#options.cache?.set(key, result)
       }
       assert(queue.fetchesInFlight > 0, 'a fetch ends once')
       queue.fetchesInFlight--

@@ -1,18 +1,13 @@
 import { assert } from '../../core/assert.ts'
 import { checkInput } from '../../core/errors.ts'
 import { isKnown, merge } from '../versions/merge.ts'
-import {
-  encodeObject,
-  hasLargeValue,
-  isLargeValue,
-  isPlainObject
-} from '../versions/object-codec.ts'
+import { hasLargeValue, isLargeValue, isPlainObject } from '../versions/object-codec.ts'
 import { hashObject, isOrderedByDot, type Versions } from '../versions/version.ts'
 import type { Actor } from '../versions/version-vector.ts'
 import type { Damage } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
 import { type ObjectKey, valueRowKey } from './keys.ts'
-import { encodeRow, encodeSealed, type Row } from './row-codec.ts'
+import { encodeRow, encodeSealed, objectBytesIn, type Row } from './row-codec.ts'
 
 /** The result of a mutation. Empty `versions` delete the row. */
 export interface NewRow {
@@ -39,29 +34,37 @@ export function withIntact(next: NewRow, { versions, lost }: IntactVersions): Ne
   return { versions: merge(next.versions, versions, 'siblings'), localActor: null }
 }
 
-/** Hashes and encodes the result of a mutation. Returns null if the row is deleted. */
-export function makeRow(next: NewRow): Row | null {
-  if (next.versions.length === 0) return null
-  // Any other order would change the object's hash, and the row could not be decoded again.
-  assert(isOrderedByDot(next.versions), 'the versions of a row are ordered by dot')
-  return {
-    versions: next.versions,
-    localActor: next.localActor,
-    objectHash: hashObject(next.versions),
-    objectBytes: next.objectBytes ?? encodeObject(next.versions, 'row')
-  }
+/** A new row, with the bytes that the database stores. Its `objectBytes` are the end of those bytes. */
+interface EncodedRow extends Row {
+  readonly bytes: Buffer
 }
 
-/** Writes the row and its new large values, and deletes the superseded ones. */
-export function rowOperations(
+/** Hashes and encodes the result of a mutation. Returns null if the row is deleted. */
+export function makeRow(key: ObjectKey, next: NewRow): EncodedRow | null {
+  const { versions, localActor } = next
+  if (versions.length === 0) return null
+  // Any other order would change the object's hash, and the row could not be decoded again.
+  assert(isOrderedByDot(versions), 'the versions of a row are ordered by dot')
+  const objectHash = hashObject(versions)
+  const bytes = encodeRow(key.row, {
+    versions,
+    localActor,
+    objectHash,
+    objectBytes: next.objectBytes
+  })
+  return { versions, localActor, objectHash, objectBytes: objectBytesIn(bytes), bytes }
+}
+
+/** Adds the operations that write the row and its new large values, and that delete the superseded ones. */
+export function addRowOperations(
+  operations: DatabaseOperation[],
   key: ObjectKey,
   current: Row | null,
-  row: Row | null
-): DatabaseOperation[] {
-  const operations: DatabaseOperation[] =
-    row === null
-      ? [{ type: 'del', key: key.row }]
-      : [{ type: 'put', key: key.row, value: encodeRow(key.row, row) }]
+  row: EncodedRow | null
+): void {
+  operations.push(
+    row === null ? { type: 'del', key: key.row } : { type: 'put', key: key.row, value: row.bytes }
+  )
   for (const version of largeOnlyIn(row, current)) {
     const rowKey = valueRowKey(key, version.dot)
     checkInput(version.value !== null, 'a new version lacks its large value')
@@ -71,7 +74,6 @@ export function rowOperations(
   for (const version of largeOnlyIn(current, row)) {
     operations.push({ type: 'del', key: valueRowKey(key, version.dot) })
   }
-  return operations
 }
 
 /** The versions of `row` with a large value that `other` lacks. An expired version keeps its dot and loses its value. */

@@ -41,7 +41,11 @@ export class RowWriter {
     this.#options = options
     this.#state = state
     this.commit = new GroupCommit({
-      write: (operations, sync) => database.batch(this.#withSummaries(operations), { sync }),
+      write: (staged, sync) => {
+        const operations = this.#withSummaries(staged)
+        events.onWrite(operations)
+        return database.batch(operations, { sync })
+      },
       timers,
       pendingBytesMax: () =>
         Math.min(options.pendingBytesMax, database.throttle?.pendingBytesMax ?? Infinity),

@@ -1,6 +1,6 @@
 import type { AnnealError } from '../../core/errors.ts'
 import type { Log, RandomSource, Timers } from '../../core/ports.ts'
-import type { Database } from './database.ts'
+import type { Database, DatabaseOperation } from './database.ts'
 import type { BatchReport } from './group-commit.ts'
 import type { ObjectKey, RowRange } from './keys.ts'
 import type { ReadRounds } from './read-rounds.ts'
@@ -10,6 +10,8 @@ import type { SystemRowChange } from './system-rows.ts'
 
 export interface StoreOptions {
   readonly database: Database
+  /** The memory for cached object rows. Every write reads the row that it replaces. With 0, no rows are cached. */
+  readonly rowCacheBytes: number
   /** The store schedules its commits with these timers. */
   readonly timers: Timers
   readonly readRounds: ReadRounds
@@ -28,6 +30,9 @@ export interface StoreOptions {
 }
 
 export interface StoreEvents {
+  /** A batch is about to be handed to the database. */
+  onWrite(operations: readonly DatabaseOperation[]): void
+  /** A batch has been written. */
   onBatch(report: BatchReport): void
   /** An object's row was staged. A missing or damaged row is null. */
   onReplace(key: ObjectKey, before: Row | null, after: Row | null): void

@@ -21,9 +21,10 @@ import {
   valuesOfKey
 } from './keys.ts'
 import { MetaRows } from './meta-rows.ts'
+import { RowCache } from './row-cache.ts'
 import type { Row } from './row-codec.ts'
 import { type Needs, RowLoader, type WantedRow } from './row-loader.ts'
-import { makeRow, removalsOfDamage, rowOperations, withIntact } from './row-operations.ts'
+import { addRowOperations, makeRow, removalsOfDamage, withIntact } from './row-operations.ts'
 import { RowReader, type ScannedRow } from './row-reader.ts'
 import { RowWriter } from './row-writer.ts'
 import {
@@ -103,6 +104,7 @@ export class Store {
     const staged = new StagedRows({ database, reads, damage, onMalformed })
     const loader = new RowLoader({
       database,
+      cache: options.rowCacheBytes === 0 ? null : new RowCache(options.rowCacheBytes),
       reads,
       waitingBytesMax: options.pendingBytesMax,
       isAbsent: (rowKey) => isObjectRowKey(rowKey) && !options.trees.mayHold(rowKey),
@@ -165,6 +167,14 @@ export class Store {
    */
   withRows<T>(key: ObjectKey, needs: Needs, use: () => T): T | Promise<Awaited<T>> {
     return this.#loader.withRows(key, needs, use)
+  }
+
+  /**
+   * Keeps the rows that `withRows` has fetched from the disk in memory, until the returned function is called. Call it in a
+   * `use` that had to wait. A later `withRows` then calls its `use` before it returns, unless a row was written meanwhile.
+   */
+  keepRows(key: ObjectKey): () => void {
+    return this.#loader.keep(key)
   }
 
   /** Whether `read` can return the object's row now. */
@@ -235,11 +245,11 @@ export class Store {
         changes.length > 0 ? this.changeSystemRows(changes) : this.#staged.durable(key.id)
       return { result, row: current, durable: durable ?? alreadyDurable }
     }
-    const row = makeRow(intact === null ? next : withIntact(next, intact))
+    const row = makeRow(key, intact === null ? next : withIntact(next, intact))
     const changes = alongside?.({ row, result }) ?? []
     // The damaged values are deleted first, because the row may write the same values again.
-    const removals = removalsOfDamage(key, this.#damage.get(key.id))
-    const operations = [...removals, ...rowOperations(key, current, row)]
+    const operations = removalsOfDamage(key, this.#damage.get(key.id))
+    addRowOperations(operations, key, current, row)
     if (stored === 'damaged') this.deleteStrayValues(valuesOfKey(key))
     return { result, row, durable: this.#writer.stage(key, stored, row, operations, changes) }
   }

@@ -81,18 +81,28 @@ export function isPlainObject(bytes: Uint8Array): boolean {
 
 /** Encodes an object. In the `whole` form, its large values must be in memory. */
 export function encodeObject(versions: Versions, form: ObjectForm): Buffer {
-  let capacity = usualBytes.object
+  const writer = new ByteWriter(roomForObject(versions, form))
+  writeObject(writer, versions, form)
+  return writer.finish()
+}
+
+/** Estimates the size of an encoded object, for the buffer of its writer. */
+export function roomForObject(versions: Versions, form: ObjectForm): number {
+  let bytes = usualBytes.object
   for (const version of versions) {
-    capacity += usualBytes.version + version.contentType.length
-    capacity += version.causalContext.size * usualBytes.contextEntry
-    if (version.value !== null) capacity += version.value.length
+    bytes += usualBytes.version + version.contentType.length
+    bytes += version.causalContext.size * usualBytes.contextEntry
+    if (form === 'whole' || !isLargeValue(version)) bytes += version.size
   }
-  const writer = new ByteWriter(capacity)
+  return bytes
+}
+
+/** Like `encodeObject`, but appends the object to other bytes. */
+export function writeObject(writer: ByteWriter, versions: Versions, form: ObjectForm): void {
   const acceptance = versions.length === 1 ? versions[0]?.acceptance : undefined
   writer.uint8(acceptance ? acceptedFormat : format).varint(versions.length)
   for (const version of versions) encodeVersion(writer, version, form)
   if (acceptance) encodeAcceptance(writer, acceptance)
-  return writer.finish()
 }
 
 function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): void {

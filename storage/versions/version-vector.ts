@@ -19,7 +19,7 @@ export type Incarnation = string
 
 export const incarnationLength = 8
 const epochLength = 6
-const actorLength = incarnationLength + epochLength
+export const actorLength = incarnationLength + epochLength
 
 /** The highest counter. Row keys store a counter in 6 bytes. */
 export const counterMax = 2 ** 48 - 1

@@ -3,13 +3,11 @@ import type { Database, DatabaseOperation } from '../../storage/rows/database.ts
 /** Passes every call to another database. A subclass overrides the calls that it observes or changes. */
 export class ForwardingDatabase implements Database {
   protected readonly inner: Database
-  readonly rowCache: Database['rowCache']
   readonly levels = null
   readonly throttle = null
 
   constructor(inner: Database) {
     this.inner = inner
-    this.rowCache = inner.rowCache
   }
 
   getMany(keys: Buffer[]): Promise<(Buffer | undefined)[]> {

@@ -67,6 +67,7 @@ export async function openStore(
   }
   const store = await Store.open({
     database,
+    rowCacheBytes: 0,
     timers,
     readRounds: new ReadRounds(timers),
     random: seededRandom(++lastSeed),
@@ -77,6 +78,7 @@ export async function openStore(
     ...withoutTrees,
     events: {
       onUnreadable() {},
+      onWrite() {},
       onBatch: (report) => told.batches.push(report),
       onReplace,
       onBatchEnd: () => [],
@@ -123,13 +125,21 @@ export function withFailingReads(
 }
 
 /** Loads a row with its large values, and then calls `use`. */
-export async function whenLoaded<T>(
-  { store, endTick }: Pick<OpenedStore, 'store' | 'endTick'>,
+export function whenLoaded<T>(
+  opened: Pick<OpenedStore, 'store' | 'endTick'>,
   key: ObjectKey,
   use: () => T
 ): Promise<T> {
+  const result = Promise.resolve().then(() => opened.store.withRows(key, wholeRow, use))
+  return whenSettled(opened, result)
+}
+
+/** Ends the store's ticks until a promise has settled. */
+export async function whenSettled<T>(
+  { endTick }: Pick<OpenedStore, 'endTick'>,
+  result: Promise<T>
+): Promise<T> {
   let isDone = false
-  const result = Promise.resolve().then(() => store.withRows(key, wholeRow, use))
   const finish = () => {
     isDone = true
   }

@@ -278,6 +278,7 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Proc
   }
   const store = await Store.open({
     database: disk,
+    rowCacheBytes: 0,
     timers,
     readRounds: new ReadRounds({ ...timers, set: () => ({}) }),
     random: options.random,
@@ -288,6 +289,7 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Proc
     ...withoutTrees,
     events: {
       onUnreadable() {},
+      onWrite() {},
       onSystemRowDamage() {},
       onBatch() {},
       onDamage() {},

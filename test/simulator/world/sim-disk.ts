@@ -107,7 +107,6 @@ export class SimDisk {
     return {
       levels: null,
       throttle: null,
-      rowCache: null,
       getSync: (key) => (isInspecting ? (rows.get(key.toString('latin1')) ?? null) : undefined),
       getMany: (keys) => {
         const found = keys.map((key) => rows.get(key.toString('latin1')))

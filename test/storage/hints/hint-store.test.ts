@@ -41,6 +41,7 @@ async function open(
       onBatch() {},
       onDamage() {},
       onReplace() {},
+      onWrite() {},
       onBatchEnd: () => [],
       onIncarnation() {},
       onFailure() {},

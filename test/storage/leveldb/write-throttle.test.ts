@@ -56,6 +56,7 @@ test('a writer at full speed is slowed evenly, and level 0 never fills up', asyn
     })
   }
   const throttle = new WriteThrottle({
+    room: () => null,
     disk,
     memoryBytesMax: 32 * mebi,
     clock: time.clock,
@@ -220,6 +221,7 @@ test('hints get a small share of the rate while their target slows the writes of
 test('an empty background write at a rate of 0 does not lift the limit on later ones', () => {
   const time = new VirtualTime()
   const throttle = new WriteThrottle({
+    room: () => null,
     disk: { batch: async () => {}, levels: levelsWith(() => statsOf(1000, [0, 600, 400])) },
     memoryBytesMax: 32 * mebi,
     clock: time.clock,

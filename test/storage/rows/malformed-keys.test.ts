@@ -109,6 +109,7 @@ describe('a key in which bits have flipped', () => {
         },
         onFailure() {},
         onReplace() {},
+        onWrite() {},
         onBatchEnd: () => [],
         onSystemRowDamage() {},
         onUnreadable: (range) => unreadable.push(range)

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { setImmediate as nextTick } from 'node:timers/promises'
-import { withRowCache } from '../../../storage/leveldb/database-stack.ts'
 import { DamagedRowError } from '../../../storage/rows/damage.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import { readsInFlightMaxOf } from '../../../storage/rows/disk-reads.ts'
@@ -39,7 +38,8 @@ async function openCold(rows: Record<string, string[]>, options: Partial<StoreOp
       return memory.batch(operations, batchOptions)
     }
   }
-  const { store, told } = await openStore(withRowCache(disk, 65_536), {
+  const { store, told } = await openStore(disk, {
+    rowCacheBytes: 65_536,
     ...onEventLoop,
     ...options
   })

@@ -1,5 +1,5 @@
 import { assert } from '../../core/assert.ts'
-import { hashOfRowKey } from '../rows/keys.ts'
+import { hashOfRowKey } from './keys.ts'
 
 /** The bytes of an entry before its key. */
 const headBytes = 8
