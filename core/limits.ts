@@ -33,6 +33,9 @@ export const linkMessageBytesMax = 128 * kibi
 /** The most frames in one message. An empty frame has two bytes, but takes far more memory once it is decoded. */
 export const batchFramesMax = 8192
 
+/** The most requests or responses in one frame. */
+export const frameEntriesMax = 256
+
 /** How long a frame may wait to be batched. Anti-entropy treats an older difference as a lost write. */
 export const lingerMsMax = 1000
 

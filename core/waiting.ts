@@ -1,5 +1,5 @@
 /** Ways to wait: pauses, backoff between attempts, time limits, and a limit on concurrent work. */
-import type { RandomSource, Timers } from './ports.ts'
+import type { Clock, RandomSource, TimerHandle, Timers } from './ports.ts'
 
 /** Resolves after at least `delayMs`. */
 export function pause(timers: Timers, delayMs: number): Promise<void> {
@@ -72,6 +72,94 @@ export function deadlinesOf(timers: Timers): Deadlines {
       const timer = timers.set(callback, Math.ceil(delayMs))
       return { cancel: () => timers.clear(timer) }
     }
+  }
+}
+
+/**
+ * Creates deadlines of which all those of one event-loop tick share a timer. The keys of a batch thus keep their own
+ * deadlines, and a deadline that is cancelled within its tick needs no timer at all.
+ */
+export function deadlinesByTick(clock: Clock, timers: Timers): Deadlines {
+  let ofThisTick: SharedTimer | null = null
+  const open = () => {
+    const shared = new SharedTimer(clock, timers)
+    timers.atEndOfTick(() => {
+      ofThisTick = null
+      shared.start()
+    })
+    return shared
+  }
+  return {
+    deadline(callback, delayMs) {
+      ofThisTick ??= open()
+      return ofThisTick.add(callback, clock.monotonic() + delayMs)
+    }
+  }
+}
+
+/** A timer that is always set for the earliest of its deadlines. It takes no deadline after `start`. */
+class SharedTimer {
+  readonly #clock: Clock
+  readonly #timers: Timers
+  #deadlines: SharedDeadline[] = []
+  #openCount = 0
+  #timer: TimerHandle | null = null
+
+  constructor(clock: Clock, timers: Timers) {
+    this.#clock = clock
+    this.#timers = timers
+  }
+
+  add(callback: () => void, atMs: number): Deadline {
+    const deadline = new SharedDeadline(this, callback, atMs)
+    this.#deadlines.push(deadline)
+    this.#openCount++
+    return deadline
+  }
+
+  start(): void {
+    if (this.#openCount === 0) return
+    this.#deadlines = this.#deadlines.filter(({ callback }) => callback !== null)
+    const firstMs = this.#deadlines.reduce((least, { atMs }) => Math.min(least, atMs), Infinity)
+    const delayMs = Math.max(0, Math.ceil(firstMs - this.#clock.monotonic()))
+    this.#timer = this.#timers.set(() => this.#fire(firstMs), delayMs)
+  }
+
+  /** Records that a deadline has run or was cancelled. */
+  noteEnded(): void {
+    this.#openCount--
+    if (this.#openCount === 0) this.#timers.clear(this.#timer)
+  }
+
+  #fire(dueMs: number): void {
+    // A timer can fire before the clock shows its time.
+    const nowMs = Math.max(dueMs, this.#clock.monotonic())
+    for (const deadline of this.#deadlines) {
+      const { callback, atMs } = deadline
+      if (callback === null || atMs > nowMs) continue
+      deadline.cancel()
+      callback()
+    }
+    this.start()
+  }
+}
+
+class SharedDeadline implements Deadline {
+  readonly atMs: number
+  /** Null once the deadline has run or was cancelled. */
+  callback: (() => void) | null
+  readonly #timer: SharedTimer
+
+  constructor(timer: SharedTimer, callback: () => void, atMs: number) {
+    this.#timer = timer
+    this.callback = callback
+    this.atMs = atMs
+  }
+
+  cancel(): void {
+    if (this.callback === null) return
+    this.callback = null
+    this.#timer.noteEnded()
   }
 }
 

@@ -2,6 +2,7 @@
  * The one definition of a majority, after `quorum/` of etcd/raft. A `QuorumGroup` is its majority configuration, and a
  * `Quorum` its joint configuration.
  */
+import { getOrCreate } from '../core/maps.ts'
 import { type Placement, regionIn } from './layout.ts'
 import type { Ring } from './ring.ts'
 
@@ -24,9 +25,12 @@ export function majority(count: number): number {
 
 /** Whether the replicas that pass the filter make up the quorum. */
 export function isMetBy(quorum: Quorum, counts: ReplicaFilter): boolean {
-  return quorum.every(
-    ({ replicas, needed }) => replicas.filter((id) => counts(id)).length >= needed
-  )
+  for (const { replicas, needed } of quorum) {
+    let counted = 0
+    for (const id of replicas) if (counts(id)) counted++
+    if (counted < needed) return false
+  }
+  return true
 }
 
 /** A vote is lost if it would fall short even with all replicas whose answers are outstanding. */
@@ -67,9 +71,16 @@ export function regionalMajorities(
   return [...regions.values()].flatMap((ids) => majorityOf(ids, dead))
 }
 
+/** Every command asks for its quorum several times, and a ring never changes. */
+const votingQuorums = new WeakMap<Ring, Quorum[]>()
+
 /** The replicas that may decide about a consistent key: a majority in every layout in force. */
 export function votingQuorum(ring: Ring, partition: number): Quorum {
-  return ring.inForce.flatMap((layout) => layoutMajority(layout, partition, ring.dead))
+  const byPartition = getOrCreate(votingQuorums, ring, () => [])
+  byPartition[partition] ??= ring.inForce.flatMap((layout) =>
+    layoutMajority(layout, partition, ring.dead)
+  )
+  return byPartition[partition]
 }
 
 export function isVotingMajority(ring: Ring, partition: number, counts: ReplicaFilter): boolean {

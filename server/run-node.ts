@@ -360,11 +360,7 @@ async function drainAndStop(
   await supervised?.close()
   const leftMs = drainMs * (1 - noticeShare)
   const timeout = setTimeout(leftMs, null, { ref: false })
-  const { writes, commands } = node.requests
-  const forwarded = Promise.race([
-    Promise.all([writes.drainForwarded(), commands.drainForwarded()]),
-    timeout
-  ])
+  const forwarded = Promise.race([node.lifecycle.drainForwarded(), timeout])
   await Promise.all([...listeners.map((listener) => listener.close(leftMs)), forwarded])
   await stopNode(node)
 }

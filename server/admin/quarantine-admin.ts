@@ -18,6 +18,7 @@ import type { ConsistentKeys } from '../data/consistent-keys.ts'
 import { etagOf } from '../data/data-request.ts'
 import type { DataService } from '../data/data-service.ts'
 import type { DiskWatch } from '../process/disk-watch.ts'
+import { ownRequest, type RequestRecord } from '../process/request-record.ts'
 import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
 import type { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
 
@@ -26,7 +27,7 @@ interface QuarantineParts {
   readonly clock: Clock & { agreedMs(): number }
   /** The write quorum of a restore. */
   readonly w: QuorumSpec
-  /** The time limit of each read and write of a restore. */
+  /** The time limit of a restore. */
   readonly timeoutMs: number
   readonly disk: Pick<DiskWatch, 'checkRoom' | 'unlessFull'>
   readonly cluster: Pick<ClusterState, 'generations'>
@@ -79,26 +80,14 @@ export class QuarantineAdmin implements QuarantineApi {
     const { quarantine, writes, clock, w, timeoutMs, disk, cluster } = this.#parts
     const entry = await quarantine.get(id)
     if (entry === null || cluster.generations.isDropped(entry.key.bucket)) throw this.#notFound(id)
-    const wantedMs = clock.monotonic()
+    const request = ownRequest(clock, timeoutMs)
     const change = writeOf(entry, clock.now())
     // A full disk would keep the entry after the write, and the operator could then restore the value twice.
     disk.checkRoom()
-    if (typeOf(entry.key) === 'consistent') await this.#restoreConsistent(entry)
+    if (typeOf(entry.key) === 'consistent') await this.#restoreConsistent(entry, request)
     else if (entry.version.lifetime) await this.#restoreDocument(entry)
-    else if ((await this.#checkRestorable(entry)) === 'missing') {
-      await writes.write({
-        key: entry.key,
-        change,
-        w,
-        localRegion: undefined,
-        sloppy: false,
-        returnObject: false,
-        timeoutMs,
-        wantedMs,
-        stillWanted: undefined,
-        notAfterMs: null,
-        memory: undefined
-      })
+    else if ((await this.#checkRestorable(entry, request)) === 'missing') {
+      await writes.write(entry.key, change, { w, sloppy: false, returnObject: false }, request)
     }
     await this.#drop(id)
   }
@@ -109,10 +98,13 @@ export class QuarantineAdmin implements QuarantineApi {
    *
    * Errors: `precondition_failed` if the key has another value in an `lww` bucket, and the quorum errors.
    */
-  async #checkRestorable({ id, key, version }: Quarantined): Promise<'present' | 'missing'> {
-    const { reads, clock, timeoutMs } = this.#parts
-    const read = { r: 'quorum', timeoutMs, sloppy: false, atLeast: null } as const
-    const { versions } = await reads.read(key, read)
+  async #checkRestorable(
+    { id, key, version }: Quarantined,
+    request: RequestRecord
+  ): Promise<'present' | 'missing'> {
+    const { reads, clock } = this.#parts
+    const terms = { r: 'quorum', sloppy: false, atLeast: null } as const
+    const { versions } = await reads.read(key, terms, request)
     const live = liveVersions(versions, clock.agreedMs())
     if (live.some((one) => isEquivalent(one, version))) return 'present'
     if (modeOf(key) !== 'lww' || live.length === 0) return 'missing'
@@ -137,16 +129,23 @@ export class QuarantineAdmin implements QuarantineApi {
   }
 
   /** Writes the value through its proposer, and only if the key has none. */
-  async #restoreConsistent({ id, key, version }: Quarantined): Promise<void> {
+  async #restoreConsistent(
+    { id, key, version }: Quarantined,
+    { deadline }: RequestRecord
+  ): Promise<void> {
     const { consistentKeys } = this.#parts
     const bucket = bucketNameOf(key.bucket)
     const { value, contentType, meta, expiresAtMs } = version
     if (value !== null) {
       const siblings = [{ value, contentType, meta, expiresAtMs }]
-      const { outcome } = await consistentKeys.set(bucket, key, { siblings, ifPresent: 'keep' })
+      const { outcome } = await consistentKeys.set(bucket, key, {
+        siblings,
+        ifPresent: 'keep',
+        deadline
+      })
       if (outcome === 'written') return
     }
-    const [live] = (await consistentKeys.get(bucket, key, {})).siblings
+    const [live] = (await consistentKeys.get(bucket, key, { deadline })).siblings
     const isRestored = live === undefined ? value === null : isEquivalent(live, version)
     if (!isRestored) throw hasValueAgain(id, key)
   }

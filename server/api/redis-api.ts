@@ -4,6 +4,7 @@ import type { NameRange } from '../../storage/counts/stored-counts.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import type { QuotaName } from '../cluster/buckets/bucket-record.ts'
 import type { Command, CommandReply } from '../paxos/command.ts'
+import type { RequestRecord } from '../process/request-record.ts'
 import type { TlsEndpoint } from '../tls/endpoint.ts'
 
 /** What the Redis listener needs from a node, beside the gateway. */
@@ -51,16 +52,11 @@ export interface ConsistentBucketsApi {
   acrossGenerations<T>(
     bucket: string,
     access: 'read' | 'write',
+    request: RequestRecord,
     attempt: () => Promise<T>
   ): Promise<T>
   /** Runs a command on the proposer of a key. Errors: those of `CommandRouter.run`. */
-  run(
-    bucket: string,
-    key: Buffer,
-    command: Command,
-    timeoutMs: number,
-    trace?: Trace
-  ): Promise<CommandReply>
+  run(bucket: string, key: Buffer, command: Command, request: RequestRecord): Promise<CommandReply>
   /** Reads one page of keys from a majority of their replicas. Errors: those of `Listings.page`. */
   listKeys(bucket: string, request: KeyListingRequest): Promise<KeyListing>
   /** Asks a majority of the replicas whether a bucket of any type has a key. Errors: those of `Listings.page`. */
@@ -68,7 +64,7 @@ export interface ConsistentBucketsApi {
   /** Returns the counts of the buckets in the range that have keys. It needs no majority. */
   sizes(names: NameRange, replicas: CountingReplicas): Promise<ReadonlyMap<string, Count>>
   /** Returns null if the bucket has no quota. Otherwise it resolves with the quota that is reached, if any. */
-  reachedQuota(bucket: string): Promise<QuotaName | undefined> | null
+  reachedQuota(bucket: string, request: RequestRecord): Promise<QuotaName | undefined> | null
   /** Records the use of a key, for the list of hot keys. It calls `toBytes` only for the few keys that it samples. */
   observeKey(
     access: 'read' | 'write',

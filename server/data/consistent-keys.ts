@@ -9,6 +9,7 @@ import { type Command, type CommandReply, notApplied } from '../paxos/command.ts
 import type { CommandRouter } from '../paxos/command-router.ts'
 import { reservedRead, withheldBytesOf } from '../paxos/reserved-read.ts'
 import { outOfMemory, transferMs } from '../process/request-memory.ts'
+import type { RequestRecord } from '../process/request-record.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { SetReceipt } from '../quorum/write/set-siblings.ts'
 import {
@@ -21,6 +22,7 @@ import {
   type RequestOptions,
   type SetRequest,
   type StableView,
+  type Started,
   type TouchRequest,
   type WriteReceipt,
   type WriteRequest
@@ -36,7 +38,7 @@ import {
   touchCommand
 } from './key-changes.ts'
 
-type ConsistentKeysContext = Pick<CoordinatorContext, 'config' | 'clock' | 'cluster' | 'memory'>
+type ConsistentKeysContext = Pick<CoordinatorContext, 'cluster' | 'memory'>
 
 /** A read without reserved memory. The proposer withholds a large value, and reports only its size. */
 const smallRead = reservedRead(0)
@@ -56,22 +58,19 @@ export class ConsistentKeys implements KeyService {
     commands.register(keyChanges)
   }
 
-  async get(_bucket: string, key: ObjectKey, request: RequestOptions): Promise<KeyView> {
+  async get(_bucket: string, key: ObjectKey, request: Started<RequestOptions>): Promise<KeyView> {
     return (await this.#read(key, request)).view
   }
 
-  getStable(key: ObjectKey): Promise<StableView> {
-    return this.#read(key, {})
+  getStable(key: ObjectKey, request: RequestRecord): Promise<StableView> {
+    return this.#read(key, request)
   }
 
-  async put(bucket: string, key: ObjectKey, request: PutRequest): Promise<WriteReceipt> {
+  async put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReceipt> {
     const { value: bytes, contentType, meta, conditions } = request
     const value = { bytes, contentType, meta, expiresAtMs: 0 }
-    const reply = await this.#write(
-      key,
-      putCommand(value, this.#ttlMs(bucket, request), conditions),
-      request
-    )
+    const command = putCommand(value, this.#ttlMs(bucket, request), conditions)
+    const reply = await this.#write(key, command, request)
     checkApplied(reply.result)
     if (!request.returnObject) return receiptOf(reply)
     const { revision, expiresAtMs } = reply
@@ -80,7 +79,11 @@ export class ConsistentKeys implements KeyService {
     return receiptOf(reply, viewOf(reply, [written]))
   }
 
-  async delete(_bucket: string, key: ObjectKey, request: WriteRequest): Promise<WriteReceipt> {
+  async delete(
+    _bucket: string,
+    key: ObjectKey,
+    request: Started<WriteRequest>
+  ): Promise<WriteReceipt> {
     const reply = await this.#write(key, deleteCommand(request.conditions), request)
     checkApplied(reply.result)
     return receiptOf(reply)
@@ -89,7 +92,7 @@ export class ConsistentKeys implements KeyService {
   async increment(
     bucket: string,
     key: ObjectKey,
-    request: IncrementRequest
+    request: Started<IncrementRequest>
   ): Promise<IncrementReceipt> {
     const command = incrementCommand(request.by, this.#ttlMs(bucket, request), request.conditions)
     const reply = await this.#write(key, command, request)
@@ -97,7 +100,11 @@ export class ConsistentKeys implements KeyService {
     return { ...receiptOf(reply), value: BigInt(textOfResult(reply.result)) }
   }
 
-  async touch(bucket: string, key: ObjectKey, request: TouchRequest): Promise<WriteReceipt> {
+  async touch(
+    bucket: string,
+    key: ObjectKey,
+    request: Started<TouchRequest>
+  ): Promise<WriteReceipt> {
     const ttlMs = this.#ttlMs(bucket, request)
     // A forgotten parameter must not make a lock or a session permanent.
     if (ttlMs === 0 && request.ttlSeconds === undefined) {
@@ -111,7 +118,7 @@ export class ConsistentKeys implements KeyService {
   }
 
   /** Imports one value. A consistent key cannot have siblings, so the mode `add` keeps a value that is present. */
-  async set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
+  async set(bucket: string, key: ObjectKey, request: Started<SetRequest>): Promise<SetReceipt> {
     const [sibling] = request.siblings
     assert(sibling !== undefined, 'a set has a sibling')
     const { value: bytes, contentType, meta, expiresAtMs } = sibling
@@ -124,35 +131,25 @@ export class ConsistentKeys implements KeyService {
     return isApplied(result) ? { outcome: 'written', written: 1 } : { outcome: 'kept', written: 0 }
   }
 
-  async #read(key: ObjectKey, request: RequestOptions): Promise<StableView> {
-    const { config, clock } = this.#context
-    const { timeoutMs = config.http.defaultTimeoutMs } = request
-    const deadlineMs = clock.monotonic() + timeoutMs
-    const first = await this.#commands.run(key, smallRead, timeoutMs, request.trace)
+  async #read(key: ObjectKey, request: RequestRecord): Promise<StableView> {
+    const first = await this.#commands.run(key, smallRead, request)
     const withheldBytes = withheldBytesOf(first.result)
-    const reply =
-      withheldBytes === 0 ? first : await this.#readLarge(key, request, withheldBytes, deadlineMs)
+    const reply = withheldBytes === 0 ? first : await this.#readLarge(key, request, withheldBytes)
     const versions = reply.result.length === 0 ? [] : decodeObject(reply.result)
     return { view: viewOf(reply, versions), versions, isSloppy: false }
   }
 
   /** Repeats a read whose value was withheld, once this node has room for it. Errors: also `overloaded`. */
-  async #readLarge(
-    key: ObjectKey,
-    request: RequestOptions,
-    size: number,
-    deadlineMs: number
-  ): Promise<CommandReply> {
-    const { clock, memory } = this.#context
-    // Only the default timeout grows with the size of the value.
-    const endMs = deadlineMs + (request.timeoutMs === undefined ? transferMs(size) : 0)
-    const leftMs = () => Math.max(0, Math.ceil(endMs - clock.monotonic()))
+  async #readLarge(key: ObjectKey, request: RequestRecord, size: number): Promise<CommandReply> {
+    const { memory } = this.#context
+    const deadline = request.deadline.allowing(transferMs(size))
+    const { trace } = request
     const hold = memory.partOf(request.memory)
     try {
       for (let bytes = size; ; ) {
-        const hasRoom = await hold.reserve(bytes - hold.amount, leftMs())
+        const hasRoom = await hold.reserve(bytes - hold.amount, deadline.leftMs)
         if (!hasRoom || request.caller?.isConnected === false) throw notApplied(outOfMemory(bytes))
-        const reply = await this.#commands.run(key, reservedRead(bytes), leftMs(), request.trace)
+        const reply = await this.#commands.run(key, reservedRead(bytes), { deadline, trace })
         const grownBytes = withheldBytesOf(reply.result)
         if (grownBytes === 0) return reply
         bytes = Math.ceil(grownBytes * growthMargin)
@@ -163,18 +160,13 @@ export class ConsistentKeys implements KeyService {
   }
 
   /** Runs a command that writes, unless its client has left. */
-  async #write(key: ObjectKey, command: Command, request: WriteRequest): Promise<CommandReply> {
-    const { config, clock } = this.#context
-    const timeoutMs =
-      request.timeoutMs ?? config.http.defaultTimeoutMs + transferMs(command.argument.length)
-    const deadlineMs = clock.monotonic() + timeoutMs
+  async #write(key: ObjectKey, command: Command, request: RequestRecord): Promise<CommandReply> {
     try {
       await request.stillWanted?.()
     } catch (thrown) {
       throw notApplied(thrown)
     }
-    const leftMs = Math.max(0, Math.ceil(deadlineMs - clock.monotonic()))
-    return this.#commands.run(key, command, leftMs, request.trace)
+    return this.#commands.run(key, command, request)
   }
 
   /** Returns the TTL of the request, or else that of the bucket. 0 means that the value never expires. */

@@ -1,37 +1,37 @@
 /** The requests and results of `DataService`, which are the same for all types of bucket. */
 
 import { toHex } from '../../core/bytes.ts'
-import type { Trace } from '../../core/trace.ts'
 import type { QuorumSpec } from '../../ring/replication.ts'
 import type { PatchOperation } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import type { Meta, Version, Versions } from '../../storage/versions/version.ts'
-import type { Hold } from '../process/fair-share.ts'
+import type { RequestDeadline, RequestRecord } from '../process/request-record.ts'
 import type { ReplicaCounts } from '../quorum/quorum.ts'
-import type { KeyReadResult } from '../quorum/read/key-read.ts'
+import type { KeyReadResult } from '../quorum/read/read-attempt.ts'
 import type { GivenSibling, IfPresent, SetReceipt } from '../quorum/write/set-siblings.ts'
 import type { Conditions } from './conditions.ts'
 
 /** The options of any data request. They default to the bucket's settings, then to the node's. A consistent bucket ignores `r`, `w`, `sloppy` and `context`. */
-export interface RequestOptions {
+export interface RequestOptions extends Omit<RequestRecord, 'deadline'> {
+  /** The entrance sets it for the requests of clients. */
+  readonly deadline?: RequestDeadline | undefined
+  /** For a caller within this node, which has no deadline yet. */
+  readonly timeoutMs?: number | undefined
   readonly r?: QuorumSpec | undefined
   readonly w?: QuorumSpec | undefined
-  readonly timeoutMs?: number | undefined
   /** Whether fallbacks may count for unreachable replicas. */
   readonly sloppy?: boolean | undefined
   /** The value of a Causal-Context header. */
   readonly context?: string | undefined
-  /** The memory of the client's request. Without it, large values count as this node's own work. */
-  readonly memory?: Hold | undefined
-  readonly trace?: Trace | undefined
-  /** A read fetches no large value for a caller that has disconnected. */
-  readonly caller?: { readonly isConnected: boolean } | undefined
   /** A read returns a document as its state, which `set` accepts, and not as plain JSON. */
   readonly asState?: boolean | undefined
   /** A write with `ifNoneMatch` is refused unless its bucket is consistent. */
   readonly isStrict?: boolean | undefined
 }
+
+/** A request that has its deadline. From `DataService` on, every step gets this same record. */
+export type Started<Request extends RequestOptions> = Request & RequestRecord
 
 export interface WriteRequest extends RequestOptions {
   /**
@@ -41,11 +41,6 @@ export interface WriteRequest extends RequestOptions {
   readonly conditions?: Conditions | undefined
   /** Observes that quorum read, before the check. The simulator judges it like any other read. */
   readonly onConditionRead?: ((view: KeyView) => void) | undefined
-  /**
-   * Called just before the write starts. Resolves with the monotonic time at which the client was
-   * last known to be waiting, or rejects to prevent the write if the client has left.
-   */
-  readonly stillWanted?: (() => Promise<number>) | undefined
   readonly returnObject?: boolean | undefined
 }
 
@@ -71,9 +66,7 @@ export interface IncrementRequest extends TouchRequest {
   readonly by: bigint
 }
 
-export interface SetRequest
-  extends Omit<RequestOptions, 'context'>,
-    Pick<WriteRequest, 'stillWanted'> {
+export interface SetRequest extends Omit<RequestOptions, 'context'> {
   /** For a restore, which must also bring back a bucket that was above its quota. */
   readonly ignoresQuota?: boolean
   readonly siblings: readonly GivenSibling[]
@@ -98,7 +91,7 @@ export interface KeyView extends ReplicaCounts {
   readonly revision?: bigint
 }
 
-export interface StableReadOptions {
+export interface StableReadOptions extends RequestOptions {
   readonly r: QuorumSpec
   /** Whether fallbacks may count for unreachable replicas. */
   readonly sloppy: boolean
@@ -128,12 +121,12 @@ export interface IncrementReceipt extends WriteReceipt {
 
 /** Serves the keys of one type of bucket. `DataService` has checked the names and the limits. */
 export interface KeyService {
-  get(bucket: string, key: ObjectKey, request: RequestOptions): Promise<KeyView>
-  getStable(key: ObjectKey, options: StableReadOptions): Promise<StableView>
-  put(bucket: string, key: ObjectKey, request: PutRequest): Promise<WriteReceipt>
-  delete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<WriteReceipt>
+  get(bucket: string, key: ObjectKey, request: Started<RequestOptions>): Promise<KeyView>
+  getStable(key: ObjectKey, request: Started<StableReadOptions>): Promise<StableView>
+  put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReceipt>
+  delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReceipt>
   /** The request has at least one sibling, and only those that `survivorsOf` has kept. */
-  set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt>
+  set(bucket: string, key: ObjectKey, request: Started<SetRequest>): Promise<SetReceipt>
 }
 
 /** Returns the state of a key that has these versions, of which `live` have a value that has not expired. */

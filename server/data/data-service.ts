@@ -1,6 +1,9 @@
+import { ownBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { keyBytes, keyText } from '../../core/key-text.ts'
 import { keyBytesCeiling } from '../../core/limits.ts'
+import { sumOf } from '../../core/lists.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import { isRemoval } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -13,8 +16,11 @@ import {
   storedBucket,
   typeOf
 } from '../../storage/rows/stored-bucket.ts'
+import { type BucketRecord, generationIn } from '../cluster/buckets/bucket-record.ts'
 import { notApplied } from '../paxos/command.ts'
 import { spread } from '../peers/spread-records.ts'
+import { transferMs } from '../process/request-memory.ts'
+import { ownRequest, type RequestRecord } from '../process/request-record.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { badContext, LaterGenerationError } from '../quorum/signed-context.ts'
 import { type SetReceipt, survivorsOf } from '../quorum/write/set-siblings.ts'
@@ -33,13 +39,12 @@ import type {
   SetRequest,
   StableReadOptions,
   StableView,
+  Started,
   TouchRequest,
   WriteReceipt,
   WriteRequest
 } from './data-request.ts'
-import { DocumentKeys } from './document-keys.ts'
-import { PlainKeys } from './plain-keys.ts'
-import type { QuorumAccess } from './quorum-access.ts'
+import type { DocumentKeys } from './document-keys.ts'
 import { type Quotas, quotaExceeded } from './quotas.ts'
 
 /** The requests that only one type of bucket serves, as an error names them. */
@@ -60,34 +65,28 @@ interface KeyServices extends Record<BucketType, KeyService> {
 
 /** The entry point of the requests on one key. It checks names and limits, and passes each request to the service for its bucket's type. */
 export class DataService {
-  readonly quorum: QuorumAccess
   readonly #context: CoordinatorContext
   readonly #transitions: BucketTransitions
   readonly #quotas: Quotas
   readonly #services: KeyServices
+  /** The stored bucket of each record. Every change of a bucket replaces its record. */
+  readonly #storedBuckets = new WeakMap<BucketRecord, Buffer>()
 
   constructor(
     context: CoordinatorContext,
-    quorum: QuorumAccess,
-    consistent: ConsistentKeys,
+    services: KeyServices,
     transitions: BucketTransitions,
     quotas: Quotas
   ) {
-    const plain = new PlainKeys(context, quorum)
     this.#context = context
-    this.quorum = quorum
+    this.#services = services
     this.#transitions = transitions
     this.#quotas = quotas
-    this.#services = {
-      siblings: plain,
-      lww: plain,
-      crdt: new DocumentKeys(context, quorum),
-      consistent
-    }
   }
 
   /** Reads a key. Errors: `bad_key`, `bad_context`, and the errors of `ReadCoordinator.read` or `CommandRouter.run`. */
-  get(bucket: string, name: string, request: RequestOptions): Promise<KeyView> {
+  get(bucket: string, name: string, options: RequestOptions): Promise<KeyView> {
+    const request = this.timed(options)
     return this.acrossGenerations(bucket, 'read', request, () => {
       const key = this.checkKey(bucket, name)
       return this.#serviceOf(key).get(bucket, key, request)
@@ -96,14 +95,15 @@ export class DataService {
 
   /** Reads a key for a watch. Errors: those of `ReadCoordinator.readStable` or `CommandRouter.run`. */
   getStable(key: ObjectKey, options: StableReadOptions): Promise<StableView> {
-    return this.#serviceOf(key).getStable(key, options)
+    return this.#serviceOf(key).getStable(key, this.timed(options))
   }
 
   /**
    * Writes a value. Errors: `bad_key`, `bad_context`, `value_too_large`, `precondition_failed`, `wrong_type`,
    * `quota_exceeded`, and the errors of `WriteCoordinator.write` or `CommandRouter.run`.
    */
-  put(bucket: string, name: string, request: PutRequest): Promise<WriteReceipt> {
+  put(bucket: string, name: string, options: PutRequest): Promise<WriteReceipt> {
+    const request = this.timed(options, options.value.length)
     return this.#write('any', bucket, name, request, (key) => {
       checkValueSize(request, this.#context.config.limits)
       checkContentType(request.contentType)
@@ -118,7 +118,8 @@ export class DataService {
    * Deletes a key. Without a context, it deletes the versions that a read finds or the coordinator holds. Errors: as
    * `put` and `get`.
    */
-  delete(bucket: string, name: string, request: WriteRequest): Promise<WriteReceipt> {
+  delete(bucket: string, name: string, options: WriteRequest): Promise<WriteReceipt> {
+    const request = this.timed(options)
     return this.#write('any', bucket, name, request, (key) =>
       this.#serviceOf(key).delete(bucket, key, request)
     )
@@ -130,7 +131,8 @@ export class DataService {
    *
    * Errors: `wrong_type`, `bad_body`, and those of `put`.
    */
-  patch(bucket: string, name: string, request: PatchRequest): Promise<WriteReceipt> {
+  patch(bucket: string, name: string, options: PatchRequest): Promise<WriteReceipt> {
+    const request = this.timed(options)
     const grows = () => !request.operations.every(isRemoval)
     return this.#write('crdt', bucket, name, request, (key) =>
       this.#withinQuota(bucket, key, request, grows, () =>
@@ -140,7 +142,8 @@ export class DataService {
   }
 
   /** Adds to the number in a consistent key. Errors: `wrong_type`, `bad_parameter` for an overflow, and those of `put`. */
-  increment(bucket: string, name: string, request: IncrementRequest): Promise<IncrementReceipt> {
+  increment(bucket: string, name: string, options: IncrementRequest): Promise<IncrementReceipt> {
+    const request = this.timed(options)
     return this.#write('consistent', bucket, name, request, (key) =>
       this.#withinQuota(bucket, key, request, alwaysGrows, () =>
         this.#services.consistent.increment(bucket, key, request)
@@ -149,7 +152,8 @@ export class DataService {
   }
 
   /** Sets the expiry of a consistent key, which gives it a new revision. Errors: `not_found`, `wrong_type`, and those of `put`. */
-  touch(bucket: string, name: string, request: TouchRequest): Promise<WriteReceipt> {
+  touch(bucket: string, name: string, options: TouchRequest): Promise<WriteReceipt> {
+    const request = this.timed(options)
     return this.#write('consistent', bucket, name, request, (key) =>
       this.#services.consistent.touch(bucket, key, request)
     )
@@ -164,8 +168,12 @@ export class DataService {
   set(
     bucket: string,
     name: string,
-    request: SetRequest
+    options: SetRequest
   ): Promise<SetReceipt & { generation: number }> {
+    const request = this.timed(
+      options,
+      sumOf(options.siblings, ({ value }) => value.length)
+    )
     return this.acrossGenerations(bucket, 'write', request, async () => {
       const { cluster, config, clock } = this.#context
       const { number: generation, type } = cluster.generationOf(bucket)
@@ -187,7 +195,17 @@ export class DataService {
 
   /** Runs a listing, and repeats it if a new generation of the bucket has overtaken it. Errors: as `acrossGenerations`. */
   listInCurrentGeneration<T>(bucket: string, attempt: () => Promise<T>): Promise<T> {
-    return this.acrossGenerations(bucket, 'read', {}, attempt)
+    return this.acrossGenerations(bucket, 'read', this.timed({}), attempt)
+  }
+
+  /** Gives a request of this node's own its deadline. The request of a client has one, and is returned as it is. */
+  timed<Request extends RequestOptions>(request: Request, valueBytes = 0): Started<Request> {
+    if (hasDeadline(request)) return request
+    const { clock, config } = this.#context
+    const { timeoutMs } = request
+    const defaultMs = config.http.defaultTimeoutMs + transferMs(valueBytes)
+    const origin = timeoutMs === undefined ? 'default' : 'chosen'
+    return { ...request, ...ownRequest(clock, timeoutMs ?? defaultMs, origin) }
   }
 
   /** Validates a bucket and a key, and returns their object key. Errors: as `checkName`. */
@@ -205,8 +223,13 @@ export class DataService {
 
   /** Validates a bucket's name, and returns the stored bucket of its current generation. Errors: as `checkName`. */
   checkBucket(bucket: string): Buffer {
-    this.checkName('bucket', bucket)
-    return storedBucket(bucket, this.#context.cluster.generationOf(bucket))
+    const record = this.#context.cluster.buckets.get(bucket)
+    // A bucket without a record is in its first generation, whose stored bucket is the name.
+    if (record === undefined) return this.checkName('bucket', bucket)
+    return getOrCreate(this.#storedBuckets, record, () => {
+      this.checkName('bucket', bucket)
+      return ownBytes(storedBucket(bucket, generationIn(record)))
+    })
   }
 
   /** Validates a name and returns its bytes. Errors: `bad_key` if it is empty, too long, or not well-formed Unicode. */
@@ -235,11 +258,10 @@ export class DataService {
   async acrossGenerations<T>(
     bucket: string,
     access: 'read' | 'write',
-    request: RequestOptions,
+    { deadline }: RequestRecord,
     attempt: () => Promise<T>
   ): Promise<T> {
-    const { cluster, config } = this.#context
-    const timeoutMs = request.timeoutMs ?? config.http.defaultTimeoutMs
+    const { cluster } = this.#context
     const isRead = access === 'read'
     // Consistent buckets and the others mark a request without an effect by different details.
     const refuse = (thrown: unknown): never => {
@@ -247,7 +269,11 @@ export class DataService {
       throw isCommand ? notApplied(thrown) : notStored(thrown)
     }
     for (let attempts = 0; attempts < generationsPerRequestMax; attempts++) {
-      const fence = this.#transitions.passFence(bucket, isRead ? 'reads' : 'newWrites', timeoutMs)
+      const fence = this.#transitions.passFence(
+        bucket,
+        isRead ? 'reads' : 'newWrites',
+        deadline.leftMs
+      )
       if (fence !== null) await fence.catch(refuse)
       const generation = cluster.generationOf(bucket)
       const isCurrent = () => compareGenerations(generation, cluster.generationOf(bucket)) === 0
@@ -260,7 +286,7 @@ export class DataService {
           // The client's context names a generation that this node does not know, so the node asks its peers for it.
           const { isEnough } = await spread(this.#context, [], {
             until: isDecidingQuorum,
-            timeoutMs
+            timeoutMs: deadline.leftMs
           })
           if (isEnough && isCurrent())
             throw badContext('a restore has taken back its generation of the bucket')
@@ -283,11 +309,11 @@ export class DataService {
   #withinQuota<T>(
     bucket: string,
     key: ObjectKey,
-    request: WriteRequest,
+    request: Started<WriteRequest>,
     grows: Grows,
     write: () => Promise<T>
   ): Promise<T> {
-    const reached = this.#quotas.reached(bucket)
+    const reached = this.#quotas.reached(bucket, request)
     if (reached === null) return write()
     const checked = reached.then(async (quota) => {
       if (quota === undefined) return
@@ -305,7 +331,7 @@ export class DataService {
     neededType: keyof typeof specialties | 'any',
     bucket: string,
     name: string,
-    request: WriteRequest,
+    request: Started<WriteRequest>,
     run: (key: ObjectKey) => Promise<T>
   ): Promise<T> {
     return this.acrossGenerations(bucket, 'write', request, () => {
@@ -330,7 +356,7 @@ export class DataService {
   async #refuseType(
     bucket: string,
     key: ObjectKey,
-    request: WriteRequest,
+    request: Started<WriteRequest>,
     reason: string
   ): Promise<never> {
     await this.#readWithoutContext(bucket, key, request).catch(() => {})
@@ -339,9 +365,19 @@ export class DataService {
   }
 
   /** Reads the key of a write with the options of that write, but without waiting for the versions in its context. */
-  #readWithoutContext(bucket: string, key: ObjectKey, request: WriteRequest): Promise<KeyView> {
+  #readWithoutContext(
+    bucket: string,
+    key: ObjectKey,
+    request: Started<WriteRequest>
+  ): Promise<KeyView> {
     return this.#serviceOf(key).get(bucket, key, { ...request, context: undefined })
   }
+}
+
+function hasDeadline<Request extends RequestOptions>(
+  request: Request
+): request is Started<Request> {
+  return request.deadline !== undefined
 }
 
 /** Whether a put adds bytes to a key: it has a longer value than any before, or it may add a sibling. */

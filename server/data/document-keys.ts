@@ -8,13 +8,22 @@ import { asExported, importOf, showDocument } from '../../storage/documents/docu
 import { deleteKey, isRemoval, type Patch } from '../../storage/documents/patch.ts'
 import { observationOf } from '../../storage/documents/sight.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { bucketNameOf } from '../../storage/rows/stored-bucket.ts'
+import { isState, liveStates } from '../../storage/versions/lifetime.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
-import { latestTimeOf, liveVersions, type Versions } from '../../storage/versions/version.ts'
+import {
+  latestTimeOf,
+  liveVersions,
+  sameVersions,
+  type Versions
+} from '../../storage/versions/version.ts'
 import { covers, incarnationOf, makeActor } from '../../storage/versions/version-vector.ts'
-import type { PatchWrite } from '../../storage/versions/write.ts'
+import { type PatchWrite, superseding } from '../../storage/versions/write.ts'
+import { ownRequest } from '../process/request-record.ts'
 import type { ReplicaCounts } from '../quorum/quorum.ts'
-import type { KeyReadResult } from '../quorum/read/key-read.ts'
+import type { KeyReadResult } from '../quorum/read/read-attempt.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
+import { canReadAllCopies } from '../quorum/write/confirm-document.ts'
 import type { SetReceipt } from '../quorum/write/set-siblings.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
 import { replacesChecked } from './conditions.ts'
@@ -25,11 +34,19 @@ import {
   type PatchRequest,
   type RequestOptions,
   type SetRequest,
+  type Started,
   type WriteReceipt,
   type WriteRequest
 } from './data-request.ts'
-import { asShownAt, checkConditions, etagOfAll, writeContextOf } from './quorum-access.ts'
-import { QuorumKeys } from './quorum-keys.ts'
+import {
+  asShownAt,
+  checkConditions,
+  deleteWriteOf,
+  etagOfAll,
+  QuorumKeys,
+  quorumSpecFor,
+  writeContextOf
+} from './quorum-keys.ts'
 
 type ShownKey = Omit<KeyView, keyof ReplicaCounts>
 
@@ -50,18 +67,17 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
     return Promise.reject(notADocument(bucket))
   }
 
-  delete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<WriteReceipt> {
+  delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReceipt> {
     return this.patch(bucket, key, { ...request, operations: [deleteKey] })
   }
 
   /** Imports a document as a patch. Two documents cannot be siblings, so the mode `add` keeps a document that is present. */
-  async set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
+  async set(bucket: string, key: ObjectKey, request: Started<SetRequest>): Promise<SetReceipt> {
     const { clock, cluster } = this.context
     const { siblings, ifPresent } = request
     if (siblings.some(({ contentType }) => contentType !== stateContentType))
       throw notADocument(bucket)
-    const startedMs = clock.monotonic()
-    const found = await this.quorum.readBeforeSet(bucket, key, request)
+    const found = await this.readBeforeSet(bucket, key, request)
     const nowMs = clock.now()
     const isPresent = liveVersions(found, nowMs).length > 0
     if (isPresent && ifPresent !== 'replace') return { outcome: 'kept', written: 0 }
@@ -76,17 +92,19 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
       observed: isPresent ? wholeObservationOf(found, nowMs) : null,
       imported: importOf(given, found, expiresAtMs)
     }))
-    const terms = { ...request, returnObject: true }
-    await this.quorum.coordinate(bucket, key, writeOfPatch(patch, found), terms, startedMs)
+    await this.write(bucket, key, writeOfPatch(patch, found), request)
     return { outcome: 'written', written: 1 }
   }
 
   /** Applies the operations of a request to a document, in one write. */
-  async patch(bucket: string, key: ObjectKey, request: PatchRequest): Promise<WriteReceipt> {
+  async patch(
+    bucket: string,
+    key: ObjectKey,
+    request: Started<PatchRequest>
+  ): Promise<WriteReceipt> {
     const { clock, cluster } = this.context
     const { operations, ttlSeconds } = request
-    const startedMs = clock.monotonic()
-    const seen = this.quorum.decodeContext(key, request)
+    const seen = this.decodeContext(key, request)
     const found = await this.#readBeforePatch(bucket, key, request, seen)
     const removes = operations.some(isRemoval)
     let observed: Patch['observed'] = null
@@ -102,8 +120,7 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
       observed
     }
     const write = writeOfPatch(patch, found)
-    const terms = { ...request, returnObject: true }
-    const result = await this.quorum.coordinate(bucket, key, write, terms, startedMs)
+    const result = await this.write(bucket, key, write, request)
     const { answered, asked, hinted, coordinator, expiresAtMs } = result
     const view = await this.viewOf(key, { ...result, versions: result.versions ?? [] }, request)
     return {
@@ -118,8 +135,33 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
     }
   }
 
+  /**
+   * Supersedes the states of a deleted or expired document with a plain tombstone, which is collected like any other. Only
+   * the first replica does so, and only if no concurrent state can need them any more: the first read gives them to all
+   * replicas, and the second finds any patch that was made before that.
+   *
+   * Errors: those of a read and a write.
+   */
+  async end(key: ObjectKey): Promise<void> {
+    const { selfId, replicasOf, clock, config } = this.context
+    if (replicasOf(key)[0] !== selfId || !canReadAllCopies(this.context, key)) return
+    const nowMs = clock.agreedMs()
+    const { deadline } = ownRequest(clock, config.http.defaultTimeoutMs, 'default')
+    const request = { r: 'all', sloppy: false, deadline } as const
+    const { versions } = await this.readStable(key, request)
+    if (!versions.some(isState) || liveStates(versions, nowMs).length > 0) return
+    const again = await this.readStable(key, request)
+    if (!sameVersions(versions, again.versions) || !canReadAllCopies(this.context, key)) return
+    const write = superseding({ ...deleteWriteOf(null), coversAllHeld: false }, versions)
+    await this.write(bucketNameOf(key.bucket), key, write, request)
+  }
+
   /** Whether the client has seen all versions that were found: by its context, or else by its conditions. */
-  #hasSeenAll(found: Versions, seen: ClientContext | null, request: PatchRequest): boolean {
+  #hasSeenAll(
+    found: Versions,
+    seen: ClientContext | null,
+    request: Started<PatchRequest>
+  ): boolean {
     if (seen === null) return replacesChecked(request.conditions)
     return found.length > 0 && found.every(({ dot }) => covers(seen.context, dot))
   }
@@ -131,19 +173,18 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
   async #readBeforePatch(
     bucket: string,
     key: ObjectKey,
-    request: PatchRequest,
+    request: Started<PatchRequest>,
     seen: ClientContext | null
   ): Promise<Versions> {
     const { conditions, operations } = request
     if (conditions === undefined && !operations.some(isRemoval)) return []
-    const read = (r: QuorumSpec | undefined) =>
-      this.quorum.read(bucket, key, { ...request, r }, seen)
+    const read = (r: QuorumSpec | undefined) => this.read(bucket, key, { ...request, r }, seen)
     try {
       const found = await read(request.r).catch((thrown: unknown) => {
         const lacksReplicas = AnnealError.from(thrown).code === 'quorum_unavailable'
         const needsReadQuorum = request.r !== undefined || conditions !== undefined
         if (!lacksReplicas || needsReadQuorum) throw thrown
-        return read(this.quorum.writeQuorum(bucket, request))
+        return read(quorumSpecFor(this.context, 'w', bucket, request))
       })
       if (conditions !== undefined) checkConditions(request, await this.viewOf(key, found, request))
       return found.versions

@@ -1,14 +1,17 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
 import { decodeListingCursor, encodeListingCursor } from '../quorum/list/cursor.ts'
 import type { Listings } from '../quorum/list/listings.ts'
 import { isInRange } from '../quorum/list/local-scan.ts'
 import type { RequestOptions } from './data-request.ts'
 import type { DataService } from './data-service.ts'
+import { quorumSpecFor } from './quorum-keys.ts'
 
 interface ListingParts {
+  readonly cluster: ClusterState
   readonly config: Config
   /** The keys that sign the cursors. */
   readonly keys: ClusterKeys
@@ -50,27 +53,33 @@ export interface ShownListing<Shown> {
  * Errors: `bad_key`, `bad_parameter` or `cursor_expired` for the cursor, the quorum errors, and those of `show`.
  */
 export async function listKeys<Shown extends Pick<ListedPage, 'last'>>(
-  { config, keys, data, listings }: ListingParts,
+  { cluster, config, keys, data, listings }: ListingParts,
   request: KeyListRequest,
   show: (page: ListedPage) => Shown | Promise<Shown>
 ): Promise<ShownListing<Shown>> {
-  const { bucket, prefix, reverse, options } = request
-  const { listing, after, shown } = await data.listInCurrentGeneration(bucket, async () => {
-    const listing = { bucket: data.checkBucket(bucket), prefix, reverse }
-    const after =
-      request.cursor === null ? null : decodeListingCursor(keys, request.cursor, listing)
-    const whole = narrowed(keysWithPrefix(listing.bucket, prefix), request)
-    const page = await listings.page({
-      range: after === null || isBefore(whole, after.last) ? whole : keysAfter(whole, after.last),
-      limit: request.limit,
-      withDead: false,
-      trace: options.trace,
-      r: data.quorum.readQuorum(bucket, options),
-      sloppy: options.sloppy ?? config.replication.sloppy,
-      timeoutMs: options.timeoutMs ?? config.http.defaultTimeoutMs
-    })
-    return { listing, after, shown: await show(page) }
-  })
+  const { bucket, prefix, reverse } = request
+  const options = data.timed(request.options)
+  const { listing, after, shown } = await data.acrossGenerations(
+    bucket,
+    'read',
+    options,
+    async () => {
+      const listing = { bucket: data.checkBucket(bucket), prefix, reverse }
+      const after =
+        request.cursor === null ? null : decodeListingCursor(keys, request.cursor, listing)
+      const whole = narrowed(keysWithPrefix(listing.bucket, prefix), request)
+      const page = await listings.page({
+        range: after === null || isBefore(whole, after.last) ? whole : keysAfter(whole, after.last),
+        limit: request.limit,
+        withDead: false,
+        trace: options.trace,
+        r: quorumSpecFor({ cluster, config }, 'r', bucket, options),
+        sloppy: options.sloppy ?? config.replication.sloppy,
+        timeoutMs: options.deadline.leftMs
+      })
+      return { listing, after, shown: await show(page) }
+    }
+  )
   // This check comes last, because the node may learn of the generation only from the replicas.
   if (after?.isCurrent === false) {
     const message = `bucket ${JSON.stringify(bucket)} was dropped or given another type during the listing: start again without a cursor`

@@ -26,9 +26,8 @@ import { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
 import { BucketTransitions } from './bucket-transitions.ts'
 import { ConsistentKeys } from './consistent-keys.ts'
 import { DataService } from './data-service.ts'
-import { endDocument } from './end-document.ts'
-import { inspectKey } from './key-inspection.ts'
-import { QuorumAccess } from './quorum-access.ts'
+import { DocumentKeys } from './document-keys.ts'
+import { PlainKeys } from './plain-keys.ts'
 import { Quotas } from './quotas.ts'
 import { SharedTables } from './shared-tables.ts'
 
@@ -55,7 +54,6 @@ export interface Requests {
   /** Answers a peer that sums the sizes of buckets. */
   readonly countBuckets: (request: CountBucketsRequest, peer: string) => Promise<BucketsCounted>
   readonly endDocument: (key: ObjectKey) => Promise<void>
-  readonly inspectKey: (key: ObjectKey, localOnly: boolean) => ReturnType<typeof inspectKey>
   /** Returns the quorum that the setting `replication.r` or `replication.w` demands of a coordinator in the region. */
   readonly defaultQuorum: (name: 'r' | 'w', partition: number, region: string) => Quorum
   /** Returns the nodes that may hold hints for each replica of the partition. */
@@ -73,7 +71,9 @@ export function openRequests(context: PaxosContext): Requests {
   const commands = new CommandRouter(context)
   const consistentKeys = new ConsistentKeys(context, commands)
   const transitions = new BucketTransitions(context)
-  const quorum = new QuorumAccess(context, reads, writes)
+  const plain = new PlainKeys(context, reads, writes)
+  const documents = new DocumentKeys(context, reads, writes)
+  const services = { siblings: plain, lww: plain, crdt: documents, consistent: consistentKeys }
   const quotas = new Quotas(context)
   return {
     quotas,
@@ -82,15 +82,14 @@ export function openRequests(context: PaxosContext): Requests {
     writes,
     commands,
     consistentKeys,
-    data: new DataService(context, quorum, consistentKeys, transitions, quotas),
+    data: new DataService(context, services, transitions, quotas),
     listings: new Listings(context, reads),
     sharedTables: new SharedTables(context),
     bucketSizes: (names, isLacking) => sumBucketSizes(context, names, isLacking),
     localBucketSizes: () => localBucketSizes(context),
     listKeys: (request, peer) => scanLocal(context, request, peer),
     countBuckets: (request, peer) => countBuckets(context, request, peer),
-    endDocument: (key) => endDocument(context, quorum, key),
-    inspectKey: (key, localOnly) => inspectKey(context, key, localOnly),
+    endDocument: (key) => documents.end(key),
     defaultQuorum: (name, partition, region) =>
       quorumOf(context, context.config.replication[name], partition, region),
     hintHoldersOf: (partition) => hintHoldersOf(context, partition),

@@ -15,8 +15,7 @@ import {
   type PlainWrite,
   superseding
 } from '../../storage/versions/write.ts'
-import { chooseReader } from '../quorum/read/forward-read.ts'
-import type { KeyReadResult } from '../quorum/read/key-read.ts'
+import type { KeyReadResult } from '../quorum/read/read-attempt.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
 import type { WriteResult } from '../quorum/write/key-write.ts'
 import { type SetReceipt, siblingsToWrite } from '../quorum/write/set-siblings.ts'
@@ -29,39 +28,39 @@ import {
   type PutRequest,
   type RequestOptions,
   type SetRequest,
+  type Started,
   type WriteReceipt,
   type WriteRequest
 } from './data-request.ts'
 import {
   asShownAt,
   checkConditions,
-  type DeferredRead,
   deleteWriteOf,
   etagOfAll,
-  putWriteOf
-} from './quorum-access.ts'
-import { QuorumKeys } from './quorum-keys.ts'
+  putWriteOf,
+  QuorumKeys,
+  quorumSpecFor
+} from './quorum-keys.ts'
 
 /** Serves the keys of `siblings` and `lww` buckets. */
 export class PlainKeys extends QuorumKeys implements KeyService {
-  put(bucket: string, key: ObjectKey, request: PutRequest): Promise<WriteReceipt> {
-    const seen = this.quorum.decodeContext(key, request)
+  put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReceipt> {
+    const seen = this.decodeContext(key, request)
     const ttlSeconds =
       request.ttlSeconds ?? this.context.cluster.propertiesOf(bucket).ttlSeconds ?? 0
     const write = putWriteOf(request, expiryAfter(ttlSeconds * 1000), seen)
     return this.#write(bucket, key, write, request)
   }
 
-  delete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<WriteReceipt> {
-    const write = deleteWriteOf(this.quorum.decodeContext(key, request))
+  delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReceipt> {
+    const write = deleteWriteOf(this.decodeContext(key, request))
     return this.#write(bucket, key, write, request)
   }
 
   /** Imports siblings in one write. It skips those that the key already has, unless it replaces the key. */
-  async set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
+  async set(bucket: string, key: ObjectKey, request: Started<SetRequest>): Promise<SetReceipt> {
     const { cluster, clock } = this.context
-    const startedMs = clock.monotonic()
-    const versions = await this.quorum.readBeforeSet(bucket, key, request)
+    const versions = await this.readBeforeSet(bucket, key, request)
     const nowMs = clock.now()
     const held = liveVersions(versions, nowMs)
     const { ttlSeconds } = cluster.propertiesOf(bucket)
@@ -81,7 +80,7 @@ export class PlainKeys extends QuorumKeys implements KeyService {
       // A replacement also covers an earlier attempt that has reached only the coordinator, and that the read has missed.
       coversAllHeld: isReplacing
     }
-    await this.quorum.coordinate(bucket, key, superseding(write, seen), request, startedMs)
+    await this.write(bucket, key, superseding(write, seen), request)
     return { outcome: 'written', written: 1 + siblings.length }
   }
 
@@ -90,25 +89,18 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     bucket: string,
     key: ObjectKey,
     given: PlainWrite,
-    request: WriteRequest
+    request: Started<WriteRequest>
   ): Promise<WriteReceipt> {
-    const startedMs = this.context.clock.monotonic()
     let write = given
-    let deferred: DeferredRead | undefined
     if (request.conditions !== undefined) {
-      const found = await this.quorum.readBeforeWrite(bucket, key, request)
+      const found = await this.readBeforeWrite(bucket, key, request)
       checkConditions(request, this.viewOf(key, found))
       if (request.context === undefined)
         write = this.#supersedingChecked(given, request.conditions, found.versions)
     } else if (given.coversAllHeld) {
-      const readHere = async () =>
-        superseding(given, await this.#readForDelete(bucket, key, request))
-      // If a replica would coordinate both the read and the write, one message asks it for both.
-      if (chooseReader(this.context, key) === undefined) write = await readHere()
-      else deferred = { readQuorum: this.#deleteReadQuorum(bucket, request), readHere }
+      write = superseding(given, await this.#readForDelete(bucket, key, request))
     }
-    const result = await this.quorum.coordinate(bucket, key, write, request, startedMs, deferred)
-    return this.#receiptOf(key, result)
+    return this.#receiptOf(key, await this.write(bucket, key, write, request))
   }
 
   /** Gives a conditional write without a context the versions that its check has found, if it is meant to replace them. */
@@ -133,9 +125,13 @@ export class PlainKeys extends QuorumKeys implements KeyService {
    * Finds the versions for a delete without a context, since a coordinator that was down may not hold them. A tombstone
    * removes only the versions that it names, so the delete fails if this read does.
    */
-  async #readForDelete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<Versions> {
+  async #readForDelete(
+    bucket: string,
+    key: ObjectKey,
+    request: Started<WriteRequest>
+  ): Promise<Versions> {
     const r = this.#deleteReadQuorum(bucket, request)
-    const found = await this.quorum.readBeforeWrite(bucket, key, { ...request, r })
+    const found = await this.readBeforeWrite(bucket, key, { ...request, r })
     const { versions, isSloppy, answered, hinted, asked } = found
     if (versions.length > 0 || !isSloppy || modeOf(key) === 'lww') return versions
     const message =
@@ -149,9 +145,9 @@ export class PlainKeys extends QuorumKeys implements KeyService {
    * answer such a read alone, and the write needs `w` replicas anyway.
    */
   #deleteReadQuorum(bucket: string, request: RequestOptions): QuorumSpec {
-    const r = this.quorum.readQuorum(bucket, request)
+    const r = quorumSpecFor(this.context, 'r', bucket, request)
     if (r !== 1 && r !== 'one') return r
-    const w = this.quorum.writeQuorum(bucket, request)
+    const w = quorumSpecFor(this.context, 'w', bucket, request)
     const replicas = replicaCount(this.context.cluster.ring.replication)
     // An invalid `w` is left to the write, so that the error names the right parameter.
     return typeof w === 'number' && (w < 1 || w > replicas) ? r : w

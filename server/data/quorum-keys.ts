@@ -1,26 +1,61 @@
+import { toHex } from '../../core/bytes.ts'
+import { AnnealError } from '../../core/errors.ts'
+import { hash64 } from '../../core/hash.ts'
+import type { QuorumSpec } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
+import { latestTimeOf, type Version, type Versions } from '../../storage/versions/version.ts'
+import { emptyVector } from '../../storage/versions/version-vector.ts'
+import type {
+  Content,
+  DeleteWrite,
+  Expiry,
+  PutWrite,
+  Write,
+  WriteContext
+} from '../../storage/versions/write.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import type { KeyReadResult } from '../quorum/read/key-read.ts'
-import type { KeyView, RequestOptions, StableReadOptions, StableView } from './data-request.ts'
-import type { QuorumAccess } from './quorum-access.ts'
+import type { KeyReadResult } from '../quorum/read/read-attempt.ts'
+import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
+import { type ClientContext, decodeContext } from '../quorum/signed-context.ts'
+import type { WriteResult } from '../quorum/write/key-write.ts'
+import type { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
+import { notStored } from '../quorum/write/write-errors.ts'
+import { unmetCondition } from './conditions.ts'
+import {
+  etagOf,
+  type KeyView,
+  type RequestOptions,
+  type SetRequest,
+  type StableReadOptions,
+  type StableView,
+  type Started,
+  type WriteRequest
+} from './data-request.ts'
 
-/** The reads of keys that are served by quorums. Plain keys and documents differ only in how they show the versions. */
+/**
+ * Turns requests into quorum reads and writes, with the defaults of their bucket. Plain keys and documents add their own
+ * writes, and their own way to show the versions.
+ */
 export abstract class QuorumKeys {
   protected readonly context: CoordinatorContext
-  protected readonly quorum: QuorumAccess
+  readonly #reads: ReadCoordinator
+  readonly #writes: WriteCoordinator
 
-  constructor(context: CoordinatorContext, quorum: QuorumAccess) {
+  constructor(context: CoordinatorContext, reads: ReadCoordinator, writes: WriteCoordinator) {
     this.context = context
-    this.quorum = quorum
+    this.#reads = reads
+    this.#writes = writes
   }
 
-  async get(bucket: string, key: ObjectKey, request: RequestOptions): Promise<KeyView> {
-    const atLeast = this.quorum.decodeContext(key, request)
-    return this.viewOf(key, await this.quorum.read(bucket, key, request, atLeast), request)
+  async get(bucket: string, key: ObjectKey, request: Started<RequestOptions>): Promise<KeyView> {
+    const atLeast = this.decodeContext(key, request)
+    return this.viewOf(key, await this.read(bucket, key, request, atLeast), request)
   }
 
-  async getStable(key: ObjectKey, options: StableReadOptions): Promise<StableView> {
-    const result = await this.quorum.readStable(key, options)
+  /** Errors: those of `ReadCoordinator.readStable`. */
+  async getStable(key: ObjectKey, request: Started<StableReadOptions>): Promise<StableView> {
+    const result = await this.readStable(key, request)
     return { ...result, view: await this.viewOf(key, result, {}) }
   }
 
@@ -29,4 +64,134 @@ export abstract class QuorumKeys {
     result: KeyReadResult,
     request: RequestOptions
   ): KeyView | Promise<KeyView>
+
+  protected readStable(
+    key: ObjectKey,
+    request: Started<StableReadOptions>
+  ): Promise<KeyReadResult> {
+    const { r, sloppy } = request
+    return this.#reads.readStable(key, { r, sloppy, atLeast: null }, request)
+  }
+
+  /** Decodes the context of a request, or returns null if it has none. Errors: `bad_context`. */
+  protected decodeContext(key: ObjectKey, { context }: RequestOptions): ClientContext | null {
+    return context === undefined ? null : decodeContext(this.context.keys, key, context)
+  }
+
+  /** Reads a key. The result includes what the client has seen in `atLeast`. Errors: those of `ReadCoordinator.read`. */
+  protected read(
+    bucket: string,
+    key: ObjectKey,
+    request: Started<RequestOptions>,
+    atLeast: ClientContext | null
+  ): Promise<KeyReadResult> {
+    const r = quorumSpecFor(this.context, 'r', bucket, request)
+    const sloppy = request.sloppy ?? this.context.config.replication.sloppy
+    return this.#reads.read(key, { r, sloppy, atLeast }, request)
+  }
+
+  /** Reads a key for a write that has not started. Errors: those of `read`, with the detail `stored: false`. */
+  protected readBeforeWrite(
+    bucket: string,
+    key: ObjectKey,
+    request: Started<RequestOptions>
+  ): Promise<KeyReadResult> {
+    return this.read(bucket, key, request, null).catch((thrown: unknown) => {
+      throw notStored(thrown)
+    })
+  }
+
+  /** Returns the versions that a `set` finds. */
+  protected async readBeforeSet(
+    bucket: string,
+    key: ObjectKey,
+    request: Started<SetRequest>
+  ): Promise<Versions> {
+    return request.isKnownAbsent ? [] : (await this.readBeforeWrite(bucket, key, request)).versions
+  }
+
+  /** Writes a key. The result of a patch always has the document. Errors: those of `WriteCoordinator.write`. */
+  protected write(
+    bucket: string,
+    key: ObjectKey,
+    change: Write,
+    request: Started<WriteRequest>
+  ): Promise<WriteResult> {
+    const terms = {
+      w: quorumSpecFor(this.context, 'w', bucket, request),
+      sloppy: request.sloppy ?? this.context.config.replication.sloppy,
+      returnObject: change.kind === 'patch' || request.returnObject === true
+    }
+    return this.#writes.write(key, change, terms, request)
+  }
+}
+
+/** Returns `r` or `w`: that of the request, or else that of the bucket, or else that of the node. */
+export function quorumSpecFor(
+  { cluster, config }: Pick<CoordinatorContext, 'cluster' | 'config'>,
+  name: 'r' | 'w',
+  bucket: string,
+  request: RequestOptions
+): QuorumSpec {
+  return request[name] ?? cluster.propertiesOf(bucket)[name] ?? config.replication[name]
+}
+
+/** Checks the conditions of a write against a read. Errors: `precondition_failed`. */
+export function checkConditions(
+  { conditions = {}, onConditionRead }: WriteRequest,
+  view: KeyView
+): void {
+  onConditionRead?.(view)
+  const modifiedMs = latestTimeOf(view.siblings)
+  const unmet = unmetCondition(
+    conditions,
+    view.state === 'found' ? { etag: view.etag, modifiedMs } : null
+  )
+  if (unmet !== null) throw new AnnealError('precondition_failed', unmet)
+}
+
+/** Returns the function that gives a version the time which a client sees as `Last-Modified`. */
+export function asShownAt(nowMs: number): (version: Version) => Version {
+  return (version) => {
+    const timeMs = lastModifiedMs(version.timeMs, nowMs)
+    return timeMs === version.timeMs ? version : { ...version, timeMs }
+  }
+}
+
+/** Returns the ETag of a key with these siblings. It is empty for a key without a value. */
+export function etagOfAll(siblings: Versions): string {
+  const [first] = siblings
+  if (first === undefined) return ''
+  if (siblings.length === 1) return etagOf(first)
+  return toHex(hash64(...siblings.map((version) => version.contentHash)))
+}
+
+/** Returns the context of a write. `seen` is null if the client has sent none. */
+export function writeContextOf(seen: ClientContext | null): WriteContext {
+  return {
+    context: seen?.context ?? emptyVector,
+    contextTimeMs: seen?.timeMs ?? 0,
+    contextExtent: seen?.headsOnly ? 'heads' : 'whole'
+  }
+}
+
+export function putWriteOf(
+  { value, contentType, meta }: Content,
+  expiry: Expiry,
+  seen: ClientContext | null
+): PutWrite {
+  return {
+    kind: 'put',
+    value,
+    contentType,
+    meta,
+    expiry,
+    siblings: [],
+    coversAllHeld: false,
+    ...writeContextOf(seen)
+  }
+}
+
+export function deleteWriteOf(seen: ClientContext | null): DeleteWrite {
+  return { kind: 'delete', coversAllHeld: seen === null, ...writeContextOf(seen) }
 }

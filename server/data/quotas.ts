@@ -1,7 +1,9 @@
 import { AnnealError } from '../../core/errors.ts'
+import { tooLate, withTimeLimit } from '../../core/waiting.ts'
 import { type Count, noCount } from '../../storage/counts/count-table.ts'
 import { rowAfter } from '../../storage/rows/keys.ts'
 import type { QuotaName } from '../cluster/buckets/bucket-record.ts'
+import type { RequestRecord } from '../process/request-record.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { sumBucketSizes } from '../quorum/list/bucket-sizes.ts'
 
@@ -28,11 +30,18 @@ export class Quotas {
     this.#context = context
   }
 
-  /** Returns null if the bucket has no quota. Otherwise it resolves with the quota that is reached, if any. It never rejects. */
-  reached(bucket: string): Promise<QuotaName | undefined> | null {
-    const { maxKeys, maxBytes } = this.#context.cluster.propertiesOf(bucket)
+  /** Returns null if the bucket has no quota. Otherwise it resolves with the quota that is reached, if any. Errors: `timeout`. */
+  reached(bucket: string, { deadline }: RequestRecord): Promise<QuotaName | undefined> | null {
+    const { cluster, deadlines } = this.#context
+    const { maxKeys, maxBytes } = cluster.propertiesOf(bucket)
     if (!maxKeys && !maxBytes) return null
-    return Promise.resolve(this.#sizeOf(bucket)).then(({ keys, bytes }) => {
+    const measured = Promise.resolve(this.#sizeOf(bucket))
+    return withTimeLimit(deadlines, deadline.leftMs, measured).then((size) => {
+      if (size === tooLate) {
+        const message = `the nodes did not report the size of bucket ${JSON.stringify(bucket)} for its quota within ${deadline.timeoutMs} ms: nothing was written; retry`
+        throw new AnnealError('timeout', message, { stored: false, applied: false })
+      }
+      const { keys, bytes } = size
       if (maxBytes && bytes >= maxBytes) return 'maxBytes'
       return maxKeys && keys >= maxKeys ? 'maxKeys' : undefined
     })

@@ -2,6 +2,7 @@ import { setImmediate, setTimeout } from 'node:timers/promises'
 import { assert } from '../../core/assert.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
 import type { Span, Trace, Tracer } from '../../core/trace.ts'
+import { deadlinesOf, tooLate, withTimeLimit } from '../../core/waiting.ts'
 import type { NodeEnvironment } from '../api/environment.ts'
 import type { AdmissionApi, StatisticsApi } from '../api/gateway-api.ts'
 import {
@@ -12,6 +13,8 @@ import {
 } from '../cluster/access/permissions.ts'
 import { type FairShare, type Hold, openGroup, strangers } from '../process/fair-share.ts'
 import type { Party } from '../process/party-usage.ts'
+import { transferMs } from '../process/request-memory.ts'
+import { RequestDeadline, type RequestRecord } from '../process/request-record.ts'
 import type { AuditedCaller } from './audit-log.ts'
 import { type Authenticator, isRejection, type Rejection } from './authenticator.ts'
 import type { Credential } from './credential.ts'
@@ -30,6 +33,10 @@ export interface Caller extends AuditedCaller {
   readonly id?: string | number
   /** The client's W3C header, unchecked. */
   readonly traceparent?: string | undefined
+  /** The timeout that the client has chosen, if any. */
+  readonly timeoutMs?: number | undefined
+  /** How long this node has kept the request waiting while it arrived. That counts against a chosen timeout. */
+  readonly heldBackMs?: number
 }
 
 /** The checks that a request must pass, and the limits that it counts against. */
@@ -70,21 +77,24 @@ const noNodes: readonly string[] = []
 
 /**
  * Takes one request through the gateway. A protocol calls `authorize` and `checkReady` when the request begins,
- * `start` once it has arrived completely, and `finish` when it answers, also with an error.
+ * `start` once it has arrived completely, and `finish` when it answers, also with an error. From `start` on, the ticket
+ * is the record of the request.
  */
-export class Ticket implements Trace {
+export class Ticket implements Trace, RequestRecord {
   span: Span | null = null
   waitedFor: Trace['waitedFor'] = noNodes
+  readonly trace: Trace = this
   readonly party: Party
   /** The memory of the request. Its body, its reads and writes and its response each take a part. */
   readonly memory: Hold
   readonly #gateway: TicketGateway
-  readonly #caller: Caller
+  readonly caller: Caller
   #operation: GatewayOperation
   readonly #arrivedMs: number
   #identity: Grant | Rejection
   /** The monotonic time of the admission; null until then. */
   #startedMs: number | null = null
+  #deadline: RequestDeadline | null = null
   /** The request's share of the limit on running requests; null before `start`. */
   #running: Hold | null = null
   /** The turn of a scan or a batch, of which only a few run at once. */
@@ -101,7 +111,7 @@ export class Ticket implements Trace {
     this.party = { group, address: caller.address }
     this.memory = gateway.memory.hold(this.party)
     this.#gateway = gateway
-    this.#caller = caller
+    this.caller = caller
     this.#operation = operation
     this.#identity = identity
     this.#arrivedMs = gateway.environment.clock.monotonic()
@@ -111,6 +121,12 @@ export class Ticket implements Trace {
   get grant(): Grant {
     assert(!isRejection(this.#identity), 'the request is authorised')
     return this.#identity
+  }
+
+  /** Read it only after `start`. */
+  get deadline(): RequestDeadline {
+    assert(this.#deadline !== null, 'the request has started')
+    return this.#deadline
   }
 
   /** The name of the access token, or null if the request has no genuine token. */
@@ -143,7 +159,7 @@ export class Ticket implements Trace {
 
   /** Looks the access token up again, because it may have been revoked or have expired. Returns why it is invalid. */
   reauthenticate(): Rejection | null {
-    this.#identity = this.#gateway.authenticator.identify(this.#caller.credential)
+    this.#identity = this.#gateway.authenticator.identify(this.caller.credential)
     return isRejection(this.#identity) ? this.#identity : null
   }
 
@@ -187,8 +203,8 @@ export class Ticket implements Trace {
   async start(bodyBytes: number, parts: number | null = null): Promise<void> {
     if (this.#running !== null) return
     const gateway = this.#gateway
-    const { nodeId, config, clock } = gateway.environment
-    const { isData, isRead, isWatch, isPipelined, turns } = requestTreatments[this.#operation]
+    const { config, clock } = gateway.environment
+    const { isData, isWatch, isPipelined, turns } = requestTreatments[this.#operation]
     const requests = isData ? gateway.dataRequests : gateway.adminRequests
     this.#running = requests.hold(this.party)
     this.#parts = parts
@@ -200,24 +216,47 @@ export class Ticket implements Trace {
       if (!isAdmitted) throw overloaded(`${requests.used} requests are in progress`)
     }
     this.#startedMs = clock.monotonic()
+    this.#deadline = this.#deadlineFrom(this.#startedMs, bodyBytes)
     // The request is authorised and admitted by now, so a client without a token cannot create spans.
     if (isData && !isWatch)
-      this.span = gateway.tracer?.forClient(this.#operation, this.#caller.traceparent) ?? null
+      this.span = gateway.tracer?.forClient(this.#operation, this.caller.traceparent) ?? null
     const resumed = gateway.resumeGate.opened(this.#startedMs)
-    if (resumed !== null) {
-      await resumed
-      // After this wait, `checkStillWanted` may no longer notice the pause, so the client is checked here.
-      if (!isRead && !this.#caller.isConnected) throw abandoned(nodeId)
-    }
-    if (turns !== null && !this.hasParts) {
-      this.#turn = gateway[turns].hold(this.party)
-      const hasTurn = await this.#turn.reserve(1, config.http.requestTimeoutMs)
-      if (!hasTurn || !this.#caller.isConnected)
-        throw overloaded(`too many ${turns} are in progress`)
-    }
+    if (resumed !== null) await this.#awaitResume(resumed)
+    if (turns !== null && !this.hasParts) await this.#awaitTurn(turns)
     await joinBatch(this.party, loadOf(bodyBytes, count))
     // The token is checked again, because a client with a stolen token could delay the body until after the revocation.
     this.checkToken()
+  }
+
+  /** The time of an upload does not count, because the client chooses it. A default timeout grows with its size. */
+  #deadlineFrom(admittedMs: number, bodyBytes: number): RequestDeadline {
+    const { config, clock } = this.#gateway.environment
+    const { timeoutMs, heldBackMs = 0 } = this.caller
+    if (timeoutMs !== undefined)
+      return new RequestDeadline(clock, admittedMs - heldBackMs, timeoutMs, 'chosen')
+    const defaultMs = config.http.defaultTimeoutMs + transferMs(bodyBytes)
+    return new RequestDeadline(clock, admittedMs, defaultMs, 'default')
+  }
+
+  /** Waits until the node has caught up after a process pause. Errors: `overloaded`, `not_ready`. */
+  async #awaitResume(resumed: Promise<void>): Promise<void> {
+    const { nodeId, timers } = this.#gateway.environment
+    if ((await withTimeLimit(deadlinesOf(timers), this.deadline.leftMs, resumed)) === tooLate)
+      throw overloaded('it is catching up after a pause')
+    // After this wait, `stillWanted` may no longer notice the pause, so the client is checked here.
+    if (!requestTreatments[this.#operation].isRead && !this.caller.isConnected)
+      throw abandoned(nodeId)
+  }
+
+  /** Waits until a scan or a batch may run. Its default timeout starts only then. Errors: `overloaded`. */
+  async #awaitTurn(turns: 'scans' | 'batches'): Promise<void> {
+    const { requestTimeoutMs } = this.#gateway.environment.config.http
+    const isChosen = this.deadline.origin === 'chosen'
+    const waitMs = Math.min(requestTimeoutMs, isChosen ? this.deadline.leftMs : Infinity)
+    this.#turn = this.#gateway[turns].hold(this.party)
+    const hasTurn = await this.#turn.reserve(1, waitMs)
+    if (!hasTurn || !this.caller.isConnected) throw overloaded(`too many ${turns} are in progress`)
+    if (!isChosen) this.#deadline = this.deadline.restarted()
   }
 
   /** Treats the get as a watch, because it will wait for its key to change. Call it before `start`. */
@@ -251,17 +290,22 @@ export class Ticket implements Trace {
    * out and writes a newer value through another node, this node resumes, and the abandoned write supersedes the newer one.
    * The remaining writes of a batch are refused after any disconnect.
    *
-   * Resolves with the monotonic time at which the client was known to be waiting. Errors: `not_ready`.
+   * Returns the monotonic time at which the client was known to be waiting. Errors: `not_ready`.
    */
-  async checkStillWanted(): Promise<number> {
+  readonly stillWanted = (): number | Promise<number> => {
     const { admission, environment } = this.#gateway
-    const wasPaused = admission.wasPaused()
-    if (wasPaused) await setTimeout(catchUpMs)
-    const wantedMs = environment.clock.monotonic()
+    if (admission.wasPaused()) return this.#checkAfterPause()
+    if (this.#operation === 'batch' && !this.caller.isConnected) throw abandoned(environment.nodeId)
+    return environment.clock.monotonic()
+  }
+
+  async #checkAfterPause(): Promise<number> {
+    const { clock, nodeId } = this.#gateway.environment
+    await setTimeout(catchUpMs)
+    const wantedMs = clock.monotonic()
     // The event loop polls the sockets between a timer and an immediate.
-    if (wasPaused) await setImmediate()
-    const mustBeConnected = wasPaused || this.#operation === 'batch'
-    if (mustBeConnected && !this.#caller.isConnected) throw abandoned(environment.nodeId)
+    await setImmediate()
+    if (!this.caller.isConnected) throw abandoned(nodeId)
     return wantedMs
   }
 
@@ -291,12 +335,12 @@ export class Ticket implements Trace {
     const durationMs = Math.round(nowMs - this.#startedMs)
     if (durationMs < slowRequestMs) return
     reportSlowRequest(environment, statistics, {
-      requestId: this.#caller.id,
+      requestId: this.caller.id,
       operation: this.#operation,
       status,
       durationMs,
       waitedFor: this.waitedFor.length === 0 ? null : String(this.waitedFor),
-      traceparent: this.span?.traceparent ?? this.#caller.traceparent,
+      traceparent: this.span?.traceparent ?? this.caller.traceparent,
       buckets: this.#buckets,
       tokenName: this.tokenName
     })

@@ -50,6 +50,8 @@ function scheduleBatch(): void {
     batches.shift()?.start.resolve()
     if (batches.length > 0) scheduleBatch()
   })
-  // Flushes the messages and writes of the batch in the same tick.
+  // The coordinators start the keys of the batch at the end of the tick, and the links then send their messages. Neither step
+  // waits for another poll for I/O.
+  scheduleEndOfTick()
   scheduleEndOfTick()
 }

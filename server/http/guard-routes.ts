@@ -56,7 +56,7 @@ export function guardRoutes(app: App, http: HttpContext, health: HealthApi): voi
   app.addHook('onRequest', async (request, reply) => {
     const { config, url = '' } = request.routeOptions
     const { role, buckets, operation } = config.access ?? unknownRoute
-    const call = new HttpCall(http, request.id, reply.raw, operation)
+    const call = new HttpCall(http, request.id, reply.raw, operation, chosenTimeoutOf(request))
     request.call = call
     // A browser sends no access token with a preflight.
     if (reply.hasHeader('access-control-allow-methods')) return reply.code(204).send()
@@ -102,6 +102,12 @@ export function refuseUnrouted(http: HttpContext, reply: FastifyReply, error: Er
   // The path may be that of a consistent key.
   const send = request.url.startsWith('/kv/') ? sendCommandError : sendError
   send(reply, authorizeCall(request.call, 'read', noBucket) ?? error)
+}
+
+/** Reads `timeout` before the query is validated, because the waits for the body and for admission count against it. */
+function chosenTimeoutOf({ query }: FastifyRequest): number | undefined {
+  const timeoutMs = Number((query as { timeout?: unknown }).timeout)
+  return timeoutMs >= 1 ? timeoutMs : undefined
 }
 
 function admit({ call }: FastifyRequest): Promise<void> {

@@ -34,6 +34,8 @@ export class HttpCall implements Caller, WatchClient {
   readonly credential: Credential | null
   readonly ticket: Ticket
   readonly http: HttpContext
+  readonly timeoutMs: number | undefined
+  heldBackMs = 0
   readonly #connection: HttpConnection
   /** The memory of the request's body, from `readBody` until the response is built. */
   #bodyHold: Hold | null = null
@@ -44,13 +46,15 @@ export class HttpCall implements Caller, WatchClient {
     http: HttpContext,
     id: string,
     response: ServerResponse,
-    operation: GatewayOperation
+    operation: GatewayOperation,
+    timeoutMs?: number
   ) {
     const request = response.req
     this.id = id
     this.request = request
     this.response = response
     this.http = http
+    this.timeoutMs = timeoutMs
     this.#connection = connectionOf(request.socket)
     this.address = this.#connection.slot.party.address
     this.credential = bearerCredential(request.headers.authorization)
@@ -99,13 +103,13 @@ export class HttpCall implements Caller, WatchClient {
   }
 
   /**
-   * Reads the body and counts it as it arrives, until `finish`. While memory is short, the upload pauses for up to `waitMs`.
+   * Reads the body and counts it as it arrives, until `finish`. While memory is short, the upload pauses.
    *
    * Errors: as `receiveBody`.
    */
-  readBody(bytesMax: number, waitMs?: number): Promise<Buffer> {
+  readBody(bytesMax: number): Promise<Buffer> {
     this.#bodyHold = this.ticket.memory.part()
-    return receiveBody(this.http.gateway, this.request, this.#bodyHold, bytesMax, waitMs)
+    return receiveBody(this.http.gateway, this, this.#bodyHold, bytesMax)
   }
 
   /** Counts a large response before it is built, until the client has read it. Errors: `overloaded`. */

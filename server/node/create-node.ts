@@ -1,5 +1,5 @@
 import type { Tracer } from '../../core/trace.ts'
-import { deadlinesOf } from '../../core/waiting.ts'
+import { deadlinesByTick } from '../../core/waiting.ts'
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { openRequests, type Requests } from '../data/open-requests.ts'
 import { OpenReads } from '../paxos/open-reads.ts'
@@ -161,6 +161,7 @@ function coordinatorContextOf(
     config: ports.config,
     log: ports.log,
     timers: ports.timers,
+    timersAfterReads: storage.timersAfterReads,
     random: ports.random,
     keys: ports.keys,
     contextEntriesMax: ports.contextEntriesMax,
@@ -191,7 +192,7 @@ function coordinatorContextOf(
     hints: handoff.local,
     hintStore: handoff.store,
     remoteHints: handoff.remoteHints,
-    deadlines: deadlinesOf(ports.timers),
+    deadlines: deadlinesByTick(clock, ports.timers),
     slowPeers: new SlowPeers(clock),
     documentTurns: new DocumentTurns(clock, ports.timers),
     openReads: new OpenReads()

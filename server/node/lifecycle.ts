@@ -36,6 +36,8 @@ export class Lifecycle {
   readonly started = Promise.withResolvers<void>()
   readonly #sources: Sources
   readonly #startedMs: number
+  /** The unfinished writes and commands that peers have forwarded to this node. */
+  readonly #forwarded = new Set<Promise<unknown>>()
   #isStopping = false
 
   constructor(sources: Sources) {
@@ -45,6 +47,18 @@ export class Lifecycle {
 
   noteStopping(): void {
     this.#isStopping = true
+  }
+
+  /** Keeps a stopping node running until it has finished a forwarded request. Its client could otherwise not learn the outcome. */
+  noteForwarded(work: Promise<unknown>): void {
+    const forget = () => this.#forwarded.delete(work)
+    this.#forwarded.add(work)
+    work.then(forget, forget)
+  }
+
+  /** Resolves when the requests that peers have forwarded so far are finished. */
+  async drainForwarded(): Promise<void> {
+    await Promise.allSettled(this.#forwarded)
   }
 
   get uptimeMs(): number {

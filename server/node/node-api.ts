@@ -8,6 +8,7 @@ import { targetOf } from '../../ring/ring.ts'
 import { treesReport } from '../../storage/merkle/trees-report.ts'
 import { BackupAdmin } from '../admin/backup-admin.ts'
 import { BucketCatalog } from '../admin/bucket-catalog.ts'
+import { inspectKey } from '../admin/key-inspection.ts'
 import { type ActionTargets, MemberActions } from '../admin/member-actions.ts'
 import { NodeAdmission } from '../admin/node-admission.ts'
 import { RepairAdmin } from '../admin/repair-admin.ts'
@@ -105,7 +106,7 @@ function keysOf({ config, keys, data, requests, cluster }: Node): KeysApi {
     increment: (bucket, key, request) => data.increment(bucket, key, request),
     touch: (bucket, key, request) => data.touch(bucket, key, request),
     set: (bucket, key, request) => data.set(bucket, key, request),
-    list: (request, show) => listKeys({ config, keys, data, listings }, request, show),
+    list: (request, show) => listKeys({ cluster, config, keys, data, listings }, request, show),
     typeOf: (bucket) => cluster.generationOf(bucket).type
   }
 }
@@ -283,12 +284,11 @@ export function watermarkReportOf({
 function storageOf(node: Node): StorageApi {
   const { data, requests, trees, keeper, isReplica, reclaim, space, throttle } = node
   return {
-    inspectKey: (bucket, name, asked) =>
-      requests.inspectKey(data.checkKey(bucket, name), asked === 'local'),
+    inspectKey: (bucket, name, asked) => inspectKey(node, data.checkKey(bucket, name), asked),
     async repairKey(bucket, name) {
       const key = data.checkKey(bucket, name)
       await requests.reads.repairKey(key)
-      return requests.inspectKey(key, false)
+      return inspectKey(node, key, 'all')
     },
     trees: ({ verify }) => treesReport({ trees, keeper, isReplica }, verify),
     compaction: () => ({ ...reclaim.requested, storage: storageReport({ space, throttle }) }),

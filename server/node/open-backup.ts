@@ -31,6 +31,7 @@ import { changeBucket } from '../data/change-bucket.ts'
 import type { Requests } from '../data/open-requests.ts'
 import type { Peers } from '../peers/peers.ts'
 import { spread } from '../peers/spread-records.ts'
+import { ownRequest } from '../process/request-record.ts'
 import { survivorsOf } from '../quorum/write/set-siblings.ts'
 import { checkSiblings } from '../quorum/write/value-limits.ts'
 import { behindError } from '../replica/local-replica.ts'
@@ -233,10 +234,11 @@ function sourceOf(
     ask: (id, request) =>
       id === selfId ? leaves.answer(request, null) : askPeer(peers, id, request),
     async read(key, r) {
-      const options = { r, sloppy: false, atLeast: null, timeoutMs: readTimeoutMs }
+      const terms = { r, sloppy: false, atLeast: null }
+      const request = ownRequest(network.clock, readTimeoutMs)
       const isDropped = () => cluster.generations.isDropped(key.bucket)
       try {
-        return isDropped() ? [] : (await requests.reads.read(key, options)).versions
+        return isDropped() ? [] : (await requests.reads.read(key, terms, request)).versions
       } catch (thrown) {
         if (isDropped()) return []
         throw thrown

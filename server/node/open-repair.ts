@@ -17,6 +17,7 @@ import type { Requests } from '../data/open-requests.ts'
 import { MembershipAdmin } from '../membership/membership-admin.ts'
 import { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
 import { BallotExchange } from '../paxos/catch-up/ballot-exchange.ts'
+import { ownRequest } from '../process/request-record.ts'
 import { mayHaveHints } from '../quorum/read/hint-holders.ts'
 import type { History } from '../status/history/history.ts'
 import type { NodePorts } from './node-ports.ts'
@@ -255,7 +256,7 @@ function openMaintenance(needs: RepairNeeds): Maintenance {
   const { cluster, clock, pollMs } = needs.network
   const { generations } = cluster
   const timeoutMs = config.http.defaultTimeoutMs
-  const fromAll = { r: 'all', sloppy: false, atLeast: null, timeoutMs } as const
+  const fromAll = { r: 'all', sloppy: false, atLeast: null } as const
   const droppedRows = new DroppedRows({
     store,
     generations,
@@ -292,7 +293,7 @@ function openMaintenance(needs: RepairNeeds): Maintenance {
     droppedRows,
     acceptsWrites,
     keysIn: (partition) => trees.keysIn(partition),
-    readFromAll: (key) => requests.reads.read(key, fromAll)
+    readFromAll: (key) => requests.reads.read(key, fromAll, ownRequest(clock, timeoutMs))
   })
   return { tombstoneCollector, droppedRows, scrub, tasks }
 }

@@ -124,17 +124,16 @@ function coordinatorHandlersOf(
   requests: Requests,
   lifecycle: Lifecycle
 ): HandlersOf<
-  'coordinate' | 'coordinateRead' | 'settleStamp' | 'listKeys' | 'sharedTable' | 'countBuckets'
+  'stamp' | 'coordinate' | 'coordinateRead' | 'listKeys' | 'sharedTable' | 'countBuckets'
 > {
   const coordinators = () => {
     if (lifecycle.isReady) return requests
     throw notReady('this node is starting or stopping')
   }
   return {
-    coordinate: (request, { memory, trace }) =>
-      coordinators().writes.answerForwarded(request, memory, trace),
-    coordinateRead: (request, { trace }) => coordinators().reads.answerForwarded(request, trace),
-    settleStamp: (request) => requests.writes.witness.answer(request),
+    stamp: (request, origin) => coordinators().writes.stampForPeer(request, origin),
+    coordinate: (request, origin) => coordinators().writes.writeForPeer(request, origin),
+    coordinateRead: (request, { trace }) => coordinators().reads.readForPeer(request, trace),
     listKeys: (request, { nodeId }) => requests.listKeys(request, nodeId),
     sharedTable: (request) => requests.sharedTables.answer(request),
     countBuckets: (request, { nodeId }) => requests.countBuckets(request, nodeId)

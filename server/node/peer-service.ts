@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
 import type { Tracer } from '../../core/trace.ts'
@@ -9,7 +10,7 @@ import type { BucketTransitions } from '../data/bucket-transitions.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
 import type { NodeCondition, Pong, Request, Response } from '../peers/codec/frames.ts'
 import { type PeerRequestKind, requestTable } from '../peers/codec/request-table.ts'
-import type { RequestOrigin } from '../peers/peer-acceptor.ts'
+import type { PeerCall, RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peer-mesh.ts'
 import type { Peers } from '../peers/peers.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
@@ -18,8 +19,6 @@ import type { HintedHandoff } from './open-hints.ts'
 import type { NodeRepair } from './open-repair.ts'
 import type { StorageHealth } from './open-storage.ts'
 import { callHandler, checkNotRemoved, type PeerHandlers } from './peer-handlers.ts'
-
-type Respond = (response: Response) => void
 
 interface PeerServiceParts {
   readonly selfId: string
@@ -35,7 +34,7 @@ interface PeerServiceParts {
   readonly needsRepair: () => boolean
   readonly handoff: Pick<HintedHandoff, 'store' | 'delivery'>
   readonly repair: Pick<NodeRepair, 'reports' | 'service' | 'ballots'>
-  readonly lifecycle: Pick<Lifecycle, 'isStopping'>
+  readonly lifecycle: Pick<Lifecycle, 'isStopping' | 'noteForwarded'>
   readonly transitions: Pick<BucketTransitions, 'passFence'>
   /** How long a request waits at the fence of a bucket's transition. */
   readonly fenceTimeoutMs: number
@@ -58,6 +57,7 @@ const keyRequests = new Set<PeerRequestKind>([
   'readAccepted',
   'replicate',
   'relay',
+  'stamp',
   'coordinate',
   'coordinateRead',
   'storeHint',
@@ -70,8 +70,8 @@ const confirmations = new Set<PeerRequestKind>(['replicate', 'storeHint', 'accep
 const learnTimeoutMs = 2000
 
 /**
- * Answers the requests of peers. It checks the ring epoch and the bucket's generation, passes the request to its handler,
- * and turns an error into a failure.
+ * Answers the requests of peers. It checks the ring epoch and the bucket's generation once for each batch, passes the
+ * requests to their handler, and turns an error into a failure.
  */
 export class PeerService implements PeerHandler {
   readonly #parts: PeerServiceParts
@@ -113,39 +113,44 @@ export class PeerService implements PeerHandler {
   }
 
   /**
-   * Answers one request. A request for a key first waits until this node has asked the sender about an unknown generation
-   * of the bucket, and until the bucket is not fenced.
+   * Answers the requests of one frame. Requests on keys first wait until this node has asked the sender about an unknown
+   * generation of the bucket, and until the bucket is not fenced.
    */
-  readonly handle = (request: Request, origin: RequestOrigin, respond: Respond): void => {
-    if (origin.traceparent !== undefined) {
-      const { traceparent, ...untraced } = origin
-      return this.#handleSampled(request, untraced, traceparent, respond)
-    }
-    const isForKey = 'bucket' in request && keyRequests.has(request.kind)
-    if (!isForKey) return this.#answer(request, origin, respond)
+  readonly handle = (received: readonly PeerCall[]): void => {
+    const [first] = received
+    assert(first !== undefined, 'a frame has a request')
+    const { request, origin } = first
+    const { traceparent } = origin
+    const calls =
+      traceparent === undefined ? received : received.map((one) => this.#sampled(one, traceparent))
+    const answer = () => this.#answerAll(first, calls)
+    if (!('bucket' in request && keyRequests.has(request.kind))) return answer()
+
     const { cluster, peers } = this.#parts
-    const fail = (thrown: unknown) => respond(this.#failure(request, origin, notStored(thrown)))
-    const answer = () => {
-      const fence = this.#passFence(request.bucket, 'reads')
-      if (fence === null) this.#answer(request, origin, respond)
-      else fence.then(() => this.#answer(request, origin, respond), fail)
+    const fail = (thrown: unknown) => {
+      const failure = this.#failure(request, origin, notStored(thrown))
+      for (const { respond } of calls) respond(failure)
     }
-    if (!cluster.generations.isUnknown(request.bucket)) return answer()
-    peers.gossipMetadata(origin.nodeId, learnTimeoutMs, answer)
+    const answerAfterFence = () => {
+      const fence = this.#passFence(request.bucket, 'reads')
+      if (fence === null) answer()
+      else fence.then(answer, fail)
+    }
+    if (!cluster.generations.isUnknown(request.bucket)) return answerAfterFence()
+    peers.gossipMetadata(origin.nodeId, learnTimeoutMs, answerAfterFence)
   }
 
-  /** Handles a request that the sender traces, inside a span of its own. */
-  #handleSampled(
-    request: Request,
-    origin: RequestOrigin,
-    traceparent: string,
-    respond: Respond
-  ): void {
+  /** Gives a request that the sender traces a span of its own. */
+  #sampled({ request, origin, respond }: PeerCall, traceparent: string): PeerCall {
     const span = this.#parts.tracer?.forPeer(request.kind, traceparent, origin.nodeId) ?? null
-    this.handle(request, { ...origin, trace: { span, waitedFor: '' } }, (response) => {
-      span?.end(response.kind === 'failure' ? response.code : null)
-      respond(response)
-    })
+    return {
+      request,
+      origin: { ...origin, traceparent: undefined, trace: { span, waitedFor: '' } },
+      respond(response) {
+        span?.end(response.kind === 'failure' ? response.code : null)
+        respond(response)
+      }
+    }
   }
 
   /** Resolves once a transition of the bucket has lifted the fence. Returns null if no such fence is up. */
@@ -167,6 +172,51 @@ export class PeerService implements PeerHandler {
       throw notReady(`node ${selfId} has not heard of the bucket's generation`)
   }
 
+  /** Checks the first request of a frame, which stands for all, and then answers each. */
+  #answerAll(first: PeerCall, calls: readonly PeerCall[]): void {
+    const refusal = this.#refusalOf(first)
+    for (const call of calls) {
+      if (refusal === null) this.#answer(call)
+      else call.respond(refusal)
+    }
+  }
+
+  /** Checks a request against the ring and the bucket's generation. Returns null if it may be served. */
+  #refusalOf({ request, origin }: PeerCall): Response | null {
+    const { cluster, selfId } = this.#parts
+    try {
+      if (cluster.id === null && !servedWhileEmpty.has(request.kind))
+        throw notReady(`node ${selfId} belongs to no cluster yet`)
+      if (requestTable[request.kind].epoch !== 'any') {
+        if (origin.epoch !== cluster.ring.epoch) return this.#epochMismatch(origin)
+        checkNotRemoved(cluster, origin.nodeId)
+      }
+      if ('bucket' in request) this.#checkGeneration(request.kind, request.bucket)
+      return null
+    } catch (thrown) {
+      return this.#failure(request, origin, thrown)
+    }
+  }
+
+  #answer({ request, origin, respond }: PeerCall): void {
+    const fail = (thrown: unknown) => respond(this.#failure(request, origin, thrown))
+    try {
+      let response = callHandler(this.#handlers, request.kind, request, origin)
+      if ('bucket' in request && confirmations.has(request.kind))
+        response = this.#confirm(request.kind, request.bucket, response)
+      if (!(response instanceof Promise)) return respond(response)
+      if (request.kind === 'coordinate' || request.kind === 'propose')
+        this.#parts.lifecycle.noteForwarded(response)
+      const mustKeepEpoch = requestTable[request.kind].epoch === 'throughout'
+      response.then((answer) => {
+        const isOutdated = mustKeepEpoch && origin.epoch !== this.#parts.cluster.ring.epoch
+        respond(isOutdated ? this.#epochMismatch(origin) : answer)
+      }, fail)
+    } catch (thrown) {
+      fail(thrown)
+    }
+  }
+
   /** Holds back the confirmation of a stored write during a transition, whose search for keys may have missed the write. */
   async #confirm(
     kind: PeerRequestKind,
@@ -178,36 +228,6 @@ export class PeerService implements PeerHandler {
     if (fence !== null) await fence
     this.#checkGeneration(kind, bucket)
     return response
-  }
-
-  /** Checks the request against the ring and the bucket's generation, calls its handler, and responds. */
-  #answer(request: Request, origin: RequestOrigin, respond: Respond): void {
-    try {
-      const { cluster } = this.#parts
-      if (cluster.id === null && !servedWhileEmpty.has(request.kind)) {
-        throw notReady(`node ${this.#parts.selfId} belongs to no cluster yet`)
-      }
-      const { epoch } = requestTable[request.kind]
-      if (epoch !== 'any') {
-        if (origin.epoch !== cluster.ring.epoch) return respond(this.#epochMismatch(origin))
-        checkNotRemoved(cluster, origin.nodeId)
-      }
-      if ('bucket' in request) this.#checkGeneration(request.kind, request.bucket)
-      let response = callHandler(this.#handlers, request.kind, request, origin)
-      if ('bucket' in request && confirmations.has(request.kind))
-        response = this.#confirm(request.kind, request.bucket, response)
-      if (!(response instanceof Promise)) return respond(response)
-      const mustKeepEpoch = epoch === 'throughout'
-      response.then(
-        (answer) => {
-          const isOutdated = mustKeepEpoch && origin.epoch !== cluster.ring.epoch
-          respond(isOutdated ? this.#epochMismatch(origin) : answer)
-        },
-        (error: unknown) => respond(this.#failure(request, origin, error))
-      )
-    } catch (thrown) {
-      respond(this.#failure(request, origin, thrown))
-    }
   }
 
   #epochMismatch(origin: RequestOrigin): Response {

@@ -33,10 +33,10 @@ function consistentBucketsOf(node: Node): ConsistentBucketsApi {
     typeOf: (bucket) => cluster.propertiesOf(bucket).type,
     makeConsistent: (bucket) => changeBucket(node, bucket, { type: 'consistent' }),
     empty: (buckets) => emptyBuckets(node, buckets, 'consistent'),
-    acrossGenerations: (bucket, access, attempt) =>
-      data.acrossGenerations(bucket, access, {}, attempt),
-    run: (bucket, key, command, timeoutMs, trace) =>
-      commands.run(keyOf(data.checkBucket(bucket), key), command, timeoutMs, trace),
+    acrossGenerations: (bucket, access, request, attempt) =>
+      data.acrossGenerations(bucket, access, request, attempt),
+    run: (bucket, key, command, request) =>
+      commands.run(keyOf(data.checkBucket(bucket), key), command, request),
     async listKeys(bucket, { prefix, after, limit, trace }) {
       const whole = keysWithPrefix(data.checkBucket(bucket), prefix)
       const isFirstPage = after === null || after.compare(whole.start) < 0
@@ -62,7 +62,7 @@ function consistentBucketsOf(node: Node): ConsistentBucketsApi {
         replicas === 'complete' ? lackingIn((await overview.collect()).map) : () => false
       return (await requests.bucketSizes(names, isLacking)).sizes
     },
-    reachedQuota: (bucket) => quotas.reached(bucket),
+    reachedQuota: (bucket, request) => quotas.reached(bucket, request),
     observeKey: (access, bucket, key, toBytes) =>
       overview.hotKeys.observe(bucket, key, access === 'read', toBytes)
   }

@@ -36,7 +36,7 @@ interface Origin {
  * Answers the three requests of a proposer: the acceptor of CASPaxos (Rystsov, 2018), with one promise for a whole
  * partition. It sends a vote only after the promise and the version are synced, whatever `durability` says.
  *
- * Errors: methods reject with DecodeError, `overloaded`, `disk_full` or the store's failure.
+ * Errors: methods throw or reject with DecodeError, `overloaded`, `disk_full` or the store's failure.
  */
 export class Acceptor {
   readonly #parts: AcceptorParts
@@ -60,7 +60,7 @@ export class Acceptor {
   }
 
   /** Returns the accepted version of a key. A replica that does not vote returns it too, because it may have the only intact copy (rule 2). */
-  async read(request: Body<'readAccepted'>, sender: string): Promise<Body<'vote'>> {
+  read(request: Body<'readAccepted'>, sender: string): Body<'vote'> | Promise<Body<'vote'>> {
     const { store } = this.#parts
     const key = keyOf(request.bucket, request.key)
     const origin = this.#originOf(this.#partitionOf(key), request.starts, sender)
@@ -151,9 +151,8 @@ export class Acceptor {
     }
   }
 
-  async #onceSynced(vote: Body<'vote'>): Promise<Body<'vote'>> {
-    await this.#parts.ballots.unsynced
-    return vote
+  #onceSynced(vote: Body<'vote'>): Body<'vote'> | Promise<Body<'vote'>> {
+    return this.#parts.ballots.unsynced?.then(() => vote) ?? vote
   }
 
   #partitionOf({ ringPosition }: ObjectKey): number {

@@ -1,6 +1,7 @@
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { isVotingMajority } from '../../ring/quorum.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'
 import { revisionOf } from '../../storage/versions/acceptance.ts'
 import { checkForeignContent } from '../../storage/versions/object-codec.ts'
@@ -14,9 +15,17 @@ import {
 import { type Dot, emptyVector } from '../../storage/versions/version-vector.ts'
 import { checkValueSize } from '../quorum/write/value-limits.ts'
 import { type Command, notApplied, type Value } from './command.ts'
-import type { Round } from './round-state.ts'
-import type { Submission } from './submission.ts'
-import { unanswered } from './submission.ts'
+import type { PaxosContext } from './paxos-context.ts'
+import { type Submission, unanswered } from './submission.ts'
+import type { Term } from './term.ts'
+
+/** The commands of one key that a proposer decides together. */
+export interface KeyCommands {
+  readonly context: PaxosContext
+  readonly term: Term
+  readonly key: ObjectKey
+  readonly commands: readonly Submission[]
+}
 
 /** A key between two commands. */
 interface KeyState {
@@ -46,7 +55,10 @@ export interface AppliedCommands {
 const applyingMsMax = 500
 
 /** Applies the unanswered commands of a round to the version that it has read, in order. It has no side effect. */
-export async function applyCommands(round: Round, held: Version | null): Promise<AppliedCommands> {
+export async function applyCommands(
+  round: KeyCommands,
+  held: Version | null
+): Promise<AppliedCommands> {
   const { clock } = round.context
   const { key } = round.key
   const { ballot, writes: writesBefore } = round.term
@@ -115,7 +127,7 @@ export function versionOf(
 }
 
 /** Refuses a value, or a tombstone, that the replicas would refuse. */
-function checkWrite({ context, term, key }: Round, next: Value | null): void {
+function checkWrite({ context, term, key }: KeyCommands, next: Value | null): void {
   const { selfId, config, cluster, peers, accepts } = context
   if (cluster.generations.isFenced(key.bucket, 'newWrites'))
     throw bucketDropped(bucketNameOf(key.bucket))

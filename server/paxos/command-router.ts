@@ -1,30 +1,64 @@
 import { assert } from '../../core/assert.ts'
 import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
+import { smallMessageBytesMax } from '../../core/limits.ts'
 import { getOrCreate } from '../../core/maps.ts'
-import type { Trace } from '../../core/trace.ts'
+import { noteWait, type Trace } from '../../core/trace.ts'
 import { pause } from '../../core/waiting.ts'
 import { isVotingMajority, majority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import { bucketDropped, bucketNameOf, typeOf } from '../../storage/rows/stored-bucket.ts'
+import { decodeDetails } from '../peers/codec/failure-details.ts'
 import type { Body } from '../peers/codec/frames.ts'
+import { transferMs } from '../process/request-memory.ts'
+import type { RequestRecord } from '../process/request-record.ts'
 import {
   type ChangeFunction,
   type Command,
   type CommandOutcome,
   type CommandReply,
   notApplied,
+  outcomeUnknown,
   readVersion
 } from './command.ts'
-import { forwardCommand, pauseMs, type RoutedCommand } from './forward-command.ts'
 import type { PaxosContext } from './paxos-context.ts'
 import { Proposer } from './proposer.ts'
+import { reservedBytesOf } from './reserved-read.ts'
+
+/** A command on its way to a proposer. */
+interface RoutedCommand {
+  readonly key: ObjectKey
+  readonly partition: number
+  readonly command: Command
+  /** Monotonic. */
+  readonly deadlineMs: number
+  /** How often it has been forwarded, and by which node. */
+  readonly hops: number
+  readonly sender: string | null
+  readonly trace: Trace | undefined
+}
+
+interface ForwardTarget {
+  readonly peer: string
+  /** How often this node has forwarded the command before. */
+  readonly attempt: number
+  /** The peers whose connection was lost while they had the command. `forwardCommand` adds to it. */
+  readonly lostPeers: Set<string>
+  /** Called if the peer is unreachable or does not propose, so that the next commands avoid it for a while. */
+  readonly passOver: () => void
+}
 
 /** The second hop reaches a proposer that only the first node cannot reach. Without it, two replicas would compete. */
 const hopsMax = 2
 /** A replica that has declined a command is passed over for this long. */
 const declinedMs = 250
 const timeoutMsMax = 3_600_000
+/** The wait before a command is tried again. */
+const pauseMs = 15
+/** A read is sent again after this time, and the wait doubles with each attempt. Its proposer may have become silent. */
+const readPatienceMs = 800
+/** The time beyond the deadline in which the proposer's answer may still say that a command was not applied. */
+const lateAnswerMs = 100
 
 /**
  * The one entry for the commands on consistent keys. It brings each command to the first replica of its partition that is
@@ -38,7 +72,6 @@ export class CommandRouter {
   readonly #functions = new Map([[readVersion.change.name, readVersion.change]])
   /** By partition and replica: until when it is passed over, by the monotonic clock. */
   readonly #declined = new Map<number, Map<string, number>>()
-  readonly #forwarded = new Set<Promise<unknown>>()
   #isStopping = false
 
   constructor(context: PaxosContext) {
@@ -63,24 +96,22 @@ export class CommandRouter {
   async run(
     key: ObjectKey,
     command: Command,
-    timeoutMs: number,
-    trace?: Trace
+    { deadline, trace }: RequestRecord
   ): Promise<CommandReply> {
-    const { clock, peers, partitionOf } = this.#context
+    const { peers, partitionOf } = this.#context
     assert(typeOf(key) === 'consistent', 'commands run only in consistent buckets')
     peers.noteClient()
     const partition = partitionOf(key)
-    const deadlineMs = clock.monotonic() + timeoutMs
     const outcome = await this.#route({
       key,
       partition,
       command,
-      deadlineMs,
+      deadlineMs: deadline.atMs,
       hops: 0,
       sender: null,
       trace
     })
-    if (outcome === 'declined') throw noVotesError(this.#context, partition, timeoutMs)
+    if (outcome === 'declined') throw noVotesError(this.#context, partition, deadline.timeoutMs)
     if (!(outcome instanceof AnnealError)) return outcome
     if (outcome.details['applied'] === 'unknown') this.unknownOutcomes++
     throw outcome
@@ -102,7 +133,7 @@ export class CommandRouter {
     }
     const command = { change, argument: request.object }
     const deadlineMs = Math.min(request.notAfterMs, clock.monotonic() + timeoutMsMax)
-    const routing = this.#route({
+    const outcome = await this.#route({
       key,
       partition: partitionOf(key),
       command,
@@ -111,12 +142,10 @@ export class CommandRouter {
       sender,
       trace
     })
-    this.#forwarded.add(routing)
-    const outcome = await routing.finally(() => this.#forwarded.delete(routing))
     if (outcome === 'declined') throw notReady(`node ${selfId} does not propose now`)
     if (outcome instanceof AnnealError) throw outcome
-    const { result: object, ...reply } = outcome
-    return { ...reply, kind: 'proposed', object }
+    const { result: object, revision, expiresAtMs, proposer, answered, asked } = outcome
+    return { kind: 'proposed', object, revision, expiresAtMs, proposer, answered, asked }
   }
 
   /** Makes way for a peer that wants to propose. See `Proposer.resign`. */
@@ -128,11 +157,6 @@ export class CommandRouter {
   /** From now on, this node proposes only if no other replica can. */
   beginStop(): void {
     this.#isStopping = true
-  }
-
-  /** Resolves when the commands that peers have forwarded so far are finished. */
-  async drainForwarded(): Promise<void> {
-    await Promise.allSettled(this.#forwarded)
   }
 
   async #route(routed: RoutedCommand): Promise<CommandOutcome> {
@@ -186,6 +210,88 @@ export class CommandRouter {
     }
     return lastResort
   }
+}
+
+/** Sends a command to another replica. The outcome is `declined` only if the command has certainly had no effect (rule 4). */
+async function forwardCommand(
+  context: PaxosContext,
+  routed: RoutedCommand,
+  target: ForwardTarget
+): Promise<CommandOutcome> {
+  const { peer, attempt, lostPeers, passOver } = target
+  const { peers, clock } = context
+  const { change, argument: object } = routed.command
+  const isSimpleRead = change.isReadOnly && !change.isDemanding
+  const { bucket, key } = routed.key
+  const leftMs = routed.deadlineMs - clock.monotonic()
+  const notAfterMs = peers.clockOf(peer) + leftMs
+  const body = {
+    kind: 'propose',
+    bucket,
+    key,
+    function: change.name,
+    notAfterMs,
+    hops: routed.hops + 1,
+    object
+  } as const
+  const bytes = reservedBytesOf(routed.command) ?? object.length
+  const channel = bytes > smallMessageBytesMax ? 'bulk' : 'small'
+  const timeoutMs = isSimpleRead
+    ? Math.min(leftMs, readPatienceMs * 2 ** attempt + transferMs(bytes))
+    : leftMs + lateAnswerMs
+  noteWait(routed.trace, peer)
+  const outcome = await peers.ask(peer, channel, body, timeoutMs, { trace: routed.trace })
+  if (outcome.kind === 'proposed') {
+    const { object: result, revision, expiresAtMs, proposer, answered, asked } = outcome
+    return { result, revision, expiresAtMs, proposer, answered, asked }
+  }
+  if (outcome.kind === 'failure') return judgeFailure(context, routed, target, outcome)
+  const reason = outcome.kind === 'noResponse' ? outcome.reason : 'lost'
+  if (reason === 'overloaded') {
+    return notApplied(
+      new AnnealError(
+        reason,
+        `too many requests wait for the proposer ${peer}; try again in a second`
+      )
+    )
+  }
+  if (reason === 'timeout') {
+    return change.isReadOnly
+      ? 'declined'
+      : outcomeUnknown(reason, `the proposer ${peer} has not answered in time`)
+  }
+  passOver()
+  if (reason === 'lost') lostPeers.add(peer)
+  // Even a simple read stops at the second proposer that it loses (decision 0042).
+  if (reason === 'unreachable' || (isSimpleRead && lostPeers.size < 2)) return 'declined'
+  if (change.isReadOnly) {
+    const message = `the connection to the proposer ${peer} was lost, and this read was not passed on because it may be the cause: retry once, and read the log of ${peer} if that fails too`
+    return notApplied(new AnnealError('quorum_unavailable', message))
+  }
+  return outcomeUnknown('quorum_unavailable', `the connection to the proposer ${peer} was lost`)
+}
+
+async function judgeFailure(
+  context: PaxosContext,
+  routed: RoutedCommand,
+  { peer, passOver }: ForwardTarget,
+  failure: Body<'failure'>
+): Promise<CommandOutcome> {
+  const { cluster, clock } = context
+  const { code, message } = failure
+  const details = decodeDetails(failure.details)
+  if (code === 'epoch') {
+    const { ring } = cluster
+    const leftMs = routed.deadlineMs - clock.monotonic()
+    await context.peers.mergeMetadata(peer, Math.min(leftMs, readPatienceMs))
+    // Either the peer has learned this node's ring, or the gossip has failed.
+    if (ring === cluster.ring) await pause(context.timers, pauseMs)
+  } else if ('applied' in details) return new AnnealError(code, message, details)
+  else if (code === 'internal')
+    return outcomeUnknown('quorum_unavailable', `the proposer ${peer} has failed (${message})`)
+  else if (code === 'not_ready') passOver()
+  else return notApplied(new AnnealError(code, message))
+  return 'declined'
 }
 
 /** The error of a command that no replica could propose in time. */

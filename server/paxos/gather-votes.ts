@@ -25,7 +25,7 @@ export interface VoteRequest {
   /** The request fails as soon as this is false. It must be false once this node has stopped voting. */
   readonly isWanted: () => boolean
   /** Only a read has this function. It receives the answer of each replica within reach, even of one that does not vote. */
-  readonly onRow?: (replica: string, vote: Body<'vote'>) => void
+  readonly onRow?: ((replica: string, vote: Body<'vote'>) => void) | undefined
 }
 
 const resend = { minMs: 20, maxMs: 200 }

@@ -80,7 +80,7 @@ export class Proposer {
     deadlineMs: number,
     trace?: Trace
   ): Promise<CommandOutcome> {
-    const { clock, timers, partitionOf } = this.#context
+    const { clock, deadlines, partitionOf } = this.#context
     const leadership = this.lead(partitionOf(key))
     if (leadership === null) return 'declined'
     const submission = new Submission(command, deadlineMs, trace)
@@ -90,12 +90,12 @@ export class Proposer {
         submission.state === 'proposed' ? outcomeUnknown('timeout', why) : 'declined'
       )
     }
-    const timer = timers.set(timeOut, Math.max(0, Math.ceil(deadlineMs - clock.monotonic())))
+    const alarm = deadlines.deadline(timeOut, deadlineMs - clock.monotonic())
     const queue = getOrCreate(leadership.queues, key.id, () => ({ key, waiting: [], served: null }))
     queue.waiting.push(submission)
     if (leadership.term.state === 'active') queue.served ??= this.#serve(leadership, queue)
     const outcome = await submission.outcome
-    timers.clear(timer)
+    alarm.cancel()
     return outcome
   }
 

@@ -5,7 +5,6 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
 import { type Command, readVersion } from './command.ts'
-import type { Round } from './round-state.ts'
 
 /** No encoded object starts with this byte. */
 const withheldMark = 0
@@ -27,15 +26,9 @@ export function lacksRoom(command: Command, bytes: number): boolean {
   return bytes > smallMessageBytesMax && bytes > (reservedBytesOf(command) ?? bytes)
 }
 
-/** Answers the reads that have no room for a value of this size with the size. That is only a hint, so it needs no votes. */
-export function withholdFrom(
-  { context: { selfId: proposer }, commands }: Round,
-  bytes: number
-): void {
-  for (const command of commands.filter((one) => lacksRoom(one, bytes))) {
-    const result = new ByteWriter().uint8(withheldMark).uint48(bytes).finish()
-    command.answer({ result, revision: 0n, expiresAtMs: 0, proposer, answered: 0, asked: 0 })
-  }
+/** The result of a read whose value of this size is withheld. */
+export function withheldResult(bytes: number): Uint8Array {
+  return new ByteWriter().uint8(withheldMark).uint48(bytes).finish()
 }
 
 /** The size of the value that the result of a read withholds, or 0. */

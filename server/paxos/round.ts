@@ -4,29 +4,61 @@
  */
 
 import { assert } from '../../core/assert.ts'
-import { noBytes } from '../../core/bytes.ts'
+import { equalBytes, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { smallMessageBytesMax } from '../../core/limits.ts'
+import { except } from '../../core/lists.ts'
+import { concludeLone } from '../../repair/ingest/resurrection-rule.ts'
+import { isVotingMajority } from '../../ring/quorum.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { Row } from '../../storage/rows/row-codec.ts'
+import { isLater } from '../../storage/versions/merge.ts'
 import {
   decodeForeignObject,
   encodeObject,
   isLargeValue
 } from '../../storage/versions/object-codec.ts'
-import type { Version } from '../../storage/versions/version.ts'
-import { type AppliedCommands, applyCommands, versionOf } from './apply-commands.ts'
-import { type CommandOutcome, notApplied, readVersion } from './command.ts'
-import { answerUnfinished } from './failed-round.ts'
+import { isLive, type Version } from '../../storage/versions/version.ts'
+import { isOfIncarnation } from '../../storage/versions/version-vector.ts'
+import type { Hold } from '../process/fair-share.ts'
+import { outOfMemory } from '../process/request-memory.ts'
+import { readAccepted } from './acceptor.ts'
+import {
+  type AppliedCommands,
+  applyCommands,
+  type KeyCommands,
+  versionOf
+} from './apply-commands.ts'
+import { type CommandOutcome, notApplied, outcomeUnknown, readVersion } from './command.ts'
 import { gatherVotes, type VoteRequest } from './gather-votes.ts'
-import { isChosen, latestVersion } from './latest-version.ts'
-import { withOwnVersion } from './own-version.ts'
-import { withholdFrom } from './reserved-read.ts'
-import { areResultsVoid, isInTime, mayGoOn } from './round-checks.ts'
-import { hasRoom, makeRoom } from './round-memory.ts'
-import type { Round, RoundRead, VotedVersion } from './round-state.ts'
-import { unanswered } from './submission.ts'
+import type { PaxosContext } from './paxos-context.ts'
+import { lacksRoom, withheldResult } from './reserved-read.ts'
+import { type Submission, unanswered } from './submission.ts'
+import type { Term } from './term.ts'
 import type { VoteTally } from './vote-tally.ts'
+
+interface Round extends KeyCommands {
+  readonly memory: Hold
+}
+
+/** A version of the key, or null if it has no row, and the votes that a majority has granted for it. */
+interface VotedVersion {
+  readonly version: Version | null
+  readonly votes: VoteTally
+}
+
+/** The latest version that a read has found, and the version of each other replica. */
+interface RoundRead extends VotedVersion {
+  readonly found: FoundVersions
+}
+
+/** The version that each other replica has returned for a read, or null if it has no row. */
+type FoundVersions = ReadonlyMap<string, Version | null>
 
 /** A failed round ends its term, so a client's short timeout must not make it fail. */
 const votingMsMin = 2000
+/** How long a failed round waits for the promises of the other replicas. */
+const resignMs = 1000
 
 /** Resolves when every command has its outcome. Never rejects. */
 export async function runRound(round: Round): Promise<void> {
@@ -143,7 +175,8 @@ function answer(
     expiresAtMs: state.value?.expiresAtMs ?? 0
   }
   withholdFrom(round, state.value?.bytes.length ?? 0)
-  for (const { command, ...own } of results) {
+  for (const own of results) {
+    const { command } = own
     const { result, revision, expiresAtMs } = command.change === readVersion.change ? ofRead : own
     if (result instanceof AnnealError) command.answer(result)
     else command.answer({ result, revision, expiresAtMs, proposer, answered, asked })
@@ -159,11 +192,201 @@ function askReplicas(
   const commands = unanswered(round.commands)
   const deadlines = commands.map(({ deadlineMs }) => deadlineMs)
   return gatherVotes(context, {
-    ...request,
+    body: request.body,
+    ownVote: request.ownVote,
+    onRow: request.onRow,
     partition: term.partition,
     commands,
     deadlineMs: Math.max(context.clock.monotonic() + votingMsMin, ...deadlines),
     // The replicas refuse a dropped bucket for ever. The commands start again in the new generation.
     isWanted: () => request.isWanted() && !context.cluster.generations.isDropped(key.bucket)
   })
+}
+
+/**
+ * Calls `use` with the proposer's own version of the key, or with null if it has none. The row does not change before the first
+ * `await` in `use`. A large value stays on the disk if no unanswered command has room for it. Otherwise the round first waits until it
+ * has the memory for the value, and then loads it.
+ */
+async function withOwnVersion<T>(
+  round: Round,
+  use: (own: Version | null) => T | Promise<T>
+): Promise<T> {
+  const { key, commands } = round
+  const { store } = round.context
+  const isWanted = ({ size }: Version) => unanswered(commands).some((one) => !lacksRoom(one, size))
+  const mayLoad = (own: Version) => isWanted(own) && hasRoom(round, own.size)
+  const values = ({ versions }: Row) => versions.filter(mayLoad)
+  const load = ({ versions: [own] }: Row) =>
+    own && mayLoad(own) ? store.withValues(key, [own])[0] : own
+  return await store.withRows(key, { row: true, values }, () => {
+    const own = readAccepted(store, key, load) ?? null
+    if (own !== null && !mayLoad(own) && isWanted(own))
+      return makeRoom(round, own.size).then(() => withOwnVersion(round, use))
+    withholdFrom(round, own?.size ?? 0)
+    endTermIfOvertaken(round, own)
+    return use(own)
+  })
+}
+
+/**
+ * Returns the latest of the versions that a round has read, apart from resurrected ones, and stores it on this node. The result
+ * is null if there is no such version. It is `undecided` if the replicas cannot tell whether that version was deleted, or if this
+ * node's own row was resurrected.
+ */
+async function latestVersion(
+  context: PaxosContext,
+  key: ObjectKey,
+  own: Version | null,
+  found: FoundVersions
+): Promise<Version | null | 'undecided'> {
+  const copies = [...found]
+    .flatMap(([holder, version]) => (version === null ? [] : { holder, version }))
+    .sort((a, b) => Number(isLater(b.version, a.version)) - Number(isLater(a.version, b.version)))
+  for (const { holder, version } of copies) {
+    if (own !== null && !isLater(version, own)) return own
+    const { kind } = await context.local.receive(key, [version], holder)
+    if (kind !== 'quarantined') return kind === 'taken' ? version : 'undecided'
+  }
+  if (own === null || !isLive(own, context.clock.now())) return own
+  return (await checkLoneValue(context, key, own, found)) ? own : 'undecided'
+}
+
+/**
+ * Whether no later round can miss the version that this one has read (rule 3). Equal rows on a majority are not enough, because
+ * repair also copies versions that no majority has accepted.
+ */
+function isChosen(
+  { context: { selfId, watermarks }, term }: Round,
+  { version, votes, found }: RoundRead,
+  own: Version | null
+): boolean {
+  if (version === null) return true
+  const isProven = watermarks.atOrBelow(term.partition, version.dot)
+  const agrees = (replica: string) => {
+    if (!votes.hasGranted(replica)) return false
+    const theirs = replica === selfId ? own : found.get(replica)
+    // A replica without a row may have collected the tombstone.
+    return theirs
+      ? equalBytes(theirs.contentHash, version.contentHash)
+      : version.tombstone && isProven
+  }
+  const wasAccepted = isProven || version.acceptance?.ballot === term.ballot
+  return wasAccepted && agrees(selfId) && votes.isMajority(agrees)
+}
+
+/** Rule 9: a value that only the proposer has needs a peer check. Its row may have reverted after the others collected the tombstone. */
+async function checkLoneValue(
+  { selfId, replicasOf, peerCheck, ingest }: PaxosContext,
+  key: ObjectKey,
+  { dot, acceptance }: Version,
+  found: FoundVersions
+): Promise<boolean> {
+  const voteOf = async (peer: string) => {
+    if (!found.has(peer)) return 'unknown'
+    const answer = await peerCheck.askOne(peer, key, [dot], acceptance?.ballot)
+    return answer?.votes[0] ?? 'unknown'
+  }
+  const peers = except(replicasOf(key), selfId)
+  const conclusion = concludeLone(await Promise.all(peers.map(voteOf)))
+  if (conclusion === 'quarantine') await ingest.quarantine(key, [dot])
+  return conclusion === 'take'
+}
+
+/** Whether the term lasts, and a command still waits for its answer. */
+function mayGoOn({ term, commands }: Round): boolean {
+  return term.lasts() && unanswered(commands).length > 0
+}
+
+/** After a recovery or the salvage of a sole replica, a row may be ahead of every promise. */
+function endTermIfOvertaken({ context, term }: Round, own: Version | null): void {
+  if (own === null) return
+  const ballot = own.acceptance?.ballot ?? 0
+  if (ballot < term.ballot || isOfIncarnation(own.dot.actor, term.incarnation)) return
+  context.ballots.raisePromise(term.partition, ballot)
+  term.end()
+}
+
+/**
+ * Whether the results of the commands have become void while the round was waiting. That happens if the proposer's row has
+ * received a later version than the round has read, or if a change may no longer be proposed. For example, a command that was
+ * declined meanwhile is sent again, and would then take effect twice.
+ */
+function areResultsVoid(
+  round: Round,
+  read: Version | null,
+  { results }: AppliedCommands,
+  own: Version | null
+): boolean {
+  if (own !== null && (read === null || isLater(own, read))) return true
+  const isFenced = round.context.cluster.generations.isFenced(round.key.bucket, 'newWrites')
+  const mayPropose = (command: Submission) =>
+    command.state === 'waiting' && isInTime(round, command) && !isFenced
+  return results.some(({ command, hasWritten }) => hasWritten && !mayPropose(command))
+}
+
+/** Whether the command's deadline is ahead, and this node knows the cluster's time. */
+function isInTime({ context: { clock } }: Round, { deadlineMs }: Submission): boolean {
+  return clock.monotonic() < deadlineMs && clock.isAgreed
+}
+
+/** A command of a few bytes can load or create a value of a mebibyte, so rounds reserve memory for large values. */
+function hasRoom({ memory }: Round, bytes: number): boolean {
+  return bytes <= Math.max(smallMessageBytesMax, memory.amount)
+}
+
+/** Waits until the round has room for a value of this size, and gives up shortly before its last command would time out. Errors: `overloaded`. */
+async function makeRoom({ context, commands, memory }: Round, bytes: number): Promise<void> {
+  const leftMs = Math.max(...commands.map((one) => one.deadlineMs)) - context.clock.monotonic()
+  if (!(await memory.reserve(bytes - memory.amount, Math.ceil(0.9 * leftMs))))
+    throw outOfMemory(bytes)
+}
+
+/** Answers the commands that a round has left without an answer. Those that it has not proposed get the `failure`. */
+async function answerUnfinished(
+  { context, term, key, commands }: Round,
+  failure: CommandOutcome
+): Promise<void> {
+  // A version in a dropped generation counts as absent, so its commands may be applied again unless a client has read it.
+  const isDropped = context.cluster.generations.isDropped(key.bucket)
+  const hasProposed = commands.some(({ state }) => state === 'proposed')
+  const mayTakeEffect = hasProposed && (!isDropped || (await mayHaveSuccessor(context, term)))
+  for (const command of commands) {
+    if (command.state === 'proposed' && mayTakeEffect) {
+      const why = 'no majority of the replicas has confirmed the change'
+      command.answer(outcomeUnknown('quorum_unavailable', why))
+    } else command.answer(isDropped ? 'declined' : failure)
+  }
+}
+
+/**
+ * Whether a later term may have served commands, and so may have shown a version that this term could not confirm. Resolves with
+ * false as soon as a majority reports no higher promise. It asks by `resign`, which names no bucket and so still works after a drop.
+ */
+function mayHaveSuccessor(context: PaxosContext, term: Term): Promise<boolean> {
+  const { selfId, ballots, cluster, peers } = context
+  const { partition, ballot } = term
+  const { ring } = cluster
+  const { promise, resolve } = Promise.withResolvers<boolean>()
+  const stillPromised = new Set<string>()
+  const promiseOf = async (replica: string) => {
+    if (replica === selfId) return ballots.rowOf(partition).promise
+    const outcome = await peers.ask(replica, 'small', { kind: 'resign', partition }, resignMs)
+    return outcome.kind === 'vote' ? outcome.promise : Infinity
+  }
+  const answers = ring.replicas(partition).map(async (replica) => {
+    if ((await promiseOf(replica)) <= ballot) stillPromised.add(replica)
+    if (isVotingMajority(ring, partition, (id) => stillPromised.has(id))) resolve(false)
+  })
+  void Promise.allSettled(answers).then(() => resolve(true))
+  return promise
+}
+
+/** Answers the reads that have no room for a value of this size with the size. That is only a hint, so it needs no votes. */
+function withholdFrom({ context: { selfId: proposer }, commands }: Round, bytes: number): void {
+  for (const command of commands) {
+    if (!lacksRoom(command, bytes)) continue
+    const result = withheldResult(bytes)
+    command.answer({ result, revision: 0n, expiresAtMs: 0, proposer, answered: 0, asked: 0 })
+  }
 }

@@ -1,6 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
 import { checkInput } from '../../core/errors.ts'
+import { getOrCreate } from '../../core/maps.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import type { BallotStore } from '../../storage/rows/ballot-store.ts'
 
@@ -31,6 +32,8 @@ export class StartCounters {
   #earlier: number
   /** The latest counter that this process has issued, or else the stored one. */
   #issued: number
+  /** The results of `encode`, until a counter changes. Every message of a round needs one. */
+  #encoded = new WeakMap<readonly string[], Buffer>()
 
   constructor(options: StartCountersOptions, stored: Map<string, number>) {
     this.#options = options
@@ -58,7 +61,7 @@ export class StartCounters {
     this.#issued = start
     store.writeStart(selfId, start)
     store.unsynced?.then(
-      () => this.#known.set(selfId, start),
+      () => this.#know(selfId, start),
       () => {}
     )
   }
@@ -69,7 +72,7 @@ export class StartCounters {
     checkInput(Number.isInteger(start) && start <= startMax, 'a start counter is out of range')
     if (node !== selfId) {
       if (start <= this.of(node)) return
-      this.#known.set(node, start)
+      this.#know(node, start)
       store.writeStart(node, start)
     } else if (start > this.#earlier && !(start <= this.#issued && start % tags === this.#tag)) {
       this.#earlier = start
@@ -80,9 +83,11 @@ export class StartCounters {
 
   /** Returns the `starts` field of a message about a partition with these replicas. */
   encode(replicas: readonly string[]): Buffer {
-    const writer = new ByteWriter()
-    for (const id of replicas) writer.varint(this.of(id))
-    return ownBytes(writer.finish())
+    return getOrCreate(this.#encoded, replicas, () => {
+      const writer = new ByteWriter()
+      for (const id of replicas) writer.varint(this.of(id))
+      return ownBytes(writer.finish())
+    })
   }
 
   /** Merges the `starts` field of a message, and returns the start that its sender had. Errors: DecodeError. */
@@ -95,5 +100,10 @@ export class StartCounters {
       if (id === sender) startOfSender = start
     }
     return startOfSender
+  }
+
+  #know(node: string, start: number): void {
+    this.#known.set(node, start)
+    this.#encoded = new WeakMap()
   }
 }

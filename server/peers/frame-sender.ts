@@ -3,8 +3,10 @@ import { sumOf } from '../../core/lists.ts'
 import type { Connection, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { EncodedFrame } from './codec/frame-codec.ts'
+import type { Frame } from './codec/frames.ts'
 import { compressMessage, encodeBatch, encodePieces } from './codec/link-codec.ts'
-import type { PeerTraffic } from './traffic.ts'
+import { KeyBatches } from './key-batches.ts'
+import type { PeerTraffic, RequestCounts } from './traffic.ts'
 
 /** What a sender knows about the peer at the other end. */
 export interface PeerRoute {
@@ -19,7 +21,7 @@ type QueuedFrame = EncodedFrame & { readonly hold?: Hold }
 const waitingBytesMax = 64 * mebi
 
 /**
- * Batches the frames of one event-loop tick into one message, because a message costs far more than a frame, and cuts
+ * Sends the frames of one event-loop tick in one message, because a message costs far more than a frame, and cuts
  * large frames into pieces. It queues frames under backpressure, so callers check `isOverfull` first.
  */
 export class FrameSender {
@@ -30,6 +32,8 @@ export class FrameSender {
   readonly #isAwaited: (id: number) => boolean
   #frames: QueuedFrame[] = []
   #bytes = 0
+  #queuedEntries = 0
+  readonly #batches = new KeyBatches((frame) => this.#enqueue(frame))
   /** The unsent pieces of the first frame, once its first piece has left. */
   #pieces: { readonly frame: QueuedFrame; readonly rest: Iterator<Uint8Array, void> } | null = null
   #isFlushScheduled = false
@@ -44,8 +48,9 @@ export class FrameSender {
     this.#timers = timers
   }
 
-  get waitingFrames(): number {
-    return this.#frames.length
+  /** The number of requests or responses that have not left yet. */
+  get waitingEntries(): number {
+    return this.#queuedEntries + this.#batches.entries
   }
 
   get isOverfull(): boolean {
@@ -59,31 +64,51 @@ export class FrameSender {
 
   /** With `lingerMs`, the frame waits up to about that long for others to share its message. */
   send(frame: QueuedFrame, lingerMs = 0): void {
-    this.#frames.push(frame)
-    this.#bytes += frame.bytes
-    if (this.#isConnectionFull) return
-    if (this.#bytes >= linkPayloadBytesMax) this.#flush()
-    else if (lingerMs > 0) {
-      this.#lingerTimer ??= this.#timers.set(() => this.#flush(), Math.min(lingerMs, lingerMsMax))
-    } else this.#flushAtEndOfTick()
+    // The frame must not overtake the entries that were sent before it.
+    this.#batches.closeAll()
+    this.#enqueue(frame)
+    this.#scheduleFlush(lingerMs)
+  }
+
+  /** Like `send`, for an entry that shares its frame with the others of its kind and bucket. See `KeyBatches.add`. */
+  sendInBatch(entry: Frame, counts: RequestCounts | null, lingerMs = 0): void {
+    this.#batches.add(entry, counts)
+    this.#scheduleFlush(lingerMs)
   }
 
   /** Drops expired requests when the connection drains, so that they do not delay the others. */
   drained(): void {
     this.#isConnectionFull = false
+    this.#batches.closeAll()
     this.dropUnawaited()
     this.#flush()
   }
 
   dropUnawaited(): void {
-    this.#frames = this.#frames.filter(({ id }) => this.#isAwaited(id))
+    this.#frames = this.#frames.filter(({ ids }) => ids.some(this.#isAwaited))
+    this.#queuedEntries = sumOf(this.#frames, ({ ids }) => ids.length)
     if (this.#pieces?.frame !== this.#frames[0]) this.#pieces = null
     this.#bytes = sumOf(this.#frames, ({ bytes }) => bytes)
   }
 
   close(): void {
+    this.#batches.closeAll()
     this.#take(this.#frames.length)
     this.#pieces = null
+  }
+
+  #enqueue(frame: QueuedFrame): void {
+    this.#frames.push(frame)
+    this.#bytes += frame.bytes
+    this.#queuedEntries += frame.ids.length
+  }
+
+  #scheduleFlush(lingerMs: number): void {
+    if (this.#isConnectionFull) return
+    if (this.#bytes >= linkPayloadBytesMax) this.#flush()
+    else if (lingerMs > 0) {
+      this.#lingerTimer ??= this.#timers.set(() => this.#flush(), Math.min(lingerMs, lingerMsMax))
+    } else this.#flushAtEndOfTick()
   }
 
   #flushAtEndOfTick(): void {
@@ -100,6 +125,7 @@ export class FrameSender {
     this.#isDue = false
     this.#timers.clear(this.#lingerTimer)
     this.#lingerTimer = null
+    this.#batches.closeAll()
     while (!this.#isConnectionFull) {
       const [first] = this.#frames
       if (first === undefined) return
@@ -129,7 +155,10 @@ export class FrameSender {
 
   #take(count: number): QueuedFrame[] {
     const taken = this.#frames.splice(0, count)
-    for (const { bytes } of taken) this.#bytes -= bytes
+    for (const { bytes, ids } of taken) {
+      this.#bytes -= bytes
+      this.#queuedEntries -= ids.length
+    }
     for (const { hold } of taken) hold?.release()
     return taken
   }

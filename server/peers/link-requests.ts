@@ -5,6 +5,7 @@ import { type DecodedFrame, type EncodedFrame, encodeFrame } from './codec/frame
 import { isRequest, type Request, type ReserveRequest, type Response } from './codec/frames.ts'
 import { type Cause, requestTable } from './codec/request-table.ts'
 import { FrameSender, type PeerRoute } from './frame-sender.ts'
+import { mayShareFrame } from './key-batches.ts'
 import { reservationFor } from './link-memory.ts'
 import type { RequestCounts } from './traffic.ts'
 
@@ -48,14 +49,17 @@ interface LinkRequestsOptions {
 interface PendingRequest {
   deadlineMs: number
   readonly sentMs: number
-  readonly counts: RequestCounts | undefined
-  readonly callback: OnOutcome
+  readonly counts: RequestCounts | null
+  callback: OnOutcome
   /** The frame of a large request, until the peer has reserved memory for it. */
   unsent: EncodedFrame | null
 }
 
 /** The granularity of request deadlines. */
 const sweepMsMin = 25
+/** Ids start again after this one. No request lasts for that many others. */
+const idMax = 2 ** 32 - 1
+const ignore: OnOutcome = () => {}
 const lost: Outcome = { kind: 'noResponse', reason: 'lost' }
 const timedOut: Outcome = { kind: 'noResponse', reason: 'timeout' }
 const overloaded: Outcome = { kind: 'noResponse', reason: 'overloaded' }
@@ -68,7 +72,7 @@ export class LinkRequests {
   readonly sender: FrameSender
   readonly #options: LinkRequestsOptions
   readonly #pending = new Map<number, PendingRequest>()
-  #nextId = 1
+  #lastId = 0
   #sweepTimer: TimerHandle | null = null
   #sweepAtMs = Infinity
 
@@ -83,38 +87,37 @@ export class LinkRequests {
   }
 
   request(body: Request, timeoutMs: number, callback: OnOutcome, options?: SendOptions): void {
-    if (this.#pending.size >= linkRequestsInFlightMax || this.sender.isOverfull) {
-      return callback(overloaded)
-    }
+    // An expired request still leaves if it shares its frame with one that is awaited, so the unsent ones count too.
+    const count = Math.max(this.#pending.size, this.sender.waitingEntries)
+    if (count >= linkRequestsInFlightMax || this.sender.isOverfull) return callback(overloaded)
     if (options?.cancellation?.isCancelled) return callback(timedOut)
-    const id = this.#nextId++
+    const id = this.#lastId === idMax ? 1 : this.#lastId + 1
+    this.#lastId = id
     const sentMs = this.#options.clock.monotonic()
     const deadlineMs = sentMs + timeoutMs
-    const frame = encodeFrame({
-      id,
-      epoch: this.#options.epoch(),
-      body,
-      traceparent: options?.traceparent
-    })
-    const counts = this.sender.route?.traffic.countRequest(
-      options?.cause ?? requestTable[body.kind].cause,
-      frame.bytes
-    )
-    const reservation = reservationFor(body, timeoutMs)
+    const entry = { id, epoch: this.#options.epoch(), body, traceparent: options?.traceparent }
+    const frame = mayShareFrame(entry) ? null : encodeFrame(entry)
+    const cause = options?.cause ?? requestTable[body.kind].cause
+    const counts = this.sender.route?.traffic.countRequest(cause, frame?.bytes ?? 0) ?? null
+    const reservation = frame === null ? null : reservationFor(body, timeoutMs)
     const unsent = reservation === null ? null : frame
     this.#pending.set(id, { deadlineMs, sentMs, counts, callback, unsent })
     this.#sweepBy(deadlineMs)
     options?.cancellation?.listeners.push(() => this.#expire(id))
-    if (reservation === null) this.sender.send(frame, options?.lingerMs)
+    if (frame === null) this.sender.sendInBatch(entry, counts, options?.lingerMs)
+    else if (reservation === null) this.sender.send(frame, options?.lingerMs)
     else this.#reserveFor(id, reservation, timeoutMs, options?.cause)
   }
 
   /** Completes the requests that the frames answer. */
   receive(frames: readonly DecodedFrame[]): void {
-    for (const { id, body, bytes } of frames) {
-      const counts = this.#pending.get(id)?.counts
-      if (counts !== undefined) counts.responseBytes += bytes
-      this.#complete(id, body === null || isRequest(body) ? lost : body)
+    for (const { entries, bytes } of frames) {
+      const bytesPerEntry = Math.round(bytes / entries.length)
+      for (const { id, body } of entries) {
+        const counts = this.#pending.get(id)?.counts
+        if (counts) counts.responseBytes += bytesPerEntry
+        this.#complete(id, body === null || isRequest(body) ? lost : body)
+      }
     }
   }
 
@@ -154,11 +157,15 @@ export class LinkRequests {
       const elapsedMs = this.#options.clock.monotonic() - pending.sentMs
       this.sender.route?.traffic.roundTrip.observe(elapsedMs)
     }
-    pending.callback(outcome)
+    const { callback } = pending
+    // A map keeps its deleted entries reachable until the next full collection, and the callback holds the whole request.
+    pending.callback = ignore
+    callback(outcome)
   }
 
   /** One timer serves all deadlines, since few requests reach theirs. */
   #sweepBy(deadlineMs: number): void {
+    if (deadlineMs >= this.#sweepAtMs) return
     const { clock, timers } = this.#options
     const nowMs = clock.monotonic()
     const sweepAtMs = Math.max(deadlineMs, nowMs + sweepMsMin)

@@ -14,6 +14,7 @@ import {
   handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
+import { mayShareFrame } from './key-batches.ts'
 import { LinkMemory } from './link-memory.ts'
 import type { PeerLinkOptions } from './peer-link.ts'
 
@@ -31,12 +32,15 @@ export interface RequestOrigin {
   readonly trace?: Trace | undefined
 }
 
-/** Executes a request and calls `respond` exactly once. */
-export type RequestHandler = (
-  request: Request,
-  origin: RequestOrigin,
-  respond: (response: Response) => void
-) => void
+/** A request that has arrived from a peer. Its handler calls `respond` exactly once. */
+export interface PeerCall {
+  readonly request: Request
+  readonly origin: RequestOrigin
+  readonly respond: (response: Response) => void
+}
+
+/** Executes the requests of one frame. There is at least one, and all have the same kind, bucket and ring epoch. */
+export type RequestHandler = (calls: readonly PeerCall[]) => void
 
 export interface PeerAcceptorOptions extends Pick<PeerLinkOptions, 'timers' | 'epoch' | 'routeTo'> {
   readonly handshake: AcceptorHandshakeOptions
@@ -114,39 +118,54 @@ export class PeerAcceptor implements ConnectionEvents {
   }
 
   #handle(peer: Greeting, linkMemory: LinkMemory, frame: DecodedFrame): void {
-    const { id, epoch, body: request, traceparent } = frame
+    const { epoch, entries, traceparent } = frame
     // The limit is twice the sender's, because the sender stops counting requests that time out.
-    if (this.#inFlight + this.#sender.waitingFrames >= 2 * linkRequestsInFlightMax) {
+    if (this.#inFlight + this.#sender.waitingEntries >= 2 * linkRequestsInFlightMax) {
       return this.connection.close('more requests in flight than the protocol allows')
     }
-    if (request === null || !isRequest(request)) {
-      const problem = `node ${this.#options.handshake.self.nodeId} does not know this request`
-      return this.#fail(id, 'bad_request', `${problem}: run the same release on all nodes`)
-    }
-    if (this.#sender.isOverfull) return this.#fail(id, 'overloaded', 'too many unsent responses')
-    const memory = linkMemory.holdFor(request)
-    if (memory === null) return this.#fail(id, 'overloaded', 'no memory is free for this request')
-    this.#inFlight++
     const { connection } = this
-    const origin = {
-      nodeId: peer.nodeId,
-      epoch,
-      channel: connection.channel,
-      connection,
-      memory,
-      linkMemory,
-      traceparent
+    const { channel } = connection
+    const { nodeId } = peer
+    const calls: PeerCall[] = []
+    for (const { id, body: request } of entries) {
+      if (request === null || !isRequest(request)) {
+        const problem = `node ${this.#options.handshake.self.nodeId} does not know this request`
+        this.#fail(id, 'bad_request', `${problem}: run the same release on all nodes`)
+        continue
+      }
+      const memory = this.#admit(id, request, linkMemory)
+      if (memory === null) continue
+      const origin = { nodeId, epoch, channel, connection, memory, linkMemory, traceparent }
+      // A relay finishes the objects of one message in several ticks. The responses linger so that they share a message too.
+      const lingerMs = request.kind === 'relay' ? request.lingerMs : 0
+      const respond = (response: Response) => this.#respond(id, response, memory, lingerMs)
+      calls.push({ request, origin, respond })
     }
-    // A relay finishes the objects of one message in several ticks. The responses linger so that they share a message too.
-    const lingerMs = request.kind === 'relay' ? request.lingerMs : 0
-    this.#options.handle(request, origin, (response) => {
-      this.#inFlight--
-      if (this.#isClosed) return memory.release()
-      const reply = encodeFrame({ id, epoch: this.#options.epoch(), body: response })
-      const isLarge = reply.bytes > smallMessageBytesMax
-      memory.resize(isLarge ? reply.bytes : 0)
-      this.#sender.send(isLarge ? { ...reply, hold: memory } : reply, lingerMs)
-    })
+    if (calls.length > 0) this.#options.handle(calls)
+  }
+
+  /** Returns the memory of a request. If there is no room, it refuses the request and returns null. */
+  #admit(id: number, request: Request, linkMemory: LinkMemory): Hold | null {
+    const { isOverfull } = this.#sender
+    const memory = isOverfull ? null : linkMemory.holdFor(request)
+    if (memory !== null) this.#inFlight++
+    else if (isOverfull) this.#fail(id, 'overloaded', 'too many unsent responses')
+    else this.#fail(id, 'overloaded', 'no memory is free for this request')
+    return memory
+  }
+
+  #respond(id: number, body: Response, memory: Hold, lingerMs: number): void {
+    this.#inFlight--
+    if (this.#isClosed) return memory.release()
+    const entry = { id, epoch: this.#options.epoch(), body }
+    if (mayShareFrame(entry)) {
+      memory.resize(0)
+      return this.#sender.sendInBatch(entry, null, lingerMs)
+    }
+    const reply = encodeFrame(entry)
+    const isLarge = reply.bytes > smallMessageBytesMax
+    memory.resize(isLarge ? reply.bytes : 0)
+    this.#sender.send(isLarge ? { ...reply, hold: memory } : reply, lingerMs)
   }
 
   #fail(id: number, code: 'bad_request' | 'overloaded', message: string): void {

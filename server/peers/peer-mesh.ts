@@ -141,9 +141,10 @@ export class PeerMesh {
       routeTo,
       epoch,
       memory,
-      handle: (request, origin, respond) => {
-        if (request.kind === 'read' || request.kind === 'replicate') this.heartbeats.useRegion()
-        handler.handle(request, origin, respond)
+      handle: (calls) => {
+        const kind = calls[0]?.request.kind
+        if (kind === 'read' || kind === 'replicate') this.heartbeats.useRegion()
+        handler.handle(calls)
       },
       onReady: (acceptor, peer) => {
         this.#accepted.add(acceptor)

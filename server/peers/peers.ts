@@ -1,4 +1,3 @@
-import { noBytes } from '../../core/bytes.ts'
 import { distinct, sumOf } from '../../core/lists.ts'
 import { PollTimers } from '../../core/poll-timers.ts'
 import type { Span } from '../../core/trace.ts'
@@ -25,6 +24,7 @@ const unresponsiveMsMin = 1000
 const announceRetryMs = 25
 const clientRequests: ReadonlySet<Request['kind']> = new Set([
   'read',
+  'stamp',
   'coordinate',
   'coordinateRead',
   'propose',
@@ -138,6 +138,11 @@ export class Peers {
     gossip(this.#cluster, remote, end)
   }
 
+  /** Like `gossipMetadata`, for callers that await it. After a ring epoch mismatch, both nodes then have the newer ring. */
+  mergeMetadata(id: string, timeoutMs: number): Promise<void> {
+    return new Promise((done) => this.gossipMetadata(id, timeoutMs, done))
+  }
+
   /** Sends this node's condition to all peers now. Resolves once each has replied or is down. */
   async announceCondition(): Promise<void> {
     const announcements = [...this.#linked].map(async ([id, remote]) => {
@@ -230,12 +235,6 @@ export class Peers {
   /** Whether the peer is linked and at another step of a change of the secret. */
   hasOtherSecret(id: string): boolean {
     return hasOtherSecret(this.#options.keys, this.#linked.get(id)?.small.peer ?? null)
-  }
-
-  /** The random id of a node's present process; empty without a link. */
-  processOf(id: string): Uint8Array {
-    const { self } = this.#options
-    return (id === self.nodeId ? self : this.#linked.get(id)?.small.peer)?.process ?? noBytes
   }
 
   /**

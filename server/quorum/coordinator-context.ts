@@ -32,6 +32,8 @@ export interface CoordinatorContext {
   readonly log: Log
   readonly clock: ClusterClock
   readonly timers: Timers
+  /** Timers whose tick ends after its reads from the disk, if those are fast. */
+  readonly timersAfterReads: Timers
   readonly deadlines: Deadlines
   readonly random: RandomSource
   readonly keys: ClusterKeys

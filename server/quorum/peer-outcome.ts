@@ -1,5 +1,4 @@
 import type { Outcome } from '../peers/link-requests.ts'
-import type { CoordinatorContext } from './coordinator-context.ts'
 
 /** Returns why a peer request failed: the peer's error code, or why no response came. */
 export function failureReasonOf(outcome: Outcome | undefined) {
@@ -25,13 +24,4 @@ export function readFailureOf(outcome: Outcome): ReadFailure {
   // Only the peer's own refusal counts. A request that found its link's queue full has merely failed.
   if (reason === 'overloaded' && outcome.kind === 'failure') return reason
   return reason === 'timeout' || reason === 'not_ready' || reason === 'epoch' ? reason : 'failed'
-}
-
-/** Exchanges cluster metadata with a peer after a ring epoch mismatch, so that both nodes have the newer ring. */
-export function mergeMetadataWith(
-  { peers }: CoordinatorContext,
-  peer: string,
-  timeoutMs: number
-): Promise<void> {
-  return new Promise((done) => peers.gossipMetadata(peer, timeoutMs, done))
 }

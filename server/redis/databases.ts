@@ -8,7 +8,7 @@ import type { NodeEnvironment } from '../api/environment.ts'
 import type { ConsistentBucketsApi, CountingReplicas } from '../api/redis-api.ts'
 import type { QuotaName } from '../cluster/buckets/bucket-record.ts'
 import { type Command, type CommandReply, notApplied } from '../paxos/command.ts'
-import { transferMs } from '../process/request-memory.ts'
+import { ownRequest, type RequestRecord } from '../process/request-record.ts'
 
 export const databaseCount = 16
 export const databaseBuckets: readonly string[] = Array.from(
@@ -91,13 +91,12 @@ export class Databases {
     database: number,
     key: string,
     command: Command,
-    trace?: Trace
+    request: RequestRecord
   ): Promise<CommandReply> {
     const bucket = bucketOf(database)
-    const timeoutMs = this.#timeoutMs + transferMs(command.argument.length)
-    return this.#inBucket(client, bucket, {
+    return this.#inBucket(client, bucket, request, {
       access: 'write',
-      run: () => this.#buckets.run(bucket, storedKeyOf(key), command, timeoutMs, trace),
+      run: () => this.#buckets.run(bucket, storedKeyOf(key), command, request),
       runIfMissing: () => this.#readMissing(storedKeyOf(key), command)
     })
   }
@@ -106,7 +105,8 @@ export class Databases {
   async list(client: Client, database: number, request: KeysPageRequest): Promise<KeysPage> {
     const { prefix, after, limit, trace } = request
     const bucket = bucketOf(database)
-    const { keys, last } = await this.#inBucket(client, bucket, {
+    const record = ownRequest(this.#environment.clock, this.#timeoutMs)
+    const { keys, last } = await this.#inBucket(client, bucket, record, {
       access: 'read',
       run: () =>
         this.#buckets.listKeys(bucket, { prefix: latin1Bytes(prefix), after, limit, trace }),
@@ -128,8 +128,8 @@ export class Databases {
   }
 
   /** Returns null if the database has no quota. Otherwise it resolves with the quota that is reached, if any. */
-  reachedQuota(database: number): Promise<QuotaName | undefined> | null {
-    return this.#buckets.reachedQuota(bucketOf(database))
+  reachedQuota(database: number, request: RequestRecord): Promise<QuotaName | undefined> | null {
+    return this.#buckets.reachedQuota(bucketOf(database), request)
   }
 
   /** Records the use of a key, for the list of hot keys. */
@@ -141,21 +141,25 @@ export class Databases {
    * Runs work in a bucket, and creates the bucket first if it is missing and the client may write. After a concurrent
    * flush, a listing starts again, and a command does so only if it was not applied.
    */
-  async #inBucket<T>(client: Client, bucket: string, work: BucketWork<T>): Promise<T> {
-    const { clock, timers } = this.#environment
-    const deadlineMs = clock.monotonic() + this.#timeoutMs
+  async #inBucket<T>(
+    client: Client,
+    bucket: string,
+    request: RequestRecord,
+    work: BucketWork<T>
+  ): Promise<T> {
+    const { timers } = this.#environment
     for (;;) {
       try {
         if (!this.#exists(bucket) || this.#creations.has(bucket)) {
           if (client.mayWrite) await this.#create(bucket)
-          else if (await this.#isMissing(bucket)) return await work.runIfMissing()
+          else if (await this.#isMissing(bucket, request)) return await work.runIfMissing()
         }
-        return await this.#buckets.acrossGenerations(bucket, work.access, () => {
+        return await this.#buckets.acrossGenerations(bucket, work.access, request, () => {
           if (!this.#exists(bucket)) throw notApplied(bucketDropped(bucket))
           return work.run()
         })
       } catch (thrown) {
-        if (AnnealError.from(thrown).code !== 'bucket_dropped' || clock.monotonic() > deadlineMs)
+        if (AnnealError.from(thrown).code !== 'bucket_dropped' || request.deadline.leftMs === 0)
           throw thrown
         await pause(timers, retryPauseMs)
       }
@@ -166,8 +170,8 @@ export class Databases {
    * Whether a bucket has yet to be created. It asks the replicas, because this node may not have heard of the bucket.
    * Errors: `wrong_type`, and those of a listing.
    */
-  #isMissing(bucket: string): Promise<boolean> {
-    return this.#buckets.acrossGenerations(bucket, 'read', async () => {
+  #isMissing(bucket: string, request: RequestRecord): Promise<boolean> {
+    return this.#buckets.acrossGenerations(bucket, 'read', request, async () => {
       const type = this.#buckets.typeOf(bucket)
       if (type === 'consistent') return false
       const hasKeys = await this.#buckets.hasKeys(bucket)

@@ -72,25 +72,38 @@ export class ReplicaService {
    *
    * Errors: `overloaded`, `not_ready`.
    */
-  async read(request: ReadRequest, origin: RequestOrigin): Promise<Response> {
-    const { store, handoff, standings } = this.#parts
-    const { reservedBytes, waitMs, objectHash } = request
-    if (reservedBytes > 0) {
-      const hasRoom = await origin.memory.reserve(reservedBytes, waitMs)
-      if (!hasRoom) throw outOfMemory(reservedBytes)
-    }
+  read(request: ReadRequest, origin: RequestOrigin): Response | Promise<Response> {
     const key = keyOf(request.bucket, request.key)
+    const { reservedBytes, waitMs } = request
+    if (reservedBytes === 0) return this.#readKey(key, request, origin)
+    return origin.memory.reserve(reservedBytes, waitMs).then((hasRoom) => {
+      if (!hasRoom) throw outOfMemory(reservedBytes)
+      return this.#readKey(key, request, origin)
+    })
+  }
+
+  #readKey(
+    key: ObjectKey,
+    request: ReadRequest,
+    origin: RequestOrigin
+  ): Response | Promise<Response> {
+    const { store, handoff, standings } = this.#parts
     if (request.fallback)
       return handoff.store.withAllHints(key, () => this.#readHints(key, request))
-    await standings.startupWait(key, origin.nodeId)
     // The large values are loaded only if the reply will contain them.
     const values = (row: Row) =>
-      equalBytes(row.objectHash, objectHash) ? [] : reservedVersions(row, reservedBytes)
-    const reply = store.withRows(key, { row: true, values }, () =>
-      this.#readRow(key, request, origin)
-    )
-    // A cached row is answered at once, and then the trace gets no span for the disk.
-    return reply instanceof Promise ? traceDisk(origin.trace, reply) : reply
+      equalBytes(row.objectHash, request.objectHash)
+        ? []
+        : reservedVersions(row, request.reservedBytes)
+    const load = () => {
+      const reply = store.withRows(key, { row: true, values }, () =>
+        this.#readRow(key, request, origin)
+      )
+      // A cached row is answered at once, and then the trace gets no span for the disk.
+      return reply instanceof Promise ? traceDisk(origin.trace, reply) : reply
+    }
+    const startup = standings.startupWait(key, origin.nodeId)
+    return startup === null ? load() : startup.then(load)
   }
 
   /** Merges a coordinator's object, or a hint, into the row. Resolves once it is durable. */

@@ -12,7 +12,7 @@ import type { WatchedCluster, WatchedData } from './watch-ports.ts'
 export interface WaitRequest {
   readonly bucket: string
   readonly key: string
-  /** The options of each read. */
+  /** The options of each read. The timeout applies to each of them. */
   readonly options: RequestOptions
   readonly waitMs: number
   /** Whether this state of the key ends the wait. */
@@ -121,7 +121,8 @@ export class KeyWait implements Watcher {
     const { bucket, key, options, isAwaited, client } = this.#request
     this.#mayHaveChanged = false
     this.#parts.subscriptions.beginRead(this)
-    const view = await this.#parts.data.get(bucket, key, options).catch((thrown: unknown) => {
+    const request = { ...options, deadline: options.deadline?.restarted() }
+    const view = await this.#parts.data.get(bucket, key, request).catch((thrown: unknown) => {
       if (this.#latest === null || !isTemporary(thrown)) throw thrown
       return thrown
     })

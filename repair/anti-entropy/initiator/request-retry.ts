@@ -3,7 +3,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../../core/limits.ts'
 import type { Channel, RandomSource } from '../../../core/ports.ts'
 import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
-import type { Frame } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import type { Frame, KeyBatch } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import {
   type FailureFrame,
   inTransitResponse,
@@ -16,7 +16,9 @@ export type RequestOutcome =
   | ResponseFrame
   | FailureFrame
   | { readonly kind: 'noResponse'; readonly reason: string }
-  | { readonly kind: Exclude<Frame['body']['case'], 'antiEntropyReply' | 'failure'> }
+  | {
+      readonly kind: Exclude<Frame['body']['case'] | keyof KeyBatch, 'antiEntropyReply' | 'failure'>
+    }
 
 export interface InitiatorOptions extends SessionPorts {
   readonly random: RandomSource

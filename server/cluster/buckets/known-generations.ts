@@ -16,12 +16,15 @@ export class KnownGenerations implements Generations {
   /** These two depend on all buckets, so they are computed once after each change. */
   #dropVersion: number | null = null
   #hasConsistent: boolean | null = null
+  /** The latest comparison. The keys of a batch share their stored bucket, so one comparison serves them all. */
+  #latest: { readonly bucket: Uint8Array; readonly order: number } | null = null
 
   constructor(records: Records<BucketRecord>) {
     this.#records = records
     records.beforeWrite(() => {
       this.#dropVersion = null
       this.#hasConsistent = null
+      this.#latest = null
     })
   }
 
@@ -59,6 +62,11 @@ export class KnownGenerations implements Generations {
   }
 
   #compare(bucket: Uint8Array): number {
+    if (this.#latest?.bucket !== bucket) this.#latest = { bucket, order: this.#orderOf(bucket) }
+    return this.#latest.order
+  }
+
+  #orderOf(bucket: Uint8Array): number {
     try {
       const { name, generation } = parseStoredBucket(bucket)
       return compareGenerations(generation, generationIn(this.#records.get(name)))

@@ -7,20 +7,31 @@ import type { Hold } from '../../process/fair-share.ts'
 /** Request bodies up to this size are not counted: the connection limit bounds them. */
 const uncountedBytes = 4 * 1024
 
+/** An upload waits for at most this share of a chosen timeout. Its write needs the rest, because a timeout has an unknown outcome. */
+const waitShare = 0.75
+
+interface Upload {
+  readonly request: IncomingMessage
+  /** The timeout that the client has chosen, if any. */
+  readonly timeoutMs: number | undefined
+  /** `receiveBody` adds the time for which the upload has waited for memory. */
+  heldBackMs: number
+}
+
 /**
  * Reads a body, and grows `hold` as it arrives. An announced length reserves nothing. While memory is short, the upload
- * pauses for up to `waitMs` in all, and at most for half of `http.requestTimeoutMs`.
+ * pauses, but for at most half of `http.requestTimeoutMs` in all.
  *
  * Errors: `value_too_large`; `overloaded` after the wait, or if the body stalls while memory is short; `bad_request`
  * after a disconnect.
  */
 export function receiveBody(
   gateway: Gateway,
-  request: IncomingMessage,
+  upload: Upload,
   hold: Hold,
-  bytesMax: number,
-  waitMs = Infinity
+  bytesMax: number
 ): Promise<Buffer> {
+  const { request, timeoutMs = Infinity } = upload
   const isChunked = request.headers['transfer-encoding'] !== undefined
   const announced = isChunked ? bytesMax : Number(request.headers['content-length'] ?? 0)
   if (announced === 0) return Promise.resolve(Buffer.alloc(0))
@@ -43,9 +54,10 @@ export function receiveBody(
   const onStalled = () => fail(overloaded('the body arrived too slowly'))
   const pause = async () => {
     const nowMs = clock.monotonic()
-    deadlineMs ??= nowMs + Math.min(waitMs, config.http.requestTimeoutMs / 2)
+    deadlineMs ??= nowMs + Math.min(timeoutMs * waitShare, config.http.requestTimeoutMs / 2)
     request.pause()
     const hasRoom = await gateway.waitForMemory(hold, bytes, announced, deadlineMs - nowMs)
+    upload.heldBackMs += clock.monotonic() - nowMs
     paused = null
     if (!hasRoom) return fail(overloaded(`requests hold ${memory.used} bytes`))
     hold.waitForClient(onStalled)

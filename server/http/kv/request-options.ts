@@ -1,6 +1,6 @@
 import type { Static } from 'typebox'
 import type { QuorumSpec } from '../../../ring/replication.ts'
-import type { RequestOptions, TouchRequest } from '../../data/data-request.ts'
+import type { RequestOptions, Started, TouchRequest } from '../../data/data-request.ts'
 import { extendSocketTimeout } from '../connections/socket-timeout.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { getSchema, incrementSchema, putSchema } from '../schemas/keys.ts'
@@ -14,7 +14,7 @@ export type DataQuery = Readonly<
 >
 
 /** Reads the options that all data requests share. An empty `Causal-Context` means none. */
-export function optionsOf(call: HttpCall, query: DataQuery): RequestOptions {
+export function optionsOf(call: HttpCall, query: DataQuery): Started<RequestOptions> {
   const { request, ticket } = call
   const { r, w, timeout, sloppy } = query
   if (timeout !== undefined) extendSocketTimeout(request, timeout)
@@ -22,24 +22,23 @@ export function optionsOf(call: HttpCall, query: DataQuery): RequestOptions {
   return {
     r: quorumSpecOf(r),
     w: quorumSpecOf(w),
-    timeoutMs: timeout,
+    deadline: ticket.deadline,
     sloppy,
     context,
     isStrict: request.headers['prefer']?.includes('handling=strict'),
     memory: ticket.memory,
     trace: ticket,
-    caller: call
+    caller: call,
+    stillWanted: ticket.stillWanted
   }
 }
 
-/** Reads the options that all writes share. */
+/** Reads the options that all writes share. Each kind of write adds its own fields to this one record. */
 export function writeRequestOf(call: HttpCall, query: DataQuery): TouchRequest {
-  return {
-    ...optionsOf(call, query),
+  return Object.assign(optionsOf(call, query), {
     ttlSeconds: query.ttl,
-    conditions: conditionsOf(call.request.headers),
-    stillWanted: () => call.ticket.checkStillWanted()
-  }
+    conditions: conditionsOf(call.request.headers)
+  })
 }
 
 /** Converts a quorum that has passed validation: a count, which may be given as text, or a name such as `all`. */

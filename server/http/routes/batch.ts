@@ -59,8 +59,7 @@ export function registerBatchRoute(app: App, route: BatchRouteParts): void {
     const { ticket } = call
     // The request has paid for one operation when it began.
     ticket.charge(Math.max(1, body.ops.length), 1)
-    const options = { ...optionsOf(call, query), stillWanted: () => ticket.checkStillWanted() }
-    const results = await new BatchRun(route, call, options).runAll(body.ops)
+    const results = await new BatchRun(route, call, optionsOf(call, query)).runAll(body.ops)
     const parts = jsonWithList({ atomic: false }, 'results', results)
     return reply.type('application/json; charset=utf-8').send(Buffer.concat(parts))
   })
@@ -154,8 +153,11 @@ class BatchRun {
     statistics.observeKey(access, bucket, key)
     // Each operation gets a hold of its own. If they shared the hold of the request, all of them could exceed the limit at once.
     const memory = this.#route.memory.hold(ticket.party)
+    // A timeout that the client has chosen is that of the whole batch. Otherwise one slow key must not use up the time of the later ones.
+    const deadline =
+      ticket.deadline.origin === 'chosen' ? ticket.deadline : ticket.deadline.restarted()
     try {
-      return await this.#run(operation, { ...this.#options, memory })
+      return await this.#run(operation, { ...this.#options, memory, deadline })
     } catch (thrown) {
       const error = AnnealError.from(thrown)
       const isCommand =

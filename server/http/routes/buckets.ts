@@ -80,7 +80,7 @@ export function registerBucketRoutes(app: App, buckets: BucketsApi): void {
     buckets.checkName(bucket)
     const named = namedIn(given)
     request.audited = { subject: named }
-    await request.call.ticket.checkStillWanted()
+    await request.call.ticket.stillWanted()
     return describe(bucket, await buckets.change(bucket, named))
   }
 
@@ -95,7 +95,7 @@ export function registerBucketRoutes(app: App, buckets: BucketsApi): void {
   app.delete('/buckets/:bucket', { schema: { ...drop, params } }, async (request, reply) => {
     const { bucket } = request.params
     buckets.checkName(bucket)
-    await request.call.ticket.checkStillWanted()
+    await request.call.ticket.stillWanted()
     await buckets.drop(bucket)
     return reply.code(204).send()
   })

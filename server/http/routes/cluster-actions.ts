@@ -95,7 +95,7 @@ export function registerClusterRoutes(app: App, actions: MemberActionsApi): void
     params
   })
   app.post('/admin/cluster/quarantine/:id/restore', restore, async (request) => {
-    await request.call.ticket.checkStillWanted()
+    await request.call.ticket.stillWanted()
     return act({ name: 'restoreQuarantined', id: request.params.id }, request.query)
   })
 

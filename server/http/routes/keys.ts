@@ -55,7 +55,7 @@ export function registerKeyRoutes(app: App, keys: KeysApi, watches: WatchesApi):
       async handler(request, reply) {
         const { call, params, query } = request as KeyRequest
         const { environment, gateway } = call.http
-        const body = await call.readBody(environment.config.limits.maxValueBytes, query.timeout)
+        const body = await call.readBody(environment.config.limits.maxValueBytes)
         await call.start(body.length)
         gateway.statistics.observeKey('write', params.bucket, params.key)
         const receipt = await write(params, call, query, body)

@@ -5,7 +5,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { keyText } from '../../../core/key-text.ts'
 import { answerHeadBytesMax, mebi } from '../../../core/limits.ts'
 import type { KeysApi } from '../../api/data-api.ts'
-import type { RequestOptions } from '../../data/data-request.ts'
+import type { RequestOptions, Started } from '../../data/data-request.ts'
 import type { ListedPage } from '../../data/list-keys.ts'
 import { joinBatch } from '../../gateway/tick-batching.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
@@ -66,7 +66,8 @@ async function sendPage(
     reverse: query.reverse === true,
     limit: query.limit ?? listLimitDefault,
     cursor: query.cursor || null,
-    options
+    // A page that runs out of time still returns its keys, so it must leave time for their values.
+    options: query.values ? { ...options, deadline: options.deadline.halved() } : options
   }
   const { shown, cursor } = await api.list<ShownPage>(request, (page) =>
     query.values ? readValues(api, call, bucket, page, options) : withoutValues(page)
@@ -99,10 +100,10 @@ async function readValues(
   call: HttpCall,
   bucket: string,
   page: ListedPage,
-  options: RequestOptions
+  options: Started<RequestOptions>
 ): Promise<ShownPage> {
   const { gateway } = call.http
-  const { clock, config } = call.http.environment
+  const { clock } = call.http.environment
   let valueBytes = 0
   const entries = page.entries.filter(({ bytes }, i) => {
     valueBytes += bytes
@@ -117,8 +118,8 @@ async function readValues(
     call.growResponse(key.length + totalLength(item))
     return { key, item }
   }
-  // After half of the timeout, the page ends with the keys that have been read.
-  const endMs = clock.monotonic() + (options.timeoutMs ?? config.http.defaultTimeoutMs) / 2
+  // After half of the time that is left, the page ends with the keys that have been read.
+  const endMs = clock.monotonic() + options.deadline.leftMs / 2
   const keys: string[] = []
   const items: Buffer[][] = []
   let done = 0

@@ -44,7 +44,7 @@ export function registerQuarantineRoutes(app: App, quarantine: QuarantineApi): v
   )
 
   app.post('/admin/quarantine/:id/restore', restore, async (request, reply) => {
-    await request.call.ticket.checkStillWanted()
+    await request.call.ticket.stillWanted()
     await quarantine.restore(request.params.id)
     return reply.code(204).send()
   })

@@ -45,7 +45,7 @@ export function registerTokenRoutes(
     const { name, role = 'read', buckets = allBuckets, expiresInSeconds } = request.body
     checkNewToken(request.grant, name, buckets)
     tokens.checkMember()
-    await request.call.ticket.checkStillWanted()
+    await request.call.ticket.stillWanted()
     const id = toHex(random.bytes(idBytes))
     const token = `${id}.${asBuffer(random.bytes(secretBytes)).toString('base64url')}`
     const createdAtMs = Math.floor(clock.now())

@@ -1,9 +1,9 @@
 import { DecodeError, errorCodes } from '../../../core/errors.ts'
-import { metaEntriesMax } from '../../../core/limits.ts'
+import { metaEntriesMax, siblingsCeiling } from '../../../core/limits.ts'
 import type * as schema from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { Sibling } from '../../../storage/versions/write.ts'
 import type { FullDisk } from '../../process/disk-watch.ts'
-import type { Request, Response } from './frames.ts'
+import type { BucketOf, MessageOf, Request, Response } from './frames.ts'
 import { checkClock } from './handshake-codec.ts'
 import type { BodyKind } from './request-table.ts'
 
@@ -11,7 +11,7 @@ import type { BodyKind } from './request-table.ts'
 
 /** A body as the generated code decodes it, with its kind beside its fields. */
 export type GeneratedBody = {
-  [Kind in BodyKind]: { kind: Kind } & Extract<schema.Frame['body'], { case: Kind }>['value']
+  [Kind in BodyKind]: { kind: Kind } & BucketOf<Kind> & MessageOf<Kind>
 }[BodyKind]
 
 /** Returns the fields from which the generated code creates the message of a body. */
@@ -20,6 +20,7 @@ export function toGenerated(body: Request | Response): object {
     case 'ping':
     case 'pong':
       return { ...body, fullDisk: body.fullDisk && encodeFullDisk(body.fullDisk) }
+    case 'stamp':
     case 'coordinate':
       return {
         ...encodeContent(body),
@@ -43,7 +44,10 @@ export function fromGenerated(body: GeneratedBody): Request | Response {
     case 'pong':
       for (const clockMs of [body.clockMs, body.wallMs, body.agreedMs]) checkClock(clockMs)
       return { ...body, fullDisk: decodeFullDisk(body.fullDisk) }
+    case 'stamp':
     case 'coordinate':
+      if (body.siblings.length > siblingsCeiling)
+        throw new DecodeError(`a write has more than ${siblingsCeiling} further siblings`)
       return {
         ...body,
         ...decodeContent(body),
@@ -68,7 +72,7 @@ function wholeMs(ms: number): number {
 }
 
 /** Errors: DecodeError if a `number` cannot hold the value exactly. */
-export function toSafeInteger(value: bigint): number {
+function toSafeInteger(value: bigint): number {
   if (value > Number.MAX_SAFE_INTEGER) throw new DecodeError(`the number ${value} is too large`)
   return Number(value)
 }

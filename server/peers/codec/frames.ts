@@ -5,17 +5,22 @@ import type { Meta } from '../../../storage/versions/version.ts'
 import type { Sibling } from '../../../storage/versions/write.ts'
 import type { FullDisk } from '../../process/disk-watch.ts'
 import {
+  type BatchedKind,
   type BodyKind,
   type PeerRequestKind,
   type ResponseKind,
   requestTable
 } from './request-table.ts'
 
-/** One request or response on a peer link. peer.proto documents every field. */
-export interface Frame<Body extends Request | Response = Request | Response> {
+/** A request or a response on a peer link. A response has the id of its request. */
+export interface FrameEntry<Content = Request | Response> {
   readonly id: number
+  readonly body: Content
+}
+
+/** A frame with one entry. peer.proto documents every field. */
+export interface Frame<Content = Request | Response> extends FrameEntry<Content> {
   readonly epoch: string
-  readonly body: Body
   readonly traceparent?: string | undefined
 }
 
@@ -31,25 +36,38 @@ interface Converted {
   ping: { fullDisk: FullDisk | null }
   pong: { fullDisk: FullDisk | null }
   relay: { receivers: readonly Receiver[] }
-  coordinate: {
-    meta: Meta
-    ttlMs: number
-    expiresAtMs: number
-    siblings: readonly Sibling[]
-    notAfterMs: number
-  }
+  stamp: ConvertedWrite
+  coordinate: ConvertedWrite
   coordinated: { expiresAtMs: number }
   failure: { code: ErrorCode | 'epoch' }
 }
 
-type Generated<Kind> = Plain<Extract<schema.Frame['body'], { case: Kind }>['value']>
+interface ConvertedWrite {
+  meta: Meta
+  ttlMs: number
+  expiresAtMs: number
+  siblings: readonly Sibling[]
+  notAfterMs: number
+}
+
+/** The generated message of a kind. */
+export type MessageOf<Kind> = Kind extends BatchedKind
+  ? schema.KeyBatch[Kind][number]
+  : Extract<schema.Frame['body'], { case: Kind }>['value']
+
+/** A request on a key has the bucket of its batch. */
+export type BucketOf<Kind> = Kind extends BatchedKind & PeerRequestKind
+  ? { readonly bucket: Uint8Array }
+  : unknown
+
+type Generated<Kind> = Plain<MessageOf<Kind>>
 type Fields<Kind> = Kind extends keyof Converted
   ? Readonly<Converted[Kind]> & Omit<Generated<Kind>, keyof Converted[Kind]>
   : Generated<Kind>
 
 /** The body of one kind, or the union of the bodies of several kinds. */
 export type Body<Kind extends BodyKind> = Kind extends unknown
-  ? { readonly kind: Kind } & Fields<Kind>
+  ? { readonly kind: Kind } & BucketOf<Kind> & Fields<Kind>
   : never
 
 export type Ping = Body<'ping'>
@@ -60,8 +78,8 @@ export type ReserveRequest = Body<'reserve'>
 export type RelayRequest = Body<'relay'>
 export type Relayed = Body<'relayed'>
 export type StoreHintRequest = Body<'storeHint'>
-export type CoordinateRequest = Body<'coordinate'>
-export type Coordinated = Body<'coordinated'>
+/** Either step of a forwarded write. */
+export type ForwardedWrite = Body<'stamp' | 'coordinate'>
 export type Inspected = Body<'inspected'>
 export type ListKeysRequest = Body<'listKeys'>
 export type KeysListed = Body<'keysListed'>

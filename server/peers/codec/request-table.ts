@@ -1,8 +1,11 @@
 import type { Channel } from '../../../core/ports.ts'
-import type { Frame } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import type { Frame, KeyBatch } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 
-/** The name of a field in `Frame.body` of peer.proto. */
-export type BodyKind = NonNullable<Frame['body']['case']>
+/** The name of a list in `KeyBatch` of peer.proto. The bodies of such a kind share frames. */
+export type BatchedKind = Exclude<keyof KeyBatch, 'bucket' | '$typeName' | '$unknown'>
+
+/** The name of a list in `KeyBatch`, or of another field in `Frame.body`. */
+export type BodyKind = BatchedKind | Exclude<Frame['body']['case'], 'keys' | undefined>
 
 interface RequestRule {
   /** The response, unless it is a failure. */
@@ -24,7 +27,7 @@ interface RequestRule {
 
 /**
  * Every request between nodes. The types of the frames follow from this table and the schema. The compiler demands a row
- * for each request in the schema, and a handler in server/node/peer-service.ts for each row.
+ * for each request in the schema, and a handler in server/node/peer-handlers.ts for each row.
  */
 // biome-ignore format: a table
 export const requestTable = {
@@ -38,9 +41,9 @@ export const requestTable = {
   reserve:         { response: 'acknowledged',     channel: 'either', epoch: 'any',        cause: 'write' },
   read:            { response: 'readReply',        channel: 'either', epoch: 'throughout', cause: 'read' },
   coordinateRead:  { response: 'readCoordinated',  channel: 'small',  epoch: 'onArrival',  cause: 'read' },
-  settleStamp:     { response: 'stampSettled',     channel: 'small',  epoch: 'any',        cause: 'write' },
   replicate:       { response: 'acknowledged',     channel: 'either', epoch: 'throughout', cause: 'write' },
   relay:           { response: 'relayed',          channel: 'either', epoch: 'throughout', cause: 'write' },
+  stamp:           { response: 'stamped',          channel: 'small',  epoch: 'onArrival',  cause: 'write' },
   coordinate:      { response: 'coordinated',      channel: 'either', epoch: 'onArrival',  cause: 'write' },
   storeHint:       { response: 'acknowledged',     channel: 'either', epoch: 'onArrival',  cause: 'hint' },
   propose:         { response: 'proposed',         channel: 'either', epoch: 'onArrival',  cause: 'consistent' },

@@ -65,7 +65,7 @@ export function actAsRelay(
     const { node } = receiver
     const body = requestFor(receiver, write)
     const done = (outcome: Outcome) => count(index, outcome)
-    if (node === selfId) handleHere(body, origin, done)
+    if (node === selfId) handleHere([{ request: body, origin, respond: done }])
     else
       peers.request(node, origin.channel, body, timeoutMs, done, {
         cause: 'relay',

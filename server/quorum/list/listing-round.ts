@@ -11,8 +11,9 @@ import { allPartitions } from '../../../ring/ring.ts'
 import { isTransient } from '../../../storage/rows/damage.ts'
 import type { KeyRange } from '../../../storage/rows/key-index.ts'
 import type { KeysListed, ListKeysRequest } from '../../peers/codec/frames.ts'
+import type { RequestDeadline } from '../../process/request-record.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { mergeMetadataWith, type ReadFailure, readFailureOf } from '../peer-outcome.ts'
+import { type ReadFailure, readFailureOf } from '../peer-outcome.ts'
 import { isInQuorum, resolveQuorum, shortfall } from '../quorum.ts'
 import { quorumTimeout, quorumUnavailable } from '../quorum-errors.ts'
 import { hintHoldersOf, maySkipHolder, patienceMsFor } from '../read/hint-holders.ts'
@@ -25,7 +26,6 @@ import {
   type PartitionPlan,
   quorumAnswersOf
 } from './listing-poll.ts'
-
 import { isInRange, scanLocal } from './local-scan.ts'
 
 export interface ListingOptions {
@@ -49,8 +49,7 @@ export interface PageRequest extends ListingOptions {
 
 /** `limit` is the number of keys that the page still lacks. */
 export interface ListingRoundRequest extends PageRequest {
-  /** What is left of the page's `timeoutMs`. */
-  readonly leftMs: () => number
+  readonly deadline: RequestDeadline
 }
 
 export interface ListingRoundResult {
@@ -73,7 +72,6 @@ export class ListingRound {
   readonly unreachable: Set<string>
   readonly #context: CoordinatorContext
   readonly #request: ListingRoundRequest
-  readonly #leftMs: () => number
   readonly #usesFallbacks: boolean
   readonly #parts: readonly PartitionPlan[]
   readonly #result = Promise.withResolvers<ListingRoundResult>()
@@ -93,7 +91,6 @@ export class ListingRound {
   ) {
     this.#context = context
     this.#request = request
-    this.#leftMs = request.leftMs
     this.#usesFallbacks = failed !== null
     this.unreachable = new Set(failed?.unreachable ?? request.without)
     this.#parts = allPartitions(context.cluster.ring).map((partition) => this.#plan(partition))
@@ -158,7 +155,9 @@ export class ListingRound {
 
   #afterPatience(holders: readonly string[], onLate: () => void): void {
     const context = this.#context
-    const patienceMs = Math.max(...holders.map((id) => patienceMsFor(context, id, this.#leftMs())))
+    const patienceMs = Math.max(
+      ...holders.map((id) => patienceMsFor(context, id, this.#request.deadline.leftMs))
+    )
     context.timers.clear(this.#timer)
     this.#timer = context.timers.set(onLate, patienceMs)
   }
@@ -222,14 +221,16 @@ export class ListingRound {
 
   /** A poll cannot reach the quorum of a partition. The round fails unless another poll still may. */
   #onLost(part: PartitionPlan, poll: ListingPoll): void {
-    if (this.#holders === 'unasked' && part.holders.size > 0 && this.#leftMs() > 0)
+    if (this.#holders === 'unasked' && part.holders.size > 0 && this.#request.deadline.leftMs > 0)
       return this.#askHolders()
     if (this.#openPolls > 0 || this.#pendingHolders.size > 0) return
     const { replicas, quorum, holders } = part
     const hasListed = (id: string) => listedBy(poll, id, part) !== null
     const numbers = shortfall(quorum, hasListed)
     const holder = [...holders.values()].flat().find((id) => !this.#hints.has(id))
-    const isLate = this.#leftMs() === 0 || replicas.some((id) => poll.answers.get(id) === 'timeout')
+    const isLate =
+      this.#request.deadline.leftMs === 0 ||
+      replicas.some((id) => poll.answers.get(id) === 'timeout')
     const mayList = (id: string) => poll.pending.has(id) || hasListed(id)
     if (holder !== undefined && isMetBy(quorum, mayList)) {
       const message = `node ${holder} holds hints for this bucket's replicas and did not list them; retry`
@@ -274,8 +275,8 @@ export class ListingRound {
     const { peers } = this.#context
     if (!this.#isReachable(node)) return 'unreachable'
     for (let isRetry = false; ; isRetry = true) {
-      if (this.#leftMs() === 0) return 'timeout'
-      const outcome = await peers.ask(node, 'bulk', message, this.#leftMs())
+      if (this.#request.deadline.leftMs === 0) return 'timeout'
+      const outcome = await peers.ask(node, 'bulk', message, this.#request.deadline.leftMs)
       if (outcome.kind === 'keysListed') {
         // An answer that ends outside the range would keep the listing from advancing.
         const isValid = outcome.last.length === 0 || isInRange(this.#request.range, outcome.last)
@@ -283,7 +284,7 @@ export class ListingRound {
       }
       const failure = readFailureOf(outcome)
       if (failure !== 'epoch' || isRetry) return failure
-      await mergeMetadataWith(this.#context, node, this.#leftMs())
+      await this.#context.peers.mergeMetadata(node, this.#request.deadline.leftMs)
     }
   }
 
@@ -293,7 +294,7 @@ export class ListingRound {
     try {
       const listed = await withTimeLimit(
         context.deadlines,
-        this.#leftMs(),
+        this.#request.deadline.leftMs,
         scanLocal(context, message, null)
       )
       return listed === tooLate ? 'timeout' : listed

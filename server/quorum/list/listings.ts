@@ -9,6 +9,7 @@ import { merge } from '../../../storage/versions/merge.ts'
 import { decodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import { liveVersions, type Versions } from '../../../storage/versions/version.ts'
 import type { KeysListed, ListedKey } from '../../peers/codec/frames.ts'
+import { ownRequest } from '../../process/request-record.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import type { ListingOptions, ListingRoundRequest, PageRequest } from './listing-round.ts'
@@ -66,11 +67,10 @@ export class Listings {
     const { start, end } = request.range
     if (end !== null && Buffer.compare(start, end) >= 0) return { entries: [], last: null }
     peers.noteClient()
-    const deadlineMs = clock.monotonic() + request.timeoutMs
-    const leftMs = () => Math.max(0, deadlineMs - clock.monotonic())
+    const { deadline } = ownRequest(clock, request.timeoutMs)
     // Once half of its time is used up, the page starts no new work.
-    const isLate = () => leftMs() < request.timeoutMs / 2
-    const paging = { ...request, leftMs }
+    const isLate = () => deadline.leftMs < request.timeoutMs / 2
+    const paging = { ...request, deadline }
     const entries: PageEntry[] = []
     let last: Buffer | null = null
     let bytes = 0
@@ -179,13 +179,13 @@ export class Listings {
     paging: ListingRoundRequest,
     { key, agreed, rows = [] }: Candidate
   ): Promise<PageEntry | null> {
-    const { range, r, sloppy, withDead } = paging
+    const { range, r, sloppy, withDead, deadline } = paging
     if (agreed !== null) {
       const versions = withDead ? decodeObject(agreed.headers) : []
       return { key, isLive: agreed.live, bytes: agreed.valueBytes, versions }
     }
-    const options = { r, sloppy, timeoutMs: paging.leftMs(), atLeast: null }
-    let { versions } = await this.#reads.read(keyOf(range.bucket, key), options)
+    const terms = { r, sloppy, atLeast: null }
+    let { versions } = await this.#reads.read(keyOf(range.bucket, key), terms, { deadline })
     // The read may have asked a node that does not count, in place of one that has listed a version.
     for (const row of paging.without?.length ? rows : []) {
       if (row?.headers.length) versions = merge(versions, decodeObject(row.headers), modeOf(range))

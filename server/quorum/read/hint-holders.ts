@@ -4,6 +4,11 @@ import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
 import { mayFallbackCoordinate } from '../sloppy-quorum.ts'
 
+/** By replica: the nodes that may hold hints for it. */
+export type HintHolders = ReadonlyMap<string, readonly string[]>
+
+export const noHintHolders: HintHolders = new Map()
+
 /**
  * Maps each replica of a partition to the nodes that may hold hints for it. Reads and
  * listings ask these nodes first (docs/decisions/0023-hints-are-read.md).
@@ -12,14 +17,11 @@ import { mayFallbackCoordinate } from '../sloppy-quorum.ts'
  * write, the fallback dies, and B and C return and answer "not found". Without fallbacks, a write quorum of replicas
  * has every write.
  */
-export function hintHoldersOf(
-  context: CoordinatorContext,
-  partition: number
-): ReadonlyMap<string, readonly string[]> {
+export function hintHoldersOf(context: CoordinatorContext, partition: number): HintHolders {
   const { selfId, hintStore, peers, cluster, regionOf } = context
   const replicas = cluster.ring.replicas(partition)
+  if (replicas.length === cluster.ring.memberIds.length) return noHintHolders
   const found = new Map<string, readonly string[]>()
-  if (replicas.length === cluster.ring.memberIds.length) return found
   for (const replica of replicas) {
     const nodes = peers.hintHolders(replica, partition)
     if (hintStore.places.periodOf(replica, partition) !== null) nodes.push(selfId)

@@ -1,175 +1,512 @@
-import { AnnealError, logIfBug } from '../../../core/errors.ts'
-import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
-import { modeOf } from '../../../storage/rows/stored-bucket.ts'
-import type { Versions } from '../../../storage/versions/version.ts'
-import type { CoordinatorContext } from '../coordinator-context.ts'
-import { quorumTimeout, quorumUnavailable } from '../quorum-errors.ts'
-import { TaskSet } from '../task-set.ts'
-import { HintReads } from './hint-reads.ts'
-import { NodeReads } from './node-reads.ts'
-import type { ReadAttempt } from './read-attempt.ts'
-import type { ReadPlan } from './read-plan.ts'
-import { type ReadAnswer, ReadTally } from './read-tally.ts'
-import type { ReplicaReader } from './replica-reader.ts'
+import { assert } from '../../../core/assert.ts'
+import { equalBytes } from '../../../core/bytes.ts'
+import { isMetBy, type Quorum, type ReplicaFilter } from '../../../ring/quorum.ts'
+import { merge } from '../../../storage/versions/merge.ts'
+import {
+  type ConflictMode,
+  hashObject,
+  type Version,
+  type Versions
+} from '../../../storage/versions/version.ts'
+import type { ReadFailure } from '../peer-outcome.ts'
+import { isInQuorum, type QuorumNumbers, shortfall } from '../quorum.ts'
+import { type HintHolders, maySkipHolder } from './hint-holders.ts'
 
-interface Reply {
-  readonly replica: string
-  readonly answer: ReadAnswer
+/** What a read knows before it starts. */
+export interface ReadSetup {
+  /** The replicas of the key, in the order in which to ask them. */
+  readonly replicas: readonly string[]
+  readonly quorum: Quorum
+  readonly mode: ConflictMode
+  readonly hintHolders: HintHolders
+  /** Whether a damaged row counts for the quorum. It does for a caller that wants the repair and not the result. */
+  readonly countsDamaged: boolean
+  readonly isRunning: ReplicaFilter
+  /** Returns a fallback for the replica that this read has not used yet, or null. */
+  readonly takeFallback: (replica: string) => string | null
 }
 
-const never = Infinity
-const memoryRecheckMs = 250
-
-/** Asks the replicas of one key, and passes their answers to a tally until that has a quorum. */
-export class QuorumRead {
-  readonly tally: ReadTally
-  readonly #context: CoordinatorContext
-  readonly #attempt: ReadAttempt
-  readonly #plan: ReadPlan
-  readonly #nodes: NodeReads
-  readonly #hints: HintReads
-  readonly #reader: ReplicaReader
-  /** Has one task for each replica that the tally awaits. */
-  readonly #replies: TaskSet<Reply>
-  /** The time at which the read asks one more replica, because the others take longer than usual. */
-  #speculateAtMs = never
-
-  constructor(
-    context: CoordinatorContext,
-    reader: ReplicaReader,
-    attempt: ReadAttempt,
-    plan: ReadPlan
-  ) {
-    const { key, countsDamaged } = attempt.read
-    this.tally = new ReadTally(plan.replicas, plan.quorum, modeOf(key), countsDamaged)
-    this.#context = context
-    this.#attempt = attempt
-    this.#plan = plan
-    this.#nodes = new NodeReads(context, reader, attempt)
-    this.#hints = new HintReads(context, attempt.deadline, plan, this.#nodes, this.tally)
-    this.#reader = reader
-    this.#replies = new TaskSet(context.deadlines)
-  }
-
-  /** Asks just enough replicas for the quorum, or all in its regions. */
-  start(asksAll: boolean): void {
-    this.#ask(this.tally.start(asksAll))
-  }
-
+/** A request that the read wants sent to one node. */
+export interface Question {
+  readonly node: string
+  readonly source: 'row' | 'hints'
+  /** The replica that the answer is about. */
+  readonly replica: string
   /**
-   * Waits for a quorum of answers, and returns their merge. It asks another replica if one fails or is slow.
-   *
-   * Errors: `quorum_unavailable`, `timeout`, `overloaded`; EpochMismatch.
+   * - `quorum`: the answer counts for the replica. It comes from its row, or from the hints of its fallback.
+   * - `holder`: the node may hold writes that the replica has missed.
+   * - `cover`: the replica's row is read in place of a holder that is late or has failed.
    */
-  async awaitQuorum(): Promise<Versions> {
-    for (;;) {
-      const reply = await this.#replies.next(this.#speculateAtMs - this.#context.clock.monotonic())
-      if (reply === tooLate) {
-        this.#speculate()
-        continue
-      }
-      if (this.#tryFallback(reply)) continue
-      const { replica, answer } = reply
-      const decision = this.tally.add(replica, answer, this.#plan.hasFallback(replica))
-      if (decision.kind === 'fail') throw this.#missedQuorum(decision.timedOut)
-      if (decision.kind === 'ask') this.#askIfInTime(decision.replicas)
-      if (decision.kind !== 'answer') continue
-      if (this.tally.reliesOnLossyReplica(this.#context.isRunning) && this.widen()) continue
-      return decision.versions
-    }
+  readonly purpose: 'quorum' | 'holder' | 'cover'
+}
+
+/** One node's answer to a question. `damaged`: the replica cannot read its row and needs a copy. */
+export type ReadAnswer = VersionsAnswer | { readonly kind: 'damaged' | ReadFailure }
+
+export interface VersionsAnswer {
+  readonly kind: 'versions'
+  readonly versions: Versions
+  readonly objectHash: Uint8Array
+  /** The name of the peer's watermark. Absent for the coordinator's own copy. */
+  readonly watermark?: Uint8Array
+  /** The node has evidence that it has lost data. */
+  readonly mayLackWrites?: boolean
+}
+
+/** Only a read in the state `waiting` asks further replicas. In any other state, it just records the outstanding answers. */
+type ReadState =
+  | { readonly kind: 'waiting' | 'failed' | 'closed' }
+  | { readonly kind: 'answered'; readonly versions: Versions }
+
+/** Versions found for a replica: in its own row, or in a hint on another node. */
+interface Copy {
+  readonly replica: string
+  readonly answer: VersionsAnswer
+  readonly isHint: boolean
+}
+
+interface Slot {
+  readonly replica: string
+  /** The node that answers for the replica: its fallback if it has one, and otherwise the replica itself. */
+  node: string
+  state: 'unasked' | 'awaited' | ReadAnswer['kind']
+  /** The replica is awaited, but gets its question only when the hints for it have been read. */
+  awaitsHints: boolean
+  mayLackWrites: boolean
+}
+
+const waiting: ReadState = { kind: 'waiting' }
+
+/**
+ * The state machine of one read on one ring, like riak_kv_get_core. It takes answers and timeouts, and produces questions and
+ * finally a result. It never sends or waits, and it never answers before a quorum of distinct replicas has.
+ */
+export class QuorumRead {
+  state = waiting
+  readonly #setup: ReadSetup
+  readonly #slots: readonly Slot[]
+  readonly #copies: Copy[] = []
+  readonly #questions: Question[] = []
+  /** Null unless some node may hold hints for a replica. */
+  readonly #hints: HintReads | null
+  /** Raised above the quorum by `widen`. */
+  #answersMin = 0
+  #isExpired = false
+
+  constructor(setup: ReadSetup) {
+    this.#setup = setup
+    this.#slots = setup.replicas.map((replica) => ({
+      replica,
+      node: setup.isRunning(replica) ? replica : (setup.takeFallback(replica) ?? replica),
+      state: 'unasked',
+      awaitsHints: false,
+      mayLackWrites: false
+    }))
+    this.#hints = setup.hintHolders.size === 0 ? null : new HintReads(setup, this.#questions)
   }
 
-  /** Makes `awaitQuorum` wait for one more answer. Returns false if all replicas have answered. Errors: `timeout`. */
-  widen(): boolean {
-    const more = this.tally.widen()
-    if (more !== null) this.#askIfInTime(more)
-    return more !== null
+  // Events. After each, the caller sends the new questions and looks at `state`.
+
+  /** Asks just enough replicas for the quorum, or all that can count for it. */
+  start(breadth: 'quorum' | 'all'): void {
+    this.#ask(breadth === 'all' ? this.#unasked() : this.#missing())
   }
 
-  /** Adds the outstanding answers to the tally, and asks no further replica. */
-  async awaitRest(): Promise<void> {
-    while (this.#replies.size > 0) {
-      // A replica whose read has thrown is not repaired. The others still are.
-      const reply = await this.#replies
-        .next()
-        .catch((thrown) => logIfBug(this.#context.log, thrown))
-      if (reply === undefined || reply === tooLate) continue
-      this.tally.record(reply.replica, reply.answer, this.#plan.hasFallback(reply.replica))
-    }
+  /** Takes the answer to a question. Errors: DecodeError if the answers contradict each other. */
+  receive(question: Question, answer: ReadAnswer): void {
+    const { replica } = question
+    if (question.purpose === 'quorum') return this.#count(this.#slotOf(replica), answer)
+    if (answer.kind === 'versions' && answer.versions.length > 0)
+      this.#copies.push({ replica, answer, isHint: true })
+    this.#hints?.receive(question, answer)
+    this.#askAfterHints()
   }
 
-  /** Call this when the client has its answer. Open reads still finish, but no longer wait for memory. */
-  close(): void {
-    this.#nodes.close()
-  }
-
-  #ask(replicas: readonly string[]): void {
-    const { selfId, clock } = this.#context
-    // The local row comes first, so that peers can compare theirs with its hash.
-    const localFirst = replicas.includes(selfId) ? new Set([selfId, ...replicas]) : replicas
-    for (const replica of localFirst)
-      this.#replies.add(this.#readReplica(replica).then((answer) => ({ replica, answer })))
-    if (this.#speculateAtMs === never)
-      this.#speculateAtMs = clock.monotonic() + this.#reader.speculationDelayMs(replicas)
-  }
-
-  /** Asks at most one more replica. */
-  #speculate(): void {
-    const { clock, metrics } = this.#context
-    // While this node is short of memory, one more copy would only add to the shortage.
-    if (this.#nodes.waitsForMemory) {
-      this.#speculateAtMs = clock.monotonic() + memoryRecheckMs
-      return
-    }
-    this.#speculateAtMs = never
+  /** The replicas take longer than usual. Asks at most one more, and returns whether it did. */
+  speculate(): boolean {
     // A fallback lacks the writes from before the outage, so it must not overtake a slow replica.
-    const more = this.tally.speculate((replica) => !this.#plan.hasFallback(replica))
-    if (more.length === 0) return
-    metrics.speculations.inc()
-    this.#ask(more)
-  }
-
-  #askIfInTime(replicas: readonly string[]): void {
-    if (this.#attempt.deadline.leftMs === 0) throw this.#missedQuorum(true)
-    this.#ask(replicas)
-  }
-
-  async #readReplica(replica: string): Promise<ReadAnswer> {
-    const { selfId, standings, deadlines } = this.#context
-    const { read, deadline } = this.#attempt
-    if (this.#plan.hintHolders.has(replica)) {
-      const failure = await this.#hints.readFor(replica)
-      if (failure !== null) return failure
-    }
-    // A node that has just started first learns from its peers whether its rows are behind.
-    const startup = replica === selfId ? standings.startupWait(read.key, null) : null
-    if (startup !== null && (await withTimeLimit(deadlines, deadline.leftMs, startup)) === tooLate)
-      throw deadline.missedInCheck(this.tally.shortfall)
-    if (replica === selfId) return this.#nodes.readOwnRow()
-    if (this.#nodes.ownRowWait !== null) await this.#nodes.ownRowWait
-    const node = this.#plan.nodeFor(replica)
-    return node === replica ? this.#nodes.readRow(node) : this.#nodes.readHints(node)
-  }
-
-  /** Asks a fallback in place of an unreachable replica. That is the last resort, because any replica that is up knows more. */
-  #tryFallback({ replica, answer }: Reply): boolean {
-    if (answer.kind !== 'unreachable' || this.tally.unasked().some(this.#context.isRunning))
-      return false
-    if (!this.#plan.assignFallback(replica)) return false
-    this.#ask([replica])
+    const next = this.#unasked().find((slot) => !hasFallback(slot))
+    if (next === undefined || this.state.kind !== 'waiting') return false
+    this.#ask([next])
     return true
   }
 
-  #missedQuorum(timedOut: boolean): AnnealError {
-    const { tally } = this
-    const numbers = tally.shortfall
-    if (tally.replicasWith('overloaded').length > 0) {
-      const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the read needs answered, because a node is overloaded or short of memory; try again in a second`
-      return new AnnealError('overloaded', message, numbers)
-    }
-    if (timedOut) return quorumTimeout('read', numbers, this.#attempt.deadline.timeoutMs)
-    const behind = tally.replicasWith('not_ready')
-    const { replicas } = this.#plan
-    return quorumUnavailable(this.#context, 'read', replicas, tally.shortfallAtBest, behind)
+  /** A holder of hints takes longer than usual. Returns false if it has answered meanwhile. */
+  bypass(holder: string): boolean {
+    if (this.#hints?.markLate(holder) !== true) return false
+    this.#askAfterHints()
+    return true
   }
+
+  /** The result is not enough for the caller. Waits for one more answer, or returns false if all replicas have answered. */
+  widen(): boolean {
+    const { isComplete } = this
+    if (isComplete && this.asked === this.#slots.length) return false
+    this.state = waiting
+    this.#answersMin = this.answered + 1
+    if (isComplete) this.#ask(this.#unasked().slice(0, 1))
+    return true
+  }
+
+  /** The deadline has passed. All outstanding answers count as timeouts. */
+  expire(): void {
+    this.#isExpired = true
+    for (const slot of this.#slots) this.#count(slot, { kind: 'timeout' })
+  }
+
+  /** The caller needs no result any more. */
+  close(): void {
+    this.state = { kind: 'closed' }
+  }
+
+  /** Removes and returns the next question to send. */
+  nextQuestion(): Question | undefined {
+    return this.#questions.shift()
+  }
+
+  // What the read has found so far.
+
+  get asked(): number {
+    return this.#slots.length - this.#countIn('unasked')
+  }
+
+  /** The number of answers with versions. */
+  get answered(): number {
+    return this.#countIn('versions')
+  }
+
+  /** The number of those answers that came from fallbacks. */
+  get hinted(): number {
+    return this.#slots.filter((slot) => slot.state === 'versions' && hasFallback(slot)).length
+  }
+
+  /** Whether the replicas' own answers fall short of the quorum, so that it needs those of fallbacks. */
+  get isSloppy(): boolean {
+    return this.#slots.some(isReplaced) && !isMetBy(this.#setup.quorum, this.#countsItself)
+  }
+
+  /** Whether no answer that counts for a replica is outstanding. */
+  get isComplete(): boolean {
+    return this.#countIn('awaited') === 0
+  }
+
+  /** Whether any two copies differ. */
+  get isDivided(): boolean {
+    const [first] = this.#copies
+    if (first === undefined) return false
+    return this.#copies.some(
+      ({ answer }) => !equalBytes(answer.objectHash, first.answer.objectHash)
+    )
+  }
+
+  get copies(): readonly Copy[] {
+    return this.#copies
+  }
+
+  get hasTimedOut(): boolean {
+    return this.#isExpired || this.#countIn('timeout') > 0
+  }
+
+  /** The numbers for an error message, without fallbacks. */
+  get shortfall(): QuorumNumbers {
+    const isAsked = (id: string) => this.#slotOf(id).state !== 'unasked'
+    return shortfall(this.#setup.quorum, this.#countsItself, isAsked)
+  }
+
+  /** As `shortfall`, but counts the replicas that could still answer. */
+  get shortfallAtBest(): QuorumNumbers {
+    const mayCountItself = (id: string) => this.#mayCount(id) && !isReplaced(this.#slotOf(id))
+    return shortfall(this.#setup.quorum, mayCountItself)
+  }
+
+  /** Whether the replica is up or has a fallback. */
+  canAnswer(replica: string): boolean {
+    return this.#setup.isRunning(replica) || hasFallback(this.#slotOf(replica))
+  }
+
+  /** The replicas that are in this state themselves, and not through a fallback. */
+  replicasWith(state: Slot['state']): string[] {
+    const slots = this.#slots.filter((slot) => slot.state === state && !isReplaced(slot))
+    return slots.map(({ replica }) => replica)
+  }
+
+  /** Merges all copies so far, optionally only the versions that pass `keep`. */
+  merged(keep?: (version: Version) => boolean): Versions {
+    let merged: Versions = []
+    let firstHash: Uint8Array | null = null
+    for (const { answer } of this.#copies) {
+      if (firstHash !== null && equalBytes(firstHash, answer.objectHash)) continue
+      const versions = keep ? answer.versions.filter(keep) : answer.versions
+      merged = merge(merged, versions, this.#setup.mode)
+      firstHash ??= answer.objectHash
+    }
+    return merged
+  }
+
+  /**
+   * The damaged replicas to repair with `merged`. An empty object clears a damaged row, so it is
+   * sent only if every replica has answered and none holds the key.
+   */
+  damaged(merged: Versions): string[] {
+    const damaged = this.replicasWith('damaged')
+    if (damaged.length === 0 || merged.length > 0) return damaged
+    const answered = damaged.length + this.replicasWith('versions').length
+    return answered === this.#slots.length ? damaged : []
+  }
+
+  /** Returns the replicas to repair with `merged`: the damaged replicas, and the replicas with a different row. */
+  stale(merged: Versions): string[] {
+    const stale = this.damaged(merged)
+    if (merged.length === 0) return stale
+    const hash = hashObject(merged)
+    const rows = this.#copies.filter(({ isHint }) => !isHint)
+    const different = rows.filter(({ answer }) => !equalBytes(answer.objectHash, hash))
+    return [...stale, ...different.map(({ replica }) => replica)]
+  }
+
+  /** Records the answer for a replica. A fallback's answer counts for the quorum, but says nothing about the replica's row. */
+  #count(slot: Slot, answer: ReadAnswer): void {
+    if (slot.state !== 'awaited') return
+    if (answer.kind === 'unreachable' && this.#replaceByFallback(slot)) return
+    slot.state = answer.kind
+    slot.awaitsHints = false
+    if (answer.kind === 'versions') {
+      slot.mayLackWrites = answer.mayLackWrites === true
+      this.#copies.push({ replica: slot.replica, answer, isHint: hasFallback(slot) })
+    }
+    if (this.state.kind === 'waiting') this.#decide()
+  }
+
+  /** Asks a fallback in place of an unreachable replica. That is the last resort, because any replica that is up knows more. */
+  #replaceByFallback(slot: Slot): boolean {
+    const { isRunning, takeFallback } = this.#setup
+    if (this.state.kind !== 'waiting' || hasFallback(slot)) return false
+    if (this.#unasked().some(({ replica }) => isRunning(replica))) return false
+    const fallback = takeFallback(slot.replica)
+    if (fallback === null) return false
+    slot.node = fallback
+    slot.state = 'unasked'
+    this.#ask([slot])
+    return true
+  }
+
+  #decide(): void {
+    const { quorum } = this.#setup
+    const hasQuorum = isMetBy(quorum, this.#counts) && this.answered >= this.#answersMin
+    if (hasQuorum) this.#answer()
+    else if (!isMetBy(quorum, this.#mayCount)) this.state = { kind: 'failed' }
+    else if (!this.#askOrWait(this.#missing())) this.#answer()
+  }
+
+  /**
+   * Answers if the copies so far may be returned. Fallbacks hold only the writes since an outage began, so they
+   * alone cannot say "not found", and they must not overtake a replica. Otherwise A and B confirm a write, A dies, and
+   * C and a fallback answer before B.
+   */
+  #answer(): void {
+    const { isSloppy } = this
+    const isEligible = ({ replica }: Slot) => isInQuorum(this.#setup.quorum, replica)
+    if (isSloppy && this.#askOrWait(this.#unasked().filter(isEligible))) return
+    const versions = this.merged()
+    if (versions.length === 0 && isSloppy && this.hinted === this.answered) {
+      if (!this.#askOrWait(this.#unasked().slice(0, 1))) this.state = { kind: 'failed' }
+      return
+    }
+    if (this.#reliesOnLossyReplica() && this.widen()) return
+    this.state = { kind: 'answered', versions }
+  }
+
+  /**
+   * Whether the quorum counts a replica that has lost data, although another has yet to answer. A and B confirm a write,
+   * A loses its disk, and A and C would answer "not found". A would also say that of every key to a read of one replica.
+   */
+  #reliesOnLossyReplica(): boolean {
+    const { quorum, isRunning } = this.#setup
+    if (!this.#slots.some(({ mayLackWrites }) => mayLackWrites)) return false
+    const isIntact = (id: string) => this.#counts(id) && !this.#slotOf(id).mayLackWrites
+    const isOpen = (id: string) => isRunning(id) && isPending(this.#slotOf(id))
+    return !isMetBy(quorum, isIntact) && quorum.some(({ replicas }) => replicas.some(isOpen))
+  }
+
+  /** Asks these replicas. Returns false if there are none, and no answer is outstanding either. */
+  #askOrWait(slots: readonly Slot[]): boolean {
+    this.#ask(slots)
+    return slots.length > 0 || !this.isComplete
+  }
+
+  #ask(slots: readonly Slot[]): void {
+    if (slots.length === 0) return
+    if (this.#isExpired) {
+      this.state = { kind: 'failed' }
+      return
+    }
+    for (const slot of slots) {
+      assert(slot.state === 'unasked', 'a read asks each replica once')
+      slot.state = 'awaited'
+      slot.awaitsHints = this.#setup.hintHolders.has(slot.replica)
+      if (!slot.awaitsHints) this.#questions.push(questionFor(slot))
+    }
+    this.#askAfterHints()
+  }
+
+  /**
+   * Asks the replicas whose hints have been read. A replica that has missed writes counts only together with those hints.
+   * The holders answer first, so a hint that is delivered in between is found on the replica.
+   */
+  #askAfterHints(): void {
+    if (this.#hints === null) return
+    for (const slot of this.#slots) {
+      if (!slot.awaitsHints) continue
+      const progress = this.#hints.readFor(slot)
+      if (progress === 'awaited') continue
+      slot.awaitsHints = false
+      if (progress === 'read') this.#questions.push(questionFor(slot))
+      else this.#count(slot, { kind: progress })
+    }
+  }
+
+  /** The replicas to ask now so that every group can still be met. */
+  #missing(): Slot[] {
+    const missing: Slot[] = []
+    // The groups of two layouts overlap, so a replica may be chosen already.
+    const isAsked = (slot: Slot) => slot.state !== 'unasked' || missing.includes(slot)
+    for (const { replicas, needed } of this.#setup.quorum) {
+      let lacking = needed
+      for (const id of replicas) if (isAsked(this.#slotOf(id)) && this.#mayCount(id)) lacking--
+      for (const slot of this.#slots) {
+        if (lacking <= 0 || isAsked(slot) || !replicas.includes(slot.replica)) continue
+        missing.push(slot)
+        lacking--
+      }
+    }
+    return missing
+  }
+
+  /** The replicas that were not asked yet and whose group still lacks answers. */
+  #unasked(): Slot[] {
+    const unmet = this.#setup.quorum.filter((group) => !isMetBy([group], this.#counts))
+    const isUseful = ({ replica }: Slot) => unmet.length === 0 || isInQuorum(unmet, replica)
+    return this.#slots.filter((slot) => slot.state === 'unasked' && isUseful(slot))
+  }
+
+  #slotOf(replica: string): Slot {
+    const slot = this.#slots[this.#setup.replicas.indexOf(replica)]
+    assert(slot !== undefined, 'a quorum consists of replicas')
+    return slot
+  }
+
+  #countIn(state: Slot['state']): number {
+    let count = 0
+    for (const slot of this.#slots) if (slot.state === state) count++
+    return count
+  }
+
+  readonly #counts: ReplicaFilter = (replica) => {
+    const { state } = this.#slotOf(replica)
+    return state === 'versions' || (this.#setup.countsDamaged && state === 'damaged')
+  }
+
+  readonly #countsItself: ReplicaFilter = (id) => this.#counts(id) && !hasFallback(this.#slotOf(id))
+
+  readonly #mayCount: ReplicaFilter = (id) => isPending(this.#slotOf(id)) || this.#counts(id)
+}
+
+function hasFallback({ node, replica }: Slot): boolean {
+  return node !== replica
+}
+
+function isPending({ state }: Slot): boolean {
+  return state === 'unasked' || state === 'awaited'
+}
+
+/** Whether a fallback has answered for the replica. */
+function isReplaced(slot: Slot): boolean {
+  return hasFallback(slot) && !isPending(slot)
+}
+
+function questionFor(slot: Slot): Question {
+  const { node, replica } = slot
+  return { node, source: hasFallback(slot) ? 'hints' : 'row', replica, purpose: 'quorum' }
+}
+
+type HintProgress = 'awaited' | 'read' | 'timeout' | 'failed'
+
+/**
+ * The part of a read that asks the holders of hints. If a holder is late or fails, all replicas and all other holders are
+ * asked instead. A write that has a second copy is on one of them (docs/decisions/0042-silent-nodes.md).
+ */
+class HintReads {
+  readonly #setup: ReadSetup
+  readonly #questions: Question[]
+  /** By holder. One answer has the hints for all replicas. */
+  readonly #holders = new Map<string, HintProgress>()
+  /** By replica. */
+  readonly #covers = new Map<string, HintProgress>()
+  readonly #late = new Set<string>()
+
+  constructor(setup: ReadSetup, questions: Question[]) {
+    this.#setup = setup
+    this.#questions = questions
+  }
+
+  /** Asks the questions that are still missing for the hints of a replica, and returns how far their answers are. */
+  readFor({ replica, node }: Slot): HintProgress {
+    // The answer of the replica's fallback contains all its hints anyway.
+    const holders = this.#setup.hintHolders.get(replica)?.filter((id) => id !== node) ?? []
+    return worstOf(holders.map((holder) => this.#readOrCover(holder, replica)))
+  }
+
+  receive({ node, purpose }: Question, { kind }: ReadAnswer): void {
+    const isRead = kind === 'versions' || (purpose === 'holder' && maySkipHolder(kind))
+    const failure = kind === 'timeout' ? kind : 'failed'
+    const answers = purpose === 'holder' ? this.#holders : this.#covers
+    answers.set(node, isRead ? 'read' : failure)
+  }
+
+  /** Returns false if the holder has answered. */
+  markLate(holder: string): boolean {
+    this.#late.add(holder)
+    return this.#holders.get(holder) === 'awaited'
+  }
+
+  /** Either the holder or all the others are enough, so this fails only if both do. */
+  #readOrCover(holder: string, replica: string): HintProgress {
+    const own = this.#readHolder(holder, replica)
+    if (own === 'read' || (own === 'awaited' && !this.#late.has(holder))) return own
+    const others = this.#readAllBut(holder)
+    return others === 'read' || others === 'awaited' ? others : own
+  }
+
+  #readAllBut(holder: string): HintProgress {
+    const { replicas, hintHolders } = this.#setup
+    const isOther = (id: string) => id !== holder
+    const rows = replicas
+      .filter(isOther)
+      .map((id) =>
+        this.#once(this.#covers, { node: id, source: 'row', replica: id, purpose: 'cover' })
+      )
+    const hints = [...hintHolders].flatMap(([replica, holders]) =>
+      holders.filter(isOther).map((id) => this.#readHolder(id, replica))
+    )
+    return worstOf([...rows, ...hints])
+  }
+
+  #readHolder(node: string, replica: string): HintProgress {
+    return this.#once(this.#holders, { node, source: 'hints', replica, purpose: 'holder' })
+  }
+
+  /** Asks a node unless it was asked before, and returns how far its answer is. */
+  #once(answers: Map<string, HintProgress>, question: Question): HintProgress {
+    const known = answers.get(question.node)
+    if (known !== undefined) return known
+    answers.set(question.node, 'awaited')
+    this.#questions.push(question)
+    return 'awaited'
+  }
+}
+
+/** Several answers are awaited until all have arrived, and then they are read unless one has failed. */
+function worstOf(answers: readonly HintProgress[]): HintProgress {
+  if (answers.includes('awaited')) return 'awaited'
+  return answers.find((answer) => answer !== 'read') ?? 'read'
 }

@@ -1,146 +1,196 @@
 import { noBytes } from '../../../core/bytes.ts'
-import { AnnealError } from '../../../core/errors.ts'
+import { AnnealError, tryDecode } from '../../../core/errors.ts'
 import type { Trace } from '../../../core/trace.ts'
+import { noteWait } from '../../../core/trace.ts'
+import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import type { ReadRepair } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { encodeObject } from '../../../storage/versions/object-codec.ts'
+import { decodeForeignObject, encodeObject } from '../../../storage/versions/object-codec.ts'
 import type { Body } from '../../peers/codec/frames.ts'
-import type { CoordinatorContext } from '../coordinator-context.ts'
-import { epochRetriesMax } from '../coordinator-context.ts'
-import { mergeMetadataWith } from '../peer-outcome.ts'
+import { ownRequest, RequestDeadline, type RequestRecord } from '../../process/request-record.ts'
+import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
+import { preferredFirst } from '../preferred-replicas.ts'
 import { parseQuorum } from '../quorum.ts'
-import { mergeAtLeast } from './at-least.ts'
-import { chooseReader, forwardRead } from './forward-read.ts'
-import type { KeyRead, KeyReadOptions, KeyReadResult } from './key-read.ts'
-import { openReadRepair, repairTimeoutMs } from './open-read-repair.ts'
-import { QuorumRead } from './quorum-read.ts'
-import { EpochMismatch, type ReadAttempt, ReadDeadline } from './read-attempt.ts'
-import { ReadPlan } from './read-plan.ts'
+import { type Batch, placementIdOf, TickBatches } from '../tick-batches.ts'
+import {
+  EpochMismatch,
+  type KeyRead,
+  type KeyReadResult,
+  planReads,
+  ReadAttempt,
+  type ReadTerms
+} from './read-attempt.ts'
+import { openReadRepair, repairTimeoutMs } from './reconciliation.ts'
 import { ReplicaReader } from './replica-reader.ts'
-import { ResurrectionFilter } from './resurrection-filter.ts'
-import { StaleReplicas } from './stale-replicas.ts'
 
-/** Coordinates reads, as in section 4.5 of the Dynamo paper. A node that is no replica forwards a read if it can. */
+/** The least time that a replica gets for a forwarded read, before this node reads without it. */
+const patienceMsMin = 100
+
+/**
+ * Coordinates reads, as in section 4.5 of the Dynamo paper:
+ *
+ * 1. A node that is no replica forwards the read to one if it can.
+ * 2. The coordinator loads its own row.
+ * 3. At the end of the tick, the reads that share their replicas get one plan, and each starts its `QuorumRead`.
+ * 4. That asks R replicas, and merges their versions. The link sends the questions of a batch in one frame.
+ * 5. If the answers differ, a `Reconciliation` leaves out resurrected versions, and repairs the stale replicas.
+ */
 export class ReadCoordinator {
   readonly reader: ReplicaReader
   readonly #context: CoordinatorContext
   readonly #readRepair: ReadRepair
+  readonly #batches: TickBatches<ReadAttempt>
 
   constructor(context: CoordinatorContext) {
+    const { cluster, partitionOf } = context
     this.reader = new ReplicaReader(context)
     this.#context = context
     this.#readRepair = openReadRepair(context, context.config.readRepair)
+    this.#batches = new TickBatches(
+      context.timersAfterReads,
+      ({ read: { key, terms } }) =>
+        `${terms.r} ${placementIdOf(cluster.ring, partitionOf(key), key)}`,
+      (batch) => this.#start(batch)
+    )
   }
 
   /**
    * Reads a key from a quorum. Errors: `quorum_unavailable`, `timeout`, `stale`, `not_ready`, `overloaded`,
    * `bad_parameter`.
    */
-  async read(key: ObjectKey, options: KeyReadOptions): Promise<KeyReadResult> {
+  read(key: ObjectKey, terms: ReadTerms, request: RequestRecord): Promise<KeyReadResult> {
     const context = this.#context
-    const read = { ...options, key }
-    const deadline = new ReadDeadline(context.clock, read)
-    context.peers.noteClient()
-    const reader = read.atLeast === null && chooseReader(context, key)
-    const forwarded = reader && (await forwardRead(context, reader, read))
-    return forwarded || this.#run(read, this.#readRepair, deadline)
+    const read: KeyRead = { key, terms, request, readRepair: this.#readRepair, purpose: 'result' }
+    const replica = terms.atLeast === null ? chooseReplica(context, key) : null
+    if (replica === null) return this.#coordinate(read)
+    return forwardRead(context, replica, read).then((result) => result ?? this.#coordinate(read))
   }
 
-  /** Coordinates a read for a peer. Errors: as `read`; `overloaded` also for a large object. */
-  async answerForwarded(
-    request: Body<'coordinateRead'>,
-    trace?: Trace
+  /** Coordinates a read that a peer has forwarded. Errors: as `read`; `overloaded` also for a large object. */
+  async readForPeer(
+    { bucket, key: name, readQuorum, sloppy, timeoutMs }: Body<'coordinateRead'>,
+    trace: Trace | undefined
   ): Promise<Body<'readCoordinated'>> {
-    const key = keyOf(request.bucket, request.key)
-    const r = parseQuorum(request.readQuorum)
-    const read = { ...request, key, r, atLeast: null, isForwarded: true, trace }
-    this.#context.peers.noteClient()
-    const { versions, ...counts } = await this.#run(read, this.#readRepair)
+    const { versions, answered, asked, hinted, isSloppy } = await this.#coordinate({
+      key: keyOf(bucket, name),
+      terms: { r: parseQuorum(readQuorum), sloppy, atLeast: null },
+      request: { deadline: RequestDeadline.after(this.#context.clock, timeoutMs), trace },
+      readRepair: this.#readRepair,
+      purpose: 'peer'
+    })
     const object = versions.length === 0 ? noBytes : encodeObject(versions, 'whole')
-    return { ...counts, kind: 'readCoordinated', object }
-  }
-
-  /** A get, from the preference list to read repair. */
-  async #get(attempt: ReadAttempt, readRepair: ReadRepair): Promise<KeyReadResult> {
-    const context = this.#context
-    const { key, r, sloppy, atLeast, isStable } = attempt.read
-
-    // 1. Take the replicas from the key's preference list, and a fallback for each replica that is down.
-    const plan = new ReadPlan(context, key, r, sloppy)
-    const quorumRead = new QuorumRead(context, this.reader, attempt, plan)
-    const resurrections = new ResurrectionFilter(context, attempt, quorumRead.tally)
-    const stale = new StaleReplicas(context, key, quorumRead, resurrections, readRepair)
-    try {
-      // 2. Ask R replicas. Some reads ask all of them, in order to find the stale ones.
-      quorumRead.start(stale.asksAll)
-
-      // 3. Wait for R answers, and merge their versions.
-      const merged = await quorumRead.awaitQuorum()
-
-      // 4. Leave out the versions that were deleted and have come back from an old disk.
-      const versions =
-        atLeast === null
-          ? await resurrections.filter(merged)
-          : await mergeAtLeast(atLeast, merged, quorumRead, resurrections)
-
-      // 5. Answer.
-      const { asked, answered, hinted, isSloppy } = quorumRead.tally
-      if (isStable) await stale.stabilize(versions)
-      else if (readRepair.policy.mode === 'sync') await stale.repairBeforeAnswer()
-      return { versions, asked, answered, hinted, isSloppy }
-    } finally {
-      // 6. Read repair, also after a failure: wait for the remaining answers, and send the merged object to the stale replicas.
-      quorumRead.close()
-      void stale.repairAfterAllReplies()
-    }
+    return { kind: 'readCoordinated', object, answered, asked, hinted, isSloppy }
   }
 
   /**
    * Like `read`, but resolves only once the replicas that answered hold the result. If `r` is a majority, no later read
    * with a majority returns less. Errors: as `read`.
    */
-  readStable(key: ObjectKey, options: KeyReadOptions): Promise<KeyReadResult> {
-    const policy = { mode: 'sync', probability: 0, waitMs: options.timeoutMs } as const
-    this.#context.peers.noteClient()
-    return this.#run({ ...options, key, isStable: true }, openReadRepair(this.#context, policy))
+  readStable(key: ObjectKey, terms: ReadTerms, request: RequestRecord): Promise<KeyReadResult> {
+    const policy = { mode: 'sync', probability: 0, waitMs: Infinity } as const
+    const readRepair = openReadRepair(this.#context, policy)
+    return this.#coordinate({ key, terms, request, readRepair, purpose: 'stable' })
   }
 
   /** Reads the key from all reachable replicas and waits for their repair. Errors: as `read`. */
   async repairKey(key: ObjectKey): Promise<void> {
-    const { cluster, isRunning, partitionOf } = this.#context
+    const { cluster, clock, isRunning, partitionOf } = this.#context
     const upByLayout = cluster.ring.inForce.map(
       ({ replicas }) => replicas[partitionOf(key)]?.filter(isRunning).length ?? 0
     )
-    const r = Math.max(1, Math.min(...upByLayout))
-    // The shared read repair would skip this repair while it is busy.
-    const readRepair = openReadRepair(this.#context, {
-      mode: 'sync',
-      probability: 1,
-      waitMs: repairTimeoutMs
+    await this.#coordinate({
+      key,
+      terms: { r: Math.max(1, Math.min(...upByLayout)), sloppy: false, atLeast: null },
+      request: ownRequest(clock, repairTimeoutMs),
+      // The shared read repair would skip this repair while it is busy.
+      readRepair: openReadRepair(this.#context, { mode: 'sync', probability: 1, waitMs: Infinity }),
+      purpose: 'repair'
     })
-    await this.#run(
-      { key, r, timeoutMs: repairTimeoutMs, sloppy: false, atLeast: null, countsDamaged: true },
-      readRepair
-    )
   }
 
   /** Runs a read. After an `EpochMismatch`, it merges cluster metadata with that node and reads again on the newer ring. */
-  async #run(
-    read: KeyRead,
-    readRepair: ReadRepair,
-    deadline = new ReadDeadline(this.#context.clock, read)
-  ): Promise<KeyReadResult> {
-    const { cluster } = this.#context
+  async #coordinate(read: KeyRead): Promise<KeyReadResult> {
+    const context = this.#context
+    let { deadline } = read.request
+    context.peers.noteClient()
     for (let restarts = 0; ; restarts++) {
-      const { ring } = cluster
+      const { ring } = context.cluster
+      const position = restarts === epochRetriesMax ? 'last' : 'repeatable'
+      const attempt = new ReadAttempt(context, this.reader, read, deadline, position)
+      this.#batches.add(attempt)
       try {
-        return await this.#get({ read, deadline, isLast: restarts === epochRetriesMax }, readRepair)
+        return await attempt.result
       } catch (thrown) {
         if (!(thrown instanceof EpochMismatch)) throw AnnealError.from(thrown)
-        if (cluster.ring === ring)
-          await mergeMetadataWith(this.#context, thrown.node, deadline.leftMs)
+        deadline = attempt.deadline
+        if (context.cluster.ring === ring)
+          await context.peers.mergeMetadata(thrown.node, deadline.leftMs)
       }
     }
   }
+
+  #start(batch: Batch<ReadAttempt>): void {
+    let plan = null
+    for (const attempt of batch) {
+      try {
+        plan ??= planReads(this.#context, attempt.read)
+        attempt.start(plan)
+      } catch (thrown) {
+        attempt.fail(thrown)
+      }
+    }
+  }
+}
+
+/** Returns the replica of this region that should coordinate a read, or null if this node should. */
+function chooseReplica(context: CoordinatorContext, key: ObjectKey): string | null {
+  const { selfId, cluster, peers, slowPeers, hintStore } = context
+  const replicas = context.replicasOf(key)
+  if (replicas.includes(selfId)) return null
+  // The replica may be cut off from a holder of hints that this node can reach.
+  const partition = context.partitionOf(key)
+  const hasHints = (id: string) =>
+    hintStore.places.periodOf(id, partition) !== null ||
+    peers.reportedHintHolders(id, partition).length > 0
+  if (replicas.some(hasHints)) return null
+  const isFit = (id: string) => peers.isUp(id) && !cluster.isFar(id) && !slowPeers.has(id)
+  return preferredFirst(context, replicas.filter(isFit))[0] ?? null
+}
+
+/**
+ * Lets a replica coordinate a read. Resolves with null if it fails or is slow, whatever the cause, and if it needed fallbacks:
+ * it may be cut off from replicas that this node can reach. See docs/decisions/0099-forwarding.md.
+ */
+async function forwardRead(
+  { peers, slowPeers, clock, deadlines }: CoordinatorContext,
+  replica: string,
+  { key, terms, request }: KeyRead
+): Promise<KeyReadResult | null> {
+  const { trace } = request
+  const timeoutMs = request.deadline.leftMs
+  const body = {
+    kind: 'coordinateRead',
+    bucket: key.bucket,
+    key: key.key,
+    readQuorum: String(terms.r),
+    sloppy: terms.sloppy,
+    timeoutMs
+  } as const
+  const sentMs = clock.monotonic()
+  peers.noteClient()
+  const reading = peers.ask(replica, 'small', body, timeoutMs, { trace }).then((outcome) => {
+    // Late answers count too. Otherwise the estimate could not follow a rising load.
+    if (outcome.kind === 'readCoordinated') slowPeers.reading.observe(clock.monotonic() - sentMs)
+    return outcome
+  })
+  const patienceMs = Math.min(timeoutMs / 3, Math.max(patienceMsMin, 2 * slowPeers.reading.boundMs))
+  noteWait(trace, replica)
+  const outcome = await withTimeLimit(deadlines, patienceMs, reading)
+  // A replica is not slow if the request had no time left for it.
+  if (outcome === tooLate && timeoutMs > 0) slowPeers.add(replica)
+  if (outcome === tooLate || outcome.kind !== 'readCoordinated' || outcome.isSloppy) return null
+  const { object, answered, asked, hinted, isSloppy } = outcome
+  const versions = object.length === 0 ? [] : tryDecode(() => decodeForeignObject(object))
+  return versions === null ? null : { versions, answered, asked, hinted, isSloppy }
 }

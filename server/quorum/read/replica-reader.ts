@@ -1,5 +1,5 @@
 import { noBytes } from '../../../core/bytes.ts'
-import { AnnealError, DecodeError } from '../../../core/errors.ts'
+import { AnnealError, logIfBug, tryDecode } from '../../../core/errors.ts'
 import { LatencyHistogram } from '../../../core/latency-histogram.ts'
 import { type Trace, traceDisk } from '../../../core/trace.ts'
 import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
@@ -10,22 +10,22 @@ import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import { hashObject } from '../../../storage/versions/version.ts'
 import { peerWaitMs } from '../../peers/link-memory.ts'
 import type { Outcome } from '../../peers/link-requests.ts'
+import type { Hold } from '../../process/fair-share.ts'
+import type { RequestDeadline, RequestRecord } from '../../process/request-record.ts'
 import { reservedVersions, unreservedBytes } from '../../replica/replica-service.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { readFailureOf } from '../peer-outcome.ts'
-import type { ReadAnswer, VersionsAnswer } from './read-tally.ts'
+import type { Question, ReadAnswer, VersionsAnswer } from './quorum-read.ts'
 
-/** A read of one node's row or, with `fallback`, of the hints that it holds for the key. */
-export interface NodeRead {
-  readonly node: string
+/** A read of one node's row, or of the hints that it holds for the key. */
+export interface NodeRead extends Pick<Question, 'node' | 'source'> {
   readonly key: ObjectKey
-  readonly fallback: boolean
-  readonly deadlineMs: number
+  readonly deadline: RequestDeadline
   /** A copy that the coordinator has. A peer with an equal one answers "same" and sends no object. */
   readonly own: VersionsAnswer | null
   /** The memory that the coordinator has reserved for a large object, or 0. */
   readonly reservedBytes: number
-  readonly trace?: Trace | undefined
+  readonly trace: Trace | undefined
 }
 
 /** `withheld`: the node's object is large, and exceeds the reservation. */
@@ -52,47 +52,52 @@ export class ReplicaReader {
   /** How long a read waits for these replicas before it asks one more. */
   speculationDelayMs(asked: readonly string[]): number {
     const { peers, cluster } = this.#context
-    const far = asked.filter((id) => cluster.isFar(id))
-    const farMs = Math.max(0, ...far.map((id) => peers.roundTripTo(id).boundMs))
+    let farMs = 0
+    for (const id of asked) {
+      if (cluster.isFar(id)) farMs = Math.max(farMs, peers.roundTripTo(id).boundMs)
+    }
     return farMs + Math.min(speculationMaxMs, Math.max(speculationMinMs, this.#slowMs * 2))
   }
 
-  /** Reads from one node. It answers at once from this node's cache, and otherwise by the deadline. */
-  read(read: NodeRead): NodeAnswer | Promise<NodeAnswer> {
-    const { selfId, store, hintStore } = this.#context
-    if (read.node !== selfId) return this.#readPeer(read)
-    const use = () => this.#readLocal(read)
+  /** Reads from this node. It answers at once from the cache, and otherwise waits for the disk without a limit. It never fails. */
+  readHere(read: NodeRead): NodeAnswer | Promise<NodeAnswer> {
+    const { store, hintStore } = this.#context
     const values = (row: Row) => reservedVersions(row, read.reservedBytes)
-    const answer = read.fallback
-      ? hintStore.withAllHints(read.key, use)
-      : store.withRows(read.key, { row: true, values }, use)
-    return answer instanceof Promise ? this.#awaitDisk(read, answer) : answer
+    try {
+      const answer =
+        read.source === 'hints'
+          ? hintStore.withAllHints(read.key, () => this.#ownHints(read))
+          : store.withRows(read.key, { row: true, values }, () => this.#ownRow(read))
+      if (!(answer instanceof Promise)) return answer
+      return traceDisk(read.trace, answer).catch((thrown) => this.#failureOf(thrown))
+    } catch (thrown) {
+      return this.#failureOf(thrown)
+    }
   }
 
-  async #readPeer(read: NodeRead): Promise<NodeAnswer> {
+  /** Reads from a peer. It calls back once, by the deadline, and possibly before it returns. */
+  readPeer(read: NodeRead, onAnswer: (answer: NodeAnswer) => void): void {
     const { peers, cluster, clock } = this.#context
-    const { node, fallback, own, reservedBytes, trace } = read
-    const { bucket, key } = read.key
-    const objectHash = own?.objectHash ?? noBytes
+    const { node, own, reservedBytes, trace } = read
     const sentMs = clock.monotonic()
-    const leftMs = read.deadlineMs - sentMs
+    const leftMs = read.deadline.atMs - sentMs
     const isLarge = reservedBytes > 0
-    const waitMs = isLarge ? peerWaitMs(leftMs) : 0
     const request = {
       kind: 'read',
-      bucket,
-      key,
-      objectHash,
-      fallback,
+      bucket: read.key.bucket,
+      key: read.key.key,
+      objectHash: own?.objectHash ?? noBytes,
+      fallback: read.source === 'hints',
       reservedBytes,
-      waitMs
+      waitMs: isLarge ? peerWaitMs(leftMs) : 0
     } as const
+    const onOutcome = (outcome: Outcome) => {
+      const isUsual = outcome.kind === 'readReply' && !isLarge && !cluster.isFar(node)
+      if (isUsual) this.#observe(clock.monotonic() - sentMs)
+      onAnswer(toAnswer(outcome, own))
+    }
     // A large object would block the small channel.
-    const channel = isLarge ? 'bulk' : 'small'
-    const outcome = await peers.ask(node, channel, request, leftMs, { trace })
-    const isUsual = outcome.kind === 'readReply' && !isLarge && !cluster.isFar(node)
-    if (isUsual) this.#observe(clock.monotonic() - sentMs)
-    return toAnswer(outcome, own)
+    peers.request(node, isLarge ? 'bulk' : 'small', request, leftMs, onOutcome, { trace })
   }
 
   #observe(durationMs: number): void {
@@ -103,40 +108,30 @@ export class ReplicaReader {
     }
   }
 
-  async #awaitDisk(read: NodeRead, answer: Promise<NodeAnswer>): Promise<NodeAnswer> {
-    const { deadlines, clock } = this.#context
-    try {
-      const leftMs = read.deadlineMs - clock.monotonic()
-      const loaded = await withTimeLimit(deadlines, leftMs, traceDisk(read.trace, answer))
-      return loaded === tooLate ? { kind: 'timeout' } : loaded
-    } catch (thrown) {
-      return { kind: AnnealError.from(thrown).code === 'overloaded' ? 'overloaded' : 'failed' }
-    }
+  #ownRow({ key, reservedBytes }: NodeRead): NodeAnswer {
+    const { store, standings } = this.#context
+    if (!standings.may('serve', key)) return { kind: 'not_ready' }
+    const row = store.read(key)
+    const mayLackWrites = standings.mayLackWrites(key)
+    if (row === null) return { ...absent, mayLackWrites }
+    const bytes = unreservedBytes(row.versions, reservedBytes)
+    if (bytes > 0) return { kind: 'withheld', bytes }
+    const versions = store.withValues(key, row.versions)
+    return { kind: 'versions', versions, objectHash: row.objectHash, mayLackWrites }
   }
 
-  #readLocal({ key, fallback, reservedBytes }: NodeRead): NodeAnswer {
-    const { store, hintStore, standings } = this.#context
-    try {
-      if (fallback) {
-        const versions = hintStore.heldFor(key)
-        const bytes = unreservedBytes(versions, reservedBytes)
-        if (bytes > 0) return { kind: 'withheld', bytes }
-        return { kind: 'versions', versions, objectHash: hashObject(versions) }
-      }
-      if (!standings.may('serve', key)) return { kind: 'not_ready' }
-      const row = store.read(key)
-      const mayLackWrites = standings.mayLackWrites(key)
-      if (row === null) return { ...absent, mayLackWrites }
-      const bytes = unreservedBytes(row.versions, reservedBytes)
-      if (bytes > 0) return { kind: 'withheld', bytes }
-      const versions = store.withValues(key, row.versions)
-      return { kind: 'versions', versions, objectHash: row.objectHash, mayLackWrites }
-    } catch (thrown) {
-      if (thrown instanceof DamagedRowError) return { kind: 'damaged' }
-      // The store has failed and this node is about to stop. Other replicas can still answer.
-      if (thrown instanceof AnnealError) return { kind: 'failed' }
-      throw thrown
-    }
+  #ownHints({ key, reservedBytes }: NodeRead): NodeAnswer {
+    const versions = this.#context.hintStore.heldFor(key)
+    const bytes = unreservedBytes(versions, reservedBytes)
+    if (bytes > 0) return { kind: 'withheld', bytes }
+    return { kind: 'versions', versions, objectHash: hashObject(versions) }
+  }
+
+  /** Even if the store has failed and this node is about to stop, the other replicas can still answer. */
+  #failureOf(thrown: unknown): ReadAnswer {
+    if (thrown instanceof DamagedRowError) return { kind: 'damaged' }
+    logIfBug(this.#context.log, thrown)
+    return { kind: AnnealError.from(thrown).code === 'overloaded' ? 'overloaded' : 'failed' }
   }
 }
 
@@ -145,19 +140,96 @@ function toAnswer(outcome: Outcome, own: VersionsAnswer | null): NodeAnswer {
   const { object, watermark, mayLackWrites } = outcome
   if (outcome.damaged) return { kind: 'damaged' }
   if (outcome.withheldBytes > 0) return { kind: 'withheld', bytes: outcome.withheldBytes }
-  if (outcome.same) return own ? { ...own, mayLackWrites } : { kind: 'failed' }
+  if (outcome.same) {
+    if (own === null) return { kind: 'failed' }
+    return { kind: 'versions', versions: own.versions, objectHash: own.objectHash, mayLackWrites }
+  }
   if (object.length === 0) return { ...absent, watermark, mayLackWrites }
-  try {
-    const versions = decodeForeignObject(object)
-    return {
-      kind: 'versions',
-      versions,
-      objectHash: hashObject(versions),
-      watermark,
-      mayLackWrites
+  const versions = tryDecode(() => decodeForeignObject(object))
+  if (versions === null) return { kind: 'failed' }
+  return { kind: 'versions', versions, objectHash: hashObject(versions), watermark, mayLackWrites }
+}
+
+/**
+ * Fetches the copies that nodes have withheld from one read because they are large. It reserves memory for each copy
+ * first, and holds that memory until `release`.
+ */
+export class LargeCopies {
+  readonly #context: CoordinatorContext
+  readonly #reader: ReplicaReader
+  readonly #caller: RequestRecord['caller']
+  readonly #request: Hold
+  readonly #holds: Hold[] = []
+  /** The holds that wait for memory on this node. */
+  readonly #waiting = new Set<Hold>()
+  #state: 'mayWait' | 'mayNotWait' | 'released' = 'mayWait'
+  /** The first fetch of a replica's row. Further peers wait for it, because an equal copy need not be sent. */
+  #first: Promise<ReadAnswer> | null = null
+
+  constructor(context: CoordinatorContext, reader: ReplicaReader, request: RequestRecord) {
+    this.#context = context
+    this.#reader = reader
+    this.#caller = request.caller
+    this.#request = context.memory.partOf(request.memory)
+  }
+
+  get waitsForMemory(): boolean {
+    return this.#waiting.size > 0
+  }
+
+  /** Repeats a read whose object of `bytes` was withheld. */
+  fetch(read: NodeRead, bytes: number): Promise<ReadAnswer> {
+    const isPeer = read.node !== this.#context.selfId
+    if (this.#first !== null && isPeer) return this.#fetchIfDifferent(this.#first, read, bytes)
+    const fetching = this.#reserveAndRead(read, bytes)
+    if (read.source === 'row') this.#first ??= fetching
+    return fetching
+  }
+
+  /** From now on, a fetch that finds no free memory ends as `overloaded`. */
+  stopWaiting(): void {
+    if (this.#state === 'mayWait') this.#state = 'mayNotWait'
+    for (const hold of this.#waiting) hold.release()
+  }
+
+  /** Frees the memory of all copies. No further copy is fetched. */
+  release(): void {
+    this.#state = 'released'
+    for (const hold of this.#holds.splice(0)) hold.release()
+  }
+
+  async #fetchIfDifferent(fetching: Promise<ReadAnswer>, read: NodeRead, bytes: number) {
+    // The node of the first fetch may have stopped, and the others must still have time to answer.
+    const first = await withTimeLimit(this.#context.deadlines, read.deadline.leftMs / 2, fetching)
+    if (first === tooLate || first.kind !== 'versions' || first === read.own)
+      return this.#reserveAndRead(read, bytes)
+    const comparing = { ...read, own: first }
+    const answer = await this.#read(comparing)
+    return answer.kind === 'withheld' ? this.#reserveAndRead(comparing, answer.bytes) : answer
+  }
+
+  async #reserveAndRead(read: NodeRead, bytes: number): Promise<ReadAnswer> {
+    const hold = this.#request.part()
+    this.#holds.push(hold)
+    // The object may grow between two attempts.
+    for (let reservedBytes = bytes; this.#state !== 'released'; ) {
+      // The wait ends before the deadline, so that the client learns that memory was short.
+      const waitMs = this.#state === 'mayWait' ? peerWaitMs(read.deadline.leftMs) : 0
+      this.#waiting.add(hold)
+      const hasRoom = await hold.reserve(reservedBytes - hold.amount, waitMs)
+      this.#waiting.delete(hold)
+      // `stopWaiting` may have released the hold just after its grant.
+      if (!hasRoom || hold.amount === 0 || this.#caller?.isConnected === false) break
+      const answer = await this.#read({ ...read, reservedBytes })
+      if (answer.kind !== 'withheld') return answer
+      if (answer.bytes <= reservedBytes) return { kind: 'failed' }
+      reservedBytes = answer.bytes
     }
-  } catch (thrown) {
-    if (thrown instanceof DecodeError) return { kind: 'failed' }
-    throw thrown
+    return { kind: 'overloaded' }
+  }
+
+  #read(read: NodeRead): NodeAnswer | Promise<NodeAnswer> {
+    if (read.node === this.#context.selfId) return this.#reader.readHere(read)
+    return new Promise((resolve) => this.#reader.readPeer(read, resolve))
   }
 }

@@ -1,6 +1,7 @@
 /** The read before a patch, by which a coordinator learns that its row is no old copy. See docs/internals/documents.md. */
 
 import { logIfBug } from '../../../core/errors.ts'
+import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import { isMetBy } from '../../../ring/quorum.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { Confirmation } from '../../../storage/documents/apply-patches.ts'
@@ -10,13 +11,14 @@ import { rowOnly } from '../../../storage/rows/row-loader.ts'
 import { expiredStates } from '../../../storage/versions/lifetime.ts'
 import { contextOf, hasDot, type Versions } from '../../../storage/versions/version.ts'
 import { isOfIncarnation } from '../../../storage/versions/version-vector.ts'
+import { RequestDeadline } from '../../process/request-record.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { resolveQuorum } from '../quorum.ts'
 import { mayHaveHints } from '../read/hint-holders.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import type { KeyWrite } from './key-write.ts'
 
-/** The reads take at most this share of a patch's timeout. */
+/** The reads take at most this share of a patch's time. */
 const waitShare = 0.25
 /** A patch whose quorum needs no other node waits only this long, unless its row is crowded. */
 const hastyWaitMs = 50
@@ -41,23 +43,19 @@ export async function confirmDocument(
 ): Promise<Confirmation | null> {
   const { store, clock, local, watermarks, partitionOf } = context
   const { key } = write
+  const { leftMs } = write.request.deadline
   const startedMs = clock.monotonic()
-  const memory = context.memory.partOf(write.memory)
+  const memory = context.memory.partOf(write.request.memory)
   let confirmation: Confirmation | null = null
   try {
-    const held = await store.withRows(key, rowOnly, () => store.read(key)?.versions ?? [])
+    const loading = store.withRows(key, rowOnly, () => store.read(key)?.versions ?? [])
+    const held = await withTimeLimit(context.deadlines, leftMs, Promise.resolve(loading))
+    if (held === tooLate) return null
+    const patienceMs = Math.ceil(patienceMsOf(context, write, held, leftMs))
+    const deadline = new RequestDeadline(clock, startedMs, patienceMs, 'chosen')
     const read = async (r: QuorumSpec) => {
-      const timeoutMs = Math.max(
-        1,
-        Math.ceil(startedMs + patienceMsOf(context, write, held) - clock.monotonic())
-      )
-      const { versions } = await reads.read(key, {
-        r,
-        timeoutMs,
-        sloppy: false,
-        atLeast: null,
-        memory
-      })
+      const terms = { r, sloppy: false, atLeast: null }
+      const { versions } = await reads.read(key, terms, { deadline, memory })
       if (!versions.every(({ dot }) => hasDot(held, dot))) await local.tryReceive(key, versions)
       return versions
     }
@@ -101,10 +99,11 @@ function witnessesOf(
 
 function patienceMsOf(
   context: CoordinatorContext,
-  { key, w, localRegion, timeoutMs }: KeyWrite,
-  held: Versions
+  { key, terms }: KeyWrite,
+  held: Versions,
+  leftMs: number
 ): number {
-  const quorum = resolveQuorum(context, 'w', w, context.partitionOf(key), localRegion)
+  const quorum = resolveQuorum(context, 'w', terms.w, context.partitionOf(key), terms.localRegion)
   const isHasty = held.length <= uncrowdedMax && isMetBy(quorum, (id) => id === context.selfId)
-  return Math.min(timeoutMs * waitShare, isHasty ? hastyWaitMs : timeoutMs)
+  return Math.min(leftMs * waitShare, isHasty ? hastyWaitMs : leftMs)
 }

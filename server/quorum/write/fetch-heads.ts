@@ -24,12 +24,12 @@ export async function fetchHeads(
   write: KeyWrite
 ): Promise<Write> {
   mark('a coordinator fetches the heads of a context')
-  const { key, timeoutMs, sloppy, memory } = write
+  const { key, terms, request } = write
   const change = withoutStamp(write.change)
   // A later timestamp would satisfy a read in an `lww` bucket, but it does not tell what the heads superseded.
   const atLeast = { context: change.context, headsOnly: true, timeMs: Infinity }
   try {
-    const { versions } = await reads.read(key, { r: 'one', timeoutMs, sloppy, atLeast, memory })
+    const { versions } = await reads.read(key, { r: 'one', sloppy: terms.sloppy, atLeast }, request)
     if (mayOutliveHeads(context, key, change, versions)) throw staleContext()
     const received = versions.length === 0 ? null : await context.local.receive(key, versions, null)
     if (received?.kind === 'refused') throw staleContext()

@@ -1,12 +1,12 @@
-/** Both ends of the request that forwards a write to its coordinator. */
+/** Both ends of the two requests that forward a write to its coordinator. */
 
 import { ByteReader, ByteWriter, noBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
-import { AnnealError, DecodeError } from '../../../core/errors.ts'
-import { siblingsCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
-import type { Trace } from '../../../core/trace.ts'
+import { checkInput } from '../../../core/errors.ts'
+import { smallMessageBytesMax } from '../../../core/limits.ts'
 import { decodePatch, encodePatch } from '../../../storage/documents/patch.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
+import { typeOf } from '../../../storage/rows/stored-bucket.ts'
 import {
   checkForeignContent,
   decodeForeignObject,
@@ -26,33 +26,50 @@ import {
   withoutStamp
 } from '../../../storage/versions/write.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
-import { decodeDetails } from '../../peers/codec/failure-details.ts'
-import type { Coordinated, CoordinateRequest } from '../../peers/codec/frames.ts'
+import type { Body, ForwardedWrite } from '../../peers/codec/frames.ts'
 import type { Cancellation, Outcome } from '../../peers/link-requests.ts'
-import type { Hold } from '../../process/fair-share.ts'
+import type { RequestOrigin } from '../../peers/peer-acceptor.ts'
+import { RequestDeadline } from '../../process/request-record.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { failureReasonOf } from '../peer-outcome.ts'
 import { parseQuorum } from '../quorum.ts'
-import { mayCoordinate, roleFor } from './fitness.ts'
-import type { KeyWrite, WriteResult } from './key-write.ts'
-import { cannotCoordinate, notStored, startedTooLate, unknownOutcome } from './write-errors.ts'
+import {
+  type KeyWrite,
+  mayCoordinate,
+  roleFor,
+  type StampedResult,
+  type WriteResult
+} from './key-write.ts'
+import { cannotCoordinate, startedTooLate } from './write-errors.ts'
 
 /** After a process pause, a node refuses forwarded writes that are older than this. */
 const ageAfterPauseMsMax = 1000
+const noContent = { value: noBytes, contentType: '', meta: [] }
+const noPatch = { operations: [], ttlMs: null, defaultTtlMs: 0, observed: null }
 
-/** Sends a write to a coordinator, which must start it within its timeout or not at all. */
+/** Returns a write as the first step sends it: with its context and its expiries, but without its values or operations. */
+export function withoutValues(write: Write): Write {
+  if (write.kind === 'patch')
+    return { ...write, group: { patches: [noPatch], refusals: new Map() } }
+  if (write.kind !== 'put') return write
+  const siblings = write.siblings.map(({ expiresAtMs }) => ({ ...noContent, expiresAtMs }))
+  return { ...write, ...noContent, siblings }
+}
+
+/** Sends a step of a write to a coordinator, which must start it by the deadline or not at all. */
 export function sendWrite(
   { peers, selfId, regionOf, replicasOf }: CoordinatorContext,
   target: string,
-  write: KeyWrite,
-  cancellation?: Cancellation
+  kind: ForwardedWrite['kind'],
+  { key, change, terms, request }: KeyWrite,
+  cancellation: Cancellation
 ): Promise<Outcome> {
-  const { key, change, w, timeoutMs, sloppy, returnObject, witness, trace } = write
+  const { w, sloppy, returnObject } = terms
+  const { trace } = request
+  const timeoutMs = request.deadline.leftMs
   const given = withoutStamp(change)
   const put = given.kind === 'put' ? given : null
   const patch = given.kind === 'patch' ? given.group.patches[0] : undefined
-  const request: CoordinateRequest = {
-    kind: 'coordinate',
+  const fields = {
     bucket: key.bucket,
     key: key.key,
     tombstone: kindOfWrite(given) === 'delete',
@@ -73,51 +90,47 @@ export function sendWrite(
     timeoutMs,
     notAfterMs: Math.ceil(peers.clockOf(target) + timeoutMs),
     patch: patch === undefined ? noBytes : encodePatch(patch),
-    stamp: change.kind === 'stamped' ? encodeStamp(change.stamp) : noBytes,
-    onlyStamp: write.onlyStamp === true,
-    readQuorum: String(write.readQuorum ?? ''),
-    witness: witness?.node ?? '',
-    writeId: witness?.writeId ?? noBytes
+    stamp: change.kind === 'stamped' ? encodeStamp(change.stamp) : noBytes
   }
-  const channel = returnObject || bytesOfWrite(change) > smallMessageBytesMax ? 'bulk' : 'small'
-  const options = channel === 'bulk' ? { cancellation, trace } : { trace }
-  return peers.ask(target, channel, request, timeoutMs, options)
+  if (kind === 'stamp') return peers.ask(target, 'small', { kind, ...fields }, timeoutMs, { trace })
+  const isLarge = returnObject || bytesOfWrite(change) > smallMessageBytesMax
+  const options = isLarge ? { cancellation, trace } : { trace }
+  return peers.ask(target, isLarge ? 'bulk' : 'small', { kind, ...fields }, timeoutMs, options)
 }
 
-/** Decodes a forwarded write, or throws if this node must not coordinate it. It is never forwarded again. */
+/** Decodes a step of a forwarded write. Errors: DecodeError; a refusal if this node must not coordinate the write. */
 export function acceptForwarded(
   context: CoordinatorContext,
-  request: CoordinateRequest,
-  memory: Hold,
-  trace?: Trace
+  request: ForwardedWrite,
+  { memory, trace }: Pick<RequestOrigin, 'memory' | 'trace'>
 ): KeyWrite {
   const { selfId, hints, clock, peers } = context
-  const { timeoutMs, writeQuorum } = request
+  const { timeoutMs, notAfterMs } = request
+  checkInput(typeOf(request) !== 'consistent', 'a forwarded write of a consistent key')
   const nowMs = clock.monotonic()
   // A sender that lost its link to a paused node gave up then, before its timeout.
   const marginMs = peers.wasPaused ? Math.max(0, timeoutMs - ageAfterPauseMsMax) : 0
-  if (nowMs > request.notAfterMs - marginMs) {
+  if (nowMs > notAfterMs - marginMs) {
     mark('a forwarded write arrives too late')
     throw startedTooLate(selfId)
   }
-  const change = changeOf(request)
+  const startedMs = Math.min(nowMs, notAfterMs - timeoutMs)
   const key = keyOf(request.bucket, request.key)
   const write: KeyWrite = {
     key,
-    change,
-    w: parseQuorum(writeQuorum),
-    timeoutMs,
-    wantedMs: nowMs,
-    stillWanted: undefined,
-    memory,
-    trace,
-    notAfterMs: request.notAfterMs,
-    sloppy: !request.strict,
-    returnObject: request.returnObject,
-    onlyStamp: request.onlyStamp,
-    witness: request.witness ? { node: request.witness, writeId: request.writeId } : undefined,
-    readQuorum: request.readQuorum ? parseQuorum(request.readQuorum) : undefined,
-    localRegion: request.localRegion || undefined
+    change: changeOf(request),
+    terms: {
+      w: parseQuorum(request.writeQuorum),
+      localRegion: request.localRegion || undefined,
+      sloppy: !request.strict,
+      returnObject: request.returnObject
+    },
+    request: {
+      deadline: new RequestDeadline(clock, startedMs, timeoutMs, 'chosen'),
+      memory,
+      trace
+    },
+    wantedMs: nowMs
   }
   const mayStore = roleFor(context, key) === 'replica' || (request.asFallback && hints !== null)
   if (mayStore && mayCoordinate(context, write)) return write
@@ -125,22 +138,21 @@ export function acceptForwarded(
 }
 
 /** Errors: DecodeError. */
-function changeOf(request: CoordinateRequest): Write {
+function changeOf(request: ForwardedWrite): Write {
   const { value, contentType, meta, siblings, tombstone, coversAllHeld } = request
   checkForeignContent(request)
-  if (siblings.length > (tombstone ? 0 : siblingsCeiling)) {
-    throw new DecodeError(`a write with ${siblings.length} further siblings`)
-  }
+  checkInput(!tombstone || siblings.length === 0, 'a delete with further siblings')
   for (const sibling of siblings) checkForeignContent(sibling)
-  if (request.onlyStamp && bytesOfValues(request) > 0)
-    throw new DecodeError('a request for a stamp with a value')
+  checkInput(
+    request.kind === 'coordinate' || bytesOfValues(request) + request.stamp.length === 0,
+    'a request for a stamp with a value or a stamp'
+  )
   const seen: WriteContext = {
     ...contextFromBytes(request.context),
     contextExtent: request.headsOnly ? 'heads' : 'whole'
   }
   if (request.patch.length > 0) {
-    if (request.stamp.length > 0 || request.onlyStamp || request.witness)
-      throw new DecodeError('a patch with a stamp')
+    checkInput(request.stamp.length === 0, 'a patch with a stamp')
     const group = { patches: [decodePatch(request.patch)], refusals: new Map() }
     return { kind: 'patch', group, deletesDocument: tombstone, ...seen }
   }
@@ -153,37 +165,60 @@ function changeOf(request: CoordinateRequest): Write {
   return { kind: 'stamped', stamp: decodeStamp(request.stamp, 1 + siblings.length), write }
 }
 
-export function toResponse(result: WriteResult): Coordinated {
-  const object = result.versions === null ? noBytes : encodeObject(result.versions, 'whole')
-  const stamp = result.stamp ? encodeStamp(result.stamp) : noBytes
-  return { ...result, kind: 'coordinated', context: contextToBytes(result), object, stamp }
+export function encodeStamped(stamped: StampedResult | null): Body<'stamped'> {
+  if (stamped === null)
+    return { kind: 'stamped', stamp: noBytes, context: noBytes, headsOnly: false }
+  const { stamp, headsOnly } = stamped
+  return { kind: 'stamped', stamp: encodeStamp(stamp), context: contextToBytes(stamped), headsOnly }
 }
 
-export function toResult(reply: Coordinated, coordinator: string, write: KeyWrite) {
-  const isStamp = write.onlyStamp || reply.stamp.length > 0
-  const versions = write.returnObject && !isStamp ? decodeForeignObject(reply.object) : null
-  const given = withoutStamp(write.change)
-  const count = given.kind === 'put' ? 1 + given.siblings.length : 1
-  const stamp = isStamp ? decodeStamp(reply.stamp, count) : undefined
-  return { ...reply, ...contextFromBytes(reply.context), coordinator, versions, stamp }
+/** Decodes the answer to the first step of a write. Returns null if it has no stamp. Errors: DecodeError. */
+export function decodeStamped(reply: Body<'stamped'>, write: Write): StampedResult | null {
+  if (reply.stamp.length === 0) return null
+  checkInput(write.kind !== 'patch', 'a stamp for a patch')
+  const stamp = decodeStamp(reply.stamp, write.kind === 'put' ? 1 + write.siblings.length : 1)
+  const { context, contextTimeMs } = contextFromBytes(reply.context)
+  return { stamp, context, contextTimeMs, headsOnly: reply.headsOnly }
 }
 
-/** Turns the outcome of a forwarded write that has failed into the client's error. */
-export function toError(
-  outcome: Outcome,
-  target: string,
-  { timeoutMs, onlyStamp }: KeyWrite
-): AnnealError {
-  if (outcome.kind === 'failure' && outcome.code !== 'epoch') {
-    return new AnnealError(outcome.code, outcome.message, decodeDetails(outcome.details))
+export function encodeCoordinated(result: WriteResult): Body<'coordinated'> {
+  const { contentHash, answered, asked, hinted, headsOnly, expiresAtMs, versions } = result
+  const object = versions === null ? noBytes : encodeObject(versions, 'whole')
+  const context = contextToBytes(result)
+  return {
+    kind: 'coordinated',
+    context,
+    contentHash,
+    answered,
+    asked,
+    object,
+    hinted,
+    headsOnly,
+    expiresAtMs
   }
-  const reason = failureReasonOf(outcome)
-  // The link's queue was full, so the request was never sent.
-  if (reason === 'overloaded') return startedTooLate(target)
-  const what = reason === 'lost' ? 'disconnected' : `did not answer within ${timeoutMs} ms`
-  const effect = onlyStamp ? 'nothing was written; retry' : unknownOutcome
-  const error = new AnnealError('timeout', `the coordinator, node ${target}, ${what}: ${effect}`)
-  return onlyStamp ? notStored(error) : error
+}
+
+/** Errors: DecodeError. */
+export function decodeCoordinated(
+  reply: Body<'coordinated'>,
+  coordinator: string,
+  { terms }: KeyWrite
+): WriteResult {
+  const { contentHash, answered, asked, hinted, headsOnly, expiresAtMs } = reply
+  const { context, contextTimeMs } = contextFromBytes(reply.context)
+  const versions = terms.returnObject ? decodeForeignObject(reply.object) : null
+  return {
+    asked,
+    answered,
+    hinted,
+    context,
+    headsOnly,
+    contextTimeMs,
+    contentHash,
+    expiresAtMs,
+    coordinator,
+    versions
+  }
 }
 
 type TimedContext = Pick<WriteContext, 'context' | 'contextTimeMs'>

@@ -1,90 +1,154 @@
+import { assert } from '../../../core/assert.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { peerBytesPerMsMin } from '../../../core/limits.ts'
+import { sum } from '../../../core/lists.ts'
+import { increaseCount } from '../../../core/maps.ts'
 import { noteWait } from '../../../core/trace.ts'
-import { tooLate } from '../../../core/waiting.ts'
+import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
+import { typeOf } from '../../../storage/rows/stored-bucket.ts'
+import { bytesOfWrite } from '../../../storage/versions/write.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
+import { decodeDetails } from '../../peers/codec/failure-details.ts'
 import { Cancellation, type Outcome } from '../../peers/link-requests.ts'
-import type { CoordinatorContext } from '../coordinator-context.ts'
-import { failureReasonOf, mergeMetadataWith } from '../peer-outcome.ts'
+import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
+import { failureReasonOf } from '../peer-outcome.ts'
+import { preferredFirst } from '../preferred-replicas.ts'
 import { resolveQuorum } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
-import { TaskSet } from '../task-set.ts'
-import { CoordinatorChoice } from './coordinator-choice.ts'
-import { sendWrite, toError, toResult } from './forwarding-protocol.ts'
-import type { Coordinate, KeyWrite, WriteResult } from './key-write.ts'
-import { isRepeatable } from './stamps.ts'
+import { fallbackCandidates, mayFallbackCoordinate } from '../sloppy-quorum.ts'
+import {
+  decodeCoordinated,
+  decodeStamped,
+  sendWrite,
+  withoutValues
+} from './forwarding-protocol.ts'
+import { type KeyWrite, mayCoordinate, type StampedResult, type WriteResult } from './key-write.ts'
 import {
   isRefusal,
-  localErrors,
   notStored,
   startedTooLate,
   timedOutBeforeStart,
   unknownOutcome
 } from './write-errors.ts'
 
-/** A write that has lost this many coordinators may be the cause, so it goes to no further one. */
-const lostCoordinatorsMax = 2
-
-interface ForwardingTerms {
-  /** Carries out the write if this node is the best coordinator. */
-  readonly coordinateHere: Coordinate
-  readonly deadlineMs: number
-  /** The replica that has stamped the write. */
-  readonly stamper: string | null
-  /** A coordinator that got the write before this step, and has failed or is silent. */
-  readonly suspect: string | undefined
+/** The two steps on this node. It takes one if it is the best coordinator that is left. */
+interface LocalSteps {
+  readonly stamp: (write: KeyWrite) => Promise<StampedResult | null>
+  readonly coordinate: (write: KeyWrite) => Promise<WriteResult>
 }
 
-/** The coordinator that got the write last, and the monotonic time at which it counts as silent. */
+/**
+ * Forwards a write so that it takes effect once, however many coordinators get it (docs/decisions/0099-forwarding.md).
+ *
+ * 1. It asks for a stamp, which fixes the version. That stores nothing, so it goes on with the next node if one is silent.
+ * 2. It sends the write to the node that has answered. With a stamp, every attempt stores the same version, so this step
+ *    goes on too. A patch has no stamp, and neither has a write on a fallback. They go on only after a refusal.
+ *
+ * Errors: those of `WriteCoordinator.write`.
+ */
+export async function forwardWrite(
+  context: CoordinatorContext,
+  write: KeyWrite,
+  here: LocalSteps
+): Promise<WriteResult> {
+  const { change } = write
+  const { node, result: stamped } = await new Offers(context, {
+    kind: 'stamp',
+    write: { ...write, change: withoutValues(change) },
+    first: null,
+    here: here.stamp,
+    decode: (outcome) => (outcome.kind === 'stamped' ? decodeStamped(outcome, change) : undefined)
+  }).run()
+
+  let stored = write
+  if (stamped !== null) {
+    assert(change.kind === 'put' || change.kind === 'delete', 'only a plain write has a stamp')
+    stored = { ...write, change: { kind: 'stamped', stamp: stamped.stamp, write: change } }
+  }
+  const { result } = await new Offers(context, {
+    kind: 'coordinate',
+    write: stored,
+    first: node,
+    here: here.coordinate,
+    decode: (outcome, coordinator) =>
+      outcome.kind === 'coordinated' ? decodeCoordinated(outcome, coordinator, write) : undefined
+  }).run()
+  if (stamped === null) return result
+  const { context: seen, headsOnly, contextTimeMs } = stamped
+  return { ...result, context: seen, headsOnly, contextTimeMs }
+}
+
+interface Step<T> {
+  readonly kind: 'stamp' | 'coordinate'
+  readonly write: KeyWrite
+  /** The node that has answered the first step. It is asked first. */
+  readonly first: string | null
+  readonly here: (write: KeyWrite) => Promise<T>
+  /** Returns undefined if the outcome is a failure. Errors: DecodeError. */
+  readonly decode: (outcome: Outcome, node: string) => T | undefined
+}
+
+interface Success<T> {
+  readonly node: string
+  readonly result: T
+}
+
+/** `thrown` ends the write: it is an error of this node's own attempt, or a malformed answer. */
+type Reply<T> =
+  | Success<T>
+  | { readonly node: string; readonly failure: Outcome }
+  | { readonly node: string; readonly thrown: unknown }
+
+/** The coordinator that got the step last, and the monotonic time at which it counts as silent. */
 interface Offer {
-  readonly target: string
+  readonly node: string
   readonly silentAtMs: number
 }
 
-type Reply =
-  | { readonly result: WriteResult }
-  | { readonly target: string; readonly failure: Outcome }
+/** The least time that a coordinator gets before the write moves on to another. */
+const patienceMsMin = 200
+/** The least time that a coordinator gets if the write has a very short timeout. */
+const hastyPatienceMs = 25
+const triesPerNodeMax = 1 + epochRetriesMax
+/** A write that has lost this many coordinators may be the cause, so it goes to no further one. */
+const lostCoordinatorsMax = 2
+/** The errors after which another coordinator may succeed. The first one may still have stored the write. */
+const localErrors: ReadonlySet<string> = new Set(['overloaded', 'quorum_unavailable', 'timeout'])
 
 /**
  * Offers one step of a forwarded write to one coordinator after another. It moves on if a coordinator refuses. A step that
  * is safe to repeat also moves on if the coordinator is silent for longer than usual (docs/decisions/0042-silent-nodes.md).
  */
-export class Forwarding {
+class Offers<T> {
   readonly #context: CoordinatorContext
-  readonly #write: KeyWrite
-  readonly #terms: ForwardingTerms
-  readonly #choice: CoordinatorChoice
-  readonly #replies: TaskSet<Reply>
-  /** The peers that have the write and have not answered. */
-  readonly #awaited = new Set<string>()
+  readonly #step: Step<T>
+  /** Whether several coordinators may get the step: it stores nothing, or always the same version. */
+  readonly #isRepeatable: boolean
+  /** The replies of the nodes that have the step and have not answered. None of them rejects. */
+  readonly #awaited = new Map<string, Promise<Reply<T>>>()
+  readonly #tries = new Map<string, number>()
   /** Frees the large requests to silent coordinators once the client has its answer. */
   readonly #cancellation = new Cancellation()
   /** A coordinator has failed, and may have stored the write. */
   #hasUnknownOutcome = false
-  /** How many coordinators have disconnected while they had the write. */
+  /** How many coordinators have disconnected while they had the value. */
   #lostCoordinators = 0
   /** What the client is told if no further coordinator succeeds. */
   #error: AnnealError | null = null
 
-  constructor(context: CoordinatorContext, write: KeyWrite, terms: ForwardingTerms) {
+  constructor(context: CoordinatorContext, step: Step<T>) {
     this.#context = context
-    this.#write = write
-    this.#terms = terms
-    this.#choice = new CoordinatorChoice(context, write, terms.stamper)
-    this.#replies = new TaskSet(context.deadlines)
-    if (terms.suspect === undefined) return
-    this.#choice.noteTry(terms.suspect)
-    this.#hasUnknownOutcome = write.change.kind === 'stamped'
-    this.#lostCoordinators = Number(!context.isRunning(terms.suspect))
+    this.#step = step
+    this.#isRepeatable = step.kind === 'stamp' || step.write.change.kind === 'stamped'
   }
 
-  /** Errors: those of `WriteCoordinator.write`. */
-  async run(): Promise<WriteResult> {
+  async run(): Promise<Success<T>> {
     try {
       for (;;) {
         const offer = this.#mayOffer() ? this.#offerToNext() : null
-        if (this.#replies.size === 0) throw this.#forClient(this.#error ?? this.#unavailable())
-        const result = await this.#awaitResult(offer)
-        if (result !== null) return result
+        if (this.#awaited.size === 0) throw this.#forClient(this.#error ?? this.#unavailable())
+        const success = await this.#awaitSuccess(offer)
+        if (success !== null) return success
       }
     } finally {
       this.#cancellation.cancel()
@@ -93,108 +157,164 @@ export class Forwarding {
 
   #mayOffer(): boolean {
     const { peers, selfId } = this.#context
-    const write = this.#write
+    const { request, wantedMs } = this.#step.write
     if (this.#error?.code === 'bucket_dropped') return false
     if (this.#lostCoordinators >= lostCoordinatorsMax) return false
-    if (this.#mayBeStored && !isRepeatable(write)) return false
-    if (this.#leftMs <= 0) this.#error ??= timedOutBeforeStart(write.timeoutMs)
-    else if (peers.wasPausedSince(write.wantedMs)) this.#error = startedTooLate(selfId)
+    if (this.#mayBeStored && !this.#isRepeatable) return false
+    if (request.deadline.leftMs === 0)
+      this.#error ??= timedOutBeforeStart(request.deadline.timeoutMs)
+    else if (peers.wasPausedSince(wantedMs)) this.#error = startedTooLate(selfId)
     else return true
     return false
   }
 
-  /** Gives the write to the best coordinator that does not have it. Returns null if there is none. */
+  /** Gives the step to the best coordinator that does not have it. Returns null if there is none. */
   #offerToNext(): Offer | null {
     const { selfId, clock } = this.#context
-    const { stamper } = this.#terms
-    const candidates = this.#choice.candidates().filter((id) => !this.#awaited.has(id))
-    const [target] = candidates
-    if (target === undefined) return null
+    const { write: given, first } = this.#step
+    const candidates = this.#candidates().filter((id) => !this.#awaited.has(id))
+    const [node] = candidates
+    if (node === undefined) return null
     // Only the stamper can keep its reports below a hint on a fallback.
-    const sloppy = this.#write.sloppy && (stamper === null || stamper === target)
-    const write = { ...this.#write, sloppy, timeoutMs: this.#leftMs }
-    this.#choice.noteTry(target)
-    this.#replies.add(target === selfId ? this.#coordinateHere(write) : this.#send(target, write))
-    const patienceMs =
-      isRepeatable(write) && target !== selfId
-        ? this.#choice.patienceMs(target, candidates, write.timeoutMs)
-        : Infinity
-    return { target, silentAtMs: clock.monotonic() + patienceMs }
+    const mayUseFallbacks = given.change.kind !== 'stamped' || node === first
+    const write = mayUseFallbacks ? given : { ...given, terms: { ...given.terms, sloppy: false } }
+    increaseCount(this.#tries, node)
+    const reply = this.#ask(node, write).catch((thrown: unknown) => ({ node, thrown }))
+    this.#awaited.set(node, reply)
+    const mayMoveOn = this.#isRepeatable && node !== selfId
+    const patienceMs = mayMoveOn ? this.#patienceMs(node, candidates) : Infinity
+    return { node, silentAtMs: clock.monotonic() + patienceMs }
   }
 
   /**
    * Waits for the result of any coordinator. Resolves with null when it is time for another offer: the coordinator of
    * `latest` has failed or is silent or, without `latest`, any coordinator has failed.
    */
-  async #awaitResult(latest: Offer | null): Promise<WriteResult | null> {
-    const { clock, slowPeers, selfId } = this.#context
+  async #awaitSuccess(latest: Offer | null): Promise<Success<T> | null> {
+    const { clock, deadlines, slowPeers, selfId } = this.#context
     for (;;) {
-      const silentAtMs = latest?.silentAtMs ?? Infinity
-      const reply = await this.#replies.next(silentAtMs - clock.monotonic())
+      const patienceMs = (latest?.silentAtMs ?? Infinity) - clock.monotonic()
+      const reply = await withTimeLimit(deadlines, patienceMs, Promise.race(this.#awaited.values()))
       if (reply === tooLate) {
-        if (latest !== null) slowPeers.add(latest.target)
+        if (latest !== null) slowPeers.add(latest.node)
         return null
       }
-      if ('result' in reply) return reply.result
-      const wasOverloaded = this.#noteFailure(reply.target, reply.failure)
+      if ('result' in reply) return reply
+      this.#awaited.delete(reply.node)
+      if ('thrown' in reply) throw this.#forClient(AnnealError.from(reply.thrown))
+      const wasOverloaded = this.#noteFailure(reply.node, reply.failure)
       // A coordinator that was paused may refuse the write long after the client has left and written again.
-      if (wasOverloaded && latest?.target !== selfId) await this.#write.stillWanted?.()
-      if (latest === null || latest.target === reply.target) return null
+      if (wasOverloaded && latest?.node !== selfId) await this.#step.write.request.stillWanted?.()
+      if (latest === null || latest.node === reply.node) return null
     }
   }
 
-  /** If this node fails as the coordinator, no other is tried. */
-  async #coordinateHere(write: KeyWrite): Promise<Reply> {
-    try {
-      return { result: await this.#terms.coordinateHere(write) }
-    } catch (thrown) {
-      throw this.#forClient(AnnealError.from(thrown))
-    }
-  }
-
-  async #send(target: string, write: KeyWrite): Promise<Reply> {
+  async #ask(node: string, write: KeyWrite): Promise<Reply<T>> {
     const context = this.#context
-    const { clock, slowPeers } = context
+    const { clock, slowPeers, selfId } = context
+    const { kind, here, decode } = this.#step
+    const { trace, deadline } = write.request
+    if (node === selfId) return { node, result: await here(write) }
     // After a silent coordinator, the wait for that one is what has made the write slow.
-    if (this.#awaited.size === 0) noteWait(write.trace, target)
-    this.#awaited.add(target)
+    const hasWaited = this.#awaited.size > 0 || slowPeers.has(String(trace?.waitedFor))
+    if (!hasWaited) noteWait(trace, node)
     const sentMs = clock.monotonic()
-    const outcome = await sendWrite(context, target, write, this.#cancellation)
-    if (outcome.kind === 'coordinated') {
-      if (!write.onlyStamp) slowPeers.forwarding.observe(clock.monotonic() - sentMs)
-      return { result: toResult(outcome, target, write) }
+    const outcome = await sendWrite(context, node, kind, write, this.#cancellation)
+    const result = decode(outcome, node)
+    if (result !== undefined) {
+      if (kind === 'coordinate') slowPeers.forwarding.observe(clock.monotonic() - sentMs)
+      return { node, result }
     }
-    if (failureReasonOf(outcome) === 'epoch') await mergeMetadataWith(context, target, this.#leftMs)
-    return { target, failure: outcome }
+    if (failureReasonOf(outcome) === 'epoch')
+      await context.peers.mergeMetadata(node, deadline.leftMs)
+    return { node, failure: outcome }
   }
 
   /**
    * Returns whether the coordinator has refused the write as overloaded, and so may get it again. Throws an error that any
    * other coordinator would repeat.
    */
-  #noteFailure(target: string, failure: Outcome): boolean {
+  #noteFailure(node: string, failure: Outcome): boolean {
     const reason = failureReasonOf(failure)
-    this.#awaited.delete(target)
-    if (reason === 'lost') this.#lostCoordinators++
+    const exclude = () => this.#tries.set(node, triesPerNodeMax)
+    if (reason === 'lost' && this.#step.kind === 'coordinate') this.#lostCoordinators++
     if (reason === 'epoch') return false
     if (reason === 'unreachable' || reason === 'not_ready') {
-      this.#choice.exclude(target)
+      exclude()
       return false
     }
-    const error = toError(failure, target, this.#write)
+    const error = this.#errorOf(node, failure)
     // A refusal must not hide that an earlier coordinator may have stored the write.
     if (!isRefusal(error) || !this.#hasUnknownOutcome) this.#error = error
     if (isRefusal(error) && reason === 'overloaded') return true
-    this.#choice.exclude(target)
+    exclude()
     if (isRefusal(error)) return false
     this.#hasUnknownOutcome = true
     if (!localErrors.has(error.code)) throw error
     return false
   }
 
-  /** Whether a peer may have created a version. */
+  #errorOf(node: string, failure: Outcome): AnnealError {
+    if (failure.kind === 'failure' && failure.code !== 'epoch')
+      return new AnnealError(failure.code, failure.message, decodeDetails(failure.details))
+    const reason = failureReasonOf(failure)
+    // The link's queue was full, so the request was never sent.
+    if (reason === 'overloaded') return startedTooLate(node)
+    const { timeoutMs } = this.#step.write.request.deadline
+    const what = reason === 'lost' ? 'disconnected' : `did not answer within ${timeoutMs} ms`
+    const isStamp = this.#step.kind === 'stamp'
+    const effect = isStamp ? 'nothing was written; retry' : unknownOutcome
+    const error = new AnnealError('timeout', `the coordinator, node ${node}, ${what}: ${effect}`)
+    return isStamp ? notStored(error) : error
+  }
+
+  /** Lists the possible coordinators, best first: the healthy replicas or, if there are none, fallbacks. */
+  #candidates(): string[] {
+    const context = this.#context
+    const { peers, selfId, hints, cluster, store } = context
+    const { write, first } = this.#step
+    const { key, change, terms } = write
+    const kind = kindOfWrite(change)
+    const isHealthy = (id: string) =>
+      id === selfId ? mayCoordinate(context, write) : peers.accepts(id, kind)
+    let nodes = context.replicasOf(key).filter(isHealthy)
+    const isSloppy = terms.sloppy && mayFallbackCoordinate(cluster.ring, typeOf(key))
+    if (nodes.length === 0 && isSloppy && hints !== null && change.kind !== 'stamped') {
+      const accepts = (id: string) =>
+        id === selfId ? context.accepts(kind) : peers.accepts(id, kind)
+      nodes = fallbackCandidates(context, context.partitionOf(key)).filter(accepts)
+    }
+    const triesOf = (id: string) => this.#tries.get(id) ?? 0
+    // Each term outweighs all later ones together.
+    const costOf = (id: string) =>
+      4 * triesOf(id) + 2 * Number(id !== first) + Number(id === selfId && !store.hasRoom)
+    return preferredFirst(context, nodes)
+      .filter((id) => triesOf(id) < triesPerNodeMax)
+      .sort((a, b) => costOf(a) - costOf(b))
+  }
+
+  /**
+   * Returns how long to wait for `node`, which is one of `candidates`. That is twice the usual time, and doubles with
+   * each try, but always leaves time for another coordinator.
+   */
+  #patienceMs(node: string, candidates: readonly string[]): number {
+    const { peers, cluster, slowPeers, selfId } = this.#context
+    const { change, request } = this.#step.write
+    const { leftMs } = request.deadline
+    const tries = sum([...this.#tries.values()])
+    const usualMs = Math.max(patienceMsMin, 2 * slowPeers.forwarding.boundMs) * 2 ** (tries - 1)
+    const workMs = Math.min(usualMs + bytesOfWrite(change) / peerBytesPerMsMin, leftMs / 3)
+    // The node's own round trip may be the very thing that is slow.
+    const alike = candidates.filter(
+      (id) => id !== selfId && cluster.isFar(id) === cluster.isFar(node)
+    )
+    const roundTripMs = Math.min(...alike.map((id) => peers.roundTripTo(id).boundMs))
+    return Math.ceil(Math.min(leftMs, roundTripMs + Math.max(hastyPatienceMs, workMs)))
+  }
+
+  /** Whether a coordinator may have created a version. */
   get #mayBeStored(): boolean {
-    return !this.#write.onlyStamp && (this.#hasUnknownOutcome || this.#awaited.size > 0)
+    return this.#step.kind === 'coordinate' && (this.#hasUnknownOutcome || this.#awaited.size > 0)
   }
 
   /** The client must not be told that nothing was written while an earlier coordinator may have stored the write. */
@@ -207,14 +327,10 @@ export class Forwarding {
 
   #unavailable(): AnnealError {
     const context = this.#context
-    const { key, change, w } = this.#write
+    const { key, change, terms } = this.#step.write
     const replicas = context.replicasOf(key)
-    const quorum = resolveQuorum(context, 'w', w, context.partitionOf(key))
+    const quorum = resolveQuorum(context, 'w', terms.w, context.partitionOf(key))
     const kind = kindOfWrite(change)
     return notStored(writeUnavailable(context, { kind, replicas, quorum, counts: () => false }))
-  }
-
-  get #leftMs(): number {
-    return Math.ceil(this.#terms.deadlineMs - this.#context.clock.monotonic())
   }
 }

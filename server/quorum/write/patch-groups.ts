@@ -1,12 +1,11 @@
 import { assert } from '../../../core/assert.ts'
 import { patchOperationsMax } from '../../../core/limits.ts'
+import { maxBy } from '../../../core/order.ts'
 import { withTimeLimit } from '../../../core/waiting.ts'
 import type { PatchGroup } from '../../../storage/documents/patch.ts'
 import type { PatchWrite } from '../../../storage/versions/write.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import type { CoordinatorRole } from './fitness.ts'
-import type { KeyWrite, WriteResult } from './key-write.ts'
-import { timedOutBeforeStart } from './write-errors.ts'
+import type { CoordinatorRole, KeyWrite, WriteResult } from './key-write.ts'
 
 /** The longest that a patch waits for the previous version of its document, which may be waiting for a far replica. */
 const waitMsMax = 10
@@ -17,7 +16,6 @@ type CoordinateAs = (write: KeyWrite, role: CoordinatorRole) => Promise<WriteRes
 interface Waiting {
   readonly write: KeyWrite
   readonly role: CoordinatorRole
-  readonly deadlineMs: number
   readonly result: PromiseWithResolvers<WriteResult>
 }
 
@@ -39,8 +37,7 @@ export class PatchGroups {
   /** Coordinates a write of one patch on this node. Errors: those of the patch, and those of its group's write. */
   write(write: KeyWrite, role: CoordinatorRole): Promise<WriteResult> {
     const id = groupKeyOf(write, role)
-    const deadlineMs = this.#context.clock.monotonic() + write.timeoutMs
-    const waiting = { write, role, deadlineMs, result: Promise.withResolvers<WriteResult>() }
+    const waiting = { write, role, result: Promise.withResolvers<WriteResult>() }
     const queue = this.#waiting.get(id)
     // A patch that needs certain versions may have to fetch them, or fail for lack of them.
     if (patchWriteOf(write).context.size > 0) void this.#run(waiting, [waiting])
@@ -60,16 +57,10 @@ export class PatchGroups {
 
   async #run({ write: first, role }: Waiting, members: readonly Waiting[]): Promise<void> {
     const group: PatchGroup = { patches: members.flatMap(patchOf), refusals: new Map() }
-    const least = (of: (member: Waiting) => number) => Math.min(...members.map(of))
-    const timeoutMs = Math.ceil(least((one) => one.deadlineMs) - this.#context.clock.monotonic())
-    const notAfterMs = least(({ write }) => write.notAfterMs ?? Infinity)
-    const wantedMs = least(({ write }) => write.wantedMs)
+    const { request } = maxBy(members, ({ write }) => -write.request.deadline.atMs).write
+    const wantedMs = Math.min(...members.map(({ write }) => write.wantedMs))
     const change = { ...patchWriteOf(first), group }
-    const write = { ...first, change, timeoutMs, notAfterMs, wantedMs }
-    const writing =
-      timeoutMs > 0
-        ? this.#coordinate(write, role)
-        : Promise.reject(timedOutBeforeStart(first.timeoutMs))
+    const writing = this.#coordinate({ ...first, change, request, wantedMs }, role)
     // Each member gets the error below, unless its own patch was refused.
     await writing.catch(() => {})
     for (const member of members) {
@@ -100,10 +91,11 @@ function takeGroup(queue: Waiting[]): Waiting[] {
   return queue.splice(0, end < 0 ? queue.length : end)
 }
 
-/** A group has the shortest timeout of its members, so only similar timeouts share one. */
+/** A group has the earliest deadline of its members, so only patches with a similar time left share one. */
 function groupKeyOf(write: KeyWrite, role: CoordinatorRole): string {
-  const { key, w, sloppy, localRegion, timeoutMs } = write
-  const timeoutClass = Math.round(Math.log2(timeoutMs))
+  const { key, terms, request } = write
+  const { w, sloppy, localRegion } = terms
+  const timeoutClass = Math.round(Math.log2(request.deadline.leftMs))
   const isDelete = patchWriteOf(write).deletesDocument
   return [role, w, sloppy, localRegion, timeoutClass, isDelete, key.id].join()
 }

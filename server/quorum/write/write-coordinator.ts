@@ -1,39 +1,76 @@
 import { assert } from '../../../core/assert.ts'
-import { checkInput } from '../../../core/errors.ts'
-import type { Trace } from '../../../core/trace.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { documentBytesMax } from '../../../core/limits.ts'
 import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
-import { typeOf } from '../../../storage/rows/stored-bucket.ts'
-import type { CoordinateRequest, Response } from '../../peers/codec/frames.ts'
-import type { Hold } from '../../process/fair-share.ts'
+import { isAtOrBelow } from '../../../repair/tombstones/watermark-vector.ts'
+import { applyPatches, type Confirmation } from '../../../storage/documents/apply-patches.ts'
+import { isRemoval } from '../../../storage/documents/patch.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { modeOf, typeOf } from '../../../storage/rows/stored-bucket.ts'
+import {
+  applyStamped,
+  applyWrite,
+  checkHeads,
+  stampWrite,
+  type WriteRules
+} from '../../../storage/versions/apply-write.ts'
+import { isKnown } from '../../../storage/versions/merge.ts'
+import type { WriteStamp } from '../../../storage/versions/stamp.ts'
+import { contextOf, type Versions } from '../../../storage/versions/version.ts'
+import { covers } from '../../../storage/versions/version-vector.ts'
+import type { Write } from '../../../storage/versions/write.ts'
+import type { Body } from '../../peers/codec/frames.ts'
+import type { RequestOrigin } from '../../peers/peer-acceptor.ts'
+import type { RequestDeadline, RequestRecord } from '../../process/request-record.ts'
+import type { CreateVersion, StagedWrite } from '../../replica/local-replica.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
-import { type CoordinatorRole, isFit, roleFor } from './fitness.ts'
-import { forwardWrite, stampAndStore } from './forward-write.ts'
-import { acceptForwarded, toResponse } from './forwarding-protocol.ts'
-import type { Coordinate, KeyWrite, WriteResult } from './key-write.ts'
-import { outlastTimestamp } from './outlast-timestamp.ts'
+import { confirmDocument } from './confirm-document.ts'
+import { fetchHeads } from './fetch-heads.ts'
+import { forwardWrite } from './forwarding.ts'
+import { acceptForwarded, encodeCoordinated, encodeStamped } from './forwarding-protocol.ts'
+import {
+  type CoordinatorRole,
+  type KeyWrite,
+  mayCoordinate,
+  roleFor,
+  type StampedResult,
+  type WriteResult,
+  type WriteTerms
+} from './key-write.ts'
 import { PatchGroups } from './patch-groups.ts'
-import { routeWrite } from './route-write.ts'
-import { stageWrite } from './stage-write.ts'
-import { StampWitness } from './stamp-witness.ts'
-import { issueStamp } from './stamps.ts'
-import { isRefusal, timedOutBeforeStart } from './write-errors.ts'
-import { WritePreparation } from './write-preparation.ts'
-import { WriteReplication } from './write-replication.ts'
+import { WriteBatches, WriteRoom } from './write-batches.ts'
+import {
+  cannotCoordinate,
+  isRefusal,
+  notStored,
+  timedOutBeforeStart,
+  writeRefusal
+} from './write-errors.ts'
+import { WriteReplication, type WriteRoute } from './write-replication.ts'
 
-/** Coordinates writes, as in sections 4.5 and 4.6 of the Dynamo paper. A delete is a write of a tombstone. */
+const attemptsMax = 2
+
+/**
+ * Coordinates writes, as in sections 4.5 and 4.6 of the Dynamo paper. A delete is a write of a tombstone.
+ *
+ * 1. A replica of the key coordinates the write. Any other node, or a replica whose disk is too slow, forwards it.
+ * 2. At the end of the tick, the writes that share their replicas get one route (`WriteBatches`).
+ * 3. Each creates its version, merges it into its row, and queues the row for the disk.
+ * 4. Its `QuorumWrite` sends the merged object to the other replicas, and as a hint to the fallbacks. The link sends the
+ *    objects of a batch in one frame.
+ * 5. The client has its answer when W nodes have stored the write. The replicas that fail after that get their hints later.
+ */
 export class WriteCoordinator {
-  readonly witness: StampWitness
   readonly #context: CoordinatorContext
   readonly #reads: ReadCoordinator
+  readonly #batches: WriteBatches
   readonly #patches: PatchGroups
-  /** Unfinished writes that peers have forwarded to this node. */
-  readonly #forwarded = new Set<Promise<unknown>>()
 
   constructor(context: CoordinatorContext, reads: ReadCoordinator) {
-    this.witness = new StampWitness(context)
     this.#context = context
     this.#reads = reads
+    this.#batches = new WriteBatches(context)
     this.#patches = new PatchGroups(context, (group, role) => this.#put(group, role))
   }
 
@@ -41,105 +78,237 @@ export class WriteCoordinator {
    * Writes a key to a quorum. Errors: `quorum_unavailable`, `timeout`, `stale`, `too_many_siblings`, `overloaded`,
    * `bad_parameter`, `disk_full`.
    */
-  async write(request: KeyWrite): Promise<WriteResult> {
+  async write(
+    key: ObjectKey,
+    change: Write,
+    terms: WriteTerms,
+    request: RequestRecord
+  ): Promise<WriteResult> {
     const context = this.#context
-    const { peers, standings, clock, deadlines } = context
-    assert(typeOf(request.key) !== 'consistent', 'only its proposer writes a consistent key')
+    const { peers, standings, deadlines } = context
+    const { deadline } = request
+    assert(typeOf(key) !== 'consistent', 'only its proposer writes a consistent key')
     peers.noteClient()
-    const deadlineMs = clock.monotonic() + request.timeoutMs
-    const leftMs = () => Math.ceil(deadlineMs - clock.monotonic())
-    let write = request
-    const startup = write.returnObject ? standings.startupWait(write.key, null) : null
-    if (startup !== null) {
-      const isLate = (await withTimeLimit(deadlines, request.timeoutMs, startup)) === tooLate
-      write = { ...request, timeoutMs: leftMs() }
-      if (isLate || write.timeoutMs <= 0) throw timedOutBeforeStart(request.timeoutMs)
-    }
+    const startup = terms.returnObject ? standings.startupWait(key, null) : null
+    if (startup !== null && (await withTimeLimit(deadlines, deadline.leftMs, startup)) === tooLate)
+      throw timedOutBeforeStart(deadline.timeoutMs)
 
-    // 1. A replica of the key coordinates the write. Any other node, or a replica whose disk is too slow, forwards it.
-    if (write.readHere || !isFit(context, write, 'replica'))
-      return forwardWrite(context, write, this.#coordinate)
-    try {
-      return await this.#coordinate(write)
-    } catch (thrown) {
-      // This node may have become unfit while the write waited. Another can take over if nothing was stored.
-      const timeoutMs = leftMs()
-      if (!isRefusal(thrown) || timeoutMs <= 0 || isFit(context, write, 'replica')) throw thrown
-      return forwardWrite(context, { ...write, timeoutMs }, this.#coordinate)
+    for (let attempt = 1; ; attempt++) {
+      const wanted = request.stillWanted?.() ?? deadline.startedMs
+      const wantedMs = typeof wanted === 'number' ? wanted : await wanted
+      const write = { key, change, terms, request, wantedMs }
+      const wasFit = this.#isFit(write)
+      try {
+        return await (wasFit ? this.#coordinate(write) : forwardWrite(context, write, this.#here))
+      } catch (thrown) {
+        // A write that has stored nothing gets a second attempt if a process pause has delayed it, or if this node has become
+        // unfit meanwhile. Its client is usually still waiting, which the next attempt checks again.
+        if (attempt === attemptsMax || !isRefusal(thrown) || deadline.leftMs === 0) throw thrown
+        const wasDelayed = AnnealError.from(thrown).code === 'overloaded'
+        const hasBecomeUnfit = wasFit && !this.#isFit(write)
+        if (!wasDelayed && !hasBecomeUnfit) throw thrown
+      }
     }
+  }
+
+  /** Answers the first step of a write that a peer forwards. Errors: as `write`; DecodeError. */
+  async stampForPeer(request: Body<'stamp'>, origin: RequestOrigin): Promise<Body<'stamped'>> {
+    return encodeStamped(await this.#stamp(acceptForwarded(this.#context, request, origin)))
+  }
+
+  /** Coordinates a write that a peer has forwarded. It is never forwarded again. Errors: as `write`; DecodeError. */
+  async writeForPeer(
+    request: Body<'coordinate'>,
+    origin: RequestOrigin
+  ): Promise<Body<'coordinated'>> {
+    return encodeCoordinated(
+      await this.#coordinate(acceptForwarded(this.#context, request, origin))
+    )
+  }
+
+  /** The two steps of a forwarded write, for the case that this node is its best coordinator after all. */
+  readonly #here = {
+    stamp: (write: KeyWrite) => this.#stamp(write),
+    coordinate: (write: KeyWrite) => this.#coordinate(write)
+  }
+
+  /** Whether this node is a replica, may coordinate the write, and has a disk that keeps up. */
+  #isFit(write: KeyWrite): boolean {
+    const context = this.#context
+    const isReplica = roleFor(context, write.key) === 'replica'
+    return isReplica && context.store.hasRoom && mayCoordinate(context, write)
   }
 
   /** Carries out a write on this node. The concurrent patches of a document share one put. */
-  readonly #coordinate: Coordinate = (write) => {
+  #coordinate(write: KeyWrite): Promise<WriteResult> {
     const role = roleFor(this.#context, write.key)
-    if (write.change.kind === 'patch') return this.#patches.write(write, role)
-    if (!write.onlyStamp) return this.#put(write, role)
-    const preparation = new WritePreparation(this.#context, this.#reads, write, role)
-    return preparation.whenReady((ready) => issueStamp(this.#context, ready))
+    return write.change.kind === 'patch' ? this.#patches.write(write, role) : this.#put(write, role)
   }
 
-  /** A put on its coordinator, from the new version to the hints. */
-  async #put(request: KeyWrite, role: CoordinatorRole): Promise<WriteResult> {
+  /** A put on its coordinator. A plain one takes one turn in a batch, and then waits for its quorum. */
+  async #put(given: KeyWrite, role: CoordinatorRole): Promise<WriteResult> {
     const context = this.#context
-
-    // 2. Wait until the key's row is in memory. An `await` in the callback would let two writes start from the same row.
-    const preparation = new WritePreparation(context, this.#reads, request, role)
-    const replication = await preparation.whenReady((write, memory) => {
-      // 3. Take the replicas from the key's preference list, and a fallback for each replica that is down.
-      const route = routeWrite(context, write)
-
-      // 4. Create the new version, merge it into the row, and queue the row for the disk.
-      const staged = stageWrite(context, write, route)
-
-      // 5. Send the merged object to the other replicas, and as a hint to the fallbacks.
-      return new WriteReplication(context, write, route, staged, memory)
-    })
-
-    // 6. Wait until W nodes have stored it. The replicas that fail after that get their hints in the background.
-    const counts = await replication.awaitQuorum()
-
-    // 7. Answer.
-    const {
-      version,
-      versions,
-      headsOnly,
-      contextTimeMs,
-      context: seen
-    } = replication.sender.staged.result
-    await outlastTimestamp(context, request, version.timeMs, replication.sender.deadlineMs)
-    return {
-      ...counts,
-      context: seen,
-      headsOnly,
-      contextTimeMs,
-      contentHash: version.contentHash,
-      expiresAtMs: version.expiresAtMs,
-      coordinator: context.selfId,
-      versions: request.returnObject ? versions : null
+    const isPatch = given.change.kind === 'patch'
+    const confirmation =
+      isPatch && role === 'replica' ? await confirmDocument(context, this.#reads, given) : null
+    let write = given
+    let room = new WriteRoom(context, write)
+    let timeMs = 0
+    const start = (route: WriteRoute, rules: Required<WriteRules>) => {
+      const create = creatorOf(context, write, role, rules, confirmation)
+      const staged = stageWrite(context, write.key, create, route)
+      timeMs = staged.result.version.timeMs
+      return new WriteReplication(context, write, route, staged, room.memory)
     }
+    const join = () => this.#batches.join({ write, role, room, start })
+
+    let started: WriteReplication | 'lacks room' = 'lacks room'
+    while (started === 'lacks room') {
+      try {
+        started = await context.documentTurns.run(isPatch ? room.objectBytes : 0, join)
+        if (started === 'lacks room') await room.wait(write.request.deadline.leftMs)
+      } catch (thrown) {
+        // The read of the heads may need the memory that the write has reserved.
+        room.memory.release()
+        write = await this.#withHeads(write, role, thrown)
+        room = new WriteRoom(context, write)
+      }
+    }
+    const result = await started.result
+    if (isDecidedByTime(write) && context.clock.now() === Math.floor(timeMs))
+      await outlastTimestamp(context, timeMs, write.request.deadline)
+    return result
   }
 
-  /** Coordinates a write for a peer. It is never forwarded again. Errors: as `write`; DecodeError. */
-  async answerForwarded(
-    request: CoordinateRequest,
-    memory: Hold,
-    trace?: Trace
-  ): Promise<Response> {
-    checkInput(typeOf(request) !== 'consistent', 'a forwarded write of a consistent key')
-    const write = acceptForwarded(this.#context, request, memory, trace)
-    const writing = write.witness
-      ? stampAndStore(this.#context, write, write.witness, this.#coordinate)
-      : this.#coordinate(write)
-    this.#forwarded.add(writing)
+  /**
+   * Fixes the version of a forwarded write, and stores nothing (docs/decisions/0094-stamped-writes.md). Resolves with null
+   * for a patch, whose result depends on the row, and on a fallback, which has no row.
+   */
+  async #stamp(write: KeyWrite): Promise<StampedResult | null> {
+    const { store, remoteHints, deadlines } = this.#context
+    const { key, change, request } = write
+    assert(change.kind !== 'stamped', 'a write is stamped once')
+    if (change.kind === 'patch' || roleFor(this.#context, key) === 'fallback') return null
+    const start = (_route: WriteRoute, rules: WriteRules): StampedResult => {
+      const { result } = store.mutate(key, (row) => ({
+        next: null,
+        result: stampWrite(key, row, change, store.dotGenerator, rules)
+      }))
+      // This node's reports stay below the stamp for as long as the write may arrive.
+      const { dot } = result.version
+      const expiry = deadlines.deadline(() => remoteHints.endWrite(dot), request.deadline.leftMs)
+      remoteHints.beginWrite(dot, expiry)
+      return result
+    }
     try {
-      return toResponse(await writing)
-    } finally {
-      this.#forwarded.delete(writing)
+      const stamped = await this.#batches.join({ write, role: 'replica', room: null, start })
+      assert(stamped !== 'lacks room', 'a stamp needs no room')
+      return stamped
+    } catch (thrown) {
+      return this.#stamp(await this.#withHeads(write, 'replica', thrown))
     }
   }
 
-  /** Resolves when the writes that peers have forwarded so far are finished. */
-  async drainForwarded(): Promise<void> {
-    await Promise.allSettled(this.#forwarded)
+  /**
+   * Handles the error of a write that has not started. If the row only lacks the versions that a shortened context names, it
+   * fetches them, and returns the write for another turn. Otherwise it throws the error.
+   */
+  async #withHeads(write: KeyWrite, role: CoordinatorRole, thrown: unknown): Promise<KeyWrite> {
+    const { change } = write
+    const error = AnnealError.from(thrown)
+    // After a refusal of a stamped write, its sender must still consider the other attempts.
+    if (error.code === 'overloaded' || change.kind === 'stamped') throw notStored(error)
+    // A fallback coordinates only if no replica is reachable, so it cannot fetch the heads.
+    if (error.code !== 'stale' || change.contextExtent !== 'heads' || role !== 'replica')
+      throw error
+    return { ...write, change: await fetchHeads(this.#context, this.#reads, write) }
   }
+}
+
+/** Creates the new version and stages it, in one batch with the hints that this node keeps. The rows must be loaded. */
+function stageWrite(
+  { local, hints }: CoordinatorContext,
+  key: ObjectKey,
+  create: CreateVersion,
+  { role, handoff }: WriteRoute
+): StagedWrite {
+  if (hints === null || handoff === null) return local.applyWrite(key, create)
+  const { own, kept } = handoff
+  if (role === 'fallback')
+    return hints.applyWrite(key, create, own === null ? kept : [own, ...kept])
+  return local.applyWrite(key, create, (versions) => hints.changes(kept, key, versions))
+}
+
+/** Chooses how the version is made: from a stamp, from a plain value, or from patches. */
+function creatorOf(
+  context: CoordinatorContext,
+  { key, change }: KeyWrite,
+  role: CoordinatorRole,
+  rules: Required<WriteRules>,
+  confirmation: Confirmation | null
+): CreateVersion {
+  const { store, config, selfId } = context
+  if (change.kind === 'stamped') {
+    // A fallback cannot tell whether a stamp is still valid.
+    if (role === 'fallback') throw cannotCoordinate(selfId)
+    return (held) => {
+      if (!mayStoreStamped(context, key, held.versions, change.stamp))
+        throw cannotCoordinate(selfId)
+      return applyStamped(key, held, change, store.dotGenerator, rules)
+    }
+  }
+  if (change.kind !== 'patch')
+    return (held) => applyWrite(key, held, change, store.dotGenerator, rules)
+  const { group } = change
+  if (role === 'fallback' && group.patches.some(({ operations }) => operations.some(isRemoval))) {
+    const message =
+      'no replica of the document is reachable, and a fallback cannot remove what it does not hold: nothing was written; retry when a replica is back'
+    throw writeRefusal('quorum_unavailable', message)
+  }
+  const stateBytesMax = Math.min(documentBytesMax, config.limits.maxValueBytes)
+  const patchRules = { isProven: rules.isProven, confirmation, stateBytesMax }
+  return (held) => {
+    checkHeads(contextOf(held.versions), change)
+    return applyPatches(key, held, group, store.dotGenerator, rules, patchRules)
+  }
+}
+
+/**
+ * Whether a row may store a stamped write. Once a report covers the stamp, a proof may have passed it: an earlier attempt
+ * may be deleted and collected, and this one would bring the value back.
+ */
+function mayStoreStamped(
+  context: CoordinatorContext,
+  key: ObjectKey,
+  held: Versions,
+  stamp: WriteStamp
+): boolean {
+  const { reports } = context.watermarks
+  const reported = reports.vectorAt(reports.table, context.partitionOf(key))
+  const known = contextOf(held)
+  return (
+    stamp.unseen.every((dot) => covers(known, dot)) &&
+    stamp.versions.every(
+      (one) => !isAtOrBelow(reported, one.dot) || isKnown(held, one, modeOf(key))
+    )
+  )
+}
+
+/** Whether timestamps decide the conflicts of a write. */
+function isDecidedByTime({ key, change }: KeyWrite): boolean {
+  if (change.kind !== 'patch') return modeOf(key) === 'lww'
+  return change.group.patches.some(({ operations }) => operations.some(({ op }) => op === 'set'))
+}
+
+/**
+ * Waits until the clock has passed the timestamp of a write. The client's next write may go through a node that has not seen
+ * this one, and it wins only with a later reading of the clock.
+ */
+async function outlastTimestamp(
+  { clock, deadlines }: CoordinatorContext,
+  timeMs: number,
+  deadline: RequestDeadline
+): Promise<void> {
+  while (clock.now() === Math.floor(timeMs) && deadline.leftMs > 0)
+    await new Promise<void>((resolve) => deadlines.deadline(resolve, 1))
 }

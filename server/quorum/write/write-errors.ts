@@ -25,13 +25,6 @@ export function startedTooLate(node: string): AnnealError {
   )
 }
 
-export function ringChanged(node: string): AnnealError {
-  return writeRefusal(
-    'not_ready',
-    `the membership changed before node ${node} started the write: nothing was written; retry`
-  )
-}
-
 export function cannotCoordinate(node: string): AnnealError {
   return writeRefusal(
     'not_ready',
@@ -43,13 +36,6 @@ export function cannotCoordinate(node: string): AnnealError {
 export function isRefusal(thrown: unknown): boolean {
   return thrown instanceof AnnealError && thrown.details['stored'] === false
 }
-
-/** The errors after which another coordinator may succeed. The first one may still have stored the write. */
-export const localErrors: ReadonlySet<string> = new Set([
-  'overloaded',
-  'quorum_unavailable',
-  'timeout'
-])
 
 export const unknownOutcome =
   'the write may or may not take effect; repeat it only if applying it twice does no harm'

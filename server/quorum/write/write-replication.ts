@@ -1,115 +1,320 @@
 import { assert } from '../../../core/assert.ts'
-import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { smallMessageBytesMax } from '../../../core/limits.ts'
+import { noteWait, type Trace, traceDisk } from '../../../core/trace.ts'
+import type { Deadline } from '../../../core/waiting.ts'
+import { isMetBy, type Quorum } from '../../../ring/quorum.ts'
+import type { Ring } from '../../../ring/ring.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { bucketDropped, bucketNameOf } from '../../../storage/rows/stored-bucket.ts'
+import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kind.ts'
+import { decodeDetails } from '../../peers/codec/failure-details.ts'
+import type { Receiver } from '../../peers/codec/frames.ts'
+import { Cancellation, type Outcome } from '../../peers/link-requests.ts'
 import type { Hold } from '../../process/fair-share.ts'
+import type { RequestDeadline } from '../../process/request-record.ts'
 import type { StagedWrite } from '../../replica/local-replica.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { quorumOf, type ReplicaCounts } from '../quorum.ts'
-import type { KeyWrite } from './key-write.ts'
-import { missedWriteQuorum } from './missed-quorum.ts'
-import { ObjectSender } from './object-sender.ts'
-import { type AttemptDecision, ReplicationAttempt } from './replication-attempt.ts'
-import type { WriteRoute } from './route-write.ts'
+import { failureReasonOf } from '../peer-outcome.ts'
+import { quorumOf, shortfall } from '../quorum.ts'
+import { writeUnavailable } from '../quorum-errors.ts'
+import { type FallbackPlan, Fallbacks } from '../sloppy-quorum.ts'
+import type { CoordinatorRole, KeyWrite, WriteResult, WriteTerms } from './key-write.ts'
+import { QuorumWrite, type WriteAction, type WriteSetup } from './quorum-write.ts'
+import { unknownOutcome } from './write-errors.ts'
 
-interface Verdict {
-  readonly decision: Exclude<AttemptDecision, 'wait'>
-  readonly attempt: ReplicationAttempt
-  readonly counts: ReplicaCounts
+/** The targets of a write, chosen before anything is stored. */
+export interface WriteRoute {
+  readonly ring: Ring
+  readonly replicas: readonly string[]
+  readonly quorum: Quorum
+  readonly role: CoordinatorRole
+  /** Null if the write starts without hints: all replicas accept it, or hinted handoff is off. */
+  readonly handoff: FallbackPlan | null
+}
+
+/** The replication on one ring. */
+interface Attempt {
+  readonly route: WriteRoute
+  readonly machine: QuorumWrite
+  /** The last failure of each replica itself, never that of a fallback. Null until one has failed. */
+  failures: Map<string, Outcome> | null
+  /** Null until a fallback is needed. */
+  unused: Fallbacks | null
 }
 
 /**
- * Replicates one write that its coordinator has staged. The client waits only for the quorum. The replication goes on
- * until every replica has the write or a hint, and starts again if the ring changes.
+ * Replicates one write that its coordinator has staged: it carries out the actions of a `QuorumWrite`, and gives it their
+ * outcomes. The client waits only for the quorum. The replication goes on until every replica has the write or a hint, and
+ * starts again if the ring changes. It keeps nothing of the client's request for the last replica.
  */
 export class WriteReplication {
   readonly #context: CoordinatorContext
-  readonly sender: ObjectSender
-  /** The first decision of the current attempt. */
-  readonly #verdict = Promise.withResolvers<Verdict>()
+  readonly #key: ObjectKey
+  readonly #terms: WriteTerms
+  readonly #kind: WriteKind
+  readonly #deadline: RequestDeadline
+  readonly #staged: StagedWrite
+  readonly #memory: Hold
+  /** Gives up on the slow replicas of a large object if memory is short after the answer. They get hints instead. */
+  readonly #cancellation: Cancellation | undefined
+  readonly #outcome = Promise.withResolvers<WriteResult>()
+  /**
+   * Resolves when W nodes have stored the write. After an error, the write may still take effect.
+   *
+   * Errors: `timeout`, `quorum_unavailable`, `overloaded`, `disk_full`, `bucket_dropped`.
+   */
+  readonly result = this.#outcome.promise
+  #trace: Trace | undefined
   /** Only this attempt counts, because acknowledgements from two ring epochs do not form a quorum. */
-  #attempt: ReplicationAttempt
+  #attempt: Attempt
+  /** Null unless the client waits, and the quorum has yet to be decided. */
+  #alarm: Deadline | null
+  /** The number of waits, in all attempts, after which the write may still become a hint. */
+  #openWaits = 0
 
   /** Call this without an `await` after the write was staged. The replication releases `memory` when it ends. */
   constructor(
     context: CoordinatorContext,
-    write: KeyWrite,
+    { key, change, terms, request }: KeyWrite,
     route: WriteRoute,
     staged: StagedWrite,
     memory: Hold
   ) {
+    assert(route.ring === context.cluster.ring, 'a write is routed, staged and sent on one ring')
     this.#context = context
-    this.sender = new ObjectSender(context, write, staged, memory)
-    this.#attempt = this.#newAttempt(route)
-    void this.#run(route, memory)
-  }
-
-  /**
-   * Waits until W nodes have stored the write. After an error, the write may still take effect.
-   *
-   * Errors: `timeout`, `quorum_unavailable`, `overloaded`, `disk_full`, `bucket_dropped`.
-   */
-  async awaitQuorum(): Promise<ReplicaCounts> {
-    const { sender } = this
-    // Peer requests time out by themselves, but the local disk does not.
-    const inTime = await withTimeLimit(
-      this.#context.deadlines,
-      sender.leftMs,
-      this.#verdict.promise
-    )
-    const { decision, attempt, counts } = inTime === tooLate ? this.#verdictOf('timeout') : inTime
-    if (decision === 'acknowledged') {
-      sender.noteAnswered()
-      return counts
-    }
-    sender.noteWait(attempt.tally.replicas.filter((id) => !attempt.tally.counts(id)))
-    sender.noteAnswered()
-    throw missedWriteQuorum(this.#context, sender.write, attempt, decision)
-  }
-
-  async #run(route: WriteRoute, memory: Hold): Promise<void> {
-    const { remoteHints, cluster } = this.#context
-    const { dot } = this.sender.staged.result.version
-    assert(route.ring === cluster.ring, 'a write is routed, staged and sent on one ring')
+    this.#key = key
+    this.#terms = terms
+    this.#kind = kindOfWrite(change)
+    this.#deadline = request.deadline
+    this.#staged = staged
+    this.#memory = memory
+    this.#cancellation = memory.amount > 0 ? new Cancellation() : undefined
+    this.#trace = request.trace
+    void traceDisk(request.trace, staged.durable)
     // While the write may still become a hint, this node's watermark reports stay below its dot.
-    remoteHints.beginWrite(dot)
-    try {
-      await this.#attempt.runFirst(route.role)
-    } catch (thrown) {
-      // Only a bug gets here. It fails the request if there still is one, and not the node.
-      if (this.sender.isAnswered) throw thrown
-      this.#verdict.reject(thrown)
-    } finally {
-      memory.release()
-      remoteHints.endWrite(dot)
+    context.remoteHints.beginWrite(staged.result.version.dot)
+    // Peer requests time out by themselves, but the local disk does not.
+    this.#alarm = context.deadlines.deadline(() => this.#expire(), request.deadline.leftMs)
+    this.#attempt = this.#newAttempt(route, route.role === 'replica' ? 'row' : 'elsewhere')
+    this.#start()
+  }
+
+  #newAttempt(route: WriteRoute, ownCopy: WriteSetup['ownCopy']): Attempt {
+    const { selfId, cluster, peers, partitionOf } = this.#context
+    const { ring, replicas, quorum, handoff } = route
+    const filling = ring.filling === null ? [] : ring.pending(partitionOf(this.#key))
+    const machine = new QuorumWrite({
+      selfId,
+      replicas,
+      quorum,
+      ownCopy,
+      handoff,
+      pending: filling.filter((id) => peers.accepts(id, this.#kind)),
+      isFar: (id) => cluster.isFar(id),
+      takeFallback: (replica) => this.#takeFallback(replica)
+    })
+    return { route, machine, failures: null, unused: handoff?.unused ?? null }
+  }
+
+  #start(): void {
+    const attempt = this.#attempt
+    const { machine } = attempt
+    const onDisk = (state: 'durable' | 'lost') => {
+      noteWait(this.#trace, this.#context.selfId)
+      this.#endWait(attempt, () => machine.stagedCopyIs(state))
+    }
+    this.#openWaits++
+    this.#staged.durable.then(
+      () => onDisk('durable'),
+      () => onDisk('lost')
+    )
+    this.#perform(attempt, machine.start())
+  }
+
+  /** Starts again on the current ring. On that, this node may have become a replica, or ceased to be one. */
+  #restart(): void {
+    const context = this.#context
+    const { ring } = context.cluster
+    const { w, localRegion } = this.#terms
+    const partition = context.partitionOf(this.#key)
+    const replicas = ring.replicas(partition)
+    const quorum = quorumOf(context, w, partition, localRegion)
+    const role = replicas.includes(context.selfId) ? 'replica' : 'fallback'
+    const route = { ring, replicas, quorum, role, handoff: null } as const
+    this.#attempt = this.#newAttempt(route, role === 'replica' ? 'earlier ring' : 'elsewhere')
+    this.#start()
+  }
+
+  /** Passes the end of a wait to the machine, unless a later attempt has replaced it. */
+  #endWait(attempt: Attempt, event: () => readonly WriteAction[]): void {
+    if (attempt === this.#attempt) this.#perform(attempt, event())
+    this.#openWaits--
+    if (this.#openWaits > 0) return
+    this.#memory.release()
+    this.#context.remoteHints.endWrite(this.#staged.result.version.dot)
+  }
+
+  /** Carries out the actions of the machine, and answers the client once it has decided. */
+  #perform(attempt: Attempt, actions: readonly WriteAction[]): void {
+    // An attempt whose ring has changed still counts its acknowledgements, but sends nothing more.
+    if (actions.length > 0 && this.#isOutdated(attempt)) return this.#restart()
+    for (const action of actions) {
+      if (action.kind === 'send') this.#send(attempt, action.receivers)
+      else if (action.kind === 'storeHere') void this.#storeHere(attempt)
+      else if (action.kind === 'keepHint') this.#keepHint(action.replica)
+      else this.#mergeMetadata(attempt, action.replica)
+    }
+    if (attempt.machine.decision !== 'wait' && this.#alarm !== null) this.#answer(attempt)
+  }
+
+  #isOutdated({ route }: Attempt): boolean {
+    return route.ring !== this.#context.cluster.ring
+  }
+
+  /** Sends at once what the client waits for, and lets the rest cross to other regions in batches. */
+  #send(attempt: Attempt, receivers: readonly Receiver[]): void {
+    const { relays, cluster } = this.#context
+    const { object } = this.#staged
+    const { bucket, key } = this.#key
+    const isNear = (id: string) => !cluster.isFar(id) && attempt.machine.mayCount(id)
+    const needsOtherRegions = this.#alarm !== null && !isMetBy(attempt.route.quorum, isNear)
+    this.#openWaits += receivers.length
+    relays.send(receivers, {
+      write: { kind: 'replicate', bucket, key, object, synced: false, sender: '' },
+      cause: 'write',
+      channel: object.length > smallMessageBytesMax ? 'bulk' : 'small',
+      timeoutMs: this.#deadline.leftMs,
+      pace: needsOtherRegions ? 'awaited' : 'batched',
+      cancellation: this.#cancellation,
+      trace: this.#trace,
+      onOutcome: (receiver, outcome) => this.#onOutcome(attempt, receiver, outcome)
+    })
+  }
+
+  #onOutcome(attempt: Attempt, receiver: Receiver, outcome: Outcome): void {
+    const { node, hintFor } = receiver
+    const { machine, route } = attempt
+    const isReplica = hintFor === '' && route.replicas.includes(node)
+    noteWait(this.#trace, node)
+    if (hintFor !== '') this.#noteRemoteHint(node, outcome)
+    if (isReplica && outcome.kind === 'acknowledged')
+      this.#context.local.quarantine(this.#key, outcome.quarantined)
+    else if (isReplica) attempt.failures = new Map(attempt.failures).set(node, outcome)
+    this.#endWait(attempt, () => {
+      if (outcome.kind === 'acknowledged') machine.acknowledge(receiver)
+      else if (!this.#isOutdated(attempt)) return machine.fail(receiver, failureReasonOf(outcome))
+      else if (isReplica || hintFor !== '') this.#restart()
+      return []
+    })
+  }
+
+  /** Keeps this node's watermark reports below the write for as long as the fallback may hold a hint of it. */
+  #noteRemoteHint(fallback: string, outcome: Outcome): void {
+    const { remoteHints, partitionOf, cluster } = this.#context
+    // In another region, a relay that failed may have passed the hint on before the attempt that is reported here.
+    const mayHaveHint =
+      outcome.kind === 'acknowledged' ||
+      failureReasonOf(outcome) === 'timeout' ||
+      cluster.isFar(fallback)
+    if (mayHaveHint)
+      remoteHints.noteHint(fallback, partitionOf(this.#key), this.#staged.result.version.dot)
+  }
+
+  #takeFallback(replica: string): string | null {
+    const context = this.#context
+    const { selfId, peers, hints, partitionOf } = context
+    if (hints === null || !this.#terms.sloppy || this.#alarm === null) return null
+    // After a ring change this node may be next in line, but it keeps its hints without a request.
+    const isEligible = (id: string) => id !== selfId && peers.accepts(id, this.#kind)
+    this.#attempt.unused ??= Fallbacks.of(context, partitionOf(this.#key), isEligible)
+    return this.#attempt.unused.take(replica)
+  }
+
+  #keepHint(replica: string): void {
+    const { hints, marks } = this.#context
+    if (hints === null) marks.countUnhinted(replica)
+    else hints.keep(replica, this.#key, this.#staged.result.versions)
+  }
+
+  #mergeMetadata(attempt: Attempt, replica: string): void {
+    this.#openWaits++
+    this.#context.peers.gossipMetadata(replica, this.#deadline.leftMs, () =>
+      this.#endWait(attempt, () => attempt.machine.resend(replica))
+    )
+  }
+
+  async #storeHere(attempt: Attempt): Promise<void> {
+    const { local, cluster } = this.#context
+    const { bucket } = this.#key
+    this.#openWaits++
+    const isStored = await local.tryReceive(this.#key, this.#staged.result.versions)
+    const { generations } = cluster
+    const isOpen = !generations.isDropped(bucket) && !generations.isFenced(bucket, 'confirmations')
+    const counts = isStored && isOpen && !this.#isOutdated(attempt)
+    this.#endWait(attempt, () => {
+      attempt.machine.storedHere(counts ? 'acknowledged' : 'failed')
+      return []
+    })
+  }
+
+  #expire(): void {
+    this.#attempt.machine.expire()
+    this.#answer(this.#attempt)
+  }
+
+  #answer(attempt: Attempt): void {
+    const { machine, route } = attempt
+    this.#alarm?.cancel()
+    this.#alarm = null
+    if (machine.decision === 'acknowledged') this.#outcome.resolve(this.#resultOf(attempt))
+    else {
+      noteWait(
+        this.#trace,
+        route.replicas.filter((id) => !machine.counts(id))
+      )
+      this.#outcome.reject(this.#missedQuorum(attempt))
+    }
+    this.#trace = undefined
+    if (this.#memory.amount > 0) this.#memory.waitForClient(() => this.#cancellation?.cancel())
+  }
+
+  #resultOf({ machine, route }: Attempt): WriteResult {
+    const { version, versions, context, headsOnly, contextTimeMs } = this.#staged.result
+    return {
+      asked: route.replicas.length,
+      answered: machine.acknowledged,
+      hinted: machine.hinted,
+      context,
+      headsOnly,
+      contextTimeMs,
+      contentHash: version.contentHash,
+      expiresAtMs: version.expiresAtMs,
+      coordinator: this.#context.selfId,
+      versions: this.#terms.returnObject ? versions : null
     }
   }
 
-  /** Replaces the current attempt by one on the current ring, and resolves when that has finished. */
-  #restart(): Promise<void> {
-    const { cluster, partitionOf } = this.#context
-    const { key, w, localRegion } = this.sender.write
-    const { ring } = cluster
-    const replicas = ring.replicas(partitionOf(key))
-    const quorum = quorumOf(this.#context, w, partitionOf(key), localRegion)
-    this.#attempt = this.#newAttempt({ ring, replicas, quorum, handoff: null })
-    return this.#attempt.runAgain()
-  }
-
-  #newAttempt(route: Omit<WriteRoute, 'role'>): ReplicationAttempt {
-    const attempt: ReplicationAttempt = new ReplicationAttempt(this.#context, this.sender, route, {
-      decide: (decision) => {
-        if (attempt === this.#attempt && decision !== 'wait')
-          this.#verdict.resolve(this.#verdictOf(decision))
-      },
-      restart: async () => {
-        if (attempt === this.#attempt) await this.#restart()
-      }
-    })
-    return attempt
-  }
-
-  #verdictOf(decision: Verdict['decision']): Verdict {
-    const attempt = this.#attempt
-    const { replicas, acknowledged, hinted } = attempt.tally
-    return { decision, attempt, counts: { asked: replicas.length, answered: acknowledged, hinted } }
+  #missedQuorum({ machine, route, failures }: Attempt): AnnealError {
+    const { replicas, quorum } = route
+    if (machine.decision === 'dropped') return bucketDropped(bucketNameOf(this.#key.bucket))
+    const numbers = shortfall(quorum, machine.counts)
+    if (machine.decision === 'timeout') {
+      const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the write needs confirmed it within ${this.#deadline.timeoutMs} ms: ${unknownOutcome}`
+      return new AnnealError('timeout', message, numbers)
+    }
+    const busy = replicas.filter((id) => failureReasonOf(failures?.get(id)) === 'overloaded')
+    if (busy.length > 0) {
+      const message = `the write needs ${numbers.needed} replicas (overloaded: ${busy.join(', ')}): ${unknownOutcome}`
+      return new AnnealError('overloaded', message, numbers)
+    }
+    const diskRefusalOf = (id: string) => {
+      const failure = failures?.get(id)
+      const isFull = failure?.kind === 'failure' && failure.code === 'disk_full'
+      return isFull ? decodeDetails(failure.details) : undefined
+    }
+    const counts = machine.mayCount
+    const failed = { kind: this.#kind, replicas, quorum, counts, numbers, diskRefusalOf }
+    return writeUnavailable(this.#context, failed)
   }
 }

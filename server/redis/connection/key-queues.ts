@@ -209,9 +209,10 @@ export class KeyQueues {
       // After the client has disconnected, its pipeline could otherwise read gigabytes or run scripts for minutes in vain.
       if ((isReadOnly || scriptLists > 0) && session.socket.destroyed)
         throw notReady('the client has disconnected')
-      await ticket.start(bytes, lists.length)
+      // The wait for memory holds the pipeline back, as an unread socket would. The deadline starts after it.
       if (!(await memory.reserve(bytes, limits.memoryWaitMs))) throw session.memoryShortage()
-      if (!isReadOnly) await ticket.checkStillWanted()
+      await ticket.start(bytes, lists.length)
+      if (!isReadOnly) await ticket.stillWanted()
       const statuses = await Promise.all(lists.map((list) => this.#runList(list, ticket)))
       // The metrics count the batch with its worst outcome.
       ticket.finish(Math.max(...statuses))
@@ -237,7 +238,7 @@ export class KeyQueues {
     try {
       if (Math.max(list.bytes, slot.replyBytes + list.replyBytesMax) > limits.replyBytesMax)
         throw replyTooLarge(limits.replyBytesMax)
-      const quotaCheck = isReadOnlyList(list) ? null : databases.reachedQuota(work.database)
+      const quotaCheck = isReadOnlyList(list) ? null : databases.reachedQuota(work.database, ticket)
       const commands = list.jobs.flatMap((job) => job.work.commands)
       const command = listCommand(commands, {
         protocol,

@@ -157,7 +157,7 @@ function flush(
   if (args.length > 1 || !/^a?sync$/.test(optionOf(args[0] ?? 'sync'))) failSyntax()
   if (database === 'all') for (const bucket of databaseBuckets) session.authorize('write', bucket)
   return session.admit('other', async (ticket) => {
-    await ticket.checkStillWanted()
+    await ticket.stillWanted()
     const failure = await services.databases.flush(database).then(() => null, AnnealError.from)
     session.auditAction(failure?.status ?? 200)
     if (failure !== null) throw failure

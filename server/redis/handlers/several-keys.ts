@@ -2,10 +2,11 @@
 
 import { AnnealError } from '../../../core/errors.ts'
 import { sumOf } from '../../../core/lists.ts'
-import type { Trace } from '../../../core/trace.ts'
 import { decodeObject } from '../../../storage/versions/object-codec.ts'
 import { checkApplied, deleteCommand, isApplied, putCommand } from '../../data/key-changes.ts'
 import { type Command, type CommandReply, readVersion } from '../../paxos/command.ts'
+import { transferMs } from '../../process/request-memory.ts'
+import type { RequestRecord } from '../../process/request-record.ts'
 import { fail, failArity, inPairs } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
 import { partlyApplied, refuseCommand } from '../error-replies.ts'
@@ -111,7 +112,7 @@ function rename(call: CommandCall, [from = '', to = '']: readonly string[]): Pro
   // Batches take turns, which bounds the values that renames hold.
   return call.session.admit('batch', async (ticket) => {
     for (let attempt = 0; attempt < renameAttemptsMax; attempt++) {
-      await ticket.checkStillWanted()
+      await ticket.stillWanted()
       if (await tryRename(call, from, to, ticket)) return ok
     }
     throw new ReplyError(
@@ -128,10 +129,13 @@ async function tryRename(
   { session, services }: CommandCall,
   from: string,
   to: string,
-  trace: Trace
+  { deadline, trace }: RequestRecord
 ): Promise<boolean> {
-  const run = (key: string, command: Command) =>
-    services.databases.run(session, session.database, key, command, trace)
+  // Each command has a timeout of its own, because a rename that stopped between two of them would leave both keys.
+  const run = (key: string, command: Command) => {
+    const own = deadline.restarted().allowing(transferMs(command.argument.length))
+    return services.databases.run(session, session.database, key, command, { deadline: own, trace })
+  }
   // The new key is read first. Otherwise a rival could finish the same rename in between, and this one would overwrite later changes.
   const target = stateOf(await run(to, readVersion))
   const source = stateOf(await run(from, readVersion))

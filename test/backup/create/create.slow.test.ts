@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { inspectKey } from '../../../server/admin/key-inspection.ts'
 import type { PutRequest } from '../../../server/data/data-request.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import {
@@ -113,8 +114,9 @@ test('a write that only a fallback still holds is in the backup', async (t) => {
     settings: withoutRepair
   })
   const target = temporaryTarget(t)
-  const { data, requests } = cluster.node('n1')
-  const { replicas } = await cluster.sim.settle(requests.inspectKey(data.checkKey('b', 'k'), false))
+  const n1 = cluster.node('n1')
+  const { data } = n1
+  const { replicas } = await cluster.sim.settle(inspectKey(n1, data.checkKey('b', 'k'), 'all'))
   const [a = '', b = '', c = ''] = replicas.map(({ node }) => node)
   await cluster.kill(b, c)
   for (const node of cluster.running) node.handoff.delivery.close()

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../../deploy/release/manifest.ts'
 
-/** The commit of the last release. The present code must be able to share a cluster with it. */
+/** The commit of the last release. The present code must be able to take over its cluster. */
 export const releaseCommit = '4960b06dce4a44b59690a0414228385fdbd09f99'
 
 export function hasReleaseCommit(): boolean {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { test } from 'node:test'
+import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { AnnealClient, AnnealClientError } from '../../../client/index.ts'
 import { temporaryTarget } from '../../backup/backed-up-cluster.ts'
@@ -8,6 +8,7 @@ import { ClusterProcess } from '../harness/cluster-process.ts'
 import { program } from '../harness/program.ts'
 import type { ServerProcess } from '../harness/server-process.ts'
 import { buildLastRelease, hasReleaseCommit, releaseCommit } from './last-release.ts'
+import { buildNextRelease } from './next-release.ts'
 
 /** Each bucket is named after its type. */
 const buckets = ['siblings', 'lww', 'crdt', 'consistent'] as const
@@ -77,7 +78,8 @@ class Writer {
 async function upgrade(
   cluster: ClusterProcess,
   node: ServerProcess,
-  writers: readonly Writer[]
+  writers: readonly Writer[],
+  newProgram: string
 ): Promise<void> {
   const progressed = () =>
     Promise.all(
@@ -86,22 +88,16 @@ async function upgrade(
   await progressed()
   assert.equal(await node.end('SIGTERM'), 0, node.lastLines())
   await progressed()
-  node.program = program
+  node.program = newProgram
   await node.start()
   await cluster.settled()
   await progressed()
 }
 
-const skip =
-  !hasReleaseCommit() &&
-  `UPGRADE NOT TESTED: this clone lacks commit ${releaseCommit}; run \`git fetch --unshallow\``
-if (skip) console.error(skip)
-
-test('a cluster of the last release is upgraded under load and loses nothing', {
-  skip
-}, async (t) => {
+/** Starts a cluster that has a bucket of each type. */
+async function startWithBuckets(t: TestContext, oldProgram: string): Promise<ClusterProcess> {
   const cluster = await ClusterProcess.start({
-    program: await buildLastRelease(temporaryTarget(t)),
+    program: oldProgram,
     // A busy machine must not pause repair.
     set: ['repair.latencyTargetMs=60000']
   })
@@ -114,21 +110,25 @@ test('a cluster of the last release is upgraded under load and loses nothing', {
     for (const bucket of buckets)
       await node.until('learned the type', async () => (await typeOf(bucket)) === bucket)
   }
+  return cluster
+}
 
-  const writers = cluster.nodes.map((node) => new Writer(node))
-  for (const node of cluster.nodes) {
-    const load = new AbortController()
-    await Promise.all([
-      ...writers.map((writer) => writer.run(load.signal)),
-      upgrade(cluster, node, writers).finally(() => load.abort())
-    ])
-    // Repair must work between the two releases too.
-    const repair = await ended(node, await startRepair(node), 120)
-    assert.equal(repair.state, 'done', JSON.stringify(repair))
-  }
+/** Lets the writers run until `work` has ended. */
+async function underLoad(writers: readonly Writer[], work: Promise<unknown>): Promise<void> {
+  const load = new AbortController()
+  const writing = writers.map((writer) => writer.run(load.signal))
+  await Promise.all([...writing, work.finally(() => load.abort())])
+}
 
+async function assertRepairs(node: ServerProcess): Promise<void> {
+  const repair = await ended(node, await startRepair(node), 120)
+  assert.equal(repair.state, 'done', JSON.stringify(repair))
+}
+
+async function assertNothingLost(cluster: ClusterProcess, writers: readonly Writer[]) {
   await Promise.all(writers.map((writer) => writer.assertNothingLost()))
   const tickets = writers.flatMap((writer) => writer.tickets)
+  const client = new AnnealClient({ nodes: cluster.urls })
   const { value: last } = await client.increment('consistent', 'tickets')
   assert.equal(new Set(tickets).size, tickets.length, 'the counter has repeated a number')
   assert.ok(
@@ -136,5 +136,41 @@ test('a cluster of the last release is upgraded under load and loses nothing', {
     'the counter has gone back'
   )
   for (const node of cluster.nodes) assert.deepEqual(await read(node, '/admin/quarantine'), [])
-  t.diagnostic(`${tickets.length} rounds of writes were acknowledged`)
+}
+
+test('a cluster is upgraded to the next release under load, and loses nothing', async (t) => {
+  const nextProgram = await buildNextRelease(temporaryTarget(t))
+  const cluster = await startWithBuckets(t, program)
+  const writers = cluster.nodes.map((node) => new Writer(node))
+  for (const node of cluster.nodes) {
+    await underLoad(writers, upgrade(cluster, node, writers, nextProgram))
+    // Repair must work between the two releases too.
+    await assertRepairs(node)
+  }
+  await assertNothingLost(cluster, writers)
+})
+
+const skip =
+  !hasReleaseCommit() &&
+  `UPGRADE NOT TESTED: this clone lacks commit ${releaseCommit}; run \`git fetch --unshallow\``
+if (skip) console.error(skip)
+
+// 0.3.0 speaks another peer protocol, so its cluster stops for the upgrade.
+test('a cluster of the last release is stopped and upgraded, and loses nothing', {
+  skip
+}, async (t) => {
+  const cluster = await startWithBuckets(t, await buildLastRelease(temporaryTarget(t)))
+  const writers = cluster.nodes.map((node) => new Writer(node))
+  const writeSomeRounds = () =>
+    underLoad(writers, Promise.all(writers.map((writer) => writer.progressed())))
+  await writeSomeRounds()
+  for (const node of cluster.nodes) {
+    assert.equal(await node.end('SIGTERM'), 0, node.lastLines())
+    node.program = program
+  }
+  await Promise.all(cluster.nodes.map((node) => node.start()))
+  await cluster.settled()
+  await writeSomeRounds()
+  for (const node of cluster.nodes) await assertRepairs(node)
+  await assertNothingLost(cluster, writers)
 })

@@ -261,7 +261,7 @@ export class Pair {
     const frame = encodeFrame({ id: 100, epoch: 'e'.repeat(32), body })
     if (counted) this.bytes += encodeBatch([frame]).length
     const deliver = () => {
-      const found = decodeFrame(frame.message, frame.attachment).body
+      const found = decodeFrame(frame.message, frame.attachment).entries[0]?.body
       if (
         found?.kind === 'antiEntropy' ||
         found?.kind === 'antiEntropyReply' ||

@@ -4,6 +4,7 @@ import { noBytes } from '../../../core/bytes.ts'
 import { changeBucket, dropBucket } from '../../../server/data/change-bucket.ts'
 import { watermarkReportOf } from '../../../server/node/node-api.ts'
 import type { ChangeFunction } from '../../../server/paxos/command.ts'
+import { ownRequest } from '../../../server/process/request-record.ts'
 import { describeFrom, wait } from '../status/watched-cluster.ts'
 import { OperatedCluster } from './operated-cluster.ts'
 
@@ -19,10 +20,14 @@ const loss = /confirmed writes may be lost/
 
 /** Appends to keys in all partitions, and returns their distinct lengths or errors. */
 async function appendToAll(cluster: OperatedCluster) {
-  const { data, requests } = cluster.node('n1')
+  const { data, requests, clock } = cluster.node('n1')
   const outcomes = Array.from({ length: 64 }, (_, i) =>
     requests.commands
-      .run(data.checkKey('c', `k${i}`), { change: append, argument: noBytes }, 3000)
+      .run(
+        data.checkKey('c', `k${i}`),
+        { change: append, argument: noBytes },
+        ownRequest(clock, 3000)
+      )
       .then(
         ({ result }) => result.length,
         () => 'failed'

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { inspectKey } from '../../../server/admin/key-inspection.ts'
 import type { StageRequest } from '../../../server/membership/membership-admin.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { SimCluster, type SimClusterOptions } from '../../simulator/world/sim-cluster.ts'
@@ -146,7 +147,7 @@ export class OperatedCluster {
     await this.until('all copies exist', () => count() === copies * this.keys.length)
     for (const key of this.keys) {
       const { replicas } = await this.sim.settle(
-        node.requests.inspectKey(node.data.checkKey('b', key), false)
+        inspectKey(node, node.data.checkKey('b', key), 'all')
       )
       assert.deepEqual(
         replicas.map(({ state }) => state),

@@ -3,6 +3,7 @@ import { test } from 'node:test'
 import { noBytes } from '../../../core/bytes.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { ChangeFunction } from '../../../server/paxos/command.ts'
+import { ownRequest } from '../../../server/process/request-record.ts'
 import { reportedFullDisk } from '../../simulator/consistent/replica-checks.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
@@ -21,9 +22,13 @@ async function startCluster(nodes: number) {
   assert.ok(await cluster.start())
   await cluster.settle(changeBucket(cluster.nodeAt(0), 'c', { type: 'consistent' }))
   const increment = async (index: number, name: string) => {
-    const { data, requests } = cluster.nodeAt(index)
+    const { data, requests, clock } = cluster.nodeAt(index)
     const command = { change: count, argument: noBytes }
-    const { result } = await requests.commands.run(data.checkKey('c', name), command, 8000)
+    const { result } = await requests.commands.run(
+      data.checkKey('c', name),
+      command,
+      ownRequest(clock, 8000)
+    )
     return Number(Buffer.from(result).toString())
   }
   const names = Array.from({ length: 24 }, (_, i) => `k${i}`)
@@ -54,9 +59,13 @@ test('a command that times out while its change function waits has no effect', a
   }
   for (const { node } of cluster.nodes) node?.requests.commands.register([slow])
   assert.equal(await cluster.settle(increment(0, 'k')), 1)
-  const { data, requests } = cluster.nodeAt(0)
+  const { data, requests, clock } = cluster.nodeAt(0)
   const run = (timeoutMs: number) =>
-    requests.commands.run(data.checkKey('c', 'k'), { change: slow, argument: noBytes }, timeoutMs)
+    requests.commands.run(
+      data.checkKey('c', 'k'),
+      { change: slow, argument: noBytes },
+      ownRequest(clock, timeoutMs)
+    )
   const [impatient, patient] = [run(200), run(8000)]
   await assert.rejects(cluster.settle(impatient))
   gate.resolve()

@@ -4,6 +4,7 @@ import { test } from 'node:test'
 import { noBytes } from '../../../core/bytes.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
+import { ownRequest } from '../../../server/process/request-record.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 import type { SimNode } from '../../simulator/world/sim-node.ts'
 
@@ -41,7 +42,7 @@ async function fatalRead(fault: 'crash' | 'pause', victimsMax: number, isDemandi
   for (const host of cluster.nodes) host.node?.requests.commands.register([changeOn(host)])
   const command = { change: changeOn(), argument: noBytes }
   const outcome = await cluster.settle(
-    outsider.requests.commands.run(key, command, 20_000).then(
+    outsider.requests.commands.run(key, command, ownRequest(outsider.clock, 20_000)).then(
       () => 'answered',
       ({ details }) => details.applied === false && 'not applied'
     )
@@ -70,7 +71,7 @@ test('a put stops after the crash of its second coordinator', async () => {
   const victims: string[] = []
   peers.request = (to, channel, body, ...rest) => {
     request(to, channel, body, ...rest)
-    if (body.kind !== 'coordinate' || body.onlyStamp) return
+    if (body.kind !== 'coordinate') return
     victims.push(to)
     cluster.nodes.find(({ id }) => id === to)?.crash()
   }

@@ -31,7 +31,7 @@ function slowLink(awaited: ReadonlySet<number>) {
   }
   const sender = new FrameSender(connection, timers, (id) => awaited.has(id))
   const drain = () => {
-    while (sender.waitingFrames > 0) sender.drained()
+    while (sender.waitingEntries > 0) sender.drained()
   }
   return { sender, received, lengths, drain }
 }

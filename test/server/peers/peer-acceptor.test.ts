@@ -52,9 +52,9 @@ class Stalled implements Connection {
       timers,
       memory: ampleMemory(timers),
       epoch: () => '0123456789abcdef',
-      handle: (_request, _origin, respond) => {
-        this.handled++
-        respond(response)
+      handle: (calls) => {
+        this.handled += calls.length
+        for (const { respond } of calls) respond(response)
       },
       onReady: () => {},
       onGone: () => {},
@@ -89,7 +89,7 @@ class Stalled implements Connection {
     const known = () => encodeFrame({ id: this.#nextId++, epoch: '', body: request })
     const [before, added, after] = [known(), known(), known()]
     // The decoder skips an unknown body, which leaves a frame without one.
-    const message = toBinary(FrameSchema, create(FrameSchema, { id: BigInt(added.id) }))
+    const message = toBinary(FrameSchema, create(FrameSchema, { ids: [...added.ids] }))
     const unknown = { ...added, message }
     this.#acceptor.onMessage(encodeBatch([before, unknown, after]))
   }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { inspectKey } from '../../../server/admin/key-inspection.ts'
 import type { WriteRequest } from '../../../server/data/data-request.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
@@ -31,7 +32,7 @@ async function read(cluster: SimCluster, index = 0, key = 'k'): Promise<unknown>
 
 async function rowsOf(cluster: SimCluster) {
   const node = cluster.nodeAt(0)
-  const inspected = node.requests.inspectKey(node.data.checkKey('d', 'k'), false)
+  const inspected = inspectKey(node, node.data.checkKey('d', 'k'), 'all')
   return (await cluster.settle(inspected)).replicas.map(({ versions }) => versions)
 }
 
@@ -91,8 +92,8 @@ describe('documents in a cluster', () => {
   it('accepts increments on a fallback while all replicas are down', async () => {
     const cluster = await start(5)
     await cluster.settle(patch(cluster.nodeAt(0), [increment(5)], { w: 'all' }))
-    const { requests, data } = cluster.nodeAt(0)
-    const { replicas } = await cluster.settle(requests.inspectKey(data.checkKey('d', 'k'), false))
+    const key = cluster.nodeAt(0).data.checkKey('d', 'k')
+    const { replicas } = await cluster.settle(inspectKey(cluster.nodeAt(0), key, 'all'))
     for (const host of cluster.nodes)
       if (replicas.some(({ node }) => node === host.id)) host.crash()
     await cluster.time.advance(5000)
@@ -150,9 +151,8 @@ describe('documents in a cluster', () => {
 
   it('keeps a tombstone for a concurrent state whose only copy is a hint on a node that is down', async () => {
     const cluster = await start(4)
-    const { requests, data } = cluster.nodeAt(0)
-    const key = data.checkKey('d', 'k')
-    const { replicas } = await cluster.settle(requests.inspectKey(key, false))
+    const key = cluster.nodeAt(0).data.checkKey('d', 'k')
+    const { replicas } = await cluster.settle(inspectKey(cluster.nodeAt(0), key, 'all'))
     const isReplica = ({ id }: SimNode) => replicas.some(({ node }) => node === id)
     const [a, b, c] = cluster.nodes.filter(isReplica)
     const holder = cluster.nodes.find((host) => !isReplica(host))

@@ -3,6 +3,7 @@ import { test } from 'node:test'
 import type { AnnealError } from '../../../core/errors.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
+import { ownRequest } from '../../../server/process/request-record.ts'
 import { listCommand, repliesOf } from '../../../server/redis/commands/command-list.ts'
 import { Watcher } from '../../simulator/workload/watcher.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
@@ -209,7 +210,11 @@ test('rounds wait for room for the values that small commands create or load', a
   const runOnAll = async (...words: string[]) => {
     const command = listCommand([words], options)
     const replies = times(30, (i) =>
-      node.requests.commands.run(node.data.checkKey('c', `k${i}`), command, 8000)
+      node.requests.commands.run(
+        node.data.checkKey('c', `k${i}`),
+        command,
+        ownRequest(node.clock, 8000)
+      )
     )
     const all = await settleWithin(cluster, nodes, limit + 2 * valueBytes, Promise.all(replies))
     return new Set(all.map(({ result }) => String(repliesOf(result))))

@@ -8,7 +8,6 @@ import { failuresWhileSilent, silences } from '../../simulator/faults/silent-nod
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 import { atOnce } from '../../simulator/world/sim-disk.ts'
 import type { SimNode } from '../../simulator/world/sim-node.ts'
-import { expectMarks } from '../../support/expect-marks.ts'
 
 const putOf = (text: string) => ({ contentType: 'text/plain', meta: [], value: Buffer.from(text) })
 const nodeOf = (host: SimNode | undefined) => host?.node ?? assert.fail('the node is down')
@@ -46,12 +45,16 @@ function before(kind: PeerRequestKind, { peers }: Node, fault: () => void): void
   }
 }
 
-for (const fault of ['pause', 'crash'] as const) {
-  it(`a write succeeds after a ${fault} of the replica that it is sent to`, async (t) => {
-    expectMarks(t, 'a forwarding node asks the witness')
+const faultsAtSteps = (['pause', 'crash'] as const).flatMap((fault) =>
+  (['stamp', 'coordinate'] as const).map((step) => ({ fault, step }))
+)
+
+for (const { fault, step } of faultsAtSteps) {
+  it(`a write succeeds after a ${fault} of the replica that is asked to ${step} it`, async () => {
     const { cluster, first, outsider, values } = await fiveNodes()
-    before('coordinate', outsider, () => first[fault]())
-    await cluster.settle(outsider.data.put('b', 'k', putOf('one')))
+    before(step, outsider, () => first[fault]())
+    const { coordinator } = await cluster.settle(outsider.data.put('b', 'k', putOf('one')))
+    assert.notEqual(coordinator, first.id)
     first.resume()
     void first.start()
     await cluster.time.advance(10_000)

@@ -39,6 +39,24 @@ describe('while the disk answers reads slowly', () => {
     await cluster.settle(cold)
   })
 
+  for (const [where, coordinator, stalled] of [
+    ['its coordinator', 0, 1],
+    ['the other replicas', 2, 2]
+  ] as const) {
+    test(`a key that is cold on ${where} does not hold up the others of its tick`, async () => {
+      const cluster = await started(3)
+      const { data } = cluster.nodeAt(coordinator)
+      stallReads(cluster, stalled)
+      const cold = [data.put('b', 'cold', body), data.get('b', 'cold', { r: 'all' })]
+      const timeouts = cold.map((request) => assert.rejects(request, { code: 'timeout' }))
+      const writing = data.put('b', 'cached', { ...body, timeoutMs: 100 })
+      const reading = data.get('b', 'cached', { r: 'all', timeoutMs: 100 })
+      const [written, read] = await cluster.settle(Promise.all([writing, reading]))
+      assert.deepEqual([written.answered, read.answered], [3, 3])
+      await cluster.settle(Promise.all(timeouts))
+    })
+  }
+
   test('a read goes on without the row of its coordinator', async () => {
     const cluster = await started(3)
     const { data, store } = cluster.nodeAt(0)

@@ -171,8 +171,9 @@ class Story {
 
 function showMessage(body: Frame['body']): string | null {
   switch (body.kind) {
+    case 'stamp':
+      return 'stamp a write'
     case 'coordinate':
-      if (body.onlyStamp) return 'stamp a write'
       return `coordinate ${Buffer.from(body.value)} w=${body.writeQuorum}`
     case 'coordinateRead':
       return `coordinateRead r=${body.readQuorum}`
@@ -204,9 +205,7 @@ function showMessage(body: Frame['body']): string | null {
         : `${body.refused ? 'refused, ' : ''}my promise is ${body.promise}`
     }
     case 'coordinated':
-      return body.stamp.length > 0 ? 'stamped' : body.kind
-    case 'settleStamp':
-    case 'stampSettled':
+    case 'stamped':
     case 'resign':
     case 'proposed':
     case 'acknowledged':

@@ -25,7 +25,7 @@ export function largeCluster(size: number, down: readonly string[] = []) {
   const overWire = <Body extends Request | Response>(body: Body) => {
     const frame = encodeFrame({ id: 1, epoch: ring.epoch, body })
     traffic.bytes += frame.bytes
-    return decodeFrame(frame.message, frame.attachment).body as Body
+    return decodeFrame(frame.message, frame.attachment).entries[0]?.body as Body
   }
   const ask = async (peer: string, request: Request) => {
     if (down.includes(peer)) return null

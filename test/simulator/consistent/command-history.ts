@@ -8,6 +8,7 @@ import {
   type CommandReply,
   readVersion
 } from '../../../server/paxos/command.ts'
+import { ownRequest } from '../../../server/process/request-record.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { storedBucket } from '../../../storage/rows/stored-bucket.ts'
@@ -119,7 +120,8 @@ export class CommandHistory {
     const argument = Buffer.from(JSON.stringify({ kind, token, expected, ttlMs, bytes }))
     const command = kind === 'get' ? readVersion : { change: simulatedChange, argument }
     try {
-      this.#record(operation, await node.requests.commands.run(this.key, command, timeoutMs))
+      const request = ownRequest(node.clock, timeoutMs)
+      this.#record(operation, await node.requests.commands.run(this.key, command, request))
       if (kind === 'lease') this.#leaseEndsMs.set(token, this.#lastMs + ttlMs + this.#skewMs)
       return null
     } catch (thrown) {

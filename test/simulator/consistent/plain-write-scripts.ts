@@ -75,14 +75,10 @@ function delayAttempts(stage: Stage): void {
   )
 }
 
-/** A stamps a forwarded write and cannot reach its witness. It gets neither the stamped write nor any other copy until `release`. */
+/** A stamps a forwarded write. It gets neither the stamped write nor any other copy until `release`. */
 function stampOnly(stage: Stage, groups = everyNode): void {
-  let requests = 0
-  stage.only(groups, 'settleStamp')
-  stage.hold(
-    (_, to, kind) =>
-      to === 'A' && (kind === 'replicate' || (kind === 'coordinate' && ++requests > 1))
-  )
+  stage.only(groups)
+  stage.hold((_, to, kind) => to === 'A' && (kind === 'replicate' || kind === 'coordinate'))
 }
 
 const successors = ['put', 'delete', 'delete without a context'] as const
@@ -119,31 +115,14 @@ function replacedBetweenAttempts(type: ConflictMode): Script {
   }
 }
 
-/** A's stamp reaches the witness B only after D has given A up, and has written through the others. */
-function lateStamp(restartsWitness: boolean): Script {
-  return {
-    ...fourNodes,
-    async play(stage) {
-      const key = await plainKey(stage)
-      stage.hold((from, _to, kind) => from === 'A' && kind === 'settleStamp')
-      const { context } = await key.put('D', 'first', { timeoutMs: 60_000 })
-      await key.put('C', 'second', { context })
-      if (restartsWitness) await stage.restart('B')
-      await stage.wait(3000)
-      stage.release()
-      await key.expect('second')
-    }
-  }
-}
-
 export const plainWriteScripts = {
-  'a node that is no replica sends one message for each request, to one member for each tick': {
+  'a node that is no replica passes each request to one replica, and those of a tick to the same': {
     members: 6,
     async play(stage) {
       const key = await plainKey(stage, 'lww')
       const sent: string[] = []
       stage.hold((from, to, kind) => {
-        if (from === 'D' && /^(coordinate|read|settle|propose)/.test(kind))
+        if (from === 'D' && /^(stamp|coordinate|read|propose)/.test(kind))
           sent.push(`${kind} ${to}`)
         return false
       })
@@ -151,7 +130,7 @@ export const plainWriteScripts = {
       await key.put('D', 'value')
       assert.equal(String((await key.get('D', 'quorum')).siblings[0]?.value), 'value')
       await stage.run('D', 'put')
-      assert.deepEqual(sent.splice(0), ['coordinate A', 'coordinateRead A', 'propose A'])
+      assert.deepEqual(sent.splice(0), ['stamp A', 'coordinate A', 'coordinateRead A', 'propose A'])
       const reads = Array.from({ length: 40 }, (_, i) =>
         stage.node('D').data.get(bucket, `${i}`, {})
       )
@@ -162,8 +141,19 @@ export const plainWriteScripts = {
     }
   },
 
-  'a stamp reaches its witness too late': lateStamp(false),
-  'a stamp reaches a witness that has restarted': lateStamp(true),
+  'a request for a stamp arrives after the write was replaced': {
+    ...fourNodes,
+    async play(stage) {
+      const key = await plainKey(stage)
+      stage.hold((_from, to, kind) => to === 'A' && kind === 'stamp')
+      const { context } = await key.put('D', 'first', { timeoutMs: 60_000 })
+      await key.put('C', 'second', { context })
+      await stage.wait(3000)
+      stage.release()
+      await key.expect('second')
+    }
+  },
+
   'a sibling is replaced between two attempts': replacedBetweenAttempts('siblings'),
   'an lww value is replaced between two attempts': replacedBetweenAttempts('lww'),
 
@@ -363,10 +353,8 @@ export const plainWriteScripts = {
     async play(stage) {
       const key = await plainKey(stage)
       let { context } = await key.put('A', 'own')
-      stage.only(everyNode, 'settleStamp')
       for (let i = 0; i < 5; i++) {
-        let requests = 0
-        stage.hold((_from, _to, kind) => kind === 'coordinate' && ++requests > 1)
+        stage.hold((_from, _to, kind) => kind === 'coordinate')
         void key.start('D', 'never stored').catch(() => null)
         await stage.wait(7000)
         context = (await key.put('A', 'own', { context })).context

@@ -1,5 +1,6 @@
 import assert, { AssertionError } from 'node:assert/strict'
 import type { LifeReport } from '../life.ts'
+import { batchScripts } from './batch-scripts.ts'
 import { bucketScripts } from './bucket-scripts.ts'
 import { clockScripts } from './clock-scripts.ts'
 import { documentScripts } from './document-scripts.ts'
@@ -15,6 +16,7 @@ import { type Script, Stage } from './stage.ts'
 
 export type ScriptName =
   | keyof typeof plainWriteScripts
+  | keyof typeof batchScripts
   | keyof typeof logScripts
   | keyof typeof bucketScripts
   | keyof typeof documentScripts
@@ -28,6 +30,7 @@ export type ScriptName =
 
 export const scripts: Readonly<Record<string, Script>> = {
   ...plainWriteScripts,
+  ...batchScripts,
   ...bucketScripts,
   ...documentScripts,
   ...clockScripts,

@@ -59,7 +59,9 @@ const epoch = () => '0123456789abcdef'
 const closeCharactersMax = 1200
 
 /** Responds like an empty node that stores nothing. */
-const handle: RequestHandler = (request, _origin, respond) => respond(answerTo(request))
+const handle: RequestHandler = (calls) => {
+  for (const { request, respond } of calls) respond(answerTo(request))
+}
 
 function answerTo(request: Request): Response {
   switch (request.kind) {
@@ -160,7 +162,7 @@ function checkAnswers(
     mustHold((closedBecause ?? '').length <= closeCharactersMax, 'a reason to close is short')
     return 'refused'
   }
-  const wanted = frames.value.map(({ id }) => id)
+  const wanted = frames.value.flatMap(({ entries }) => entries.map(({ id }) => id))
   for (const answer of connection.taken()) {
     for (const { id, body } of decodeLinkMessage(answer)) {
       mustHold(!isRequest(body), 'requests are answered by responses')

@@ -91,7 +91,7 @@ function memberWithState(state: string): Buffer {
 }
 
 function failureWith(code: string): Buffer {
-  const frame = { id: 1n, body: { case: 'failure' as const, value: { code } } }
+  const frame = { ids: [1], body: { case: 'failure' as const, value: { code } } }
   const frames = [toBinary(FrameSchema, create(FrameSchema, frame))]
   return Buffer.from(toBinary(LinkMessageSchema, create(LinkMessageSchema, { frames })))
 }

@@ -4,7 +4,6 @@ import type { Mutant } from './mutant.ts'
 const acceptor = 'server/paxos/acceptor.ts'
 const round = 'server/paxos/round.ts'
 const gather = 'server/paxos/gather-votes.ts'
-const latest = 'server/paxos/latest-version.ts'
 const apply = 'server/paxos/apply-commands.ts'
 const ballots = 'server/paxos/ballots.ts'
 const exchange = 'server/paxos/catch-up/ballot-exchange.ts'
@@ -114,14 +113,14 @@ export const consistentMutants: readonly Mutant[] = [
     rule: 'Rule 3: a read writes back a version that no majority has any more.',
     caughtBy: ['linearizable'],
     script: 'a read restores the majority of a version',
-    edits: [{ file: latest, find: '&& votes.isMajority(agrees)', replace: '' }]
+    edits: [{ file: round, find: '&& votes.isMajority(agrees)', replace: '' }]
   },
   {
     name: 'no-write-back',
     rule: 'Rule 3: a read writes back a row that may not be chosen.',
     caughtBy: ['linearizable'],
     script: 'a read writes back a version that repair has spread',
-    edits: [{ file: latest, find: 'wasAccepted &&', replace: '' }]
+    edits: [{ file: round, find: 'wasAccepted &&', replace: '' }]
   },
   {
     name: 'term-outlives-failed-round',
@@ -144,7 +143,7 @@ export const consistentMutants: readonly Mutant[] = [
     script: 'a forwarded write is not repeated when its proposer crashes',
     edits: [
       {
-        file: 'server/paxos/forward-command.ts',
+        file: 'server/paxos/command-router.ts',
         find: "reason === 'unreachable' || (isSimpleRead && lostPeers.size < 2)",
         replace: 'true'
       }
@@ -266,7 +265,7 @@ export const consistentMutants: readonly Mutant[] = [
     caughtBy: ['linearizable'],
     script: 'a row that reverts after a collection stays deleted',
     edits: [
-      { file: latest, find: 'await checkLoneValue(context, key, own, found)', replace: 'true' }
+      { file: round, find: 'await checkLoneValue(context, key, own, found)', replace: 'true' }
     ]
   },
   {

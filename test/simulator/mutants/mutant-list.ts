@@ -1,3 +1,4 @@
+import { batchMutants } from './batch-mutants.ts'
 import { bucketMutants } from './bucket-mutants.ts'
 import { clockMutants } from './clock-mutants.ts'
 import { consistentMutants } from './consistent-mutants.ts'
@@ -20,6 +21,7 @@ export const mutants: readonly Mutant[] = [
   ...documentMutants,
   ...clockMutants,
   ...serverMutants,
+  ...batchMutants,
   ...repairMutants,
   ...restoreMutants,
   ...consistentMutants,

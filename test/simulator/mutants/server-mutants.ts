@@ -15,7 +15,7 @@ import {
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
-const readTally = 'server/quorum/read/read-tally.ts'
+const quorumRead = 'server/quorum/read/quorum-read.ts'
 
 /** Mutants of coordinators, causal contexts and peer links. */
 export const serverMutants: readonly Mutant[] = [
@@ -26,9 +26,9 @@ export const serverMutants: readonly Mutant[] = [
     situation: patchedDocuments,
     edits: [
       {
-        file: 'server/quorum/write/stamps.ts',
-        find: 'return write.onlyStamp === true',
-        replace: "return write.change.kind === 'patch' || write.onlyStamp === true"
+        file: 'server/quorum/write/forwarding.ts',
+        find: 'this.#isRepeatable = ',
+        replace: "this.#isRepeatable = step.write.change.kind === 'patch' || "
       }
     ]
   },
@@ -84,8 +84,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/node/peer-service.ts',
-        find: 'if (origin.epoch !== cluster.ring.epoch) return respond(',
-        replace: "if (origin.epoch === '') return respond("
+        find: 'if (origin.epoch !== cluster.ring.epoch) return this.#epochMismatch(',
+        replace: "if (origin.epoch === '') return this.#epochMismatch("
       },
       {
         file: 'server/node/peer-service.ts',
@@ -101,7 +101,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'an lww value is replaced between two attempts',
     edits: [
       {
-        file: 'server/quorum/write/stage-write.ts',
+        file: 'server/quorum/write/write-coordinator.ts',
         find: "if (change.kind === 'stamped') {",
         replace:
           "if (change.kind === 'stamped') return (held) => applyWrite(key, held, change.write, store.dotGenerator, rules)\n  if (false) {"
@@ -128,7 +128,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'a stamp relies on a sibling that only its stamper has',
     edits: [
       {
-        file: 'server/quorum/write/stamps.ts',
+        file: 'server/quorum/write/write-coordinator.ts',
         find: 'stamp.unseen.every((dot) => covers(known, dot))',
         replace: 'true'
       }
@@ -141,7 +141,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'an attempt arrives after its delete was collected',
     edits: [
       {
-        file: 'server/quorum/write/stamps.ts',
+        file: 'server/quorum/write/write-coordinator.ts',
         find: '!isAtOrBelow(reported, one.dot)',
         replace: 'true'
       }
@@ -180,8 +180,8 @@ export const serverMutants: readonly Mutant[] = [
     script: 'a wiped replica and a stale one make a quorum',
     edits: [
       {
-        file: 'server/quorum/read/read-tally.ts',
-        find: 'this.#replicas.some(isLossy) &&',
+        file: quorumRead,
+        find: 'this.#reliesOnLossyReplica() &&',
         replace: 'false &&'
       }
     ]
@@ -220,39 +220,40 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/quorum/write/forwarding.ts',
-        find: 'isRepeatable(write) && target !== selfId',
+        find: 'this.#isRepeatable && node !== selfId',
         replace: 'false'
+      }
+    ]
+  },
+  {
+    name: 'first-step-stores',
+    rule: 'The request for a stamp stores nothing, because it goes to the next replica if one is silent.',
+    caughtBy: ['script'],
+    script: 'a request for a stamp arrives after the write was replaced',
+    edits: [
+      {
+        file: 'server/quorum/write/write-coordinator.ts',
+        find: 'return encodeStamped(',
+        replace:
+          'void this.#coordinate(acceptForwarded(this.#context, request, origin))\nreturn encodeStamped('
+      }
+    ]
+  },
+  {
+    name: 'unstamped-write-is-repeated',
+    rule: 'A forwarded put gets a stamp before any coordinator stores it.',
+    caughtBy: ['script'],
+    script: 'a sibling is replaced between two attempts',
+    edits: [
+      {
+        file: 'server/quorum/write/forwarding.ts',
+        find: 'write: stored,',
+        replace: 'write,'
       },
       {
-        file: 'server/quorum/write/stamp-witness.ts',
-        find: 'choice.patienceMs(target, [target, node], write.timeoutMs)',
-        replace: 'write.timeoutMs'
-      }
-    ]
-  },
-  {
-    name: 'refused-stamp-is-stored',
-    rule: 'A coordinator stores a forwarded write only if the witness has its stamp.',
-    caughtBy: ['script'],
-    script: 'a stamp reaches its witness too late',
-    edits: [
-      {
-        file: 'server/quorum/write/stamp-witness.ts',
-        find: ' && equalBytes(outcome.stamped, message)',
-        replace: ''
-      }
-    ]
-  },
-  {
-    name: 'restarted-witness-accepts',
-    rule: 'A witness refuses the writes that began before its start.',
-    caughtBy: ['script'],
-    script: 'a stamp reaches a witness that has restarted',
-    edits: [
-      {
-        file: 'server/quorum/write/stamp-witness.ts',
-        find: '!equalBytes(writeId.subarray(randomBytes), peers.processOf(selfId))',
-        replace: 'false'
+        file: 'server/quorum/write/forwarding.ts',
+        find: "step.kind === 'stamp' || step.write.change.kind === 'stamped'",
+        replace: 'true'
       }
     ]
   },
@@ -266,7 +267,7 @@ export const serverMutants: readonly Mutant[] = [
         file: 'server/data/plain-keys.ts',
         find: 'await this.#readForDelete(bucket, key, request)',
         replace:
-          'await this.#readForDelete(bucket, key, { ...request, timeoutMs: 250 }).catch(() => [])'
+          "await this.#readForDelete(bucket, key, { ...request, deadline: new request.deadline.constructor(this.context.clock, this.context.clock.monotonic(), 250, 'chosen') }).catch(() => [])"
       }
     ]
   },
@@ -290,8 +291,8 @@ export const serverMutants: readonly Mutant[] = [
     situation: everyRequest,
     edits: [
       {
-        file: readTally,
-        find: 'isMetBy(this.#quorum, this.#counts) && this.answered >= this.#answersMin',
+        file: quorumRead,
+        find: 'isMetBy(quorum, this.#counts) && this.answered >= this.#answersMin',
         replace: 'this.answered >= Math.max(1, this.#answersMin)'
       }
     ]
@@ -303,7 +304,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: returningReplicas,
     edits: [
       {
-        file: 'server/quorum/read/read-plan.ts',
+        file: 'server/quorum/read/read-attempt.ts',
         find: 'hintHoldersOf(context, partition)',
         replace: 'new Map()'
       }
@@ -316,11 +317,11 @@ export const serverMutants: readonly Mutant[] = [
     situation: forwardedWrites,
     edits: [
       {
-        file: readTally,
-        find: '    if (byFallback) this.#replaced.add(replica)\n',
+        file: quorumRead,
+        find: 'slot.state = answer.kind',
         replace: `    const nothing = { kind: 'versions', versions: [], objectHash: hashObject([]) } as const
     if (!['versions', 'damaged'].includes(answer.kind)) answer = nothing
-    if (byFallback) this.#replaced.add(replica)\n`
+    slot.state = answer.kind`
       }
     ]
   },
@@ -331,14 +332,14 @@ export const serverMutants: readonly Mutant[] = [
     situation: shortOutages,
     edits: [
       {
-        file: 'server/quorum/write/replication-attempt.ts',
+        file: 'server/quorum/write/quorum-write.ts',
         find: "reason === 'timeout' ? 'timeout' : 'failed'",
         replace: "reason === 'timeout' ? 'acknowledged' : 'failed'"
       },
       {
-        file: 'server/quorum/write/write-replication.ts',
-        find: "this.#verdictOf('timeout')",
-        replace: "this.#verdictOf('acknowledged')"
+        file: 'server/quorum/write/quorum-write.ts',
+        find: "=== 'wait') this.decision = 'timeout'",
+        replace: "=== 'wait') this.decision = 'acknowledged'"
       }
     ]
   },
@@ -356,7 +357,7 @@ export const serverMutants: readonly Mutant[] = [
       cluster.ring.preferenceList(placement.partitionOf(key)).filter(peers.isRunning).slice(0, 3),`
       },
       {
-        file: 'server/quorum/write/route-write.ts',
+        file: 'server/quorum/write/write-batches.ts',
         find: 'ring.replicas(partition)',
         replace: 'context.replicasOf(key)'
       },
@@ -366,7 +367,7 @@ export const serverMutants: readonly Mutant[] = [
         replace: 'ring.preferenceList(partition).filter(context.isRunning).slice(0, 3)'
       },
       {
-        file: 'server/quorum/read/read-plan.ts',
+        file: 'server/quorum/read/read-attempt.ts',
         find: 'context.cluster.ring.replicas(partition)',
         replace: 'context.replicasOf(key)'
       }
@@ -379,7 +380,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: shortOutages,
     edits: [
       {
-        file: 'server/quorum/read/at-least.ts',
+        file: 'server/quorum/read/reconciliation.ts',
         find: 'if (descends(contextOf(versions), context)) return true\n',
         replace: 'if (descends(contextOf(versions), context) || context.size > 0) return true\n'
       }
@@ -472,9 +473,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/data/plain-keys.ts',
-        find: 'const found = await this.quorum.readBeforeWrite(bucket, key, request)',
-        replace:
-          'const found = await this.quorum.readBeforeWrite(bucket, key, { ...request, r: 1 })'
+        find: 'const found = await this.readBeforeWrite(bucket, key, request)',
+        replace: 'const found = await this.readBeforeWrite(bucket, key, { ...request, r: 1 })'
       }
     ]
   },

@@ -1,6 +1,7 @@
 import { AnnealError } from '../../../core/errors.ts'
 import { hintsReport } from '../../../repair/hinted-handoff/hints-report.ts'
 import type { RunRequest } from '../../../repair/schedule/repair-runs.ts'
+import { inspectKey } from '../../../server/admin/key-inspection.ts'
 import { repairReport, runReport } from '../../../server/admin/repair-report.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { watermarkReportOf } from '../../../server/node/node-api.ts'
@@ -232,10 +233,11 @@ function shippedBy(counters: { rowsSent: number; rowsReceived: number; quarantin
   return counters.rowsSent + counters.rowsReceived + counters.quarantined
 }
 
-async function repairKey({ requests }: Node, name: string): Promise<void> {
+async function repairKey(node: Node, name: string): Promise<void> {
+  const { requests } = node
   const key = requests.data.checkKey(bucket, name)
   await requests.reads.repairKey(key)
-  await requests.inspectKey(key, false)
+  await inspectKey(node, key, 'all')
 }
 
 function verifyTrees(node: Node): Promise<unknown> {

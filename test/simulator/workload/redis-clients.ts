@@ -3,6 +3,7 @@ import { sum } from '../../../core/lists.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { gatewayApiOf } from '../../../server/node/node-api.ts'
 import { redisApiOf } from '../../../server/node/redis-api.ts'
+import { ownRequest } from '../../../server/process/request-record.ts'
 import { listCommand, repliesOf } from '../../../server/redis/commands/command-list.ts'
 import { Databases } from '../../../server/redis/databases.ts'
 import { type Call, type TokenCall, wrongGrowth } from '../checks/growing-key.ts'
@@ -109,7 +110,14 @@ export class RedisClients {
       const execute = async (lines: readonly string[], watchedRevision?: bigint) => {
         const words = lines.map((line) => line.replace('$', adds ?? '').split(' '))
         const command = listCommand(words, { ...transaction, watchedRevision })
-        const { result, revision } = await databases.run({ mayWrite: true }, 0, key, command)
+        const request = ownRequest(node.clock, node.config.http.defaultTimeoutMs)
+        const { result, revision } = await databases.run(
+          { mayWrite: true },
+          0,
+          key,
+          command,
+          request
+        )
         const replies = repliesOf(result)
         if (replies === null)
           throw new AnnealError('precondition_failed', 'the key has changed', { applied: false })

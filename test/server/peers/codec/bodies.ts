@@ -138,7 +138,7 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record({ kind: kind('acknowledged'), quarantined: bytes }, plain),
   fc.record(
     {
-      kind: kind('coordinate'),
+      kind: fc.constantFrom('stamp' as const, 'coordinate' as const),
       bucket: bytes,
       key: bytes,
       tombstone: bool,
@@ -156,10 +156,6 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       localRegion: text,
       notAfterMs: uint64,
       stamp: bytes,
-      onlyStamp: bool,
-      witness: text,
-      readQuorum: text,
-      writeId: bytes,
       patch: bytes,
       headsOnly: bool,
       expiresAtMs: uint64,
@@ -173,7 +169,6 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record(
     {
       kind: kind('coordinated'),
-      stamp: bytes,
       context: bytes,
       contentHash: bytes,
       answered: uint32,
@@ -185,11 +180,7 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     },
     plain
   ),
-  fc.record(
-    { kind: kind('settleStamp'), writeId: bytes, stamped: bytes, timeoutMs: uint32 },
-    plain
-  ),
-  fc.record({ kind: kind('stampSettled'), stamped: bytes }, plain),
+  fc.record({ kind: kind('stamped'), stamp: bytes, context: bytes, headsOnly: bool }, plain),
   fc.record(
     {
       kind: kind('coordinateRead'),
@@ -395,7 +386,7 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
 export const anyBodies = fc.oneof(dataBodies, controlBodies)
 
 export const framesOf = (bodies: fc.Arbitrary<Request | Response>): fc.Arbitrary<Frame> =>
-  fc.record({ id: uint64, epoch: text, body: bodies }, plain)
+  fc.record({ id: uint32, epoch: text, body: bodies }, plain)
 
 /** Normalizes a value for comparison: bytes become hex, and the library's `$` fields are dropped. */
 export function comparable(value: unknown): unknown {

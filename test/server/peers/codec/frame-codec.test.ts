@@ -4,8 +4,17 @@ import { create, fromBinary, toBinary } from '@bufbuild/protobuf'
 import fc from 'fast-check'
 import { ByteWriter, toHex } from '../../../../core/bytes.ts'
 import { DecodeError } from '../../../../core/errors.ts'
-import { FrameSchema, LinkMessageSchema } from '../../../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import { encodeFrame } from '../../../../server/peers/codec/frame-codec.ts'
+import { frameEntriesMax } from '../../../../core/limits.ts'
+import {
+  FrameSchema,
+  KeyBatchSchema,
+  LinkMessageSchema
+} from '../../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import {
+  encodeEntries,
+  encodeFrame,
+  isBatched
+} from '../../../../server/peers/codec/frame-codec.ts'
 import type { Frame } from '../../../../server/peers/codec/frames.ts'
 import { lawRuns } from '../../../core/law-runs.ts'
 import { mutate, mutations } from '../../../storage/mutated-bytes.ts'
@@ -46,6 +55,19 @@ test('a batch of frames survives a round trip in order', () => {
   )
 })
 
+test('the entries of one kind and bucket survive a round trip in one frame', () => {
+  const batched = anyFrames.filter(({ body }) => isBatched(body.kind))
+  fc.assert(
+    fc.property(batched, fc.array(fc.nat(), { minLength: 1, maxLength: 5 }), (frame, ids) => {
+      const frames = ids.map((id) => ({ id, epoch: frame.epoch, body: frame.body }))
+      const { message, attachment } = encodeEntries(frames, frame.epoch)
+      const decoded = decodeLinkMessage(messageOf(message, attachment))
+      assert.deepEqual(comparable(decoded), comparable(frames))
+    }),
+    lawRuns(300)
+  )
+})
+
 describe('unknown fields', () => {
   // One field of each wire type, with values up to 64 bits.
   const unknown = fc.oneof(
@@ -76,16 +98,16 @@ describe('unknown fields', () => {
   test('are skipped in a body', () => {
     fc.assert(
       fc.property(anyFrames, unknown, (frame, field) => {
-        const { id, epoch } = frame
-        const body = bodyBytes(frame)
-        const extended = new ByteWriter()
-          .varint(8)
-          .varint(id)
-          .varint(18)
-          .string(epoch)
-          .varint(FrameSchema.field[frame.body.kind].number * 8 + 2)
-          .lengthPrefixed(Buffer.concat([body, field]))
-        const decoded = decodeOne(extended.finish(), encodeFrame(frame).attachment)
+        const { message, attachment } = encodeFrame(frame)
+        const generated = fromBinary(FrameSchema, message)
+        const { body } = generated
+        const lists = body.case === 'keys' ? Object.values(body.value) : [[body.value]]
+        const [entry] = lists.filter(Array.isArray).flat()
+        // The encoder writes the unknown fields that the decoder of another release has kept.
+        entry.$unknown = fromBinary(FrameSchema, field).$unknown
+        const extended = toBinary(FrameSchema, generated)
+        assert.ok(extended.length >= message.length + field.length)
+        const decoded = decodeOne(extended, attachment)
         assert.deepEqual(comparable(decoded), comparable(frame))
       }),
       lawRuns(500)
@@ -106,24 +128,6 @@ describe('unknown fields', () => {
 
   function tag(type: number): Buffer {
     return new ByteWriter().varint(1000 * 8 + type).finish()
-  }
-
-  function bodyBytes(frame: Frame): Buffer {
-    const empty = new ByteWriter()
-    if (frame.id !== 0) empty.varint(8).varint(frame.id)
-    if (frame.epoch !== '') empty.varint(18).string(frame.epoch)
-    const encoded = bytesOf(frame).subarray(empty.length)
-    // The rest is the tag, the length and the body.
-    for (let prefix = 2; prefix < 12; prefix++) {
-      const length = encoded.length - prefix
-      const head = new ByteWriter()
-        .varint(FrameSchema.field[frame.body.kind].number * 8 + 2)
-        .varint(length)
-      if (head.length === prefix && head.finish().equals(encoded.subarray(0, prefix))) {
-        return encoded.subarray(prefix)
-      }
-    }
-    return assert.fail('a frame without a body')
   }
 })
 
@@ -161,7 +165,7 @@ describe('malformed messages', () => {
   })
 
   test('a frame with an unknown body is refused', () => {
-    const empty = toBinary(FrameSchema, create(FrameSchema, { id: 7n }))
+    const empty = toBinary(FrameSchema, create(FrameSchema, { ids: [7] }))
     assert.throws(() => decodeOne(empty), DecodeError)
   })
 
@@ -177,24 +181,43 @@ describe('malformed messages', () => {
 
   test('a clock out of range is refused', () => {
     for (const clockMs of [Number.POSITIVE_INFINITY, Number.NaN, 1e300, -1]) {
-      const frame = create(FrameSchema, { body: { case: 'pong', value: { clockMs } } })
+      const frame = create(FrameSchema, { ids: [1], body: { case: 'pong', value: { clockMs } } })
       assert.throws(() => decodeOne(toBinary(FrameSchema, frame)), DecodeError, String(clockMs))
     }
   })
 
   test('an integer above 2^53 is refused', () => {
-    const value = { ttlMs: 2n ** 53n }
-    const frame = create(FrameSchema, { body: { case: 'coordinate', value } })
+    const value = { coordinate: [{ ttlMs: 2n ** 53n }] }
+    const frame = create(FrameSchema, { ids: [1], body: { case: 'keys', value } })
     assert.throws(() => decodeOne(toBinary(FrameSchema, frame)), DecodeError)
+  })
+
+  const brokenBatches = {
+    'fewer ids than entries': { ids: [1], value: { read: [{}, {}] } },
+    'more ids than entries': { ids: [1, 2], value: { read: [{}] } },
+    'entries of two kinds': { ids: [1], value: { read: [{}], accept: [{}] } }
+  }
+  for (const [what, { ids, value }] of Object.entries(brokenBatches)) {
+    test(`a batch with ${what} is refused`, () => {
+      const frame = create(FrameSchema, { ids, body: { case: 'keys', value } })
+      assert.throws(() => decodeLinkMessage(messageOf(toBinary(FrameSchema, frame))), DecodeError)
+    })
+  }
+
+  test('a batch of several entries with an attachment is refused', () => {
+    const value = { replicate: [{}, {}] }
+    const frame = create(FrameSchema, { ids: [1, 2], body: { case: 'keys', value } })
+    const message = messageOf(toBinary(FrameSchema, frame), Buffer.from('object'))
+    assert.throws(() => decodeLinkMessage(message), DecodeError)
   })
 
   test('an unknown failure code becomes an internal error', () => {
     const value = { code: 'from_the_future', message: 'what' }
-    const frame = create(FrameSchema, { body: { case: 'failure', value } })
+    const frame = create(FrameSchema, { ids: [1], body: { case: 'failure', value } })
     const { body } = decodeOne(toBinary(FrameSchema, frame))
     assert.deepEqual(body, { kind: 'failure', code: 'internal', message: 'what', details: '' })
     for (const code of ['__proto__', 'constructor', 'toString']) {
-      const tricky = create(FrameSchema, { body: { case: 'failure', value: { code } } })
+      const tricky = create(FrameSchema, { ids: [1], body: { case: 'failure', value: { code } } })
       const decoded = decodeOne(toBinary(FrameSchema, tricky)).body
       assert.equal(decoded.kind === 'failure' ? decoded.code : '', 'internal')
     }
@@ -208,14 +231,18 @@ describe('lists in a message have a limit', () => {
       .lengthPrefixed(content)
       .finish()
   const repeated = (entry: Buffer) => Buffer.concat(Array(100_000).fill(entry))
-  const { coordinate, relay, read } = FrameSchema.field
+  const { coordinate, relay, read } = KeyBatchSchema.field
+  const { keys, ids } = FrameSchema.field
+  const batchOfKeys = (content: Buffer) => messageOf(field(keys.number, content))
   const messages = {
-    frames: repeated(field(1, field(read.number))),
-    read: messageOf(repeated(field(read.number))),
-    receivers: messageOf(field(relay.number, repeated(field(5)))),
-    meta: messageOf(field(coordinate.number, repeated(field(6)))),
-    siblings: messageOf(field(coordinate.number, repeated(field(91)))),
-    'a value': messageOf(field(coordinate.number, field(91, repeated(field(3)).subarray(0, 66))))
+    frames: repeated(field(1, field(keys.number))),
+    keys: messageOf(repeated(field(keys.number))),
+    ids: messageOf(field(ids.number, Buffer.alloc(frameEntriesMax + 1))),
+    read: batchOfKeys(repeated(field(read.number))),
+    receivers: batchOfKeys(field(relay.number, repeated(field(5)))),
+    meta: batchOfKeys(field(coordinate.number, repeated(field(6)))),
+    'a write': batchOfKeys(field(coordinate.number, repeated(field(91)))),
+    'a value': batchOfKeys(field(coordinate.number, field(91, repeated(field(3)).subarray(0, 66))))
   }
   for (const [what, message] of Object.entries(messages)) {
     test(`too many entries are refused: ${what}`, () => {

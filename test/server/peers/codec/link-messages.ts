@@ -8,10 +8,12 @@ export function batchOf(frames: readonly Frame[]): Buffer {
   return Buffer.from(encodeBatch(frames.map(encodeFrame)))
 }
 
-/** Returns the frames that a message completes. Errors: DecodeError, also for a body of an unknown kind. */
+/** Returns the entries that a message completes, each as a frame of its own. Errors: DecodeError, also for a body of an unknown kind. */
 export function decodeLinkMessage(message: Uint8Array, decoder = new LinkDecoder()): Frame[] {
-  return decoder.decode(message).map(({ id, epoch, body, traceparent }) => {
-    if (body === null) throw new DecodeError(`frame ${id} has an unknown body`)
-    return { id, epoch, body, ...(traceparent && { traceparent }) }
-  })
+  return decoder.decode(message).flatMap(({ entries, epoch, traceparent }) =>
+    entries.map(({ id, body }) => {
+      if (body === null) throw new DecodeError(`frame ${id} has an unknown body`)
+      return { id, epoch, body, ...(traceparent && { traceparent }) }
+    })
+  )
 }

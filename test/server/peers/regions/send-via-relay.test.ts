@@ -118,9 +118,7 @@ describe('the relay', () => {
       awaited: false,
       lingerMs: 0
     } as const
-    const response = actAsRelay(parts, request, origin, (_request, _origin, respond) =>
-      respond(acknowledged)
-    )
+    const response = actAsRelay(parts, request, origin, ([call]) => call?.respond(acknowledged))
     return { ...script, response }
   }
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { changeBucket } from '../../../../server/data/change-bucket.ts'
 import { beginDrain } from '../../../../server/node/node.ts'
-import type { CoordinateRequest } from '../../../../server/peers/codec/frames.ts'
+import type { ForwardedWrite } from '../../../../server/peers/codec/frames.ts'
 import type { Outcome } from '../../../../server/peers/link-requests.ts'
 import { failureReasonOf } from '../../../../server/quorum/peer-outcome.ts'
 import { keyOf } from '../../../../storage/rows/object-key.ts'
@@ -273,15 +273,14 @@ it('a malformed forwarded write leaves no unreadable row', async () => {
   const { store } = cluster.nodeAt(1)
   await cluster.settle(data.put('b', 'k', request))
   const passedOn = (
-    content: Pick<CoordinateRequest, 'contentType' | 'meta'> & Partial<CoordinateRequest>
+    content: Pick<ForwardedWrite, 'contentType' | 'meta'> & Partial<ForwardedWrite>
   ) => {
     const { bucket, key } = objectKey
-    const body: CoordinateRequest = {
+    const body: ForwardedWrite = {
       ...{ kind: 'coordinate', bucket, key, tombstone: false, value: Buffer.from('y'), ttlMs: 0 },
       ...{ context: Buffer.of(0, 0, 0), coversAllHeld: true, writeQuorum: 'one' },
       ...{ timeoutMs: 1000, returnObject: false, strict: false, asFallback: false },
-      ...{ stamp: Buffer.of(), onlyStamp: false, patch: Buffer.of() },
-      ...{ witness: '', writeId: Buffer.of(), readQuorum: '' },
+      ...{ stamp: Buffer.of(), patch: Buffer.of() },
       ...{ localRegion: '', notAfterMs: 1e12, headsOnly: false },
       ...{ expiresAtMs: 0, siblings: [], ...content }
     }

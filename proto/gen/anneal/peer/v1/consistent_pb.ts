@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/consistent.proto.
  */
 export const file_anneal_peer_v1_consistent: GenFile = /*@__PURE__*/
-  fileDesc("Ch9hbm5lYWwvcGVlci92MS9jb25zaXN0ZW50LnByb3RvEg5hbm5lYWwucGVlci52MSIbCgZSZXNpZ24SEQoJcGFydGl0aW9uGAEgASgNIjwKB1ByZXBhcmUSEQoJcGFydGl0aW9uGAEgASgNEg4KBmJhbGxvdBgCIAEoARIOCgZzdGFydHMYAyABKAwiYAoMUmVhZEFjY2VwdGVkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGYmFsbG90GAMgASgBEg4KBnN0YXJ0cxgEIAEoDBITCgtvYmplY3RfaGFzaBgFIAEoDCJFCgZBY2NlcHQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZzdGFydHMYAyABKAwSDgoGb2JqZWN0GAQgASgMImcKBFZvdGUSDwoHZ3JhbnRlZBgBIAEoCBIPCgdyZWZ1c2VkGAIgASgIEg8KB3Byb21pc2UYAyABKAESDgoGc3RhcnRzGAQgASgMEgwKBHNhbWUYBSABKAgSDgoGb2JqZWN0GAYgASgMImwKB1Byb3Bvc2USDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIQCghmdW5jdGlvbhgDIAEoCRIUCgxub3RfYWZ0ZXJfbXMYBCABKAESDAoEaG9wcxgFIAEoDRIOCgZvYmplY3QYBiABKAwidgoIUHJvcG9zZWQSEAoIcHJvcG9zZXIYASABKAkSEAoIcmV2aXNpb24YAiABKAYSFQoNZXhwaXJlc19hdF9tcxgDIAEoARIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwiaAoKQXNrQmFsbG90cxISCgpwYXJ0aXRpb25zGAEgAygNEhAKCHByb21pc2VzGAIgAygBEjQKDnN0YXJ0X2NvdW50ZXJzGAMgAygLMhwuYW5uZWFsLnBlZXIudjEuU3RhcnRDb3VudGVyIn8KB0JhbGxvdHMSKwoGc3RhdGVzGAEgAygLMhsuYW5uZWFsLnBlZXIudjEuQmFsbG90U3RhdGUSNAoOc3RhcnRfY291bnRlcnMYAiADKAsyHC5hbm5lYWwucGVlci52MS5TdGFydENvdW50ZXISEQoJaXNfaW5fdXNlGAMgASgIIokBCgtCYWxsb3RTdGF0ZRIPCgdwcm9taXNlGAEgASgBEhEKCWxvd19ib3VuZBgCIAEoARIQCghpc19zb3VuZBgDIAEoCBISCgppc19kYW1hZ2VkGAQgASgIEg0KBXZvdGVzGAUgASgIEhAKCHByb3Bvc2VzGAYgASgIEg8KB2lzX2NvcHkYByABKAgiMAoKQWNjZXB0TG9zcxISCgpwYXJ0aXRpb25zGAEgAygNEg4KBmFic2VudBgCIAMoCSIrCgxTdGFydENvdW50ZXISDAoEbm9kZRgBIAEoCRINCgVzdGFydBgCIAEoASJJCgtTaGFyZWRUYWJsZRIOCgZhY3Rpb24YASABKAkSDQoFdGFibGUYAiABKAkSCgoCaWQYAyABKAkSDwoHY29udGVudBgEIAEoDCI1ChBTaGFyZWRUYWJsZVJlcGx5EhAKCGlzX2ZvdW5kGAEgASgIEg8KB2NvbnRlbnQYAiABKAxiBnByb3RvMw");
+  fileDesc("Ch9hbm5lYWwvcGVlci92MS9jb25zaXN0ZW50LnByb3RvEg5hbm5lYWwucGVlci52MSIbCgZSZXNpZ24SEQoJcGFydGl0aW9uGAEgASgNIjwKB1ByZXBhcmUSEQoJcGFydGl0aW9uGAEgASgNEg4KBmJhbGxvdBgCIAEoARIOCgZzdGFydHMYAyABKAwiUAoMUmVhZEFjY2VwdGVkEgsKA2tleRgCIAEoDBIOCgZiYWxsb3QYAyABKAESDgoGc3RhcnRzGAQgASgMEhMKC29iamVjdF9oYXNoGAUgASgMIjUKBkFjY2VwdBILCgNrZXkYAiABKAwSDgoGc3RhcnRzGAMgASgMEg4KBm9iamVjdBgEIAEoDCJnCgRWb3RlEg8KB2dyYW50ZWQYASABKAgSDwoHcmVmdXNlZBgCIAEoCBIPCgdwcm9taXNlGAMgASgBEg4KBnN0YXJ0cxgEIAEoDBIMCgRzYW1lGAUgASgIEg4KBm9iamVjdBgGIAEoDCJcCgdQcm9wb3NlEgsKA2tleRgCIAEoDBIQCghmdW5jdGlvbhgDIAEoCRIUCgxub3RfYWZ0ZXJfbXMYBCABKAESDAoEaG9wcxgFIAEoDRIOCgZvYmplY3QYBiABKAwidgoIUHJvcG9zZWQSEAoIcHJvcG9zZXIYASABKAkSEAoIcmV2aXNpb24YAiABKAYSFQoNZXhwaXJlc19hdF9tcxgDIAEoARIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwiaAoKQXNrQmFsbG90cxISCgpwYXJ0aXRpb25zGAEgAygNEhAKCHByb21pc2VzGAIgAygBEjQKDnN0YXJ0X2NvdW50ZXJzGAMgAygLMhwuYW5uZWFsLnBlZXIudjEuU3RhcnRDb3VudGVyIn8KB0JhbGxvdHMSKwoGc3RhdGVzGAEgAygLMhsuYW5uZWFsLnBlZXIudjEuQmFsbG90U3RhdGUSNAoOc3RhcnRfY291bnRlcnMYAiADKAsyHC5hbm5lYWwucGVlci52MS5TdGFydENvdW50ZXISEQoJaXNfaW5fdXNlGAMgASgIIokBCgtCYWxsb3RTdGF0ZRIPCgdwcm9taXNlGAEgASgBEhEKCWxvd19ib3VuZBgCIAEoARIQCghpc19zb3VuZBgDIAEoCBISCgppc19kYW1hZ2VkGAQgASgIEg0KBXZvdGVzGAUgASgIEhAKCHByb3Bvc2VzGAYgASgIEg8KB2lzX2NvcHkYByABKAgiMAoKQWNjZXB0TG9zcxISCgpwYXJ0aXRpb25zGAEgAygNEg4KBmFic2VudBgCIAMoCSIrCgxTdGFydENvdW50ZXISDAoEbm9kZRgBIAEoCRINCgVzdGFydBgCIAEoASJJCgtTaGFyZWRUYWJsZRIOCgZhY3Rpb24YASABKAkSDQoFdGFibGUYAiABKAkSCgoCaWQYAyABKAkSDwoHY29udGVudBgEIAEoDCI1ChBTaGFyZWRUYWJsZVJlcGx5EhAKCGlzX2ZvdW5kGAEgASgIEg8KB2NvbnRlbnQYAiABKAxiBnByb3RvMw");
 
 /**
  * Asks a replica to end its term, if it has one. It answers with a Vote once the rounds of that term have ended.
@@ -67,11 +67,6 @@ export const PrepareSchema: GenMessage<Prepare> = /*@__PURE__*/
  */
 export type ReadAccepted = Message<"anneal.peer.v1.ReadAccepted"> & {
   /**
-   * @generated from field: bytes bucket = 1;
-   */
-  bucket: Uint8Array;
-
-  /**
    * @generated from field: bytes key = 2;
    */
   key: Uint8Array;
@@ -107,11 +102,6 @@ export const ReadAcceptedSchema: GenMessage<ReadAccepted> = /*@__PURE__*/
  * @generated from message anneal.peer.v1.Accept
  */
 export type Accept = Message<"anneal.peer.v1.Accept"> & {
-  /**
-   * @generated from field: bytes bucket = 1;
-   */
-  bucket: Uint8Array;
-
   /**
    * @generated from field: bytes key = 2;
    */
@@ -189,11 +179,6 @@ export const VoteSchema: GenMessage<Vote> = /*@__PURE__*/
  * @generated from message anneal.peer.v1.Propose
  */
 export type Propose = Message<"anneal.peer.v1.Propose"> & {
-  /**
-   * @generated from field: bytes bucket = 1;
-   */
-  bucket: Uint8Array;
-
   /**
    * @generated from field: bytes key = 2;
    */

@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSKaAQoLTGlua01lc3NhZ2USDgoGZnJhbWVzGAEgAygMEhMKC2F0dGFjaG1lbnRzGAQgAygMEiwKCWhhbmRzaGFrZRgCIAEoCzIZLmFubmVhbC5wZWVyLnYxLkhhbmRzaGFrZRIkCgVwaWVjZRgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlBpZWNlEhIKCmNvbXByZXNzZWQYMiABKAwiVAoFUGllY2USEwoLdG90YWxfYnl0ZXMYASABKA0SDgoGb2Zmc2V0GAIgASgNEgwKBGRhdGEYAyABKAwSGAoQYXR0YWNobWVudF9ieXRlcxgEIAEoDSLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIqICCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhUKDWZlYXR1cmVfbGV2ZWwYDyABKA0SGQoRZmVhdHVyZV9sZXZlbF9tYXgYECABKA0SFgoOc2VjcmV0X2RpZ2VzdHMYPCADKAwiPgoHV2VsY29tZRIkCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvEg0KBXByb29mGAIgASgMIhYKBVByb29mEg0KBXByb29mGAEgASgMIhwKCEFjY2VwdGVkEhAKCGNsb2NrX21zGAEgASgBIicKB1JlZnVzZWQSDAoEY29kZRgBIAEoCRIOCgZkZXRhaWwYAiABKAkiqBoKBUZyYW1lEgoKAmlkGAEgASgEEg0KBWVwb2NoGAIgASgJEhQKC3RyYWNlcGFyZW50GMgBIAEoCRIkCgRwaW5nGAMgASgLMhQuYW5uZWFsLnBlZXIudjEuUGluZ0gAEiQKBHJlYWQYBCABKAsyFC5hbm5lYWwucGVlci52MS5SZWFkSAASLgoJcmVwbGljYXRlGAUgASgLMhkuYW5uZWFsLnBlZXIudjEuUmVwbGljYXRlSAASMAoKY29vcmRpbmF0ZRgGIAEoCzIaLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVIABIqCgdpbnNwZWN0GAcgASgLMhcuYW5uZWFsLnBlZXIudjEuSW5zcGVjdEgAEi0KCWxpc3Rfa2V5cxgIIAEoCzIYLmFubmVhbC5wZWVyLnYxLkxpc3RLZXlzSAASKAoGZ29zc2lwGAkgASgLMhYuYW5uZWFsLnBlZXIudjEuR29zc2lwSAASLwoKc3RvcmVfaGludBgLIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN0b3JlSGludEgAEjYKCnBlZXJfY2hlY2sYDCABKAsyIC5hbm5lYWwucGVlci52MS5QZWVyQ2hlY2tSZXF1ZXN0SAASKAoGcmVwb3J0GA0gASgLMhYuYW5uZWFsLnBlZXIudjEuUmVwb3J0SAASNgoMYW50aV9lbnRyb3B5GBAgASgLMh4uYW5uZWFsLnBlZXIudjEuU2Vzc2lvbk1lc3NhZ2VIABIzCgxhc2tfcHJvZ3Jlc3MYESABKAsyGy5hbm5lYWwucGVlci52MS5Bc2tQcm9ncmVzc0gAEjcKDmNvbXBhcmVfbGVhdmVzGBIgASgLMh0uYW5uZWFsLnBlZXIudjEuQ29tcGFyZUxlYXZlc0gAEiQKBGluaXQYEyABKAsyFC5hbm5lYWwucGVlci52MS5Jbml0SAASJAoEcG9uZxgUIAEoCzIULmFubmVhbC5wZWVyLnYxLlBvbmdIABIvCgpyZWFkX3JlcGx5GBUgASgLMhkuYW5uZWFsLnBlZXIudjEuUmVhZFJlcGx5SAASNAoMYWNrbm93bGVkZ2VkGBYgASgLMhwuYW5uZWFsLnBlZXIudjEuQWNrbm93bGVkZ2VkSAASMgoLY29vcmRpbmF0ZWQYFyABKAsyGy5hbm5lYWwucGVlci52MS5Db29yZGluYXRlZEgAEi4KCWluc3BlY3RlZBgYIAEoCzIZLmFubmVhbC5wZWVyLnYxLkluc3BlY3RlZEgAEjEKC2tleXNfbGlzdGVkGBkgASgLMhouYW5uZWFsLnBlZXIudjEuS2V5c0xpc3RlZEgAEiwKCGdvc3NpcGVkGBogASgLMhguYW5uZWFsLnBlZXIudjEuR29zc2lwZWRIABI6ChBwZWVyX2NoZWNrX3JlcGx5GBwgASgLMh4uYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVwbHlIABIsCghyZXBvcnRlZBgdIAEoCzIYLmFubmVhbC5wZWVyLnYxLlJlcG9ydGVkSAASKgoHZmFpbHVyZRgeIAEoCzIXLmFubmVhbC5wZWVyLnYxLkZhaWx1cmVIABI8ChJhbnRpX2VudHJvcHlfcmVwbHkYISABKAsyHi5hbm5lYWwucGVlci52MS5TZXNzaW9uTWVzc2FnZUgAEiwKCHByb2dyZXNzGCIgASgLMhguYW5uZWFsLnBlZXIudjEuUHJvZ3Jlc3NIABI5Cg9sZWF2ZXNfY29tcGFyZWQYIyABKAsyHi5hbm5lYWwucGVlci52MS5MZWF2ZXNDb21wYXJlZEgAEi8KCmFza19zdGF0dXMYZCABKAsyGS5hbm5lYWwucGVlci52MS5Bc2tTdGF0dXNIABIxCgtub2RlX3N0YXR1cxhlIAEoCzIaLmFubmVhbC5wZWVyLnYxLk5vZGVTdGF0dXNIABIrCghhc2tfbG9hZBhoIAEoCzIXLmFubmVhbC5wZWVyLnYxLkFza0xvYWRIABIkCgRsb2FkGGkgASgLMhQuYW5uZWFsLnBlZXIudjEuTG9hZEgAEjUKDWNvdW50X2J1Y2tldHMYaiABKAsyHC5hbm5lYWwucGVlci52MS5Db3VudEJ1Y2tldHNIABI5Cg9idWNrZXRzX2NvdW50ZWQYayABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzQ291bnRlZEgAEiIKA2FjdBhsIAEoCzITLmFubmVhbC5wZWVyLnYxLkFjdEgAEiYKBWFjdGVkGG0gASgLMhUuYW5uZWFsLnBlZXIudjEuQWN0ZWRIABIqCgdyZXNlcnZlGDwgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVzZXJ2ZUgAEiYKBXJlbGF5GDIgASgLMhUuYW5uZWFsLnBlZXIudjEuUmVsYXlIABIqCgdyZWxheWVkGDMgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVsYXllZEgAEi8KCnN1bV9sZWF2ZXMYUCABKAsyGS5hbm5lYWwucGVlci52MS5TdW1MZWF2ZXNIABIxCgtyZWFkX2xlYXZlcxhRIAEoCzIaLmFubmVhbC5wZWVyLnYxLlJlYWRMZWF2ZXNIABIvCgpsaXN0X2hpbnRzGFIgASgLMhkuYW5uZWFsLnBlZXIudjEuTGlzdEhpbnRzSAASMwoMYXNrX3NjaGVkdWxlGFMgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrU2NoZWR1bGVIABI1Cg1sZWF2ZXNfc3VtbWVkGFQgASgLMhwuYW5uZWFsLnBlZXIudjEuTGVhdmVzU3VtbWVkSAASMQoLbGVhdmVzX3JlYWQYVSABKAsyGi5hbm5lYWwucGVlci52MS5MZWF2ZXNSZWFkSAASMwoMaGludHNfbGlzdGVkGFYgASgLMhsuYW5uZWFsLnBlZXIudjEuSGludHNMaXN0ZWRIABI3Cg5zY2hlZHVsZV9zdGF0ZRhXIAEoCzIdLmFubmVhbC5wZWVyLnYxLlNjaGVkdWxlU3RhdGVIABIuCglzdWJzY3JpYmUYeCABKAsyGS5hbm5lYWwucGVlci52MS5TdWJzY3JpYmVIABIwCgpzdWJzY3JpYmVkGHkgASgLMhouYW5uZWFsLnBlZXIudjEuU3Vic2NyaWJlZEgAEigKBm5vdGlmeRh6IAEoCzIWLmFubmVhbC5wZWVyLnYxLk5vdGlmeUgAEjcKDmNoZWNrX2Jvb2ttYXJrGHsgASgLMh0uYW5uZWFsLnBlZXIudjEuQ2hlY2tCb29rbWFya0gAEjsKEGJvb2ttYXJrX2NoZWNrZWQYfCABKAsyHy5hbm5lYWwucGVlci52MS5Cb29rbWFya0NoZWNrZWRIABIpCgZyZXNpZ24YjAEgASgLMhYuYW5uZWFsLnBlZXIudjEuUmVzaWduSAASKwoHcHJlcGFyZRiNASABKAsyFy5hbm5lYWwucGVlci52MS5QcmVwYXJlSAASNgoNcmVhZF9hY2NlcHRlZBiOASABKAsyHC5hbm5lYWwucGVlci52MS5SZWFkQWNjZXB0ZWRIABIpCgZhY2NlcHQYjwEgASgLMhYuYW5uZWFsLnBlZXIudjEuQWNjZXB0SAASJQoEdm90ZRiQASABKAsyFC5hbm5lYWwucGVlci52MS5Wb3RlSAASKwoHcHJvcG9zZRiRASABKAsyFy5hbm5lYWwucGVlci52MS5Qcm9wb3NlSAASLQoIcHJvcG9zZWQYkgEgASgLMhguYW5uZWFsLnBlZXIudjEuUHJvcG9zZWRIABIyCgthc2tfYmFsbG90cxiTASABKAsyGi5hbm5lYWwucGVlci52MS5Bc2tCYWxsb3RzSAASKwoHYmFsbG90cxiUASABKAsyFy5hbm5lYWwucGVlci52MS5CYWxsb3RzSAASMgoLYWNjZXB0X2xvc3MYmwEgASgLMhouYW5uZWFsLnBlZXIudjEuQWNjZXB0TG9zc0gAEjkKD2Nvb3JkaW5hdGVfcmVhZBgkIAEoCzIeLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVSZWFkSAASOwoQcmVhZF9jb29yZGluYXRlZBglIAEoCzIfLmFubmVhbC5wZWVyLnYxLlJlYWRDb29yZGluYXRlZEgAEjMKDHNldHRsZV9zdGFtcBgmIAEoCzIbLmFubmVhbC5wZWVyLnYxLlNldHRsZVN0YW1wSAASNQoNc3RhbXBfc2V0dGxlZBgnIAEoCzIcLmFubmVhbC5wZWVyLnYxLlN0YW1wU2V0dGxlZEgAEjQKDHNoYXJlZF90YWJsZRigASABKAsyGy5hbm5lYWwucGVlci52MS5TaGFyZWRUYWJsZUgAEj8KEnNoYXJlZF90YWJsZV9yZXBseRihASABKAsyIC5hbm5lYWwucGVlci52MS5TaGFyZWRUYWJsZVJlcGx5SABCBgoEYm9keSIhCg5TZXNzaW9uTWVzc2FnZRIPCgdwYXlsb2FkGAEgASgMIt8BCgRQaW5nEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghzdG9wcGluZxgFIAEoCBIUCgx0YWJsZV9kaWdlc3QYBiABKAwSEQoJcmVwYWlyaW5nGAggASgIEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrEg0KBWFsZXJ0GCggASgIEg4KBnNpbGVudBgpIAMoCSJvCglTdWJzY3JpYmUSDAoEZmVlZBgBIAEoDRIQCghpc19maXJzdBgCIAEoCBILCgNhZGQYAyADKAwSDgoGcmVtb3ZlGAQgAygMEhgKEHdhbnRzX2NoZWNrcG9pbnQYBSABKAgSCwoDcnVuGAYgASgBIisKDUNoZWNrQm9va21hcmsSCwoDcnVuGAEgASgBEg0KBWNvdW50GAIgASgBIiMKD0Jvb2ttYXJrQ2hlY2tlZBIQCghpc19rbm93bhgBIAEoCCJbCgpTdWJzY3JpYmVkEhAKCGlzX2tub3duGAEgASgIEg0KBWVwb2NoGAIgASgJEhEKCXdhdGVybWFyaxgDIAEoDBIZChFleHBpcmVkX2JlZm9yZV9tcxgEIAEoASIXCgZOb3RpZnkSDQoFcGF0aHMYASADKAwiTwoIRnVsbERpc2sSEgoKZnJlZV9ieXRlcxgBIAEoBBIWCg5taW5fZnJlZV9ieXRlcxgCIAEoBBIXCg9hY2NlcHRzX2RlbGV0ZXMYAyABKAgiOgoJSGludENvdW50Eg4KBnRhcmdldBgBIAEoCRINCgVjb3VudBgCIAEoDRIOCgZwbGFjZXMYAyABKAwi9gEKBFBvbmcSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCGNsb2NrX21zGAUgASgBEg8KB3dhbGxfbXMYDSABKAESEQoJYWdyZWVkX21zGA4gASgBEhAKCHN0b3BwaW5nGAYgASgIEhQKDHRhYmxlX2RpZ2VzdBgHIAEoDBIRCglyZXBhaXJpbmcYCCABKAgSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2sicwoEUmVhZBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhMKC29iamVjdF9oYXNoGAMgASgMEhAKCGZhbGxiYWNrGAQgASgIEhYKDnJlc2VydmVkX2J5dGVzGAUgASgNEg8KB3dhaXRfbXMYBiABKA0ifgoJUmVhZFJlcGx5EgwKBHNhbWUYASABKAgSDgoGb2JqZWN0GAIgASgMEhYKDndpdGhoZWxkX2J5dGVzGAMgASgNEg8KB2RhbWFnZWQYBCABKAgSEQoJd2F0ZXJtYXJrGAUgASgMEhcKD21heV9sYWNrX3dyaXRlcxgGIAEoCCI/CgdSZXNlcnZlEg0KBWJ5dGVzGAEgASgNEhQKDGlzX2ZvcndhcmRlZBgCIAEoCBIPCgd3YWl0X21zGAMgASgNIlgKCVJlcGxpY2F0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSDgoGc2VuZGVyGDIgASgJItsBCgVSZWxheRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSMQoJcmVjZWl2ZXJzGAUgAygLMh4uYW5uZWFsLnBlZXIudjEuUmVsYXkuUmVjZWl2ZXISEgoKdGltZW91dF9tcxgGIAEoDRIPCgdhd2FpdGVkGAcgASgIEhEKCWxpbmdlcl9tcxgIIAEoDRoqCghSZWNlaXZlchIMCgRub2RlGAEgASgJEhAKCGhpbnRfZm9yGAIgASgJIhkKB1JlbGF5ZWQSDgoGc3RvcmVkGAEgASgNIkgKCVN0b3JlSGludBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZ0YXJnZXQYBCABKAkiIwoMQWNrbm93bGVkZ2VkEhMKC3F1YXJhbnRpbmVkGAEgASgMIpEECgpDb29yZGluYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEQoJdG9tYnN0b25lGAMgASgIEg0KBXZhbHVlGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRIiCgRtZXRhGAYgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIOCgZ0dGxfbXMYByABKAQSDwoHY29udGV4dBgIIAEoDBIXCg9jb3ZlcnNfYWxsX2hlbGQYCiABKAgSFAoMd3JpdGVfcXVvcnVtGAsgASgJEhIKCnRpbWVvdXRfbXMYDCABKA0SFQoNcmV0dXJuX29iamVjdBgNIAEoCBIOCgZzdHJpY3QYDiABKAgSEwoLYXNfZmFsbGJhY2sYDyABKAgSFAoMbG9jYWxfcmVnaW9uGBAgASgJEhQKDG5vdF9hZnRlcl9tcxgRIAEoBBISCgpoZWFkc19vbmx5GBIgASgIEg0KBXN0YW1wGBMgASgMEhIKCm9ubHlfc3RhbXAYFCABKAgSDwoHd2l0bmVzcxgVIAEoCRIQCgh3cml0ZV9pZBgWIAEoDBITCgtyZWFkX3F1b3J1bRgXIAEoCRIVCg1leHBpcmVzX2F0X21zGFogASgEEikKCHNpYmxpbmdzGFsgAygLMhcuYW5uZWFsLnBlZXIudjEuU2libGluZxINCgVwYXRjaBhcIAEoDCJpCgdTaWJsaW5nEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIiCgRtZXRhGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIVCg1leHBpcmVzX2F0X21zGAQgASgEIiMKBE1ldGESDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSKvAQoLQ29vcmRpbmF0ZWQSDwoHY29udGV4dBgBIAEoDBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQSDQoFc3RhbXAYCiABKAwiRAoLU2V0dGxlU3RhbXASEAoId3JpdGVfaWQYASABKAwSDwoHc3RhbXBlZBgCIAEoDBISCgp0aW1lb3V0X21zGAMgASgNIh8KDFN0YW1wU2V0dGxlZBIPCgdzdGFtcGVkGAEgASgMImYKDkNvb3JkaW5hdGVSZWFkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEwoLcmVhZF9xdW9ydW0YAyABKAkSDgoGc2xvcHB5GAQgASgIEhIKCnRpbWVvdXRfbXMYBSABKA0iZQoPUmVhZENvb3JkaW5hdGVkEg4KBm9iamVjdBgBIAEoDBIQCghhbnN3ZXJlZBgCIAEoDRINCgVhc2tlZBgDIAEoDRIOCgZoaW50ZWQYBCABKA0SEQoJaXNfc2xvcHB5GAUgASgIIiYKB0luc3BlY3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDCIqCglJbnNwZWN0ZWQSDQoFc3RhdGUYASABKAkSDgoGb2JqZWN0GAIgASgMIowBCghMaXN0S2V5cxIOCgZidWNrZXQYASABKAwSDQoFc3RhcnQYAiABKAwSCwoDZW5kGAMgASgMEg8KB3JldmVyc2UYBCABKAgSDQoFbGltaXQYBSABKA0SDgoGbm93X21zGAYgASgBEhEKCWhpbnRzX2ZvchgHIAMoCRIRCgl3aXRoX2RlYWQYCCABKAgiUwoKS2V5c0xpc3RlZBInCgRrZXlzGAEgAygLMhkuYW5uZWFsLnBlZXIudjEuTGlzdGVkS2V5EgwKBGxhc3QYAiABKAwSDgoGc2VydmVkGAMgASgMImEKCUxpc3RlZEtleRILCgNrZXkYASABKAwSEwoLb2JqZWN0X2hhc2gYAiABKAwSDAoEbGl2ZRgDIAEoCBITCgt2YWx1ZV9ieXRlcxgEIAEoDRIPCgdoZWFkZXJzGAUgASgMIpcBCg9DbHVzdGVyTWV0YWRhdGESJwoHbWVtYmVycxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLk1lbWJlchIKCgJpZBgDIAEoCRInCgdsYXlvdXRzGAYgAygLMhYuYW5uZWFsLnBlZXIudjEuTGF5b3V0EiYKBnN0YWdlZBgHIAEoCzIWLmFubmVhbC5wZWVyLnYxLlN0YWdlZCKhAQoGTWVtYmVyEgoKAmlkGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSDQoFc3RhdGUYAyABKAkSDAoEaHR0cBgEIAEoCRIMCgRwZWVyGAUgASgJEgwKBHpvbmUYBiABKAkSDgoGcmVnaW9uGAcgASgJEg4KBndlaWdodBgIIAEoDRIMCgRob3N0GAkgASgJEhMKC3NoYXJlZF9odHRwGAogASgJIrEDCgZCdWNrZXQSEgoKZ2VuZXJhdGlvbhgBIAEoBBIMCgR0eXBlGAIgASgJEjIKC3R0bF9zZWNvbmRzGAMgASgLMh0uYW5uZWFsLnBlZXIudjEuQnVja2V0U2V0dGluZxIoCgFyGAQgASgLMh0uYW5uZWFsLnBlZXIudjEuQnVja2V0U2V0dGluZxIoCgF3GAUgASgLMh0uYW5uZWFsLnBlZXIudjEuQnVja2V0U2V0dGluZxIOCgZhYm9ydHMYBiABKAQSLQoHcHJvbWlzZRgHIAEoCzIcLmFubmVhbC5wZWVyLnYxLkJ1Y2tldEJhbGxvdBIxCgtwcm9wb3NlZF9ieRgIIAEoCzIcLmFubmVhbC5wZWVyLnYxLkJ1Y2tldEJhbGxvdBIoCghwcm9wb3NlZBgJIAEoCzIWLmFubmVhbC5wZWVyLnYxLkJ1Y2tldBIvCghtYXhfa2V5cxgKIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSMAoJbWF4X2J5dGVzGAsgASgLMh0uYW5uZWFsLnBlZXIudjEuQnVja2V0U2V0dGluZyI6CgxCdWNrZXRCYWxsb3QSDQoFcm91bmQYASABKA0SDQoFbm9uY2UYAiABKAkSDAoEbm9kZRgDIAEoCSI/Cg1CdWNrZXRTZXR0aW5nEg8KB3ZlcnNpb24YASABKAQSDgoGd3JpdGVyGAIgASgJEg0KBXZhbHVlGAMgASgJIjcKC1RhYmxlUmVjb3JkEgwKBGtpbmQYASABKAkSCwoDa2V5GAIgASgJEg0KBXZhbHVlGAMgASgMIoQBCgZHb3NzaXASEgoKY2x1c3Rlcl9pZBgBIAEoCRIsCgdyZWNvcmRzGAIgAygLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVSZWNvcmQSEgoKd2FudHNfcGFnZRgDIAEoCBIVCg1ncm91cF9kaWdlc3RzGAQgASgMEg0KBWFmdGVyGAUgASgJIowBCghHb3NzaXBlZBISCgpjbHVzdGVyX2lkGAEgASgJEiwKB3JlY29yZHMYAiADKAsyGy5hbm5lYWwucGVlci52MS5UYWJsZVJlY29yZBIMCgRuZXh0GAMgASgJEg4KBmRpZ2VzdBgEIAEoDBISCgppc19wYXJ0aWFsGAUgASgIEgwKBGxvc3MYBiABKAkiygEKC0FjY2Vzc1Rva2VuEgoKAmlkGAEgASgJEgwKBG5hbWUYAiABKAkSDAoEcm9sZRgDIAEoCRIPCgdidWNrZXRzGAQgAygJEgwKBGhhc2gYBSABKAwSEgoKY3JlYXRlZF9ieRgGIAEoCRIVCg1jcmVhdGVkX2F0X21zGAcgASgEEhUKDWV4cGlyZXNfYXRfbXMYCCABKAQSFQoNcmV2b2tlZF9hdF9tcxgJIAEoBBIbChNyZXF1ZXN0c19wZXJfc2Vjb25kGAogASgNIk0KEFBlZXJDaGVja1JlcXVlc3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMEg4KBmJhbGxvdBgEIAEoASIyCg5QZWVyQ2hlY2tSZXBseRINCgV2b3RlcxgBIAEoDBIRCgl3YXRlcm1hcmsYAiABKAwimwEKBlJlcG9ydBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDgoGd2FudGVkGAUgASgMEg0KBWFib3V0GAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKfAQoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKjAQoPUmVnaW9uU3RhdGVtZW50Eg8KB3ZlY3RvcnMYASADKAwSNwoHcmVnaW9ucxgCIAMoCzImLmFubmVhbC5wZWVyLnYxLlJlZ2lvblN0YXRlbWVudC5SZWdpb24aRgoGUmVnaW9uEgwKBG5hbWUYASABKAkSFgoOZ2F0aGVyZWRfaW5kZXgYAiABKA0SFgoOY29tcGxldGVfaW5kZXgYAyABKA0iiAEKDVJlbGF5ZWRQcm9vZnMSDgoGdGFibGVzGAEgAygMEjMKBnByb29mcxgCIAMoCzIjLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRQcm9vZnMuUHJvb2YaMgoFUHJvb2YSCQoBYRgBIAEoCRIJCgFiGAIgASgJEhMKC3RhYmxlX2luZGV4GAMgASgNIjkKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAkyVAoIUGVlckxpbmsSSAoIRXhjaGFuZ2USGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZRobLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlKAEwAWIGcHJvdG8z", [file_anneal_peer_v1_backup, file_anneal_peer_v1_consistent, file_anneal_peer_v1_overview, file_anneal_peer_v1_membership]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSKaAQoLTGlua01lc3NhZ2USDgoGZnJhbWVzGAEgAygMEhMKC2F0dGFjaG1lbnRzGAQgAygMEiwKCWhhbmRzaGFrZRgCIAEoCzIZLmFubmVhbC5wZWVyLnYxLkhhbmRzaGFrZRIkCgVwaWVjZRgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlBpZWNlEhIKCmNvbXByZXNzZWQYMiABKAwiVAoFUGllY2USEwoLdG90YWxfYnl0ZXMYASABKA0SDgoGb2Zmc2V0GAIgASgNEgwKBGRhdGEYAyABKAwSGAoQYXR0YWNobWVudF9ieXRlcxgEIAEoDSLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIqICCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhUKDWZlYXR1cmVfbGV2ZWwYDyABKA0SGQoRZmVhdHVyZV9sZXZlbF9tYXgYECABKA0SFgoOc2VjcmV0X2RpZ2VzdHMYPCADKAwiPgoHV2VsY29tZRIkCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvEg0KBXByb29mGAIgASgMIhYKBVByb29mEg0KBXByb29mGAEgASgMIhwKCEFjY2VwdGVkEhAKCGNsb2NrX21zGAEgASgBIicKB1JlZnVzZWQSDAoEY29kZRgBIAEoCRIOCgZkZXRhaWwYAiABKAki4RMKBUZyYW1lEgsKA2lkcxgBIAMoDRINCgVlcG9jaBgCIAEoCRIUCgt0cmFjZXBhcmVudBjIASABKAkSJAoEcGluZxgDIAEoCzIULmFubmVhbC5wZWVyLnYxLlBpbmdIABIoCgRrZXlzGAQgASgLMhguYW5uZWFsLnBlZXIudjEuS2V5QmF0Y2hIABIqCgdpbnNwZWN0GAcgASgLMhcuYW5uZWFsLnBlZXIudjEuSW5zcGVjdEgAEi0KCWxpc3Rfa2V5cxgIIAEoCzIYLmFubmVhbC5wZWVyLnYxLkxpc3RLZXlzSAASKAoGZ29zc2lwGAkgASgLMhYuYW5uZWFsLnBlZXIudjEuR29zc2lwSAASNgoKcGVlcl9jaGVjaxgMIAEoCzIgLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcXVlc3RIABIoCgZyZXBvcnQYDSABKAsyFi5hbm5lYWwucGVlci52MS5SZXBvcnRIABI2CgxhbnRpX2VudHJvcHkYECABKAsyHi5hbm5lYWwucGVlci52MS5TZXNzaW9uTWVzc2FnZUgAEjMKDGFza19wcm9ncmVzcxgRIAEoCzIbLmFubmVhbC5wZWVyLnYxLkFza1Byb2dyZXNzSAASNwoOY29tcGFyZV9sZWF2ZXMYEiABKAsyHS5hbm5lYWwucGVlci52MS5Db21wYXJlTGVhdmVzSAASJAoEaW5pdBgTIAEoCzIULmFubmVhbC5wZWVyLnYxLkluaXRIABIkCgRwb25nGBQgASgLMhQuYW5uZWFsLnBlZXIudjEuUG9uZ0gAEi4KCWluc3BlY3RlZBgYIAEoCzIZLmFubmVhbC5wZWVyLnYxLkluc3BlY3RlZEgAEjEKC2tleXNfbGlzdGVkGBkgASgLMhouYW5uZWFsLnBlZXIudjEuS2V5c0xpc3RlZEgAEiwKCGdvc3NpcGVkGBogASgLMhguYW5uZWFsLnBlZXIudjEuR29zc2lwZWRIABI6ChBwZWVyX2NoZWNrX3JlcGx5GBwgASgLMh4uYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVwbHlIABIsCghyZXBvcnRlZBgdIAEoCzIYLmFubmVhbC5wZWVyLnYxLlJlcG9ydGVkSAASKgoHZmFpbHVyZRgeIAEoCzIXLmFubmVhbC5wZWVyLnYxLkZhaWx1cmVIABI8ChJhbnRpX2VudHJvcHlfcmVwbHkYISABKAsyHi5hbm5lYWwucGVlci52MS5TZXNzaW9uTWVzc2FnZUgAEiwKCHByb2dyZXNzGCIgASgLMhguYW5uZWFsLnBlZXIudjEuUHJvZ3Jlc3NIABI5Cg9sZWF2ZXNfY29tcGFyZWQYIyABKAsyHi5hbm5lYWwucGVlci52MS5MZWF2ZXNDb21wYXJlZEgAEi8KCmFza19zdGF0dXMYZCABKAsyGS5hbm5lYWwucGVlci52MS5Bc2tTdGF0dXNIABIxCgtub2RlX3N0YXR1cxhlIAEoCzIaLmFubmVhbC5wZWVyLnYxLk5vZGVTdGF0dXNIABIrCghhc2tfbG9hZBhoIAEoCzIXLmFubmVhbC5wZWVyLnYxLkFza0xvYWRIABIkCgRsb2FkGGkgASgLMhQuYW5uZWFsLnBlZXIudjEuTG9hZEgAEjUKDWNvdW50X2J1Y2tldHMYaiABKAsyHC5hbm5lYWwucGVlci52MS5Db3VudEJ1Y2tldHNIABI5Cg9idWNrZXRzX2NvdW50ZWQYayABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzQ291bnRlZEgAEiIKA2FjdBhsIAEoCzITLmFubmVhbC5wZWVyLnYxLkFjdEgAEiYKBWFjdGVkGG0gASgLMhUuYW5uZWFsLnBlZXIudjEuQWN0ZWRIABIqCgdyZXNlcnZlGDwgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVzZXJ2ZUgAEi8KCnN1bV9sZWF2ZXMYUCABKAsyGS5hbm5lYWwucGVlci52MS5TdW1MZWF2ZXNIABIxCgtyZWFkX2xlYXZlcxhRIAEoCzIaLmFubmVhbC5wZWVyLnYxLlJlYWRMZWF2ZXNIABIvCgpsaXN0X2hpbnRzGFIgASgLMhkuYW5uZWFsLnBlZXIudjEuTGlzdEhpbnRzSAASMwoMYXNrX3NjaGVkdWxlGFMgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrU2NoZWR1bGVIABI1Cg1sZWF2ZXNfc3VtbWVkGFQgASgLMhwuYW5uZWFsLnBlZXIudjEuTGVhdmVzU3VtbWVkSAASMQoLbGVhdmVzX3JlYWQYVSABKAsyGi5hbm5lYWwucGVlci52MS5MZWF2ZXNSZWFkSAASMwoMaGludHNfbGlzdGVkGFYgASgLMhsuYW5uZWFsLnBlZXIudjEuSGludHNMaXN0ZWRIABI3Cg5zY2hlZHVsZV9zdGF0ZRhXIAEoCzIdLmFubmVhbC5wZWVyLnYxLlNjaGVkdWxlU3RhdGVIABIuCglzdWJzY3JpYmUYeCABKAsyGS5hbm5lYWwucGVlci52MS5TdWJzY3JpYmVIABIwCgpzdWJzY3JpYmVkGHkgASgLMhouYW5uZWFsLnBlZXIudjEuU3Vic2NyaWJlZEgAEigKBm5vdGlmeRh6IAEoCzIWLmFubmVhbC5wZWVyLnYxLk5vdGlmeUgAEjcKDmNoZWNrX2Jvb2ttYXJrGHsgASgLMh0uYW5uZWFsLnBlZXIudjEuQ2hlY2tCb29rbWFya0gAEjsKEGJvb2ttYXJrX2NoZWNrZWQYfCABKAsyHy5hbm5lYWwucGVlci52MS5Cb29rbWFya0NoZWNrZWRIABIpCgZyZXNpZ24YjAEgASgLMhYuYW5uZWFsLnBlZXIudjEuUmVzaWduSAASKwoHcHJlcGFyZRiNASABKAsyFy5hbm5lYWwucGVlci52MS5QcmVwYXJlSAASMgoLYXNrX2JhbGxvdHMYkwEgASgLMhouYW5uZWFsLnBlZXIudjEuQXNrQmFsbG90c0gAEisKB2JhbGxvdHMYlAEgASgLMhcuYW5uZWFsLnBlZXIudjEuQmFsbG90c0gAEjIKC2FjY2VwdF9sb3NzGJsBIAEoCzIaLmFubmVhbC5wZWVyLnYxLkFjY2VwdExvc3NIABI0CgxzaGFyZWRfdGFibGUYoAEgASgLMhsuYW5uZWFsLnBlZXIudjEuU2hhcmVkVGFibGVIABI/ChJzaGFyZWRfdGFibGVfcmVwbHkYoQEgASgLMiAuYW5uZWFsLnBlZXIudjEuU2hhcmVkVGFibGVSZXBseUgAQgYKBGJvZHki0AYKCEtleUJhdGNoEg4KBmJ1Y2tldBgBIAEoDBIiCgRyZWFkGAIgAygLMhQuYW5uZWFsLnBlZXIudjEuUmVhZBIsCglyZXBsaWNhdGUYAyADKAsyGS5hbm5lYWwucGVlci52MS5SZXBsaWNhdGUSLQoKc3RvcmVfaGludBgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLlN0b3JlSGludBIkCgVyZWxheRgFIAMoCzIVLmFubmVhbC5wZWVyLnYxLlJlbGF5EjcKD2Nvb3JkaW5hdGVfcmVhZBgGIAMoCzIeLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVSZWFkEikKBXN0YW1wGAcgAygLMhouYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZRIuCgpjb29yZGluYXRlGAggAygLMhouYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZRIoCgdwcm9wb3NlGAkgAygLMhcuYW5uZWFsLnBlZXIudjEuUHJvcG9zZRIzCg1yZWFkX2FjY2VwdGVkGAogAygLMhwuYW5uZWFsLnBlZXIudjEuUmVhZEFjY2VwdGVkEiYKBmFjY2VwdBgLIAMoCzIWLmFubmVhbC5wZWVyLnYxLkFjY2VwdBItCgpyZWFkX3JlcGx5GAwgAygLMhkuYW5uZWFsLnBlZXIudjEuUmVhZFJlcGx5EjIKDGFja25vd2xlZGdlZBgNIAMoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZBIoCgdyZWxheWVkGA4gAygLMhcuYW5uZWFsLnBlZXIudjEuUmVsYXllZBI5ChByZWFkX2Nvb3JkaW5hdGVkGA8gAygLMh8uYW5uZWFsLnBlZXIudjEuUmVhZENvb3JkaW5hdGVkEigKB3N0YW1wZWQYECADKAsyFy5hbm5lYWwucGVlci52MS5TdGFtcGVkEjAKC2Nvb3JkaW5hdGVkGBEgAygLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWQSKgoIcHJvcG9zZWQYEiADKAsyGC5hbm5lYWwucGVlci52MS5Qcm9wb3NlZBIiCgR2b3RlGBMgAygLMhQuYW5uZWFsLnBlZXIudjEuVm90ZSIhCg5TZXNzaW9uTWVzc2FnZRIPCgdwYXlsb2FkGAEgASgMIt8BCgRQaW5nEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghzdG9wcGluZxgFIAEoCBIUCgx0YWJsZV9kaWdlc3QYBiABKAwSEQoJcmVwYWlyaW5nGAggASgIEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrEg0KBWFsZXJ0GCggASgIEg4KBnNpbGVudBgpIAMoCSJvCglTdWJzY3JpYmUSDAoEZmVlZBgBIAEoDRIQCghpc19maXJzdBgCIAEoCBILCgNhZGQYAyADKAwSDgoGcmVtb3ZlGAQgAygMEhgKEHdhbnRzX2NoZWNrcG9pbnQYBSABKAgSCwoDcnVuGAYgASgBIisKDUNoZWNrQm9va21hcmsSCwoDcnVuGAEgASgBEg0KBWNvdW50GAIgASgBIiMKD0Jvb2ttYXJrQ2hlY2tlZBIQCghpc19rbm93bhgBIAEoCCJbCgpTdWJzY3JpYmVkEhAKCGlzX2tub3duGAEgASgIEg0KBWVwb2NoGAIgASgJEhEKCXdhdGVybWFyaxgDIAEoDBIZChFleHBpcmVkX2JlZm9yZV9tcxgEIAEoASIXCgZOb3RpZnkSDQoFcGF0aHMYASADKAwiTwoIRnVsbERpc2sSEgoKZnJlZV9ieXRlcxgBIAEoBBIWCg5taW5fZnJlZV9ieXRlcxgCIAEoBBIXCg9hY2NlcHRzX2RlbGV0ZXMYAyABKAgiOgoJSGludENvdW50Eg4KBnRhcmdldBgBIAEoCRINCgVjb3VudBgCIAEoDRIOCgZwbGFjZXMYAyABKAwi9gEKBFBvbmcSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCGNsb2NrX21zGAUgASgBEg8KB3dhbGxfbXMYDSABKAESEQoJYWdyZWVkX21zGA4gASgBEhAKCHN0b3BwaW5nGAYgASgIEhQKDHRhYmxlX2RpZ2VzdBgHIAEoDBIRCglyZXBhaXJpbmcYCCABKAgSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2siYwoEUmVhZBILCgNrZXkYAiABKAwSEwoLb2JqZWN0X2hhc2gYAyABKAwSEAoIZmFsbGJhY2sYBCABKAgSFgoOcmVzZXJ2ZWRfYnl0ZXMYBSABKA0SDwoHd2FpdF9tcxgGIAEoDSJ+CglSZWFkUmVwbHkSDAoEc2FtZRgBIAEoCBIOCgZvYmplY3QYAiABKAwSFgoOd2l0aGhlbGRfYnl0ZXMYAyABKA0SDwoHZGFtYWdlZBgEIAEoCBIRCgl3YXRlcm1hcmsYBSABKAwSFwoPbWF5X2xhY2tfd3JpdGVzGAYgASgIIj8KB1Jlc2VydmUSDQoFYnl0ZXMYASABKA0SFAoMaXNfZm9yd2FyZGVkGAIgASgIEg8KB3dhaXRfbXMYAyABKA0iSAoJUmVwbGljYXRlEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGc3luY2VkGAQgASgIEg4KBnNlbmRlchgyIAEoCSLLAQoFUmVsYXkSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSMQoJcmVjZWl2ZXJzGAUgAygLMh4uYW5uZWFsLnBlZXIudjEuUmVsYXkuUmVjZWl2ZXISEgoKdGltZW91dF9tcxgGIAEoDRIPCgdhd2FpdGVkGAcgASgIEhEKCWxpbmdlcl9tcxgIIAEoDRoqCghSZWNlaXZlchIMCgRub2RlGAEgASgJEhAKCGhpbnRfZm9yGAIgASgJIhkKB1JlbGF5ZWQSDgoGc3RvcmVkGAEgASgNIjgKCVN0b3JlSGludBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnRhcmdldBgEIAEoCSIjCgxBY2tub3dsZWRnZWQSEwoLcXVhcmFudGluZWQYASABKAwitQMKCkNvb3JkaW5hdGUSCwoDa2V5GAIgASgMEhEKCXRvbWJzdG9uZRgDIAEoCBINCgV2YWx1ZRgEIAEoDBIUCgxjb250ZW50X3R5cGUYBSABKAkSIgoEbWV0YRgGIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESDgoGdHRsX21zGAcgASgEEg8KB2NvbnRleHQYCCABKAwSFwoPY292ZXJzX2FsbF9oZWxkGAogASgIEhQKDHdyaXRlX3F1b3J1bRgLIAEoCRISCgp0aW1lb3V0X21zGAwgASgNEhUKDXJldHVybl9vYmplY3QYDSABKAgSDgoGc3RyaWN0GA4gASgIEhMKC2FzX2ZhbGxiYWNrGA8gASgIEhQKDGxvY2FsX3JlZ2lvbhgQIAEoCRIUCgxub3RfYWZ0ZXJfbXMYESABKAQSEgoKaGVhZHNfb25seRgSIAEoCBINCgVzdGFtcBgTIAEoDBIVCg1leHBpcmVzX2F0X21zGFogASgEEikKCHNpYmxpbmdzGFsgAygLMhcuYW5uZWFsLnBlZXIudjEuU2libGluZxINCgVwYXRjaBhcIAEoDCJpCgdTaWJsaW5nEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIiCgRtZXRhGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIVCg1leHBpcmVzX2F0X21zGAQgASgEIiMKBE1ldGESDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSKgAQoLQ29vcmRpbmF0ZWQSDwoHY29udGV4dBgBIAEoDBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQiPQoHU3RhbXBlZBINCgVzdGFtcBgBIAEoDBIPCgdjb250ZXh0GAIgASgMEhIKCmhlYWRzX29ubHkYAyABKAgiVgoOQ29vcmRpbmF0ZVJlYWQSCwoDa2V5GAIgASgMEhMKC3JlYWRfcXVvcnVtGAMgASgJEg4KBnNsb3BweRgEIAEoCBISCgp0aW1lb3V0X21zGAUgASgNImUKD1JlYWRDb29yZGluYXRlZBIOCgZvYmplY3QYASABKAwSEAoIYW5zd2VyZWQYAiABKA0SDQoFYXNrZWQYAyABKA0SDgoGaGludGVkGAQgASgNEhEKCWlzX3Nsb3BweRgFIAEoCCImCgdJbnNwZWN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwiKgoJSW5zcGVjdGVkEg0KBXN0YXRlGAEgASgJEg4KBm9iamVjdBgCIAEoDCKMAQoITGlzdEtleXMSDgoGYnVja2V0GAEgASgMEg0KBXN0YXJ0GAIgASgMEgsKA2VuZBgDIAEoDBIPCgdyZXZlcnNlGAQgASgIEg0KBWxpbWl0GAUgASgNEg4KBm5vd19tcxgGIAEoARIRCgloaW50c19mb3IYByADKAkSEQoJd2l0aF9kZWFkGAggASgIIlMKCktleXNMaXN0ZWQSJwoEa2V5cxgBIAMoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RlZEtleRIMCgRsYXN0GAIgASgMEg4KBnNlcnZlZBgDIAEoDCJhCglMaXN0ZWRLZXkSCwoDa2V5GAEgASgMEhMKC29iamVjdF9oYXNoGAIgASgMEgwKBGxpdmUYAyABKAgSEwoLdmFsdWVfYnl0ZXMYBCABKA0SDwoHaGVhZGVycxgFIAEoDCKXAQoPQ2x1c3Rlck1ldGFkYXRhEicKB21lbWJlcnMYASADKAsyFi5hbm5lYWwucGVlci52MS5NZW1iZXISCgoCaWQYAyABKAkSJwoHbGF5b3V0cxgGIAMoCzIWLmFubmVhbC5wZWVyLnYxLkxheW91dBImCgZzdGFnZWQYByABKAsyFi5hbm5lYWwucGVlci52MS5TdGFnZWQioQEKBk1lbWJlchIKCgJpZBgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg0KBXN0YXRlGAMgASgJEgwKBGh0dHAYBCABKAkSDAoEcGVlchgFIAEoCRIMCgR6b25lGAYgASgJEg4KBnJlZ2lvbhgHIAEoCRIOCgZ3ZWlnaHQYCCABKA0SDAoEaG9zdBgJIAEoCRITCgtzaGFyZWRfaHR0cBgKIAEoCSKxAwoGQnVja2V0EhIKCmdlbmVyYXRpb24YASABKAQSDAoEdHlwZRgCIAEoCRIyCgt0dGxfc2Vjb25kcxgDIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSKAoBchgEIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSKAoBdxgFIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSDgoGYWJvcnRzGAYgASgEEi0KB3Byb21pc2UYByABKAsyHC5hbm5lYWwucGVlci52MS5CdWNrZXRCYWxsb3QSMQoLcHJvcG9zZWRfYnkYCCABKAsyHC5hbm5lYWwucGVlci52MS5CdWNrZXRCYWxsb3QSKAoIcHJvcG9zZWQYCSABKAsyFi5hbm5lYWwucGVlci52MS5CdWNrZXQSLwoIbWF4X2tleXMYCiABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nEjAKCW1heF9ieXRlcxgLIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmciOgoMQnVja2V0QmFsbG90Eg0KBXJvdW5kGAEgASgNEg0KBW5vbmNlGAIgASgJEgwKBG5vZGUYAyABKAkiPwoNQnVja2V0U2V0dGluZxIPCgd2ZXJzaW9uGAEgASgEEg4KBndyaXRlchgCIAEoCRINCgV2YWx1ZRgDIAEoCSI3CgtUYWJsZVJlY29yZBIMCgRraW5kGAEgASgJEgsKA2tleRgCIAEoCRINCgV2YWx1ZRgDIAEoDCKEAQoGR29zc2lwEhIKCmNsdXN0ZXJfaWQYASABKAkSLAoHcmVjb3JkcxgCIAMoCzIbLmFubmVhbC5wZWVyLnYxLlRhYmxlUmVjb3JkEhIKCndhbnRzX3BhZ2UYAyABKAgSFQoNZ3JvdXBfZGlnZXN0cxgEIAEoDBINCgVhZnRlchgFIAEoCSKMAQoIR29zc2lwZWQSEgoKY2x1c3Rlcl9pZBgBIAEoCRIsCgdyZWNvcmRzGAIgAygLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVSZWNvcmQSDAoEbmV4dBgDIAEoCRIOCgZkaWdlc3QYBCABKAwSEgoKaXNfcGFydGlhbBgFIAEoCBIMCgRsb3NzGAYgASgJIsoBCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRIMCgRuYW1lGAIgASgJEgwKBHJvbGUYAyABKAkSDwoHYnVja2V0cxgEIAMoCRIMCgRoYXNoGAUgASgMEhIKCmNyZWF0ZWRfYnkYBiABKAkSFQoNY3JlYXRlZF9hdF9tcxgHIAEoBBIVCg1leHBpcmVzX2F0X21zGAggASgEEhUKDXJldm9rZWRfYXRfbXMYCSABKAQSGwoTcmVxdWVzdHNfcGVyX3NlY29uZBgKIAEoDSJNChBQZWVyQ2hlY2tSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDAoEZG90cxgDIAEoDBIOCgZiYWxsb3QYBCABKAEiMgoOUGVlckNoZWNrUmVwbHkSDQoFdm90ZXMYASABKAwSEQoJd2F0ZXJtYXJrGAIgASgMIpsBCgZSZXBvcnQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg4KBndhbnRlZBgFIAEoDBINCgVhYm91dBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwinwEKCFJlcG9ydGVkEgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIPCgdjb250ZW50GAUgASgMEg4KBmhpbnRlZBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwiowEKD1JlZ2lvblN0YXRlbWVudBIPCgd2ZWN0b3JzGAEgAygMEjcKB3JlZ2lvbnMYAiADKAsyJi5hbm5lYWwucGVlci52MS5SZWdpb25TdGF0ZW1lbnQuUmVnaW9uGkYKBlJlZ2lvbhIMCgRuYW1lGAEgASgJEhYKDmdhdGhlcmVkX2luZGV4GAIgASgNEhYKDmNvbXBsZXRlX2luZGV4GAMgASgNIogBCg1SZWxheWVkUHJvb2ZzEg4KBnRhYmxlcxgBIAMoDBIzCgZwcm9vZnMYAiADKAsyIy5hbm5lYWwucGVlci52MS5SZWxheWVkUHJvb2ZzLlByb29mGjIKBVByb29mEgkKAWEYASABKAkSCQoBYhgCIAEoCRITCgt0YWJsZV9pbmRleBgDIAEoDSI5CgdGYWlsdXJlEgwKBGNvZGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIPCgdkZXRhaWxzGAMgASgJMlQKCFBlZXJMaW5rEkgKCEV4Y2hhbmdlEhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UaGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZSgBMAFiBnByb3RvMw", [file_anneal_peer_v1_backup, file_anneal_peer_v1_consistent, file_anneal_peer_v1_overview, file_anneal_peer_v1_membership]);
 
 /**
  * At most 128 KiB. It has frames, a step of the handshake, a piece or a compressed message.
@@ -34,8 +34,8 @@ export type LinkMessage = Message<"anneal.peer.v1.LinkMessage"> & {
   frames: Uint8Array[];
 
   /**
-   * One for each frame, or none at all. An attachment is the content of the body's field `object`, `payload` or `value`,
-   * which the Frame then leaves empty. The sender need not copy the value into the frame of each receiver.
+   * One for each frame, or none at all. An attachment is the content of the field `object`, `payload` or `value` of a
+   * frame's only body, which the Frame then leaves empty. The sender need not copy a large value for each receiver.
    *
    * @generated from field: repeated bytes attachments = 4;
    */
@@ -353,11 +353,12 @@ export const RefusedSchema: GenMessage<Refused> = /*@__PURE__*/
  */
 export type Frame = Message<"anneal.peer.v1.Frame"> & {
   /**
-   * Chosen by the requesting side, unique within its connection; a response repeats it.
+   * One id for each entry of a KeyBatch, or one for any other body. The requesting side chooses the ids, and a response
+   * repeats the id of its request.
    *
-   * @generated from field: uint64 id = 1;
+   * @generated from field: repeated uint32 ids = 1;
    */
-  id: bigint;
+  ids: number[];
 
   /**
    * The sender's ring epoch, a digest of the layouts that count.
@@ -384,22 +385,10 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "ping";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.Read read = 4;
+     * @generated from field: anneal.peer.v1.KeyBatch keys = 4;
      */
-    value: Read;
-    case: "read";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.Replicate replicate = 5;
-     */
-    value: Replicate;
-    case: "replicate";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.Coordinate coordinate = 6;
-     */
-    value: Coordinate;
-    case: "coordinate";
+    value: KeyBatch;
+    case: "keys";
   } | {
     /**
      * @generated from field: anneal.peer.v1.Inspect inspect = 7;
@@ -418,12 +407,6 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
      */
     value: Gossip;
     case: "gossip";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.StoreHint store_hint = 11;
-     */
-    value: StoreHint;
-    case: "storeHint";
   } | {
     /**
      * @generated from field: anneal.peer.v1.PeerCheckRequest peer_check = 12;
@@ -466,24 +449,6 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
      */
     value: Pong;
     case: "pong";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.ReadReply read_reply = 21;
-     */
-    value: ReadReply;
-    case: "readReply";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.Acknowledged acknowledged = 22;
-     */
-    value: Acknowledged;
-    case: "acknowledged";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.Coordinated coordinated = 23;
-     */
-    value: Coordinated;
-    case: "coordinated";
   } | {
     /**
      * @generated from field: anneal.peer.v1.Inspected inspected = 24;
@@ -594,18 +559,6 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "reserve";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.Relay relay = 50;
-     */
-    value: Relay;
-    case: "relay";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.Relayed relayed = 51;
-     */
-    value: Relayed;
-    case: "relayed";
-  } | {
-    /**
      * @generated from field: anneal.peer.v1.SumLeaves sum_leaves = 80;
      */
     value: SumLeaves;
@@ -696,36 +649,6 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "prepare";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.ReadAccepted read_accepted = 142;
-     */
-    value: ReadAccepted;
-    case: "readAccepted";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.Accept accept = 143;
-     */
-    value: Accept;
-    case: "accept";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.Vote vote = 144;
-     */
-    value: Vote;
-    case: "vote";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.Propose propose = 145;
-     */
-    value: Propose;
-    case: "propose";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.Proposed proposed = 146;
-     */
-    value: Proposed;
-    case: "proposed";
-  } | {
-    /**
      * @generated from field: anneal.peer.v1.AskBallots ask_ballots = 147;
      */
     value: AskBallots;
@@ -742,30 +665,6 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
      */
     value: AcceptLoss;
     case: "acceptLoss";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.CoordinateRead coordinate_read = 36;
-     */
-    value: CoordinateRead;
-    case: "coordinateRead";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.ReadCoordinated read_coordinated = 37;
-     */
-    value: ReadCoordinated;
-    case: "readCoordinated";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.SettleStamp settle_stamp = 38;
-     */
-    value: SettleStamp;
-    case: "settleStamp";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.StampSettled stamp_settled = 39;
-     */
-    value: StampSettled;
-    case: "stampSettled";
   } | {
     /**
      * @generated from field: anneal.peer.v1.SharedTable shared_table = 160;
@@ -789,6 +688,121 @@ export const FrameSchema: GenMessage<Frame> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 8);
 
 /**
+ * The requests on keys that a node sends to a peer in one event-loop tick, or its responses. Exactly one list has entries,
+ * and at most 256. The receiver checks the ring epoch and the generation of the bucket once for all requests. It answers
+ * each request when that is finished, so the responses to one batch may arrive in several.
+ *
+ * @generated from message anneal.peer.v1.KeyBatch
+ */
+export type KeyBatch = Message<"anneal.peer.v1.KeyBatch"> & {
+  /**
+   * The stored bucket of all requests. Empty in a batch of responses.
+   *
+   * @generated from field: bytes bucket = 1;
+   */
+  bucket: Uint8Array;
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Read read = 2;
+   */
+  read: Read[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Replicate replicate = 3;
+   */
+  replicate: Replicate[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.StoreHint store_hint = 4;
+   */
+  storeHint: StoreHint[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Relay relay = 5;
+   */
+  relay: Relay[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.CoordinateRead coordinate_read = 6;
+   */
+  coordinateRead: CoordinateRead[];
+
+  /**
+   * The first step of a forwarded write. It has no values and no operations, and the receiver stores nothing.
+   *
+   * @generated from field: repeated anneal.peer.v1.Coordinate stamp = 7;
+   */
+  stamp: Coordinate[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Coordinate coordinate = 8;
+   */
+  coordinate: Coordinate[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Propose propose = 9;
+   */
+  propose: Propose[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.ReadAccepted read_accepted = 10;
+   */
+  readAccepted: ReadAccepted[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Accept accept = 11;
+   */
+  accept: Accept[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.ReadReply read_reply = 12;
+   */
+  readReply: ReadReply[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Acknowledged acknowledged = 13;
+   */
+  acknowledged: Acknowledged[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Relayed relayed = 14;
+   */
+  relayed: Relayed[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.ReadCoordinated read_coordinated = 15;
+   */
+  readCoordinated: ReadCoordinated[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Stamped stamped = 16;
+   */
+  stamped: Stamped[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Coordinated coordinated = 17;
+   */
+  coordinated: Coordinated[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Proposed proposed = 18;
+   */
+  proposed: Proposed[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Vote vote = 19;
+   */
+  vote: Vote[];
+};
+
+/**
+ * Describes the message anneal.peer.v1.KeyBatch.
+ * Use `create(KeyBatchSchema)` to create a new message.
+ */
+export const KeyBatchSchema: GenMessage<KeyBatch> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 9);
+
+/**
  * An encoded AntiEntropyRequest or AntiEntropyResponse. Sessions meter, cache and resend these bytes.
  *
  * @generated from message anneal.peer.v1.SessionMessage
@@ -805,7 +819,7 @@ export type SessionMessage = Message<"anneal.peer.v1.SessionMessage"> & {
  * Use `create(SessionMessageSchema)` to create a new message.
  */
 export const SessionMessageSchema: GenMessage<SessionMessage> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 9);
+  messageDesc(file_anneal_peer_v1_peer, 10);
 
 /**
  * @generated from message anneal.peer.v1.Ping
@@ -878,7 +892,7 @@ export type Ping = Message<"anneal.peer.v1.Ping"> & {
  * Use `create(PingSchema)` to create a new message.
  */
 export const PingSchema: GenMessage<Ping> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 10);
+  messageDesc(file_anneal_peer_v1_peer, 11);
 
 /**
  * Opens, changes or renews the sender's subscription to the changes of the receiver's rows and hints.
@@ -933,7 +947,7 @@ export type Subscribe = Message<"anneal.peer.v1.Subscribe"> & {
  * Use `create(SubscribeSchema)` to create a new message.
  */
 export const SubscribeSchema: GenMessage<Subscribe> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 11);
+  messageDesc(file_anneal_peer_v1_peer, 12);
 
 /**
  * Asks whether the cluster has kept its data since a watching node gave a cursor this bookmark.
@@ -957,7 +971,7 @@ export type CheckBookmark = Message<"anneal.peer.v1.CheckBookmark"> & {
  * Use `create(CheckBookmarkSchema)` to create a new message.
  */
 export const CheckBookmarkSchema: GenMessage<CheckBookmark> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 12);
+  messageDesc(file_anneal_peer_v1_peer, 13);
 
 /**
  * @generated from message anneal.peer.v1.BookmarkChecked
@@ -974,7 +988,7 @@ export type BookmarkChecked = Message<"anneal.peer.v1.BookmarkChecked"> & {
  * Use `create(BookmarkCheckedSchema)` to create a new message.
  */
 export const BookmarkCheckedSchema: GenMessage<BookmarkChecked> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 13);
+  messageDesc(file_anneal_peer_v1_peer, 14);
 
 /**
  * @generated from message anneal.peer.v1.Subscribed
@@ -1014,7 +1028,7 @@ export type Subscribed = Message<"anneal.peer.v1.Subscribed"> & {
  * Use `create(SubscribedSchema)` to create a new message.
  */
 export const SubscribedSchema: GenMessage<Subscribed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 14);
+  messageDesc(file_anneal_peer_v1_peer, 15);
 
 /**
  * The paths of keys that have changed. The response is Acknowledged.
@@ -1033,7 +1047,7 @@ export type Notify = Message<"anneal.peer.v1.Notify"> & {
  * Use `create(NotifySchema)` to create a new message.
  */
 export const NotifySchema: GenMessage<Notify> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 15);
+  messageDesc(file_anneal_peer_v1_peer, 16);
 
 /**
  * @generated from message anneal.peer.v1.FullDisk
@@ -1064,7 +1078,7 @@ export type FullDisk = Message<"anneal.peer.v1.FullDisk"> & {
  * Use `create(FullDiskSchema)` to create a new message.
  */
 export const FullDiskSchema: GenMessage<FullDisk> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 16);
+  messageDesc(file_anneal_peer_v1_peer, 17);
 
 /**
  * @generated from message anneal.peer.v1.HintCount
@@ -1093,7 +1107,7 @@ export type HintCount = Message<"anneal.peer.v1.HintCount"> & {
  * Use `create(HintCountSchema)` to create a new message.
  */
 export const HintCountSchema: GenMessage<HintCount> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 17);
+  messageDesc(file_anneal_peer_v1_peer, 18);
 
 /**
  * @generated from message anneal.peer.v1.Pong
@@ -1163,17 +1177,12 @@ export type Pong = Message<"anneal.peer.v1.Pong"> & {
  * Use `create(PongSchema)` to create a new message.
  */
 export const PongSchema: GenMessage<Pong> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 18);
+  messageDesc(file_anneal_peer_v1_peer, 19);
 
 /**
  * @generated from message anneal.peer.v1.Read
  */
 export type Read = Message<"anneal.peer.v1.Read"> & {
-  /**
-   * @generated from field: bytes bucket = 1;
-   */
-  bucket: Uint8Array;
-
   /**
    * @generated from field: bytes key = 2;
    */
@@ -1213,7 +1222,7 @@ export type Read = Message<"anneal.peer.v1.Read"> & {
  * Use `create(ReadSchema)` to create a new message.
  */
 export const ReadSchema: GenMessage<Read> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 19);
+  messageDesc(file_anneal_peer_v1_peer, 20);
 
 /**
  * @generated from message anneal.peer.v1.ReadReply
@@ -1268,7 +1277,7 @@ export type ReadReply = Message<"anneal.peer.v1.ReadReply"> & {
  * Use `create(ReadReplySchema)` to create a new message.
  */
 export const ReadReplySchema: GenMessage<ReadReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 20);
+  messageDesc(file_anneal_peer_v1_peer, 21);
 
 /**
  * Asks for memory before a request of more than 256 KiB is sent on the same stream. The response is Acknowledged.
@@ -1301,17 +1310,12 @@ export type Reserve = Message<"anneal.peer.v1.Reserve"> & {
  * Use `create(ReserveSchema)` to create a new message.
  */
 export const ReserveSchema: GenMessage<Reserve> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 21);
+  messageDesc(file_anneal_peer_v1_peer, 22);
 
 /**
  * @generated from message anneal.peer.v1.Replicate
  */
 export type Replicate = Message<"anneal.peer.v1.Replicate"> & {
-  /**
-   * @generated from field: bytes bucket = 1;
-   */
-  bucket: Uint8Array;
-
   /**
    * @generated from field: bytes key = 2;
    */
@@ -1344,7 +1348,7 @@ export type Replicate = Message<"anneal.peer.v1.Replicate"> & {
  * Use `create(ReplicateSchema)` to create a new message.
  */
 export const ReplicateSchema: GenMessage<Replicate> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 22);
+  messageDesc(file_anneal_peer_v1_peer, 23);
 
 /**
  * Carries an object to another region once. The node that gets it passes it on to each receiver, as Replicate or
@@ -1356,11 +1360,6 @@ export type Relay = Message<"anneal.peer.v1.Relay"> & {
   /**
    * As in Replicate.
    *
-   * @generated from field: bytes bucket = 1;
-   */
-  bucket: Uint8Array;
-
-  /**
    * @generated from field: bytes key = 2;
    */
   key: Uint8Array;
@@ -1409,7 +1408,7 @@ export type Relay = Message<"anneal.peer.v1.Relay"> & {
  * Use `create(RelaySchema)` to create a new message.
  */
 export const RelaySchema: GenMessage<Relay> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 23);
+  messageDesc(file_anneal_peer_v1_peer, 24);
 
 /**
  * @generated from message anneal.peer.v1.Relay.Receiver
@@ -1433,7 +1432,7 @@ export type Relay_Receiver = Message<"anneal.peer.v1.Relay.Receiver"> & {
  * Use `create(Relay_ReceiverSchema)` to create a new message.
  */
 export const Relay_ReceiverSchema: GenMessage<Relay_Receiver> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 23, 0);
+  messageDesc(file_anneal_peer_v1_peer, 24, 0);
 
 /**
  * @generated from message anneal.peer.v1.Relayed
@@ -1452,7 +1451,7 @@ export type Relayed = Message<"anneal.peer.v1.Relayed"> & {
  * Use `create(RelayedSchema)` to create a new message.
  */
 export const RelayedSchema: GenMessage<Relayed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 24);
+  messageDesc(file_anneal_peer_v1_peer, 25);
 
 /**
  * Stores a hint for an unreachable replica.
@@ -1460,11 +1459,6 @@ export const RelayedSchema: GenMessage<Relayed> = /*@__PURE__*/
  * @generated from message anneal.peer.v1.StoreHint
  */
 export type StoreHint = Message<"anneal.peer.v1.StoreHint"> & {
-  /**
-   * @generated from field: bytes bucket = 1;
-   */
-  bucket: Uint8Array;
-
   /**
    * @generated from field: bytes key = 2;
    */
@@ -1490,7 +1484,7 @@ export type StoreHint = Message<"anneal.peer.v1.StoreHint"> & {
  * Use `create(StoreHintSchema)` to create a new message.
  */
 export const StoreHintSchema: GenMessage<StoreHint> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 25);
+  messageDesc(file_anneal_peer_v1_peer, 26);
 
 /**
  * The receiver has stored the object.
@@ -1511,7 +1505,7 @@ export type Acknowledged = Message<"anneal.peer.v1.Acknowledged"> & {
  * Use `create(AcknowledgedSchema)` to create a new message.
  */
 export const AcknowledgedSchema: GenMessage<Acknowledged> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 26);
+  messageDesc(file_anneal_peer_v1_peer, 27);
 
 /**
  * Forwards a write to its coordinator, which never forwards it again.
@@ -1519,11 +1513,6 @@ export const AcknowledgedSchema: GenMessage<Acknowledged> = /*@__PURE__*/
  * @generated from message anneal.peer.v1.Coordinate
  */
 export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
-  /**
-   * @generated from field: bytes bucket = 1;
-   */
-  bucket: Uint8Array;
-
   /**
    * @generated from field: bytes key = 2;
    */
@@ -1617,39 +1606,11 @@ export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
   headsOnly: boolean;
 
   /**
-   * From an earlier request with `only_stamp`. storage/versions/stamp.ts has the encoding.
+   * From Stamped. With a stamp, the write may go to several coordinators.
    *
    * @generated from field: bytes stamp = 19;
    */
   stamp: Uint8Array;
-
-  /**
-   * The receiver returns a stamp and stores nothing. The values are empty.
-   *
-   * @generated from field: bool only_stamp = 20;
-   */
-  onlyStamp: boolean;
-
-  /**
-   * The receiver stamps the write, and stores it if this replica has accepted the stamp under `write_id`. Otherwise it
-   * answers as to `only_stamp`.
-   *
-   * @generated from field: string witness = 21;
-   */
-  witness: string;
-
-  /**
-   * @generated from field: bytes write_id = 22;
-   */
-  writeId: Uint8Array;
-
-  /**
-   * For a delete without a context, together with `witness`: the receiver first reads the key with this quorum, and the
-   * stamp supersedes what it finds.
-   *
-   * @generated from field: string read_quorum = 23;
-   */
-  readQuorum: string;
 
   /**
    * An absolute expiry, which replaces `ttl_ms`.
@@ -1678,7 +1639,7 @@ export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
  * Use `create(CoordinateSchema)` to create a new message.
  */
 export const CoordinateSchema: GenMessage<Coordinate> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 27);
+  messageDesc(file_anneal_peer_v1_peer, 28);
 
 /**
  * @generated from message anneal.peer.v1.Sibling
@@ -1712,7 +1673,7 @@ export type Sibling = Message<"anneal.peer.v1.Sibling"> & {
  * Use `create(SiblingSchema)` to create a new message.
  */
 export const SiblingSchema: GenMessage<Sibling> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 28);
+  messageDesc(file_anneal_peer_v1_peer, 29);
 
 /**
  * @generated from message anneal.peer.v1.Meta
@@ -1734,7 +1695,7 @@ export type Meta = Message<"anneal.peer.v1.Meta"> & {
  * Use `create(MetaSchema)` to create a new message.
  */
 export const MetaSchema: GenMessage<Meta> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 29);
+  messageDesc(file_anneal_peer_v1_peer, 30);
 
 /**
  * @generated from message anneal.peer.v1.Coordinated
@@ -1789,13 +1750,6 @@ export type Coordinated = Message<"anneal.peer.v1.Coordinated"> & {
    * @generated from field: uint64 expires_at_ms = 9;
    */
   expiresAtMs: bigint;
-
-  /**
-   * The answer to `only_stamp`.
-   *
-   * @generated from field: bytes stamp = 10;
-   */
-  stamp: Uint8Array;
 };
 
 /**
@@ -1803,58 +1757,40 @@ export type Coordinated = Message<"anneal.peer.v1.Coordinated"> & {
  * Use `create(CoordinatedSchema)` to create a new message.
  */
 export const CoordinatedSchema: GenMessage<Coordinated> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 30);
-
-/**
- * Proposes to a witness how a forwarded write goes on. The first proposal for a write stands.
- *
- * @generated from message anneal.peer.v1.SettleStamp
- */
-export type SettleStamp = Message<"anneal.peer.v1.SettleStamp"> & {
-  /**
-   * @generated from field: bytes write_id = 1;
-   */
-  writeId: Uint8Array;
-
-  /**
-   * From the coordinator, a Frame with its answer to `only_stamp`. Empty from the forwarding node.
-   *
-   * @generated from field: bytes stamped = 2;
-   */
-  stamped: Uint8Array;
-
-  /**
-   * The timeout of the write.
-   *
-   * @generated from field: uint32 timeout_ms = 3;
-   */
-  timeoutMs: number;
-};
-
-/**
- * Describes the message anneal.peer.v1.SettleStamp.
- * Use `create(SettleStampSchema)` to create a new message.
- */
-export const SettleStampSchema: GenMessage<SettleStamp> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 31);
 
 /**
- * @generated from message anneal.peer.v1.StampSettled
+ * The node is ready to coordinate the write.
+ *
+ * @generated from message anneal.peer.v1.Stamped
  */
-export type StampSettled = Message<"anneal.peer.v1.StampSettled"> & {
+export type Stamped = Message<"anneal.peer.v1.Stamped"> & {
   /**
-   * The first proposal.
+   * The versions that every attempt of the write stores. storage/versions/stamp.ts has the encoding. It is empty for a
+   * patch, whose result depends on the row, and from a fallback, which has no row. The other fields are then empty too.
    *
-   * @generated from field: bytes stamped = 1;
+   * @generated from field: bytes stamp = 1;
    */
-  stamped: Uint8Array;
+  stamp: Uint8Array;
+
+  /**
+   * As in Coordinated.
+   *
+   * @generated from field: bytes context = 2;
+   */
+  context: Uint8Array;
+
+  /**
+   * @generated from field: bool heads_only = 3;
+   */
+  headsOnly: boolean;
 };
 
 /**
- * Describes the message anneal.peer.v1.StampSettled.
- * Use `create(StampSettledSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.Stamped.
+ * Use `create(StampedSchema)` to create a new message.
  */
-export const StampSettledSchema: GenMessage<StampSettled> = /*@__PURE__*/
+export const StampedSchema: GenMessage<Stamped> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 32);
 
 /**
@@ -1863,11 +1799,6 @@ export const StampSettledSchema: GenMessage<StampSettled> = /*@__PURE__*/
  * @generated from message anneal.peer.v1.CoordinateRead
  */
 export type CoordinateRead = Message<"anneal.peer.v1.CoordinateRead"> & {
-  /**
-   * @generated from field: bytes bucket = 1;
-   */
-  bucket: Uint8Array;
-
   /**
    * @generated from field: bytes key = 2;
    */

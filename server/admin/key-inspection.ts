@@ -1,32 +1,47 @@
 import { toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
+import type { Clock } from '../../core/ports.ts'
 import { isoTime, optionalIsoTime } from '../../core/wording.ts'
-import { leafOf } from '../../ring/ring-position.ts'
+import { leafOf, partitionOf } from '../../ring/ring-position.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { decodeObject } from '../../storage/versions/object-codec.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import { hashObject, type Version } from '../../storage/versions/version.ts'
 import { formatDot } from '../../storage/versions/version-vector.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import { etagOf } from '../data/data-request.ts'
 import type { Outcome } from '../peers/link-requests.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import { etagOf } from './data-request.ts'
+import type { Peers } from '../peers/peers.ts'
+import type { LocalReplica } from '../replica/local-replica.ts'
+
+interface InspectedNode {
+  readonly selfId: string
+  readonly cluster: Pick<ClusterState, 'ring'>
+  readonly replica: { readonly local: Pick<LocalReplica, 'inspect'> }
+  readonly peers: Pick<Peers, 'ask'>
+  readonly clock: Clock
+}
 
 const timeoutMs = 2000
 
 /** Reports what each replica holds for a key, unmerged. */
-export async function inspectKey(context: CoordinatorContext, key: ObjectKey, localOnly: boolean) {
-  const { selfId, cluster, local, peers } = context
+export async function inspectKey(
+  { selfId, cluster, replica, peers, clock }: InspectedNode,
+  key: ObjectKey,
+  asked: 'all' | 'local'
+) {
   const request = { kind: 'inspect', bucket: key.bucket, key: key.key } as const
   const inspect = async (node: string) => {
     const outcome = await (node === selfId
-      ? local.inspect(key)
+      ? replica.local.inspect(key)
       : peers.ask(node, 'small', request, timeoutMs))
-    return { node, digest: null, versions: [], ...describeRow(outcome, context.clock.now()) }
+    return { node, digest: null, versions: [], ...describeRow(outcome, clock.now()) }
   }
-  const partition = context.partitionOf(key)
   const { ring } = cluster
-  const nodes = localOnly ? [selfId] : [...ring.replicas(partition), ...ring.pending(partition)]
+  const partition = partitionOf(key.ringPosition, ring.partitions)
+  const nodes =
+    asked === 'local' ? [selfId] : [...ring.replicas(partition), ...ring.pending(partition)]
   return {
     partition,
     leaf: leafOf(key.ringPosition, ring.partitions, leavesPerPartition),
