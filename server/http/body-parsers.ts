@@ -1,4 +1,4 @@
-import type { FastifyInstance, FastifyRequest } from 'fastify'
+import type { FastifyContextConfig, FastifyInstance, FastifyRequest } from 'fastify'
 import { hasTooManyValues } from '../../core/json.ts'
 import { mebi } from '../../core/limits.ts'
 import { parseJsonBody } from './json-body.ts'
@@ -13,21 +13,30 @@ export function parseJsonBodies(app: FastifyInstance, maxValueBytes: number): vo
   // The largest value in base64, plus 1 MiB.
   const bytesMax = Math.ceil((maxValueBytes * 4) / 3) + mebi
   app.removeAllContentTypeParsers()
-  app.addContentTypeParser('*', async (request: FastifyRequest) => {
-    const { call, routeOptions } = request
-    const { countParts, startsInHandler } = routeOptions.config
-    if (startsInHandler) return undefined
-    const body = await call.readBody(bytesMax)
-    const isSmall = body.length <= small.bytesMax
-    if (countParts !== undefined && isSmall && !hasTooManyValues(body, small.itemsMax)) {
-      const json = parseJson(request, body)
-      await call.start(body.length, countParts(json))
-      return json
-    }
-    // Parsing takes time and memory, so the request is admitted first.
-    await call.start(body.length)
-    return parseJson(request, body)
+  app.addContentTypeParser('*', (request, _payload, done) => {
+    const { countParts, startsInHandler } = request.routeOptions.config
+    if (startsInHandler) done(null)
+    else readJson(request, bytesMax, countParts).then((json) => done(null, json), done)
   })
+}
+
+/** Reads a body, admits its request, and returns the parsed body. */
+async function readJson(
+  request: FastifyRequest,
+  bytesMax: number,
+  countParts: FastifyContextConfig['countParts']
+): Promise<unknown> {
+  const { call } = request
+  const body = await call.readBody(bytesMax)
+  const isSmall = body.length <= small.bytesMax
+  if (countParts !== undefined && isSmall && !hasTooManyValues(body, small.itemsMax)) {
+    const json = parseJson(request, body)
+    await call.start(body.length, countParts(json))
+    return json
+  }
+  // Parsing takes time and memory, so the request is admitted first.
+  await call.start(body.length)
+  return parseJson(request, body)
 }
 
 function parseJson({ headers }: FastifyRequest, body: Buffer): unknown {

@@ -8,11 +8,6 @@ import type { Config } from '../config/schema.ts'
 
 /** Names that the public DNS cannot resolve, so that no web site can own them. */
 const privateName = /^[^.]+$|\.(localhost|internal|svc|cluster\.local|home\.arpa)$/
-/**
- * The routes that answer under any host name. Probes and scrapers use names of their own, and these routes show no
- * data.
- */
-const servedUnderAnyName = /^\/(livez|readyz|metrics)(\?|$)/
 const shownCharactersMax = 100
 
 /**
@@ -46,7 +41,7 @@ export function checkOrigin(
 export function hostCheck(
   config: Config,
   memberAddresses: () => readonly string[]
-): (request: IncomingMessage) => void {
+): (host: string) => void {
   if (config.http.auth.rootTokenFile !== null) return () => {}
   const { http, advertiseHttp } = config.node
   const patterns = [hostname(), http, advertiseHttp ?? http, ...config.http.allowedHosts].map(
@@ -57,15 +52,19 @@ export function hostCheck(
     privateName.test(name) ||
     patterns.some((one) => one === name || (one.startsWith('*') && name.endsWith(one.slice(1)))) ||
     memberAddresses().some((address) => nameOf(address) === name)
-  return ({ headers: { host = '' }, url = '' }) => {
-    if (host === '' || servedUnderAnyName.test(url)) return
-    if (!isKnown(nameOf(host))) {
+  return (host) => {
+    if (host !== '' && !isKnown(nameOf(host))) {
       throw new AnnealError(
         'forbidden',
         `this node has no access tokens and does not answer to the name ${shown(host)}, which a web site could own: use its IP address, add the name to http.allowedHosts, or set http.auth.rootTokenFile`
       )
     }
   }
+}
+
+/** Whether a request needs no `hostCheck`. Probes and scrapers use names of their own, and their routes show no data. */
+export function isServedUnderAnyName({ url = '' }: Pick<IncomingMessage, 'url'>): boolean {
+  return /^\/(livez|readyz|metrics)(\?|$)/.test(url)
 }
 
 /** The host of `host:port`, in lower case and without brackets or a final dot. */

@@ -21,7 +21,7 @@ declare module 'fastify' {
   interface FastifyContextConfig {
     /** False keeps `@fastify/cors` away from the route. */
     cors?: boolean
-    access?: RouteAccess
+    rules?: RouteRules
     /** Returns the number of single requests that a body combines, or null if it is one request. The body has not been validated yet. */
     countParts?: (body: unknown) => number | null
     /** The handler itself reads the body, and then calls `HttpCall.start`. */
@@ -29,8 +29,24 @@ declare module 'fastify' {
   }
 }
 
-/** The access that an unknown route needs. Without an access token, a client does not even learn which routes exist. */
-const unknownRoute: RouteAccess = { role: 'read', buckets: 'any', operation: 'other' }
+/** How the requests of one route are checked. It is worked out once, when the route is registered. */
+interface RouteRules {
+  readonly access: RouteAccess
+  /** A new node without seeds founds its cluster within seconds, so the first requests of an application wait instead of failing. */
+  readonly waitsForCluster: boolean
+  /** The route is an administrative action, which the audit log records. */
+  readonly isAction: boolean
+  /** See `recordRoutes`. */
+  readonly showsRecords: boolean
+}
+
+/** Without an access token, a client does not even learn which routes exist. */
+const unknownRoute: RouteRules = {
+  access: { role: 'read', buckets: 'any', operation: 'other' },
+  waitsForCluster: true,
+  isAction: false,
+  showsRecords: false
+}
 
 /** The routes that show this node's copy of the cluster's records. It needs no quorum, and so may be outdated. */
 const recordRoutes = /^\/(buckets|admin\/(tokens|topology|ring))\b/
@@ -47,36 +63,32 @@ export function guardRoutes(app: App, http: HttpContext, health: HealthApi): voi
     const needed = accessOfRoute(String(route.method), route.url)
     const access: RouteAccess = isOpen ? { ...needed, role: 'none' } : needed
     // Metrics name buckets and tokens, so no page may read them while they need no token.
-    route.config = { ...route.config, access, cors: !isOpen }
+    const rules = rulesOf(String(route.method), route.url, access)
+    route.config = { ...route.config, rules, cors: !isOpen }
     route.schema = { ...route.schema, ...documented(access, route.schema?.response) }
     // Probes bypass admission, because refusing one would get a busy node restarted.
     if (access.role !== 'none' && !route.config.startsInHandler)
       route.preHandler = [admit, route.preHandler ?? []].flat()
   })
-  app.addHook('onRequest', async (request, reply) => {
-    const { config, url = '' } = request.routeOptions
-    const { role, buckets, operation } = config.access ?? unknownRoute
-    const call = new HttpCall(http, request.id, reply.raw, operation, chosenTimeoutOf(request))
-    request.call = call
-    // A browser sends no access token with a preflight.
-    if (reply.hasHeader('access-control-allow-methods')) return reply.code(204).send()
-    // A new node without seeds founds its cluster within seconds, so the first requests of an application wait instead of failing.
-    if (health.clusterId() === null && role !== 'none' && !url.startsWith('/admin'))
-      await health.started
-    const isAction = role === 'admin' && request.method !== 'GET' && request.method !== 'HEAD'
-    const scope = scopeOf(request, buckets)
-    if (isAction && call.ticket.authorize(role, scope) === null) auditWhenClosed(request)
-    const refusal = authorizeCall(call, role, scope)
-    if (refusal !== null) throw refusal
-    checkRequest(call)
-    if (role !== 'none') {
-      request.grant = call.ticket.grant
-      call.ticket.charge(1)
+  app.addHook('onRequest', (request, reply, done) => {
+    const rules = request.routeOptions.config.rules ?? unknownRoute
+    const { operation } = rules.access
+    request.call = new HttpCall(http, request.id, reply.raw, operation, chosenTimeoutOf(request))
+    // A browser sends no access token with a preflight. Without a call of `done`, the request ends here.
+    if (request.method === 'OPTIONS' && reply.hasHeader('access-control-allow-methods')) {
+      reply.code(204).send()
+      return
     }
-    if (typeof scope === 'string') http.gateway.countBucket(scope)
-    const showsRecords = request.method === 'GET' && recordRoutes.test(url)
-    if (showsRecords && health.isCutOff()) reply.header('X-Cut-Off', 'true')
-    return undefined
+    const check = () => {
+      checkHead(request, rules)
+      if (rules.showsRecords && health.isCutOff()) reply.header('X-Cut-Off', 'true')
+    }
+    if (rules.waitsForCluster && health.clusterId() === null) {
+      health.started.then(check).then(() => done(), done)
+      return
+    }
+    check()
+    done()
   })
   // `onResponse` would not run if the client has disconnected.
   app.addHook('onSend', ({ call }, reply, payload, done) => {
@@ -88,11 +100,36 @@ export function guardRoutes(app: App, http: HttpContext, health: HealthApi): voi
       sendLargeBody(reply, [Buffer.isBuffer(payload) ? payload : Buffer.from(payload)])
       return
     }
-    for (const [name, value] of Object.entries(call.commonHeaders()))
-      if (!reply.hasHeader(name)) reply.header(name, value)
+    const headers = call.commonHeaders()
+    for (const name in headers) if (!reply.hasHeader(name)) reply.header(name, headers[name])
     call.finish(reply.statusCode)
     done(null, payload)
   })
+}
+
+function rulesOf(method: string, url: string, access: RouteAccess): RouteRules {
+  return {
+    access,
+    waitsForCluster: access.role !== 'none' && !url.startsWith('/admin'),
+    isAction: access.role === 'admin' && method !== 'GET' && method !== 'HEAD',
+    showsRecords: method === 'GET' && recordRoutes.test(url)
+  }
+}
+
+/** Authorises a request, checks its head, and counts it. Throws the reason for a refusal. */
+function checkHead(request: FastifyRequest, { access, isAction }: RouteRules): void {
+  const { call } = request
+  const { role, buckets } = access
+  const scope = scopeOf(request, buckets)
+  if (isAction && call.ticket.authorize('admin', scope) === null) auditWhenClosed(request)
+  const refusal = authorizeCall(call, role, scope)
+  if (refusal !== null) throw refusal
+  checkRequest(call)
+  if (role !== 'none') {
+    request.grant = call.ticket.grant
+    call.ticket.charge(1)
+  }
+  if (typeof scope === 'string') call.http.gateway.countBucket(scope)
 }
 
 /** Answers a request that the router rejects before any hook runs. Only an authenticated client learns the reason. */

@@ -1,4 +1,6 @@
+import { timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http'
+import { ownBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { redact, redacted } from '../../core/redaction.ts'
 import { type Caller, overloaded, Ticket } from '../gateway/admission-ticket.ts'
@@ -9,6 +11,7 @@ import type { Hold } from '../process/fair-share.ts'
 import type { WatchClient } from '../watch/watch-client.ts'
 import { connectionOf, type HttpConnection } from './connections/http-connection.ts'
 import { receiveBody } from './connections/request-body.ts'
+import { isServedUnderAnyName } from './cross-origin-checks.ts'
 import type { HttpContext } from './http-context.ts'
 
 /** A response of this size or more counts against the memory limit. The connection limit bounds the smaller ones. */
@@ -57,7 +60,7 @@ export class HttpCall implements Caller, WatchClient {
     this.timeoutMs = timeoutMs
     this.#connection = connectionOf(request.socket)
     this.address = this.#connection.slot.party.address
-    this.credential = bearerCredential(request.headers.authorization)
+    this.credential = credentialOn(this.#connection, request.headers.authorization)
     this.ticket = new Ticket(http.gateway, this, operation)
     this.#connection.slot.assignTo(this.ticket.party)
   }
@@ -78,6 +81,14 @@ export class HttpCall implements Caller, WatchClient {
     const path =
       whole.length > pathCharactersMax ? `${whole.slice(0, pathCharactersMax)}...` : whole
     return { requestId: this.id, method, path }
+  }
+
+  /** Refuses a request whose `Host` header a web site could own. Errors: `forbidden`. */
+  checkHost(): void {
+    const { host = '' } = this.request.headers
+    if (host === this.#connection.checkedHost || isServedUnderAnyName(this.request)) return
+    this.http.checkHost(host)
+    this.#connection.checkedHost = host
   }
 
   /** Admits the request as `Ticket.start` does, and protects its connection from being displaced. */
@@ -190,6 +201,19 @@ export class HttpCall implements Caller, WatchClient {
     this.#responseHold = hold
     return hold
   }
+}
+
+/** Returns the credential of a request, which is usually that of the previous request on its connection. */
+function credentialOn(connection: HttpConnection, text: string | undefined): Credential | null {
+  if (text === undefined) return null
+  const header = Buffer.from(text, 'latin1')
+  const known = connection.authorization
+  // A proxy sends the requests of many clients on one connection, so the time of the comparison must reveal nothing.
+  if (known?.header.length === header.length && timingSafeEqual(known.header, header))
+    return known.credential
+  const credential = bearerCredential(text)
+  connection.authorization = { header: ownBytes(header), credential }
+  return credential
 }
 
 /** Returns the bearer token of an `Authorization` header, or null if it has none. */

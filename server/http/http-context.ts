@@ -1,4 +1,3 @@
-import type { IncomingMessage } from 'node:http'
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox'
 import type { NodeEnvironment } from '../api/environment.ts'
 import type { Gateway } from '../gateway/gateway.ts'
@@ -14,6 +13,6 @@ export interface HttpContext {
   readonly host: HostProcesses
   /** Returns the version of the ring that clients cache. */
   readonly ringVersion: () => string
-  /** Refuses a request whose `Host` header a web site could own. Errors: `forbidden`. */
-  readonly checkHost: (request: IncomingMessage) => void
+  /** Refuses a `Host` header that a web site could own. Errors: `forbidden`. */
+  readonly checkHost: (host: string) => void
 }

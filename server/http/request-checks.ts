@@ -24,7 +24,8 @@ export function authorizeCall(
 }
 
 /** Throws if the request is malformed or the node is not ready. Every request passes this before its body is read. */
-export function checkRequest({ http, request, ticket }: HttpCall): void {
+export function checkRequest(call: HttpCall): void {
+  const { http, request, ticket } = call
   const { headers, httpVersion, url = '' } = request
   const { host, expect, 'transfer-encoding': encoding } = headers
   if (host === undefined && httpVersion === '1.1') {
@@ -43,7 +44,7 @@ export function checkRequest({ http, request, ticket }: HttpCall): void {
   } catch {
     throw new AnnealError('bad_parameter', 'the query is not percent-encoded UTF-8')
   }
-  http.checkHost(request)
+  call.checkHost()
   const { allowedHosts, cors } = http.environment.config.http
   if (!cors.origins.includes(headers.origin ?? '')) checkOrigin(request, allowedHosts)
   ticket.checkReady()

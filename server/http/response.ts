@@ -14,16 +14,21 @@ export interface HttpResponse {
   readonly body: readonly Buffer[] | null
 }
 
-export function sendResponse(
-  reply: FastifyReply,
-  { status, headers, body }: HttpResponse
-): FastifyReply {
+/**
+ * Sends a response. It does not return the reply, because an async handler that returned it would wait for the end of the
+ * response, with a dozen listeners on the stream.
+ */
+export function sendResponse(reply: FastifyReply, { status, headers, body }: HttpResponse): void {
   reply.code(status).headers(headers)
-  if (body === null) return reply.send()
-  if (totalLength(body) >= largeBodyBytes) return sendLargeBody(reply, body)
-  // Given a plain Buffer, Fastify would replace a stored `Content-Type` that it cannot parse.
-  // @ts-expect-error: a serializer may return a Buffer, although Fastify's types allow only a string.
-  return reply.serializer(() => Buffer.concat(body)).send(body)
+  if (body === null) reply.send()
+  else if (totalLength(body) >= largeBodyBytes) sendLargeBody(reply, body)
+  else {
+    const [first] = body
+    const bytes = first !== undefined && body.length === 1 ? first : Buffer.concat(body)
+    // Given a plain Buffer, Fastify would replace a stored `Content-Type` that it cannot parse.
+    // @ts-expect-error: a serializer may return a Buffer, although Fastify's types allow only a string.
+    reply.serializer(() => bytes).send(body)
+  }
 }
 
 /** Takes a reply over from Fastify, which would pass the body to the socket in one write and hide the client's progress. */

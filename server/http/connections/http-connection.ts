@@ -2,6 +2,7 @@ import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { assert } from '../../../core/assert.ts'
 import type { ConnectionSlot } from '../../gateway/connection-slot.ts'
+import type { Credential } from '../../gateway/credential.ts'
 import type { RequestArrival } from './request-arrival.ts'
 
 /** The state of a client's connection that outlasts one request. */
@@ -15,6 +16,10 @@ export interface HttpConnection {
   readonly arrival: RequestArrival
   /** The response to the request in progress. Null between requests. */
   response: ServerResponse | null
+  /** The latest `Host` header that has passed its check, or null. A client sends the same one with each request. */
+  checkedHost: string | null
+  /** The latest `Authorization` header with its credential, or null. The token is looked up for each request, but hashed only once. */
+  authorization: { readonly header: Buffer; readonly credential: Credential | null } | null
 }
 
 const connections = new WeakMap<Socket, HttpConnection>()

@@ -110,7 +110,9 @@ export class HttpListener {
         isShared: sharedPort !== null,
         isDraining,
         arrival,
-        response: null
+        response: null,
+        checkedHost: null,
+        authorization: null
       }
       registerConnection(ready, connection)
       this.#served.set(ready, connection)

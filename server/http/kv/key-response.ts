@@ -75,15 +75,14 @@ export function writeResponse(
       if (AnnealError.from(thrown).code !== 'overloaded') throw thrown
     }
   }
-  const headers = {
-    ...quorumHeaders(receipt),
-    'x-coordinator': coordinator,
-    etag: `"${receipt.etag}"`
-  }
+  const headers = quorumHeaders(receipt)
+  headers['x-coordinator'] = coordinator
+  headers['etag'] = `"${receipt.etag}"`
   addExpiry(headers, receipt.expiresAtMs)
   if (!('value' in receipt)) return { status: 204, headers, body: null }
   const body = [Buffer.from(String(receipt.value))]
-  return { status: 200, headers: { ...headers, 'content-type': 'text/plain' }, body }
+  headers['content-type'] = 'text/plain'
+  return { status: 200, headers, body }
 }
 
 /** Returns the failure of a read that has found no value. */
@@ -166,14 +165,13 @@ function quorumHeaders(result: KeyView | WriteReceipt): ResponseHeaders {
 }
 
 function readHeaders(view: KeyView): ResponseHeaders {
-  return {
-    ...quorumHeaders(view),
-    // A cache that does not revalidate would ignore the `Causal-Context` of a read.
-    'cache-control': 'no-cache',
-    // A value may be a web page. It must not run scripts in the browser of an operator who opens it.
-    'content-security-policy': 'sandbox',
-    'x-content-type-options': 'nosniff'
-  }
+  const headers = quorumHeaders(view)
+  // A cache that does not revalidate would ignore the `Causal-Context` of a read.
+  headers['cache-control'] = 'no-cache'
+  // A value may be a web page. It must not run scripts in the browser of an operator who opens it.
+  headers['content-security-policy'] = 'sandbox'
+  headers['x-content-type-options'] = 'nosniff'
+  return headers
 }
 
 /** Adds the headers that a 304 shares with the full response. */

@@ -18,11 +18,10 @@ export function putRequestOf(call: HttpCall, query: DataQuery, value: Uint8Array
     const detail = `Content-Encoding is not stored, so readers would not decode ${coding}: send the value unencoded, or name the encoding in Content-Type or X-Meta-*`
     throw badParameter('Content-Encoding', detail)
   }
-  return {
-    ...writeRequestOf(call, query),
+  return Object.assign(writeRequestOf(call, query), {
     value,
     contentType: headers['content-type'] || defaultContentType,
     meta: metaOf(headers),
     returnObject: query.return === 'body'
-  }
+  })
 }

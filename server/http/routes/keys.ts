@@ -59,14 +59,14 @@ export function registerKeyRoutes(app: App, keys: KeysApi, watches: WatchesApi):
         await call.start(body.length)
         gateway.statistics.observeKey('write', params.bucket, params.key)
         const receipt = await write(params, call, query, body)
-        return sendResponse(reply, writeResponse(call, receipt))
+        sendResponse(reply, writeResponse(call, receipt))
       }
     })
-  addWrite('PUT', keyPath, putSchema, ({ bucket, key }, ...request) =>
-    keys.put(bucket, key, putRequestOf(...request))
+  addWrite('PUT', keyPath, putSchema, ({ bucket, key }, call, query, body) =>
+    keys.put(bucket, key, putRequestOf(call, query, body))
   )
-  addWrite('PATCH', keyPath, patchSchema, ({ bucket, key }, ...request) =>
-    keys.patch(bucket, key, patchRequestOf(...request))
+  addWrite('PATCH', keyPath, patchSchema, ({ bucket, key }, call, query, body) =>
+    keys.patch(bucket, key, patchRequestOf(call, query, body))
   )
   addWrite('DELETE', keyPath, deleteSchema, ({ bucket, key }, call, query) =>
     keys.delete(bucket, key, writeRequestOf(call, query))

@@ -2,30 +2,38 @@ import assert from 'node:assert/strict'
 import type { IncomingMessage } from 'node:http'
 import { test } from 'node:test'
 import type { Config } from '../../../server/config/schema.ts'
-import { checkOrigin, hostCheck } from '../../../server/http/cross-origin-checks.ts'
+import {
+  checkOrigin,
+  hostCheck,
+  isServedUnderAnyName
+} from '../../../server/http/cross-origin-checks.ts'
 
 const refused = { code: 'forbidden', message: /http\.allowedHosts/ }
 
-function checkWith(rootTokenFile: string | null): (request: IncomingMessage) => void {
+function checkWith(rootTokenFile: string | null): (host: string) => void {
   const http = { auth: { rootTokenFile }, allowedHosts: ['db.example.com:8443', '*.shop.example'] }
   const config = { http, node: { http: '0.0.0.0:8801', advertiseHttp: 'n1.example.org:8801' } }
   return hostCheck(config as unknown as Config, () => ['n2.example.org:8801'])
 }
 
-const to = (host: string, url = '/kv/b/k') => ({ url, headers: { host } }) as IncomingMessage
-
 test('a node without tokens answers to no name that a web site can own', () => {
   const check = checkWith(null)
   const known =
     '127.0.0.1:1 [::1]:8801 localhost n1:8801 anneal.a.svc anneal.a.svc.cluster.local. N1.example.org n2.example.org db.example.com a.shop.example'
-  for (const host of known.split(' ')) check(to(host))
+  for (const host of known.split(' ')) check(host)
   const foreign =
     'evil.example:8801 127.0.0.1.evil.example localhost.evil.example evilshop.example xdb.example.com evil.example.'
   for (const host of foreign.split(' ')) {
-    assert.throws(() => check(to(host)), refused, host)
-    for (const url of ['/livez', '/readyz?verbose', '/metrics']) check(to(host, url))
-    checkWith('root-token')(to(host))
+    assert.throws(() => check(host), refused, host)
+    checkWith('root-token')(host)
   }
+})
+
+test('probes and scrapers may use any name', () => {
+  for (const url of ['/livez', '/readyz?verbose', '/metrics'])
+    assert.ok(isServedUnderAnyName({ url }))
+  for (const url of ['/kv/b/k', '/metrics/x', '/kv/livez'])
+    assert.ok(!isServedUnderAnyName({ url }))
 })
 
 test('only a page of the node itself changes something', () => {
