@@ -21,6 +21,8 @@ export interface ClusterOptions {
   readonly directory: string
   /** Settings that override the caller's environment. */
   readonly environment?: NodeJS.ProcessEnv
+  /** Further settings of the first node, such as an address. */
+  readonly firstNodeEnvironment?: NodeJS.ProcessEnv
 }
 
 export interface Watcher {
@@ -59,11 +61,12 @@ export async function withNodes<T>(
   const data = await mkdtemp(join(directory, 'anneal-bench-'))
   const addresses = await withAnyPorts(Array(2 * size).fill('127.0.0.1:0'))
   const seeds = addresses.filter((_, index) => index % 2 === 1).join(',')
-  const env = environmentOf(size, options)
+  const common = environmentOf(size, options)
   const nodes = Array.from({ length: size }, (_, index) => {
     const id = `n${index + 1}`
     const [http = '', peer = ''] = addresses.slice(2 * index)
     const flags = { id, data: join(data, id), http, peer, seeds }
+    const env = index === 0 ? { ...common, ...options.firstNodeEnvironment } : common
     return new NodeProcess({ program: options.program, flags, env })
   })
   const onExit = (): void => {

@@ -12,3 +12,16 @@ export async function readCpuMicros(pids: readonly number[]): Promise<number | n
   }
   return sum
 }
+
+/** Returns the sum of the highest resident memory that each process has had; null if unknown. */
+export async function readPeakBytes(pids: readonly number[]): Promise<number | null> {
+  if (pids.length === 0) return null
+  let sum = 0
+  for (const pid of pids) {
+    const status = await readFile(`/proc/${pid}/status`, 'latin1').catch(() => '')
+    const kibibytes = /^VmHWM:\s*(\d+) kB$/m.exec(status)?.[1]
+    if (kibibytes === undefined) return null
+    sum += Number(kibibytes) * 1024
+  }
+  return sum
+}

@@ -1,67 +1,137 @@
 import { randomBytes } from 'node:crypto'
 import { prepareBucket } from '../../../cli/bench/fill-bucket.ts'
 import { keyName } from '../../../cli/bench/keys.ts'
-import { runLoad } from '../../../cli/bench/run-load.ts'
 import { waitFor } from '../../../cli/common/wait-for.ts'
 import { type AnnealClient, AnnealClientError } from '../../../client/index.ts'
-import type { Cluster } from '../cluster.ts'
-import { measureRun } from '../measure-run.ts'
-import { type CompareOptions, keysOf, keysPerBatch, type Store } from './store.ts'
+import { withAnyPorts } from '../../../server/process/any-port.ts'
+import { type Cluster, type Watcher, withCluster } from '../cluster.ts'
+import type { GoGenerator, GoPlan } from './go-generator.ts'
+import {
+  type ComparedWorkload,
+  type CompareOptions,
+  keysOf,
+  keysPerBatch,
+  loadShapeOf,
+  type Store
+} from './store.ts'
 
 const lww = { bucket: 'bench-put', type: 'lww' } as const
 const consistent = { bucket: 'bench-consistent', type: 'consistent' } as const
 const counters = { bucket: 'bench-counter', type: 'consistent' } as const
-const plans = {
-  put: { ...lww, operation: 'put' },
-  get: { ...lww, operation: 'get' },
-  'consistent-put': { ...consistent, operation: 'put' },
-  increment: { ...counters, operation: 'increment' }
-} as const
+/** The key that go-generator/main.go increments. */
+const counterKey = 'counter'
 const batchesInFlight = 4
 
-/** Returns Anneal's side of the comparison. All requests go to the first node over HTTP. */
-export function annealStore(nodes: Cluster, options: CompareOptions, signal: AbortSignal): Store {
-  const { connections, valueBytes, workloads } = options
-  const [{ url, client }] = nodes
-  const clients = nodes.map((node) => node.client)
-  const pids = nodes.map(({ pid }) => pid)
-  const fill = async (bucket: string, count: number) => {
+/** Where the keys of each workload are: in a bucket, or in the first Redis database. */
+const places = {
+  put: lww,
+  get: lww,
+  'consistent-put': consistent,
+  'consistent-get': consistent,
+  'batch-put': lww,
+  'batch-get': lww,
+  'pipeline-put': 'redis',
+  'pipeline-get': 'redis',
+  increment: counters
+} as const satisfies Record<ComparedWorkload, unknown>
+
+/** Runs `work` on three nodes of `options.program`, then stops them and removes their data. All requests go to the first node. */
+export async function withAnnealStore<T>(
+  name: string,
+  options: CompareOptions,
+  generator: GoGenerator,
+  watcher: Watcher,
+  work: (store: Store) => Promise<T>
+): Promise<T> {
+  const [redisAddress = ''] = await withAnyPorts(['127.0.0.1:0'])
+  const clusterOptions = {
+    ...options,
+    firstNodeEnvironment: { ANNEAL_REDIS__LISTEN: redisAddress }
+  }
+  return withCluster(clusterOptions, watcher, (nodes) =>
+    work(new AnnealStore(name, nodes, redisAddress, options, generator, watcher.signal))
+  )
+}
+
+class AnnealStore implements Store {
+  readonly name: string
+  readonly pids: readonly number[]
+  readonly #nodes: Cluster
+  readonly #redisAddress: string
+  readonly #options: CompareOptions
+  readonly #generator: GoGenerator
+  readonly #signal: AbortSignal
+
+  constructor(
+    name: string,
+    nodes: Cluster,
+    redisAddress: string,
+    options: CompareOptions,
+    generator: GoGenerator,
+    signal: AbortSignal
+  ) {
+    this.name = name
+    this.pids = nodes.map(({ pid }) => pid)
+    this.#nodes = nodes
+    this.#redisAddress = redisAddress
+    this.#options = options
+    this.#generator = generator
+    this.#signal = signal
+  }
+
+  async preload(): Promise<void> {
+    const options = this.#options
+    const clients = this.#nodes.map((node) => node.client)
+    for (const { bucket, type } of [lww, consistent, counters]) {
+      await prepareBucket(clients, bucket, type)
+    }
+    const used = new Set(options.workloads.map((workload) => places[workload]))
+    if (used.has(lww)) await this.#fill(lww.bucket, options.keys)
+    if (used.has(consistent)) await this.#fill(consistent.bucket, keysOf('consistent-put', options))
+    if (used.has('redis')) {
+      await this.#generator.run({ ...this.#planOf('pipeline-put', 0), operation: 'preload' })
+    }
+  }
+
+  readonly run: Store['run'] = async ({ workload, turn, durationMs }) => {
+    try {
+      return await this.#generator.measure(
+        { ...this.#planOf(workload, turn), durationMs },
+        this.pids
+      )
+    } finally {
+      for (const node of this.#nodes) node.assertRunning()
+    }
+  }
+
+  async readCounter(): Promise<number> {
+    const { value } = await this.#nodes[0].client.increment(counters.bucket, counterKey, { by: 0 })
+    return Number(value)
+  }
+
+  #planOf(workload: ComparedWorkload, seed: number): GoPlan {
+    const options = this.#options
+    const { valueBytes } = options
+    const keys = keysOf(workload, options)
+    const plan = { operation: workload, keys, valueBytes, seed, ...loadShapeOf(workload, options) }
+    const place = places[workload]
+    if (place === 'redis')
+      return { ...plan, store: 'anneal-redis', addresses: [this.#redisAddress] }
+    const addresses = [this.#nodes[0].options.flags.http]
+    return { ...plan, store: 'anneal', addresses, bucket: place.bucket }
+  }
+
+  async #fill(bucket: string, count: number): Promise<void> {
     let next = 0
     const sendBatches = async () => {
       while (next < count) {
-        signal.throwIfAborted()
-        const length = Math.min(keysPerBatch(options), count - next)
+        this.#signal.throwIfAborted()
+        const length = Math.min(keysPerBatch(this.#options), count - next)
         const keys = Array.from({ length }, () => keyName(next++))
-        await putAll(client, bucket, keys, valueBytes, signal)
+        await putAll(this.#nodes[0].client, bucket, keys, this.#options.valueBytes, this.#signal)
       }
     }
     await Promise.all(Array.from({ length: batchesInFlight }, sendBatches))
-  }
-  return {
-    name: 'Anneal',
-    pids,
-    async preload() {
-      for (const { bucket, type } of [lww, consistent, counters]) {
-        await prepareBucket(clients, bucket, type)
-      }
-      await fill(lww.bucket, options.keys)
-      if (workloads.includes('consistent-put')) {
-        await fill(consistent.bucket, keysOf('consistent-put', options))
-      }
-    },
-    async run({ workload, keys, durationMs }) {
-      const plan = { ...plans[workload], urls: [url], keys, connections, valueBytes }
-      const report = await measureRun(pids, () =>
-        runLoad({ ...plan, seconds: durationMs / 1000 }, signal)
-      )
-      signal.throwIfAborted()
-      for (const node of nodes) node.assertRunning()
-      return report
-    },
-    async readCounter() {
-      const { value } = await client.increment(counters.bucket, keyName(0), { by: 0 })
-      return Number(value)
-    }
   }
 }
 

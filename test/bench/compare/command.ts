@@ -3,12 +3,13 @@ import { listOf, secondsFrom, wholeNumber } from '../../../cli/common/options.ts
 import { addBenchOptions, benchOptions, runBenchmark } from '../run-benchmark.ts'
 import { runCompareBenchmark } from './compare.ts'
 import { errorsOf, formatCompareReport } from './report.ts'
-import { type CompareOptions, comparedWorkloads } from './store.ts'
+import { batchKeys, type CompareOptions, comparedWorkloads } from './store.ts'
 
 export function registerCompareBench(bench: Command): void {
   const command = bench
     .command('compare')
     .description('measure Anneal, etcd and Valkey in turns')
+    .option('--baseline <program>', 'also measure the bin/anneal.js of another checkout')
     .option('--etcd <program>', 'the etcd server', 'etcd')
     .option('--valkey <program>', 'the Valkey server', 'valkey-server')
     .option(
@@ -17,7 +18,7 @@ export function registerCompareBench(bench: Command): void {
       listOf(comparedWorkloads),
       [...comparedWorkloads]
     )
-    .option('--keys <n>', 'keys in each store', wholeNumber(1, 1e9), 100_000)
+    .option('--keys <n>', 'keys in each store', wholeNumber(batchKeys, 1e9), 100_000)
     .option('--turns <n>', 'runs of each store and workload', wholeNumber(1, 1000), 3)
     .option('--seconds <n>', 'the length of a run', secondsFrom(0.1), 5)
     .option('--warmup-seconds <n>', 'unmeasured load before the first run', secondsFrom(0), 5)

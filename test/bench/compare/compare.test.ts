@@ -40,7 +40,7 @@ test('the stores take turns in a rotating order, and the warm-up counts only wit
   const reports = [await takeTurns('put', stores, options, watcher)]
   assert.equal(order.join(' '), 'Anneal etcd etcd Anneal Anneal etcd etcd Anneal')
   const text = formatCompareReport({ versions: {}, skipped: {}, reports })
-  assert.match(text, /requests per second +40 +30\n/)
+  assert.match(text, /keys per second +40 +30\n/)
   assert.match(text, /Anneal \/ this store, by turn +1\.00 +2\.00\n/)
   assert.deepEqual(errorsOf({ reports }), { 'wrong_answer (etcd)': 2 })
 })

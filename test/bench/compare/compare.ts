@@ -1,10 +1,14 @@
+import { rmSync } from 'node:fs'
+import { mkdir, mkdtemp } from 'node:fs/promises'
+import { resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { sum } from '../../../core/lists.ts'
-import { type Watcher, withCluster } from '../cluster.ts'
+import type { Watcher } from '../cluster.ts'
 import { spread } from '../figures.ts'
 import { addErrors, type RunReport, summarizeRuns } from '../measure-run.ts'
-import { readCpuMicros } from '../process-cpu.ts'
-import { annealStore } from './anneal-store.ts'
+import { readCpuMicros, readPeakBytes } from '../process-cpu.ts'
+import { withAnnealStore } from './anneal-store.ts'
+import { GoGenerator } from './go-generator.ts'
 import { withOtherStores } from './other-stores.ts'
 import { type ComparedWorkload, type CompareOptions, keysOf, type Store } from './store.ts'
 
@@ -18,22 +22,58 @@ const settling = { pollMs: 200, coreShareMax: 0.25, afterTurnMs: 2000, afterPrel
  * Measures Anneal, etcd and Valkey. All run at once and get the load in turns, so that a change in the speed of the
  * machine affects all alike. Rejects if the setup fails or a counter is wrong; errors under load go into the report.
  */
-export function runCompareBenchmark(options: CompareOptions, watcher: Watcher) {
-  return withCluster(options, watcher, (nodes) =>
-    withOtherStores(options, watcher, async ({ stores: others, versions, skipped }) => {
-      const stores = [annealStore(nodes, options, watcher.signal), ...others]
-      for (const store of stores) {
-        watcher.progress(`writing ${options.keys} keys to ${store.name}`)
-        await store.preload()
-      }
-      for (const store of stores) await settle(store, settling.afterPreloadMs, watcher.signal)
-      const reports: Comparison[] = []
-      for (const workload of options.workloads) {
-        reports.push(await takeTurns(workload, stores, options, watcher))
-      }
-      return { versions, skipped, reports }
-    })
-  )
+export async function runCompareBenchmark(options: CompareOptions, watcher: Watcher) {
+  await mkdir(options.directory, { recursive: true })
+  const folder = await mkdtemp(resolve(options.directory, 'anneal-bench-'))
+  const removeFolder = () => rmSync(folder, { recursive: true, force: true })
+  process.on('exit', removeFolder)
+  try {
+    watcher.progress('building the load generator, which takes minutes the first time')
+    const generator = new GoGenerator(folder, watcher.signal)
+    await generator.build()
+    return await withAnnealStores(options, generator, watcher, (ours) =>
+      withOtherStores(options, folder, generator, watcher, async (others) => {
+        const reports = await compareStores([...ours, ...others.stores], options, watcher)
+        return { versions: others.versions, skipped: others.skipped, reports }
+      })
+    )
+  } finally {
+    removeFolder()
+    process.off('exit', removeFolder)
+  }
+}
+
+/** Runs `work` on a cluster of this checkout, and on one of the baseline if there is one. */
+function withAnnealStores<T>(
+  options: CompareOptions,
+  generator: GoGenerator,
+  watcher: Watcher,
+  work: (stores: readonly Store[]) => Promise<T>
+): Promise<T> {
+  return withAnnealStore('Anneal', options, generator, watcher, (current) => {
+    if (options.baseline === undefined) return work([current])
+    const older = { ...options, program: resolve(options.baseline) }
+    return withAnnealStore('baseline', older, generator, watcher, (baseline) =>
+      work([current, baseline])
+    )
+  })
+}
+
+async function compareStores(
+  stores: readonly Store[],
+  options: CompareOptions,
+  watcher: Watcher
+): Promise<Comparison[]> {
+  for (const store of stores) {
+    watcher.progress(`writing ${options.keys} keys to ${store.name}`)
+    await store.preload()
+  }
+  for (const store of stores) await settle(store, settling.afterPreloadMs, watcher.signal)
+  const reports: Comparison[] = []
+  for (const workload of options.workloads) {
+    reports.push(await takeTurns(workload, stores, options, watcher))
+  }
+  return reports
 }
 
 /** Warms up each store and runs the turns of one workload. The ratios compare the first store with each store. */
@@ -55,13 +95,15 @@ export async function takeTurns(
     }
   }
   if (workload === 'increment') for (const { store, runs } of sides) await checkCounter(store, runs)
-  const results = sides.map(({ store, runs }) => {
+  const peaks = await Promise.all(stores.map(({ pids }) => readPeakBytes(pids)))
+  const results = sides.map(({ store, runs }, index) => {
     const ratios = runs.map(({ opsPerSecond }, turn) =>
       opsPerSecond === 0 ? null : (sides[0]?.runs[turn]?.opsPerSecond ?? 0) / opsPerSecond
     )
     // The warm-up counts only with its errors.
     const summary = { ...summarizeRuns(runs.slice(1)), errors: addErrors(runs) }
-    return { store: store.name, ratio: spread(ratios.slice(1)), ...summary }
+    const peakBytes = peaks[index] ?? null
+    return { store: store.name, ratio: spread(ratios.slice(1)), peakBytes, ...summary }
   })
   return { workload, keys, stores: results }
 }

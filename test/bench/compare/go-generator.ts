@@ -3,13 +3,15 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { build as buildHistogram } from 'hdr-histogram-js'
 import { type ErrorCounts, loadResultOf } from '../../../cli/bench/run-load.ts'
+import { messageOf } from '../../../core/errors.ts'
 import { measureRun, type RunReport } from '../measure-run.ts'
 import type { ComparedWorkload } from './store.ts'
 
 /** The type `plan` of go-generator/main.go. */
 export interface GoPlan {
-  readonly store: 'etcd' | 'valkey'
+  readonly store: 'anneal' | 'anneal-redis' | 'etcd' | 'valkey'
   readonly addresses: readonly string[]
+  readonly bucket?: string
   readonly operation: ComparedWorkload | 'ready' | 'preload' | 'counter'
   readonly keys: number
   readonly keysPerBatch: number
@@ -31,7 +33,7 @@ interface GoResult {
 
 const execute = promisify(execFile)
 
-/** The load generator for etcd and Valkey. It is a Go program, so that etcd is measured with its own client. */
+/** The load generator for all stores. It is a Go program, so that it needs little CPU time and can use etcd's own client. */
 export class GoGenerator {
   readonly #program: string
   readonly #signal: AbortSignal
@@ -46,7 +48,10 @@ export class GoGenerator {
   async build(): Promise<void> {
     const cwd = join(import.meta.dirname, 'go-generator')
     const args = ['build', '-buildvcs=false', '-o', this.#program]
-    await execute('go', args, { cwd, signal: this.#signal })
+    await execute('go', args, { cwd, signal: this.#signal }).catch((cause: unknown) => {
+      const message = `the load generator cannot be built; it needs Go 1.26 or later on the PATH: ${messageOf(cause)}`
+      throw new Error(message, { cause })
+    })
   }
 
   async run(plan: GoPlan): Promise<GoResult> {
@@ -55,13 +60,13 @@ export class GoGenerator {
     return JSON.parse(stdout)
   }
 
-  /** Runs a workload, and measures the CPU time of the servers with these pids. */
+  /** Runs a workload, and measures the CPU time of the servers with these pids. Each key of a batch counts as an operation. */
   measure(plan: GoPlan, pids: readonly number[]): Promise<RunReport> {
     return measureRun(pids, async () => {
       const { latencies, elapsedMs, errors, cpuMicros } = await this.run(plan)
       const histogram = buildHistogram()
       for (const [micros, count] of Object.entries(latencies)) {
-        histogram.recordValueWithCount(Number(micros), count)
+        histogram.recordValueWithCount(Number(micros), count * plan.keysPerBatch)
       }
       return { ...loadResultOf(histogram, elapsedMs / 1000, errors), generatorCpuMicros: cpuMicros }
     })

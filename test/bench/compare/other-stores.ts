@@ -1,20 +1,18 @@
 import { type ChildProcess, spawn } from 'node:child_process'
-import { mkdirSync, rmSync } from 'node:fs'
-import { mkdtemp } from 'node:fs/promises'
-import { join, resolve } from 'node:path'
+import { mkdirSync } from 'node:fs'
+import { join } from 'node:path'
 import { waitFor } from '../../../cli/common/wait-for.ts'
-import { messageOf } from '../../../core/errors.ts'
 import { withAnyPorts } from '../../../server/process/any-port.ts'
 import { runCommand } from '../../support/run-command.ts'
 import type { Watcher } from '../cluster.ts'
-import { GoGenerator, type GoPlan } from './go-generator.ts'
-import { type CompareOptions, keysPerBatch, type Store } from './store.ts'
+import type { GoGenerator } from './go-generator.ts'
+import { type CompareOptions, keysPerBatch, loadShapeOf, type Store } from './store.ts'
 
 /** The addresses of one server. Valkey needs no `peer`. */
 type Addresses = { readonly client: string; readonly peer: string }
 
 interface Kind {
-  readonly id: GoPlan['store']
+  readonly id: 'etcd' | 'valkey'
   readonly name: string
   /** Returns the arguments of the server `own`, which keeps its data in `folder`. */
   readonly argumentsOf: (own: Addresses, all: readonly Addresses[], folder: string) => string[]
@@ -66,54 +64,39 @@ export interface OtherStores {
   readonly skipped: Record<string, string>
 }
 
-/** Runs `work` on etcd and Valkey, then stops them and removes their data. A store that lacks a program is skipped. */
+/** Runs `work` on etcd and Valkey, and then stops them. They keep their data in `folder`. A store that lacks a program is skipped. */
 export async function withOtherStores<T>(
   options: CompareOptions,
+  folder: string,
+  generator: GoGenerator,
   { progress, signal }: Watcher,
   work: (others: OtherStores) => Promise<T>
 ): Promise<T> {
-  const folder = await mkdtemp(resolve(options.directory, 'anneal-bench-'))
-  const generator = new GoGenerator(folder, signal)
   const servers: Server[] = []
   const killAll = () => Promise.all(servers.map((server) => server.kill()))
-  const cleanUp = (): void => {
-    void killAll()
-    rmSync(folder, { recursive: true, force: true })
-  }
-  process.on('exit', cleanUp)
+  process.on('exit', killAll)
   try {
     const others: OtherStores = { stores: [], versions: {}, skipped: {} }
     for (const kind of [etcd, valkey]) {
-      try {
-        const version = await versionOf(options[kind.id], `name it with --${kind.id}`, '--version')
-        await versionOf('go', 'put it on the PATH, because it builds the load generator', 'version')
-        progress(`building the load generator for ${kind.name}, which takes minutes the first time`)
-        await generator.build()
-        others.versions[kind.name] = version
-      } catch (error) {
-        signal.throwIfAborted()
-        others.skipped[kind.name] = messageOf(error)
-        progress(`skipping ${kind.name}: ${messageOf(error)}`)
+      const program = options[kind.id]
+      const output = await runCommand(program, '--version').catch(() => null)
+      if (output === null) {
+        const reason = `the program ${program} cannot be run; install it or name it with --${kind.id}`
+        others.skipped[kind.name] = reason
+        progress(`skipping ${kind.name}: ${reason}`)
         continue
       }
+      others.versions[kind.name] = output.split('\n')[0] ?? ''
       progress(`starting 3 processes of ${kind.name}`)
-      const own = await startServers(kind, options[kind.id], folder)
+      const own = await startServers(kind, program, folder)
       servers.push(...own)
       others.stores.push(await connect(kind, own, options, generator, signal))
     }
     return await work(others)
   } finally {
     await killAll()
-    cleanUp()
-    process.off('exit', cleanUp)
+    process.off('exit', killAll)
   }
-}
-
-async function versionOf(program: string, remedy: string, flag: string): Promise<string> {
-  const output = await runCommand(program, flag).catch((cause) => {
-    throw new Error(`the program ${program} cannot be run; install it or ${remedy}`, { cause })
-  })
-  return output.split('\n')[0] ?? ''
 }
 
 async function startServers(kind: Kind, program: string, parent: string): Promise<Server[]> {
@@ -152,7 +135,10 @@ async function connect(
     preload: async () => void (await generator.run({ ...plan, operation: 'preload' })),
     run: ({ workload, turn, ...run }) =>
       generator
-        .measure({ ...plan, ...run, seed: turn, operation: workload }, pids)
+        .measure(
+          { ...plan, ...run, ...loadShapeOf(workload, options), seed: turn, operation: workload },
+          pids
+        )
         .finally(assertRunning),
     readCounter: async () => (await generator.run({ ...plan, operation: 'counter' })).counter
   }

@@ -1,4 +1,5 @@
 import { describeErrors, type ErrorCounts } from '../../../cli/bench/run-load.ts'
+import { mebi } from '../../../core/limits.ts'
 import { row, type Spread, showNumber } from '../figures.ts'
 import { addErrors } from '../measure-run.ts'
 import type { CompareReport, Comparison } from './compare.ts'
@@ -37,14 +38,17 @@ function formatComparison({ workload, stores }: Comparison): string {
     })
   return [
     line(`${workload}, medians`, ({ store }) => store),
-    figure('requests per second', (result) => result.opsPerSecond, 0),
+    figure('keys per second', (result) => result.opsPerSecond, 0),
     figure('  in the slowest turn', (result) => result.opsPerSecond, 0, 'min'),
     figure('  in the fastest turn', (result) => result.opsPerSecond, 0, 'max'),
     figure('Anneal / this store, by turn', (result) => result.ratio, 2),
     figure('p50 latency, ms', (result) => result.p50Ms, 2),
     figure('p99 latency, ms', (result) => result.p99Ms, 2),
-    figure('server CPU, us per request', (result) => result.serverCpuMicrosPerOp, 1),
-    figure('generator CPU, us per request', (result) => result.generatorCpuMicrosPerOp, 1),
+    figure('server CPU, us per key', (result) => result.serverCpuMicrosPerOp, 1),
+    figure('generator CPU, us per key', (result) => result.generatorCpuMicrosPerOp, 1),
+    line('  peak memory so far, MiB', ({ peakBytes }) =>
+      peakBytes === null ? '-' : showNumber(peakBytes / mebi)
+    ),
     line('  errors', ({ errors }) => ` ${describeErrors(errors)}`)
   ].join('')
 }

@@ -1,7 +1,17 @@
 import type { ClusterOptions } from '../cluster.ts'
 import type { RunReport } from '../measure-run.ts'
 
-export const comparedWorkloads = ['put', 'get', 'consistent-put', 'increment'] as const
+export const comparedWorkloads = [
+  'put',
+  'get',
+  'consistent-put',
+  'consistent-get',
+  'batch-put',
+  'batch-get',
+  'pipeline-put',
+  'pipeline-get',
+  'increment'
+] as const
 export type ComparedWorkload = (typeof comparedWorkloads)[number]
 
 export interface CompareOptions extends ClusterOptions {
@@ -12,6 +22,8 @@ export interface CompareOptions extends ClusterOptions {
   readonly keys: number
   readonly connections: number
   readonly valueBytes: number
+  /** The `bin/anneal.js` of another checkout, which is measured as a further store. */
+  readonly baseline?: string
   /** The programs of the other stores, as paths or as names on the PATH. */
   readonly etcd: string
   readonly valkey: string
@@ -37,13 +49,28 @@ export interface Store {
   readCounter(): Promise<number>
 }
 
-/** Anneal needs a second bucket for consistent puts. They use few keys, so that large data is loaded only once. */
+/** Anneal needs further buckets for consistent keys and for Redis. These have few keys, so that large data is loaded only once. */
 const consistentKeysMax = 10_000
 
 /** Returns the number of keys that a workload uses. */
 export function keysOf(workload: ComparedWorkload, { keys }: CompareOptions): number {
   if (workload === 'increment') return 1
-  return workload === 'consistent-put' ? Math.min(keys, consistentKeysMax) : keys
+  const isConsistent = /^(consistent|pipeline)-/.test(workload)
+  return isConsistent ? Math.min(keys, consistentKeysMax) : keys
+}
+
+/** The keys of one request of the workloads with batches and pipelines. */
+export const batchKeys = 32
+/** Those workloads have this many times fewer requests in flight than the others. */
+const connectionsPerBatch = 8
+
+/** Returns how many requests a workload has in flight, and how many keys each of them has. */
+export function loadShapeOf(
+  workload: ComparedWorkload,
+  { connections }: CompareOptions
+): { readonly inFlight: number; readonly keysPerBatch: number } {
+  if (!/^(batch|pipeline)-/.test(workload)) return { inFlight: connections, keysPerBatch: 1 }
+  return { inFlight: Math.ceil(connections / connectionsPerBatch), keysPerBatch: batchKeys }
 }
 
 /** Returns the size of a batch of the preload. An etcd transaction takes at most 128 operations and 1.5 MiB. */

@@ -65,6 +65,25 @@ func (c *etcdClient) get(key string) ([]byte, error) {
 	return answer.Kvs[0].Value, nil
 }
 
+// getAll reads the keys in one transaction.
+func (c *etcdClient) getAll(keys []string) ([][]byte, error) {
+	gets := make([]etcd.Op, len(keys))
+	for i, key := range keys {
+		gets[i] = etcd.OpGet(key)
+	}
+	answer, err := c.transact(nil, gets)
+	if err != nil {
+		return nil, err
+	}
+	var values [][]byte
+	for _, response := range answer.Responses {
+		for _, found := range response.GetResponseRange().Kvs {
+			values = append(values, found.Value)
+		}
+	}
+	return values, nil
+}
+
 // increment is a compare-and-swap loop. A lost attempt returns the current value, so each attempt is one request.
 func (c *etcdClient) increment() (int64, error) {
 	for ; ; retries.Add(1) {

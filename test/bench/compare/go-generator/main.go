@@ -1,4 +1,4 @@
-// The load generator of `npm run bench -- compare` for etcd and Valkey. It runs the plan in its argument, which is JSON,
+// The load generator of `npm run bench -- compare`. It runs the plan in its argument, which is JSON,
 // and prints the result as JSON. ../go-generator.ts has the other side.
 package main
 
@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -26,6 +27,8 @@ var errWrongAnswer = errors.New("wrong_answer")
 type plan struct {
 	Store     string
 	Addresses []string
+	// The bucket of the keys, for Anneal over HTTP.
+	Bucket string
 	// One of the workloads, or "ready", "preload" or "counter".
 	Operation                                string
 	Keys, KeysPerBatch, ValueBytes, InFlight int
@@ -34,7 +37,7 @@ type plan struct {
 }
 
 type result struct {
-	// The number of successful operations for each latency in microseconds.
+	// The number of successful requests for each latency in microseconds.
 	Latencies map[int64]int  `json:"latencies"`
 	Errors    map[string]int `json:"errors"`
 	Retries   int64          `json:"retries"`
@@ -50,8 +53,16 @@ type client interface {
 	// replace writes a key on the condition that it exists.
 	replace(key string, value []byte) error
 	get(key string) ([]byte, error)
+	getAll(keys []string) ([][]byte, error)
 	// increment returns the new value of the counter.
 	increment() (int64, error)
+}
+
+var dialers = map[string]func(plan) func() client{
+	"anneal":       dialAnneal,
+	"anneal-redis": dialAnnealRedis,
+	"etcd":         dialEtcd,
+	"valkey":       dialValkey,
 }
 
 // The compare-and-swap attempts that another client has won.
@@ -60,7 +71,7 @@ var retries atomic.Int64
 func main() {
 	var p plan
 	check(json.Unmarshal([]byte(os.Args[1]), &p))
-	connect := map[string]func(plan) func() client{"etcd": dialEtcd, "valkey": dialValkey}[p.Store](p)
+	connect := dialers[p.Store](p)
 	var r result
 	switch p.Operation {
 	case "ready":
@@ -139,10 +150,29 @@ func measure(p plan, connect func() client) result {
 func workload(p plan, c client, random *rand.ChaCha8) func() error {
 	numbers, value := rand.New(random), make([]byte, p.ValueBytes)
 	switch p.Operation {
-	case "get":
+	case "get", "consistent-get":
 		return func() error {
 			found, err := c.get(keyName(numbers.IntN(p.Keys)))
 			return expect(len(found) == p.ValueBytes, err)
+		}
+	case "batch-put", "pipeline-put":
+		values := make([][]byte, p.KeysPerBatch)
+		for i := range values {
+			values[i] = make([]byte, p.ValueBytes)
+		}
+		return func() error {
+			for _, value := range values {
+				random.Read(value)
+			}
+			return c.putAll(distinctKeys(p, numbers), values)
+		}
+	case "batch-get", "pipeline-get":
+		return func() error {
+			found, err := c.getAll(distinctKeys(p, numbers))
+			for _, value := range found {
+				err = expect(len(value) == p.ValueBytes, err)
+			}
+			return expect(len(found) == p.KeysPerBatch, err)
 		}
 	case "increment":
 		var previous int64
@@ -158,6 +188,17 @@ func workload(p plan, c client, random *rand.ChaCha8) func() error {
 		random.Read(value)
 		return write(keyName(numbers.IntN(p.Keys)), value)
 	}
+}
+
+// distinctKeys chooses the keys of a batch. An etcd transaction may not write a key twice.
+func distinctKeys(p plan, numbers *rand.Rand) []string {
+	keys := make([]string, 0, p.KeysPerBatch)
+	for len(keys) < p.KeysPerBatch {
+		if key := keyName(numbers.IntN(p.Keys)); !slices.Contains(keys, key) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }
 
 func keyName(number int) string {
