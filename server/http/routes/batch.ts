@@ -81,6 +81,21 @@ function keyOf({ bucket, key }: BatchOperation): string {
   return JSON.stringify([bucket, key])
 }
 
+/** Yields the operations that start in one tick. Each sibling of a `set` counts as an operation, because it costs as much. */
+function* slicesPerTick(operations: readonly BatchOperation[]): Generator<BatchOperation[]> {
+  let slice: BatchOperation[] = []
+  let weight = 0
+  for (const operation of operations) {
+    slice.push(operation)
+    weight += Math.max(1, operation.siblings?.length ?? 1)
+    if (weight < requestsPerTick) continue
+    yield slice
+    slice = []
+    weight = 0
+  }
+  if (slice.length > 0) yield slice
+}
+
 /** Runs the operations of one batch. */
 class BatchRun {
   readonly #route: BatchRouteParts
@@ -106,9 +121,9 @@ class BatchRun {
     const { ticket } = this.#call
     const results: Promise<Buffer[]>[] = []
     const lastByKey = new Map<string, Promise<Buffer[]>>()
-    for (let from = 0; from < operations.length; from += requestsPerTick) {
+    for (const slice of slicesPerTick(operations)) {
       const reads: Promise<Buffer[]>[] = []
-      for (const operation of operations.slice(from, from + requestsPerTick)) {
+      for (const operation of slice) {
         const key = keyOf(operation)
         const run = () => this.#runAndRecord(operation)
         const result = lastByKey.get(key)?.then(run) ?? run()
@@ -118,7 +133,7 @@ class BatchRun {
         const isDocument = this.#route.keys.typeOf(operation.bucket) === 'crdt'
         if (operation.op === 'get' || isDocument) reads.push(result)
       }
-      if (from + requestsPerTick >= operations.length) break
+      if (results.length === operations.length) break
       // The reads finish before more operations start, because their values take memory.
       await Promise.all([joinBatch(ticket.party, 1), ...reads])
       // The remaining operations are refused if the access token has expired or has been revoked.

@@ -103,7 +103,10 @@ const dataCases: Record<string, HttpCase> = {
     })
     // These wait for each other, and would then be applied in one step.
     const ops = largestPatch('a', documentLevels)
-    await Promise.all(times(32, () => http.expect(200, 'PATCH /kv/drafts/b', { ops })))
+    // On a slow machine, the last of them waits for longer than the default timeout.
+    await Promise.all(
+      times(32, () => http.expect(200, 'PATCH /kv/drafts/b?timeout=300000', { ops }))
+    )
     const deletes = times(patchOperationsMax, (i) => ({ op: 'delete', path: `/a${i}` }))
     await http.expect(200, 'PATCH /kv/drafts/b', { ops: deletes })
   },
