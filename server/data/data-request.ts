@@ -8,7 +8,7 @@ import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import type { Meta, Version, Versions } from '../../storage/versions/version.ts'
 import type { RequestDeadline, RequestRecord } from '../process/request-record.ts'
 import type { ReplicaCounts } from '../quorum/quorum.ts'
-import type { KeyReadResult } from '../quorum/read/read-attempt.ts'
+import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import type { GivenSibling, IfPresent, SetReceipt } from '../quorum/write/set-siblings.ts'
 import type { Conditions } from './conditions.ts'
 

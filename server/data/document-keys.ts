@@ -21,7 +21,7 @@ import { covers, incarnationOf, makeActor } from '../../storage/versions/version
 import { type PatchWrite, superseding } from '../../storage/versions/write.ts'
 import { ownRequest } from '../process/request-record.ts'
 import type { ReplicaCounts } from '../quorum/quorum.ts'
-import type { KeyReadResult } from '../quorum/read/read-attempt.ts'
+import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
 import { canReadAllCopies } from '../quorum/write/confirm-document.ts'
 import type { SetReceipt } from '../quorum/write/set-siblings.ts'

@@ -15,7 +15,7 @@ import {
   type PlainWrite,
   superseding
 } from '../../storage/versions/write.ts'
-import type { KeyReadResult } from '../quorum/read/read-attempt.ts'
+import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
 import type { WriteResult } from '../quorum/write/key-write.ts'
 import { type SetReceipt, siblingsToWrite } from '../quorum/write/set-siblings.ts'

@@ -15,7 +15,7 @@ import type {
   WriteContext
 } from '../../storage/versions/write.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import type { KeyReadResult } from '../quorum/read/read-attempt.ts'
+import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
 import { type ClientContext, decodeContext } from '../quorum/signed-context.ts'
 import type { WriteResult } from '../quorum/write/key-write.ts'

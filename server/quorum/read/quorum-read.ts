@@ -9,7 +9,7 @@ import {
   type Versions
 } from '../../../storage/versions/version.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
-import { isInQuorum, type QuorumNumbers, shortfall } from '../quorum.ts'
+import { isInQuorum, type QuorumNumbers, type ReplicaCounts, shortfall } from '../quorum.ts'
 import { type HintHolders, maySkipHolder } from './hint-holders.ts'
 
 /** What a read knows before it starts. */
@@ -53,10 +53,18 @@ export interface VersionsAnswer {
   readonly mayLackWrites?: boolean
 }
 
+/** The counts are those of the moment of the merge. A later answer is not in it, and so must not count. */
+export interface KeyReadResult extends ReplicaCounts {
+  /** The merge of all answers, including tombstones. */
+  readonly versions: Versions
+  /** The quorum was met only with fallbacks, which lack the writes from before the outage. */
+  readonly isSloppy: boolean
+}
+
 /** Only a read in the state `waiting` asks further replicas. In any other state, it just records the outstanding answers. */
 type ReadState =
   | { readonly kind: 'waiting' | 'failed' | 'closed' }
-  | { readonly kind: 'answered'; readonly versions: Versions }
+  | ({ readonly kind: 'answered' } & KeyReadResult)
 
 /** Versions found for a replica: in its own row, or in a hint on another node. */
 interface Copy {
@@ -220,9 +228,8 @@ export class QuorumRead {
   }
 
   /** Whether the replica is up or has a fallback. */
-  canAnswer(replica: string): boolean {
-    return this.#setup.isRunning(replica) || hasFallback(this.#slotOf(replica))
-  }
+  readonly canAnswer: ReplicaFilter = (replica) =>
+    this.#setup.isRunning(replica) || hasFallback(this.#slotOf(replica))
 
   /** The replicas that are in this state themselves, and not through a fallback. */
   replicasWith(state: Slot['state']): string[] {
@@ -304,16 +311,16 @@ export class QuorumRead {
    * C and a fallback answer before B.
    */
   #answer(): void {
-    const { isSloppy } = this
+    const { answered, hinted, isSloppy } = this
     const isEligible = ({ replica }: Slot) => isInQuorum(this.#setup.quorum, replica)
     if (isSloppy && this.#askOrWait(this.#unasked().filter(isEligible))) return
     const versions = this.merged()
-    if (versions.length === 0 && isSloppy && this.hinted === this.answered) {
+    if (versions.length === 0 && isSloppy && hinted === answered) {
       if (!this.#askOrWait(this.#unasked().slice(0, 1))) this.state = { kind: 'failed' }
       return
     }
     if (this.#reliesOnLossyReplica() && this.widen()) return
-    this.state = { kind: 'answered', versions }
+    this.state = { kind: 'answered', versions, asked: this.asked, answered, hinted, isSloppy }
   }
 
   /**

@@ -13,12 +13,12 @@ import type { Versions } from '../../../storage/versions/version.ts'
 import { transferMs } from '../../process/request-memory.ts'
 import type { RequestDeadline, RequestRecord } from '../../process/request-record.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { type ReplicaCounts, resolveQuorum, shortfall } from '../quorum.ts'
+import { resolveQuorum, shortfall } from '../quorum.ts'
 import { quorumTimeout, quorumUnavailable } from '../quorum-errors.ts'
 import type { ClientContext } from '../signed-context.ts'
 import { Fallbacks } from '../sloppy-quorum.ts'
 import { type HintHolders, hintHoldersOf, noHintHolders, patienceMsFor } from './hint-holders.ts'
-import { type Question, QuorumRead, type ReadAnswer, type VersionsAnswer } from './quorum-read.ts'
+import { type KeyReadResult, type Question, QuorumRead, type ReadAnswer } from './quorum-read.ts'
 import { missedInCheck, Reconciliation } from './reconciliation.ts'
 import {
   LargeCopies,
@@ -48,13 +48,6 @@ export interface KeyRead {
    * - `repair`: the caller wants only the repair, so a damaged row counts for the quorum.
    */
   readonly purpose: 'result' | 'peer' | 'stable' | 'repair'
-}
-
-export interface KeyReadResult extends ReplicaCounts {
-  /** The merge of all answers, including tombstones. */
-  readonly versions: Versions
-  /** The quorum was met only with fallbacks, which lack the writes from before the outage. */
-  readonly isSloppy: boolean
 }
 
 /** Ends an attempt, because answers from two ring epochs do not form a quorum. */
@@ -133,7 +126,7 @@ export class ReadAttempt {
   #hintHolders = noHintHolders
   /** This node's row, as it was loaded before the start. Null if the read must load it when it needs it. */
   #preloaded: NodeAnswer | Promise<NodeAnswer> | null = null
-  #ownRow: VersionsAnswer | null = null
+  #ownRow: NodeRead['own'] = null
   /** Null until `start`. */
   #machine: QuorumRead | null = null
   #asksAll = false
@@ -184,9 +177,8 @@ export class ReadAttempt {
       isRunning: context.isRunning,
       takeFallback: (replica) => this.#takeFallback(replica)
     })
-    const canAnswer = (id: string) => machine.canAnswer(id)
-    if (!isMetBy(quorum, canAnswer))
-      throw quorumUnavailable(context, 'read', replicas, shortfall(quorum, canAnswer))
+    if (!isMetBy(quorum, machine.canAnswer))
+      throw quorumUnavailable(context, 'read', replicas, shortfall(quorum, machine.canAnswer))
     const { mode, probability } = readRepair.policy
     this.#asksAll = mode !== 'off' && plan.sample < probability
     this.#machine = machine
@@ -390,8 +382,8 @@ export class ReadAttempt {
   }
 
   #answer(versions: Versions): void {
-    const { asked, answered, hinted, isSloppy } = this.#started
-    this.#outcome.resolve({ versions, asked, answered, hinted, isSloppy })
+    const { state } = this.#started
+    if (state.kind === 'answered') this.#outcome.resolve({ ...state, versions })
     this.#close()
   }
 

@@ -13,10 +13,10 @@ import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context
 import { preferredFirst } from '../preferred-replicas.ts'
 import { parseQuorum } from '../quorum.ts'
 import { type Batch, placementIdOf, TickBatches } from '../tick-batches.ts'
+import type { KeyReadResult } from './quorum-read.ts'
 import {
   EpochMismatch,
   type KeyRead,
-  type KeyReadResult,
   planReads,
   ReadAttempt,
   type ReadTerms

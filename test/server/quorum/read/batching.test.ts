@@ -55,3 +55,16 @@ test('reads that have no time left do not keep later ones from being forwarded',
 
   assert.ok(kinds.has('coordinateRead'))
 })
+
+test('a read counts only the replicas whose answers are in its result', async () => {
+  const settings = ['repair.enabled=false', 'readRepair.mode=sync', 'readRepair.probability=1']
+  const cluster = new SimCluster({ seed: 1, nodes: 3, settings })
+  assert.ok(await cluster.start())
+  const { data } = cluster.nodeAt(0)
+  await cluster.settle(data.put('b', 'k', body))
+
+  // The read waits for the other replicas only in order to repair them.
+  const { answered, asked } = await cluster.settle(data.get('b', 'k', { r: 1 }))
+
+  assert.deepEqual({ answered, asked }, { answered: 1, asked: 3 })
+})

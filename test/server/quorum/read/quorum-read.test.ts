@@ -71,7 +71,14 @@ describe('a read', () => {
     nodes.answer('a', nothing)
     assert.equal(nodes.state, 'waiting')
     assert.equal(nodes.answer('b', newest), '')
-    assert.deepEqual(nodes.read.state, { kind: 'answered', versions })
+    assert.deepEqual(nodes.read.state, {
+      kind: 'answered',
+      asked: 2,
+      answered: 2,
+      hinted: 0,
+      isSloppy: false,
+      versions
+    })
     assert.deepEqual(nodes.read.stale(versions), ['a'])
   })
 
@@ -169,7 +176,14 @@ describe('a read of a replica that has missed writes', () => {
     nodes.answer('a', nothing)
     assert.equal(nodes.answer('x', newest), 'b')
     nodes.answer('b', nothing)
-    assert.deepEqual(nodes.read.state, { kind: 'answered', versions })
+    assert.deepEqual(nodes.read.state, {
+      kind: 'answered',
+      asked: 2,
+      answered: 2,
+      hinted: 0,
+      isSloppy: false,
+      versions
+    })
   })
 
   it('asks all replicas in place of a late holder, and then the replica again', () => {
@@ -181,7 +195,14 @@ describe('a read of a replica that has missed writes', () => {
     for (const node of 'ab') assert.equal(nodes.answer(node, nothing), '')
     assert.equal(nodes.answer('c', newest), 'b')
     nodes.answer('b', nothing)
-    assert.deepEqual(nodes.read.state, { kind: 'answered', versions })
+    assert.deepEqual(nodes.read.state, {
+      kind: 'answered',
+      asked: 2,
+      answered: 2,
+      hinted: 0,
+      isSloppy: false,
+      versions
+    })
   })
 
   it('does not count the replica if neither the holder nor all others answer', () => {
