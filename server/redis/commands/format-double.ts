@@ -17,6 +17,8 @@ export function formatDouble(value: number): string {
 
 const scratch = new DataView(new ArrayBuffer(8))
 const hiddenBit = 2n ** 52n
+/** The most digits after the first that a scaled value has before its point. */
+const wholeDigitsMax = 9
 
 /**
  * Finds the digits by Loitsch's Grisu2, which rounds to 64 bits on the way. For about one number in a thousand they differ
@@ -31,21 +33,35 @@ function grisu2(value: number): { digits: string; decimals: number } {
   // The least power that leaves at most 60 bits after the binary point.
   const power = powersOfTen.find((candidate) => exponent + candidate.exponent + 64 >= -60)
   assert(power !== undefined, 'the powers cover all doubles')
-  const scaled = (quarters: bigint) =>
-    (((4n * mantissa + quarters) << BigInt(shift - 2)) * power.mantissa + 2n ** 63n) >> 64n
-  // Every number between these bounds reads back as the value.
-  let [low, middle, high] = [
-    scaled(mantissa === hiddenBit ? -1n : -2n) + 1n,
-    scaled(0n),
-    scaled(2n) - 1n
-  ]
-  const unit = (10n ** 9n) << BigInt(-(exponent + power.exponent + 64))
-  let decimals = power.decimal - 9
-  for (; high % unit >= high - low; decimals++)
-    [low, middle, high] = [low * 10n, middle * 10n, high * 10n]
+  // A quarter of the distance to the next double, and the value itself, both times the power.
+  const quarter = power.mantissa << BigInt(shift - 2)
+  const product = 4n * mantissa * quarter + 2n ** 63n
+  const gapBelow = mantissa === hiddenBit ? quarter : 2n * quarter
+  const unit = (10n ** BigInt(wholeDigitsMax)) << BigInt(-(exponent + power.exponent + 64))
+  const leadingDecimals = power.decimal - wholeDigitsMax
+  // Grisu2 never finds fewer digits than JavaScript does, so the search starts just before that many.
+  let decimals = Math.max(leadingDecimals, shortestDecimalsOf(value) - 1)
+  const scale = 10n ** BigInt(decimals - leadingDecimals)
+  // Every number between `low` and `high` reads back as the value.
+  let low = (((product - gapBelow) >> 64n) + 1n) * scale
+  let middle = (product >> 64n) * scale
+  let high = (((product + 2n * quarter) >> 64n) - 1n) * scale
+  for (; high % unit >= high - low; decimals++) {
+    low *= 10n
+    middle *= 10n
+    high *= 10n
+  }
   let digits = high / unit
   while ((digits - 1n) * unit >= low && 2n * (digits * unit - middle) > unit) digits--
   return { digits: String(digits), decimals }
+}
+
+/** The number of decimal places in the shortest digits of a value. It is negative for a multiple of ten. */
+function shortestDecimalsOf(value: number): number {
+  const text = value.toExponential()
+  const marker = text.indexOf('e')
+  const fractionDigits = Math.max(0, marker - '0.'.length)
+  return fractionDigits - Number(text.slice(marker + 1))
 }
 
 /** `10 ** decimal`, rounded to `mantissa * 2 ** exponent` with 64 bits. */
