@@ -7,6 +7,7 @@ import { isUtf8 } from 'node:buffer'
 import { assert } from '../../../core/assert.ts'
 import { asBuffer, latin1Bytes } from '../../../core/bytes.ts'
 import { collectionMembersMax } from '../../../core/limits.ts'
+import { sumOf } from '../../../core/lists.ts'
 import { compareText } from '../../../core/order.ts'
 
 /** What a member maps to, by the name that TYPE replies. */
@@ -52,18 +53,19 @@ export function collectionTypeOf(contentType: string): CollectionType | undefine
   return types.find((type) => formats[type].contentType === contentType)
 }
 
-/** An entry with its JSON, so that a change encodes only the entries that it touches. */
+/** An entry with its JSON, so that a list of commands encodes each entry at most once. */
 interface Item<T extends CollectionType> {
   readonly entry: Entry<T>
-  readonly json: string
+  /** Null until it is needed. A read never needs it. */
+  json: string | null
 }
 
 /** A hash, a set or a sorted set in memory. Its members, and the values of a hash, are byte strings. */
 export class Collection<T extends CollectionType = CollectionType> {
   readonly type: T
-  #items = new Map<string, Item<T>>()
-  /** The encoded size: a bracket, and each item with the comma or bracket after it. */
-  #bytes = 1
+  readonly #items = new Map<string, Item<T>>()
+  /** The encoded size: a bracket, and each item with the comma or bracket after it. It is null until the first `put`. */
+  #bytes: number | null = null
   /** The result of `#inOrder`, or null after a change. */
   #ordered: Item<T>[] | null = null
 
@@ -80,7 +82,10 @@ export class Collection<T extends CollectionType = CollectionType> {
       if (!Array.isArray(items) || items.length === 0 || items.length > collectionMembersMax)
         return null
       const collection = new Collection(type)
-      collection.put(items.map((item) => formats[type].fromJson(item)))
+      for (const item of items) {
+        const entry = formats[type].fromJson(item)
+        collection.#items.set(entry[0], { entry, json: null })
+      }
       return collection
     } catch {
       return null
@@ -115,20 +120,19 @@ export class Collection<T extends CollectionType = CollectionType> {
   /** Adds or replaces entries. If `checkSize` throws at the new encoded size and number of members, nothing changes. */
   put(entries: Iterable<Entry<T>>, checkSize?: (bytes: number, members: number) => void): void {
     const added = new Map<string, Item<T>>()
+    this.#bytes ??= 1 + sumOf([...this.#items.values()], (item) => this.#sizeOf(item))
     let bytes = this.#bytes
     let members = this.size
     for (const entry of entries) {
-      const item = { entry, json: JSON.stringify(formats[this.type].toJson(entry)) }
+      const item = { entry, json: null }
       const replaced = added.get(entry[0]) ?? this.#items.get(entry[0])
-      bytes += sizeOf(item)
+      bytes += this.#sizeOf(item)
       if (replaced === undefined) members++
-      else bytes -= sizeOf(replaced)
+      else bytes -= this.#sizeOf(replaced)
       added.set(entry[0], item)
     }
     checkSize?.(bytes, members)
-    // Decoding fills an empty collection, which saves the copy.
-    if (this.size === 0) this.#items = added
-    else for (const [member, item] of added) this.#items.set(member, item)
+    for (const [member, item] of added) this.#items.set(member, item)
     this.#bytes = bytes
     this.#ordered = null
   }
@@ -137,15 +141,25 @@ export class Collection<T extends CollectionType = CollectionType> {
   delete(member: string): boolean {
     const item = this.#items.get(member)
     if (item === undefined) return false
-    this.#bytes -= sizeOf(item)
+    if (this.#bytes !== null) this.#bytes -= this.#sizeOf(item)
     this.#ordered = null
     return this.#items.delete(member)
   }
 
   encode(): Buffer {
     assert(this.size > 0, 'a key is deleted with its last member')
-    const items = this.#inOrder().map(({ json }) => json)
+    const items = this.#inOrder().map((item) => this.#jsonOf(item))
     return Buffer.from(`[${items.join(',')}]`)
+  }
+
+  #jsonOf(item: Item<T>): string {
+    item.json ??= JSON.stringify(formats[this.type].toJson(item.entry))
+    return item.json
+  }
+
+  /** The bytes of an item in the encoded array, with the comma or bracket after it. */
+  #sizeOf(item: Item<T>): number {
+    return Buffer.byteLength(this.#jsonOf(item)) + 1
   }
 
   #inOrder(): Item<T>[] {
@@ -161,11 +175,6 @@ function compareByScore<T extends CollectionType>(a: Item<T>, b: Item<T>): numbe
   const [memberA, scoreA] = a.entry
   const [memberB, scoreB] = b.entry
   return scoreA === scoreB ? compareText(memberA, memberB) : Number(scoreA) - Number(scoreB)
-}
-
-/** The bytes of an item in the encoded array, with the comma or bracket after it. */
-function sizeOf({ json }: { readonly json: string }): number {
-  return Buffer.byteLength(json) + 1
 }
 
 const printableAscii = /^[ -~]*$/
