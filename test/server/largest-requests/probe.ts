@@ -5,7 +5,7 @@ import { parseProcStat } from '../../../server/process/proc-stat.ts'
 import { bearer, rootToken } from '../../processes/harness/root-token.ts'
 import type { ServerProcess } from '../../processes/harness/server-process.ts'
 
-/** The most CPU time that a node may spend while a small read waits. Unlike elapsed time, it does not grow on a busy machine. */
+/** The most CPU time that a node's event loop may spend while a small read waits. A busy machine raises it far less than elapsed time. */
 const usualStallCpuMsMax = 1000
 const probePauseMs = 10
 
@@ -45,7 +45,8 @@ async function probe(node: ServerProcess, stallCpuMsMax: number): Promise<void> 
   assert.ok(stallMs <= stallCpuMsMax, `another client waited for ${stallMs} ms of CPU time`)
 }
 
+/** The CPU time of the node's event loop. LevelDB's compactions and scripts run in other threads, and no read waits for them. */
 function cpuMsOf({ pid }: ServerProcess): number {
   if (process.platform !== 'linux') return 0
-  return parseProcStat(readFileSync(`/proc/${pid}/stat`, 'utf8'))?.cpuMs ?? 0
+  return parseProcStat(readFileSync(`/proc/${pid}/task/${pid}/stat`, 'utf8'))?.cpuMs ?? 0
 }
