@@ -163,7 +163,8 @@ test('twenty clients that pipeline endless scripts wait, and others are served',
   const attackers = await Promise.all(times(20, () => raw(t)))
   for (const [i, attacker] of attackers.entries())
     attacker.send(times(200, (j) => `EVAL "while true do end" 1 loop${i}:${j}\r\n`).join(''))
-  await Promise.any(attackers.map((attacker) => attacker.receivedTimes('was stopped', 1)))
+  // The node cannot tell an attacker from another client before it has run one of the attacker's scripts.
+  await Promise.all(attackers.map((attacker) => attacker.receivedTimes('was stopped', 1)))
   const count = ['EVAL', "return redis.call('incr', KEYS[1])", '1', 'served']
   for (let i = 1; i <= 20; i++) assert.deepEqual(await send(count, 'GET served'), [`:${i}`, `${i}`])
 })
