@@ -20,6 +20,9 @@ const (
 	timeout    = 10 * time.Second
 	// A preload uses fewer clients than a run, because each sends many keys at once.
 	preloadClients = 8
+	// A cluster that has just started on a busy machine may need several attempts for its first writes.
+	preloadAttemptsMax = 20
+	preloadPause       = 500 * time.Millisecond
 )
 
 var errWrongAnswer = errors.New("wrong_answer")
@@ -107,11 +110,21 @@ func preload(p plan, connect func() client) {
 				if keys == nil {
 					return
 				}
-				check(c.putAll(keys, values))
+				check(putAllPatiently(c, keys, values))
 			}
 		})
 	}
 	group.Wait()
+}
+
+// putAllPatiently repeats a batch that fails. Writing the same values twice does no harm.
+func putAllPatiently(c client, keys []string, values [][]byte) error {
+	err := c.putAll(keys, values)
+	for attempt := 1; err != nil && attempt < preloadAttemptsMax; attempt++ {
+		time.Sleep(preloadPause)
+		err = c.putAll(keys, values)
+	}
+	return err
 }
 
 // measure runs a closed loop on each client. The clock starts once all clients are connected.

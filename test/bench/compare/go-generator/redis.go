@@ -83,9 +83,10 @@ func (c *redisClient) getAll(keys []string) (values [][]byte, err error) {
 	check(c.out.Flush())
 	values = make([][]byte, len(keys))
 	for i := range values {
-		length, isNumber := numberAfter("$", c.readLines(1)[0])
+		lines := c.readLines(1)
+		length, isNumber := numberAfter("$", lines[0])
 		if !isNumber || length < 0 {
-			err = errWrongAnswer
+			err = expect(false, errorIn(lines))
 			continue
 		}
 		value := make([]byte, length+len("\r\n"))
@@ -100,15 +101,19 @@ func (c *redisClient) getAll(keys []string) (values [][]byte, err error) {
 func (c *redisClient) commit(writes int) ([]string, error) {
 	if c.replicas == 0 {
 		check(c.out.Flush())
-		return c.readLines(writes), nil
+		answers := c.readLines(writes)
+		return answers, errorIn(answers)
 	}
 	c.queue("WAITAOF", "1", strconv.Itoa(c.replicas), "0")
 	check(c.out.Flush())
 	answers := c.readLines(writes)
 	// WAITAOF answers with an array of two numbers: the syncs on the primary, and on replicas.
-	syncs := c.readLines(3)
-	onReplicas, _ := numberAfter(":", syncs[2])
-	return answers, expect(syncs[1] == ":1" && onReplicas >= c.replicas, nil)
+	if err := errorIn(c.readLines(1)); err != nil {
+		return answers, err
+	}
+	syncs := c.readLines(2)
+	onReplicas, _ := numberAfter(":", syncs[1])
+	return answers, expect(syncs[0] == ":1" && onReplicas >= c.replicas, errorIn(answers))
 }
 
 func (c *redisClient) queue(command ...string) {
@@ -119,19 +124,25 @@ func (c *redisClient) queue(command ...string) {
 	}
 }
 
-// readLines reads lines of answers. A broken connection or an error ends the program, because the
-// later answers could no longer be matched to their commands.
+// readLines reads lines of answers. A broken connection ends the program.
 func (c *redisClient) readLines(count int) []string {
 	lines := make([]string, count)
 	for i := range lines {
 		line, err := c.in.ReadString('\n')
 		check(err)
 		lines[i] = strings.TrimSuffix(line, "\r\n")
-		if line[0] == '-' {
-			check(errors.New(lines[i][1:]))
-		}
 	}
 	return lines
+}
+
+// errorIn returns the first error reply among the answers, or nil if there is none.
+func errorIn(answers []string) error {
+	for _, answer := range answers {
+		if message, isError := strings.CutPrefix(answer, "-"); isError {
+			return errors.New(message)
+		}
+	}
+	return nil
 }
 
 func numberAfter(prefix, line string) (int, bool) {
