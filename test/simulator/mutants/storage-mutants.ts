@@ -240,7 +240,14 @@ export const storageMutants: readonly Mutant[] = [
     name: 'staged-not-seen',
     rule: 'A staged row shadows the database until its batch is written.',
     caughtBy: ['read'],
+    // The row cache gets a row when it is staged, so only a node without a cache can read the older row.
+    situation: everyRequest,
     edits: [
+      {
+        file: 'storage/rows/row-reader.ts',
+        find: 'let row = staged.get(key.id)?.row',
+        replace: 'let row'
+      },
       {
         file: 'storage/rows/row-reader.ts',
         find: 'if (staged !== undefined) return staged.row',
