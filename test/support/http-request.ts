@@ -6,6 +6,8 @@ export interface Sent {
   readonly body?: string | Buffer
   /** Without Content-Length. */
   readonly chunked?: boolean
+  /** How long the server may be silent. The default is a minute. */
+  readonly answerTimeoutMs?: number
 }
 
 export interface Received {
@@ -16,15 +18,15 @@ export interface Received {
   readonly text: string
 }
 
-const answerTimeoutMs = 60_000
+const usualAnswerTimeoutMs = 60_000
 const agent = new Agent({ keepAlive: true, maxSockets: 64 })
 
-/** Sends one request without normalising its path. Rejects after a minute without a response. */
+/** Sends one request without normalising its path. Rejects if the server is silent for too long. */
 export function send(
   url: string,
   method: string,
   path: string,
-  { headers = {}, body, chunked = false }: Sent = {}
+  { headers = {}, body, chunked = false, answerTimeoutMs = usualAnswerTimeoutMs }: Sent = {}
 ): Promise<Received> {
   const { hostname, port } = new URL(url)
   // With a string body, Node.js would encode the headers as UTF-8 too.
@@ -50,7 +52,9 @@ export function send(
       })
     })
     outgoing.setTimeout(answerTimeoutMs, () =>
-      outgoing.destroy(new Error(`${method} ${path.slice(0, 100)}: no answer in a minute`))
+      outgoing.destroy(
+        new Error(`${method} ${path.slice(0, 100)}: no answer in ${answerTimeoutMs} ms`)
+      )
     )
     // A server that refuses a request may close the connection during the upload.
     outgoing.on('error', reject)

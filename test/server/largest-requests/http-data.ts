@@ -13,6 +13,8 @@ import { describe, jsonOf, type Received, send } from '../../support/http-reques
 export const longestName = 'n'.repeat(1024)
 export const largestValue = Buffer.alloc(1024 * 1024)
 const siblingsMax = 64
+/** The largest batch writes 64,000 siblings, which takes over a minute on a busy machine. */
+const answerTimeoutMs = 300_000
 
 /** A listing or a batch reads this many keys at once. */
 export const documentKeys = times(32, (i) => `d${i}`)
@@ -56,7 +58,7 @@ export class HttpCaller {
   ): Promise<Received> {
     const [method = '', path = ''] = call.split(' ')
     const body = content && { body: Buffer.isBuffer(content) ? content : JSON.stringify(content) }
-    const sent = { ...body, headers: { ...bearer(rootToken), ...headers } }
+    const sent = { ...body, headers: { ...bearer(rootToken), ...headers }, answerTimeoutMs }
     const answer = await send(this.url, method, path, sent)
     if (answer.status === 503 && isPaused(answer.text))
       return this.expect(status, call, content, headers)

@@ -9,6 +9,9 @@ import type { ServerProcess } from '../../processes/harness/server-process.ts'
 const usualStallCpuMsMax = 1000
 const probePauseMs = 10
 
+/** The settings of the single node that gets the largest requests. */
+export const nodeSettings = ['replication.n=1', 'storage.memory=512MiB']
+
 /**
  * Runs `work` while another client reads a key again and again. It fails if the node ends, refuses one of those reads, or
  * computes for too long before it answers one. Only Linux reports the CPU time.

@@ -16,6 +16,9 @@ import {
   wordsOf
 } from './redis-cases.ts'
 
+const missedScriptDeadline = /^-ERR the script was stopped .* has run for more than \d+ ms/
+const scriptAttemptsMax = 10
+
 /** Fails unless the cases and the table of commands have the same names. */
 export function checkRedisCases(): void {
   assert.deepEqual(new Set(redisCases.map(([name]) => name)), new Set(handlers.keys()))
@@ -65,8 +68,16 @@ async function runCase(
   await pipeline([['del', 'k']])
   if (value !== undefined) await store(node, 'k', value)
   const words = commands()
-  const replies = await whileOthersAreServed(node, () => pipeline(words))
-  const starts = replies.map((reply) => reply.slice(0, 300))
+  const attempt = async () => {
+    const replies = await whileOthersAreServed(node, () => pipeline(words))
+    return replies.map((reply) => reply.slice(0, 300))
+  }
+  let starts = await attempt()
+  // The deadline of a script is measured by the clock, so a busy machine can miss it. The script has then changed nothing.
+  for (let attempts = 1; attempts < scriptAttemptsMax; attempts++) {
+    if (refusal !== undefined || !starts.some((reply) => missedScriptDeadline.test(reply))) break
+    starts = await attempt()
+  }
   if (refusal !== undefined) assert.match(starts.at(-1) ?? '', refusal)
   else
     assert.equal(

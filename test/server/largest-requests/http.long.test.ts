@@ -1,10 +1,11 @@
+/** Sends every HTTP request at the largest count of each thing that it accepts. The node must live, and serve other clients meanwhile. */
 import assert from 'node:assert/strict'
-import type { TestContext } from 'node:test'
+import { test } from 'node:test'
 import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
 import { jsonOf } from '../../support/http-request.ts'
 import { httpCases, useLargestDocument } from './http-cases.ts'
 import { fillBuckets, HttpCaller, longestName } from './http-data.ts'
-import { whileOthersAreServed } from './probe.ts'
+import { nodeSettings, whileOthersAreServed } from './probe.ts'
 
 /** The routes that the OpenAPI document leaves out. The dashboard's other files share the handler of its page. */
 const hiddenRoutes = ['GET /', 'GET /openapi.json']
@@ -12,12 +13,8 @@ const hiddenRoutes = ['GET /', 'GET /openapi.json']
 /** A node handles one document in one step. The import of the largest takes more than a second on a slow machine. */
 const largestDocumentCpuMsMax = 4000
 
-/** Runs the case of every HTTP route on a node with the settings `set`. It is a node of its own, since it needs access tokens. */
-export async function sendLargestHttpRequests(
-  t: TestContext,
-  set: readonly string[]
-): Promise<void> {
-  const cluster = await ClusterProcess.start({ nodes: 1, needsTokens: true, set })
+test('the largest HTTP requests', async (t) => {
+  const cluster = await ClusterProcess.start({ nodes: 1, needsTokens: true, set: nodeSettings })
   t.after(() => cluster.stop())
   const node = cluster.node(1)
   const http = new HttpCaller(node.url)
@@ -40,4 +37,4 @@ export async function sendLargestHttpRequests(
       await whileOthersAreServed(node, () => run(http, call, cluster))
     })
   }
-}
+})
