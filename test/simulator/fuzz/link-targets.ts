@@ -1,6 +1,13 @@
 import fc from 'fast-check'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
-import type { Connection, ConnectionEvents, Timers, Transport } from '../../../core/ports.ts'
+import { lingerMsMax } from '../../../core/limits.ts'
+import type {
+  Connection,
+  ConnectionEvents,
+  TimerHandle,
+  Timers,
+  Transport
+} from '../../../core/ports.ts'
 import type { Frame, Request, Response } from '../../../server/peers/codec/frames.ts'
 import { isRequest } from '../../../server/peers/codec/frames.ts'
 import { LinkDecoder } from '../../../server/peers/codec/link-codec.ts'
@@ -16,15 +23,20 @@ import { acceptorOptions, answeredBy, dialedBy, dialerOptions } from './handshak
 import { mutateMessages, packMessages, unpackMessages } from './message-list.ts'
 import { mostlySmall, sample } from './samples.ts'
 
-/** Runs end-of-tick callbacks. Timers never fire. */
+/** Runs end-of-tick callbacks, and then the timers for which a response may linger. Longer timers never fire. */
 class Ticks implements Timers {
   #ends: (() => void)[] = []
+  readonly #shortTimers = new Map<TimerHandle, () => void>()
 
-  set(): object {
-    return {}
+  set(callback: () => void, delayMs: number): TimerHandle {
+    const handle = {}
+    if (delayMs <= lingerMsMax) this.#shortTimers.set(handle, callback)
+    return handle
   }
 
-  clear(): void {}
+  clear(handle: TimerHandle | null): void {
+    if (handle !== null) this.#shortTimers.delete(handle)
+  }
 
   atEndOfTick(callback: () => void): void {
     this.#ends.push(callback)
@@ -32,6 +44,10 @@ class Ticks implements Timers {
 
   end(): void {
     for (const callback of this.#ends.splice(0)) callback()
+    for (const [handle, callback] of this.#shortTimers) {
+      this.clear(handle)
+      callback()
+    }
   }
 }
 

@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict'
 import { create, toBinary } from '@bufbuild/protobuf'
 import { ByteWriter } from '../../../core/bytes.ts'
 import {
@@ -9,8 +10,11 @@ import { encodeRequest } from '../../../repair/anti-entropy/messages.ts'
 import { partitionsMax } from '../../../ring/ring-position.ts'
 import { createGreeting, encodeHandshake } from '../../../server/peers/codec/handshake-codec.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
+import { anyBodies } from '../../server/peers/codec/bodies.ts'
+import { batchOf } from '../../server/peers/codec/link-messages.ts'
 import type { Verdict } from './fuzz-target.ts'
 import { packMessages } from './message-list.ts'
+import { sample } from './samples.ts'
 
 /** An input that once broke a rule, or that marks a limit. */
 export interface Regression {
@@ -90,6 +94,16 @@ function memberWithState(state: string): Buffer {
   return Buffer.from(toBinary(ClusterMetadataSchema, create(ClusterMetadataSchema, metadata)))
 }
 
+function lingeringRelayRequest(lingerMs: number): Buffer {
+  const [body] = sample(
+    anyBodies.filter((one) => one.kind === 'relay'),
+    'relay',
+    1
+  )
+  assert(body?.kind === 'relay')
+  return packMessages([batchOf([{ id: 1, epoch: '', body: { ...body, lingerMs } }])])
+}
+
 function failureWith(code: string): Buffer {
   const frame = { ids: [1], body: { case: 'failure' as const, value: { code } } }
   const frames = [toBinary(FrameSchema, create(FrameSchema, frame))]
@@ -145,6 +159,12 @@ export const regressions: readonly Regression[] = [
     name: 'a failure with a code that every object has',
     target: 'frames',
     input: failureWith('constructor'),
+    verdict: 'accepted'
+  },
+  {
+    name: 'a request to a relay whose response may linger for weeks',
+    target: 'peer-acceptor',
+    input: lingeringRelayRequest(2 ** 31),
     verdict: 'accepted'
   },
   {
