@@ -92,6 +92,12 @@ export const absentWatchers: Situation = (drawn) => {
   }
 }
 
+/** Like `absentWatchers`, but the tombstones are still there when the watchers return. */
+export const returningWatchers: Situation = (drawn) => {
+  const life = { ...drawn, ...absentWatchers(drawn) }
+  return { ...life, healing: { ...life.healing, graceMs: 3_600_000 } }
+}
+
 /** Like `everyRequest`, while messages are lost, links are cut and nodes crash. Only anti-entropy repairs replicas. */
 export const shortOutages: Situation = (drawn) => {
   const life = { ...drawn, ...everyRequest(drawn) }

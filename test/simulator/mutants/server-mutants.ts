@@ -9,6 +9,7 @@ import {
   manyHints,
   patchedDocuments,
   returningReplicas,
+  returningWatchers,
   scatteredKeys,
   shortOutages,
   skewedClocks
@@ -495,7 +496,7 @@ export const serverMutants: readonly Mutant[] = [
     name: 'resume-without-deletes',
     rule: 'A resumed watch sends the deletes above its cursor.',
     caughtBy: ['watch'],
-    situation: absentWatchers,
+    situation: returningWatchers,
     edits: [
       {
         file: 'server/watch/cursor-progress.ts',
