@@ -39,7 +39,7 @@ import {
   type StampedResult,
   type WriteResult
 } from './key-write.ts'
-import { cannotCoordinate, startedTooLate } from './write-errors.ts'
+import { cannotCoordinate, startedTooLate, timedOutBeforeStart } from './write-errors.ts'
 
 /** After a process pause, a node refuses forwarded writes that are older than this. */
 const ageAfterPauseMsMax = 1000
@@ -112,7 +112,7 @@ export function acceptForwarded(
   const marginMs = peers.wasPaused ? Math.max(0, timeoutMs - ageAfterPauseMsMax) : 0
   if (nowMs > notAfterMs - marginMs) {
     mark('a forwarded write arrives too late')
-    throw startedTooLate(selfId)
+    throw peers.wasPaused ? startedTooLate(selfId) : timedOutBeforeStart(timeoutMs)
   }
   const startedMs = Math.min(nowMs, notAfterMs - timeoutMs)
   const key = keyOf(request.bucket, request.key)

@@ -62,6 +62,17 @@ for (const { fault, step } of faultsAtSteps) {
   })
 }
 
+it('a write that reaches its coordinators too late is a timeout, and blames no overload', async () => {
+  const { cluster, replicas, outsider, values } = await fiveNodes()
+  // Each coordinator reads the write after its deadline, and refuses it at once.
+  for (const { id } of replicas) {
+    cluster.network.setLatency(outsider.selfId, id, { minMs: 5, maxMs: 5 })
+  }
+  const writing = outsider.data.put('b', 'k', { ...putOf('one'), timeoutMs: 1 })
+  await cluster.settle(assert.rejects(writing, { code: 'timeout', details: { stored: false } }))
+  assert.deepEqual(await values(), [])
+})
+
 describe('no request through the other nodes fails while one node', () => {
   for (const [what, silence] of Object.entries(silences)) {
     it(what, async () => {
