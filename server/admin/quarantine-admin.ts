@@ -10,13 +10,13 @@ import type { Quarantined, QuarantineStore } from '../../storage/rows/quarantine
 import { bucketNameOf, modeOf, typeOf } from '../../storage/rows/stored-bucket.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import { hashContent, liveVersions, type Version } from '../../storage/versions/version.ts'
-import { emptyVector } from '../../storage/versions/version-vector.ts'
-import { expiryAfter, type Write, type WriteContext } from '../../storage/versions/write.ts'
+import { expiryAfter, type Write } from '../../storage/versions/write.ts'
 import type { QuarantineApi, QuarantineEntry } from '../api/repair-api.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { ConsistentKeys } from '../data/consistent-keys.ts'
 import { etagOf } from '../data/data-request.ts'
 import type { DataService } from '../data/data-service.ts'
+import { putWriteOf, writeContextOf } from '../data/quorum-keys.ts'
 import type { DiskWatch } from '../process/disk-watch.ts'
 import { ownRequest, type RequestRecord } from '../process/request-record.ts'
 import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
@@ -191,19 +191,9 @@ function writeOf({ version }: Quarantined, nowMs: number): Write {
   if (expiresAtMs !== 0 && expiresAtMs <= nowMs) {
     throw new AnnealError('bad_request', 'the value has expired and cannot be restored; drop it')
   }
-  const seen: WriteContext = { context: emptyVector, contextTimeMs: 0, contextExtent: 'whole' }
-  if (value === null) return { kind: 'delete', coversAllHeld: false, ...seen }
+  if (value === null) return { kind: 'delete', coversAllHeld: false, ...writeContextOf(null) }
   const expiry = expiryAfter(expiresAtMs === 0 ? 0 : expiresAtMs - nowMs)
-  return {
-    kind: 'put',
-    value,
-    contentType,
-    meta,
-    expiry,
-    siblings: [],
-    coversAllHeld: false,
-    ...seen
-  }
+  return putWriteOf({ value, contentType, meta }, expiry, null)
 }
 
 function describe(

@@ -35,11 +35,6 @@ export class RequestDeadline {
     this.origin = origin
   }
 
-  /** Returns the deadline of a request that starts now. */
-  static after(clock: Clock, timeoutMs: number): RequestDeadline {
-    return new RequestDeadline(clock, clock.monotonic(), timeoutMs, 'chosen')
-  }
-
   /** The time that is left, in whole milliseconds. It is 0 once the deadline has passed. */
   get leftMs(): number {
     return Math.max(0, Math.ceil(this.atMs - this.#clock.monotonic()))

@@ -8,7 +8,7 @@ import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { decodeForeignObject, encodeObject } from '../../../storage/versions/object-codec.ts'
 import type { Body } from '../../peers/codec/frames.ts'
-import { ownRequest, RequestDeadline, type RequestRecord } from '../../process/request-record.ts'
+import { ownRequest, type RequestRecord } from '../../process/request-record.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { preferredFirst } from '../preferred-replicas.ts'
 import { parseQuorum } from '../quorum.ts'
@@ -75,7 +75,7 @@ export class ReadCoordinator {
     const { versions, answered, asked, hinted, isSloppy } = await this.#coordinate({
       key: keyOf(bucket, name),
       terms: { r: parseQuorum(readQuorum), sloppy, atLeast: null },
-      request: { deadline: RequestDeadline.after(this.#context.clock, timeoutMs), trace },
+      request: { deadline: ownRequest(this.#context.clock, timeoutMs).deadline, trace },
       readRepair: this.#readRepair,
       purpose: 'peer'
     })
