@@ -52,9 +52,15 @@ export async function life(seed: number, options: LifeOptions = {}): Promise<Out
   const history = new TrueHistory(options.mode ?? 'siblings')
   const running = new Life(seededRandom(seed), history, options)
   await running.begin()
-  for (let step = options.steps ?? 160; step > 0; step--) await running.step()
-  await running.heal()
-  running.judge()
+  try {
+    for (let step = options.steps ?? 160; step > 0; step--) await running.step()
+    await running.heal()
+    running.judge()
+  } catch (thrown) {
+    // A node cannot read a row in which it has stored such a dot, so the life ends here.
+    if (!isRepeatedDot(thrown)) throw thrown
+    history.dotRepeated()
+  }
   return { ...history.verdict, writes: history.writes, acknowledged: history.acknowledgedWrites }
 }
 
@@ -310,16 +316,20 @@ class Life {
     else if (dice >= 58 && turnOld === true) await first.turnOld()
   }
 
-  /** Records the error and returns null if a dot has two payloads or is out of order. */
+  /** Records the error and returns null if `act` meets a repeated dot. */
   #unlessRepeated<T>(act: () => T): T | null {
     try {
       return act()
     } catch (thrown) {
-      const isNoticed = thrown instanceof AnnealError || thrown instanceof DecodeError
-      if (!isNoticed || !/two different payloads|before its epoch/.test(thrown.message))
-        throw thrown
+      if (!isRepeatedDot(thrown)) throw thrown
       this.#history.dotRepeated()
       return null
     }
   }
+}
+
+/** Whether the error says that a dot has two payloads or is out of order. */
+function isRepeatedDot(thrown: unknown): boolean {
+  const isNoticed = thrown instanceof AnnealError || thrown instanceof DecodeError
+  return isNoticed && /two different payloads|before its epoch/.test(thrown.message)
 }
