@@ -194,7 +194,7 @@ function addVersion(
   const unseen = unseenBy(write, versions, rules)
   const rowTimeMs = latestTimeOf(versions)
   // With `lww`, the write wins over any version that the row has lost, so its interval needs no gap.
-  const epochMin = mode === 'lww' ? 0 : dotGenerator.rememberedSince(key)
+  const epochMin = mode === 'lww' ? 0 : vouchedSince(key, known, dotGenerator)
   const generated = dotGenerator.generateDot(
     key,
     { localActor, context: known, timeMs: rowTimeMs, mode, epochMin },
@@ -237,8 +237,21 @@ function addVersion(
 }
 
 /**
+ * Returns the counter from which on a row with the context `known` has all of this node's writes of the key. That counter
+ * lies after the last gap of the context. Otherwise this would lose a write: the node writes the siblings 4 and 5, its row
+ * reverts, a hint whose context has only 5 arrives, and the node takes the row for complete and covers 4.
+ */
+function vouchedSince(key: ObjectKey, known: VersionVector, dotGenerator: DotGenerator): number {
+  let since = dotGenerator.rememberedSince(key)
+  for (const actor of condensed(known).keys()) {
+    if (isOfIncarnation(actor, dotGenerator.incarnation)) since = Math.max(since, epochOf(actor))
+  }
+  return since
+}
+
+/**
  * Adds this node's earlier writes of the key, up to `last`, to the context of a new version. The node vouches only for
- * the counters from `epochMin` on, because it does not remember whether the row has lost a write before that.
+ * the counters from `epochMin` on, because it cannot tell whether the row has lost a write before that.
  */
 function addEarlierWrites(
   known: Map<Actor, number>,

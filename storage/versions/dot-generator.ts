@@ -40,7 +40,7 @@ export interface RowBeforeWrite {
   /** The latest time of its versions. */
   readonly timeMs: number
   readonly mode: ConflictMode
-  /** The lowest counter that the new interval may cover. See `rememberedSince`. */
+  /** The lowest counter that the new interval may cover. The row may have lost an earlier write. */
   readonly epochMin?: number
 }
 

@@ -21,3 +21,13 @@ test('the same seed gives the same life', async () => {
     assert.deepEqual(await life(7, kind), await life(7, kind), kind.name)
   }
 })
+
+test('a life in which a hint gives a reverted row a gap below its last write is safe', async () => {
+  const outcome = await life(1798706046, { mode: 'siblings', faults: { turnOld: true } })
+  assert.ok(!isBad(outcome), JSON.stringify(outcome))
+})
+
+test('a life in which a node stores a dot from before its epoch counts as bad', async () => {
+  const rewinding = brokenKinds.find(({ rules }) => rules?.afterCrash === 'rewind')
+  assert.ok((await life(1798706071, rewinding)).repeatedDots > 0)
+})
