@@ -43,8 +43,11 @@ interface Thread {
   timer: NodeJS.Timeout | null
 }
 
-// A life takes a few seconds. The limit uses CPU time because wall time is unreliable on a busy machine.
-const lifeCpuMsMaxDefault = 60_000
+/**
+ * Most lives take a few seconds, but one of ten nodes whose members keep changing can take a minute and a half. The
+ * limit uses CPU time because wall time is unreliable on a busy machine.
+ */
+const lifeCpuMsMaxDefault = 300_000
 const pollMsDefault = 30_000
 /** Bounds the wait for a deadlocked thread, which uses no CPU time. */
 const pollsMax = 60
