@@ -331,6 +331,26 @@ export const plainWriteScripts = {
     }
   },
 
+  'a row reverts, and a hint tells it of its last write': {
+    ...fourNodes,
+    async play(stage) {
+      const key = await plainKey(stage)
+      const { disk } = stage.host('A')
+      const first = await key.put('A', 'first', { w: 'all' })
+      const earlier = disk.peek(key.id)
+      await key.put('A', 'forgotten', { context: first.context, w: 'all' })
+      const last = await key.put('A', 'last', { context: first.context, w: 'all' })
+      await stage.cluster.cut([stage.id('D')], [...'ABC'].map(stage.id))
+      let { context } = await key.put('D', 'hinted', { context: last.context, sloppy: true, w: 1 })
+      disk.corrupt(key.id, 'old', earlier)
+      stage.cluster.sim.network.healAll()
+      const hasHint = () => key.heldBy('A').some(({ value }) => String(value) === 'hinted')
+      await stage.cluster.until('A has received the hint', hasHint)
+      for (let i = 0; i < 2; i++) context = (await key.put('A', 'own', { context })).context
+      await key.expect('forgotten', 'own')
+    }
+  },
+
   'the context of a rarely written key stays short': {
     async play(stage) {
       const key = await plainKey(stage)

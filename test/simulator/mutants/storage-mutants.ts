@@ -72,6 +72,13 @@ export const storageMutants: readonly Mutant[] = [
     edits: [{ file: applyWrite, find: 'isProven?.({ actor, counter: epoch })', replace: 'true' }]
   },
   {
+    name: 'gap-of-a-remembered-row',
+    rule: 'An interval begins after the last gap, even if the row has the last write of its coordinator.',
+    caughtBy: ['script'],
+    script: 'a row reverts, and a hint tells it of its last write',
+    edits: [{ file: applyWrite, find: 'since = Math.max(since, epochOf(actor))', replace: 'continue' }]
+  },
+  {
     name: 'context-covers-unseen',
     rule: 'A new version covers superseded versions, but no unseen sibling.',
     caughtBy: ['read'],
