@@ -76,7 +76,9 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'An interval begins after the last gap, even if the row has the last write of its coordinator.',
     caughtBy: ['script'],
     script: 'a row reverts, and a hint tells it of its last write',
-    edits: [{ file: applyWrite, find: 'since = Math.max(since, epochOf(actor))', replace: 'continue' }]
+    edits: [
+      { file: applyWrite, find: 'since = Math.max(since, epochOf(actor))', replace: 'continue' }
+    ]
   },
   {
     name: 'context-covers-unseen',
