@@ -2,7 +2,7 @@ import type { Count } from '../../storage/counts/count-table.ts'
 import type { Grant } from '../cluster/access/permissions.ts'
 import type { BucketProperties } from '../cluster/buckets/bucket-record.ts'
 import type {
-  IncrementReceipt,
+  IncrementReply,
   IncrementRequest,
   KeyView,
   PatchRequest,
@@ -10,31 +10,27 @@ import type {
   RequestOptions,
   SetRequest,
   TouchRequest,
-  WriteReceipt,
+  WriteReply,
   WriteRequest
 } from '../data/data-request.ts'
 import type { KeyListRequest, ListedPage, ShownListing } from '../data/list-keys.ts'
-import type { SetReceipt } from '../quorum/write/set-siblings.ts'
+import type { SetReply } from '../quorum/write/set-siblings.ts'
 import type { WaitRequest, WaitResult } from '../watch/key-wait.ts'
 import type { StreamRequest } from '../watch/stream-request.ts'
 
 /** Reads and writes the keys of the whole cluster, with this node as the coordinator. `DataService` lists the errors of each call. */
 export interface KeysApi {
   get(bucket: string, key: string, request: RequestOptions): Promise<KeyView>
-  put(bucket: string, key: string, request: PutRequest): Promise<WriteReceipt>
-  delete(bucket: string, key: string, request: WriteRequest): Promise<WriteReceipt>
+  put(bucket: string, key: string, request: PutRequest): Promise<WriteReply>
+  delete(bucket: string, key: string, request: WriteRequest): Promise<WriteReply>
   /** Applies operations to a document in a `crdt` bucket. */
-  patch(bucket: string, key: string, request: PatchRequest): Promise<WriteReceipt>
+  patch(bucket: string, key: string, request: PatchRequest): Promise<WriteReply>
   /** Adds to the number in a consistent key. */
-  increment(bucket: string, key: string, request: IncrementRequest): Promise<IncrementReceipt>
+  increment(bucket: string, key: string, request: IncrementRequest): Promise<IncrementReply>
   /** Sets the expiry of a consistent key. */
-  touch(bucket: string, key: string, request: TouchRequest): Promise<WriteReceipt>
+  touch(bucket: string, key: string, request: TouchRequest): Promise<WriteReply>
   /** Gives a key all of these siblings in one write, as an import does. */
-  set(
-    bucket: string,
-    key: string,
-    request: SetRequest
-  ): Promise<SetReceipt & { generation: number }>
+  set(bucket: string, key: string, request: SetRequest): Promise<SetReply & { generation: number }>
   /** Lists one page of keys and passes it to `show`, which may read their values and shorten the page. See `listKeys`. */
   list<Shown extends Pick<ListedPage, 'last'>>(
     request: KeyListRequest,

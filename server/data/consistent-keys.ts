@@ -11,9 +11,9 @@ import { reservedRead, withheldBytesOf } from '../paxos/reserved-read.ts'
 import { outOfMemory, transferMs } from '../process/request-memory.ts'
 import type { RequestRecord } from '../process/request-record.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import type { SetReceipt } from '../quorum/write/set-siblings.ts'
+import type { SetReply } from '../quorum/write/set-siblings.ts'
 import {
-  type IncrementReceipt,
+  type IncrementReply,
   type IncrementRequest,
   type KeyService,
   type KeyView,
@@ -24,7 +24,7 @@ import {
   type StableView,
   type Started,
   type TouchRequest,
-  type WriteReceipt,
+  type WriteReply,
   type WriteRequest
 } from './data-request.ts'
 import {
@@ -66,45 +66,41 @@ export class ConsistentKeys implements KeyService {
     return this.#read(key, request)
   }
 
-  async put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReceipt> {
+  async put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReply> {
     const { value: bytes, contentType, meta, conditions } = request
     const value = { bytes, contentType, meta, expiresAtMs: 0 }
     const command = putCommand(value, this.#ttlMs(bucket, request), conditions)
     const reply = await this.#write(key, command, request)
     checkApplied(reply.result)
-    if (!request.returnObject) return receiptOf(reply)
+    if (!request.returnObject) return writeReplyOf(reply)
     const { revision, expiresAtMs } = reply
     const timeMs = Number(textOfResult(reply.result))
     const written = versionOf({ value: { ...value, expiresAtMs }, revision, timeMs }, noDot, 1)
-    return receiptOf(reply, viewOf(reply, [written]))
+    return writeReplyOf(reply, viewOf(reply, [written]))
   }
 
   async delete(
     _bucket: string,
     key: ObjectKey,
     request: Started<WriteRequest>
-  ): Promise<WriteReceipt> {
+  ): Promise<WriteReply> {
     const reply = await this.#write(key, deleteCommand(request.conditions), request)
     checkApplied(reply.result)
-    return receiptOf(reply)
+    return writeReplyOf(reply)
   }
 
   async increment(
     bucket: string,
     key: ObjectKey,
     request: Started<IncrementRequest>
-  ): Promise<IncrementReceipt> {
+  ): Promise<IncrementReply> {
     const command = incrementCommand(request.by, this.#ttlMs(bucket, request), request.conditions)
     const reply = await this.#write(key, command, request)
     checkApplied(reply.result)
-    return { ...receiptOf(reply), value: BigInt(textOfResult(reply.result)) }
+    return { ...writeReplyOf(reply), value: BigInt(textOfResult(reply.result)) }
   }
 
-  async touch(
-    bucket: string,
-    key: ObjectKey,
-    request: Started<TouchRequest>
-  ): Promise<WriteReceipt> {
+  async touch(bucket: string, key: ObjectKey, request: Started<TouchRequest>): Promise<WriteReply> {
     const ttlMs = this.#ttlMs(bucket, request)
     // A forgotten parameter must not make a lock or a session permanent.
     if (ttlMs === 0 && request.ttlSeconds === undefined) {
@@ -114,11 +110,11 @@ export class ConsistentKeys implements KeyService {
     }
     const reply = await this.#write(key, touchCommand(ttlMs, request.conditions), request)
     checkApplied(reply.result)
-    return receiptOf(reply)
+    return writeReplyOf(reply)
   }
 
   /** Imports one value. A consistent key cannot have siblings, so the mode `add` keeps a value that is present. */
-  async set(bucket: string, key: ObjectKey, request: Started<SetRequest>): Promise<SetReceipt> {
+  async set(bucket: string, key: ObjectKey, request: Started<SetRequest>): Promise<SetReply> {
     const [sibling] = request.siblings
     assert(sibling !== undefined, 'a set has a sibling')
     const { value: bytes, contentType, meta, expiresAtMs } = sibling
@@ -184,7 +180,7 @@ function viewOf({ revision, answered, asked }: CommandReply, versions: Versions)
   return { state, siblings, context: null, etag, revision, answered, asked, hinted: 0 }
 }
 
-function receiptOf(reply: CommandReply, view: KeyView | null = null): WriteReceipt {
+function writeReplyOf(reply: CommandReply, view: KeyView | null = null): WriteReply {
   const { revision, expiresAtMs, proposer: coordinator, answered, asked } = reply
   return {
     context: '',

@@ -9,7 +9,7 @@ import type { Meta, Version, Versions } from '../../storage/versions/version.ts'
 import type { RequestDeadline, RequestRecord } from '../process/request-record.ts'
 import type { ReplicaCounts } from '../quorum/quorum.ts'
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
-import type { GivenSibling, IfPresent, SetReceipt } from '../quorum/write/set-siblings.ts'
+import type { GivenSibling, IfPresent, SetReply } from '../quorum/write/set-siblings.ts'
 import type { Conditions } from './conditions.ts'
 
 /** The options of any data request. They default to the bucket's settings, then to the node's. A consistent bucket ignores `r`, `w`, `sloppy` and `context`. */
@@ -102,7 +102,7 @@ export interface StableView extends Pick<KeyReadResult, 'versions' | 'isSloppy'>
   readonly view: KeyView
 }
 
-export interface WriteReceipt extends ReplicaCounts {
+export interface WriteReply extends ReplicaCounts {
   /** Empty in a consistent bucket. */
   readonly context: string
   readonly etag: string
@@ -115,7 +115,7 @@ export interface WriteReceipt extends ReplicaCounts {
   readonly view: KeyView | null
 }
 
-export interface IncrementReceipt extends WriteReceipt {
+export interface IncrementReply extends WriteReply {
   readonly value: bigint
 }
 
@@ -123,10 +123,10 @@ export interface IncrementReceipt extends WriteReceipt {
 export interface KeyService {
   get(bucket: string, key: ObjectKey, request: Started<RequestOptions>): Promise<KeyView>
   getStable(key: ObjectKey, request: Started<StableReadOptions>): Promise<StableView>
-  put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReceipt>
-  delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReceipt>
+  put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReply>
+  delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReply>
   /** The request has at least one sibling, and only those that `survivorsOf` has kept. */
-  set(bucket: string, key: ObjectKey, request: Started<SetRequest>): Promise<SetReceipt>
+  set(bucket: string, key: ObjectKey, request: Started<SetRequest>): Promise<SetReply>
 }
 
 /** Returns the state of a key that has these versions, of which `live` have a value that has not expired. */

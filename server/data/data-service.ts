@@ -23,13 +23,13 @@ import { transferMs } from '../process/request-memory.ts'
 import { ownRequest, type RequestRecord } from '../process/request-record.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { badContext, LaterGenerationError } from '../quorum/signed-context.ts'
-import { type SetReceipt, survivorsOf } from '../quorum/write/set-siblings.ts'
+import { type SetReply, survivorsOf } from '../quorum/write/set-siblings.ts'
 import { checkContentType, checkSiblings, checkValueSize } from '../quorum/write/value-limits.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
 import type { BucketTransitions } from './bucket-transitions.ts'
 import type { ConsistentKeys } from './consistent-keys.ts'
 import type {
-  IncrementReceipt,
+  IncrementReply,
   IncrementRequest,
   KeyService,
   KeyView,
@@ -41,7 +41,7 @@ import type {
   StableView,
   Started,
   TouchRequest,
-  WriteReceipt,
+  WriteReply,
   WriteRequest
 } from './data-request.ts'
 import type { DocumentKeys } from './document-keys.ts'
@@ -102,7 +102,7 @@ export class DataService {
    * Writes a value. Errors: `bad_key`, `bad_context`, `value_too_large`, `precondition_failed`, `wrong_type`,
    * `quota_exceeded`, and the errors of `WriteCoordinator.write` or `CommandRouter.run`.
    */
-  put(bucket: string, name: string, options: PutRequest): Promise<WriteReceipt> {
+  put(bucket: string, name: string, options: PutRequest): Promise<WriteReply> {
     const request = this.timed(options, options.value.length)
     return this.#write('any', bucket, name, request, (key) => {
       checkValueSize(request, this.#context.config.limits)
@@ -118,7 +118,7 @@ export class DataService {
    * Deletes a key. Without a context, it deletes the versions that a read finds or the coordinator holds. Errors: as
    * `put` and `get`.
    */
-  delete(bucket: string, name: string, options: WriteRequest): Promise<WriteReceipt> {
+  delete(bucket: string, name: string, options: WriteRequest): Promise<WriteReply> {
     const request = this.timed(options)
     return this.#write('any', bucket, name, request, (key) =>
       this.#serviceOf(key).delete(bucket, key, request)
@@ -126,12 +126,12 @@ export class DataService {
   }
 
   /**
-   * Applies operations to a document, all or none. The receipt has the document. After `timeout`, or any error of a
+   * Applies operations to a document, all or none. The reply has the document. After `timeout`, or any error of a
    * quorum without `stored: false`, the patch may have been applied.
    *
    * Errors: `wrong_type`, `bad_body`, and those of `put`.
    */
-  patch(bucket: string, name: string, options: PatchRequest): Promise<WriteReceipt> {
+  patch(bucket: string, name: string, options: PatchRequest): Promise<WriteReply> {
     const request = this.timed(options)
     const grows = () => !request.operations.every(isRemoval)
     return this.#write('crdt', bucket, name, request, (key) =>
@@ -142,7 +142,7 @@ export class DataService {
   }
 
   /** Adds to the number in a consistent key. Errors: `wrong_type`, `bad_parameter` for an overflow, and those of `put`. */
-  increment(bucket: string, name: string, options: IncrementRequest): Promise<IncrementReceipt> {
+  increment(bucket: string, name: string, options: IncrementRequest): Promise<IncrementReply> {
     const request = this.timed(options)
     return this.#write('consistent', bucket, name, request, (key) =>
       this.#withinQuota(bucket, key, request, alwaysGrows, () =>
@@ -152,7 +152,7 @@ export class DataService {
   }
 
   /** Sets the expiry of a consistent key, which gives it a new revision. Errors: `not_found`, `wrong_type`, and those of `put`. */
-  touch(bucket: string, name: string, options: TouchRequest): Promise<WriteReceipt> {
+  touch(bucket: string, name: string, options: TouchRequest): Promise<WriteReply> {
     const request = this.timed(options)
     return this.#write('consistent', bucket, name, request, (key) =>
       this.#services.consistent.touch(bucket, key, request)
@@ -169,7 +169,7 @@ export class DataService {
     bucket: string,
     name: string,
     options: SetRequest
-  ): Promise<SetReceipt & { generation: number }> {
+  ): Promise<SetReply & { generation: number }> {
     const request = this.timed(
       options,
       sumOf(options.siblings, ({ value }) => value.length)
@@ -186,10 +186,10 @@ export class DataService {
       if (siblings.length === 0) return { outcome: 'expired', written: 0, generation }
       checkSiblings(siblings, config.limits)
       const write = () => this.#serviceOf(key).set(bucket, key, { ...request, siblings })
-      const receipt = request.ignoresQuota
+      const reply = request.ignoresQuota
         ? write()
         : this.#withinQuota(bucket, key, request, alwaysGrows, write)
-      return { ...(await receipt), generation }
+      return { ...(await reply), generation }
     })
   }
 

@@ -24,7 +24,7 @@ import type { ReplicaCounts } from '../quorum/quorum.ts'
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
 import { canReadAllCopies } from '../quorum/write/confirm-document.ts'
-import type { SetReceipt } from '../quorum/write/set-siblings.ts'
+import type { SetReply } from '../quorum/write/set-siblings.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
 import { replacesChecked } from './conditions.ts'
 import {
@@ -35,7 +35,7 @@ import {
   type RequestOptions,
   type SetRequest,
   type Started,
-  type WriteReceipt,
+  type WriteReply,
   type WriteRequest
 } from './data-request.ts'
 import {
@@ -58,21 +58,21 @@ const noDocument: ShownKey = { state: 'none', siblings: [], context: null, etag:
 /** Serves the documents of `crdt` buckets. */
 export class DocumentKeys extends QuorumKeys implements KeyService {
   /**
-   * A cache of the document that was shown last. Up to 256 patches share one version, and the receipt of each has the
+   * A cache of the document that was shown last. Up to 256 patches share one version, and the reply of each has the
    * document. Without the cache, each of them would merge the whole document again.
    */
   #lastShown: { readonly id: string; readonly shown: Promise<ShownKey> } | null = null
 
-  put(bucket: string): Promise<WriteReceipt> {
+  put(bucket: string): Promise<WriteReply> {
     return Promise.reject(notADocument(bucket))
   }
 
-  delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReceipt> {
+  delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReply> {
     return this.patch(bucket, key, { ...request, operations: [deleteKey] })
   }
 
   /** Imports a document as a patch. Two documents cannot be siblings, so the mode `add` keeps a document that is present. */
-  async set(bucket: string, key: ObjectKey, request: Started<SetRequest>): Promise<SetReceipt> {
+  async set(bucket: string, key: ObjectKey, request: Started<SetRequest>): Promise<SetReply> {
     const { clock, cluster } = this.context
     const { siblings, ifPresent } = request
     if (siblings.some(({ contentType }) => contentType !== stateContentType))
@@ -97,11 +97,7 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
   }
 
   /** Applies the operations of a request to a document, in one write. */
-  async patch(
-    bucket: string,
-    key: ObjectKey,
-    request: Started<PatchRequest>
-  ): Promise<WriteReceipt> {
+  async patch(bucket: string, key: ObjectKey, request: Started<PatchRequest>): Promise<WriteReply> {
     const { clock, cluster } = this.context
     const { operations, ttlSeconds } = request
     const seen = this.decodeContext(key, request)

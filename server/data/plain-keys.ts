@@ -18,7 +18,7 @@ import {
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
 import type { WriteResult } from '../quorum/write/key-write.ts'
-import { type SetReceipt, siblingsToWrite } from '../quorum/write/set-siblings.ts'
+import { type SetReply, siblingsToWrite } from '../quorum/write/set-siblings.ts'
 import { type Conditions, replacesChecked } from './conditions.ts'
 import {
   etagOf,
@@ -29,7 +29,7 @@ import {
   type RequestOptions,
   type SetRequest,
   type Started,
-  type WriteReceipt,
+  type WriteReply,
   type WriteRequest
 } from './data-request.ts'
 import {
@@ -44,7 +44,7 @@ import {
 
 /** Serves the keys of `siblings` and `lww` buckets. */
 export class PlainKeys extends QuorumKeys implements KeyService {
-  put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReceipt> {
+  put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReply> {
     const seen = this.decodeContext(key, request)
     const ttlSeconds =
       request.ttlSeconds ?? this.context.cluster.propertiesOf(bucket).ttlSeconds ?? 0
@@ -52,13 +52,13 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     return this.#write(bucket, key, write, request)
   }
 
-  delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReceipt> {
+  delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReply> {
     const write = deleteWriteOf(this.decodeContext(key, request))
     return this.#write(bucket, key, write, request)
   }
 
   /** Imports siblings in one write. It skips those that the key already has, unless it replaces the key. */
-  async set(bucket: string, key: ObjectKey, request: Started<SetRequest>): Promise<SetReceipt> {
+  async set(bucket: string, key: ObjectKey, request: Started<SetRequest>): Promise<SetReply> {
     const { cluster, clock } = this.context
     const versions = await this.readBeforeSet(bucket, key, request)
     const nowMs = clock.now()
@@ -90,7 +90,7 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     key: ObjectKey,
     given: PlainWrite,
     request: Started<WriteRequest>
-  ): Promise<WriteReceipt> {
+  ): Promise<WriteReply> {
     let write = given
     if (request.conditions !== undefined) {
       const found = await this.readBeforeWrite(bucket, key, request)
@@ -100,7 +100,7 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     } else if (given.coversAllHeld) {
       write = superseding(given, await this.#readForDelete(bucket, key, request))
     }
-    return this.#receiptOf(key, await this.write(bucket, key, write, request))
+    return this.#writeReplyOf(key, await this.write(bucket, key, write, request))
   }
 
   /** Gives a conditional write without a context the versions that its check has found, if it is meant to replace them. */
@@ -112,7 +112,7 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     return { ...superseding(write, this.#seenByClient(checked)), coversAllHeld }
   }
 
-  #receiptOf(key: ObjectKey, result: WriteResult): WriteReceipt {
+  #writeReplyOf(key: ObjectKey, result: WriteResult): WriteReply {
     const { answered, asked, hinted, coordinator, versions, expiresAtMs } = result
     const { context, headsOnly, contextTimeMs: timeMs } = result
     const token = this.#encodeContext(key, { context, headsOnly, timeMs })

@@ -6,9 +6,9 @@ import { latestTimeOf } from '../../../storage/versions/version.ts'
 import { listsEtag } from '../../data/conditions.ts'
 import {
   etagOf,
-  type IncrementReceipt,
+  type IncrementReply,
   type KeyView,
-  type WriteReceipt
+  type WriteReply
 } from '../../data/data-request.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import type { HttpCall } from '../http-call.ts'
@@ -58,12 +58,9 @@ export function unchangedResponse(view: KeyView): HttpResponse {
   return { status: 304, headers, body: null }
 }
 
-/** Returns the response to a write: 204, the new number of an increment, or the state of the key if the receipt has it. */
-export function writeResponse(
-  call: HttpCall,
-  receipt: WriteReceipt | IncrementReceipt
-): HttpResponse {
-  const { view, coordinator } = receipt
+/** Returns the response to a write: 204, the new number of an increment, or the state of the key if the reply has it. */
+export function writeResponse(call: HttpCall, reply: WriteReply | IncrementReply): HttpResponse {
+  const { view, coordinator } = reply
   // Patches are applied in groups, and a later one may have deleted the document. This patch has succeeded, so it gets no 404.
   const isDocumentGone = call.request.method === 'PATCH' && view?.state !== 'found'
   if (view !== null && !isDocumentGone) {
@@ -75,12 +72,12 @@ export function writeResponse(
       if (AnnealError.from(thrown).code !== 'overloaded') throw thrown
     }
   }
-  const headers = quorumHeaders(receipt)
+  const headers = quorumHeaders(reply)
   headers['x-coordinator'] = coordinator
-  headers['etag'] = `"${receipt.etag}"`
-  addExpiry(headers, receipt.expiresAtMs)
-  if (!('value' in receipt)) return { status: 204, headers, body: null }
-  const body = [Buffer.from(String(receipt.value))]
+  headers['etag'] = `"${reply.etag}"`
+  addExpiry(headers, reply.expiresAtMs)
+  if (!('value' in reply)) return { status: 204, headers, body: null }
+  const body = [Buffer.from(String(reply.value))]
   headers['content-type'] = 'text/plain'
   return { status: 200, headers, body }
 }
@@ -156,7 +153,7 @@ function base64LengthOf(bytes: number): number {
   return Math.ceil((bytes * 4) / 3)
 }
 
-function quorumHeaders(result: KeyView | WriteReceipt): ResponseHeaders {
+function quorumHeaders(result: KeyView | WriteReply): ResponseHeaders {
   const headers: ResponseHeaders = { 'x-replicas': `${result.answered}/${result.asked}` }
   if (result.context) headers['causal-context'] = result.context
   if (result.revision) headers['x-revision'] = String(result.revision)

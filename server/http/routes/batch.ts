@@ -4,7 +4,7 @@ import { optionalIsoTime } from '../../../core/wording.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import type { KeysApi } from '../../api/data-api.ts'
 import type { StatisticsApi } from '../../api/gateway-api.ts'
-import type { KeyView, WriteReceipt, WriteRequest } from '../../data/data-request.ts'
+import type { KeyView, WriteReply, WriteRequest } from '../../data/data-request.ts'
 import type { AuditLog } from '../../gateway/audit-log.ts'
 import { joinBatch, requestsPerTick } from '../../gateway/tick-batching.ts'
 import type { FairShare } from '../../process/fair-share.ts'
@@ -39,7 +39,7 @@ interface OperationResult extends ResultStatus {
 }
 
 /** The JSON of a write that has succeeded. */
-interface ReceiptJson {
+interface ReplyJson {
   readonly status: number
   readonly context: string | null
   readonly etag: string
@@ -224,37 +224,37 @@ class BatchRun {
     checkPlainWrite(operation)
     const { bucket, key, value, contentType = defaultContentType, ttl } = operation
     if (value === undefined) throw badBody('a put needs a value, in base64')
-    const receipt = await this.#route.keys.put(bucket, key, {
+    const reply = await this.#route.keys.put(bucket, key, {
       ...options,
       value: decodeValue(value, 'a put'),
       contentType,
       meta: [],
       ttlSeconds: ttl ?? undefined
     })
-    return resultOf(receiptJson(receipt))
+    return resultOf(replyJson(reply))
   }
 
   async #delete(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
     checkPlainWrite(operation)
-    const receipt = await this.#route.keys.delete(operation.bucket, operation.key, options)
-    const { status, context, etag, revision } = receiptJson(receipt)
+    const reply = await this.#route.keys.delete(operation.bucket, operation.key, options)
+    const { status, context, etag, revision } = replyJson(reply)
     return resultOf({ status, context, etag, revision })
   }
 
-  /** Returns the document like a get. If the response has no room for it, the patch is still applied, so it returns the receipt. */
+  /** Returns the document like a get. If the response has no room for it, the patch is still applied, so it returns the reply. */
   async #patch(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
     checkFields(operation, ['ops', 'ttl', 'context', 'ifMatch', 'ifNoneMatch'])
     const { bucket, key, ops, ttl } = operation
     const request = { ...options, operations: parseOperations(ops), ttlSeconds: ttl ?? undefined }
     const { view, context, etag } = await this.#route.keys.patch(bucket, key, request)
-    const receipt = resultOf({ status: 204, context, etag })
-    if (view?.state !== 'found') return receipt
+    const reply = resultOf({ status: 204, context, etag })
+    if (view?.state !== 'found') return reply
     const result = resultOfView(view)
     try {
       this.#growResponse(totalLength(result.json))
       return result
     } catch {
-      return receipt
+      return reply
     }
   }
 
@@ -262,16 +262,16 @@ class BatchRun {
     checkFields(operation, ['by', 'ttl', 'ifMatch', 'ifNoneMatch'])
     const { bucket, key, by, ttl } = operation
     const request = { ...options, ttlSeconds: ttl ?? undefined, by: BigInt(by ?? 1) }
-    const receipt = await this.#route.keys.increment(bucket, key, request)
-    const value = btoa(String(receipt.value))
-    return resultOf({ ...receiptJson(receipt), status: 200, contentType: 'text/plain', value })
+    const reply = await this.#route.keys.increment(bucket, key, request)
+    const value = btoa(String(reply.value))
+    return resultOf({ ...replyJson(reply), status: 200, contentType: 'text/plain', value })
   }
 
   async #touch(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
     checkFields(operation, ['ttl', 'ifMatch', 'ifNoneMatch'])
     const { bucket, key, ttl } = operation
     const request = { ...options, ttlSeconds: ttl ?? undefined }
-    return resultOf(receiptJson(await this.#route.keys.touch(bucket, key, request)))
+    return resultOf(replyJson(await this.#route.keys.touch(bucket, key, request)))
   }
 
   async #set(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
@@ -331,7 +331,7 @@ function strayFieldOf(
   return Object.keys(operation).find((field) => !allowed.includes(field))
 }
 
-function receiptJson({ context, etag, revision, expiresAtMs }: WriteReceipt): ReceiptJson {
+function replyJson({ context, etag, revision, expiresAtMs }: WriteReply): ReplyJson {
   return {
     status: 204,
     context: context || null,

@@ -1,7 +1,7 @@
 import type { FastifyReply, FastifyRequest, FastifySchema, RouteShorthandOptions } from 'fastify'
 import type { KeysApi, WatchesApi } from '../../api/data-api.ts'
 import { listsEtag } from '../../data/conditions.ts'
-import type { WriteReceipt } from '../../data/data-request.ts'
+import type { WriteReply } from '../../data/data-request.ts'
 import { extendSocketTimeout } from '../connections/socket-timeout.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { App } from '../http-context.ts'
@@ -33,7 +33,7 @@ type KeyWriter = (
   call: HttpCall,
   query: DataQuery,
   body: Buffer
-) => Promise<WriteReceipt>
+) => Promise<WriteReply>
 
 /** `/kv/{bucket}/{key}`: the calls that read or write one key. */
 export function registerKeyRoutes(app: App, keys: KeysApi, watches: WatchesApi): void {
@@ -58,8 +58,8 @@ export function registerKeyRoutes(app: App, keys: KeysApi, watches: WatchesApi):
         const body = await call.readBody(environment.config.limits.maxValueBytes)
         await call.start(body.length)
         gateway.statistics.observeKey('write', params.bucket, params.key)
-        const receipt = await write(params, call, query, body)
-        sendResponse(reply, writeResponse(call, receipt))
+        const written = await write(params, call, query, body)
+        sendResponse(reply, writeResponse(call, written))
       }
     })
   addWrite('PUT', keyPath, putSchema, ({ bucket, key }, call, query, body) =>

@@ -18,7 +18,7 @@ export interface GivenSibling extends Omit<Sibling, 'expiresAtMs'> {
   readonly timeMs?: number | undefined
 }
 
-export interface SetReceipt {
+export interface SetReply {
   /** `kept`: the key already had a value, or with `add` all of these. `expired`: every given sibling has expired. */
   readonly outcome: 'written' | 'kept' | 'expired'
   /** The number of new versions. Expired siblings and the losers in an `lww` bucket are left out. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { WriteReceipt } from '../../../server/data/data-request.ts'
+import type { WriteReply } from '../../../server/data/data-request.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
@@ -122,9 +122,9 @@ describe('hinted handoff', () => {
     await write(at, first, 'before')
     await down(at, gone)
     const seen = await read(at, first)
-    const receipt: WriteReceipt = await write(at, first, 'meanwhile', seen.context ?? undefined)
-    assert.ok(receipt.hinted >= 1 && receipt.answered >= 2)
-    assert.equal(receipt.coordinator, first?.id)
+    const reply: WriteReply = await write(at, first, 'meanwhile', seen.context ?? undefined)
+    assert.ok(reply.hinted >= 1 && reply.answered >= 2)
+    assert.equal(reply.coordinator, first?.id)
     const fallbacks = () => at.others.flatMap(backlogOf).sort()
     // The write is acknowledged before the last fallback has it.
     await cluster.time.runUntil(() => fallbacks().length === 2, 1000)
@@ -169,8 +169,8 @@ describe('hinted handoff', () => {
       await at.cluster.time.advance(1000)
       await down(at, away)
       const seen = await read(at, first)
-      const receipt = await write(at, first, 'acknowledged', seen.context ?? undefined)
-      assert.equal(receipt.answered, 2)
+      const reply = await write(at, first, 'acknowledged', seen.context ?? undefined)
+      assert.equal(reply.answered, 2)
       await at.cluster.time.advance(1000)
       assert.deepEqual(
         [backlogOf(first), ...at.others.map(backlogOf)].map(({ length }) => length),
@@ -200,8 +200,8 @@ describe('hinted handoff', () => {
     await write(at, at.replicas[0], 'before')
     await down(at, at.replicas)
     const [one, two] = at.others
-    const receipts = [await write(at, one, 'one'), await write(at, two, 'two')]
-    for (const { hinted, answered } of receipts) assert.deepEqual([hinted, answered], [2, 2])
+    const replies = [await write(at, one, 'one'), await write(at, two, 'two')]
+    for (const { hinted, answered } of replies) assert.deepEqual([hinted, answered], [2, 2])
     assert.deepEqual((await read(at, one)).values, ['one', 'two'])
     assert.deepEqual((await read(at, two)).values, ['one', 'two'])
     const seen = await read(at, two)
@@ -321,8 +321,8 @@ describe('hinted handoff', () => {
     assert.ok(third)
     await down(at, [third])
     const request = { ...put, value: Buffer.from('x'), sloppy: false }
-    const receipt = await at.cluster.settle(up(first).data.put('b', 'k', request))
-    assert.deepEqual([receipt.hinted, receipt.answered], [0, 2])
+    const reply = await at.cluster.settle(up(first).data.put('b', 'k', request))
+    assert.deepEqual([reply.hinted, reply.answered], [0, 2])
     assert.deepEqual(backlogOf(first), [[third.id, 1]])
     await back(at, [third])
     await drained(at)
@@ -365,8 +365,8 @@ describe('hinted handoff', () => {
     const [first, ...away] = at.replicas
     assert.ok(first)
     await down(at, away)
-    const receipt = await write(at, first, 'acknowledged')
-    assert.equal(receipt.answered, 2)
+    const reply = await write(at, first, 'acknowledged')
+    assert.equal(reply.answered, 2)
     await at.cluster.time.advance(120_000)
     first.crash()
     first.replaceDisk(new Map())

@@ -11,14 +11,14 @@ async function start(value: string, settings: readonly string[] = []) {
   const cluster = new SimCluster({ seed: 1, nodes: 3, settings })
   assert.ok(await cluster.start())
   await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', { type: 'consistent', ttlSeconds: 60 }))
-  const receipt = await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', text(value)))
-  const proposer = cluster.nodes.find(({ id }) => id === receipt.coordinator)
+  const reply = await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', text(value)))
+  const proposer = cluster.nodes.find(({ id }) => id === reply.coordinator)
   const other = cluster.nodes.find((one) => one !== proposer)
   assert.ok(proposer && other?.node)
   const { node } = other
   return {
     cluster,
-    receipt,
+    reply,
     proposer,
     other,
     node,
@@ -35,7 +35,7 @@ test("only the proposer's clock ends the bucket's time to live", async () => {
 })
 
 test('the ETag stays when a later term writes the value back, and a watch sees no change', async () => {
-  const { cluster, receipt, proposer, node, get } = await start('v')
+  const { cluster, reply, proposer, node, get } = await start('v')
   const watcher = new Watcher('b')
   watcher.connect(node)
   assert.ok(await cluster.time.runUntil(() => watcher.isSynced, 10_000))
@@ -43,7 +43,7 @@ test('the ETag stays when a later term writes the value back, and a watch sees n
   proposer.crash()
   const { siblings, etag } = await get()
   assert.notEqual(siblings[0]?.acceptance?.ballot, before?.acceptance?.ballot)
-  assert.equal(etag, receipt.etag)
+  assert.equal(etag, reply.etag)
   await cluster.time.advance(2000)
   await cluster.settle(node.data.delete('b', 'k', { conditions: { ifMatch: etag } }))
   await cluster.time.advance(5000)
@@ -54,12 +54,12 @@ test('the ETag stays when a later term writes the value back, and a watch sees n
 })
 
 test('a write whose client has left is not applied', async () => {
-  const { cluster, receipt, node, get } = await start('1')
+  const { cluster, reply, node, get } = await start('1')
   const stillWanted = () => Promise.reject(new Error('gone'))
   await assert.rejects(cluster.settle(node.data.increment('b', 'k', { by: 1n, stillWanted })), {
     details: { applied: false }
   })
-  assert.equal((await get()).etag, receipt.etag)
+  assert.equal((await get()).etag, reply.etag)
 })
 
 test('reads of a large value take turns within the memory limit', async () => {

@@ -68,10 +68,10 @@ describe('documents in a cluster', () => {
     const patches = Array.from({ length: 500 }, (_, i) =>
       patch(cluster.nodeAt(i % 5), [increment()])
     )
-    const receipts = await cluster.settle(Promise.all(patches))
+    const replies = await cluster.settle(Promise.all(patches))
     assert.deepEqual(await read(cluster), { n: 500 })
-    assert.ok(new Set(receipts.map(({ etag }) => etag)).size < 100)
-    assert.ok(new Set(receipts.map(({ view }) => view?.siblings)).size < 100, 'and their joins')
+    assert.ok(new Set(replies.map(({ etag }) => etag)).size < 100)
+    assert.ok(new Set(replies.map(({ view }) => view?.siblings)).size < 100, 'and their joins')
   })
 
   it('adds up 10,000 increments from both sides of a cut between regions', async () => {

@@ -97,8 +97,8 @@ describe('a write whose first coordinator stores it and cannot say so', () => {
       for (const { id } of others) cluster.network.cutOneWay(first.id, id)
       for (const { id } of nodes.replicas.slice(1)) cluster.network.cutOneWay(id, first.id)
     })
-    const receipt = await cluster.settle(outsider.data.put('b', 'k', putOf('one')))
-    assert.notEqual(receipt.coordinator, first.id)
+    const reply = await cluster.settle(outsider.data.put('b', 'k', putOf('one')))
+    assert.notEqual(reply.coordinator, first.id)
     assert.notEqual(
       atOnce(() => nodeOf(first).store.read(key)),
       null
@@ -107,33 +107,31 @@ describe('a write whose first coordinator stores it and cannot say so', () => {
       cluster.network.healAll()
       await cluster.time.advance(ms)
     }
-    return { ...nodes, key, receipt, heal }
+    return { ...nodes, key, reply, heal }
   }
 
   for (const type of ['siblings', 'lww'] as const) {
-    it(`shows once, with the ETag of its receipt, in a bucket with ${type}`, async () => {
-      const { cluster, outsider, receipt, heal } = await writeTwice([], type)
+    it(`shows once, with the ETag of its reply, in a bucket with ${type}`, async () => {
+      const { cluster, outsider, reply, heal } = await writeTwice([], type)
       await heal()
-      const read = { r: 'all', context: receipt.context } as const
-      assert.equal((await cluster.settle(outsider.data.get('b', 'k', read))).etag, receipt.etag)
+      const read = { r: 'all', context: reply.context } as const
+      assert.equal((await cluster.settle(outsider.data.get('b', 'k', read))).etag, reply.etag)
     })
 
     it(`does not return after it was overwritten, in a bucket with ${type}`, async () => {
-      const { cluster, outsider, receipt, heal, values } = await writeTwice([], type)
-      await cluster.settle(
-        outsider.data.put('b', 'k', { ...putOf('two'), context: receipt.context })
-      )
+      const { cluster, outsider, reply, heal, values } = await writeTwice([], type)
+      await cluster.settle(outsider.data.put('b', 'k', { ...putOf('two'), context: reply.context }))
       await heal()
       assert.deepEqual(await values(), ['two'])
     })
   }
 
   it('is overwritten through the first coordinator, which has only its own copy', async () => {
-    const { cluster, first, others, receipt, heal, values } = await writeTwice([
+    const { cluster, first, others, reply, heal, values } = await writeTwice([
       'hints.enabled=false'
     ])
     for (const { id } of others) cluster.network.cutOneWay(id, first.id)
-    const put = { ...putOf('two'), context: receipt.context, w: 1 }
+    const put = { ...putOf('two'), context: reply.context, w: 1 }
     await cluster.settle(nodeOf(first).data.put('b', 'k', put))
     await heal()
     assert.deepEqual(await values(), ['two'])

@@ -55,9 +55,9 @@ class Story {
     const content = { value: Buffer.from(value), contentType: 'text/plain', meta: [] }
     const request = { ...content, ...requestOptions(options), context: this.#context }
     return this.#record(async () => {
-      const receipt = await this.#node(via).data.put(bucket, name, request)
-      this.#context = receipt.context
-      return `stored ${showCounts(receipt)}`
+      const reply = await this.#node(via).data.put(bucket, name, request)
+      this.#context = reply.context
+      return `stored ${showCounts(reply)}`
     })
   }
 

@@ -99,6 +99,6 @@ function overwriteHotKeys(cluster: SimCluster, writer: SimNode, joiner: SimNode)
 async function put({ node }: SimNode, key: string, context?: string): Promise<string | undefined> {
   const value = { value: Buffer.from(key), contentType: 'text/plain', meta: [] }
   const request = { ...value, w: 1, sloppy: false, ...(context !== undefined && { context }) }
-  const receipt = await node?.data.put('last', key, request).catch(() => undefined)
-  return receipt?.context ?? context
+  const reply = await node?.data.put('last', key, request).catch(() => undefined)
+  return reply?.context ?? context
 }

@@ -37,9 +37,9 @@ async function valueThatSurvivesDelete(cluster: SimCluster): Promise<string | nu
   const { stale, other } = cutOneReplica(cluster, bucket)
   await cluster.settle(other.data.put(bucket, 'k', { ...putOf('private'), sloppy: false }))
   const deleting = stale.data.delete(bucket, 'k', { w: 1, timeoutMs: 500, sloppy: false })
-  const receipt = await cluster.settle(deleting).catch(() => null)
+  const reply = await cluster.settle(deleting).catch(() => null)
   const values = await valuesAfterHealing(cluster, other, bucket)
-  if (receipt === null || values.length === 0) return null
+  if (reply === null || values.length === 0) return null
   return `${stale.id} acknowledged a delete, and a value from before it remains`
 }
 

@@ -1,7 +1,7 @@
 import { majority } from '../../../ring/quorum.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
-import type { WriteReceipt } from '../../../server/data/data-request.ts'
+import type { WriteReply } from '../../../server/data/data-request.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { keyNamed } from './disk-inspection.ts'
 import type { KeyHistory, WriteId, WriteRecord } from './key-history.ts'
@@ -63,7 +63,7 @@ export class WriteCheck {
   acknowledge(
     history: KeyHistory,
     record: WriteRecord,
-    { answered, hinted, coordinator }: WriteReceipt,
+    { answered, hinted, coordinator }: WriteReply,
     w: QuorumSpec,
     started: Started
   ): void {
@@ -104,7 +104,7 @@ export class WriteCheck {
   #confirmation(
     w: QuorumSpec,
     region: string | null,
-    { answered, hinted }: Pick<WriteReceipt, 'answered' | 'hinted'>,
+    { answered, hinted }: Pick<WriteReply, 'answered' | 'hinted'>,
     { places, era, isSettled, copiesKept, ...layouts }: RequestLayouts
   ): Confirmation {
     const replicas = answered - hinted

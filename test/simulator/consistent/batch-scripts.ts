@@ -41,10 +41,10 @@ export const batchScripts = {
       const { data } = stage.node('A')
       const quorumOf = (i: number) => 1 + (i % 3)
       const puts = names.map((name, i) => data.put('one', name, { ...putOf(name), w: quorumOf(i) }))
-      const receipts = await sim.settle(Promise.all(puts))
+      const replies = await sim.settle(Promise.all(puts))
       const gets = names.map((name, i) => data.get('one', name, { r: quorumOf(i) }))
       const views = await sim.settle(Promise.all(gets))
-      for (const results of [receipts, views])
+      for (const results of [replies, views])
         assert.ok(results.every(({ answered }, i) => answered >= quorumOf(i)))
     }
   },
@@ -84,8 +84,8 @@ export const batchScripts = {
       const siblings = Array.from({ length: 64 }, (_, i) => ({ ...putOf(`sibling ${i}`), meta }))
       const request = { siblings, ifPresent: 'replace', isKnownAbsent: true } as const
       const sets = Array.from({ length: 60 }, (_, i) => data.set('one', `key-${i}`, request))
-      const receipts = await stage.cluster.sim.settle(Promise.all(sets))
-      assert.ok(receipts.every(({ written }) => written === siblings.length))
+      const replies = await stage.cluster.sim.settle(Promise.all(sets))
+      assert.ok(replies.every(({ written }) => written === siblings.length))
     }
   },
 

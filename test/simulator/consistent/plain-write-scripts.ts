@@ -97,8 +97,8 @@ function replacedBetweenAttempts(type: ConflictMode): Script {
         if (successor === 'put') await key.put('A', 'second', { context, w: 1 })
         else await key.remove('A', { context: successor === 'delete' ? context : undefined, w: 1 })
         stage.release()
-        const receipt = await stage.cluster.sim.settle(writing)
-        assert.equal(receipt.expiresAtMs, siblings[0]?.expiresAtMs)
+        const reply = await stage.cluster.sim.settle(writing)
+        assert.equal(reply.expiresAtMs, siblings[0]?.expiresAtMs)
         await key.expect(...(successor === 'put' ? ['second'] : []))
         await key.remove('A', { w: 'all' })
         // D avoids A for a while.

@@ -106,7 +106,7 @@ export const storageMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'receipt-without-dot',
+    name: 'reply-without-dot',
     rule: 'A writer has seen its own write.',
     caughtBy: ['read'],
     edits: [{ file: applyWrite, find: '    addDot(seen, own)\n', replace: '' }]

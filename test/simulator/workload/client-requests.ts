@@ -1,7 +1,7 @@
 import { AnnealError } from '../../../core/errors.ts'
 import { type QuorumSpec, unnamedRegion } from '../../../ring/replication.ts'
 import { targetOf } from '../../../ring/ring.ts'
-import type { KeyView, WriteReceipt } from '../../../server/data/data-request.ts'
+import type { KeyView, WriteReply } from '../../../server/data/data-request.ts'
 import type { Node } from '../../../server/node/node.ts'
 import type { KeyHistory, WriteId, WriteRecord } from '../checks/key-history.ts'
 import { type Asked, type CheckOptions, ReadCheck } from '../checks/read-check.ts'
@@ -132,9 +132,9 @@ export class ClientRequests {
       const rest = { contentType: 'text/plain', meta: [], context, w, sloppy, ttlSeconds }
       const put = { ...rest, value, returnObject }
       const asked = this.#reads.ask(node, history, 'one')
-      const receipt = await this.answerOf(node, history, node.data.put(bucket, history.name, put))
-      this.#acknowledged(history, record, receipt, w, started)
-      if (receipt.view !== null) this.#judgeReturned(node, history, record, receipt.view, asked)
+      const reply = await this.answerOf(node, history, node.data.put(bucket, history.name, put))
+      this.#acknowledged(history, record, reply, w, started)
+      if (reply.view !== null) this.#judgeReturned(node, history, record, reply.view, asked)
       return true
     } catch (thrown) {
       history.fail(
@@ -159,12 +159,12 @@ export class ClientRequests {
     const started = this.writes.start(node)
     try {
       const request = { context: known?.token, w, sloppy: this.#sloppy() }
-      const receipt = await this.answerOf(
+      const reply = await this.answerOf(
         node,
         history,
         node.data.delete(bucket, history.name, request)
       )
-      this.#acknowledged(history, record, receipt, w, started)
+      this.#acknowledged(history, record, reply, w, started)
     } catch (thrown) {
       history.fail(
         record,
@@ -182,8 +182,8 @@ export class ClientRequests {
     try {
       const value = payloadOf(record.id, false)
       const put = { value, contentType: 'text/plain', meta: [], context: foreign.token }
-      const receipt = await this.answerOf(node, history, node.data.put(bucket, history.name, put))
-      this.#acknowledged(history, record, receipt, 'quorum', this.writes.start(node))
+      const reply = await this.answerOf(node, history, node.data.put(bucket, history.name, put))
+      this.#acknowledged(history, record, reply, 'quorum', this.writes.start(node))
       this.#options.violation(
         'context',
         `${node.id} accepted a context of ${foreign.key} for ${history.name}`,
@@ -237,8 +237,8 @@ export class ClientRequests {
         kind === 'put'
           ? node.data.put(bucket, history.name, put)
           : node.data.delete(bucket, history.name, request)
-      const receipt = await this.answerOf(node, history, writing)
-      if (record !== undefined) this.#acknowledged(history, record, receipt, w, started)
+      const reply = await this.answerOf(node, history, writing)
+      if (record !== undefined) this.#acknowledged(history, record, reply, w, started)
       else
         this.#options.violation(
           'condition',
@@ -272,14 +272,14 @@ export class ClientRequests {
   #acknowledged(
     history: KeyHistory,
     record: WriteRecord,
-    receipt: WriteReceipt,
+    reply: WriteReply,
     w: QuorumSpec,
     started: Started
   ): void {
     this.report.acknowledged++
-    this.writes.acknowledge(history, record, receipt, w, started)
+    this.writes.acknowledge(history, record, reply, w, started)
     this.#options.onAcknowledged(history)
-    this.#contexts.remember(history, receipt.context, history.closure([record.id]))
+    this.#contexts.remember(history, reply.context, history.closure([record.id]))
   }
 
   #failed(history: KeyHistory, thrown: unknown, what: string): string {

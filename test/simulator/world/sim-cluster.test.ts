@@ -64,7 +64,7 @@ describe('a simulated cluster', () => {
     // Overdue timers fire first, so the write begins before any peer message is read.
     await cluster.time.advance(0)
     const put = { contentType: 'text/plain', meta: [], value: Buffer.from('x'), w: 'all' } as const
-    const receipt = await cluster.settle(victim.node.data.put('b', 'k', { ...put, sloppy: false }))
-    assert.equal(receipt.answered, 3)
+    const reply = await cluster.settle(victim.node.data.put('b', 'k', { ...put, sloppy: false }))
+    assert.equal(reply.answered, 3)
   })
 })

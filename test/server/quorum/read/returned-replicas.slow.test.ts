@@ -64,8 +64,8 @@ class Outage {
 
   async overwrite(options: RequestOptions = {}): Promise<void> {
     const request = { ...put, context: await this.seen(), ...options }
-    const receipt = await this.cluster.settle(up(this.stayed).data.put('b', 'k', request))
-    assert.ok(receipt.hinted > 0, 'the write counts on hints')
+    const reply = await this.cluster.settle(up(this.stayed).data.put('b', 'k', request))
+    assert.ok(reply.hinted > 0, 'the write counts on hints')
   }
 
   /** Crashes the current replica and starts the two stale ones. */
