@@ -1,4 +1,3 @@
-import { writevSync } from 'node:fs'
 import { constants, open, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
@@ -37,17 +36,25 @@ export async function openSyncedFile(
     })
   // A full disk must not prevent the start.
   const file = await open(path, constants.O_WRONLY | constants.O_CREAT, 0o600).catch(warn)
+  let latest = number
+  let writing: Promise<void> | null = null
+  const writeLatest = async () => {
+    for (let written = 0; written !== latest; ) {
+      written = latest
+      await file?.writev([encode(written)], 0).catch(warn)
+    }
+    writing = null
+  }
   return {
     number,
-    // These few bytes go to the page cache, right after the disk has finished a sync. A trip through the thread pool would cost
-    // a lone put a fifth of its processor time.
+    // Nothing waits for the write, because the mark may be old. A synchronous one would stop the event loop if the disk hangs.
     record(synced) {
-      try {
-        if (file !== null) writevSync(file.fd, [encode(synced)], 0)
-      } catch (thrown) {
-        warn(thrown)
-      }
+      latest = synced
+      writing ??= writeLatest()
     },
-    close: async () => file?.close()
+    async close() {
+      await writing
+      await file?.close()
+    }
   }
 }
