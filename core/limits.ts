@@ -139,6 +139,15 @@ export const contextCharactersMax = 1072
 /** The most bytes in all other response headers, given a node id and a request id of 64 characters each. */
 const otherAnswerBytesMax = 700
 
+/** How long after its first attempt a command on a consistent key can be repeated. */
+export const receiptWindowMs = 60_000
+
+/** The most bytes that the receipts of one key may have together. */
+export const receiptsBytesMax = 16 * kibi
+
+/** The most by which two nodes disagree on the cluster's time. The id of a command may be as far ahead of it. */
+export const clockSkewMsMax = 250
+
 /** The slowest transfer rate that timeouts allow for. */
 export const peerBytesPerMsMin = 64
 

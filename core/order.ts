@@ -30,3 +30,8 @@ export function maxBy<T>(items: readonly T[], scoreOf: (item: T) => number): T {
   const scored = items.map((item) => ({ item, score: scoreOf(item) }))
   return scored.reduce((best, next) => (next.score > best.score ? next : best)).item
 }
+
+/** Returns the middle number, and of an even count the lower middle one. Undefined if the list is empty. */
+export function lowerMedian(numbers: readonly number[]): number | undefined {
+  return numbers.toSorted(ascending)[Math.ceil(numbers.length / 2) - 1]
+}

@@ -4,7 +4,7 @@ import { setTimeout } from 'node:timers/promises'
 import type { Metric } from 'prom-client'
 import { AnnealError } from '../core/errors.ts'
 import { featureLevelProblem } from '../core/feature-level.ts'
-import { contextEntriesMax, linkMessageBytesMax } from '../core/limits.ts'
+import { contextEntriesMax, linkMessageBytesMax, receiptWindowMs } from '../core/limits.ts'
 import type { Log } from '../core/ports.ts'
 import { registerSecret } from '../core/redaction.ts'
 import { type ClusterKeys, deriveKeys } from '../core/secrets.ts'
@@ -273,7 +273,8 @@ function portsOf(
     changeFunctions: redisChanges,
     environment: process.env,
     readDisk: () => readDisk(config.node.data),
-    contextEntriesMax
+    contextEntriesMax,
+    receiptWindowMs
   }
 }
 

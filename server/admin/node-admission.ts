@@ -1,6 +1,7 @@
 import type { Timers } from '../../core/ports.ts'
 import type { AdmissionApi, TokenDoubt } from '../api/gateway-api.ts'
 import type { TokenRecord } from '../cluster/access/token-record.ts'
+import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import { type ClusterState, isPresent } from '../cluster/cluster-state.ts'
 import type { Peers } from '../peers/peers.ts'
 import { spread } from '../peers/spread-records.ts'
@@ -8,6 +9,7 @@ import { spread } from '../peers/spread-records.ts'
 interface AdmissionParts {
   readonly cluster: ClusterState
   readonly peers: Peers
+  readonly clock: Pick<ClusterClock, 'isAgreed'>
   readonly timers: Timers
   /** Returns why the node does not serve data, or null if it does. */
   readonly unreadiness: () => string | null
@@ -48,6 +50,10 @@ export class NodeAdmission implements AdmissionApi {
 
   wasPausedSince(sinceMs: number): boolean {
     return this.#parts.peers.wasPausedSince(sinceMs)
+  }
+
+  knowsTime(): boolean {
+    return this.#parts.clock.isAgreed
   }
 
   async fetchRecords(timeoutMs: number): Promise<boolean> {

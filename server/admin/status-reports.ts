@@ -13,14 +13,18 @@ import type { Peers } from '../peers/peers.ts'
 import type { LiveSettings } from '../process/live-settings.ts'
 import type { History } from '../status/history/history.ts'
 
-const clientRings = new WeakMap<ClusterMetadata, ClientRing>()
+const clientRings = new WeakMap<ClusterMetadata, WeakMap<ReadonlySet<string>, ClientRing>>()
 
-/** Returns the body of `GET /ring`. It is computed once for each version of the cluster's metadata. */
-export function clientRingOf(cluster: ClusterState): ClientRing {
-  return getOrCreate(clientRings, cluster.metadata, () => describeClientRing(cluster))
+/** Returns the body of `GET /ring`. It is computed once for each version of the cluster's metadata and each set of slow nodes. */
+export function clientRingOf(cluster: ClusterState, slowNodes: ReadonlySet<string>): ClientRing {
+  const rings = getOrCreate(clientRings, cluster.metadata, () => new WeakMap())
+  return getOrCreate(rings, slowNodes, () => describeClientRing(cluster, slowNodes))
 }
 
-function describeClientRing({ id: clusterId, members, ring }: ClusterState): ClientRing {
+function describeClientRing(
+  { id: clusterId, members, ring }: ClusterState,
+  slowNodes: ReadonlySet<string>
+): ClientRing {
   const indexes = new Map(members.map(({ id }, index) => [id, index]))
   const content = {
     cluster: clusterId ?? '',
@@ -28,7 +32,8 @@ function describeClientRing({ id: clusterId, members, ring }: ClusterState): Cli
       id,
       http,
       shared: sharedHttp || undefined,
-      region
+      region,
+      slow: slowNodes.has(id) || undefined
     })),
     partitions: Array.from({ length: ring.partitions }, (_, partition) =>
       ring.replicas(partition).flatMap((id) => indexes.get(id) ?? [])

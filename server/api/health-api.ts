@@ -21,6 +21,8 @@ export interface HealthApi {
   isMember(): boolean
   /** Whether the node is cut off from most replicas. */
   isCutOff(): boolean
+  /** Says why the node is slow; null if it is not. */
+  slowness(): string | null
   /** Returns the Prometheus registry with the present values of all metrics. */
   scrape(): Promise<Registry>
 }

@@ -10,7 +10,7 @@ export type RingReport = ReportOf<typeof ringSchema>
 
 /** The body of `GET /ring`, which tells a client where the replicas of a key are. */
 export interface ClientRing {
-  /** Unlike the ring epoch, it also changes with an address. */
+  /** Unlike the ring epoch, it also changes with an address, and when a member becomes slow or recovers. */
   readonly version: string
   readonly cluster: string
   readonly members: readonly {
@@ -18,6 +18,7 @@ export interface ClientRing {
     readonly http: string
     readonly shared: string | undefined
     readonly region: string
+    readonly slow: true | undefined
   }[]
   /** The replicas of each partition, as indexes into `members`. */
   readonly partitions: readonly (readonly number[])[]

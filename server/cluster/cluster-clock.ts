@@ -1,3 +1,4 @@
+import { clockSkewMsMax } from '../../core/limits.ts'
 import { ascending } from '../../core/order.ts'
 import type { Clock } from '../../core/ports.ts'
 import { majority } from '../../ring/quorum.ts'
@@ -20,6 +21,8 @@ export interface ClusterClockOptions {
   readonly isOnlyHost: () => boolean
   /** The peers that are up, grouped by host, without this host. */
   readonly otherHosts: () => readonly (readonly string[])[]
+  /** The time is read at least this often, unless the process is paused or its clocks leap. */
+  readonly readEveryMs: number
   /** Asks all peers for new reports. */
   readonly askPeers: () => void
 }
@@ -37,7 +40,7 @@ interface PeerReading extends Reading {
 }
 
 /** A larger change of a clock is a step, which the peers must confirm. */
-const stepMs = 250
+const stepMs = clockSkewMsMax
 /** Two clocks that differ by more than this cannot establish the time without a third. */
 const pairSkewMsMax = 1000
 /** A wall clock this close to the cluster's time is used as it is, so that exact clocks stay exact. */
@@ -62,12 +65,15 @@ export class ClusterClock implements Clock {
   #doubtedMs = 0
   /** The latest result of `now`. */
   #latestMs = 0
+  /** The monotonic time at that call. */
+  #readAtMs: number
 
   constructor(options: ClusterClockOptions) {
     const { system, savedOffsetMs } = options
     this.#options = options
     this.#wallOffsetMs = system.now() - system.monotonic()
     this.#offsetMs = this.#wallOffsetMs
+    this.#readAtMs = system.monotonic()
     this.#savedOffsetMs = savedOffsetMs
     if (savedOffsetMs === null) return
     this.#state = 'held'
@@ -86,7 +92,11 @@ export class ClusterClock implements Clock {
       this.#wallOffsetMs = wallMs - monotonicMs
       // Either the wall clock is wrong, or the machine was suspended and its monotonic clock was stopped.
       this.#doubt()
+    } else if (monotonicMs - this.#readAtMs > this.#options.readEveryMs + stepMs) {
+      // Either the process was paused, or the source of both clocks has leapt. Only the peers can tell.
+      this.#doubt()
     }
+    this.#readAtMs = monotonicMs
     const heldMs = Math.floor(monotonicMs + this.#offsetMs)
     const usesWall = this.#followsWall || Math.abs(wallMs - heldMs) <= resolutionMs
     const nowMs = usesWall ? wallMs : heldMs

@@ -15,7 +15,7 @@ import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 
 type TransitionContext = Pick<
   CoordinatorContext,
-  'selfId' | 'cluster' | 'peers' | 'config' | 'timers' | 'random'
+  'selfId' | 'cluster' | 'peers' | 'health' | 'config' | 'timers' | 'random'
 >
 
 /** The change that a transition should bring about. */
@@ -193,7 +193,7 @@ export class BucketTransitions {
 
   /** Polls a transition until it is decided. The random delay grows with the round, so that one of two rivals gets through. */
   #watch(bucket: string, unchangedPolls: number): void {
-    const { selfId, peers, timers, random } = this.#context
+    const { selfId, peers, health, timers, random } = this.#context
     const promise = this.#transitionOf(bucket)?.promise
     if (promise === undefined || !this.#isRunning) {
       this.#watched.delete(bucket)
@@ -202,7 +202,10 @@ export class BucketTransitions {
     const { node, nonce, round } = promise
     const poll = async () => {
       if (!this.#leads(bucket, promise)) return this.#watch(bucket, 0)
-      const isAttended = node === selfId ? this.#active.has(nonce) : peers.isResponsive(node)
+      const isAttended =
+        node === selfId
+          ? this.#active.has(nonce)
+          : !['silent', 'down'].includes(health.stateOf(node))
       if (!isAttended || unchangedPolls >= patientPolls) {
         // Only a failure of the store can reject. The store reports that itself, and stops the node.
         await this.#finish(bucket).catch(() => {})

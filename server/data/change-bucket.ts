@@ -8,7 +8,8 @@ import {
   changedRecord,
   droppedRecord,
   emptiedRecord,
-  isDefault
+  isDefault,
+  withHorizon
 } from '../cluster/buckets/bucket-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { EncodedRecord } from '../cluster/table/records.ts'
@@ -184,13 +185,13 @@ class BucketCall {
     successorOf: (record: BucketRecord) => BucketRecord,
     check?: (unfenced: readonly string[]) => Promise<void>
   ): Promise<void> {
-    const { cluster, disk } = this.#node
+    const { cluster, disk, clock } = this.#node
     const { transitions } = this.#node.requests
     const next = async (unfenced: readonly string[]) => {
       await check?.(unfenced)
       this.#checkMayWrite()
       this.mayHaveEffect = true
-      return successorOf(this.#record)
+      return withHorizon(successorOf(this.#record), this.#record, Math.ceil(clock.now()))
     }
     // A check can only count on fenced nodes, so it is worth waiting for all of them.
     const intent = { next, stragglersMs: check === undefined ? 0 : stragglerWaitMs }

@@ -1,5 +1,7 @@
 import { assert } from '../../core/assert.ts'
+import { ByteReader, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { checksum64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { decodeObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
@@ -40,6 +42,9 @@ import {
 
 type ConsistentKeysContext = Pick<CoordinatorContext, 'cluster' | 'memory'>
 
+/** The fields of any write that becomes a command. */
+type CommandRequest = WriteRequest & Partial<PutRequest & IncrementRequest>
+
 /** A read without reserved memory. The proposer withholds a large value, and reports only its size. */
 const smallRead = reservedRead(0)
 /** A repeated read reserves this multiple of the value's size. Otherwise it would never catch up with a value that keeps growing. */
@@ -71,7 +76,7 @@ export class ConsistentKeys implements KeyService {
     const value = { bytes, contentType, meta, expiresAtMs: 0 }
     const command = putCommand(value, this.#ttlMs(bucket, request), conditions)
     const reply = await this.#write(key, command, request)
-    checkApplied(reply.result)
+    checkApplied(reply)
     if (!request.returnObject) return writeReplyOf(reply)
     const { revision, expiresAtMs } = reply
     const timeMs = Number(textOfResult(reply.result))
@@ -85,7 +90,7 @@ export class ConsistentKeys implements KeyService {
     request: Started<WriteRequest>
   ): Promise<WriteReply> {
     const reply = await this.#write(key, deleteCommand(request.conditions), request)
-    checkApplied(reply.result)
+    checkApplied(reply)
     return writeReplyOf(reply)
   }
 
@@ -96,7 +101,7 @@ export class ConsistentKeys implements KeyService {
   ): Promise<IncrementReply> {
     const command = incrementCommand(request.by, this.#ttlMs(bucket, request), request.conditions)
     const reply = await this.#write(key, command, request)
-    checkApplied(reply.result)
+    checkApplied(reply)
     return { ...writeReplyOf(reply), value: BigInt(textOfResult(reply.result)) }
   }
 
@@ -109,7 +114,7 @@ export class ConsistentKeys implements KeyService {
       throw new AnnealError('bad_parameter', message, { parameter: 'ttl', applied: false })
     }
     const reply = await this.#write(key, touchCommand(ttlMs, request.conditions), request)
-    checkApplied(reply.result)
+    checkApplied(reply)
     return writeReplyOf(reply)
   }
 
@@ -156,13 +161,22 @@ export class ConsistentKeys implements KeyService {
   }
 
   /** Runs a command that writes, unless its client has left. */
-  async #write(key: ObjectKey, command: Command, request: RequestRecord): Promise<CommandReply> {
+  async #write(
+    key: ObjectKey,
+    { change, argument }: Command,
+    request: Started<CommandRequest>
+  ): Promise<CommandReply> {
     try {
       await request.stillWanted?.()
     } catch (thrown) {
       throw notApplied(thrown)
     }
-    return this.#commands.run(key, command, request)
+    const { idempotencyKey } = request
+    const identity = idempotencyKey && {
+      ...idempotencyKey,
+      fingerprint: fingerprintOf(change.name, request)
+    }
+    return this.#commands.run(key, { change, argument, identity }, request)
   }
 
   /** Returns the TTL of the request, or else that of the bucket. 0 means that the value never expires. */
@@ -170,6 +184,23 @@ export class ConsistentKeys implements KeyService {
     const ttlSeconds = request.ttlSeconds ?? this.#context.cluster.propertiesOf(bucket).ttlSeconds
     return Math.ceil(1000 * (ttlSeconds ?? 0))
   }
+}
+
+/** A checksum of what the client has asked for. The command itself would not do, because it has the bucket's TTL, which may change. */
+function fingerprintOf(operation: string, request: CommandRequest): number {
+  const { conditions = {}, ttlSeconds, by, contentType, meta, value = noBytes } = request
+  const { ifMatch, ifNoneMatch, unmodifiedSinceMs } = conditions
+  const fields = [
+    operation,
+    ifMatch,
+    ifNoneMatch,
+    unmodifiedSinceMs,
+    ttlSeconds,
+    by?.toString(),
+    contentType,
+    meta
+  ]
+  return new ByteReader(checksum64(Buffer.from(JSON.stringify(fields)), value)).uint32()
 }
 
 /** Returns the key as the client sees it. The proposer has decided whether the value has expired, so this node's clock is not consulted. */

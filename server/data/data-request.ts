@@ -6,6 +6,7 @@ import type { PatchOperation } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import type { Meta, Version, Versions } from '../../storage/versions/version.ts'
+import type { CommandIdentity } from '../paxos/command.ts'
 import type { RequestDeadline, RequestRecord } from '../process/request-record.ts'
 import type { ReplicaCounts } from '../quorum/quorum.ts'
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
@@ -33,7 +34,12 @@ export interface RequestOptions extends Omit<RequestRecord, 'deadline'> {
 /** A request that has its deadline. From `DataService` on, every step gets this same record. */
 export type Started<Request extends RequestOptions> = Request & RequestRecord
 
+/** The `Idempotency-Key` of a client's write. */
+export type IdempotencyKey = Omit<CommandIdentity, 'fingerprint'>
+
 export interface WriteRequest extends RequestOptions {
+  /** Makes a put, a delete, an increment or a touch in a consistent bucket safe to repeat. Elsewhere only a first attempt may have one. */
+  readonly idempotencyKey?: IdempotencyKey | undefined
   /**
    * In a consistent bucket, the check and the write are one step. In any other, the conditions exclude no other writer:
    * they are checked against a quorum read, which shares its timeout with the write.

@@ -17,7 +17,7 @@ import {
   typeOf
 } from '../../storage/rows/stored-bucket.ts'
 import { type BucketRecord, generationIn } from '../cluster/buckets/bucket-record.ts'
-import { notApplied } from '../paxos/command.ts'
+import { idExpired, notApplied, timeOfId } from '../paxos/command.ts'
 import { spread } from '../peers/spread-records.ts'
 import { transferMs } from '../process/request-memory.ts'
 import { ownRequest, type RequestRecord } from '../process/request-record.ts'
@@ -29,6 +29,7 @@ import { notStored } from '../quorum/write/write-errors.ts'
 import type { BucketTransitions } from './bucket-transitions.ts'
 import type { ConsistentKeys } from './consistent-keys.ts'
 import type {
+  IdempotencyKey,
   IncrementReply,
   IncrementRequest,
   KeyService,
@@ -326,7 +327,10 @@ export class DataService {
     return checked.then(write)
   }
 
-  /** Runs a write in the current generation of its bucket. Errors: `wrong_type` if the write needs another type of bucket. */
+  /**
+   * Runs a write in the current generation of its bucket. Errors: `wrong_type` if the write needs another type of bucket;
+   * `idempotency_unsupported` and `idempotency_key_expired` if its `Idempotency-Key` cannot be honoured.
+   */
   #write<T>(
     neededType: keyof typeof specialties | 'any',
     bucket: string,
@@ -341,19 +345,38 @@ export class DataService {
       if (claimsKey && type !== 'consistent') {
         const reason =
           'so several clients could claim this key at once: claim keys in a bucket of the type consistent'
-        return this.#refuseType(bucket, key, request, reason)
+        return this.#refuseType('wrong_type', bucket, key, request, reason)
       }
-      if (neededType === 'any' || neededType === type) return run(key)
-      const reason = `and only a ${neededType} bucket has ${specialties[neededType]}: use a bucket of that type, or give a bucket without keys {"type":"${neededType}"}`
-      return this.#refuseType(bucket, key, request, reason)
+      if (neededType !== 'any' && neededType !== type) {
+        const reason = `and only a ${neededType} bucket has ${specialties[neededType]}: use a bucket of that type, or give a bucket without keys {"type":"${neededType}"}`
+        return this.#refuseType('wrong_type', bucket, key, request, reason)
+      }
+      const { idempotencyKey } = request
+      if (idempotencyKey?.isFirstAttempt === false && type !== 'consistent') {
+        const reason =
+          'and only a consistent bucket can honour an Idempotency-Key, so nothing was written: leave the key out, or use a bucket of that type'
+        return this.#refuseType('idempotency_unsupported', bucket, key, request, reason)
+      }
+      if (idempotencyKey !== undefined) this.#checkHorizon(bucket, idempotencyKey)
+      return run(key)
     })
   }
 
+  /** Rule 6 of receipts: another attempt may have been applied in an earlier generation. Errors: `idempotency_key_expired`. */
+  #checkHorizon(bucket: string, { id }: IdempotencyKey): void {
+    const { cluster, clock } = this.#context
+    const horizonMs = cluster.buckets.get(bucket)?.horizonMs ?? 0
+    if (timeOfId(id) > horizonMs) return
+    const why = `is from before bucket ${JSON.stringify(bucket)} was dropped or got its type`
+    throw idExpired(why, Math.max(Math.floor(clock.now()), horizonMs + 1))
+  }
+
   /**
-   * Rejects with `wrong_type`. It reads the key first, because this node may not have heard of the bucket's new type. A
+   * Refuses a write that does not fit the type of its bucket. It reads the key first, because this node may not have heard of the bucket's new type. A
    * replica that knows the new generation refuses the read and tells this node, and the request then starts again.
    */
   async #refuseType(
+    code: 'wrong_type' | 'idempotency_unsupported',
     bucket: string,
     key: ObjectKey,
     request: Started<WriteRequest>,
@@ -361,7 +384,7 @@ export class DataService {
   ): Promise<never> {
     await this.#readWithoutContext(bucket, key, request).catch(() => {})
     const message = `bucket ${JSON.stringify(bucket)} has the type ${typeOf(key)}, ${reason}`
-    throw new AnnealError('wrong_type', message)
+    throw new AnnealError(code, message)
   }
 
   /** Reads the key of a write with the options of that write, but without waiting for the versions in its context. */
@@ -390,6 +413,6 @@ function putGrows(request: PutRequest, type: BucketType, { context, siblings }: 
 
 /** Whether the error of a write proves that the write has had no effect. */
 function hadNoEffect({ code, details }: AnnealError): boolean {
-  const isRefusal = code === 'precondition_failed' || code === 'wrong_type'
+  const isRefusal = ['precondition_failed', 'wrong_type', 'idempotency_unsupported'].includes(code)
   return isRefusal || details['stored'] === false || details['applied'] === false
 }

@@ -4,7 +4,14 @@
  */
 import { asBuffer, ByteReader, ByteWriter, latin1Bytes, latin1Of } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import type { ChangeFunction, Command, CurrentValue, Effect, Value } from '../paxos/command.ts'
+import type {
+  ChangeFunction,
+  Command,
+  CommandReply,
+  CurrentValue,
+  Effect,
+  Value
+} from '../paxos/command.ts'
 import { type Conditions, unmetCondition } from './conditions.ts'
 
 const verdicts = [
@@ -100,12 +107,16 @@ export function isApplied(result: Uint8Array): boolean {
   return result[0] === verdicts.indexOf('applied')
 }
 
-/** Throws the verdict of a result, unless its command was applied. */
-export function checkApplied(result: Uint8Array): void {
+/** Throws the verdict of a command, unless it was applied. With the detail `receipt`, that verdict holds for all its attempts. */
+export function checkApplied({ result, hasReceipt }: CommandReply): void {
   const verdict = verdicts[result[0] ?? -1] ?? 'internal'
   if (verdict === 'applied') return
   const applied = verdict === 'internal' ? 'unknown' : false
-  throw new AnnealError(verdict, textOfResult(result), { applied })
+  throw new AnnealError(
+    verdict,
+    textOfResult(result),
+    hasReceipt ? { applied, receipt: true } : { applied }
+  )
 }
 
 export function textOfResult(result: Uint8Array): string {

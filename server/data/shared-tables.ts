@@ -7,7 +7,7 @@ import type { Body } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 
 type Request = Omit<Body<'sharedTable'>, 'kind'>
-type SharedTablesContext = Pick<CoordinatorContext, 'cluster' | 'peers' | 'slowPeers'>
+type SharedTablesContext = Pick<CoordinatorContext, 'cluster' | 'peers' | 'health'>
 
 export const tableBytesMax = 4 * mebi
 const allTablesBytesMax = 8 * tableBytesMax
@@ -98,14 +98,13 @@ export class SharedTables {
     request: Request,
     onFound?: (content: string, peer: string) => void
   ): Promise<void> {
-    const { cluster, peers, slowPeers } = this.#context
+    const { cluster, peers, health } = this.#context
     const ask = async (peer: string) => {
       const timeoutMs = patienceMs + peers.roundTripTo(peer).boundMs
       const asking = peers.ask(peer, 'bulk', { kind: 'sharedTable', ...request }, timeoutMs)
       // A peer that misses an entry can fetch it later.
-      if (request.action === 'remember' && slowPeers.has(peer)) return
+      if (request.action === 'remember' && !health.isWithinReach(peer)) return
       const outcome = await asking
-      if (outcome.kind === 'noResponse') slowPeers.add(peer)
       if (outcome.kind === 'sharedTableReply' && outcome.isFound)
         onFound?.(latin1Of(outcome.content), peer)
     }

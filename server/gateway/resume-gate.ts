@@ -11,6 +11,9 @@ const retryMs = 20
  * Delays requests after a process pause, until the node has fetched the gossiped table from a majority of the members.
  * Otherwise it would serve the keys of a bucket that was dropped during the pause, confirm writes to it with `w=1`, and
  * accept an access token that was revoked.
+ *
+ * A leap of the machine's clocks looks like a pause, so the requests also wait until the peers have confirmed the time.
+ * Otherwise they would not find the values that expire within the leap.
  */
 export class ResumeGate {
   readonly #environment: NodeEnvironment
@@ -36,7 +39,7 @@ export class ResumeGate {
   async #fetch(deadlineMs: number): Promise<void> {
     const { clock, timers } = this.#environment
     for (let nowMs = clock.monotonic(); nowMs < deadlineMs; nowMs = clock.monotonic()) {
-      if (await this.#admission.fetchRecords(deadlineMs - nowMs)) {
+      if ((await this.#admission.fetchRecords(deadlineMs - nowMs)) && this.#admission.knowsTime()) {
         this.#fetchedMs = nowMs
         return
       }

@@ -1,4 +1,5 @@
 import type { FastifyReply, FastifyRequest } from 'fastify'
+import { AnnealError } from '../../core/errors.ts'
 import { problems } from '../../core/schema-parts.ts'
 import type { HealthApi } from '../api/health-api.ts'
 import type { Grant } from '../cluster/access/permissions.ts'
@@ -8,6 +9,7 @@ import type { App, HttpContext } from './http-context.ts'
 import { sendCommandError, sendError } from './problem.ts'
 import { authorizeCall, checkRequest } from './request-checks.ts'
 import { sendLargeBody } from './response.ts'
+import { keyPath } from './schemas/keys.ts'
 import { accessOfRoute, type RouteAccess } from './schemas/route-roles.ts'
 
 declare module 'fastify' {
@@ -36,6 +38,8 @@ interface RouteRules {
   readonly waitsForCluster: boolean
   /** The route is an administrative action, which the audit log records. */
   readonly isAction: boolean
+  /** The route changes something, and cannot honour an `Idempotency-Key`. */
+  readonly refusesIdempotencyKey: boolean
   /** See `recordRoutes`. */
   readonly showsRecords: boolean
 }
@@ -45,6 +49,7 @@ const unknownRoute: RouteRules = {
   access: { role: 'read', buckets: 'any', operation: 'other' },
   waitsForCluster: true,
   isAction: false,
+  refusesIdempotencyKey: false,
   showsRecords: false
 }
 
@@ -108,16 +113,19 @@ export function guardRoutes(app: App, http: HttpContext, health: HealthApi): voi
 }
 
 function rulesOf(method: string, url: string, access: RouteAccess): RouteRules {
+  const isRead = method === 'GET' || method === 'HEAD'
   return {
     access,
     waitsForCluster: access.role !== 'none' && !url.startsWith('/admin'),
-    isAction: access.role === 'admin' && method !== 'GET' && method !== 'HEAD',
+    isAction: access.role === 'admin' && !isRead,
+    refusesIdempotencyKey: !isRead && !url.startsWith(keyPath),
     showsRecords: method === 'GET' && recordRoutes.test(url)
   }
 }
 
 /** Authorises a request, checks its head, and counts it. Throws the reason for a refusal. */
-function checkHead(request: FastifyRequest, { access, isAction }: RouteRules): void {
+function checkHead(request: FastifyRequest, rules: RouteRules): void {
+  const { access, isAction, refusesIdempotencyKey } = rules
   const { call } = request
   const { role, buckets } = access
   const scope = scopeOf(request, buckets)
@@ -125,6 +133,11 @@ function checkHead(request: FastifyRequest, { access, isAction }: RouteRules): v
   const refusal = authorizeCall(call, role, scope)
   if (refusal !== null) throw refusal
   checkRequest(call)
+  if (refusesIdempotencyKey && 'idempotency-key' in call.request.headers) {
+    const message =
+      'only a write of one consistent key can honour an Idempotency-Key, so nothing was changed: leave the header out. In a batch, give each operation an idempotencyKey'
+    throw new AnnealError('idempotency_unsupported', message)
+  }
   if (role !== 'none') {
     request.grant = call.ticket.grant
     call.ticket.charge(1)

@@ -2,10 +2,9 @@ import type { Tracer } from '../../core/trace.ts'
 import { deadlinesByTick } from '../../core/waiting.ts'
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { openRequests, type Requests } from '../data/open-requests.ts'
-import { OpenReads } from '../paxos/open-reads.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'
+import { RoundTrip } from '../peers/round-trip.ts'
 import { DocumentTurns } from '../quorum/document-turns.ts'
-import { SlowPeers } from '../quorum/slow-peers.ts'
 import type { History } from '../status/history/history.ts'
 import type { Watches } from '../watch/watches.ts'
 import { consistentMetrics, watchMetrics } from './metrics/client-metrics.ts'
@@ -165,15 +164,16 @@ function coordinatorContextOf(
     random: ports.random,
     keys: ports.keys,
     contextEntriesMax: ports.contextEntriesMax,
+    receiptWindowMs: ports.receiptWindowMs,
     metrics: parts.metrics,
     marks: parts.marks,
     store: storage.store,
     counts: storage.counts,
-    accepts: storage.health.accepts,
-    fullDisk: storage.health.fullDisk,
+    fullDisk: storage.storageState.fullDisk,
     selfId: network.selfId,
     cluster,
     peers,
+    health: network.health,
     clock,
     eras: network.eras,
     relays: network.relays,
@@ -193,9 +193,8 @@ function coordinatorContextOf(
     hintStore: handoff.store,
     remoteHints: handoff.remoteHints,
     deadlines: deadlinesByTick(clock, ports.timers),
-    slowPeers: new SlowPeers(clock),
-    documentTurns: new DocumentTurns(clock, ports.timers),
-    openReads: new OpenReads()
+    forwardingTimes: { reads: new RoundTrip(), writes: new RoundTrip() },
+    documentTurns: new DocumentTurns(clock, ports.timers)
   }
 }
 
@@ -222,9 +221,10 @@ function nodeOf(parts: NodeParts): Node {
     disk: storage.disk,
     space: storage.space,
     throttle: storage.throttle,
-    health: storage.health,
+    storageState: storage.storageState,
     cluster: network.cluster,
     peers: network.peers,
+    health: network.health,
     relays: network.relays,
     clock: network.clock,
     eras: network.eras,
@@ -287,6 +287,7 @@ function peerServiceOf(node: Node, tracer: Tracer | null): PeerService {
     cluster: node.cluster,
     peers: node.peers,
     clock: node.clock,
+    storageState: node.storageState,
     health: node.health,
     needsRepair: node.replica.needsRepair,
     handoff: node.handoff,

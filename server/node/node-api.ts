@@ -37,6 +37,7 @@ import type { TokensApi } from '../api/tokens-api.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import { changeBucket, dropBucket } from '../data/change-bucket.ts'
 import { listKeys } from '../data/list-keys.ts'
+import { describeSlowness } from '../health/slowness.ts'
 import { spread } from '../peers/spread-records.ts'
 import { describeTls } from '../tls/node-tls.ts'
 import type { Node } from './node.ts'
@@ -67,7 +68,7 @@ export function gatewayApiOf(node: Node): GatewayApi {
     environment: environmentOf(node),
     auditLog,
     memory,
-    admission: new NodeAdmission({ cluster, peers, timers, unreadiness }),
+    admission: new NodeAdmission({ cluster, peers, clock: node.clock, timers, unreadiness }),
     statistics: statisticsOf(node)
   }
 }
@@ -146,7 +147,7 @@ export function tokensOf({ id, config, clock, timers, cluster, peers, disk }: No
   return new TokenAdmin({ selfId: id, config, clock, timers, cluster, peers, disk })
 }
 
-function healthOf({ lifecycle, cluster, requests, metrics }: Node): HealthApi {
+function healthOf({ id, lifecycle, cluster, health, requests, metrics }: Node): HealthApi {
   return {
     started: lifecycle.started.promise,
     clusterId: () => cluster.id,
@@ -155,6 +156,10 @@ function healthOf({ lifecycle, cluster, requests, metrics }: Node): HealthApi {
     isStopping: () => lifecycle.isStopping,
     isMember: () => cluster.self !== undefined && isPresent(cluster.self),
     isCutOff: () => requests.isCutOff(),
+    slowness() {
+      const slowness = health.slownessOf(id)
+      return slowness === null ? null : describeSlowness(slowness)
+    },
     async scrape() {
       metrics.usage.sizes = await requests.localBucketSizes()
       return metrics.scrape()
@@ -184,7 +189,7 @@ function statusOf(node: Node): StatusApi {
       return overview.collectLoad(seconds, stepSeconds, chosen)
     },
     ring: () => ringReport(cluster.ring),
-    clientRing: () => clientRingOf(cluster),
+    clientRing: () => clientRingOf(cluster, node.health.slowNodes),
     settings: () => settingsReport(id, settings),
     replicaCount: () => replicaCount(cluster.ring.replication),
     clusterSize: () => ({ otherNodes: cluster.others.length, partitions: cluster.ring.partitions }),

@@ -50,6 +50,8 @@ export interface NodePorts {
   readonly environment: Environment
   /** A causal context with more entries is shortened to its heads. The simulator lowers it, to reach it in a short life. */
   readonly contextEntriesMax: number
+  /** How long a command can be repeated. The simulator lowers it, so that tombstones are collected within a short life. */
+  readonly receiptWindowMs: number
   /** Called when the node must stop, as after a failure of the storage. */
   readonly onFailure: (error: AnnealError) => void
 }

@@ -18,6 +18,7 @@ import type { Eras } from '../cluster/eras.ts'
 import type { Config } from '../config/schema.ts'
 import type { DataService } from '../data/data-service.ts'
 import type { Requests } from '../data/open-requests.ts'
+import type { Health } from '../health/health.ts'
 import type { Founding } from '../membership/founding.ts'
 import type { MembershipAdmin } from '../membership/membership-admin.ts'
 import type { Peers } from '../peers/peers.ts'
@@ -35,7 +36,7 @@ import type { HintedHandoff } from './open-hints.ts'
 import type { NodeNetwork } from './open-network.ts'
 import type { NodeRepair } from './open-repair.ts'
 import type { Replica } from './open-replica.ts'
-import type { StorageHealth } from './open-storage.ts'
+import type { StorageState } from './open-storage.ts'
 
 /**
  * One running node. Production and the simulator both build it with `createNode`, which shows what each part needs. The
@@ -67,11 +68,12 @@ export interface Node {
   readonly disk: DiskWatch
   readonly space: SpaceCounters
   readonly throttle: WriteThrottle
-  readonly health: StorageHealth
+  readonly storageState: StorageState
 
   // The cluster and the links to its members. `NodeNetwork` describes these.
   readonly cluster: ClusterState
   readonly peers: Peers
+  readonly health: Health
   readonly relays: Relays
   readonly clock: ClusterClock
   readonly eras: Eras
@@ -120,7 +122,9 @@ export async function startNode(node: Node): Promise<void> {
   }
   await disk.start()
   cluster.announceSelf()
-  peers.start()
+  // The clock notices a leap by the gap between two readings.
+  peers.start(() => node.clock.now())
+  node.health.start()
   cluster.onChange(startRepair)
   startRepair()
   node.requests.transitions.start()
@@ -136,7 +140,7 @@ export function beginDrain(node: Node): void {
   node.lifecycle.noteStopping()
   node.watches.subscriptions.stop()
   node.relays.stopBatching()
-  node.requests.commands.beginStop()
+  node.health.noteStopping()
   void node.peers.announceCondition()
 }
 
@@ -147,6 +151,7 @@ export async function stopNode(node: Node): Promise<void> {
   node.watches.subscriptions.stop()
   node.requests.transitions.stop()
   founding.stop()
+  node.health.stop()
   repair.ballots.catchUps.stop()
   node.overview.stop()
   // A backup may be waiting for the budget, which ends with repair.

@@ -66,7 +66,7 @@ function createService(
 ): RepairService {
   const { replica, governor, handoff } = needs
   const { config, random, log } = needs.ports
-  const { store, trees, disk, health } = needs.storage
+  const { store, trees, disk, storageState } = needs.storage
   const { selfId, cluster, peers, clock, placement, pollMs } = needs.network
   const { onRun, onSessionEnd } = repairEvents(selfId, needs.history)
   return new RepairService({
@@ -86,14 +86,14 @@ function createService(
     trees,
     keysIn: (partition) => trees.keysIn(partition),
     changesIn: (partition) => trees.of(partition).changes,
-    refusal: () => health.writesRefused('value')?.message ?? null,
+    refusal: () => storageState.writesRefused('value')?.message ?? null,
     ring: placement.ring,
     newestLayout: () => cluster.newestLayout,
     countedRegionOf: (id) => cluster.ring.regionOf(id),
     isFar: (id) => cluster.isFar(id),
     isUp: (id) => peers.isUp(id),
     upForMs: (peer) => peers.upForMs(peer),
-    hasRoom: (id) => (id === selfId ? health.fullDisk() : peers.fullDisk(id)) === null,
+    hasRoom: (id) => (id === selfId ? storageState.fullDisk() : peers.fullDisk(id)) === null,
     isBehind: (id) => (id === selfId ? replica.needsRepair() : peers.isBehind(id)),
     isPeerRepairing: (peer) => peers.isRepairing(peer),
     incompatibility: (peer) => incompatibilityOf(peers, peer),
@@ -155,7 +155,7 @@ function openSessions(
     trees: storage.trees,
     keeper: storage.keeper,
     disk: storage.disk,
-    writesRefused: storage.health.writesRefused,
+    writesRefused: storage.storageState.writesRefused,
     generations: cluster.generations,
     graceMs: config.tombstones.graceMs,
     local: replica.local,

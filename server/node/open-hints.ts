@@ -49,7 +49,7 @@ const deliveryTimeoutMsMin = 10_000
 /** Opens the hint store and prepares the delivery of its hints. */
 export async function openHints(needs: HintNeeds): Promise<HintedHandoff> {
   const { config, log } = needs.ports
-  const { store, health } = needs.storage
+  const { store, storageState } = needs.storage
   const { selfId, peers, clock, placement } = needs.network
   const onRangeMissed = (partition: number, target: string) => needs.marks.missed(partition, target)
   const hints = await HintStore.open({
@@ -59,8 +59,8 @@ export async function openHints(needs: HintNeeds): Promise<HintedHandoff> {
     partitionOf: placement.partitionOf,
     onRangeMissed,
     bytesPerTargetMax: config.hints.maxBytesPerTarget,
-    onUnreadable: (thrown) => health.fail(AnnealError.from(thrown)),
-    followDamage: health.onSystemRowDamage
+    onUnreadable: (thrown) => storageState.fail(AnnealError.from(thrown)),
+    followDamage: storageState.onSystemRowDamage
   })
   const local = new LocalHints({
     selfId,
@@ -83,7 +83,7 @@ function createDelivery(
   { ports, storage, network, marks, replica, budget }: HintNeeds,
   hints: HintStore
 ): HintDelivery {
-  const { store, health } = storage
+  const { store } = storage
   const { selfId, cluster, peers, placement } = network
   return new HintDelivery({
     selfId,
@@ -106,7 +106,7 @@ function createDelivery(
       isMetBy(handoverQuorum(cluster.ring, placement.partitionOf(key)), (id) => ids.includes(id)),
     ringEpoch: () => cluster.ring.epoch,
     isLeaving: () => !cluster.ring.memberIds.includes(selfId),
-    canTake: (id, kind) => (id === selfId ? health.accepts(kind) : peers.accepts(id, kind)),
+    canTake: network.health.accepts,
     otherRegionOf: (id) => (cluster.isFar(id) ? cluster.regionOf(id) : null),
     send: senderOf(network, replica),
     isHeldHere: (key, versions) => isHeldHere(store, key, versions)

@@ -16,6 +16,7 @@ import { featureLevelMaxOf } from '../cluster/feature-level.ts'
 import type { Records } from '../cluster/table/records.ts'
 import { openTable } from '../cluster/table/table-rows.ts'
 import { describeReplication, replicationOf } from '../config/replicas-setting.ts'
+import { Health } from '../health/health.ts'
 import { Peers } from '../peers/peers.ts'
 import { spokenVersions } from '../peers/protocol-versions.ts'
 import { Relays } from '../peers/regions/relays.ts'
@@ -30,6 +31,8 @@ export interface NodeNetwork {
   /** The members, the ring, the buckets and the other gossiped records. */
   readonly cluster: ClusterState
   readonly peers: Peers
+  /** Judges whether this node and its peers are fit for a request. */
+  readonly health: Health
   /** Sends a write to another region once, for all its replicas there. */
   readonly relays: Relays
   /** The cluster's time. The parts that are built on the network use it instead of the machine's clock. */
@@ -77,13 +80,15 @@ type NetworkPorts = Pick<
 
 const processIdBytes = 16
 const toAllNodes = { until: 'all', timeoutMs: 3000 } as const
+/** The longest time between two heartbeats, as a multiple of their interval. */
+const heartbeatJitterMax = 1.1
 const pollMsMin = 1000
 const pollMsMax = 10_000
 
 /** Loads the cluster's metadata from the storage, and creates the links to the peers. It neither listens nor dials yet. */
 export async function openNetwork(
   ports: NetworkPorts,
-  { store, health, timersAfterReads }: NodeStorage
+  { store, storageState, diskDurations, timersAfterReads }: NodeStorage
 ): Promise<NodeNetwork> {
   const { config, log, machineClock, timers } = ports
   const { partitions, heartbeatMs } = config.cluster
@@ -91,17 +96,28 @@ export async function openNetwork(
   const self = describeSelf(ports)
   const cluster = new ClusterState(
     { self, ring: { partitions, replication: replicationOf(config.replication) }, log },
-    await openTable(store, () => !health.accepts('value'))
+    await openTable(store, () => !storageState.accepts('value'))
   )
   cluster.standing.load(store)
   const directory = new DataDirectory(store, ports.directoryMark)
   await directory.recognize(cluster, log)
   if (directory.isUnconfirmed || ports.isSalvaged) cluster.standing.noteOutdated()
   const peers = openPeers(ports, cluster, memory, directory, timersAfterReads)
+  const health = new Health({
+    selfId: self.id,
+    cluster,
+    peers,
+    clock: machineClock,
+    log,
+    disk: diskDurations,
+    accepts: storageState.accepts,
+    probeDisk: () => writeMetaQuietly(store, probeRow, '')
+  })
   const relays = new Relays({
     selfId: self.id,
     cluster,
     peers,
+    isHealthy: (id) => health.stateOf(id) === 'healthy',
     clock: machineClock,
     timers,
     batchMs: config.replication.regionBatchMs
@@ -111,6 +127,7 @@ export async function openNetwork(
     selfId: self.id,
     cluster,
     peers,
+    health,
     relays,
     clock,
     eras: new Eras(cluster.table, clock, (record) =>
@@ -181,6 +198,16 @@ function openPeers(
 
 /** Holds the id of the machine's boot, and the cluster's time at that boot. */
 const bootRow = 'boot-time'
+/** Holds nothing. It is written to see how long a sync takes. */
+const probeRow = 'sync-probe'
+
+async function writeMetaQuietly(store: Store, name: string, text: string): Promise<void> {
+  try {
+    await store.writeMeta(name, Buffer.from(text))
+  } catch {
+    // The store reports its own failure, which stops the node.
+  }
+}
 
 /** Connects the cluster's clock to the members and their heartbeats. The saved time survives a restart, but not a reboot. */
 function openClock(
@@ -195,14 +222,11 @@ function openClock(
   const clock = new ClusterClock({
     system: machineClock,
     savedOffsetMs: boot !== null && boot.id === savedId ? Number(bootMs) + boot.uptimeMs : null,
-    async saveOffset(offsetMs) {
-      if (boot === null) return
-      try {
-        await store.writeMeta(bootRow, Buffer.from(`${boot.id} ${offsetMs - boot.uptimeMs}`))
-      } catch {
-        // The store reports its own failure, which stops the node.
-      }
+    saveOffset(offsetMs) {
+      if (boot !== null)
+        void writeMetaQuietly(store, bootRow, `${boot.id} ${offsetMs - boot.uptimeMs}`)
     },
+    readEveryMs: heartbeatJitterMax * config.cluster.heartbeatMs,
     isOnlyHost: () => cluster.id !== null && cluster.ring.memberIds.every(isHere),
     otherHosts() {
       const up = cluster.others.filter(({ id }) => !isHere(id) && peers.isUp(id))

@@ -99,7 +99,7 @@ export function openOperations(needs: OperationsNeeds): Operations {
     cluster,
     peers,
     clock,
-    failure: storage.health.failure,
+    failure: storage.storageState.failure,
     founding,
     ballots: replica.ballots,
     ballotCatchUps: repair.ballots.catchUps
@@ -207,7 +207,7 @@ function viewOf({
   network,
   requests
 }: OperationsNeeds): OverviewSources['view'] {
-  const { selfId, cluster, peers, clock, backupTimes } = network
+  const { selfId, cluster, peers, health, clock, backupTimes } = network
   const setup = { config, cluster, clock, backupTimes }
   return (answers) => ({
     nowMs: clock.now(),
@@ -219,7 +219,7 @@ function viewOf({
         ...member,
         waiting: cluster.isWaiting(member.id),
         isReachable: peers.isRunning(member.id),
-        acceptsWrites: peers.accepts(member.id, 'value'),
+        acceptsWrites: health.accepts(member.id, 'value'),
         featureLevelMax: peers.featureLevelMaxOf(member.id),
         answer: answers.get(member.id) ?? null
       })),

@@ -223,7 +223,7 @@ function openBallotRepair(
   { ports, network, replica, requests }: RepairNeeds,
   onQueued: () => void
 ): BallotRepair {
-  const { selfId, cluster, peers, clock, eras, placement, pollMs } = network
+  const { selfId, cluster, peers, health, clock, eras, placement, pollMs } = network
   const { ballots } = replica
   const { proposer } = requests.commands
   const exchange = new BallotExchange({ selfId, log: ports.log, cluster, peers, ballots }, proposer)
@@ -239,7 +239,8 @@ function openBallotRepair(
     onQueued,
     terms: proposer,
     standings: replica.forVotes.standings,
-    isAvailable: (id) => id === selfId || (peers.isUp(id) && !peers.isStopping(id)),
+    isAvailable: (id) => id === selfId || !['stopping', 'down'].includes(health.stateOf(id)),
+    isWithinReach: health.isWithinReach,
     declaredDead: () => new Set([...cluster.ring.dead, ...(cluster.newestLayout?.dead ?? [])]),
     onLoss: (promise) => eras.noteLoss(promise)
   })
@@ -252,7 +253,7 @@ function openBallotRepair(
 function openMaintenance(needs: RepairNeeds): Maintenance {
   const { replica, governor, requests } = needs
   const { config } = needs.ports
-  const { store, trees, keeper, counts, indexCheck, health } = needs.storage
+  const { store, trees, keeper, counts, indexCheck, storageState } = needs.storage
   const { cluster, clock, pollMs } = needs.network
   const { generations } = cluster
   const timeoutMs = config.http.defaultTimeoutMs
@@ -265,7 +266,7 @@ function openMaintenance(needs: RepairNeeds): Maintenance {
     quarantine: replica.quarantine
   })
   const tombstoneCollector = openTombstoneCollector(needs)
-  const acceptsWrites = () => health.accepts('value')
+  const acceptsWrites = () => storageState.accepts('value')
   const scrub = new PeriodicScrub({
     store,
     trees,

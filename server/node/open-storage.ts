@@ -26,6 +26,7 @@ import { refuseContradictions } from '../config/config-error.ts'
 import { memoryBudget } from '../config/memory-budget.ts'
 import { processCount } from '../config/processes.ts'
 import type { Config } from '../config/schema.ts'
+import { DiskDurations } from '../health/self-diagnosis.ts'
 import { DiskWatch, type FullDisk } from '../process/disk-watch.ts'
 import type { NodeMetrics } from './metrics/node-metrics.ts'
 import type { NodePorts } from './node-ports.ts'
@@ -41,7 +42,8 @@ export interface NodeStorage {
   readonly disk: DiskWatch
   readonly space: SpaceCounters
   readonly throttle: WriteThrottle
-  readonly health: StorageHealth
+  readonly diskDurations: DiskDurations
+  readonly storageState: StorageState
   /** Timers whose tick ends after the disk reads that it began. */
   readonly timersAfterReads: Timers
   /** The most bytes that may wait to be written. */
@@ -49,7 +51,7 @@ export interface NodeStorage {
 }
 
 /** Tells whether the storage can take writes, and reports its damage. */
-export interface StorageHealth {
+export interface StorageState {
   /** Stops the node. If the database files are damaged, it then salvages them. */
   readonly fail: (error: AnnealError) => void
   /** The error with which the storage has failed; null while it works. */
@@ -89,7 +91,11 @@ export async function openNodeStorage(
   ports: StoragePorts,
   observers: Observers
 ): Promise<NodeStorage> {
-  const { config, machineClock, timers, database } = ports
+  const { config, machineClock, timers } = ports
+  const diskDurations = new DiskDurations(machineClock, (ms) =>
+    observers.metrics.syncs.observe(ms / 1000)
+  )
+  const database = diskDurations.measure(ports.database)
   const budget = memoryBudget(config.storage)
   const { rowCacheBytes, stagedBytes: pendingBytesMax } = budget
   const trees = new MerkleTrees({
@@ -109,7 +115,7 @@ export async function openNodeStorage(
     room: () => disk.room
   })
   const counts = new BucketCounts(trees)
-  const { events, health } = watchStore(ports, observers, disk, space, counts)
+  const { events, storageState } = watchStore(ports, observers, disk, space, counts)
   const readRounds = new ReadRounds(timers)
   const store = await Store.open({
     random: ports.random,
@@ -127,15 +133,16 @@ export async function openNodeStorage(
   })
   opened = store
   const { keeper, indexCheck } = await loadOrClose(ports, store, counts, trees, observers)
-  health.onSystemRowDamage(([kind]) => {
+  storageState.onSystemRowDamage(([kind]) => {
     if (kind === indexPrefix) indexCheck.noteDamagedEntry()
     else if (kind === countsRange.from[0]) counts.doubtAll()
   })
   return {
-    health,
+    storageState,
     disk,
     space,
     throttle,
+    diskDurations,
     store,
     trees,
     keeper,
@@ -252,7 +259,7 @@ function watchStore(
   disk: DiskWatch,
   space: SpaceCounters,
   counts: BucketCounts
-): { events: StoreEvents; health: StorageHealth } {
+): { events: StoreEvents; storageState: StorageState } {
   const { partitions } = ports.config.cluster
   const damageListeners: DamageListener[] = []
   let failure: AnnealError | null = null
@@ -293,7 +300,7 @@ function watchStore(
     }
   }
   const writesRefused = (kind: WriteKind) => failure ?? disk.refusal(kind)
-  const health: StorageHealth = {
+  const storageState: StorageState = {
     fail: events.onFailure,
     failure: () => failure,
     writesRefused,
@@ -301,7 +308,7 @@ function watchStore(
     fullDisk: () => disk.full,
     onSystemRowDamage: (listener) => damageListeners.push(listener)
   }
-  return { events, health }
+  return { events, storageState }
 }
 
 /** Delays a batch until the tick's peer messages are sent, so that replicas write in parallel. */

@@ -73,11 +73,11 @@ function watchedReplica(
   }
 }
 
-function bookmarkRow({ store, accepts }: CoordinatorContext): BookmarkRow {
+function bookmarkRow({ store, health, selfId }: CoordinatorContext): BookmarkRow {
   return {
     incarnation: store.dotGenerator.incarnation,
     read: () => store.readMeta(bookmarkRowName),
-    hasRoom: () => accepts('value'),
+    hasRoom: () => health.accepts(selfId, 'value'),
     write: (content) => store.writeMeta(bookmarkRowName, content)
   }
 }

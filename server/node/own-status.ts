@@ -24,7 +24,10 @@ import type { NodeStorage } from './open-storage.ts'
 interface StatusSources {
   readonly ports: Pick<NodePorts, 'config' | 'release' | 'keys' | 'tls' | 'usage' | 'isSalvaged'>
   readonly storage: Pick<NodeStorage, 'trees' | 'counts' | 'disk' | 'space' | 'throttle'>
-  readonly network: Pick<NodeNetwork, 'selfId' | 'cluster' | 'peers' | 'clock' | 'placement'>
+  readonly network: Pick<
+    NodeNetwork,
+    'selfId' | 'cluster' | 'peers' | 'health' | 'clock' | 'placement'
+  >
   readonly marks: Pick<PriorityMarks, 'hasFoundDamage'>
   readonly replica: Pick<Replica, 'standings' | 'quarantine' | 'watermarks'>
   readonly hints: HintStore
@@ -96,7 +99,9 @@ export class OwnStatus {
     return {
       members,
       down,
-      full: others.filter((id) => peers.isUp(id) && !peers.accepts(id, 'value')),
+      full: others.filter(
+        (id) => peers.isUp(id) && !this.#sources.network.health.accepts(id, 'value')
+      ),
       isDiskFull: storage.disk.full !== null,
       hasUnusableTlsFiles: hasFailedReload(ports.tls),
       isBehind: replica.standings.isBehindAnywhere,

@@ -39,7 +39,7 @@ const acknowledged = { kind: 'acknowledged', quarantined: noBytes } as const
 /** Maps each request of the request table to the part of the node that answers it. Each group declares the parts that it uses. */
 export function peerHandlersOf(
   node: Node,
-  service: Pick<PeerHandler, 'handle' | 'condition'>
+  service: Pick<PeerHandler, 'handle' | 'condition' | 'speed'>
 ): PeerHandlers {
   return {
     ...clusterHandlersOf(node, service),
@@ -62,7 +62,7 @@ function clusterHandlersOf(
     timers,
     founding
   }: Pick<Node, 'selfId' | 'cluster' | 'peers' | 'clock' | 'timers' | 'founding'>,
-  service: Pick<PeerHandler, 'handle' | 'condition'>
+  service: Pick<PeerHandler, 'handle' | 'condition' | 'speed'>
 ): HandlersOf<'ping' | 'gossip' | 'init' | 'reserve' | 'relay'> {
   const relay = { selfId, peers, clock, timers }
   return {
@@ -72,6 +72,7 @@ function clusterHandlersOf(
         kind: 'pong',
         tableDigest: cluster.heartbeatDigest,
         clockMs: clock.monotonic(),
+        speed: service.speed(),
         ...clock.report,
         ...service.condition()
       }
@@ -90,9 +91,9 @@ function clusterHandlersOf(
 }
 
 function replicaHandlersOf(
-  parts: Pick<Node, 'cluster' | 'store' | 'health' | 'replica' | 'handoff' | 'foreground'>
+  parts: Pick<Node, 'cluster' | 'store' | 'storageState' | 'replica' | 'handoff' | 'foreground'>
 ): HandlersOf<'read' | 'replicate' | 'storeHint' | 'inspect' | 'peerCheck'> {
-  const { cluster, store, health, handoff, foreground } = parts
+  const { cluster, store, storageState, handoff, foreground } = parts
   const { local, ingest, standings } = parts.replica
   const replica = new ReplicaService({
     cluster,
@@ -101,7 +102,7 @@ function replicaHandlersOf(
     ingest,
     standings,
     handoff,
-    writesRefused: health.writesRefused
+    writesRefused: storageState.writesRefused
   })
   return {
     read(request, origin) {
@@ -143,22 +144,30 @@ function coordinatorHandlersOf(
 function consistentHandlersOf(
   parts: Pick<
     Node,
-    'cluster' | 'store' | 'health' | 'replica' | 'requests' | 'repair' | 'foreground'
+    | 'cluster'
+    | 'clock'
+    | 'store'
+    | 'storageState'
+    | 'replica'
+    | 'requests'
+    | 'repair'
+    | 'foreground'
   >
 ): HandlersOf<'propose' | 'resign' | 'prepare' | 'readAccepted' | 'accept' | 'askBallots'> {
-  const { cluster, store, health, replica, repair, foreground } = parts
+  const { cluster, store, storageState, replica, repair, foreground } = parts
   const { commands } = parts.requests
   const acceptor = new Acceptor({
     ring: () => cluster.ring,
     store,
-    writesRefused: health.writesRefused,
+    writesRefused: storageState.writesRefused,
     local: replica.local,
-    ballots: replica.ballots
+    ballots: replica.ballots,
+    clock: parts.clock
   })
   return {
     propose: (request, { nodeId, trace }) => commands.answerForwarded(request, nodeId, trace),
-    async resign({ partition }, { nodeId }) {
-      await commands.resign(partition, nodeId)
+    async resign({ partition }) {
+      await commands.proposer.resign(partition)
       return acceptor.voteOf(partition, 'abstains')
     },
     prepare: (request, { nodeId }) => acceptor.prepare(request, nodeId),

@@ -7,8 +7,9 @@ import type { Fence } from '../cluster/buckets/transition.ts'
 import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { BucketTransitions } from '../data/bucket-transitions.ts'
+import type { Health } from '../health/health.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
-import type { NodeCondition, Pong, Request, Response } from '../peers/codec/frames.ts'
+import type { NodeCondition, Pong, Request, Response, Speed } from '../peers/codec/frames.ts'
 import { type PeerRequestKind, requestTable } from '../peers/codec/request-table.ts'
 import type { PeerCall, RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peer-mesh.ts'
@@ -17,7 +18,7 @@ import { notStored } from '../quorum/write/write-errors.ts'
 import type { Lifecycle } from './lifecycle.ts'
 import type { HintedHandoff } from './open-hints.ts'
 import type { NodeRepair } from './open-repair.ts'
-import type { StorageHealth } from './open-storage.ts'
+import type { StorageState } from './open-storage.ts'
 import { callHandler, checkNotRemoved, type PeerHandlers } from './peer-handlers.ts'
 
 interface PeerServiceParts {
@@ -30,7 +31,8 @@ interface PeerServiceParts {
   readonly cluster: ClusterState
   readonly peers: Pick<Peers, 'gossipMetadata'>
   readonly clock: Pick<ClusterClock, 'heard'>
-  readonly health: Pick<StorageHealth, 'accepts' | 'fullDisk'>
+  readonly storageState: Pick<StorageState, 'accepts' | 'fullDisk'>
+  readonly health: Pick<Health, 'notePong' | 'speed'>
   readonly needsRepair: () => boolean
   readonly handoff: Pick<HintedHandoff, 'store' | 'delivery'>
   readonly repair: Pick<NodeRepair, 'reports' | 'service' | 'ballots'>
@@ -91,16 +93,20 @@ export class PeerService implements PeerHandler {
     repair.ballots.catchUps.reconsider()
   }
 
-  readonly onPong = (id: string, pong: Pong, askedMs: number): void =>
+  readonly onPong = (id: string, pong: Pong, askedMs: number): void => {
     this.#parts.clock.heard(id, pong, askedMs)
+    this.#parts.health.notePong(id, askedMs)
+  }
+
+  readonly speed = (): Speed => this.#parts.health.speed
 
   /** Returns what this node tells its peers about itself in each heartbeat. */
   readonly condition = (): NodeCondition => {
-    const { health, handoff, repair, lifecycle, needsRepair } = this.#parts
+    const { storageState, handoff, repair, lifecycle, needsRepair } = this.#parts
     const hints = handoff.store
     return {
-      acceptsWrites: health.accepts('value'),
-      fullDisk: health.fullDisk(),
+      acceptsWrites: storageState.accepts('value'),
+      fullDisk: storageState.fullDisk(),
       behind: needsRepair(),
       repairing: repair.service.isRepairing,
       hints: hints.targets.map((target) => ({

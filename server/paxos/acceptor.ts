@@ -11,6 +11,7 @@ import type { Store } from '../../storage/rows/store.ts'
 import { checkedBallot, isWrittenBack } from '../../storage/versions/acceptance.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
+import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import { type LocalReplica, needsToReceive } from '../replica/local-replica.ts'
 import type { Ballots } from './ballots.ts'
@@ -20,6 +21,7 @@ interface AcceptorParts {
   readonly store: Store
   readonly local: LocalReplica
   readonly ballots: Ballots
+  readonly clock: Pick<ClusterClock, 'now' | 'isGuessed'>
   readonly writesRefused: (kind: WriteKind) => AnnealError | null
 }
 
@@ -111,9 +113,9 @@ export class Acceptor {
     })
   }
 
-  /** Builds the answer to a proposer. It carries the promise and the start counters, whatever the verdict. */
+  /** Builds the answer to a proposer. It carries the promise, the start counters and the time, whatever the verdict. */
   voteOf(partition: number, verdict: Verdict): Body<'vote'> {
-    const { ballots, ring } = this.#parts
+    const { ballots, ring, clock } = this.#parts
     return {
       kind: 'vote',
       granted: verdict === 'granted',
@@ -121,7 +123,8 @@ export class Acceptor {
       promise: ballots.rowOf(partition).promise,
       starts: ballots.starts.encode(ring().replicas(partition)),
       same: false,
-      object: noBytes
+      object: noBytes,
+      timeMs: clock.isGuessed ? 0 : clock.now()
     }
   }
 

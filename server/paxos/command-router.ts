@@ -1,22 +1,24 @@
 import { assert } from '../../core/assert.ts'
-import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
+import { ByteWriter, noBytes } from '../../core/bytes.ts'
+import { AnnealError, checkInput, DecodeError, notReady } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { noteWait, type Trace } from '../../core/trace.ts'
 import { pause } from '../../core/waiting.ts'
 import { isVotingMajority, majority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import { bucketDropped, bucketNameOf, typeOf } from '../../storage/rows/stored-bucket.ts'
+import { outOfReach } from '../health/health.ts'
 import { decodeDetails } from '../peers/codec/failure-details.ts'
 import type { Body } from '../peers/codec/frames.ts'
-import { transferMs } from '../process/request-memory.ts'
 import type { RequestRecord } from '../process/request-record.ts'
 import {
   type ChangeFunction,
   type Command,
+  type CommandIdentity,
   type CommandOutcome,
   type CommandReply,
+  commandIdBytes,
   notApplied,
   outcomeUnknown,
   readVersion
@@ -38,31 +40,29 @@ interface RoutedCommand {
   readonly trace: Trace | undefined
 }
 
-interface ForwardTarget {
-  readonly peer: string
-  /** How often this node has forwarded the command before. */
-  readonly attempt: number
-  /** The peers whose connection was lost while they had the command. `forwardCommand` adds to it. */
-  readonly lostPeers: Set<string>
-  /** Called if the peer is unreachable or does not propose, so that the next commands avoid it for a while. */
-  readonly passOver: () => void
-}
+/**
+ * How one attempt ends for its sender, beside the outcomes that a proposer reports.
+ *
+ * - `passed`: the replica is unreachable or does not propose, so the command goes on to the next.
+ * - `lost`: the replica has died or gone out of reach while it had the command, which may take effect.
+ */
+type AttemptOutcome = CommandOutcome | 'passed' | 'lost'
 
 /** The second hop reaches a proposer that only the first node cannot reach. Without it, two replicas would compete. */
 const hopsMax = 2
-/** A replica that has declined a command is passed over for this long. */
-const declinedMs = 250
+/** A command that has lost this many proposers may be the cause, so it goes to no further one (decision 0042). */
+const lostProposersMax = 2
 const timeoutMsMax = 3_600_000
 /** The wait before a command is tried again. */
 const pauseMs = 15
-/** A read is sent again after this time, and the wait doubles with each attempt. Its proposer may have become silent. */
-const readPatienceMs = 800
+/** How long a command waits for the ring of a proposer that has another. */
+const gossipMs = 800
 /** The time beyond the deadline in which the proposer's answer may still say that a command was not applied. */
 const lateAnswerMs = 100
 
 /**
- * The one entry for the commands on consistent keys. It brings each command to the first replica of its partition that is
- * up and votes, and tries again as long as the command has certainly had no effect.
+ * The one entry for the commands on consistent keys. It brings each command to the healthiest replica of its partition that
+ * votes. If that proposer dies or goes out of reach, it repeats the command at the next, and receipts make it take effect once.
  */
 export class CommandRouter {
   readonly proposer: Proposer
@@ -70,9 +70,6 @@ export class CommandRouter {
   unknownOutcomes = 0
   readonly #context: PaxosContext
   readonly #functions = new Map([[readVersion.change.name, readVersion.change]])
-  /** By partition and replica: until when it is passed over, by the monotonic clock. */
-  readonly #declined = new Map<number, Map<string, number>>()
-  #isStopping = false
 
   constructor(context: PaxosContext) {
     this.#context = context
@@ -91,7 +88,7 @@ export class CommandRouter {
    * Runs a command on a key of a consistent bucket. It takes effect at most once, at one instant before the reply.
    *
    * Errors: those of the change function; `quorum_unavailable`, `timeout`, `overloaded`, `disk_full`, `value_too_large`,
-   * `bucket_dropped`. Each has the detail `applied`, which is `false` or `"unknown"`.
+   * `bucket_dropped`; for a command with an identity those of `Receipts.find`. Each has the detail `applied`, which is `false` or `"unknown"`.
    */
   async run(
     key: ObjectKey,
@@ -102,18 +99,24 @@ export class CommandRouter {
     assert(typeOf(key) === 'consistent', 'commands run only in consistent buckets')
     peers.noteClient()
     const partition = partitionOf(key)
-    const outcome = await this.#route({
-      key,
-      partition,
-      command,
-      deadlineMs: deadline.atMs,
-      hops: 0,
-      sender: null,
-      trace
-    })
+    const route = (identity: CommandIdentity | undefined) =>
+      this.#route({
+        key,
+        partition,
+        command: { change: command.change, argument: command.argument, identity },
+        deadlineMs: deadline.atMs,
+        hops: 0,
+        sender: null,
+        trace
+      })
+    const needsIdentity = !command.change.isReadOnly && command.identity === undefined
+    let outcome = await route(needsIdentity ? this.#newIdentity() : command.identity)
+    // A hot key must not starve a command, so the refusal of this node's own id is followed by one attempt without any.
+    const isIdRefused = outcome instanceof AnnealError && outcome.code === 'idempotency_key_expired'
+    if (needsIdentity && isIdRefused) outcome = await route(undefined)
     if (outcome === 'declined') throw noVotesError(this.#context, partition, deadline.timeoutMs)
     if (!(outcome instanceof AnnealError)) return outcome
-    if (outcome.details['applied'] === 'unknown') this.unknownOutcomes++
+    if (isUnknown(outcome)) this.unknownOutcomes++
     throw outcome
   }
 
@@ -131,7 +134,10 @@ export class CommandRouter {
         'a command has an unknown function, no deadline, or a bucket of another type'
       )
     }
-    const command = { change, argument: request.object }
+    const { id, fingerprint, isFirstAttempt } = request
+    checkInput(id.length === 0 || id.length === commandIdBytes, 'a command has a malformed id')
+    const identity = id.length === 0 ? undefined : { id, fingerprint, isFirstAttempt }
+    const command = { change, argument: request.object, identity }
     const deadlineMs = Math.min(request.notAfterMs, clock.monotonic() + timeoutMsMax)
     const outcome = await this.#route({
       key,
@@ -144,154 +150,182 @@ export class CommandRouter {
     })
     if (outcome === 'declined') throw notReady(`node ${selfId} does not propose now`)
     if (outcome instanceof AnnealError) throw outcome
-    const { result: object, revision, expiresAtMs, proposer, answered, asked } = outcome
-    return { kind: 'proposed', object, revision, expiresAtMs, proposer, answered, asked }
+    const { result: object, revision, expiresAtMs, hasReceipt, proposer, answered, asked } = outcome
+    return {
+      kind: 'proposed',
+      object,
+      revision,
+      expiresAtMs,
+      hasReceipt,
+      proposer,
+      answered,
+      asked
+    }
   }
 
-  /** Makes way for a peer that wants to propose. See `Proposer.resign`. */
-  resign(partition: number, successor: string): Promise<void> {
-    this.#declined.get(partition)?.delete(successor)
-    return this.proposer.resign(partition)
+  #newIdentity(): CommandIdentity {
+    const { clock, random } = this.#context
+    const writer = new ByteWriter(commandIdBytes).uint48(Math.floor(clock.now()))
+    const id = writer.bytes(random.bytes(commandIdBytes - writer.length)).finish()
+    return { id, fingerprint: 0, isFirstAttempt: true }
   }
 
-  /** From now on, this node proposes only if no other replica can. */
-  beginStop(): void {
-    this.#isStopping = true
-  }
-
-  async #route(routed: RoutedCommand): Promise<CommandOutcome> {
+  /** Makes attempts until one has an answer that counts. The outcome is `declined` only if the command has certainly had no effect. */
+  async #route(first: RoutedCommand): Promise<CommandOutcome> {
     const { selfId, clock, timers, cluster, isRunning } = this.#context
-    const { key, partition, command, deadlineMs, sender } = routed
-    const lostPeers = new Set<string>()
-    for (let forwards = 0; clock.monotonic() < deadlineMs; ) {
+    const { key, partition, deadlineMs, sender } = first
+    const { change, argument, identity } = first.command
+    const passed = new Set<string>()
+    const lost = new Set<string>()
+    let routed = first
+    /** The error for an attempt that may take effect. From then on, only an answer with a receipt counts (rule 2 of receipts). */
+    let open: AnnealError | null = null
+    while (clock.monotonic() < deadlineMs) {
+      // Rule 6 of receipts: the next generation does not have the receipts of this one.
       if (cluster.generations.isDropped(key.bucket))
-        return notApplied(bucketDropped(bucketNameOf(key.bucket)))
+        return open ?? notApplied(bucketDropped(bucketNameOf(key.bucket)))
       if (sender !== null && !this.proposer.mayPropose(partition)) break
-      const chosen = this.#choose(routed)
+      const chosen = this.#choose(routed, passed)
       if (chosen === null && !isVotingMajority(cluster.ring, partition, isRunning)) break
-      if (chosen !== null) {
-        const outcome = await (chosen === selfId
-          ? this.proposer.submit(key, command, deadlineMs, routed.trace)
-          : forwardCommand(this.#context, routed, {
-              peer: chosen,
-              attempt: forwards++,
-              lostPeers,
-              passOver: () =>
-                getOrCreate(this.#declined, partition, () => new Map()).set(
-                  chosen,
-                  clock.monotonic() + declinedMs
-                )
-            }))
-        if (outcome !== 'declined') return outcome
-      }
-      if (chosen === null || chosen === selfId) await pause(timers, pauseMs)
+      const outcome = chosen === null ? 'declined' : await this.#attempt(routed, chosen, lost)
+      if (chosen === null || outcome === 'declined') {
+        passed.clear()
+        await pause(timers, pauseMs)
+      } else if (outcome === 'passed') passed.add(chosen)
+      else if (outcome === 'lost' || (outcome instanceof AnnealError && isUnknown(outcome))) {
+        if (chosen !== selfId) {
+          lost.add(chosen)
+          passed.add(chosen)
+        }
+        const error = outcome === 'lost' ? lostProposerError(chosen, change) : outcome
+        if (!change.isReadOnly) open = error
+        if (lost.size >= lostProposersMax || !isRepeatable(first.command)) return error
+        const repeat = identity && { ...identity, isFirstAttempt: false }
+        routed = { ...first, command: { change, argument, identity: repeat } }
+      } else return open === null || hasReceipt(outcome) ? outcome : open
     }
-    return 'declined'
+    return open ?? 'declined'
   }
 
-  /** Returns the first replica that is fit to propose, or null if none is. A replica that is stopping or has a full disk comes last. */
-  #choose({ partition, hops, sender }: RoutedCommand): string | null {
-    const { selfId, cluster, peers, clock, accepts } = this.#context
+  /** Returns the first of the healthiest replicas that may propose, or null if there is none. A silent one is never asked. */
+  #choose({ partition, hops, sender }: RoutedCommand, passed: ReadonlySet<string>): string | null {
+    const { selfId, cluster, health } = this.#context
     if (hops >= hopsMax) return selfId
-    let lastResort: string | null = null
+    let best: string | null = null
     for (const id of cluster.ring.replicas(partition)) {
-      if (id === selfId) {
-        if (!this.proposer.mayPropose(partition)) continue
-        if (!this.#isStopping && accepts('value')) return id
-      } else {
-        const passedOverUntilMs = this.#declined.get(partition)?.get(id) ?? 0
-        if (id === sender || !peers.isResponsive(id) || clock.monotonic() < passedOverUntilMs)
-          continue
-        // A stopping peer may close its link before it has answered.
-        if (peers.isStopping(id)) continue
-        if (peers.accepts(id, 'value')) return id
-      }
-      lastResort ??= id
+      const state = health.stateOf(id)
+      if (id === sender || passed.has(id) || state === 'silent' || state === 'down') continue
+      if (id === selfId && !this.proposer.mayPropose(partition)) continue
+      if (state === 'healthy') return id
+      if (best === null || health.rankOf(id) < health.rankOf(best)) best = id
     }
-    return lastResort
+    return best
+  }
+
+  /** Gives a command to one proposer. It stops waiting if that proposer falls ill, and the command can go to a healthier one. */
+  async #attempt(
+    routed: RoutedCommand,
+    proposer: string,
+    lost: ReadonlySet<string>
+  ): Promise<AttemptOutcome> {
+    const { selfId, health } = this.#context
+    const { key, command, deadlineMs, trace } = routed
+    const rank = health.rankOf(proposer)
+    const answer =
+      proposer === selfId
+        ? this.proposer.submit(key, command, deadlineMs, trace)
+        : forwardCommand(this.#context, routed, proposer)
+    const mayMoveOn = isRepeatable(command) && new Set([...lost, proposer]).size < lostProposersMax
+    if (!mayMoveOn) return answer
+    const outcome = await health.whileWithinReach(proposer, answer, () => {
+      const next = this.#choose(routed, new Set())
+      const rankNow = health.rankOf(proposer)
+      return rankNow > rank && next !== null && health.rankOf(next) < rankNow
+    })
+    return outcome === outOfReach ? 'lost' : outcome
   }
 }
 
-/** Sends a command to another replica. The outcome is `declined` only if the command has certainly had no effect (rule 4). */
+function isRepeatable({ change, identity }: Command): boolean {
+  return change.isReadOnly || identity !== undefined
+}
+
+function isUnknown({ details }: AnnealError): boolean {
+  return details['applied'] === 'unknown'
+}
+
+function hasReceipt(outcome: CommandReply | AnnealError): boolean {
+  return !(outcome instanceof AnnealError) && outcome.hasReceipt
+}
+
+function lostProposerError(proposer: string, { isReadOnly }: ChangeFunction): AnnealError {
+  const why = `the proposer ${proposer} has died or stopped answering`
+  if (!isReadOnly) return outcomeUnknown('quorum_unavailable', why)
+  const message = `${why}, and so has another that had this read, which may be the cause: retry once, and read the log of ${proposer} if that fails too`
+  return notApplied(new AnnealError('quorum_unavailable', message))
+}
+
+/** Sends a command to another replica. Never rejects. */
 async function forwardCommand(
   context: PaxosContext,
   routed: RoutedCommand,
-  target: ForwardTarget
-): Promise<CommandOutcome> {
-  const { peer, attempt, lostPeers, passOver } = target
+  peer: string
+): Promise<AttemptOutcome> {
   const { peers, clock } = context
-  const { change, argument: object } = routed.command
-  const isSimpleRead = change.isReadOnly && !change.isDemanding
-  const { bucket, key } = routed.key
+  const { change, argument: object, identity } = routed.command
   const leftMs = routed.deadlineMs - clock.monotonic()
-  const notAfterMs = peers.clockOf(peer) + leftMs
   const body = {
     kind: 'propose',
-    bucket,
-    key,
+    bucket: routed.key.bucket,
+    key: routed.key.key,
     function: change.name,
-    notAfterMs,
+    notAfterMs: peers.clockOf(peer) + leftMs,
     hops: routed.hops + 1,
-    object
+    object,
+    id: identity?.id ?? noBytes,
+    fingerprint: identity?.fingerprint ?? 0,
+    isFirstAttempt: identity?.isFirstAttempt ?? false
   } as const
   const bytes = reservedBytesOf(routed.command) ?? object.length
   const channel = bytes > smallMessageBytesMax ? 'bulk' : 'small'
-  const timeoutMs = isSimpleRead
-    ? Math.min(leftMs, readPatienceMs * 2 ** attempt + transferMs(bytes))
-    : leftMs + lateAnswerMs
-  noteWait(routed.trace, peer)
-  const outcome = await peers.ask(peer, channel, body, timeoutMs, { trace: routed.trace })
+  const { trace } = routed
+  noteWait(trace, peer)
+  const outcome = await peers.ask(peer, channel, body, leftMs + lateAnswerMs, { trace })
   if (outcome.kind === 'proposed') {
-    const { object: result, revision, expiresAtMs, proposer, answered, asked } = outcome
-    return { result, revision, expiresAtMs, proposer, answered, asked }
+    const { object: result, revision, expiresAtMs, hasReceipt, proposer, answered, asked } = outcome
+    return { result, revision, expiresAtMs, hasReceipt, proposer, answered, asked }
   }
-  if (outcome.kind === 'failure') return judgeFailure(context, routed, target, outcome)
-  const reason = outcome.kind === 'noResponse' ? outcome.reason : 'lost'
-  if (reason === 'overloaded') {
-    return notApplied(
-      new AnnealError(
-        reason,
-        `too many requests wait for the proposer ${peer}; try again in a second`
-      )
-    )
+  if (outcome.kind === 'failure') return judgeFailure(context, routed, peer, outcome)
+  switch (outcome.kind === 'noResponse' ? outcome.reason : 'lost') {
+    case 'overloaded': {
+      const message = `too many requests wait for the proposer ${peer}; try again in a second`
+      return notApplied(new AnnealError('overloaded', message))
+    }
+    case 'timeout':
+      if (change.isReadOnly) return 'declined'
+      return outcomeUnknown('timeout', `the proposer ${peer} has not answered in time`)
+    case 'unreachable':
+      return 'passed'
+    case 'lost':
+      return 'lost'
   }
-  if (reason === 'timeout') {
-    return change.isReadOnly
-      ? 'declined'
-      : outcomeUnknown(reason, `the proposer ${peer} has not answered in time`)
-  }
-  passOver()
-  if (reason === 'lost') lostPeers.add(peer)
-  // Even a simple read stops at the second proposer that it loses (decision 0042).
-  if (reason === 'unreachable' || (isSimpleRead && lostPeers.size < 2)) return 'declined'
-  if (change.isReadOnly) {
-    const message = `the connection to the proposer ${peer} was lost, and this read was not passed on because it may be the cause: retry once, and read the log of ${peer} if that fails too`
-    return notApplied(new AnnealError('quorum_unavailable', message))
-  }
-  return outcomeUnknown('quorum_unavailable', `the connection to the proposer ${peer} was lost`)
 }
 
 async function judgeFailure(
-  context: PaxosContext,
+  { peers, clock }: PaxosContext,
   routed: RoutedCommand,
-  { peer, passOver }: ForwardTarget,
-  failure: Body<'failure'>
-): Promise<CommandOutcome> {
-  const { cluster, clock } = context
-  const { code, message } = failure
-  const details = decodeDetails(failure.details)
+  peer: string,
+  { code, message, details: encoded }: Body<'failure'>
+): Promise<AttemptOutcome> {
   if (code === 'epoch') {
-    const { ring } = cluster
-    const leftMs = routed.deadlineMs - clock.monotonic()
-    await context.peers.mergeMetadata(peer, Math.min(leftMs, readPatienceMs))
-    // Either the peer has learned this node's ring, or the gossip has failed.
-    if (ring === cluster.ring) await pause(context.timers, pauseMs)
-  } else if ('applied' in details) return new AnnealError(code, message, details)
-  else if (code === 'internal')
+    await peers.mergeMetadata(peer, Math.min(routed.deadlineMs - clock.monotonic(), gossipMs))
+    return 'declined'
+  }
+  const details = decodeDetails(encoded)
+  if ('applied' in details) return new AnnealError(code, message, details)
+  if (code === 'internal')
     return outcomeUnknown('quorum_unavailable', `the proposer ${peer} has failed (${message})`)
-  else if (code === 'not_ready') passOver()
-  else return notApplied(new AnnealError(code, message))
-  return 'declined'
+  return code === 'not_ready' ? 'passed' : notApplied(new AnnealError(code, message))
 }
 
 /** The error of a command that no replica could propose in time. */

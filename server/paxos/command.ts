@@ -1,4 +1,4 @@
-import { noBytes } from '../../core/bytes.ts'
+import { ByteReader, noBytes } from '../../core/bytes.ts'
 import { AnnealError, withDetails } from '../../core/errors.ts'
 import type { Meta } from '../../storage/versions/version.ts'
 
@@ -41,11 +41,6 @@ export interface ChangeFunction {
   /** The function never returns `next`, so its command has had no effect after any failure. */
   readonly isReadOnly: boolean
   /**
-   * The client chooses the work of this read, as with a script. If its proposer dies or falls silent, the command may be the
-   * cause. So it goes to no other replica, as a write never does (decision 0042).
-   */
-  readonly isDemanding?: boolean
-  /**
    * `current` is null for a key that is missing, deleted or expired. The argument may come from a peer. The function may be
    * called several times for one command, so it must have no side effect. If it throws, its command alone fails and changes
    * nothing. That error is as linearizable as a result. The other commands of the key wait for an asynchronous function.
@@ -61,6 +56,30 @@ export interface ChangeFunction {
 export interface Command {
   readonly change: ChangeFunction
   readonly argument: Uint8Array
+  /** Makes a write safe to repeat. If the caller gives none, `CommandRouter.run` does. */
+  readonly identity?: CommandIdentity | undefined
+}
+
+/** What all attempts of a command share. See docs/internals/receipts.md. */
+export interface CommandIdentity {
+  /** Unique bytes that begin with the cluster's time at the first attempt, as a UUID of version 7 does. */
+  readonly id: Uint8Array
+  /** A checksum of the client's request, which shows that an id was used for another. It has 32 bits. */
+  readonly fingerprint: number
+  /** No earlier attempt can have had an effect, and the sender discards the answer to this one if it makes another. */
+  readonly isFirstAttempt: boolean
+}
+
+export const commandIdBytes = 16
+
+export function timeOfId(id: Uint8Array): number {
+  return new ByteReader(id).uint48()
+}
+
+/** Refuses an attempt because the key cannot tell whether its command has been applied. `clusterTimeMs` would do for a new id. */
+export function idExpired(why: string, clusterTimeMs: number): AnnealError {
+  const message = `the time in the Idempotency-Key ${why}, so this attempt was not applied. If it was the only one, retry with a new key of the time in clusterTimeMs, or without a key. Otherwise the outcome of the earlier attempts is unknown`
+  return new AnnealError('idempotency_key_expired', message, { applied: false, clusterTimeMs })
 }
 
 export interface CommandReply {
@@ -69,6 +88,8 @@ export interface CommandReply {
   readonly revision: bigint
   /** The key's expiry after the command. 0 means never. */
   readonly expiresAtMs: number
+  /** The key has a receipt of the command, so no other attempt can take effect. */
+  readonly hasReceipt: boolean
   readonly proposer: string
   /** The number of replicas that have voted, and of those that were asked. */
   readonly answered: number

@@ -7,7 +7,6 @@ import { backoffMs } from '../../core/waiting.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { Outcome } from '../peers/link-requests.ts'
 import { failureReasonOf } from '../quorum/peer-outcome.ts'
-import { reachMs } from './open-reads.ts'
 import type { PaxosContext } from './paxos-context.ts'
 import { VoteTally } from './vote-tally.ts'
 
@@ -28,6 +27,10 @@ export interface VoteRequest {
   readonly onRow?: ((replica: string, vote: Body<'vote'>) => void) | undefined
 }
 
+/** A read waits this long for the row of a replica that seems to be within reach (rule 2). */
+const reachMs = 1000
+/** If a majority has answered within this time, the replica that takes `reachMs` is slow, and not the whole cluster. */
+const promptMs = reachMs / 4
 const resend = { minMs: 20, maxMs: 200 }
 
 /** Sends a request, and resends it unchanged, until a majority has granted it. Resolves with null if it ends without a majority. */
@@ -46,8 +49,10 @@ class VoteGathering {
   #tally: VoteTally
   #timer: TimerHandle | null = null
   #sends = 0
-  /** The peers whose rows a read still waits for, and the monotonic time at which it gives them up. */
-  #unheard = { peers: new Set<string>(), untilMs: 0 }
+  /** The peers whose rows a read still waits for, and the monotonic time since which it has waited. */
+  #unheard = { peers: new Set<string>(), sinceMs: 0 }
+  /** When a majority had granted a read; null before that. */
+  #wonAtMs: number | null = null
 
   constructor(
     context: PaxosContext,
@@ -78,19 +83,15 @@ class VoteGathering {
   }
 
   #askPeers(tally: VoteTally, others: readonly string[], leftMs: number): void {
-    const { ballots, peers, clock, openReads } = this.#context
-    const { partition, onRow } = this.#request
+    const { ballots, peers } = this.#context
+    const { partition } = this.#request
     const body = this.#request.body(ballots.starts.encode(tally.replicas))
     const channel = 'object' in body && body.object.length > smallMessageBytesMax ? 'bulk' : 'small'
     const isFirstAccept = this.#sends++ === 0 && body.kind === 'accept'
     this.#noteWait(others)
     const trace = this.#sampled
     for (const id of others) {
-      const closeRead = onRow && openReads.open(id, clock.monotonic())
-      const done = (outcome: Outcome) => {
-        closeRead?.()
-        this.#onOutcome(tally, id, outcome)
-      }
+      const done = (outcome: Outcome) => this.#onOutcome(tally, id, outcome)
       peers.request(id, channel, body, leftMs, done, { isAwaited: true, trace })
     }
     if (!isFirstAccept) return
@@ -112,7 +113,8 @@ class VoteGathering {
     const { selfId, cluster, ballots, clock } = this.#context
     const { partition, onRow } = this.#request
     const others = except(cluster.ring.replicas(partition), selfId)
-    if (onRow) this.#unheard = { peers: new Set(others), untilMs: clock.monotonic() + reachMs }
+    if (onRow) this.#unheard = { peers: new Set(others), sinceMs: clock.monotonic() }
+    this.#wonAtMs = null
     return new VoteTally(cluster.ring, partition, (id) => ballots.starts.of(id))
   }
 
@@ -157,12 +159,23 @@ class VoteGathering {
     else tally.abstain(replica)
   }
 
-  /** Rule 2: a majority is not enough for a read, because its only copy of a write may be on a disk that has lost it. */
-  get #awaitsRow(): boolean {
-    const { clock, openReads } = this.#context
-    const { peers, untilMs } = this.#unheard
+  /**
+   * Decides whether a read that has its majority waits for further rows, and reports the replicas that it gives up as late.
+   * Rule 2: a majority is not enough, because its only copy of a write may be on a disk that has lost it.
+   */
+  #waitsForRows(): boolean {
+    const { clock, health, peers } = this.#context
+    const { sinceMs } = this.#unheard
+    const awaited = [...this.#unheard.peers].filter(health.isWithinReach)
+    if (awaited.length === 0) return false
     const nowMs = clock.monotonic()
-    return nowMs < untilMs && peers.values().some((id) => !openReads.isOverdue(id, nowMs))
+    this.#wonAtMs ??= nowMs
+    if (nowMs < sinceMs + reachMs) return true
+    if (this.#wonAtMs - sinceMs > promptMs || peers.wasPausedSince(sinceMs)) return false
+    for (const id of awaited) {
+      if (peers.roundTripTo(id).smoothedMs <= promptMs) health.noteLate(id, reachMs)
+    }
+    return false
   }
 
   /** Ends the request if its outcome is known. Otherwise it waits for the open requests, or sets the timer for the next send. */
@@ -174,7 +187,7 @@ class VoteGathering {
     if (tally.ring === cluster.ring) {
       const { result } = tally
       if (result === 'lost') return this.#end(null)
-      if (result === 'won' && !this.#awaitsRow) return this.#end(tally)
+      if (result === 'won' && !this.#waitsForRows()) return this.#end(tally)
       if (result === 'pending' && tally.unasked.length === 0) return
     }
     this.#timer ??= timers.set(() => this.send(), backoffMs(this.#sends, resend, random))

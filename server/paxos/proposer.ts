@@ -6,6 +6,7 @@ import type { Trace } from '../../core/trace.ts'
 import { backoffMs, withTimeLimit } from '../../core/waiting.ts'
 import { isVotingMajority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { outOfReach } from '../health/health.ts'
 import { thisNode } from '../process/request-memory.ts'
 import { type Command, type CommandOutcome, outcomeUnknown } from './command.ts'
 import { gatherVotes } from './gather-votes.ts'
@@ -167,11 +168,13 @@ export class Proposer {
 
   /** Lets the rounds of earlier terms finish, and learns the promises of the peers. Safety does not depend on it. */
   async #askToResign(partition: number, former: Leadership | undefined): Promise<void> {
-    const { selfId, ballots, cluster, peers, deadlines } = this.#context
+    const { selfId, ballots, cluster, peers, health, deadlines } = this.#context
     const ask = async (peer: string) => {
       const asking = peers.ask(peer, 'small', { kind: 'resign', partition }, resignMs)
-      const outcome = peers.isResponsive(peer) ? await asking : null
-      if (outcome?.kind === 'vote') ballots.raisePromise(partition, outcome.promise)
+      if (!health.isWithinReach(peer)) return
+      const outcome = await health.whileWithinReach(peer, asking)
+      if (outcome !== outOfReach && outcome.kind === 'vote')
+        ballots.raisePromise(partition, outcome.promise)
     }
     const others = except(cluster.ring.replicas(partition), selfId)
     const resigning = Promise.allSettled([...others.map(ask), former && roundsOf(former)])

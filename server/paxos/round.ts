@@ -8,6 +8,7 @@ import { equalBytes, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
 import { except } from '../../core/lists.ts'
+import { lowerMedian } from '../../core/order.ts'
 import { concludeLone } from '../../repair/ingest/resurrection-rule.ts'
 import { isVotingMajority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -50,6 +51,8 @@ interface VotedVersion {
 /** The latest version that a read has found, and the version of each other replica. */
 interface RoundRead extends VotedVersion {
   readonly found: FoundVersions
+  /** The cluster's time at the read. See `timeOfVotes`. */
+  readonly nowMs: number
 }
 
 /** The version that each other replica has returned for a read, or null if it has no row. */
@@ -79,13 +82,13 @@ async function decide(round: Round): Promise<void> {
   if (latest === null || !round.term.lasts()) return
 
   // 2. Apply.
-  const applied = await apply(round, latest.version)
+  const applied = await apply(round, latest)
 
   // 3. Accept. No other change of this node's row comes between the checks and the new version.
   const chosen = await withOwnVersion(round, (own) => {
     if (!mayGoOn(round) || areResultsVoid(round, latest.version, applied, own)) return null
     // Rule 3: a round without a write skips the accept phase, unless a later round could still miss the version.
-    if (applied.writes === 0 && isChosen(round, latest, own)) return latest
+    if (!applied.hasChanged && isChosen(round, latest, own)) return latest
     return accept(round, applied)
   })
 
@@ -101,29 +104,44 @@ async function read(round: Round, own: Version | null): Promise<RoundRead | null
   // A replica that has the same version as this node does not send it.
   const objectHash = own?.contentHash ?? noBytes
   const found = new Map<string, Version | null>()
+  const timesMs = new Map<string, number>()
   const votes = await askReplicas(round, {
     body: (starts) => ({ kind: 'readAccepted', bucket, key, ballot, starts, objectHash }),
     ownVote: null,
     isWanted: term.lasts,
-    onRow(replica, { same, object }) {
+    onRow(replica, { same, object, timeMs }) {
       const [theirs = null] = object.length === 0 ? [] : decodeForeignObject(object)
       found.set(replica, same ? own : theirs)
+      timesMs.set(replica, timeMs)
     }
   })
   if (votes === null) return null
-  const version = await latestVersion(context, round.key, own, found)
-  return version === 'undecided' ? null : { version, votes, found }
+  const nowMs = timeOfVotes(context.clock.now(), [...timesMs.values()])
+  if (nowMs === null) return null
+  const version = await latestVersion(context, round.key, own, found, nowMs)
+  return version === 'undecided' ? null : { version, votes, found, nowMs }
+}
+
+/**
+ * Returns the time of a round: the median of the proposer's and those in the votes, and of two the earlier. Each was read after
+ * the commands had arrived. If the proposer's clocks leap, it therefore cannot expire a value on its own word (rule 5). Returns
+ * null if there are other voters, and none of them knows the time.
+ */
+function timeOfVotes(ownMs: number, othersMs: readonly number[]): number | null {
+  const knownMs = othersMs.filter((timeMs) => timeMs > 0)
+  if (othersMs.length > 0 && knownMs.length === 0) return null
+  return Math.floor(lowerMedian([ownMs, ...knownMs]) ?? ownMs)
 }
 
 /** Applies the commands to the version that was read, and not to this node's row, which may vanish or revert at any time. */
-async function apply(round: Round, version: Version | null): Promise<AppliedCommands> {
+async function apply(round: Round, latest: RoundRead): Promise<AppliedCommands> {
   const { commands, memory } = round
   for (const command of commands) if (!isInTime(round, command)) command.answer('declined')
-  const applied = await applyCommands(round, version)
+  const applied = await applyCommands(round, latest.version, latest.nowMs)
   const bytes = applied.state.value?.bytes.length ?? 0
   if (hasRoom(round, bytes) || memory.tryReserve(bytes - memory.amount)) return applied
   // The new value must not wait in memory, so it is computed again.
-  return makeRoom(round, bytes).then(() => apply(round, version))
+  return makeRoom(round, bytes).then(() => apply(round, latest))
 }
 
 /** Stages the new version, and sends it while this node syncs. Resolves with null unless a majority accepts it. */
@@ -132,7 +150,8 @@ async function accept(round: Round, applied: AppliedCommands): Promise<VotedVers
   const { store, remoteHints } = context
   const { bucket, key } = round.key
   assert(term.ballot > 0 && term.lasts(), 'a version is created only while its term lasts')
-  const version = versionOf(applied.state, store.dotGenerator.generateLoneDot(), term.ballot)
+  const dot = store.dotGenerator.generateLoneDot()
+  const version = versionOf(applied.state, dot, term.ballot, applied.receipts)
   const object = encodeObject([version], 'whole')
   const objectBytes = isLargeValue(version) ? null : object
   const next = { versions: [version], localActor: null, objectBytes }
@@ -172,14 +191,16 @@ function answer(
   const ofRead = {
     result: hasReads && version !== null ? encodeObject([version], 'whole') : noBytes,
     revision: state.revision,
-    expiresAtMs: state.value?.expiresAtMs ?? 0
+    expiresAtMs: state.value?.expiresAtMs ?? 0,
+    hasReceipt: false
   }
   withholdFrom(round, state.value?.bytes.length ?? 0)
   for (const own of results) {
     const { command } = own
-    const { result, revision, expiresAtMs } = command.change === readVersion.change ? ofRead : own
+    const { result, revision, expiresAtMs, hasReceipt } =
+      command.change === readVersion.change ? ofRead : own
     if (result instanceof AnnealError) command.answer(result)
-    else command.answer({ result, revision, expiresAtMs, proposer, answered, asked })
+    else command.answer({ result, revision, expiresAtMs, hasReceipt, proposer, answered, asked })
   }
 }
 
@@ -238,7 +259,8 @@ async function latestVersion(
   context: PaxosContext,
   key: ObjectKey,
   own: Version | null,
-  found: FoundVersions
+  found: FoundVersions,
+  nowMs: number
 ): Promise<Version | null | 'undecided'> {
   const copies = [...found]
     .flatMap(([holder, version]) => (version === null ? [] : { holder, version }))
@@ -248,7 +270,7 @@ async function latestVersion(
     const { kind } = await context.local.receive(key, [version], holder)
     if (kind !== 'quarantined') return kind === 'taken' ? version : 'undecided'
   }
-  if (own === null || !isLive(own, context.clock.now())) return own
+  if (own === null || !isLive(own, nowMs)) return own
   return (await checkLoneValue(context, key, own, found)) ? own : 'undecided'
 }
 
@@ -387,6 +409,14 @@ function withholdFrom({ context: { selfId: proposer }, commands }: Round, bytes:
   for (const command of commands) {
     if (!lacksRoom(command, bytes)) continue
     const result = withheldResult(bytes)
-    command.answer({ result, revision: 0n, expiresAtMs: 0, proposer, answered: 0, asked: 0 })
+    command.answer({
+      result,
+      revision: 0n,
+      expiresAtMs: 0,
+      hasReceipt: false,
+      proposer,
+      answered: 0,
+      asked: 0
+    })
   }
 }

@@ -1,11 +1,12 @@
 import { assert } from '../../core/assert.ts'
 import type { Trace } from '../../core/trace.ts'
-import type { ChangeFunction, Command, CommandOutcome } from './command.ts'
+import type { ChangeFunction, Command, CommandIdentity, CommandOutcome } from './command.ts'
 
 /** A command at its proposer. */
 export class Submission implements Command {
   readonly change: ChangeFunction
   readonly argument: Uint8Array
+  readonly identity: CommandIdentity | undefined
   /** Monotonic. The command is not applied after this time. */
   readonly deadlineMs: number
   readonly trace: Trace | undefined
@@ -13,9 +14,14 @@ export class Submission implements Command {
   readonly outcome = this.#outcome.promise
   #state: 'waiting' | 'proposed' | 'answered' = 'waiting'
 
-  constructor({ change, argument }: Command, deadlineMs: number, trace: Trace | undefined) {
+  constructor(
+    { change, argument, identity }: Command,
+    deadlineMs: number,
+    trace: Trace | undefined
+  ) {
     this.change = change
     this.argument = argument
+    this.identity = identity
     this.deadlineMs = deadlineMs
     this.trace = trace
   }

@@ -154,10 +154,7 @@ export class Discovery {
         remote.clock.set(clockMs, clock.monotonic())
         this.#onReady(remote, peer)
       },
-      onHeard: () => {
-        remote.unansweredSinceMs = null
-        remote.detector.heard(clock.monotonic())
-      },
+      onHeard: () => remote.heard(clock.monotonic()),
       onDown: (reason) => {
         remote.hasFailed = true
         const peer = this.#unlink(remote)

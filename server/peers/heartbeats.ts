@@ -1,7 +1,7 @@
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 import { counterpart } from '../../ring/counterpart.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import type { NodeCondition, Pong } from './codec/frames.ts'
+import type { NodeCondition, Pong, Speed } from './codec/frames.ts'
 import type { OnOutcome } from './link-requests.ts'
 import { gossipIfDifferent } from './metadata-gossip.ts'
 import { PauseDetector } from './pause-detector.ts'
@@ -17,6 +17,7 @@ interface HeartbeatsOptions {
   readonly timers: Timers
   readonly random: RandomSource
   readonly condition: () => NodeCondition
+  readonly speed: () => Speed
   readonly onPong: (id: string, pong: Pong, askedMs: number) => void
   readonly traffic: Traffic
 }
@@ -104,18 +105,26 @@ export class Heartbeats {
   }
 
   ping(remote: RemoteNode, done?: OnOutcome, alert = false): void {
-    const { cluster, condition, silenceMs, clock, onPong } = this.#options
+    const { cluster, condition, speed, silenceMs, clock, onPong } = this.#options
     const askedMs = clock.monotonic()
     const { epoch } = cluster.ring
     remote.pingedAtMs = askedMs
     remote.awaitsPongSinceMs ??= askedMs
     const silent = alert ? this.#silent : []
     const tableDigest = cluster.heartbeatDigest
-    const body = { kind: 'ping', tableDigest, ...condition(), alert, silent } as const
+    const body = {
+      kind: 'ping',
+      tableDigest,
+      ...condition(),
+      speed: speed(),
+      alert,
+      silent
+    } as const
     remote.small.request(body, silenceMs, (outcome) => {
       done?.(outcome)
       if (outcome.kind !== 'pong') return
       remote.pong = outcome
+      if (askedMs >= remote.pingReceivedMs) remote.speed = outcome.speed ?? null
       remote.pongEpoch = epoch
       remote.awaitsPongSinceMs = null
       remote.hints.answered(outcome.hints, askedMs)

@@ -13,7 +13,7 @@ import type { ClusterKeys } from '../../core/secrets.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { DataDirectory } from '../cluster/data-directory.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
-import type { NodeCondition, Pong } from './codec/frames.ts'
+import type { NodeCondition, Pong, Speed } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
 import { Discovery, refusedNow } from './discovery.ts'
 import { wrongAddressReason } from './foreign-cluster.ts'
@@ -51,6 +51,7 @@ export interface PeerHandler {
   readonly onUp: (id: string) => void
   readonly onPong: (id: string, pong: Pong, askedMs: number) => void
   readonly condition: () => NodeCondition
+  readonly speed: () => Speed
 }
 
 /** A peer is down after this many heartbeat intervals of silence. */
@@ -120,6 +121,7 @@ export class PeerMesh {
       silenceMs: this.silenceMs,
       linked: this.discovery.linked,
       condition: () => this.#node.condition(),
+      speed: () => this.#node.speed(),
       onPong: (id, pong, askedMs) => {
         this.noteHints(id)
         this.#node.onPong(id, pong, askedMs)
@@ -143,7 +145,8 @@ export class PeerMesh {
       memory,
       handle: (calls) => {
         const kind = calls[0]?.request.kind
-        if (kind === 'read' || kind === 'replicate') this.heartbeats.useRegion()
+        if (kind === 'read' || kind === 'replicate' || kind === 'readAccepted')
+          this.heartbeats.useRegion()
         handler.handle(calls)
       },
       onReady: (acceptor, peer) => {
@@ -178,14 +181,14 @@ export class PeerMesh {
   /** Returns the peer if both links to it are ready and it has not fallen silent. */
   ifUp(id: string): RemoteNode | undefined {
     const remote = this.discovery.linked.get(id)
-    return remote?.isReady && remote.detector.isUp(this.listenedMs) ? remote : undefined
+    return remote?.isReady && remote.detector.isUp(this.#listenedMs) ? remote : undefined
   }
 
   /**
    * The monotonic time up to which this node has read its links. While its own heartbeat is overdue, the messages of
    * the peers may be waiting unread.
    */
-  get listenedMs(): number {
+  get #listenedMs(): number {
     return Math.min(this.#options.clock.monotonic(), this.heartbeats.pauses.dueMs)
   }
 

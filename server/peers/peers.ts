@@ -3,7 +3,6 @@ import { PollTimers } from '../../core/poll-timers.ts'
 import type { Span } from '../../core/trace.ts'
 import { pause } from '../../core/waiting.ts'
 import { unnamedRegion } from '../../ring/replication.ts'
-import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { restoredNotice } from '../cluster/data-directory.ts'
 import type { FullDisk } from '../process/disk-watch.ts'
@@ -18,9 +17,6 @@ import type { RemoteNode } from './remote-node.ts'
 import type { RoundTrip } from './round-trip.ts'
 import type { Traffic } from './traffic.ts'
 
-/** A link in use is pinged in every interval, so a peer that is silent for this many has missed a ping. */
-const unresponsiveHeartbeats = 1.75
-const unresponsiveMsMin = 1000
 const announceRetryMs = 25
 const clientRequests: ReadonlySet<Request['kind']> = new Set([
   'read',
@@ -47,7 +43,7 @@ export class Peers {
     this.#mesh = new PeerMesh(options, cluster)
     this.#linked = this.#mesh.discovery.linked
     this.traffic = this.#mesh.traffic
-    this.polls = new PollTimers(options.timers, () => this.#mesh.heartbeats.isIdle)
+    this.polls = new PollTimers(options.timers, () => this.isIdle)
   }
 
   /** Errors: AnnealError if the address cannot be bound. */
@@ -55,10 +51,11 @@ export class Peers {
     return this.#mesh.listen(handler)
   }
 
-  /** Starts to dial and to ping the peers. */
-  start(): void {
+  /** Starts to dial and to ping the peers. `onBeat` is called once in each heartbeat interval. */
+  start(onBeat: () => void): void {
     const { heartbeats, discovery } = this.#mesh
     heartbeats.run(() => {
+      onBeat()
       discovery.refresh()
       this.#raiseFeatureLevel()
       if (!heartbeats.isIdle) this.polls.release()
@@ -97,7 +94,10 @@ export class Peers {
       keepsTimeout || options?.isAwaited || cluster.ring.replication.has(unnamedRegion)
     // Outside the circle, the failure detector uses responses instead of pings. Only a listing needs the hints of such a peer.
     const needsPings = cluster.isInCircle(id) || body.kind === 'listKeys'
-    if (!needsPings) remote.unansweredSinceMs ??= this.#nowMs
+    const nowMs = this.#nowMs
+    if (!needsPings) remote.unansweredSinceMs ??= nowMs
+    if (!remote.hasRequests) remote.quietSinceMs = nowMs
+    if (clientRequests.has(body.kind) || options?.isAwaited) remote.askedForClientMs = nowMs
     this.#mesh.heartbeats.use(isForClients && needsPings ? remote : null)
     const extraMs = keepsTimeout ? 0 : this.roundTripTo(id).boundMs
     const done = 'bucket' in body ? this.#learningOfDrops(id, timeoutMs, callback) : callback
@@ -158,24 +158,42 @@ export class Peers {
     await Promise.all(announcements)
   }
 
+  /** Pings a peer now, if it is up. */
+  ping(id: string): void {
+    const remote = this.ifUp(id)
+    if (remote !== undefined) this.#mesh.heartbeats.ping(remote)
+  }
+
   /** Pings all peers shortly, and makes each of them ping back. */
   alertAll(): void {
     this.#mesh.heartbeats.alertAll()
   }
 
   /** Records a peer's ping. If the peer has begun or ceased to stop, this node pings back, because an older pong may be in transit. */
-  receivePing(id: string, { stopping, hints, alert, silent }: Ping): void {
+  receivePing(id: string, { stopping, hints, alert, silent, speed }: Ping): void {
     if (alert) this.#mesh.heartbeats.alerted(id, silent)
     const remote = this.#linked.get(id)
     if (remote === undefined) return
+    remote.speed = speed ?? null
+    remote.pingReceivedMs = this.#nowMs
     remote.hints.announced(hints, this.#nowMs)
     this.#mesh.noteHints(id)
-    if (this.isStopping(id) !== stopping) this.#mesh.heartbeats.ping(remote)
+    if (this.#isStopping(id) !== stopping) this.#mesh.heartbeats.ping(remote)
   }
 
   /** Notes a client request. Reads need recent heartbeats from the circle within the region. */
   noteClient(): void {
     this.#mesh.heartbeats.useRegion()
+  }
+
+  /** Whether no link has been in use recently, and no client has sent a request. */
+  get isIdle(): boolean {
+    return this.#mesh.heartbeats.isIdle
+  }
+
+  /** What the links show of a peer, or undefined if it is down. `Health` judges by it whether the peer is fit for a request. */
+  ifUp(id: string): RemoteNode | undefined {
+    return this.#mesh.ifUp(id)
   }
 
   isUp(id: string): boolean {
@@ -185,28 +203,10 @@ export class Peers {
   /** Whether the node is this one, or a peer that is up. */
   readonly isRunning = (id: string): boolean => id === this.#options.self.nodeId || this.isUp(id)
 
-  /** Whether the peer is up and has missed no ping. A request that cannot be repeated goes only to such a peer. */
-  isResponsive(id: string): boolean {
-    const patienceMs = Math.max(
-      this.#options.heartbeatMs * unresponsiveHeartbeats,
-      unresponsiveMsMin
-    )
-    return this.#mesh.ifUp(id)?.detector.hasHeardAfter(this.#mesh.listenedMs - patienceMs) === true
-  }
-
   /** How long the peer has been up without a break; 0 if it is down. */
   upForMs(id: string): number {
     const remote = this.#mesh.ifUp(id)
     return remote === undefined ? 0 : this.#nowMs - remote.detector.upSinceMs
-  }
-
-  /** Whether the peer is up and accepts writes of this kind. */
-  accepts(id: string, kind: WriteKind): boolean {
-    const remote = this.#mesh.ifUp(id)
-    if (remote === undefined) return false
-    if (remote.pong === null || remote.pong.acceptsWrites) return true
-    // A replica that has no room for a move still acknowledges the versions that it holds.
-    return kind !== 'value' && remote.pong.fullDisk?.acceptsDeletes === true
   }
 
   /** The state of a peer's disk; null unless the peer's latest heartbeat has said that it is full. */
@@ -214,7 +214,7 @@ export class Peers {
     return this.#linked.get(id)?.pong?.fullDisk ?? null
   }
 
-  isStopping(id: string): boolean {
+  #isStopping(id: string): boolean {
     return this.#linked.get(id)?.pong?.stopping === true
   }
 
@@ -245,7 +245,7 @@ export class Peers {
     const { self } = this.#options
     if (id === self.nodeId) return self.featureLevelMax
     const remote = this.#mesh.ifUp(id)
-    return remote?.hasGossiped && !this.isStopping(id)
+    return remote?.hasGossiped && !this.#isStopping(id)
       ? (remote.small.peer?.featureLevelMax ?? 0)
       : 0
   }

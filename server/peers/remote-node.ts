@@ -1,5 +1,5 @@
 import type { Channel } from '../../core/ports.ts'
-import type { Pong } from './codec/frames.ts'
+import type { Pong, Speed } from './codec/frames.ts'
 import { FailureDetector } from './failure-detector.ts'
 import type { PeerLink } from './peer-link.ts'
 import { ReportedHints } from './reported-hints.ts'
@@ -13,6 +13,10 @@ export class RemoteNode {
   hints = new ReportedHints()
   /** The latest heartbeat reply since the links came up. */
   pong: Pong | null = null
+  /** What the peer has last said about its speed, in a ping or a pong. */
+  speed: Speed | null = null
+  /** When the peer's latest ping arrived. A pong that was requested before it may have older figures. */
+  pingReceivedMs = -Infinity
   /** This node's ring when it sent the ping that `pong` answers. */
   pongEpoch = ''
   /** A round of gossip has succeeded since the links came up, so this node has all that the peer had then. */
@@ -27,6 +31,10 @@ export class RemoteNode {
   awaitsPongSinceMs: number | null = null
   /** For a peer outside the circle: when the first request was sent after the peer was last heard. */
   unansweredSinceMs: number | null = null
+  /** When the peer last sent something, or got a request while it had none. */
+  quietSinceMs = 0
+  /** When the peer last got a request for which a client may wait. */
+  askedForClientMs = -Infinity
   /** Monotonic times of the latest ping, and of the latest work that depended on this link. See `Heartbeats`. */
   pingedAtMs = -Infinity
   usedAtMs = -Infinity
@@ -45,15 +53,28 @@ export class RemoteNode {
     return this.small.isReady && this.bulk.isReady
   }
 
+  get hasRequests(): boolean {
+    return this.small.inFlight + this.bulk.inFlight > 0
+  }
+
   /** Whether a ping is unanswered, or a request waits and the peer has sent nothing after `sinceMs`. */
   owesResponse(sinceMs: number): boolean {
-    const hasRequests = this.small.inFlight + this.bulk.inFlight > 0
-    return this.awaitsPongSinceMs !== null || (hasRequests && !this.detector.hasHeardAfter(sinceMs))
+    return (
+      this.awaitsPongSinceMs !== null || (this.hasRequests && !this.detector.hasHeardAfter(sinceMs))
+    )
+  }
+
+  /** Notes a message from the peer. */
+  heard(nowMs: number): void {
+    this.unansweredSinceMs = null
+    this.quietSinceMs = nowMs
+    this.detector.heard(nowMs)
   }
 
   /** Forgets the state of the previous connection, which may have led to another process. */
   connected(nowMs: number): void {
     this.pong = null
+    this.speed = null
     this.awaitsPongSinceMs = null
     this.unansweredSinceMs = null
     this.hints = new ReportedHints()

@@ -12,19 +12,19 @@ import type { BucketCounts } from '../../storage/counts/bucket-counts.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
-import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Eras } from '../cluster/eras.ts'
 import type { Config } from '../config/schema.ts'
+import type { Health } from '../health/health.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { Relays } from '../peers/regions/relays.ts'
+import type { RoundTrip } from '../peers/round-trip.ts'
 import type { FullDisk } from '../process/disk-watch.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
 import type { LocalHints } from '../replica/local-hints.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
 import type { DocumentTurns } from './document-turns.ts'
-import type { SlowPeers } from './slow-peers.ts'
 
 /** The parts of a node that all its coordinators share. The functions answer from the current ring. */
 export interface CoordinatorContext {
@@ -40,6 +40,7 @@ export interface CoordinatorContext {
   readonly cluster: ClusterState
   readonly eras: Eras
   readonly peers: Peers
+  readonly health: Health
   readonly relays: Relays
   readonly memory: RequestMemory
   readonly store: Store
@@ -61,12 +62,11 @@ export interface CoordinatorContext {
     readonly staleReplicas: { inc(count: number): void }
     readonly readRepairs: { inc(labels: { outcome: string }): void }
   }
-  /** Whether this node accepts writes of this kind now. */
-  readonly accepts: (kind: WriteKind) => boolean
   /** Null while this node's disk has room for values. */
   readonly fullDisk: () => FullDisk | null
   readonly selfId: string
-  readonly slowPeers: SlowPeers
+  /** How long the requests usually take that this node forwards to healthy replicas. */
+  readonly forwardingTimes: { readonly reads: RoundTrip; readonly writes: RoundTrip }
   readonly documentTurns: DocumentTurns
   readonly partitionOf: (key: ObjectKey) => number
   readonly replicasOf: (key: ObjectKey) => readonly string[]

@@ -87,13 +87,13 @@ export function writeUnavailable(context: CoordinatorContext, write: FailedWrite
 
 /** Maps each full replica to its free space, or to null if it has not reported that. */
 function fullDisks(
-  { peers, selfId, accepts, fullDisk }: CoordinatorContext,
+  { peers, selfId, health, isRunning, fullDisk }: CoordinatorContext,
   { replicas, kind, diskRefusalOf }: FailedWrite
 ): ReadonlyMap<string, FullDisk | null> {
   const full = new Map<string, FullDisk | null>()
   for (const id of replicas) {
     const reported = id === selfId ? fullDisk() : peers.fullDisk(id)
-    const isFull = id === selfId ? !accepts(kind) : peers.isUp(id) && !peers.accepts(id, kind)
+    const isFull = isRunning(id) && !health.accepts(id, kind)
     const refusal = diskRefusalOf?.(id)
     if (isFull || refusal !== undefined) full.set(id, reported ?? spaceIn(refusal ?? {}, kind))
   }

@@ -190,7 +190,15 @@ export class Databases {
       throw new AnnealError('forbidden', 'a read token cannot create a database', {
         applied: false
       })
-    return { result, revision: 0n, expiresAtMs: 0, proposer, answered: 0, asked: 0 }
+    return {
+      result,
+      revision: 0n,
+      expiresAtMs: 0,
+      hasReceipt: false,
+      proposer,
+      answered: 0,
+      asked: 0
+    }
   }
 
   #exists(bucket: string): boolean {

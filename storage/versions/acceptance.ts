@@ -1,5 +1,6 @@
 import type { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { checkInput, DecodeError } from '../../core/errors.ts'
+import { receiptsBytesMax } from '../../core/limits.ts'
 
 /** The fields that Paxos adds to a version in a consistent bucket. */
 export interface Acceptance {
@@ -7,6 +8,15 @@ export interface Acceptance {
   readonly ballot: number
   /** Names the write. A later term that writes the value back keeps its revision. */
   readonly revision: bigint
+  /** Absent if no command with an id has written the key. */
+  readonly receipts?: StoredReceipts | undefined
+}
+
+/** The results of the latest commands on a key. Only a proposer looks into them: see `server/paxos/receipts.ts`. */
+export interface StoredReceipts {
+  readonly bytes: Uint8Array
+  /** A command may be repeated until this time, so the version must not be collected before it. */
+  readonly keepUntilMs: number
 }
 
 /** With these limits, a revision fits into a signed 64-bit integer. */
@@ -35,14 +45,24 @@ export function isWrittenBack({ ballot, revision }: Acceptance): boolean {
   return revision < revisionOf(ballot, 0)
 }
 
-export function encodeAcceptance(writer: ByteWriter, { ballot, revision }: Acceptance): void {
+export function encodeAcceptance(writer: ByteWriter, acceptance: Acceptance): void {
+  const { ballot, revision, receipts } = acceptance
   writer
     .varint(ballot)
     .varint(Number(revision >> BigInt(writeBits)))
     .varint(Number(BigInt.asUintN(writeBits, revision)))
+  if (receipts !== undefined) writer.varint(receipts.keepUntilMs).lengthPrefixed(receipts.bytes)
 }
 
-/** Errors: DecodeError. */
+/** Decodes the receipts that follow the result of `decodeAcceptance`. Errors: DecodeError. */
+export function decodeStoredReceipts(reader: ByteReader): StoredReceipts {
+  const keepUntilMs = reader.varint()
+  const bytes = reader.lengthPrefixed()
+  checkInput(bytes.length <= 2 * receiptsBytesMax, 'the receipts are too large')
+  return { bytes, keepUntilMs }
+}
+
+/** Decodes the ballot and the revision. Errors: DecodeError. */
 export function decodeAcceptance(reader: ByteReader): Acceptance {
   const ballot = checkedBallot(reader.varint())
   const writtenIn = reader.varint()

@@ -8,7 +8,7 @@ import {
   storedMetaBytesMax
 } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
-import { decodeAcceptance, encodeAcceptance } from './acceptance.ts'
+import { decodeAcceptance, decodeStoredReceipts, encodeAcceptance } from './acceptance.ts'
 import { decodeLifetime, encodeLifetime } from './lifetime.ts'
 import { logicalPartOf, timestampOf } from './timestamp.ts'
 import {
@@ -36,11 +36,13 @@ import {
  *   format 1 | count | version*           a version: flags | dot | causal context | time | [logical time] | [expiry]
  *                                                     | [content type] | [meta] | [lifetime] | content hash | [size | value, unless omitted]
  *   format 2 | 1 | version | ballot | revision            the object of a consistent key
+ *   format 3 | 1 | version | ballot | revision | keep until | receipts        the same with receipts
  */
 export type ObjectForm = 'row' | 'whole'
 
 const format = 1
 const acceptedFormat = 2
+const receiptsFormat = 3
 const tombstoneFlag = 1
 const omittedFlag = 2
 const expiryFlag = 4
@@ -91,6 +93,7 @@ export function roomForObject(versions: Versions, form: ObjectForm): number {
   let bytes = usualBytes.object
   for (const version of versions) {
     bytes += usualBytes.version + version.contentType.length
+    bytes += version.acceptance?.receipts?.bytes.length ?? 0
     bytes += version.causalContext.size * usualBytes.contextEntry
     if (form === 'whole' || !isLargeValue(version)) bytes += version.size
   }
@@ -100,7 +103,8 @@ export function roomForObject(versions: Versions, form: ObjectForm): number {
 /** Like `encodeObject`, but appends the object to other bytes. */
 export function writeObject(writer: ByteWriter, versions: Versions, form: ObjectForm): void {
   const acceptance = versions.length === 1 ? versions[0]?.acceptance : undefined
-  writer.uint8(acceptance ? acceptedFormat : format).varint(versions.length)
+  const consistentFormat = acceptance?.receipts ? receiptsFormat : acceptedFormat
+  writer.uint8(acceptance ? consistentFormat : format).varint(versions.length)
   for (const version of versions) encodeVersion(writer, version, form)
   if (acceptance) encodeAcceptance(writer, acceptance)
 }
@@ -137,7 +141,7 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
 export function decodeObject(object: Uint8Array | ByteReader): Versions {
   const reader = object instanceof ByteReader ? object : new ByteReader(object)
   const found = reader.uint8()
-  if (found === acceptedFormat) return decodeAccepted(reader)
+  if (found === acceptedFormat || found === receiptsFormat) return decodeAccepted(reader, found)
   if (found !== format) throw new DecodeError(`object format ${found}, expected ${format}`)
   const versions = reader.list(() => decodeVersion(reader))
   checkInput(isOrderedByDot(versions), 'versions out of order')
@@ -146,11 +150,14 @@ export function decodeObject(object: Uint8Array | ByteReader): Versions {
   return versions
 }
 
-function decodeAccepted(reader: ByteReader): Versions {
+function decodeAccepted(reader: ByteReader, objectFormat: number): Versions {
   checkInput(reader.varint() === 1, 'a consistent key must have one version')
-  const version = { ...decodeVersion(reader), acceptance: decodeAcceptance(reader) }
+  const version = decodeVersion(reader)
+  let acceptance = decodeAcceptance(reader)
+  if (objectFormat === receiptsFormat)
+    acceptance = { ...acceptance, receipts: decodeStoredReceipts(reader) }
   reader.finish()
-  return [version]
+  return [{ ...version, acceptance }]
 }
 
 /** Rejects an object in which only some large values are omitted. It would not encode back to the same bytes. */

@@ -69,7 +69,13 @@ export function isOrderedByDot(versions: Versions): boolean {
 }
 
 /** The bits of the first byte that a content hash covers after the dot. Stored hashes depend on these values. */
-const hashedFlags = { tombstone: 1, logicalTime: 2, acceptance: 8, lifetime: 16 } as const
+const hashedFlags = {
+  tombstone: 1,
+  logicalTime: 2,
+  acceptance: 8,
+  lifetime: 16,
+  receipts: 32
+} as const
 
 /** Computes `Version.contentHash`. The value must be in memory. */
 export function hashContent(dot: Dot, payload: Payload): Uint8Array {
@@ -80,7 +86,8 @@ export function hashContent(dot: Dot, payload: Payload): Uint8Array {
     (payload.tombstone ? hashedFlags.tombstone : 0) |
       (logical > 0 ? hashedFlags.logicalTime : 0) |
       (payload.acceptance ? hashedFlags.acceptance : 0) |
-      (payload.lifetime ? hashedFlags.lifetime : 0)
+      (payload.lifetime ? hashedFlags.lifetime : 0) |
+      (payload.acceptance?.receipts ? hashedFlags.receipts : 0)
   )
   if (payload.lifetime) encodeLifetime(writer, payload.lifetime)
   if (payload.acceptance) encodeAcceptance(writer, payload.acceptance)
@@ -140,11 +147,12 @@ export function liveVersions(versions: Versions, nowMs: number): Versions {
 /**
  * Returns the time at which the version was deleted or expires, which is infinite if neither applies. A timestamp in the
  * future delays the result. Otherwise the version could be collected here and still beat the next write on the replicas
- * that hold it.
+ * that hold it. So do its receipts, or a repeated command would find no trace of its first attempt.
  */
-export function deadSinceMs({ tombstone, timeMs, expiresAtMs, lifetime }: Version): number {
+export function deadSinceMs(version: Version): number {
+  const { tombstone, timeMs, expiresAtMs, lifetime, acceptance } = version
   if (lifetime !== undefined || (!tombstone && expiresAtMs === 0)) return Infinity
-  return Math.max(Math.floor(timeMs), expiresAtMs)
+  return Math.max(Math.floor(timeMs), expiresAtMs, acceptance?.receipts?.keepUntilMs ?? 0)
 }
 
 /** Returns the time since `deadSinceMs`, which is negative before it. */

@@ -25,6 +25,7 @@ const order = [
   'server/paxos',
   'server/quorum',
   'server/replica',
+  'server/health',
   'server/peers',
   'server/cluster',
   'server/process',
@@ -86,7 +87,7 @@ function forbiddenImports(files: RegExp, isForbidden: (target: string) => boolea
 }
 
 const frontEnds = /^(dashboard|server\/(http|redis|gateway|supervisor))\//
-const dynamoCore = /^(ring|storage|repair|server\/(quorum|paxos|replica|peers|data))\//
+const dynamoCore = /^(ring|storage|repair|server\/(quorum|paxos|replica|health|peers|data))\//
 const services = /^(backup|server\/(admin|status|membership|watch|cluster))\//
 
 /**

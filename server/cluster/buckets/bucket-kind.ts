@@ -30,12 +30,13 @@ export const bucketKind: RecordKind<BucketRecord> = {
 }
 
 function messageOf(record: BucketRecord): schema.Bucket {
-  const { generation, properties, lastChanges, aborts = 0, transition } = record
+  const { generation, properties, lastChanges, aborts = 0, horizonMs = 0, transition } = record
   const proposal = transition?.proposal
   const message = create(schema.BucketSchema, {
     generation: BigInt(generation),
     type: properties.type,
     aborts: BigInt(aborts),
+    horizonMs: BigInt(horizonMs),
     ...(transition && { promise: transition.promise }),
     ...(proposal && { proposedBy: proposal.ballot, proposed: messageOf(proposal.outcome) })
   })
@@ -61,7 +62,14 @@ function decidedPartOf(message: schema.Bucket, bucket: string): BucketRecord {
   // The validation below refuses what this cast lets through.
   const properties = normalizedProperties({ type: message.type, ...values } as BucketProperties)
   const [generation, aborts] = [Number(message.generation), Number(message.aborts)]
-  const record = { generation, properties, lastChanges, ...(aborts > 0 && { aborts }) }
+  const horizonMs = Number(message.horizonMs)
+  const record = {
+    generation,
+    properties,
+    lastChanges,
+    ...(aborts > 0 && { aborts }),
+    ...(horizonMs > 0 && { horizonMs })
+  }
   validateBucketRecord(bucket, record)
   return record
 }

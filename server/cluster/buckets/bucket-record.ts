@@ -1,5 +1,5 @@
 import { DecodeError } from '../../../core/errors.ts'
-import { keyBytesCeiling, membersMax } from '../../../core/limits.ts'
+import { clockSkewMsMax, keyBytesCeiling, membersMax } from '../../../core/limits.ts'
 import { isMemberId, nextVersion } from '../../../ring/member.ts'
 import { type QuorumSpec, quorumNames } from '../../../ring/replication.ts'
 import {
@@ -52,6 +52,8 @@ export interface BucketRecord {
   readonly lastChanges: { readonly [Name in SettingName]?: SettingChange }
   /** The number of transitions that were decided against in this generation. Absent means 0. */
   readonly aborts?: number
+  /** A command whose id is not after this time may have been applied in an earlier generation. Absent means 0. */
+  readonly horizonMs?: number
   readonly transition?: Transition<BucketRecord>
 }
 
@@ -115,14 +117,16 @@ export function droppedRecord({ generation }: BucketRecord): BucketRecord {
   return recordOf({ number: nextVersion(generation), type: 'siblings' })
 }
 
+/** Gives the record of the next generation its horizon. The generation `ended` takes no more writes at `nowMs`, the cluster's time. */
+export function withHorizon(next: BucketRecord, ended: BucketRecord, nowMs: number): BucketRecord {
+  // A proposer takes an id that is a little ahead of its clock, and its clock may be a little ahead of this node's.
+  const mayHaveLaterIds = ended.properties.type === 'consistent' || (ended.horizonMs ?? 0) > nowMs
+  return { ...next, horizonMs: nowMs + (mayHaveLaterIds ? 2 * clockSkewMsMax : 0) }
+}
+
 /** Returns the record that ends a transition and keeps the generation. */
-export function abortedRecord({
-  generation,
-  properties,
-  lastChanges,
-  aborts = 0
-}: BucketRecord): BucketRecord {
-  return { generation, properties, lastChanges, aborts: nextVersion(aborts) }
+export function abortedRecord({ transition: _, ...decided }: BucketRecord): BucketRecord {
+  return { ...decided, aborts: nextVersion(decided.aborts ?? 0) }
 }
 
 /**
@@ -137,8 +141,10 @@ export function mergeBucketRecords(a: BucketRecord, b: BucketRecord): BucketReco
   // From here on, `a` has seen at least as many aborts. If it has seen more, the transition of `b` is over.
   if ((b.aborts ?? 0) > (a.aborts ?? 0)) return mergeBucketRecords(b, a)
   let merged = a
+  if (b.horizonMs !== undefined && b.horizonMs > (a.horizonMs ?? 0))
+    merged = { ...merged, horizonMs: b.horizonMs }
   if (b.transition !== undefined && a.aborts === b.aborts) {
-    merged = { ...a, transition: mergeTransitions(a.transition ?? b.transition, b.transition) }
+    merged = { ...merged, transition: mergeTransitions(a.transition ?? b.transition, b.transition) }
   }
   for (const name of settingNames) {
     if (!hasLaterChange(b, a, name)) continue
@@ -175,6 +181,7 @@ export function validateBucketRecord(name: string, record: BucketRecord): void {
   }
   if (!Number.isSafeInteger(generation)) refuse(`its generation, ${generation}, is too large`)
   if (!Number.isSafeInteger(record.aborts ?? 0)) refuse('its number of aborts is too large')
+  if (!Number.isSafeInteger(record.horizonMs ?? 0)) refuse('its horizon is too large')
   for (const { version, writer } of Object.values(lastChanges)) {
     if (!Number.isSafeInteger(version)) refuse(`its version, ${version}, is too large`)
     if (!isMemberId(writer)) refuse(`its writer, ${JSON.stringify(writer)}, is not a member id`)

@@ -4,6 +4,7 @@ import type { RequestOptions, Started, TouchRequest } from '../../data/data-requ
 import { extendSocketTimeout } from '../connections/socket-timeout.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { getSchema, incrementSchema, putSchema } from '../schemas/keys.ts'
+import { idempotencyKeyOf } from './idempotency-key.ts'
 import { conditionsOf } from './preconditions.ts'
 
 /** The validated query of a data request. */
@@ -35,9 +36,11 @@ export function optionsOf(call: HttpCall, query: DataQuery): Started<RequestOpti
 
 /** Reads the options that all writes share. Each kind of write adds its own fields to this one record. */
 export function writeRequestOf(call: HttpCall, query: DataQuery): TouchRequest {
+  const { headers } = call.request
   return Object.assign(optionsOf(call, query), {
     ttlSeconds: query.ttl,
-    conditions: conditionsOf(call.request.headers)
+    conditions: conditionsOf(headers),
+    idempotencyKey: idempotencyKeyOf(call, headers['idempotency-key']?.toString())
   })
 }
 

@@ -10,6 +10,7 @@ import { joinBatch, requestsPerTick } from '../../gateway/tick-batching.ts'
 import type { FairShare } from '../../process/fair-share.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { App } from '../http-context.ts'
+import { idempotencyKeyOf } from '../kv/idempotency-key.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
 import { readResult } from '../kv/read-result.ts'
 import { optionsOf } from '../kv/request-options.ts'
@@ -185,12 +186,17 @@ class BatchRun {
     const { op, ifMatch, ifNoneMatch } = operation
     if (operation.by !== undefined && op !== 'increment')
       throw badBody(`a ${op} takes no by: use an increment`)
+    if (operation.idempotencyKey !== undefined && (op === 'get' || op === 'set')) {
+      const message = `a ${op} is safe to repeat, and takes no idempotencyKey: leave it out`
+      throw new AnnealError('idempotency_unsupported', message)
+    }
     const hasConditions = ifMatch !== undefined || ifNoneMatch !== undefined
     const options = {
       ...shared,
       conditions: hasConditions ? { ifMatch, ifNoneMatch } : undefined,
       context: contextOf(operation),
-      asState: operation.state
+      asState: operation.state,
+      idempotencyKey: idempotencyKeyOf(this.#call, operation.idempotencyKey)
     }
     switch (op) {
       case 'get':
@@ -327,7 +333,7 @@ function strayFieldOf(
   operation: BatchOperation,
   own: readonly (keyof BatchOperation)[]
 ): string | undefined {
-  const allowed: readonly string[] = ['op', 'bucket', 'key', ...own]
+  const allowed: readonly string[] = ['op', 'bucket', 'key', 'idempotencyKey', ...own]
   return Object.keys(operation).find((field) => !allowed.includes(field))
 }
 

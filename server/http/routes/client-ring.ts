@@ -7,7 +7,8 @@ const member = Type.Object({
   id: anyText,
   http: text('The advertised address, as host:port'),
   shared: Type.Optional(text('The address that the processes of its host share, if it is another')),
-  region: anyText
+  region: anyText,
+  slow: Type.Optional(Type.Literal(true, { description: 'Clients should prefer other members' }))
 })
 const ring = Type.Object({
   version: text('Send it as X-Ring-Version; a response has that header if the ring has changed'),

@@ -14,7 +14,9 @@ const plain = (description: string) => ({
 const querystring = Type.Object({
   verbose: Type.Optional(Type.Unknown({ description: 'With any value: list the checks' })),
   quorum: Type.Optional(
-    Type.Unknown({ description: 'With any value: a node that is cut off or has left is not ready' })
+    Type.Unknown({
+      description: 'With any value: a node that is slow, is cut off or has left is not ready'
+    })
   )
 })
 /** The headers that identify the node. They let a client check an address before it sends an access token or data. */
@@ -59,6 +61,8 @@ export function registerHealthRoutes(
       const ok = health.isMember() && !health.isCutOff()
       const detail = ok ? 'reachable' : 'this node is cut off from most replicas, or is no member'
       checks.push({ name: 'quorum', ok, detail })
+      const slowness = health.slowness()
+      if (slowness !== null) checks.push({ name: 'speed', ok: false, detail: slowness })
     }
     const id = health.clusterId()
     if (id !== null) reply.header('X-Cluster-Id', id)

@@ -11,7 +11,14 @@ import {
   yesOrNo
 } from '../../../core/schema-parts.ts'
 import { bucketTypes } from '../../../storage/rows/stored-bucket.ts'
-import { dataErrors, dataQuery, int64Amount, smallAmount, ttlSchema } from './data.ts'
+import {
+  dataErrors,
+  dataQuery,
+  idempotencyKeySchema,
+  int64Amount,
+  smallAmount,
+  ttlSchema
+} from './data.ts'
 
 const givenSibling = Type.Object(
   {
@@ -49,6 +56,7 @@ const batchOperation = Type.Object(
       ttl: nullable(ttlSchema),
       ifMatch: etags('If-Match'),
       ifNoneMatch: etags('If-None-Match'),
+      idempotencyKey: idempotencyKeySchema,
       by: Type.Union([smallAmount, int64Amount]),
       siblings: Type.Array(givenSibling, { maxItems: siblingsCeiling }),
       ops: Type.Array(Type.Unknown(), { description: 'For a patch: as in PATCH' }),

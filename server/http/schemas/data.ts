@@ -42,6 +42,17 @@ export const ttlSchema = Type.Integer({
   description: 'Seconds until the value expires; 0: never, even if the bucket has a ttl'
 })
 
+/** A UUID of version 7 (RFC 9562). */
+export const uuidV7Pattern =
+  '^[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-7[0-9a-fA-F]{3}-[89abAB][0-9a-fA-F]{3}-[0-9a-fA-F]{12}$'
+
+export const idempotencyKeySchema = Type.String({
+  pattern: uuidV7Pattern,
+  'x-takes': 'a UUID of version 7',
+  description:
+    'In a consistent bucket: a UUID of version 7. All requests with it together take effect once, and get the same response'
+})
+
 export const smallAmount = Type.Integer({
   minimum: Number.MIN_SAFE_INTEGER,
   maximum: Number.MAX_SAFE_INTEGER,

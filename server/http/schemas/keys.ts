@@ -12,7 +12,15 @@ import {
   problems,
   text
 } from '../../../core/schema-parts.ts'
-import { dataQuery, int64Amount, keyParams, quorumErrors, smallAmount, ttlSchema } from './data.ts'
+import {
+  dataQuery,
+  idempotencyKeySchema,
+  int64Amount,
+  keyParams,
+  quorumErrors,
+  smallAmount,
+  ttlSchema
+} from './data.ts'
 
 export const keyPath = '/kv/:bucket/:key'
 
@@ -30,7 +38,10 @@ const writeConditions = {
   'If-None-Match': text(
     'Excludes no other writer, except in a consistent bucket. *: 412 if the key has a value'
   ),
-  Prefer: text('handling=strict: 409 for If-None-Match, unless the bucket is consistent'),
+  'Idempotency-Key': idempotencyKeySchema,
+  Prefer: text(
+    'handling=strict: 409 for If-None-Match, unless the bucket is consistent. first-attempt: no request has had this Idempotency-Key, so any bucket may serve it'
+  ),
   'If-Unmodified-Since': text('412 if the value is newer, in whole seconds')
 }
 
@@ -79,7 +90,18 @@ const siblings = {
 }
 
 const keyErrors = [...quorumErrors, 'bad_context', 'precondition_failed', 'bucket_dropped'] as const
-const writeErrors = [...keyErrors, 'too_many_siblings', 'disk_full', 'quota_exceeded'] as const
+const idempotencyErrors = [
+  'idempotency_unsupported',
+  'idempotency_key_expired',
+  'idempotency_key_reused'
+] as const
+const writeErrors = [
+  ...keyErrors,
+  ...idempotencyErrors,
+  'too_many_siblings',
+  'disk_full',
+  'quota_exceeded'
+] as const
 
 const getResponses = {
   200: oneValue,
@@ -202,6 +224,7 @@ const newNumber = {
 }
 const commandErrors = [
   ...quorumErrors,
+  ...idempotencyErrors,
   'precondition_failed',
   'bucket_dropped',
   'disk_full',

@@ -1,4 +1,4 @@
-import { Counter, Gauge, Registry } from 'prom-client'
+import { Counter, Gauge, Histogram, Registry } from 'prom-client'
 import { type ErrorCode, errorCodes } from '../../../core/errors.ts'
 import { readRepairOutcomes } from '../../../repair/read-repair.ts'
 import type { Config } from '../../config/schema.ts'
@@ -28,6 +28,12 @@ export class NodeMetrics {
   readonly batches = this.#counter('anneal_storage_batches_total', 'Batches written')
   readonly batchOperations = this.#counter('anneal_storage_batch_operations_total', 'Rows written')
   readonly batchBytes = this.#counter('anneal_storage_batch_bytes_total', 'Bytes written')
+  readonly syncs = new Histogram({
+    name: 'anneal_storage_sync_seconds',
+    help: 'The time in which a batch is written and synced',
+    buckets: [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10],
+    registers: [this.registry]
+  })
   readonly damagedRows = this.#counter('anneal_storage_damaged_rows_total', 'Damaged rows found')
   readonly unreadableSlices = this.#counter(
     'anneal_storage_unreadable_slices_total',

@@ -33,6 +33,8 @@ export interface ReplicaView {
   /** See `Ballots.acceptedLossIn`. */
   readonly acceptedLoss: readonly string[] | null
   readonly isAvailable: (id: string) => boolean
+  /** See `Health.isWithinReach`. */
+  readonly isWithinReach: (id: string) => boolean
   /** The latest answer of each peer. */
   readonly heard: ReadonlyMap<string, PeerBallots>
   /** The peers whose rows this node has received, with their answers from before the session. */
@@ -104,11 +106,12 @@ export function isInLostMajority({ selfId, ring, partition, row, heard }: Replic
 }
 
 /**
- * Rule 11, apart from its wait: this node's disk is intact, and the intact replicas that are up are too few for rule 10. Every
- * replica that is up has told its promise and its evidence, and a majority has stored this node's start counter.
+ * Rule 11, apart from its wait: this node's disk is intact, and the intact replicas within reach are too few for rule 10. Every
+ * replica within reach has told its promise and its evidence, and a majority has stored this node's start counter.
  */
 export function mayVoteOnTrust(view: ReplicaView): boolean {
-  const { selfId, ring, partition, row, heard, isAvailable } = view
+  const { selfId, ring, partition, row, heard } = view
+  const isAvailable = (id: string) => view.isAvailable(id) && view.isWithinReach(id)
   const sources = new Map([...heard].filter(([id, theirs]) => isAvailable(id) && !theirs.isDamaged))
   return (
     row.disk === 'sound' &&

@@ -22,6 +22,8 @@ export interface PartitionCatchUpOptions {
   readonly standings: Pick<Standings, 'may'>
   /** Whether the node is this one, or a peer that is up and not stopping. */
   readonly isAvailable: (id: string) => boolean
+  /** See `Health.isWithinReach`. A slow replica is still a source, but this one does not wait for it. */
+  readonly isWithinReach: (id: string) => boolean
   readonly declaredDead: () => ReadonlySet<string>
   /** Called, with the promise, when a partition goes on although it may have lost confirmed writes. */
   readonly onLoss: (promise: number) => void
@@ -192,7 +194,7 @@ export class PartitionCatchUp {
 
   /** Returns what this replica knows now. The answers from before a peer's latest start do not count (rule 12). */
   #viewOf(attempt: CatchUpAttempt): ReplicaView {
-    const { selfId, ballots, isAvailable, declaredDead } = this.#options
+    const { selfId, ballots, isAvailable, isWithinReach, declaredDead } = this.#options
     const { partition } = this
     const ofLatestStart = (answers: ReplicaView['heard']) =>
       new Map(answers.entries().filter(([peer, { start }]) => start >= ballots.starts.of(peer)))
@@ -208,6 +210,7 @@ export class PartitionCatchUp {
       declaredDead: declaredDead(),
       acceptedLoss: ballots.acceptedLossIn(partition),
       isAvailable,
+      isWithinReach,
       heard,
       caughtUp: ofLatestStart(attempt.caughtUp)
     }

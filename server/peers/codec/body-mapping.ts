@@ -57,6 +57,9 @@ export function fromGenerated(body: GeneratedBody): Request | Response {
       }
     case 'coordinated':
       return { ...body, expiresAtMs: toSafeInteger(body.expiresAtMs) }
+    case 'vote':
+      checkClock(body.timeMs)
+      return body
     case 'failure':
       return { ...body, code: failureCodes.find((code) => code === body.code) ?? 'internal' }
     default:

@@ -91,7 +91,9 @@ export type NodeStatusReply = Body<'nodeStatus'>
 export type Progress = Body<'progress'>
 
 export type Receiver = Plain<schema.Relay_Receiver>
+/** What a node tells its peers about its speed in every heartbeat. */
+export type Speed = Plain<schema.Speed>
 export type ListedKey = Plain<schema.ListedKey>
 
 /** The state that a node announces in every heartbeat. */
-export type NodeCondition = Omit<Ping, 'kind' | 'tableDigest' | 'alert' | 'silent'>
+export type NodeCondition = Omit<Ping, 'kind' | 'tableDigest' | 'alert' | 'silent' | 'speed'>

@@ -15,7 +15,9 @@ import { receiversMax, requestFor } from './relay-protocol.ts'
 interface RelaysOptions {
   readonly selfId: string
   readonly cluster: Pick<ClusterState, 'ring' | 'regionOf' | 'isFar'>
-  readonly peers: Pick<Peers, 'request' | 'isUp' | 'isStopping' | 'roundTripTo'>
+  readonly peers: Pick<Peers, 'request' | 'isUp' | 'roundTripTo'>
+  /** Whether the node is in the best state. See `Health`. */
+  readonly isHealthy: (id: string) => boolean
   readonly clock: Clock
   readonly timers: Timers
   readonly batchMs: number
@@ -210,12 +212,12 @@ export class Relays {
    * Returns undefined if the object must go to each receiver directly.
    */
   #chooseRelay(receivers: readonly Receiver[], candidates: readonly string[]): string | undefined {
-    const { peers, clock } = this.#options
+    const { peers, clock, isHealthy } = this.#options
     if (receivers.length < 2 || receivers.length > receiversMax) return undefined
     // During a change, a new replica may also be a fallback. A relay takes each node once.
     if (new Set(receivers.map(({ node }) => node)).size < receivers.length) return undefined
     const isPreferred = (id: string) =>
-      (this.#avoided.get(id) ?? 0) <= clock.monotonic() && !peers.isStopping(id)
+      (this.#avoided.get(id) ?? 0) <= clock.monotonic() && isHealthy(id)
     const { place } = membersOf(this.#options)
     return counterpart(candidates, place, (id) => peers.isUp(id), isPreferred)
   }

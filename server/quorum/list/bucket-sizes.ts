@@ -32,13 +32,14 @@ export async function sumBucketSizes(
   names: NameRange,
   isLacking: IsLacking
 ): Promise<BucketSizes> {
-  const { cluster, isRunning, slowPeers } = context
+  const { cluster, isRunning, health } = context
   const { ring } = cluster
   const failed = new Set<string>()
   /** For each partition that is not counted yet, the replicas that were not asked. */
   const spares = new Map<number, string[]>()
   for (const partition of allPartitions(ring)) {
-    const costOf = (id: string) => 2 * Number(slowPeers.has(id)) + Number(isLacking(id, partition))
+    const costOf = (id: string) =>
+      2 * Number(!health.isWithinReach(id)) + Number(isLacking(id, partition))
     const running = ring.replicas(partition).filter(isRunning)
     spares.set(
       partition,
@@ -106,7 +107,7 @@ async function askNode(
   { from, to }: NameRange,
   partitions: readonly number[]
 ): Promise<BucketsCounted | null> {
-  const { selfId, peers, slowPeers } = context
+  const { selfId, peers } = context
   const request = {
     kind: 'countBuckets',
     from,
@@ -120,7 +121,6 @@ async function askNode(
       return null
     })
   const outcome = await peers.ask(id, 'bulk', request, patienceMs + peers.roundTripTo(id).boundMs)
-  if (outcome.kind === 'noResponse') slowPeers.add(id)
   if (outcome.kind !== 'bucketsCounted') return null
   return outcome.next.length === 0 || compareBytes(outcome.next, from) > 0 ? outcome : null
 }

@@ -178,7 +178,6 @@ export class ListingRound {
     }
     this.#afterPatience([...targets.keys()], () => {
       this.#holders = 'late'
-      for (const holder of this.#pendingHolders) this.#context.slowPeers.add(holder)
       if (this.#pendingHolders.size > 0) this.#poll()
     })
   }

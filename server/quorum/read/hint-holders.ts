@@ -70,10 +70,10 @@ const slowHolderPatienceMs = 10
 
 /** How long a request with `leftMs` left waits for a holder before it asks other nodes. */
 export function patienceMsFor(
-  { slowPeers, peers }: CoordinatorContext,
+  { health, peers }: CoordinatorContext,
   holder: string,
   leftMs: number
 ): number {
   const usualMs = holderPatienceMs + peers.roundTripTo(holder).boundMs
-  return Math.min(slowPeers.has(holder) ? slowHolderPatienceMs : usualMs, leftMs / 4)
+  return Math.min(health.isWithinReach(holder) ? usualMs : slowHolderPatienceMs, leftMs / 4)
 }

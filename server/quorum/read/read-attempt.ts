@@ -75,7 +75,7 @@ interface DecisionListener {
 }
 
 /** The order in which a read asks replicas. Pending hints cost one more round trip. */
-const costs = { self: 0, batched: 1, near: 2, nearHinted: 3, far: 4, farHinted: 5, down: 6 }
+const costs = { self: 0, batched: 1, near: 2, nearHinted: 3, far: 4, farHinted: 5, sick: 6 }
 const never = Infinity
 const memoryRecheckMs = 250
 
@@ -92,12 +92,13 @@ export function planReads(context: CoordinatorContext, first: KeyRead): ReadPlan
 
 /** A peer that gets a message in this tick anyway comes early, because a message costs more than several reads in it. */
 function fastestFirst(
-  { selfId, regionOf, peers, isRunning }: CoordinatorContext,
+  { selfId, regionOf, peers, health }: CoordinatorContext,
   replicas: readonly string[],
   hintHolders: HintHolders
 ): string[] {
   const costOf = (replica: string) => {
-    if (!isRunning(replica)) return costs.down
+    if (replica !== selfId && !health.isWithinReach(replica))
+      return costs.sick + health.rankOf(replica)
     const isNear = regionOf(replica) === regionOf(selfId)
     if (hintHolders.has(replica)) return isNear ? costs.nearHinted : costs.farHinted
     if (replica === selfId) return costs.self
@@ -328,11 +329,8 @@ export class ReadAttempt {
   }
 
   #bypass(holder: string): void {
-    const { slowPeers } = this.#context
     if (this.#phase !== 'open' || this.deadline.leftMs === 0) return
-    this.#apply((machine) => {
-      if (machine.bypass(holder) && !slowPeers.has(holder)) slowPeers.add(holder)
-    })
+    this.#apply((machine) => machine.bypass(holder))
   }
 
   /** Starts the wait for slow replicas whenever the machine has asked a further one. */
@@ -341,7 +339,7 @@ export class ReadAttempt {
     if (machine.asked === this.#askedReplicas) return
     this.#askedReplicas = machine.asked
     if (this.#speculateAtMs !== never) return
-    const delayMs = this.#reader.speculationDelayMs(machine.replicasWith('awaited'))
+    const delayMs = this.#reader.speculationDelayMs(this.read.key, machine.replicasWith('awaited'))
     this.#speculateAtMs = this.#context.clock.monotonic() + delayMs
     this.#setAlarm()
   }

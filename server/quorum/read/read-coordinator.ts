@@ -145,7 +145,7 @@ export class ReadCoordinator {
 
 /** Returns the replica of this region that should coordinate a read, or null if this node should. */
 function chooseReplica(context: CoordinatorContext, key: ObjectKey): string | null {
-  const { selfId, cluster, peers, slowPeers, hintStore } = context
+  const { selfId, cluster, peers, health, hintStore } = context
   const replicas = context.replicasOf(key)
   if (replicas.includes(selfId)) return null
   // The replica may be cut off from a holder of hints that this node can reach.
@@ -154,8 +154,8 @@ function chooseReplica(context: CoordinatorContext, key: ObjectKey): string | nu
     hintStore.places.periodOf(id, partition) !== null ||
     peers.reportedHintHolders(id, partition).length > 0
   if (replicas.some(hasHints)) return null
-  const isFit = (id: string) => peers.isUp(id) && !cluster.isFar(id) && !slowPeers.has(id)
-  return preferredFirst(context, replicas.filter(isFit))[0] ?? null
+  const near = replicas.filter((id) => health.isWithinReach(id) && !cluster.isFar(id))
+  return preferredFirst(context, near)[0] ?? null
 }
 
 /**
@@ -163,7 +163,7 @@ function chooseReplica(context: CoordinatorContext, key: ObjectKey): string | nu
  * it may be cut off from replicas that this node can reach. See docs/decisions/0099-forwarding.md.
  */
 async function forwardRead(
-  { peers, slowPeers, clock, deadlines }: CoordinatorContext,
+  { peers, health, forwardingTimes, clock, deadlines }: CoordinatorContext,
   replica: string,
   { key, terms, request }: KeyRead
 ): Promise<KeyReadResult | null> {
@@ -181,14 +181,16 @@ async function forwardRead(
   peers.noteClient()
   const reading = peers.ask(replica, 'small', body, timeoutMs, { trace }).then((outcome) => {
     // Late answers count too. Otherwise the estimate could not follow a rising load.
-    if (outcome.kind === 'readCoordinated') slowPeers.reading.observe(clock.monotonic() - sentMs)
+    if (outcome.kind === 'readCoordinated' && health.isWithinReach(replica))
+      forwardingTimes.reads.observe(clock.monotonic() - sentMs)
     return outcome
   })
-  const patienceMs = Math.min(timeoutMs / 3, Math.max(patienceMsMin, 2 * slowPeers.reading.boundMs))
+  const patienceMs = Math.min(
+    timeoutMs / 3,
+    Math.max(patienceMsMin, 2 * forwardingTimes.reads.boundMs)
+  )
   noteWait(trace, replica)
   const outcome = await withTimeLimit(deadlines, patienceMs, reading)
-  // A replica is not slow if the request had no time left for it.
-  if (outcome === tooLate && timeoutMs > 0) slowPeers.add(replica)
   if (outcome === tooLate || outcome.kind !== 'readCoordinated' || outcome.isSloppy) return null
   const { object, answered, asked, hinted, isSloppy } = outcome
   const versions = object.length === 0 ? [] : tryDecode(() => decodeForeignObject(object))

@@ -1,6 +1,7 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError, logIfBug, tryDecode } from '../../../core/errors.ts'
 import { LatencyHistogram } from '../../../core/latency-histogram.ts'
+import { getOrCreate } from '../../../core/maps.ts'
 import { type Trace, traceDisk } from '../../../core/trace.ts'
 import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import { DamagedRowError } from '../../../storage/rows/damage.ts'
@@ -38,25 +39,54 @@ const latencyWindow = 2048
 const percentileEvery = 32
 const absent: VersionsAnswer = { kind: 'versions', versions: [], objectHash: hashObject([]) }
 
-/** Reads a key from one node, local or remote, and measures how long the peers in this region take. */
-export class ReplicaReader {
-  readonly latency = new LatencyHistogram()
-  readonly #context: CoordinatorContext
+/** How long the latest reads from one peer have taken. */
+class PeerLatency {
+  readonly histogram = new LatencyHistogram()
+  /** Few of these reads have taken longer. */
+  slowMs = 0
   #replies = 0
-  #slowMs = 0
+
+  observe(durationMs: number): void {
+    if (this.#replies++ % latencyWindow === 0) this.histogram.reset()
+    this.histogram.observe(durationMs)
+    if (this.#replies < percentileEvery || this.#replies % percentileEvery === 0) {
+      this.slowMs = this.histogram.percentileMs(speculationPercentile)
+    }
+  }
+}
+
+/** Reads a key from one node, local or remote, and measures how long each peer in this region takes. */
+export class ReplicaReader {
+  readonly #context: CoordinatorContext
+  readonly #latencies = new Map<string, PeerLatency>()
 
   constructor(context: CoordinatorContext) {
     this.#context = context
   }
 
-  /** How long a read waits for these replicas before it asks one more. */
-  speculationDelayMs(asked: readonly string[]): number {
-    const { peers, cluster } = this.#context
+  /** How long the latest reads from the peers in this region have taken. */
+  get latency(): LatencyHistogram {
+    const all = new LatencyHistogram()
+    for (const { histogram } of this.#latencies.values()) all.add(histogram)
+    return all
+  }
+
+  /**
+   * How long a read waits for the replicas that it has asked, before it asks one more. That follows the fastest replica of the
+   * key. Otherwise the answers of a slow replica would raise the delay until no read passes it by.
+   */
+  speculationDelayMs(key: ObjectKey, asked: readonly string[]): number {
+    const { peers, cluster, replicasOf } = this.#context
     let farMs = 0
     for (const id of asked) {
       if (cluster.isFar(id)) farMs = Math.max(farMs, peers.roundTripTo(id).boundMs)
     }
-    return farMs + Math.min(speculationMaxMs, Math.max(speculationMinMs, this.#slowMs * 2))
+    let fastestMs: number | null = null
+    for (const id of replicasOf(key)) {
+      const slowMs = this.#latencies.get(id)?.slowMs
+      if (slowMs !== undefined) fastestMs = Math.min(fastestMs ?? slowMs, slowMs)
+    }
+    return farMs + Math.min(speculationMaxMs, Math.max(speculationMinMs, 2 * (fastestMs ?? 0)))
   }
 
   /** Reads from this node. It answers at once from the cache, and otherwise waits for the disk without a limit. It never fails. */
@@ -93,19 +123,14 @@ export class ReplicaReader {
     } as const
     const onOutcome = (outcome: Outcome) => {
       const isUsual = outcome.kind === 'readReply' && !isLarge && !cluster.isFar(node)
-      if (isUsual) this.#observe(clock.monotonic() - sentMs)
+      if (isUsual)
+        getOrCreate(this.#latencies, node, () => new PeerLatency()).observe(
+          clock.monotonic() - sentMs
+        )
       onAnswer(toAnswer(outcome, own))
     }
     // A large object would block the small channel.
     peers.request(node, isLarge ? 'bulk' : 'small', request, leftMs, onOutcome, { trace })
-  }
-
-  #observe(durationMs: number): void {
-    if (this.#replies++ % latencyWindow === 0) this.latency.reset()
-    this.latency.observe(durationMs)
-    if (this.#replies < percentileEvery || this.#replies % percentileEvery === 0) {
-      this.#slowMs = this.latency.percentileMs(speculationPercentile)
-    }
   }
 
   #ownRow({ key, reservedBytes }: NodeRead): NodeAnswer {

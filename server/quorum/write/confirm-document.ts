@@ -27,8 +27,8 @@ const uncrowdedMax = 32
 
 /** Whether a read from all replicas finds every copy of the key: no hint and no former replica can hold another. */
 export function canReadAllCopies(context: CoordinatorContext, key: ObjectKey): boolean {
-  const { cluster, replicasOf, partitionOf, isRunning } = context
-  if (cluster.ring.phase !== 'settled' || !replicasOf(key).every(isRunning)) return false
+  const { cluster, replicasOf, partitionOf, health } = context
+  if (cluster.ring.phase !== 'settled' || !replicasOf(key).every(health.isWithinReach)) return false
   return !mayHaveHints(context, partitionOf(key), 'crdt')
 }
 
@@ -78,10 +78,10 @@ export async function confirmDocument(
 
 /**
  * The number of replicas to read. Two disks expose one that has gone back. If this node has forgotten its last write of the
- * key, any replica may have the only copy of it, so the read includes all that are near.
+ * key, any replica may have the only copy of it, so the read includes all that are near and within reach.
  */
 function witnessesOf(
-  { store, replicasOf, isRunning, cluster }: CoordinatorContext,
+  { store, replicasOf, health, selfId, cluster }: CoordinatorContext,
   key: ObjectKey,
   held: Versions
 ): number {
@@ -92,7 +92,7 @@ function witnessesOf(
     .some((actor) => isOfIncarnation(actor, dotGenerator.incarnation))
   const near =
     hasWritten && !dotGenerator.remembers(key)
-      ? replicas.filter((id) => isRunning(id) && !cluster.isFar(id))
+      ? replicas.filter((id) => id === selfId || (health.isWithinReach(id) && !cluster.isFar(id)))
       : []
   return Math.max(Math.min(2, replicas.length), near.length)
 }

@@ -191,14 +191,11 @@ class Offers<T> {
    * `latest` has failed or is silent or, without `latest`, any coordinator has failed.
    */
   async #awaitSuccess(latest: Offer | null): Promise<Success<T> | null> {
-    const { clock, deadlines, slowPeers, selfId } = this.#context
+    const { clock, deadlines, selfId } = this.#context
     for (;;) {
       const patienceMs = (latest?.silentAtMs ?? Infinity) - clock.monotonic()
       const reply = await withTimeLimit(deadlines, patienceMs, Promise.race(this.#awaited.values()))
-      if (reply === tooLate) {
-        if (latest !== null) slowPeers.add(latest.node)
-        return null
-      }
+      if (reply === tooLate) return null
       if ('result' in reply) return reply
       this.#awaited.delete(reply.node)
       if ('thrown' in reply) throw this.#forClient(AnnealError.from(reply.thrown))
@@ -211,18 +208,18 @@ class Offers<T> {
 
   async #ask(node: string, write: KeyWrite): Promise<Reply<T>> {
     const context = this.#context
-    const { clock, slowPeers, selfId } = context
+    const { clock, health, forwardingTimes, selfId } = context
     const { kind, here, decode } = this.#step
     const { trace, deadline } = write.request
     if (node === selfId) return { node, result: await here(write) }
     // After a silent coordinator, the wait for that one is what has made the write slow.
-    const hasWaited = this.#awaited.size > 0 || slowPeers.has(String(trace?.waitedFor))
-    if (!hasWaited) noteWait(trace, node)
+    if (this.#awaited.size === 0) noteWait(trace, node)
     const sentMs = clock.monotonic()
     const outcome = await sendWrite(context, node, kind, write, this.#cancellation)
     const result = decode(outcome, node)
     if (result !== undefined) {
-      if (kind === 'coordinate') slowPeers.forwarding.observe(clock.monotonic() - sentMs)
+      if (kind === 'coordinate' && health.isWithinReach(node))
+        forwardingTimes.writes.observe(clock.monotonic() - sentMs)
       return { node, result }
     }
     if (failureReasonOf(outcome) === 'epoch')
@@ -268,20 +265,18 @@ class Offers<T> {
     return isStamp ? notStored(error) : error
   }
 
-  /** Lists the possible coordinators, best first: the healthy replicas or, if there are none, fallbacks. */
+  /** Lists the possible coordinators, best first: the replicas that take the write or, if there are none, fallbacks. */
   #candidates(): string[] {
     const context = this.#context
-    const { peers, selfId, hints, cluster, store } = context
+    const { health, selfId, hints, cluster, store } = context
     const { write, first } = this.#step
     const { key, change, terms } = write
     const kind = kindOfWrite(change)
-    const isHealthy = (id: string) =>
-      id === selfId ? mayCoordinate(context, write) : peers.accepts(id, kind)
-    let nodes = context.replicasOf(key).filter(isHealthy)
+    const accepts = (id: string) => health.accepts(id, kind)
+    const isAble = (id: string) => (id === selfId ? mayCoordinate(context, write) : accepts(id))
+    let nodes = context.replicasOf(key).filter(isAble)
     const isSloppy = terms.sloppy && mayFallbackCoordinate(cluster.ring, typeOf(key))
     if (nodes.length === 0 && isSloppy && hints !== null && change.kind !== 'stamped') {
-      const accepts = (id: string) =>
-        id === selfId ? context.accepts(kind) : peers.accepts(id, kind)
       nodes = fallbackCandidates(context, context.partitionOf(key)).filter(accepts)
     }
     const triesOf = (id: string) => this.#tries.get(id) ?? 0
@@ -298,11 +293,11 @@ class Offers<T> {
    * each try, but always leaves time for another coordinator.
    */
   #patienceMs(node: string, candidates: readonly string[]): number {
-    const { peers, cluster, slowPeers, selfId } = this.#context
+    const { peers, cluster, forwardingTimes, selfId } = this.#context
     const { change, request } = this.#step.write
     const { leftMs } = request.deadline
     const tries = sum([...this.#tries.values()])
-    const usualMs = Math.max(patienceMsMin, 2 * slowPeers.forwarding.boundMs) * 2 ** (tries - 1)
+    const usualMs = Math.max(patienceMsMin, 2 * forwardingTimes.writes.boundMs) * 2 ** (tries - 1)
     const workMs = Math.min(usualMs + bytesOfWrite(change) / peerBytesPerMsMin, leftMs / 3)
     // The node's own round trip may be the very thing that is slow.
     const alike = candidates.filter(

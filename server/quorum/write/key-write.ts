@@ -63,10 +63,11 @@ export function roleFor(
  * for a patch. A fallback writes a patch as a delta, which needs no row.
  */
 export function mayCoordinate(
-  { accepts, standings, partitionOf }: CoordinatorContext,
+  { health, selfId, standings, partitionOf }: CoordinatorContext,
   { key, change, terms }: KeyWrite
 ): boolean {
-  if (!accepts(kindOfWrite(change)) || !standings.may('coordinate', key)) return false
+  if (!health.accepts(selfId, kindOfWrite(change)) || !standings.may('coordinate', key))
+    return false
   if (change.kind === 'patch' && standings.standingOf(partitionOf(key)) === 'outside') return true
   return !terms.returnObject || standings.may('serve', key)
 }

@@ -136,12 +136,12 @@ export class WriteBatches {
 
   /** A replica reads its row and the hints for the replicas that are down. A fallback reads all hints for the key. */
   #needsOf({ write, role, room }: Turn<unknown>): Needs {
-    const { selfId, hints, hintStore, peers, replicasOf } = this.#context
+    const { selfId, hints, hintStore, health, replicasOf } = this.#context
     const { key, change } = write
     if (room === null) return { row: true }
     const values = (row: Row) => room.noteHeld(row.versions)
     if (hints === null) return { row: true, values }
-    const isDown = (id: string) => id !== selfId && !peers.accepts(id, kindOfWrite(change))
+    const isDown = (id: string) => id !== selfId && !health.accepts(id, kindOfWrite(change))
     const targets = () =>
       role === 'fallback'
         ? [...hintStore.targets, ...replicasOf(key)]
@@ -182,14 +182,14 @@ class BatchRouter {
   routeOf({ key, change, terms }: KeyWrite): WriteRoute {
     if (this.#shared !== null) return this.#shared
     const context = this.#context
-    const { selfId, peers, hints, isRunning } = context
+    const { selfId, health, hints, isRunning } = context
     const { role } = this
     const { ring } = context.cluster
     const partition = context.partitionOf(key)
     const replicas = ring.replicas(partition)
     const quorum = resolveQuorum(context, 'w', terms.w, partition, terms.localRegion)
     const kind = kindOfWrite(change)
-    const acceptsWrites = (id: string) => id === selfId || peers.accepts(id, kind)
+    const acceptsWrites = (id: string) => id === selfId || health.accepts(id, kind)
     let handoff: FallbackPlan | null = null
     if (hints !== null && (role === 'fallback' || !replicas.every(acceptsWrites))) {
       const unused = terms.sloppy ? Fallbacks.of(context, partition, acceptsWrites) : null

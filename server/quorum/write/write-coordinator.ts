@@ -97,16 +97,18 @@ export class WriteCoordinator {
       const wanted = request.stillWanted?.() ?? deadline.startedMs
       const wantedMs = typeof wanted === 'number' ? wanted : await wanted
       const write = { key, change, terms, request, wantedMs }
-      const wasFit = this.#isFit(write)
+      const couldCoordinate = this.#canCoordinate(write)
       try {
-        return await (wasFit ? this.#coordinate(write) : forwardWrite(context, write, this.#here))
+        return await (couldCoordinate
+          ? this.#coordinate(write)
+          : forwardWrite(context, write, this.#here))
       } catch (thrown) {
         // A write that has stored nothing gets a second attempt if a process pause has delayed it, or if this node has become
-        // unfit meanwhile. Its client is usually still waiting, which the next attempt checks again.
+        // unable to coordinate it. Its client is usually still waiting, which the next attempt checks again.
         if (attempt === attemptsMax || !isRefusal(thrown) || deadline.leftMs === 0) throw thrown
         const wasDelayed = AnnealError.from(thrown).code === 'overloaded'
-        const hasBecomeUnfit = wasFit && !this.#isFit(write)
-        if (!wasDelayed && !hasBecomeUnfit) throw thrown
+        const hasBecomeUnable = couldCoordinate && !this.#canCoordinate(write)
+        if (!wasDelayed && !hasBecomeUnable) throw thrown
       }
     }
   }
@@ -133,7 +135,7 @@ export class WriteCoordinator {
   }
 
   /** Whether this node is a replica, may coordinate the write, and has a disk that keeps up. */
-  #isFit(write: KeyWrite): boolean {
+  #canCoordinate(write: KeyWrite): boolean {
     const context = this.#context
     const isReplica = roleFor(context, write.key) === 'replica'
     return isReplica && context.store.hasRoom && mayCoordinate(context, write)

@@ -101,7 +101,7 @@ export class WriteReplication {
   }
 
   #newAttempt(route: WriteRoute, ownCopy: WriteSetup['ownCopy']): Attempt {
-    const { selfId, cluster, peers, partitionOf } = this.#context
+    const { selfId, cluster, health, partitionOf } = this.#context
     const { ring, replicas, quorum, handoff } = route
     const filling = ring.filling === null ? [] : ring.pending(partitionOf(this.#key))
     const machine = new QuorumWrite({
@@ -110,7 +110,7 @@ export class WriteReplication {
       quorum,
       ownCopy,
       handoff,
-      pending: filling.filter((id) => peers.accepts(id, this.#kind)),
+      pending: filling.filter((id) => health.accepts(id, this.#kind)),
       isFar: (id) => cluster.isFar(id),
       takeFallback: (replica) => this.#takeFallback(replica)
     })
@@ -223,10 +223,10 @@ export class WriteReplication {
 
   #takeFallback(replica: string): string | null {
     const context = this.#context
-    const { selfId, peers, hints, partitionOf } = context
+    const { selfId, health, hints, partitionOf } = context
     if (hints === null || !this.#terms.sloppy || this.#alarm === null) return null
     // After a ring change this node may be next in line, but it keeps its hints without a request.
-    const isEligible = (id: string) => id !== selfId && peers.accepts(id, this.#kind)
+    const isEligible = (id: string) => id !== selfId && health.accepts(id, this.#kind)
     this.#attempt.unused ??= Fallbacks.of(context, partitionOf(this.#key), isEligible)
     return this.#attempt.unused.take(replica)
   }

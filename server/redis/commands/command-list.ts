@@ -3,7 +3,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
 import { AnnealError, checkInput, DecodeError } from '../../../core/errors.ts'
-import { inlineValueBytesMax, valueBytesCeiling } from '../../../core/limits.ts'
+import { valueBytesCeiling } from '../../../core/limits.ts'
 import { increaseCount } from '../../../core/maps.ts'
 import type { QuotaName } from '../../cluster/buckets/bucket-record.ts'
 import { quotaExceeded } from '../../data/quotas.ts'
@@ -80,12 +80,6 @@ const countedStepsMin = 50_000
 const stepsInTick = new Map<string, number>()
 
 const readList: ChangeFunction = { name: 'redis-read', isReadOnly: true, apply: listRunner('read') }
-const demandingReadList: ChangeFunction = {
-  name: 'redis-demanding-read',
-  isReadOnly: true,
-  isDemanding: true,
-  apply: listRunner('read')
-}
 const writeList: ChangeFunction = {
   name: 'redis-write',
   isReadOnly: false,
@@ -93,7 +87,7 @@ const writeList: ChangeFunction = {
 }
 
 /** Every node registers these functions, because any node can be the proposer of a key. */
-export const redisChanges: readonly ChangeFunction[] = [readList, demandingReadList, writeList]
+export const redisChanges: readonly ChangeFunction[] = [readList, writeList]
 
 /** A list without commands. It has no effect, and its `CommandReply` has the revision of the key. */
 export const readRevision: Command = listCommand([], {
@@ -113,10 +107,8 @@ export function listCommand(
     writer.varint(words.length)
     for (const word of words) writer.varint(word.length).latin1(word)
   }
-  const argument = writer.finish()
-  if (!commands.every(isReadOnlyCommand)) return { change: writeList, argument }
-  const isDemanding = argument.length > inlineValueBytesMax || commands.some(isScript)
-  return { change: isDemanding ? demandingReadList : readList, argument }
+  const change = commands.every(isReadOnlyCommand) ? readList : writeList
+  return { change, argument: writer.finish() }
 }
 
 /** Returns the size of replies that were over `replyBytesMax`, or null if they were not. */

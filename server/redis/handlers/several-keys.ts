@@ -146,7 +146,7 @@ async function tryRename(
     if (isApplied((await run(from, deleteCommand(source.unchanged))).result)) return true
     const isCopy = { ifMatch: String(copy.revision) }
     const undo = target.value ? putCommand(target.value, 0, isCopy) : deleteCommand(isCopy)
-    checkApplied((await run(to, undo)).result)
+    checkApplied(await run(to, undo))
     return false
   } catch (thrown) {
     throw partlyApplied(thrown)

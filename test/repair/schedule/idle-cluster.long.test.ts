@@ -96,7 +96,7 @@ describe('an idle cluster', () => {
     await watch(2 * minuteMs)
     cluster.host('n5').disk.freeBytes = 1
     await watch(6000)
-    assert.ok(!cluster.running.some(({ peers }) => peers.accepts('n5', 'value')))
+    assert.ok(!cluster.running.some(({ health }) => health.accepts('n5', 'value')))
   })
 })
 

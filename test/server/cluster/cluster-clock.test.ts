@@ -5,7 +5,7 @@ import { ClusterClock } from '../../../server/cluster/cluster-clock.ts'
 const hourMs = 3_600_000
 
 /** A clock whose peers are named by letters. Each string lists the processes of one host. */
-function open(hosts: readonly string[], wallErrorMs = 0) {
+function open(hosts: readonly string[], wallErrorMs = 0, readEveryMs = Infinity) {
   const world = { trueMs: 1e12, startMs: 1e12, wallErrorMs }
   const clock = new ClusterClock({
     system: {
@@ -15,6 +15,7 @@ function open(hosts: readonly string[], wallErrorMs = 0) {
     savedOffsetMs: null,
     saveOffset() {},
     askPeers() {},
+    readEveryMs,
     isOnlyHost: () => hosts.length === 0,
     otherHosts: () => hosts.map((ids) => [...ids])
   })

@@ -242,6 +242,7 @@ test('the description of the API has every call with its parameters and its answ
     '409',
     '412',
     '413',
+    '422',
     '429',
     '503',
     '504',

@@ -26,13 +26,12 @@ async function startCluster(type: 'consistent' | 'siblings') {
 }
 
 /** Sends a read that makes its first `victimsMax` proposers fail. Returns its outcome, and how many proposers have run it. */
-async function fatalRead(fault: 'crash' | 'pause', victimsMax: number, isDemanding: boolean) {
+async function fatalRead(fault: 'crash' | 'pause', victimsMax: number) {
   const { cluster, key, outsider } = await startCluster('consistent')
   let runs = 0
   const changeOn = (host?: SimNode) => ({
     name: 'fatal',
     isReadOnly: true,
-    isDemanding,
     apply() {
       if (++runs > victimsMax) return {}
       cluster.time.schedule(() => host?.[fault](), 0)
@@ -51,18 +50,14 @@ async function fatalRead(fault: 'crash' | 'pause', victimsMax: number, isDemandi
 }
 
 for (const fault of ['crash', 'pause'] as const) {
-  test(`a demanding read goes to no other replica after a ${fault} of its proposer`, async () => {
-    assert.deepEqual(await fatalRead(fault, 5, true), ['not applied', 1])
+  test(`a read survives a ${fault} of its proposer`, async () => {
+    assert.deepEqual(await fatalRead(fault, 1), ['answered', 2])
+  })
+
+  test(`a read goes to no third proposer after a ${fault} of two`, async () => {
+    assert.deepEqual(await fatalRead(fault, 5), ['not applied', 2])
   })
 }
-
-test('a simple read survives the crash of its proposer', async () => {
-  assert.deepEqual(await fatalRead('crash', 1, false), ['answered', 2])
-})
-
-test('a simple read stops after the crash of its second proposer', async () => {
-  assert.deepEqual(await fatalRead('crash', 5, false), ['not applied', 2])
-})
 
 test('a put stops after the crash of its second coordinator', async () => {
   const { cluster, outsider } = await startCluster('siblings')

@@ -150,7 +150,7 @@ describe('another region', () => {
     const cluster = await startOf('eu=1,us=1', ['eu', 'eu', 'us', 'us'])
     const { key, asked, near, far } = placesIn(cluster)
     beginDrain(up(near))
-    await cluster.time.runUntil(() => up(asked).peers.isStopping(near.id), 1000)
+    await cluster.time.runUntil(() => up(asked).health.stateOf(near.id) === 'stopping', 1000)
     const writing = up(asked).data.put('b', key, { ...put, w: 1 })
     near.crash()
     assert.equal((await cluster.settle(writing)).coordinator, far.id)

@@ -39,8 +39,8 @@ export function unsettledBallots({ nodes, partitions }: SimCluster): string | nu
 
 /** Names a running node that considers a disk full, either its own or that of a peer that is up. */
 export function reportedFullDisk({ nodes }: SimCluster): string | null {
-  for (const { id, cluster, peers, health } of nodes.flatMap(({ node }) => node ?? [])) {
-    if (health.fullDisk() !== null) return `${id} considers its disk full`
+  for (const { id, cluster, peers, storageState } of nodes.flatMap(({ node }) => node ?? [])) {
+    if (storageState.fullDisk() !== null) return `${id} considers its disk full`
     const full = cluster.others.find((peer) => peers.isUp(peer.id) && peers.fullDisk(peer.id))
     if (full !== undefined) return `${id} considers the disk of ${full.id} full`
   }

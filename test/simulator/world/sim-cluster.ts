@@ -1,5 +1,8 @@
 import assert from 'node:assert/strict'
-import { contextEntriesMax as contextEntriesUsually } from '../../../core/limits.ts'
+import {
+  contextEntriesMax as contextEntriesUsually,
+  receiptWindowMs as usualWindowMs
+} from '../../../core/limits.ts'
 import type { Log } from '../../../core/ports.ts'
 import { loadConfig } from '../../../server/config/load-config.ts'
 import type { Config } from '../../../server/config/schema.ts'
@@ -42,6 +45,7 @@ export interface SimClusterOptions {
   readonly driftPpmMax?: number
   /** See `NodePorts`. */
   readonly contextEntriesMax?: number
+  readonly receiptWindowMs?: number
   readonly log?: Log
 }
 
@@ -67,7 +71,7 @@ export class SimCluster {
     this.time = beside?.time ?? new VirtualTime()
     this.place = beside === undefined ? 0 : beside.place + 1
     const { time, random, partitions } = this
-    const { contextEntriesMax = contextEntriesUsually } = options
+    const { contextEntriesMax = contextEntriesUsually, receiptWindowMs = usualWindowMs } = options
     const latency = latencyMs === undefined ? {} : { latency: latencyMs }
     this.network = beside?.network ?? new SimNetwork({ time, random, ...latency })
     const network = this.network
@@ -114,7 +118,7 @@ export class SimCluster {
       network.expect(config.node.peer, host)
       const ports = { time, network, disk, random, driftPpm, offsetMs, log }
       return new SimNode({
-        ...{ config, host, configWith, contextEntriesMax, isWithheld, onUp },
+        ...{ config, host, configWith, contextEntriesMax, receiptWindowMs, isWithheld, onUp },
         ...ports
       })
     })

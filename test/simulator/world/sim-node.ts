@@ -24,6 +24,7 @@ export interface SimNodeOptions {
   readonly random: SeededRandom
   readonly driftPpm: number
   readonly contextEntriesMax: number
+  readonly receiptWindowMs: number
   readonly offsetMs: number
   readonly log: Log
   /** Whether the seed is left out of the settings at this start. */
@@ -123,6 +124,7 @@ export class SimNode {
         release: 'simulated',
         changeFunctions: redisChanges,
         contextEntriesMax,
+        receiptWindowMs: this.#options.receiptWindowMs,
         auditLog: log,
         settings: null,
         tracer: null,

@@ -38,6 +38,9 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       function: text,
       notAfterMs: milliseconds,
       hops: uint32,
+      id: bytes,
+      fingerprint: uint32,
+      isFirstAttempt: bool,
       object: bytes
     },
     plain
@@ -48,6 +51,7 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       proposer: text,
       revision: fc.bigInt(0n, 2n ** 63n),
       expiresAtMs: milliseconds,
+      hasReceipt: bool,
       answered: uint32,
       asked: uint32,
       object: bytes
@@ -75,6 +79,7 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       granted: bool,
       refused: bool,
       promise: uint32,
+      timeMs: milliseconds,
       starts: bytes,
       same: bool,
       object: bytes
@@ -215,6 +220,17 @@ const heartbeat = {
     maxLength: 5
   }),
   stopping: bool,
+  speed: fc.record(
+    {
+      syncMs: uint32,
+      readMs: uint32,
+      linkMs: uint32,
+      pausesMs: uint32,
+      symptom: text,
+      symptomMs: uint32
+    },
+    plain
+  ),
   fullDisk: fc.option(
     fc.record({ freeBytes: uint64, minFreeBytes: uint64, acceptsDeletes: bool }, plain)
   )

@@ -43,12 +43,20 @@ describe('the sender', () => {
       foundedRing(members, { partitions: 4, replication: withoutRegions(n) })
     const regionOf = (id: string) => id.slice(0, 2)
     const cluster = { ring: ringOf(3), regionOf, isFar: (id: string) => id !== 'eu1' }
-    const state = { isUp: () => true, isStopping: () => false, roundTripTo: () => new RoundTrip() }
+    const state = { isUp: () => true, roundTripTo: () => new RoundTrip() }
     const peers = { request: script.request, ...state }
     const time = new VirtualTime()
     const outcomes: string[] = []
     const { clock, timers } = time
-    new Relays({ selfId: 'eu1', cluster, peers, clock, timers, batchMs: 0 }).send(to, {
+    new Relays({
+      selfId: 'eu1',
+      cluster,
+      peers,
+      isHealthy: () => true,
+      clock,
+      timers,
+      batchMs: 0
+    }).send(to, {
       write: { kind: 'replicate', ...object, sender: '' },
       cause: 'write',
       channel: 'small',

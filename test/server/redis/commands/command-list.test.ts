@@ -138,19 +138,6 @@ test('a proposer refuses a command with more words than a client may send', asyn
   await assert.rejects(new LocalKey().list([words]), DecodeError)
 })
 
-test('a script and a long command count as demanding, and a simple read does not', () => {
-  const options = { protocol: 2, valueBytesMax: 1, isTransaction: false } as const
-  const commands = [
-    ['EVAL_RO', 'return 1', '0'],
-    ['HMGET', 'k', ...Array(5000).fill('a')],
-    ['GET', 'k']
-  ]
-  assert.deepEqual(
-    commands.map((words) => listCommand([words], options).change.isDemanding === true),
-    [true, true, false]
-  )
-})
-
 test('random members are members, and repeat only for a negative count', async () => {
   const key = new LocalKey()
   await key.run('SADD', 'k', 'a', 'b', 'c')

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/consistent.proto.
  */
 export const file_anneal_peer_v1_consistent: GenFile = /*@__PURE__*/
-  fileDesc("Ch9hbm5lYWwvcGVlci92MS9jb25zaXN0ZW50LnByb3RvEg5hbm5lYWwucGVlci52MSIbCgZSZXNpZ24SEQoJcGFydGl0aW9uGAEgASgNIjwKB1ByZXBhcmUSEQoJcGFydGl0aW9uGAEgASgNEg4KBmJhbGxvdBgCIAEoARIOCgZzdGFydHMYAyABKAwiUAoMUmVhZEFjY2VwdGVkEgsKA2tleRgCIAEoDBIOCgZiYWxsb3QYAyABKAESDgoGc3RhcnRzGAQgASgMEhMKC29iamVjdF9oYXNoGAUgASgMIjUKBkFjY2VwdBILCgNrZXkYAiABKAwSDgoGc3RhcnRzGAMgASgMEg4KBm9iamVjdBgEIAEoDCJnCgRWb3RlEg8KB2dyYW50ZWQYASABKAgSDwoHcmVmdXNlZBgCIAEoCBIPCgdwcm9taXNlGAMgASgBEg4KBnN0YXJ0cxgEIAEoDBIMCgRzYW1lGAUgASgIEg4KBm9iamVjdBgGIAEoDCJcCgdQcm9wb3NlEgsKA2tleRgCIAEoDBIQCghmdW5jdGlvbhgDIAEoCRIUCgxub3RfYWZ0ZXJfbXMYBCABKAESDAoEaG9wcxgFIAEoDRIOCgZvYmplY3QYBiABKAwidgoIUHJvcG9zZWQSEAoIcHJvcG9zZXIYASABKAkSEAoIcmV2aXNpb24YAiABKAYSFQoNZXhwaXJlc19hdF9tcxgDIAEoARIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwiaAoKQXNrQmFsbG90cxISCgpwYXJ0aXRpb25zGAEgAygNEhAKCHByb21pc2VzGAIgAygBEjQKDnN0YXJ0X2NvdW50ZXJzGAMgAygLMhwuYW5uZWFsLnBlZXIudjEuU3RhcnRDb3VudGVyIn8KB0JhbGxvdHMSKwoGc3RhdGVzGAEgAygLMhsuYW5uZWFsLnBlZXIudjEuQmFsbG90U3RhdGUSNAoOc3RhcnRfY291bnRlcnMYAiADKAsyHC5hbm5lYWwucGVlci52MS5TdGFydENvdW50ZXISEQoJaXNfaW5fdXNlGAMgASgIIokBCgtCYWxsb3RTdGF0ZRIPCgdwcm9taXNlGAEgASgBEhEKCWxvd19ib3VuZBgCIAEoARIQCghpc19zb3VuZBgDIAEoCBISCgppc19kYW1hZ2VkGAQgASgIEg0KBXZvdGVzGAUgASgIEhAKCHByb3Bvc2VzGAYgASgIEg8KB2lzX2NvcHkYByABKAgiMAoKQWNjZXB0TG9zcxISCgpwYXJ0aXRpb25zGAEgAygNEg4KBmFic2VudBgCIAMoCSIrCgxTdGFydENvdW50ZXISDAoEbm9kZRgBIAEoCRINCgVzdGFydBgCIAEoASJJCgtTaGFyZWRUYWJsZRIOCgZhY3Rpb24YASABKAkSDQoFdGFibGUYAiABKAkSCgoCaWQYAyABKAkSDwoHY29udGVudBgEIAEoDCI1ChBTaGFyZWRUYWJsZVJlcGx5EhAKCGlzX2ZvdW5kGAEgASgIEg8KB2NvbnRlbnQYAiABKAxiBnByb3RvMw");
+  fileDesc("Ch9hbm5lYWwvcGVlci92MS9jb25zaXN0ZW50LnByb3RvEg5hbm5lYWwucGVlci52MSIbCgZSZXNpZ24SEQoJcGFydGl0aW9uGAEgASgNIjwKB1ByZXBhcmUSEQoJcGFydGl0aW9uGAEgASgNEg4KBmJhbGxvdBgCIAEoARIOCgZzdGFydHMYAyABKAwiUAoMUmVhZEFjY2VwdGVkEgsKA2tleRgCIAEoDBIOCgZiYWxsb3QYAyABKAESDgoGc3RhcnRzGAQgASgMEhMKC29iamVjdF9oYXNoGAUgASgMIjUKBkFjY2VwdBILCgNrZXkYAiABKAwSDgoGc3RhcnRzGAMgASgMEg4KBm9iamVjdBgEIAEoDCJ4CgRWb3RlEg8KB2dyYW50ZWQYASABKAgSDwoHcmVmdXNlZBgCIAEoCBIPCgdwcm9taXNlGAMgASgBEg4KBnN0YXJ0cxgEIAEoDBIMCgRzYW1lGAUgASgIEg4KBm9iamVjdBgGIAEoDBIPCgd0aW1lX21zGAcgASgBIpcBCgdQcm9wb3NlEgsKA2tleRgCIAEoDBIQCghmdW5jdGlvbhgDIAEoCRIUCgxub3RfYWZ0ZXJfbXMYBCABKAESDAoEaG9wcxgFIAEoDRIOCgZvYmplY3QYBiABKAwSCgoCaWQYByABKAwSEwoLZmluZ2VycHJpbnQYCCABKA0SGAoQaXNfZmlyc3RfYXR0ZW1wdBgJIAEoCCKLAQoIUHJvcG9zZWQSEAoIcHJvcG9zZXIYASABKAkSEAoIcmV2aXNpb24YAiABKAYSFQoNZXhwaXJlc19hdF9tcxgDIAEoARIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwSEwoLaGFzX3JlY2VpcHQYByABKAgiaAoKQXNrQmFsbG90cxISCgpwYXJ0aXRpb25zGAEgAygNEhAKCHByb21pc2VzGAIgAygBEjQKDnN0YXJ0X2NvdW50ZXJzGAMgAygLMhwuYW5uZWFsLnBlZXIudjEuU3RhcnRDb3VudGVyIn8KB0JhbGxvdHMSKwoGc3RhdGVzGAEgAygLMhsuYW5uZWFsLnBlZXIudjEuQmFsbG90U3RhdGUSNAoOc3RhcnRfY291bnRlcnMYAiADKAsyHC5hbm5lYWwucGVlci52MS5TdGFydENvdW50ZXISEQoJaXNfaW5fdXNlGAMgASgIIokBCgtCYWxsb3RTdGF0ZRIPCgdwcm9taXNlGAEgASgBEhEKCWxvd19ib3VuZBgCIAEoARIQCghpc19zb3VuZBgDIAEoCBISCgppc19kYW1hZ2VkGAQgASgIEg0KBXZvdGVzGAUgASgIEhAKCHByb3Bvc2VzGAYgASgIEg8KB2lzX2NvcHkYByABKAgiMAoKQWNjZXB0TG9zcxISCgpwYXJ0aXRpb25zGAEgAygNEg4KBmFic2VudBgCIAMoCSIrCgxTdGFydENvdW50ZXISDAoEbm9kZRgBIAEoCRINCgVzdGFydBgCIAEoASJJCgtTaGFyZWRUYWJsZRIOCgZhY3Rpb24YASABKAkSDQoFdGFibGUYAiABKAkSCgoCaWQYAyABKAkSDwoHY29udGVudBgEIAEoDCI1ChBTaGFyZWRUYWJsZVJlcGx5EhAKCGlzX2ZvdW5kGAEgASgIEg8KB2NvbnRlbnQYAiABKAxiBnByb3RvMw");
 
 /**
  * Asks a replica to end its term, if it has one. It answers with a Vote once the rounds of that term have ended.
@@ -164,6 +164,13 @@ export type Vote = Message<"anneal.peer.v1.Vote"> & {
    * @generated from field: bytes object = 6;
    */
   object: Uint8Array;
+
+  /**
+   * The cluster's time as the replica knows it, or 0 if it has only its own clock.
+   *
+   * @generated from field: double time_ms = 7;
+   */
+  timeMs: number;
 };
 
 /**
@@ -211,6 +218,27 @@ export type Propose = Message<"anneal.peer.v1.Propose"> & {
    * @generated from field: bytes object = 6;
    */
   object: Uint8Array;
+
+  /**
+   * The 16 bytes that all attempts of the command share. Empty if it cannot be repeated.
+   *
+   * @generated from field: bytes id = 7;
+   */
+  id: Uint8Array;
+
+  /**
+   * Tells two requests with the same id apart.
+   *
+   * @generated from field: uint32 fingerprint = 8;
+   */
+  fingerprint: number;
+
+  /**
+   * No earlier attempt can have had an effect.
+   *
+   * @generated from field: bool is_first_attempt = 9;
+   */
+  isFirstAttempt: boolean;
 };
 
 /**
@@ -257,6 +285,13 @@ export type Proposed = Message<"anneal.peer.v1.Proposed"> & {
    * @generated from field: bytes object = 6;
    */
   object: Uint8Array;
+
+  /**
+   * The key has a receipt of the command, so no other attempt can take effect.
+   *
+   * @generated from field: bool has_receipt = 7;
+   */
+  hasReceipt: boolean;
 };
 
 /**

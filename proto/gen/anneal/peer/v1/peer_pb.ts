@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSKaAQoLTGlua01lc3NhZ2USDgoGZnJhbWVzGAEgAygMEhMKC2F0dGFjaG1lbnRzGAQgAygMEiwKCWhhbmRzaGFrZRgCIAEoCzIZLmFubmVhbC5wZWVyLnYxLkhhbmRzaGFrZRIkCgVwaWVjZRgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlBpZWNlEhIKCmNvbXByZXNzZWQYMiABKAwiVAoFUGllY2USEwoLdG90YWxfYnl0ZXMYASABKA0SDgoGb2Zmc2V0GAIgASgNEgwKBGRhdGEYAyABKAwSGAoQYXR0YWNobWVudF9ieXRlcxgEIAEoDSLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIqICCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhUKDWZlYXR1cmVfbGV2ZWwYDyABKA0SGQoRZmVhdHVyZV9sZXZlbF9tYXgYECABKA0SFgoOc2VjcmV0X2RpZ2VzdHMYPCADKAwiPgoHV2VsY29tZRIkCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvEg0KBXByb29mGAIgASgMIhYKBVByb29mEg0KBXByb29mGAEgASgMIhwKCEFjY2VwdGVkEhAKCGNsb2NrX21zGAEgASgBIicKB1JlZnVzZWQSDAoEY29kZRgBIAEoCRIOCgZkZXRhaWwYAiABKAki4RMKBUZyYW1lEgsKA2lkcxgBIAMoDRINCgVlcG9jaBgCIAEoCRIUCgt0cmFjZXBhcmVudBjIASABKAkSJAoEcGluZxgDIAEoCzIULmFubmVhbC5wZWVyLnYxLlBpbmdIABIoCgRrZXlzGAQgASgLMhguYW5uZWFsLnBlZXIudjEuS2V5QmF0Y2hIABIqCgdpbnNwZWN0GAcgASgLMhcuYW5uZWFsLnBlZXIudjEuSW5zcGVjdEgAEi0KCWxpc3Rfa2V5cxgIIAEoCzIYLmFubmVhbC5wZWVyLnYxLkxpc3RLZXlzSAASKAoGZ29zc2lwGAkgASgLMhYuYW5uZWFsLnBlZXIudjEuR29zc2lwSAASNgoKcGVlcl9jaGVjaxgMIAEoCzIgLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcXVlc3RIABIoCgZyZXBvcnQYDSABKAsyFi5hbm5lYWwucGVlci52MS5SZXBvcnRIABI2CgxhbnRpX2VudHJvcHkYECABKAsyHi5hbm5lYWwucGVlci52MS5TZXNzaW9uTWVzc2FnZUgAEjMKDGFza19wcm9ncmVzcxgRIAEoCzIbLmFubmVhbC5wZWVyLnYxLkFza1Byb2dyZXNzSAASNwoOY29tcGFyZV9sZWF2ZXMYEiABKAsyHS5hbm5lYWwucGVlci52MS5Db21wYXJlTGVhdmVzSAASJAoEaW5pdBgTIAEoCzIULmFubmVhbC5wZWVyLnYxLkluaXRIABIkCgRwb25nGBQgASgLMhQuYW5uZWFsLnBlZXIudjEuUG9uZ0gAEi4KCWluc3BlY3RlZBgYIAEoCzIZLmFubmVhbC5wZWVyLnYxLkluc3BlY3RlZEgAEjEKC2tleXNfbGlzdGVkGBkgASgLMhouYW5uZWFsLnBlZXIudjEuS2V5c0xpc3RlZEgAEiwKCGdvc3NpcGVkGBogASgLMhguYW5uZWFsLnBlZXIudjEuR29zc2lwZWRIABI6ChBwZWVyX2NoZWNrX3JlcGx5GBwgASgLMh4uYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVwbHlIABIsCghyZXBvcnRlZBgdIAEoCzIYLmFubmVhbC5wZWVyLnYxLlJlcG9ydGVkSAASKgoHZmFpbHVyZRgeIAEoCzIXLmFubmVhbC5wZWVyLnYxLkZhaWx1cmVIABI8ChJhbnRpX2VudHJvcHlfcmVwbHkYISABKAsyHi5hbm5lYWwucGVlci52MS5TZXNzaW9uTWVzc2FnZUgAEiwKCHByb2dyZXNzGCIgASgLMhguYW5uZWFsLnBlZXIudjEuUHJvZ3Jlc3NIABI5Cg9sZWF2ZXNfY29tcGFyZWQYIyABKAsyHi5hbm5lYWwucGVlci52MS5MZWF2ZXNDb21wYXJlZEgAEi8KCmFza19zdGF0dXMYZCABKAsyGS5hbm5lYWwucGVlci52MS5Bc2tTdGF0dXNIABIxCgtub2RlX3N0YXR1cxhlIAEoCzIaLmFubmVhbC5wZWVyLnYxLk5vZGVTdGF0dXNIABIrCghhc2tfbG9hZBhoIAEoCzIXLmFubmVhbC5wZWVyLnYxLkFza0xvYWRIABIkCgRsb2FkGGkgASgLMhQuYW5uZWFsLnBlZXIudjEuTG9hZEgAEjUKDWNvdW50X2J1Y2tldHMYaiABKAsyHC5hbm5lYWwucGVlci52MS5Db3VudEJ1Y2tldHNIABI5Cg9idWNrZXRzX2NvdW50ZWQYayABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzQ291bnRlZEgAEiIKA2FjdBhsIAEoCzITLmFubmVhbC5wZWVyLnYxLkFjdEgAEiYKBWFjdGVkGG0gASgLMhUuYW5uZWFsLnBlZXIudjEuQWN0ZWRIABIqCgdyZXNlcnZlGDwgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVzZXJ2ZUgAEi8KCnN1bV9sZWF2ZXMYUCABKAsyGS5hbm5lYWwucGVlci52MS5TdW1MZWF2ZXNIABIxCgtyZWFkX2xlYXZlcxhRIAEoCzIaLmFubmVhbC5wZWVyLnYxLlJlYWRMZWF2ZXNIABIvCgpsaXN0X2hpbnRzGFIgASgLMhkuYW5uZWFsLnBlZXIudjEuTGlzdEhpbnRzSAASMwoMYXNrX3NjaGVkdWxlGFMgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrU2NoZWR1bGVIABI1Cg1sZWF2ZXNfc3VtbWVkGFQgASgLMhwuYW5uZWFsLnBlZXIudjEuTGVhdmVzU3VtbWVkSAASMQoLbGVhdmVzX3JlYWQYVSABKAsyGi5hbm5lYWwucGVlci52MS5MZWF2ZXNSZWFkSAASMwoMaGludHNfbGlzdGVkGFYgASgLMhsuYW5uZWFsLnBlZXIudjEuSGludHNMaXN0ZWRIABI3Cg5zY2hlZHVsZV9zdGF0ZRhXIAEoCzIdLmFubmVhbC5wZWVyLnYxLlNjaGVkdWxlU3RhdGVIABIuCglzdWJzY3JpYmUYeCABKAsyGS5hbm5lYWwucGVlci52MS5TdWJzY3JpYmVIABIwCgpzdWJzY3JpYmVkGHkgASgLMhouYW5uZWFsLnBlZXIudjEuU3Vic2NyaWJlZEgAEigKBm5vdGlmeRh6IAEoCzIWLmFubmVhbC5wZWVyLnYxLk5vdGlmeUgAEjcKDmNoZWNrX2Jvb2ttYXJrGHsgASgLMh0uYW5uZWFsLnBlZXIudjEuQ2hlY2tCb29rbWFya0gAEjsKEGJvb2ttYXJrX2NoZWNrZWQYfCABKAsyHy5hbm5lYWwucGVlci52MS5Cb29rbWFya0NoZWNrZWRIABIpCgZyZXNpZ24YjAEgASgLMhYuYW5uZWFsLnBlZXIudjEuUmVzaWduSAASKwoHcHJlcGFyZRiNASABKAsyFy5hbm5lYWwucGVlci52MS5QcmVwYXJlSAASMgoLYXNrX2JhbGxvdHMYkwEgASgLMhouYW5uZWFsLnBlZXIudjEuQXNrQmFsbG90c0gAEisKB2JhbGxvdHMYlAEgASgLMhcuYW5uZWFsLnBlZXIudjEuQmFsbG90c0gAEjIKC2FjY2VwdF9sb3NzGJsBIAEoCzIaLmFubmVhbC5wZWVyLnYxLkFjY2VwdExvc3NIABI0CgxzaGFyZWRfdGFibGUYoAEgASgLMhsuYW5uZWFsLnBlZXIudjEuU2hhcmVkVGFibGVIABI/ChJzaGFyZWRfdGFibGVfcmVwbHkYoQEgASgLMiAuYW5uZWFsLnBlZXIudjEuU2hhcmVkVGFibGVSZXBseUgAQgYKBGJvZHki0AYKCEtleUJhdGNoEg4KBmJ1Y2tldBgBIAEoDBIiCgRyZWFkGAIgAygLMhQuYW5uZWFsLnBlZXIudjEuUmVhZBIsCglyZXBsaWNhdGUYAyADKAsyGS5hbm5lYWwucGVlci52MS5SZXBsaWNhdGUSLQoKc3RvcmVfaGludBgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLlN0b3JlSGludBIkCgVyZWxheRgFIAMoCzIVLmFubmVhbC5wZWVyLnYxLlJlbGF5EjcKD2Nvb3JkaW5hdGVfcmVhZBgGIAMoCzIeLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVSZWFkEikKBXN0YW1wGAcgAygLMhouYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZRIuCgpjb29yZGluYXRlGAggAygLMhouYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZRIoCgdwcm9wb3NlGAkgAygLMhcuYW5uZWFsLnBlZXIudjEuUHJvcG9zZRIzCg1yZWFkX2FjY2VwdGVkGAogAygLMhwuYW5uZWFsLnBlZXIudjEuUmVhZEFjY2VwdGVkEiYKBmFjY2VwdBgLIAMoCzIWLmFubmVhbC5wZWVyLnYxLkFjY2VwdBItCgpyZWFkX3JlcGx5GAwgAygLMhkuYW5uZWFsLnBlZXIudjEuUmVhZFJlcGx5EjIKDGFja25vd2xlZGdlZBgNIAMoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZBIoCgdyZWxheWVkGA4gAygLMhcuYW5uZWFsLnBlZXIudjEuUmVsYXllZBI5ChByZWFkX2Nvb3JkaW5hdGVkGA8gAygLMh8uYW5uZWFsLnBlZXIudjEuUmVhZENvb3JkaW5hdGVkEigKB3N0YW1wZWQYECADKAsyFy5hbm5lYWwucGVlci52MS5TdGFtcGVkEjAKC2Nvb3JkaW5hdGVkGBEgAygLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWQSKgoIcHJvcG9zZWQYEiADKAsyGC5hbm5lYWwucGVlci52MS5Qcm9wb3NlZBIiCgR2b3RlGBMgAygLMhQuYW5uZWFsLnBlZXIudjEuVm90ZSIhCg5TZXNzaW9uTWVzc2FnZRIPCgdwYXlsb2FkGAEgASgMIt8BCgRQaW5nEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghzdG9wcGluZxgFIAEoCBIUCgx0YWJsZV9kaWdlc3QYBiABKAwSEQoJcmVwYWlyaW5nGAggASgIEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrEg0KBWFsZXJ0GCggASgIEg4KBnNpbGVudBgpIAMoCSJvCglTdWJzY3JpYmUSDAoEZmVlZBgBIAEoDRIQCghpc19maXJzdBgCIAEoCBILCgNhZGQYAyADKAwSDgoGcmVtb3ZlGAQgAygMEhgKEHdhbnRzX2NoZWNrcG9pbnQYBSABKAgSCwoDcnVuGAYgASgBIisKDUNoZWNrQm9va21hcmsSCwoDcnVuGAEgASgBEg0KBWNvdW50GAIgASgBIiMKD0Jvb2ttYXJrQ2hlY2tlZBIQCghpc19rbm93bhgBIAEoCCJbCgpTdWJzY3JpYmVkEhAKCGlzX2tub3duGAEgASgIEg0KBWVwb2NoGAIgASgJEhEKCXdhdGVybWFyaxgDIAEoDBIZChFleHBpcmVkX2JlZm9yZV9tcxgEIAEoASIXCgZOb3RpZnkSDQoFcGF0aHMYASADKAwiTwoIRnVsbERpc2sSEgoKZnJlZV9ieXRlcxgBIAEoBBIWCg5taW5fZnJlZV9ieXRlcxgCIAEoBBIXCg9hY2NlcHRzX2RlbGV0ZXMYAyABKAgiOgoJSGludENvdW50Eg4KBnRhcmdldBgBIAEoCRINCgVjb3VudBgCIAEoDRIOCgZwbGFjZXMYAyABKAwi9gEKBFBvbmcSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCGNsb2NrX21zGAUgASgBEg8KB3dhbGxfbXMYDSABKAESEQoJYWdyZWVkX21zGA4gASgBEhAKCHN0b3BwaW5nGAYgASgIEhQKDHRhYmxlX2RpZ2VzdBgHIAEoDBIRCglyZXBhaXJpbmcYCCABKAgSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2siYwoEUmVhZBILCgNrZXkYAiABKAwSEwoLb2JqZWN0X2hhc2gYAyABKAwSEAoIZmFsbGJhY2sYBCABKAgSFgoOcmVzZXJ2ZWRfYnl0ZXMYBSABKA0SDwoHd2FpdF9tcxgGIAEoDSJ+CglSZWFkUmVwbHkSDAoEc2FtZRgBIAEoCBIOCgZvYmplY3QYAiABKAwSFgoOd2l0aGhlbGRfYnl0ZXMYAyABKA0SDwoHZGFtYWdlZBgEIAEoCBIRCgl3YXRlcm1hcmsYBSABKAwSFwoPbWF5X2xhY2tfd3JpdGVzGAYgASgIIj8KB1Jlc2VydmUSDQoFYnl0ZXMYASABKA0SFAoMaXNfZm9yd2FyZGVkGAIgASgIEg8KB3dhaXRfbXMYAyABKA0iSAoJUmVwbGljYXRlEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGc3luY2VkGAQgASgIEg4KBnNlbmRlchgyIAEoCSLLAQoFUmVsYXkSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSMQoJcmVjZWl2ZXJzGAUgAygLMh4uYW5uZWFsLnBlZXIudjEuUmVsYXkuUmVjZWl2ZXISEgoKdGltZW91dF9tcxgGIAEoDRIPCgdhd2FpdGVkGAcgASgIEhEKCWxpbmdlcl9tcxgIIAEoDRoqCghSZWNlaXZlchIMCgRub2RlGAEgASgJEhAKCGhpbnRfZm9yGAIgASgJIhkKB1JlbGF5ZWQSDgoGc3RvcmVkGAEgASgNIjgKCVN0b3JlSGludBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnRhcmdldBgEIAEoCSIjCgxBY2tub3dsZWRnZWQSEwoLcXVhcmFudGluZWQYASABKAwitQMKCkNvb3JkaW5hdGUSCwoDa2V5GAIgASgMEhEKCXRvbWJzdG9uZRgDIAEoCBINCgV2YWx1ZRgEIAEoDBIUCgxjb250ZW50X3R5cGUYBSABKAkSIgoEbWV0YRgGIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESDgoGdHRsX21zGAcgASgEEg8KB2NvbnRleHQYCCABKAwSFwoPY292ZXJzX2FsbF9oZWxkGAogASgIEhQKDHdyaXRlX3F1b3J1bRgLIAEoCRISCgp0aW1lb3V0X21zGAwgASgNEhUKDXJldHVybl9vYmplY3QYDSABKAgSDgoGc3RyaWN0GA4gASgIEhMKC2FzX2ZhbGxiYWNrGA8gASgIEhQKDGxvY2FsX3JlZ2lvbhgQIAEoCRIUCgxub3RfYWZ0ZXJfbXMYESABKAQSEgoKaGVhZHNfb25seRgSIAEoCBINCgVzdGFtcBgTIAEoDBIVCg1leHBpcmVzX2F0X21zGFogASgEEikKCHNpYmxpbmdzGFsgAygLMhcuYW5uZWFsLnBlZXIudjEuU2libGluZxINCgVwYXRjaBhcIAEoDCJpCgdTaWJsaW5nEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIiCgRtZXRhGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIVCg1leHBpcmVzX2F0X21zGAQgASgEIiMKBE1ldGESDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSKgAQoLQ29vcmRpbmF0ZWQSDwoHY29udGV4dBgBIAEoDBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQiPQoHU3RhbXBlZBINCgVzdGFtcBgBIAEoDBIPCgdjb250ZXh0GAIgASgMEhIKCmhlYWRzX29ubHkYAyABKAgiVgoOQ29vcmRpbmF0ZVJlYWQSCwoDa2V5GAIgASgMEhMKC3JlYWRfcXVvcnVtGAMgASgJEg4KBnNsb3BweRgEIAEoCBISCgp0aW1lb3V0X21zGAUgASgNImUKD1JlYWRDb29yZGluYXRlZBIOCgZvYmplY3QYASABKAwSEAoIYW5zd2VyZWQYAiABKA0SDQoFYXNrZWQYAyABKA0SDgoGaGludGVkGAQgASgNEhEKCWlzX3Nsb3BweRgFIAEoCCImCgdJbnNwZWN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwiKgoJSW5zcGVjdGVkEg0KBXN0YXRlGAEgASgJEg4KBm9iamVjdBgCIAEoDCKMAQoITGlzdEtleXMSDgoGYnVja2V0GAEgASgMEg0KBXN0YXJ0GAIgASgMEgsKA2VuZBgDIAEoDBIPCgdyZXZlcnNlGAQgASgIEg0KBWxpbWl0GAUgASgNEg4KBm5vd19tcxgGIAEoARIRCgloaW50c19mb3IYByADKAkSEQoJd2l0aF9kZWFkGAggASgIIlMKCktleXNMaXN0ZWQSJwoEa2V5cxgBIAMoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RlZEtleRIMCgRsYXN0GAIgASgMEg4KBnNlcnZlZBgDIAEoDCJhCglMaXN0ZWRLZXkSCwoDa2V5GAEgASgMEhMKC29iamVjdF9oYXNoGAIgASgMEgwKBGxpdmUYAyABKAgSEwoLdmFsdWVfYnl0ZXMYBCABKA0SDwoHaGVhZGVycxgFIAEoDCKXAQoPQ2x1c3Rlck1ldGFkYXRhEicKB21lbWJlcnMYASADKAsyFi5hbm5lYWwucGVlci52MS5NZW1iZXISCgoCaWQYAyABKAkSJwoHbGF5b3V0cxgGIAMoCzIWLmFubmVhbC5wZWVyLnYxLkxheW91dBImCgZzdGFnZWQYByABKAsyFi5hbm5lYWwucGVlci52MS5TdGFnZWQioQEKBk1lbWJlchIKCgJpZBgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg0KBXN0YXRlGAMgASgJEgwKBGh0dHAYBCABKAkSDAoEcGVlchgFIAEoCRIMCgR6b25lGAYgASgJEg4KBnJlZ2lvbhgHIAEoCRIOCgZ3ZWlnaHQYCCABKA0SDAoEaG9zdBgJIAEoCRITCgtzaGFyZWRfaHR0cBgKIAEoCSKxAwoGQnVja2V0EhIKCmdlbmVyYXRpb24YASABKAQSDAoEdHlwZRgCIAEoCRIyCgt0dGxfc2Vjb25kcxgDIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSKAoBchgEIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSKAoBdxgFIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSDgoGYWJvcnRzGAYgASgEEi0KB3Byb21pc2UYByABKAsyHC5hbm5lYWwucGVlci52MS5CdWNrZXRCYWxsb3QSMQoLcHJvcG9zZWRfYnkYCCABKAsyHC5hbm5lYWwucGVlci52MS5CdWNrZXRCYWxsb3QSKAoIcHJvcG9zZWQYCSABKAsyFi5hbm5lYWwucGVlci52MS5CdWNrZXQSLwoIbWF4X2tleXMYCiABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nEjAKCW1heF9ieXRlcxgLIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmciOgoMQnVja2V0QmFsbG90Eg0KBXJvdW5kGAEgASgNEg0KBW5vbmNlGAIgASgJEgwKBG5vZGUYAyABKAkiPwoNQnVja2V0U2V0dGluZxIPCgd2ZXJzaW9uGAEgASgEEg4KBndyaXRlchgCIAEoCRINCgV2YWx1ZRgDIAEoCSI3CgtUYWJsZVJlY29yZBIMCgRraW5kGAEgASgJEgsKA2tleRgCIAEoCRINCgV2YWx1ZRgDIAEoDCKEAQoGR29zc2lwEhIKCmNsdXN0ZXJfaWQYASABKAkSLAoHcmVjb3JkcxgCIAMoCzIbLmFubmVhbC5wZWVyLnYxLlRhYmxlUmVjb3JkEhIKCndhbnRzX3BhZ2UYAyABKAgSFQoNZ3JvdXBfZGlnZXN0cxgEIAEoDBINCgVhZnRlchgFIAEoCSKMAQoIR29zc2lwZWQSEgoKY2x1c3Rlcl9pZBgBIAEoCRIsCgdyZWNvcmRzGAIgAygLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVSZWNvcmQSDAoEbmV4dBgDIAEoCRIOCgZkaWdlc3QYBCABKAwSEgoKaXNfcGFydGlhbBgFIAEoCBIMCgRsb3NzGAYgASgJIsoBCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRIMCgRuYW1lGAIgASgJEgwKBHJvbGUYAyABKAkSDwoHYnVja2V0cxgEIAMoCRIMCgRoYXNoGAUgASgMEhIKCmNyZWF0ZWRfYnkYBiABKAkSFQoNY3JlYXRlZF9hdF9tcxgHIAEoBBIVCg1leHBpcmVzX2F0X21zGAggASgEEhUKDXJldm9rZWRfYXRfbXMYCSABKAQSGwoTcmVxdWVzdHNfcGVyX3NlY29uZBgKIAEoDSJNChBQZWVyQ2hlY2tSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDAoEZG90cxgDIAEoDBIOCgZiYWxsb3QYBCABKAEiMgoOUGVlckNoZWNrUmVwbHkSDQoFdm90ZXMYASABKAwSEQoJd2F0ZXJtYXJrGAIgASgMIpsBCgZSZXBvcnQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg4KBndhbnRlZBgFIAEoDBINCgVhYm91dBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwinwEKCFJlcG9ydGVkEgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIPCgdjb250ZW50GAUgASgMEg4KBmhpbnRlZBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwiowEKD1JlZ2lvblN0YXRlbWVudBIPCgd2ZWN0b3JzGAEgAygMEjcKB3JlZ2lvbnMYAiADKAsyJi5hbm5lYWwucGVlci52MS5SZWdpb25TdGF0ZW1lbnQuUmVnaW9uGkYKBlJlZ2lvbhIMCgRuYW1lGAEgASgJEhYKDmdhdGhlcmVkX2luZGV4GAIgASgNEhYKDmNvbXBsZXRlX2luZGV4GAMgASgNIogBCg1SZWxheWVkUHJvb2ZzEg4KBnRhYmxlcxgBIAMoDBIzCgZwcm9vZnMYAiADKAsyIy5hbm5lYWwucGVlci52MS5SZWxheWVkUHJvb2ZzLlByb29mGjIKBVByb29mEgkKAWEYASABKAkSCQoBYhgCIAEoCRITCgt0YWJsZV9pbmRleBgDIAEoDSI5CgdGYWlsdXJlEgwKBGNvZGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIPCgdkZXRhaWxzGAMgASgJMlQKCFBlZXJMaW5rEkgKCEV4Y2hhbmdlEhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UaGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZSgBMAFiBnByb3RvMw", [file_anneal_peer_v1_backup, file_anneal_peer_v1_consistent, file_anneal_peer_v1_overview, file_anneal_peer_v1_membership]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSKaAQoLTGlua01lc3NhZ2USDgoGZnJhbWVzGAEgAygMEhMKC2F0dGFjaG1lbnRzGAQgAygMEiwKCWhhbmRzaGFrZRgCIAEoCzIZLmFubmVhbC5wZWVyLnYxLkhhbmRzaGFrZRIkCgVwaWVjZRgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlBpZWNlEhIKCmNvbXByZXNzZWQYMiABKAwiVAoFUGllY2USEwoLdG90YWxfYnl0ZXMYASABKA0SDgoGb2Zmc2V0GAIgASgNEgwKBGRhdGEYAyABKAwSGAoQYXR0YWNobWVudF9ieXRlcxgEIAEoDSLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIqICCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhUKDWZlYXR1cmVfbGV2ZWwYDyABKA0SGQoRZmVhdHVyZV9sZXZlbF9tYXgYECABKA0SFgoOc2VjcmV0X2RpZ2VzdHMYPCADKAwiPgoHV2VsY29tZRIkCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvEg0KBXByb29mGAIgASgMIhYKBVByb29mEg0KBXByb29mGAEgASgMIhwKCEFjY2VwdGVkEhAKCGNsb2NrX21zGAEgASgBIicKB1JlZnVzZWQSDAoEY29kZRgBIAEoCRIOCgZkZXRhaWwYAiABKAki4RMKBUZyYW1lEgsKA2lkcxgBIAMoDRINCgVlcG9jaBgCIAEoCRIUCgt0cmFjZXBhcmVudBjIASABKAkSJAoEcGluZxgDIAEoCzIULmFubmVhbC5wZWVyLnYxLlBpbmdIABIoCgRrZXlzGAQgASgLMhguYW5uZWFsLnBlZXIudjEuS2V5QmF0Y2hIABIqCgdpbnNwZWN0GAcgASgLMhcuYW5uZWFsLnBlZXIudjEuSW5zcGVjdEgAEi0KCWxpc3Rfa2V5cxgIIAEoCzIYLmFubmVhbC5wZWVyLnYxLkxpc3RLZXlzSAASKAoGZ29zc2lwGAkgASgLMhYuYW5uZWFsLnBlZXIudjEuR29zc2lwSAASNgoKcGVlcl9jaGVjaxgMIAEoCzIgLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcXVlc3RIABIoCgZyZXBvcnQYDSABKAsyFi5hbm5lYWwucGVlci52MS5SZXBvcnRIABI2CgxhbnRpX2VudHJvcHkYECABKAsyHi5hbm5lYWwucGVlci52MS5TZXNzaW9uTWVzc2FnZUgAEjMKDGFza19wcm9ncmVzcxgRIAEoCzIbLmFubmVhbC5wZWVyLnYxLkFza1Byb2dyZXNzSAASNwoOY29tcGFyZV9sZWF2ZXMYEiABKAsyHS5hbm5lYWwucGVlci52MS5Db21wYXJlTGVhdmVzSAASJAoEaW5pdBgTIAEoCzIULmFubmVhbC5wZWVyLnYxLkluaXRIABIkCgRwb25nGBQgASgLMhQuYW5uZWFsLnBlZXIudjEuUG9uZ0gAEi4KCWluc3BlY3RlZBgYIAEoCzIZLmFubmVhbC5wZWVyLnYxLkluc3BlY3RlZEgAEjEKC2tleXNfbGlzdGVkGBkgASgLMhouYW5uZWFsLnBlZXIudjEuS2V5c0xpc3RlZEgAEiwKCGdvc3NpcGVkGBogASgLMhguYW5uZWFsLnBlZXIudjEuR29zc2lwZWRIABI6ChBwZWVyX2NoZWNrX3JlcGx5GBwgASgLMh4uYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVwbHlIABIsCghyZXBvcnRlZBgdIAEoCzIYLmFubmVhbC5wZWVyLnYxLlJlcG9ydGVkSAASKgoHZmFpbHVyZRgeIAEoCzIXLmFubmVhbC5wZWVyLnYxLkZhaWx1cmVIABI8ChJhbnRpX2VudHJvcHlfcmVwbHkYISABKAsyHi5hbm5lYWwucGVlci52MS5TZXNzaW9uTWVzc2FnZUgAEiwKCHByb2dyZXNzGCIgASgLMhguYW5uZWFsLnBlZXIudjEuUHJvZ3Jlc3NIABI5Cg9sZWF2ZXNfY29tcGFyZWQYIyABKAsyHi5hbm5lYWwucGVlci52MS5MZWF2ZXNDb21wYXJlZEgAEi8KCmFza19zdGF0dXMYZCABKAsyGS5hbm5lYWwucGVlci52MS5Bc2tTdGF0dXNIABIxCgtub2RlX3N0YXR1cxhlIAEoCzIaLmFubmVhbC5wZWVyLnYxLk5vZGVTdGF0dXNIABIrCghhc2tfbG9hZBhoIAEoCzIXLmFubmVhbC5wZWVyLnYxLkFza0xvYWRIABIkCgRsb2FkGGkgASgLMhQuYW5uZWFsLnBlZXIudjEuTG9hZEgAEjUKDWNvdW50X2J1Y2tldHMYaiABKAsyHC5hbm5lYWwucGVlci52MS5Db3VudEJ1Y2tldHNIABI5Cg9idWNrZXRzX2NvdW50ZWQYayABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzQ291bnRlZEgAEiIKA2FjdBhsIAEoCzITLmFubmVhbC5wZWVyLnYxLkFjdEgAEiYKBWFjdGVkGG0gASgLMhUuYW5uZWFsLnBlZXIudjEuQWN0ZWRIABIqCgdyZXNlcnZlGDwgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVzZXJ2ZUgAEi8KCnN1bV9sZWF2ZXMYUCABKAsyGS5hbm5lYWwucGVlci52MS5TdW1MZWF2ZXNIABIxCgtyZWFkX2xlYXZlcxhRIAEoCzIaLmFubmVhbC5wZWVyLnYxLlJlYWRMZWF2ZXNIABIvCgpsaXN0X2hpbnRzGFIgASgLMhkuYW5uZWFsLnBlZXIudjEuTGlzdEhpbnRzSAASMwoMYXNrX3NjaGVkdWxlGFMgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrU2NoZWR1bGVIABI1Cg1sZWF2ZXNfc3VtbWVkGFQgASgLMhwuYW5uZWFsLnBlZXIudjEuTGVhdmVzU3VtbWVkSAASMQoLbGVhdmVzX3JlYWQYVSABKAsyGi5hbm5lYWwucGVlci52MS5MZWF2ZXNSZWFkSAASMwoMaGludHNfbGlzdGVkGFYgASgLMhsuYW5uZWFsLnBlZXIudjEuSGludHNMaXN0ZWRIABI3Cg5zY2hlZHVsZV9zdGF0ZRhXIAEoCzIdLmFubmVhbC5wZWVyLnYxLlNjaGVkdWxlU3RhdGVIABIuCglzdWJzY3JpYmUYeCABKAsyGS5hbm5lYWwucGVlci52MS5TdWJzY3JpYmVIABIwCgpzdWJzY3JpYmVkGHkgASgLMhouYW5uZWFsLnBlZXIudjEuU3Vic2NyaWJlZEgAEigKBm5vdGlmeRh6IAEoCzIWLmFubmVhbC5wZWVyLnYxLk5vdGlmeUgAEjcKDmNoZWNrX2Jvb2ttYXJrGHsgASgLMh0uYW5uZWFsLnBlZXIudjEuQ2hlY2tCb29rbWFya0gAEjsKEGJvb2ttYXJrX2NoZWNrZWQYfCABKAsyHy5hbm5lYWwucGVlci52MS5Cb29rbWFya0NoZWNrZWRIABIpCgZyZXNpZ24YjAEgASgLMhYuYW5uZWFsLnBlZXIudjEuUmVzaWduSAASKwoHcHJlcGFyZRiNASABKAsyFy5hbm5lYWwucGVlci52MS5QcmVwYXJlSAASMgoLYXNrX2JhbGxvdHMYkwEgASgLMhouYW5uZWFsLnBlZXIudjEuQXNrQmFsbG90c0gAEisKB2JhbGxvdHMYlAEgASgLMhcuYW5uZWFsLnBlZXIudjEuQmFsbG90c0gAEjIKC2FjY2VwdF9sb3NzGJsBIAEoCzIaLmFubmVhbC5wZWVyLnYxLkFjY2VwdExvc3NIABI0CgxzaGFyZWRfdGFibGUYoAEgASgLMhsuYW5uZWFsLnBlZXIudjEuU2hhcmVkVGFibGVIABI/ChJzaGFyZWRfdGFibGVfcmVwbHkYoQEgASgLMiAuYW5uZWFsLnBlZXIudjEuU2hhcmVkVGFibGVSZXBseUgAQgYKBGJvZHki0AYKCEtleUJhdGNoEg4KBmJ1Y2tldBgBIAEoDBIiCgRyZWFkGAIgAygLMhQuYW5uZWFsLnBlZXIudjEuUmVhZBIsCglyZXBsaWNhdGUYAyADKAsyGS5hbm5lYWwucGVlci52MS5SZXBsaWNhdGUSLQoKc3RvcmVfaGludBgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLlN0b3JlSGludBIkCgVyZWxheRgFIAMoCzIVLmFubmVhbC5wZWVyLnYxLlJlbGF5EjcKD2Nvb3JkaW5hdGVfcmVhZBgGIAMoCzIeLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVSZWFkEikKBXN0YW1wGAcgAygLMhouYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZRIuCgpjb29yZGluYXRlGAggAygLMhouYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZRIoCgdwcm9wb3NlGAkgAygLMhcuYW5uZWFsLnBlZXIudjEuUHJvcG9zZRIzCg1yZWFkX2FjY2VwdGVkGAogAygLMhwuYW5uZWFsLnBlZXIudjEuUmVhZEFjY2VwdGVkEiYKBmFjY2VwdBgLIAMoCzIWLmFubmVhbC5wZWVyLnYxLkFjY2VwdBItCgpyZWFkX3JlcGx5GAwgAygLMhkuYW5uZWFsLnBlZXIudjEuUmVhZFJlcGx5EjIKDGFja25vd2xlZGdlZBgNIAMoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZBIoCgdyZWxheWVkGA4gAygLMhcuYW5uZWFsLnBlZXIudjEuUmVsYXllZBI5ChByZWFkX2Nvb3JkaW5hdGVkGA8gAygLMh8uYW5uZWFsLnBlZXIudjEuUmVhZENvb3JkaW5hdGVkEigKB3N0YW1wZWQYECADKAsyFy5hbm5lYWwucGVlci52MS5TdGFtcGVkEjAKC2Nvb3JkaW5hdGVkGBEgAygLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWQSKgoIcHJvcG9zZWQYEiADKAsyGC5hbm5lYWwucGVlci52MS5Qcm9wb3NlZBIiCgR2b3RlGBMgAygLMhQuYW5uZWFsLnBlZXIudjEuVm90ZSIhCg5TZXNzaW9uTWVzc2FnZRIPCgdwYXlsb2FkGAEgASgMIoUCCgRQaW5nEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghzdG9wcGluZxgFIAEoCBIUCgx0YWJsZV9kaWdlc3QYBiABKAwSEQoJcmVwYWlyaW5nGAggASgIEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrEg0KBWFsZXJ0GCggASgIEg4KBnNpbGVudBgpIAMoCRIkCgVzcGVlZBgPIAEoCzIVLmFubmVhbC5wZWVyLnYxLlNwZWVkInIKBVNwZWVkEg8KB3N5bmNfbXMYASABKA0SDwoHcmVhZF9tcxgCIAEoDRIPCgdsaW5rX21zGAMgASgNEhEKCXBhdXNlc19tcxgEIAEoDRIPCgdzeW1wdG9tGAUgASgJEhIKCnN5bXB0b21fbXMYBiABKA0ibwoJU3Vic2NyaWJlEgwKBGZlZWQYASABKA0SEAoIaXNfZmlyc3QYAiABKAgSCwoDYWRkGAMgAygMEg4KBnJlbW92ZRgEIAMoDBIYChB3YW50c19jaGVja3BvaW50GAUgASgIEgsKA3J1bhgGIAEoASIrCg1DaGVja0Jvb2ttYXJrEgsKA3J1bhgBIAEoARINCgVjb3VudBgCIAEoASIjCg9Cb29rbWFya0NoZWNrZWQSEAoIaXNfa25vd24YASABKAgiWwoKU3Vic2NyaWJlZBIQCghpc19rbm93bhgBIAEoCBINCgVlcG9jaBgCIAEoCRIRCgl3YXRlcm1hcmsYAyABKAwSGQoRZXhwaXJlZF9iZWZvcmVfbXMYBCABKAEiFwoGTm90aWZ5Eg0KBXBhdGhzGAEgAygMIk8KCEZ1bGxEaXNrEhIKCmZyZWVfYnl0ZXMYASABKAQSFgoObWluX2ZyZWVfYnl0ZXMYAiABKAQSFwoPYWNjZXB0c19kZWxldGVzGAMgASgIIjoKCUhpbnRDb3VudBIOCgZ0YXJnZXQYASABKAkSDQoFY291bnQYAiABKA0SDgoGcGxhY2VzGAMgASgMIpwCCgRQb25nEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghjbG9ja19tcxgFIAEoARIPCgd3YWxsX21zGA0gASgBEhEKCWFncmVlZF9tcxgOIAEoARIQCghzdG9wcGluZxgGIAEoCBIUCgx0YWJsZV9kaWdlc3QYByABKAwSEQoJcmVwYWlyaW5nGAggASgIEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrEiQKBXNwZWVkGA8gASgLMhUuYW5uZWFsLnBlZXIudjEuU3BlZWQiYwoEUmVhZBILCgNrZXkYAiABKAwSEwoLb2JqZWN0X2hhc2gYAyABKAwSEAoIZmFsbGJhY2sYBCABKAgSFgoOcmVzZXJ2ZWRfYnl0ZXMYBSABKA0SDwoHd2FpdF9tcxgGIAEoDSJ+CglSZWFkUmVwbHkSDAoEc2FtZRgBIAEoCBIOCgZvYmplY3QYAiABKAwSFgoOd2l0aGhlbGRfYnl0ZXMYAyABKA0SDwoHZGFtYWdlZBgEIAEoCBIRCgl3YXRlcm1hcmsYBSABKAwSFwoPbWF5X2xhY2tfd3JpdGVzGAYgASgIIj8KB1Jlc2VydmUSDQoFYnl0ZXMYASABKA0SFAoMaXNfZm9yd2FyZGVkGAIgASgIEg8KB3dhaXRfbXMYAyABKA0iSAoJUmVwbGljYXRlEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGc3luY2VkGAQgASgIEg4KBnNlbmRlchgyIAEoCSLLAQoFUmVsYXkSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSMQoJcmVjZWl2ZXJzGAUgAygLMh4uYW5uZWFsLnBlZXIudjEuUmVsYXkuUmVjZWl2ZXISEgoKdGltZW91dF9tcxgGIAEoDRIPCgdhd2FpdGVkGAcgASgIEhEKCWxpbmdlcl9tcxgIIAEoDRoqCghSZWNlaXZlchIMCgRub2RlGAEgASgJEhAKCGhpbnRfZm9yGAIgASgJIhkKB1JlbGF5ZWQSDgoGc3RvcmVkGAEgASgNIjgKCVN0b3JlSGludBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnRhcmdldBgEIAEoCSIjCgxBY2tub3dsZWRnZWQSEwoLcXVhcmFudGluZWQYASABKAwitQMKCkNvb3JkaW5hdGUSCwoDa2V5GAIgASgMEhEKCXRvbWJzdG9uZRgDIAEoCBINCgV2YWx1ZRgEIAEoDBIUCgxjb250ZW50X3R5cGUYBSABKAkSIgoEbWV0YRgGIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESDgoGdHRsX21zGAcgASgEEg8KB2NvbnRleHQYCCABKAwSFwoPY292ZXJzX2FsbF9oZWxkGAogASgIEhQKDHdyaXRlX3F1b3J1bRgLIAEoCRISCgp0aW1lb3V0X21zGAwgASgNEhUKDXJldHVybl9vYmplY3QYDSABKAgSDgoGc3RyaWN0GA4gASgIEhMKC2FzX2ZhbGxiYWNrGA8gASgIEhQKDGxvY2FsX3JlZ2lvbhgQIAEoCRIUCgxub3RfYWZ0ZXJfbXMYESABKAQSEgoKaGVhZHNfb25seRgSIAEoCBINCgVzdGFtcBgTIAEoDBIVCg1leHBpcmVzX2F0X21zGFogASgEEikKCHNpYmxpbmdzGFsgAygLMhcuYW5uZWFsLnBlZXIudjEuU2libGluZxINCgVwYXRjaBhcIAEoDCJpCgdTaWJsaW5nEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIiCgRtZXRhGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIVCg1leHBpcmVzX2F0X21zGAQgASgEIiMKBE1ldGESDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSKgAQoLQ29vcmRpbmF0ZWQSDwoHY29udGV4dBgBIAEoDBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQiPQoHU3RhbXBlZBINCgVzdGFtcBgBIAEoDBIPCgdjb250ZXh0GAIgASgMEhIKCmhlYWRzX29ubHkYAyABKAgiVgoOQ29vcmRpbmF0ZVJlYWQSCwoDa2V5GAIgASgMEhMKC3JlYWRfcXVvcnVtGAMgASgJEg4KBnNsb3BweRgEIAEoCBISCgp0aW1lb3V0X21zGAUgASgNImUKD1JlYWRDb29yZGluYXRlZBIOCgZvYmplY3QYASABKAwSEAoIYW5zd2VyZWQYAiABKA0SDQoFYXNrZWQYAyABKA0SDgoGaGludGVkGAQgASgNEhEKCWlzX3Nsb3BweRgFIAEoCCImCgdJbnNwZWN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwiKgoJSW5zcGVjdGVkEg0KBXN0YXRlGAEgASgJEg4KBm9iamVjdBgCIAEoDCKMAQoITGlzdEtleXMSDgoGYnVja2V0GAEgASgMEg0KBXN0YXJ0GAIgASgMEgsKA2VuZBgDIAEoDBIPCgdyZXZlcnNlGAQgASgIEg0KBWxpbWl0GAUgASgNEg4KBm5vd19tcxgGIAEoARIRCgloaW50c19mb3IYByADKAkSEQoJd2l0aF9kZWFkGAggASgIIlMKCktleXNMaXN0ZWQSJwoEa2V5cxgBIAMoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RlZEtleRIMCgRsYXN0GAIgASgMEg4KBnNlcnZlZBgDIAEoDCJhCglMaXN0ZWRLZXkSCwoDa2V5GAEgASgMEhMKC29iamVjdF9oYXNoGAIgASgMEgwKBGxpdmUYAyABKAgSEwoLdmFsdWVfYnl0ZXMYBCABKA0SDwoHaGVhZGVycxgFIAEoDCKXAQoPQ2x1c3Rlck1ldGFkYXRhEicKB21lbWJlcnMYASADKAsyFi5hbm5lYWwucGVlci52MS5NZW1iZXISCgoCaWQYAyABKAkSJwoHbGF5b3V0cxgGIAMoCzIWLmFubmVhbC5wZWVyLnYxLkxheW91dBImCgZzdGFnZWQYByABKAsyFi5hbm5lYWwucGVlci52MS5TdGFnZWQioQEKBk1lbWJlchIKCgJpZBgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg0KBXN0YXRlGAMgASgJEgwKBGh0dHAYBCABKAkSDAoEcGVlchgFIAEoCRIMCgR6b25lGAYgASgJEg4KBnJlZ2lvbhgHIAEoCRIOCgZ3ZWlnaHQYCCABKA0SDAoEaG9zdBgJIAEoCRITCgtzaGFyZWRfaHR0cBgKIAEoCSLFAwoGQnVja2V0EhIKCmdlbmVyYXRpb24YASABKAQSDAoEdHlwZRgCIAEoCRIyCgt0dGxfc2Vjb25kcxgDIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSKAoBchgEIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSKAoBdxgFIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSDgoGYWJvcnRzGAYgASgEEi0KB3Byb21pc2UYByABKAsyHC5hbm5lYWwucGVlci52MS5CdWNrZXRCYWxsb3QSMQoLcHJvcG9zZWRfYnkYCCABKAsyHC5hbm5lYWwucGVlci52MS5CdWNrZXRCYWxsb3QSKAoIcHJvcG9zZWQYCSABKAsyFi5hbm5lYWwucGVlci52MS5CdWNrZXQSLwoIbWF4X2tleXMYCiABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nEjAKCW1heF9ieXRlcxgLIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSEgoKaG9yaXpvbl9tcxgMIAEoBCI6CgxCdWNrZXRCYWxsb3QSDQoFcm91bmQYASABKA0SDQoFbm9uY2UYAiABKAkSDAoEbm9kZRgDIAEoCSI/Cg1CdWNrZXRTZXR0aW5nEg8KB3ZlcnNpb24YASABKAQSDgoGd3JpdGVyGAIgASgJEg0KBXZhbHVlGAMgASgJIjcKC1RhYmxlUmVjb3JkEgwKBGtpbmQYASABKAkSCwoDa2V5GAIgASgJEg0KBXZhbHVlGAMgASgMIoQBCgZHb3NzaXASEgoKY2x1c3Rlcl9pZBgBIAEoCRIsCgdyZWNvcmRzGAIgAygLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVSZWNvcmQSEgoKd2FudHNfcGFnZRgDIAEoCBIVCg1ncm91cF9kaWdlc3RzGAQgASgMEg0KBWFmdGVyGAUgASgJIowBCghHb3NzaXBlZBISCgpjbHVzdGVyX2lkGAEgASgJEiwKB3JlY29yZHMYAiADKAsyGy5hbm5lYWwucGVlci52MS5UYWJsZVJlY29yZBIMCgRuZXh0GAMgASgJEg4KBmRpZ2VzdBgEIAEoDBISCgppc19wYXJ0aWFsGAUgASgIEgwKBGxvc3MYBiABKAkiygEKC0FjY2Vzc1Rva2VuEgoKAmlkGAEgASgJEgwKBG5hbWUYAiABKAkSDAoEcm9sZRgDIAEoCRIPCgdidWNrZXRzGAQgAygJEgwKBGhhc2gYBSABKAwSEgoKY3JlYXRlZF9ieRgGIAEoCRIVCg1jcmVhdGVkX2F0X21zGAcgASgEEhUKDWV4cGlyZXNfYXRfbXMYCCABKAQSFQoNcmV2b2tlZF9hdF9tcxgJIAEoBBIbChNyZXF1ZXN0c19wZXJfc2Vjb25kGAogASgNIk0KEFBlZXJDaGVja1JlcXVlc3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMEg4KBmJhbGxvdBgEIAEoASIyCg5QZWVyQ2hlY2tSZXBseRINCgV2b3RlcxgBIAEoDBIRCgl3YXRlcm1hcmsYAiABKAwimwEKBlJlcG9ydBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDgoGd2FudGVkGAUgASgMEg0KBWFib3V0GAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKfAQoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKjAQoPUmVnaW9uU3RhdGVtZW50Eg8KB3ZlY3RvcnMYASADKAwSNwoHcmVnaW9ucxgCIAMoCzImLmFubmVhbC5wZWVyLnYxLlJlZ2lvblN0YXRlbWVudC5SZWdpb24aRgoGUmVnaW9uEgwKBG5hbWUYASABKAkSFgoOZ2F0aGVyZWRfaW5kZXgYAiABKA0SFgoOY29tcGxldGVfaW5kZXgYAyABKA0iiAEKDVJlbGF5ZWRQcm9vZnMSDgoGdGFibGVzGAEgAygMEjMKBnByb29mcxgCIAMoCzIjLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRQcm9vZnMuUHJvb2YaMgoFUHJvb2YSCQoBYRgBIAEoCRIJCgFiGAIgASgJEhMKC3RhYmxlX2luZGV4GAMgASgNIjkKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAkyVAoIUGVlckxpbmsSSAoIRXhjaGFuZ2USGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZRobLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlKAEwAWIGcHJvdG8z", [file_anneal_peer_v1_backup, file_anneal_peer_v1_consistent, file_anneal_peer_v1_overview, file_anneal_peer_v1_membership]);
 
 /**
  * At most 128 KiB. It has frames, a step of the handshake, a piece or a compressed message.
@@ -885,6 +885,11 @@ export type Ping = Message<"anneal.peer.v1.Ping"> & {
    * @generated from field: repeated string silent = 41;
    */
   silent: string[];
+
+  /**
+   * @generated from field: anneal.peer.v1.Speed speed = 15;
+   */
+  speed?: Speed | undefined;
 };
 
 /**
@@ -893,6 +898,60 @@ export type Ping = Message<"anneal.peer.v1.Ping"> & {
  */
 export const PingSchema: GenMessage<Ping> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 11);
+
+/**
+ * How fast a node is, by its own measurements. A node compares its figures with those of its peers, and says if it is slow.
+ *
+ * @generated from message anneal.peer.v1.Speed
+ */
+export type Speed = Message<"anneal.peer.v1.Speed"> & {
+  /**
+   * The longest of its recent syncs, and of its recent reads from the disk. An unfinished one counts with its age.
+   *
+   * @generated from field: uint32 sync_ms = 1;
+   */
+  syncMs: number;
+
+  /**
+   * @generated from field: uint32 read_ms = 2;
+   */
+  readMs: number;
+
+  /**
+   * The median of the round trips to its peers. A usual round trip to another region counts as 0.
+   *
+   * @generated from field: uint32 link_ms = 3;
+   */
+  linkMs: number;
+
+  /**
+   * The longest stall of its event loop in the last five seconds.
+   *
+   * @generated from field: uint32 pauses_ms = 4;
+   */
+  pausesMs: number;
+
+  /**
+   * Why the node is slow: "sync", "read", "link" or "pauses". Empty if it is not.
+   *
+   * @generated from field: string symptom = 5;
+   */
+  symptom: string;
+
+  /**
+   * The duration that shows the symptom.
+   *
+   * @generated from field: uint32 symptom_ms = 6;
+   */
+  symptomMs: number;
+};
+
+/**
+ * Describes the message anneal.peer.v1.Speed.
+ * Use `create(SpeedSchema)` to create a new message.
+ */
+export const SpeedSchema: GenMessage<Speed> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 12);
 
 /**
  * Opens, changes or renews the sender's subscription to the changes of the receiver's rows and hints.
@@ -947,7 +1006,7 @@ export type Subscribe = Message<"anneal.peer.v1.Subscribe"> & {
  * Use `create(SubscribeSchema)` to create a new message.
  */
 export const SubscribeSchema: GenMessage<Subscribe> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 12);
+  messageDesc(file_anneal_peer_v1_peer, 13);
 
 /**
  * Asks whether the cluster has kept its data since a watching node gave a cursor this bookmark.
@@ -971,7 +1030,7 @@ export type CheckBookmark = Message<"anneal.peer.v1.CheckBookmark"> & {
  * Use `create(CheckBookmarkSchema)` to create a new message.
  */
 export const CheckBookmarkSchema: GenMessage<CheckBookmark> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 13);
+  messageDesc(file_anneal_peer_v1_peer, 14);
 
 /**
  * @generated from message anneal.peer.v1.BookmarkChecked
@@ -988,7 +1047,7 @@ export type BookmarkChecked = Message<"anneal.peer.v1.BookmarkChecked"> & {
  * Use `create(BookmarkCheckedSchema)` to create a new message.
  */
 export const BookmarkCheckedSchema: GenMessage<BookmarkChecked> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 14);
+  messageDesc(file_anneal_peer_v1_peer, 15);
 
 /**
  * @generated from message anneal.peer.v1.Subscribed
@@ -1028,7 +1087,7 @@ export type Subscribed = Message<"anneal.peer.v1.Subscribed"> & {
  * Use `create(SubscribedSchema)` to create a new message.
  */
 export const SubscribedSchema: GenMessage<Subscribed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 15);
+  messageDesc(file_anneal_peer_v1_peer, 16);
 
 /**
  * The paths of keys that have changed. The response is Acknowledged.
@@ -1047,7 +1106,7 @@ export type Notify = Message<"anneal.peer.v1.Notify"> & {
  * Use `create(NotifySchema)` to create a new message.
  */
 export const NotifySchema: GenMessage<Notify> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 16);
+  messageDesc(file_anneal_peer_v1_peer, 17);
 
 /**
  * @generated from message anneal.peer.v1.FullDisk
@@ -1078,7 +1137,7 @@ export type FullDisk = Message<"anneal.peer.v1.FullDisk"> & {
  * Use `create(FullDiskSchema)` to create a new message.
  */
 export const FullDiskSchema: GenMessage<FullDisk> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 17);
+  messageDesc(file_anneal_peer_v1_peer, 18);
 
 /**
  * @generated from message anneal.peer.v1.HintCount
@@ -1107,7 +1166,7 @@ export type HintCount = Message<"anneal.peer.v1.HintCount"> & {
  * Use `create(HintCountSchema)` to create a new message.
  */
 export const HintCountSchema: GenMessage<HintCount> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 18);
+  messageDesc(file_anneal_peer_v1_peer, 19);
 
 /**
  * @generated from message anneal.peer.v1.Pong
@@ -1170,6 +1229,11 @@ export type Pong = Message<"anneal.peer.v1.Pong"> & {
    * @generated from field: anneal.peer.v1.FullDisk full_disk = 12;
    */
   fullDisk?: FullDisk | undefined;
+
+  /**
+   * @generated from field: anneal.peer.v1.Speed speed = 15;
+   */
+  speed?: Speed | undefined;
 };
 
 /**
@@ -1177,7 +1241,7 @@ export type Pong = Message<"anneal.peer.v1.Pong"> & {
  * Use `create(PongSchema)` to create a new message.
  */
 export const PongSchema: GenMessage<Pong> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 19);
+  messageDesc(file_anneal_peer_v1_peer, 20);
 
 /**
  * @generated from message anneal.peer.v1.Read
@@ -1222,7 +1286,7 @@ export type Read = Message<"anneal.peer.v1.Read"> & {
  * Use `create(ReadSchema)` to create a new message.
  */
 export const ReadSchema: GenMessage<Read> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 20);
+  messageDesc(file_anneal_peer_v1_peer, 21);
 
 /**
  * @generated from message anneal.peer.v1.ReadReply
@@ -1277,7 +1341,7 @@ export type ReadReply = Message<"anneal.peer.v1.ReadReply"> & {
  * Use `create(ReadReplySchema)` to create a new message.
  */
 export const ReadReplySchema: GenMessage<ReadReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 21);
+  messageDesc(file_anneal_peer_v1_peer, 22);
 
 /**
  * Asks for memory before a request of more than 256 KiB is sent on the same stream. The response is Acknowledged.
@@ -1310,7 +1374,7 @@ export type Reserve = Message<"anneal.peer.v1.Reserve"> & {
  * Use `create(ReserveSchema)` to create a new message.
  */
 export const ReserveSchema: GenMessage<Reserve> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 22);
+  messageDesc(file_anneal_peer_v1_peer, 23);
 
 /**
  * @generated from message anneal.peer.v1.Replicate
@@ -1348,7 +1412,7 @@ export type Replicate = Message<"anneal.peer.v1.Replicate"> & {
  * Use `create(ReplicateSchema)` to create a new message.
  */
 export const ReplicateSchema: GenMessage<Replicate> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 23);
+  messageDesc(file_anneal_peer_v1_peer, 24);
 
 /**
  * Carries an object to another region once. The node that gets it passes it on to each receiver, as Replicate or
@@ -1408,7 +1472,7 @@ export type Relay = Message<"anneal.peer.v1.Relay"> & {
  * Use `create(RelaySchema)` to create a new message.
  */
 export const RelaySchema: GenMessage<Relay> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 24);
+  messageDesc(file_anneal_peer_v1_peer, 25);
 
 /**
  * @generated from message anneal.peer.v1.Relay.Receiver
@@ -1432,7 +1496,7 @@ export type Relay_Receiver = Message<"anneal.peer.v1.Relay.Receiver"> & {
  * Use `create(Relay_ReceiverSchema)` to create a new message.
  */
 export const Relay_ReceiverSchema: GenMessage<Relay_Receiver> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 24, 0);
+  messageDesc(file_anneal_peer_v1_peer, 25, 0);
 
 /**
  * @generated from message anneal.peer.v1.Relayed
@@ -1451,7 +1515,7 @@ export type Relayed = Message<"anneal.peer.v1.Relayed"> & {
  * Use `create(RelayedSchema)` to create a new message.
  */
 export const RelayedSchema: GenMessage<Relayed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 25);
+  messageDesc(file_anneal_peer_v1_peer, 26);
 
 /**
  * Stores a hint for an unreachable replica.
@@ -1484,7 +1548,7 @@ export type StoreHint = Message<"anneal.peer.v1.StoreHint"> & {
  * Use `create(StoreHintSchema)` to create a new message.
  */
 export const StoreHintSchema: GenMessage<StoreHint> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 26);
+  messageDesc(file_anneal_peer_v1_peer, 27);
 
 /**
  * The receiver has stored the object.
@@ -1505,7 +1569,7 @@ export type Acknowledged = Message<"anneal.peer.v1.Acknowledged"> & {
  * Use `create(AcknowledgedSchema)` to create a new message.
  */
 export const AcknowledgedSchema: GenMessage<Acknowledged> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 27);
+  messageDesc(file_anneal_peer_v1_peer, 28);
 
 /**
  * Forwards a write to its coordinator, which never forwards it again.
@@ -1639,7 +1703,7 @@ export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
  * Use `create(CoordinateSchema)` to create a new message.
  */
 export const CoordinateSchema: GenMessage<Coordinate> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 28);
+  messageDesc(file_anneal_peer_v1_peer, 29);
 
 /**
  * @generated from message anneal.peer.v1.Sibling
@@ -1673,7 +1737,7 @@ export type Sibling = Message<"anneal.peer.v1.Sibling"> & {
  * Use `create(SiblingSchema)` to create a new message.
  */
 export const SiblingSchema: GenMessage<Sibling> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 29);
+  messageDesc(file_anneal_peer_v1_peer, 30);
 
 /**
  * @generated from message anneal.peer.v1.Meta
@@ -1695,7 +1759,7 @@ export type Meta = Message<"anneal.peer.v1.Meta"> & {
  * Use `create(MetaSchema)` to create a new message.
  */
 export const MetaSchema: GenMessage<Meta> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 30);
+  messageDesc(file_anneal_peer_v1_peer, 31);
 
 /**
  * @generated from message anneal.peer.v1.Coordinated
@@ -1757,7 +1821,7 @@ export type Coordinated = Message<"anneal.peer.v1.Coordinated"> & {
  * Use `create(CoordinatedSchema)` to create a new message.
  */
 export const CoordinatedSchema: GenMessage<Coordinated> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 31);
+  messageDesc(file_anneal_peer_v1_peer, 32);
 
 /**
  * The node is ready to coordinate the write.
@@ -1791,7 +1855,7 @@ export type Stamped = Message<"anneal.peer.v1.Stamped"> & {
  * Use `create(StampedSchema)` to create a new message.
  */
 export const StampedSchema: GenMessage<Stamped> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 32);
+  messageDesc(file_anneal_peer_v1_peer, 33);
 
 /**
  * Forwards a read to a replica, which never forwards it again. It fails if the object is large.
@@ -1827,7 +1891,7 @@ export type CoordinateRead = Message<"anneal.peer.v1.CoordinateRead"> & {
  * Use `create(CoordinateReadSchema)` to create a new message.
  */
 export const CoordinateReadSchema: GenMessage<CoordinateRead> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 33);
+  messageDesc(file_anneal_peer_v1_peer, 34);
 
 /**
  * @generated from message anneal.peer.v1.ReadCoordinated
@@ -1870,7 +1934,7 @@ export type ReadCoordinated = Message<"anneal.peer.v1.ReadCoordinated"> & {
  * Use `create(ReadCoordinatedSchema)` to create a new message.
  */
 export const ReadCoordinatedSchema: GenMessage<ReadCoordinated> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 34);
+  messageDesc(file_anneal_peer_v1_peer, 35);
 
 /**
  * @generated from message anneal.peer.v1.Inspect
@@ -1892,7 +1956,7 @@ export type Inspect = Message<"anneal.peer.v1.Inspect"> & {
  * Use `create(InspectSchema)` to create a new message.
  */
 export const InspectSchema: GenMessage<Inspect> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 35);
+  messageDesc(file_anneal_peer_v1_peer, 36);
 
 /**
  * @generated from message anneal.peer.v1.Inspected
@@ -1916,7 +1980,7 @@ export type Inspected = Message<"anneal.peer.v1.Inspected"> & {
  * Use `create(InspectedSchema)` to create a new message.
  */
 export const InspectedSchema: GenMessage<Inspected> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 36);
+  messageDesc(file_anneal_peer_v1_peer, 37);
 
 /**
  * Asks for the first keys of a range, from all partitions that the receiver may serve.
@@ -1984,7 +2048,7 @@ export type ListKeys = Message<"anneal.peer.v1.ListKeys"> & {
  * Use `create(ListKeysSchema)` to create a new message.
  */
 export const ListKeysSchema: GenMessage<ListKeys> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 37);
+  messageDesc(file_anneal_peer_v1_peer, 38);
 
 /**
  * @generated from message anneal.peer.v1.KeysListed
@@ -2017,7 +2081,7 @@ export type KeysListed = Message<"anneal.peer.v1.KeysListed"> & {
  * Use `create(KeysListedSchema)` to create a new message.
  */
 export const KeysListedSchema: GenMessage<KeysListed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 38);
+  messageDesc(file_anneal_peer_v1_peer, 39);
 
 /**
  * @generated from message anneal.peer.v1.ListedKey
@@ -2060,7 +2124,7 @@ export type ListedKey = Message<"anneal.peer.v1.ListedKey"> & {
  * Use `create(ListedKeySchema)` to create a new message.
  */
 export const ListedKeySchema: GenMessage<ListedKey> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 39);
+  messageDesc(file_anneal_peer_v1_peer, 40);
 
 /**
  * The value of the record of the kind "cluster". Its key is empty, and the members are sorted by id.
@@ -2096,7 +2160,7 @@ export type ClusterMetadata = Message<"anneal.peer.v1.ClusterMetadata"> & {
  * Use `create(ClusterMetadataSchema)` to create a new message.
  */
 export const ClusterMetadataSchema: GenMessage<ClusterMetadata> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 40);
+  messageDesc(file_anneal_peer_v1_peer, 41);
 
 /**
  * @generated from message anneal.peer.v1.Member
@@ -2160,7 +2224,7 @@ export type Member = Message<"anneal.peer.v1.Member"> & {
  * Use `create(MemberSchema)` to create a new message.
  */
 export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 41);
+  messageDesc(file_anneal_peer_v1_peer, 42);
 
 /**
  * The value of a record of the kind "bucket". Its key is the name of the bucket.
@@ -2234,6 +2298,13 @@ export type Bucket = Message<"anneal.peer.v1.Bucket"> & {
    * @generated from field: anneal.peer.v1.BucketSetting max_bytes = 11;
    */
   maxBytes?: BucketSetting | undefined;
+
+  /**
+   * A command whose id is not after this time may have been applied in an earlier generation.
+   *
+   * @generated from field: uint64 horizon_ms = 12;
+   */
+  horizonMs: bigint;
 };
 
 /**
@@ -2241,7 +2312,7 @@ export type Bucket = Message<"anneal.peer.v1.Bucket"> & {
  * Use `create(BucketSchema)` to create a new message.
  */
 export const BucketSchema: GenMessage<Bucket> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 42);
+  messageDesc(file_anneal_peer_v1_peer, 43);
 
 /**
  * A ballot in the decision about the next generation of a bucket.
@@ -2270,7 +2341,7 @@ export type BucketBallot = Message<"anneal.peer.v1.BucketBallot"> & {
  * Use `create(BucketBallotSchema)` to create a new message.
  */
 export const BucketBallotSchema: GenMessage<BucketBallot> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 43);
+  messageDesc(file_anneal_peer_v1_peer, 44);
 
 /**
  * The latest change of one property of a bucket.
@@ -2301,7 +2372,7 @@ export type BucketSetting = Message<"anneal.peer.v1.BucketSetting"> & {
  * Use `create(BucketSettingSchema)` to create a new message.
  */
 export const BucketSettingSchema: GenMessage<BucketSetting> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 44);
+  messageDesc(file_anneal_peer_v1_peer, 45);
 
 /**
  * One record of the gossiped table. The value is a ClusterMetadata, a Bucket, an AccessToken, a HistoryEntry and so on, by the kind.
@@ -2330,7 +2401,7 @@ export type TableRecord = Message<"anneal.peer.v1.TableRecord"> & {
  * Use `create(TableRecordSchema)` to create a new message.
  */
 export const TableRecordSchema: GenMessage<TableRecord> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 45);
+  messageDesc(file_anneal_peer_v1_peer, 46);
 
 /**
  * Sends records of the gossiped table, or asks for a page of it. The response follows once the sent records are durable.
@@ -2376,7 +2447,7 @@ export type Gossip = Message<"anneal.peer.v1.Gossip"> & {
  * Use `create(GossipSchema)` to create a new message.
  */
 export const GossipSchema: GenMessage<Gossip> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 46);
+  messageDesc(file_anneal_peer_v1_peer, 47);
 
 /**
  * @generated from message anneal.peer.v1.Gossiped
@@ -2430,7 +2501,7 @@ export type Gossiped = Message<"anneal.peer.v1.Gossiped"> & {
  * Use `create(GossipedSchema)` to create a new message.
  */
 export const GossipedSchema: GenMessage<Gossiped> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 47);
+  messageDesc(file_anneal_peer_v1_peer, 48);
 
 /**
  * An access token, without its secret. Of two records with one id, a revoked one wins.
@@ -2508,7 +2579,7 @@ export type AccessToken = Message<"anneal.peer.v1.AccessToken"> & {
  * Use `create(AccessTokenSchema)` to create a new message.
  */
 export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 48);
+  messageDesc(file_anneal_peer_v1_peer, 49);
 
 /**
  * Asks a replica to vote on versions that may be resurrected.
@@ -2546,7 +2617,7 @@ export type PeerCheckRequest = Message<"anneal.peer.v1.PeerCheckRequest"> & {
  * Use `create(PeerCheckRequestSchema)` to create a new message.
  */
 export const PeerCheckRequestSchema: GenMessage<PeerCheckRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 49);
+  messageDesc(file_anneal_peer_v1_peer, 50);
 
 /**
  * @generated from message anneal.peer.v1.PeerCheckReply
@@ -2573,7 +2644,7 @@ export type PeerCheckReply = Message<"anneal.peer.v1.PeerCheckReply"> & {
  * Use `create(PeerCheckReplySchema)` to create a new message.
  */
 export const PeerCheckReplySchema: GenMessage<PeerCheckReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 50);
+  messageDesc(file_anneal_peer_v1_peer, 51);
 
 /**
  * Gossips reports and watermarks; docs/internals/watermarks.md explains both.
@@ -2649,7 +2720,7 @@ export type Report = Message<"anneal.peer.v1.Report"> & {
  * Use `create(ReportSchema)` to create a new message.
  */
 export const ReportSchema: GenMessage<Report> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 51);
+  messageDesc(file_anneal_peer_v1_peer, 52);
 
 /**
  * The receiver's state after merging a Report. Fields of the same name have the same meaning.
@@ -2709,7 +2780,7 @@ export type Reported = Message<"anneal.peer.v1.Reported"> & {
  * Use `create(ReportedSchema)` to create a new message.
  */
 export const ReportedSchema: GenMessage<Reported> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 52);
+  messageDesc(file_anneal_peer_v1_peer, 53);
 
 /**
  * The content of a `regions` fact in an anti-entropy session.
@@ -2735,7 +2806,7 @@ export type RegionStatement = Message<"anneal.peer.v1.RegionStatement"> & {
  * Use `create(RegionStatementSchema)` to create a new message.
  */
 export const RegionStatementSchema: GenMessage<RegionStatement> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 53);
+  messageDesc(file_anneal_peer_v1_peer, 54);
 
 /**
  * @generated from message anneal.peer.v1.RegionStatement.Region
@@ -2766,7 +2837,7 @@ export type RegionStatement_Region = Message<"anneal.peer.v1.RegionStatement.Reg
  * Use `create(RegionStatement_RegionSchema)` to create a new message.
  */
 export const RegionStatement_RegionSchema: GenMessage<RegionStatement_Region> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 53, 0);
+  messageDesc(file_anneal_peer_v1_peer, 54, 0);
 
 /**
  * The content of a `proofs` fact in an anti-entropy session.
@@ -2792,7 +2863,7 @@ export type RelayedProofs = Message<"anneal.peer.v1.RelayedProofs"> & {
  * Use `create(RelayedProofsSchema)` to create a new message.
  */
 export const RelayedProofsSchema: GenMessage<RelayedProofs> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 54);
+  messageDesc(file_anneal_peer_v1_peer, 55);
 
 /**
  * Nodes `a` and `b` were equal up to the counters of a table.
@@ -2821,7 +2892,7 @@ export type RelayedProofs_Proof = Message<"anneal.peer.v1.RelayedProofs.Proof"> 
  * Use `create(RelayedProofs_ProofSchema)` to create a new message.
  */
 export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 54, 0);
+  messageDesc(file_anneal_peer_v1_peer, 55, 0);
 
 /**
  * @generated from message anneal.peer.v1.Failure
@@ -2853,7 +2924,7 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
  * Use `create(FailureSchema)` to create a new message.
  */
 export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 55);
+  messageDesc(file_anneal_peer_v1_peer, 56);
 
 /**
  * The peer protocol. After the handshake, requests and responses are frames, multiplexed by id. All frames of one

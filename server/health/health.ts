@@ -1,0 +1,323 @@
+import { getOrCreate } from '../../core/maps.ts'
+import { lowerMedian } from '../../core/order.ts'
+import type { Clock, Log, TimerHandle } from '../../core/ports.ts'
+import type { WriteKind } from '../../storage/versions/write-kind.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { Speed } from '../peers/codec/frames.ts'
+import type { Peers } from '../peers/peers.ts'
+import type { RemoteNode } from '../peers/remote-node.ts'
+import { type ComparedPeer, type DiskDurations, SelfDiagnosis } from './self-diagnosis.ts'
+import { describeSlowness, type Slowness, slownessIn } from './slowness.ts'
+
+/**
+ * The states of a node, from the best choice for a request to the worst.
+ *
+ * - `full`: its disk has no room for values.
+ * - `stopping`: it drains, and may close its links before it has answered.
+ * - `slow`: it has said so itself, or has answered far later than the other replicas. See `Slowness`.
+ * - `silent`: it has not answered a ping, and has sent nothing else. It is probably frozen or cut off.
+ * - `down`: its links are closed, or it has been silent for several heartbeats.
+ */
+const states = ['healthy', 'full', 'stopping', 'slow', 'silent', 'down'] as const
+
+export type HealthState = (typeof states)[number]
+
+/** The result of `Health.whileWithinReach` if the node has become slow, silent or down first. */
+export const outOfReach = Symbol('out of reach')
+
+interface HealthParts {
+  readonly selfId: string
+  readonly cluster: Pick<ClusterState, 'others' | 'isFar' | 'isInCircle'>
+  readonly peers: Pick<
+    Peers,
+    'ifUp' | 'ping' | 'alertAll' | 'noteClient' | 'isIdle' | 'polls' | 'roundTripTo'
+  >
+  /** The clock of this machine. */
+  readonly clock: Clock
+  readonly log: Log
+  readonly disk: DiskDurations
+  /** Whether this node's disk takes writes of this kind now. */
+  readonly accepts: (kind: WriteKind) => boolean
+  /** Writes and syncs a few bytes. Never rejects. */
+  readonly probeDisk: () => Promise<void>
+}
+
+/** A slowness, and the monotonic time of its latest evidence. */
+interface Finding {
+  readonly slowness: Slowness
+  readonly atMs: number
+}
+
+/** The node checks this often while it is busy or in doubt, and otherwise with the idle polls. */
+const checkMs = 100
+const idleCheckMs = 1000
+/** A peer is silent once it has left a ping unanswered for this long, beside two round trips. */
+const silentAfterMs = 400
+/** A request of a client may still be waiting for this long after it was sent. */
+const awaitedForMs = 2000
+/** A slow node stays slow for this long after the last evidence, so that a node that flaps stays passed over. */
+const forgiveAfterMs = 10_000
+/** A process that has just started compiles its code and loads its trees, so its stalls are no symptom. */
+const warmUpMs = 8000
+/** A slow node gets little work, so it probes its disk and its links this often. */
+const probeMs = 1000
+
+/**
+ * The one judgement of whether a node is fit for a request. It covers this node and its peers. It decides who is asked, and for
+ * whom a request waits. A quorum that needs a slow node still waits for it. See docs/decisions/0106-health.md.
+ */
+export class Health {
+  readonly #parts: HealthParts
+  readonly #diagnosis: SelfDiagnosis
+  #own: Finding | null = null
+  /** The peers that have answered far later than the others. */
+  readonly #late = new Map<string, Finding>()
+  readonly #silent = new Set<string>()
+  #slow: ReadonlySet<string> = new Set()
+  /** By peer: the functions that end a `whileWithinReach`. */
+  readonly #waiters = new Map<string, Set<() => void>>()
+  #isStopping = false
+  #startedMs = 0
+  #timer: TimerHandle | null = null
+  /** When the next check should run. Null while the node is idle, because the idle polls have no exact time. */
+  #dueMs: number | null = null
+  /** When the last long delay of the event loop ended. The silence of a peer before that time proves nothing. */
+  #listeningSinceMs = 0
+  /** When the disk may be probed again. It is infinite while a probe is running. */
+  #probeDiskAtMs = 0
+
+  constructor(parts: HealthParts) {
+    this.#parts = parts
+    this.#diagnosis = new SelfDiagnosis(parts.disk)
+  }
+
+  start(): void {
+    this.#startedMs = this.#parts.clock.monotonic()
+    this.#check()
+  }
+
+  /** Makes this node `stopping`. */
+  noteStopping(): void {
+    this.#isStopping = true
+  }
+
+  stop(): void {
+    this.#parts.peers.polls.clear(this.#timer)
+  }
+
+  /** The nodes that were slow at the last check. It is the same set for as long as it has the same nodes. */
+  get slowNodes(): ReadonlySet<string> {
+    return this.#slow
+  }
+
+  stateOf(id: string): HealthState {
+    const { selfId, peers } = this.#parts
+    const isSelf = id === selfId
+    const remote = peers.ifUp(id)
+    if (!isSelf && remote === undefined) return 'down'
+    if (this.#silent.has(id)) return 'silent'
+    if (this.slownessOf(id) !== null) return 'slow'
+    if (isSelf ? this.#isStopping : remote?.pong?.stopping) return 'stopping'
+    return this.accepts(id, 'value') ? 'healthy' : 'full'
+  }
+
+  /** Orders nodes by their state. A healthy node has the rank 0, and a worse one a higher rank. */
+  rankOf(id: string): number {
+    return states.indexOf(this.stateOf(id))
+  }
+
+  /** Whether a request should wait for the node although it has its quorum: the node is not slow, silent or down. */
+  readonly isWithinReach = (id: string): boolean => this.rankOf(id) < states.indexOf('slow')
+
+  /** Whether the node is up, and its disk takes writes of this kind. */
+  readonly accepts = (id: string, kind: WriteKind): boolean => {
+    const { selfId, peers, accepts } = this.#parts
+    if (id === selfId) return accepts(kind)
+    const remote = peers.ifUp(id)
+    if (remote === undefined) return false
+    if (remote.pong === null || remote.pong.acceptsWrites) return true
+    // A replica that has no room for a move still acknowledges the versions that it holds.
+    return kind !== 'value' && remote.pong.fullDisk?.acceptsDeletes === true
+  }
+
+  /** Why the node is slow. Null if it is not, or if it is down. */
+  slownessOf(id: string): Slowness | null {
+    const { selfId, peers } = this.#parts
+    if (id === selfId) return this.#own?.slowness ?? null
+    const remote = peers.ifUp(id)
+    if (remote === undefined) return null
+    const announced = remote.speed === null ? null : slownessIn(remote.speed)
+    return announced ?? this.#late.get(id)?.slowness ?? null
+  }
+
+  /** The figures of this node and its judgement of itself, for its heartbeats. */
+  get speed(): Speed {
+    const nowMs = this.#parts.clock.monotonic()
+    const peers = this.#comparedPeers()
+    const slowness = this.#own?.slowness
+    return {
+      syncMs: wholeMs(this.#diagnosis.usualMs('sync', peers, nowMs)),
+      readMs: wholeMs(this.#diagnosis.usualMs('read', peers, nowMs)),
+      linkMs: wholeMs(this.#diagnosis.usualMs('link', peers, nowMs)),
+      pausesMs: wholeMs(this.#diagnosis.usualMs('pauses', peers, nowMs)),
+      symptom: slowness?.symptom ?? '',
+      symptomMs: wholeMs(slowness?.ms ?? 0)
+    }
+  }
+
+  /**
+   * Waits for the answer of a peer, or resolves with `outOfReach` if the peer is out of reach at a check. The check then calls
+   * `mayGiveUp`, by which a caller keeps waiting if it has no better node to turn to. `answer` must not reject.
+   */
+  whileWithinReach<T>(
+    peer: string,
+    answer: Promise<T>,
+    mayGiveUp: () => boolean = () => true
+  ): Promise<T | typeof outOfReach> {
+    const waiters = getOrCreate(this.#waiters, peer, () => new Set())
+    return new Promise((resolve) => {
+      const end = (result: T | typeof outOfReach) => {
+        waiters.delete(giveUp)
+        resolve(result)
+      }
+      const giveUp = () => {
+        if (mayGiveUp()) end(outOfReach)
+      }
+      waiters.add(giveUp)
+      void answer.then(end)
+    })
+  }
+
+  /** Notes the answer to a ping that was sent at `askedMs` of the monotonic clock. */
+  notePong(peer: string, askedMs: number): void {
+    const { cluster, clock } = this.#parts
+    const nowMs = clock.monotonic()
+    this.#silent.delete(peer)
+    this.#diagnosis.addRoundTrip(peer, cluster.isFar(peer) ? 'far' : 'near', nowMs - askedMs, nowMs)
+  }
+
+  /** Notes that a peer has left a request unanswered for `ms`, although the other replicas have answered it promptly. */
+  noteLate(peer: string, ms: number): void {
+    const slowness = { symptom: 'answers', ms } as const
+    this.#late.set(peer, { slowness, atMs: this.#parts.clock.monotonic() })
+  }
+
+  #check(): void {
+    const { peers, clock } = this.#parts
+    const nowMs = clock.monotonic()
+    const delayMs = Math.max(0, nowMs - (this.#dueMs ?? nowMs))
+    this.#diagnosis.addDelay(delayMs, nowMs)
+    if (this.#dueMs === null || delayMs > checkMs) this.#listeningSinceMs = nowMs
+    const compared = this.#comparedPeers()
+    const isInDoubt = this.#judgeSelf(compared, nowMs)
+    this.#judgePeers(compared, nowMs)
+    this.#reportChanges()
+    const isBusy = isInDoubt || !peers.isIdle
+    this.#dueMs = isBusy ? nowMs + checkMs : null
+    this.#timer = peers.polls.set(() => this.#check(), isBusy ? checkMs : idleCheckMs)
+  }
+
+  /** Returns whether this node is suspect, and has asked its peers for fresh figures. */
+  #judgeSelf(compared: readonly ComparedPeer[], nowMs: number): boolean {
+    const { peers } = this.#parts
+    const before = this.#own?.slowness.symptom
+    const slowness = this.#diagnosis.diagnose(compared, nowMs)
+    const isWarmingUp = slowness?.symptom === 'pauses' && nowMs - this.#startedMs < warmUpMs
+    if (slowness !== null && !isWarmingUp) this.#own = { slowness, atMs: nowMs }
+    else if (this.#own !== null && nowMs - this.#own.atMs >= forgiveAfterMs) this.#own = null
+    const symptom = this.#own?.slowness.symptom
+    if (symptom !== before) peers.alertAll()
+    if (symptom !== undefined) {
+      // The links and the checks must stay in use, or the evidence would end with the requests that now go elsewhere.
+      peers.noteClient()
+      if (symptom === 'sync' && nowMs >= this.#probeDiskAtMs) void this.#probeDisk()
+    }
+    const isSuspect = symptom === undefined && this.#diagnosis.isSuspect(compared, nowMs)
+    if (isSuspect) this.#pingAll(compared, nowMs)
+    else if (this.#diagnosis.hasSlowLink(compared, nowMs))
+      this.#pingAll(compared, nowMs - 2 * probeMs)
+    return isSuspect
+  }
+
+  async #probeDisk(): Promise<void> {
+    this.#probeDiskAtMs = Infinity
+    await this.#parts.probeDisk()
+    this.#probeDiskAtMs = this.#parts.clock.monotonic() + probeMs
+  }
+
+  /** Pings the peers that have not been pinged since that time. */
+  #pingAll(compared: readonly ComparedPeer[], sinceMs: number): void {
+    const { peers } = this.#parts
+    for (const { id } of compared) {
+      const remote = peers.ifUp(id)
+      if (remote !== undefined && remote.pingedAtMs < sinceMs) peers.ping(id)
+    }
+  }
+
+  /** Pings each peer that keeps a client waiting and sends nothing, and finds the peers that do not answer that either. */
+  #judgePeers(compared: readonly ComparedPeer[], nowMs: number): void {
+    const { cluster, peers } = this.#parts
+    // The round trip of a near peer may be the very thing that is slow.
+    const nearMs = lowerMedian(compared.map(({ id }) => peers.roundTripTo(id).smoothedMs)) ?? 0
+    for (const { id } of cluster.others) {
+      const remote = peers.ifUp(id)
+      const roundTripMs = cluster.isFar(id) ? peers.roundTripTo(id).smoothedMs : nearMs
+      if (remote === undefined || remote.awaitsPongSinceMs === null) {
+        this.#silent.delete(id)
+        if (remote !== undefined && keepsClientWaiting(remote, roundTripMs, nowMs)) peers.ping(id)
+        continue
+      }
+      const quietSinceMs = Math.max(
+        remote.awaitsPongSinceMs,
+        remote.quietSinceMs,
+        this.#listeningSinceMs
+      )
+      if (nowMs - quietSinceMs >= silentAfterMs + 2 * roundTripMs) this.#silent.add(id)
+    }
+    for (const [id, { atMs }] of this.#late)
+      if (nowMs - atMs >= forgiveAfterMs) this.#late.delete(id)
+    for (const [id, waiters] of this.#waiters) {
+      if (!this.isWithinReach(id)) for (const giveUp of waiters) giveUp()
+    }
+  }
+
+  /** Logs the nodes that have become slow or have recovered. */
+  #reportChanges(): void {
+    const { selfId, cluster, peers, log } = this.#parts
+    const slow = new Set<string>()
+    for (const id of [selfId, ...cluster.others.map((member) => member.id)]) {
+      const slowness = this.slownessOf(id)
+      if (slowness !== null) slow.add(id)
+      if (this.#slow.has(id) === (slowness !== null)) continue
+      if (slowness !== null) {
+        const { symptom, ms } = slowness
+        log.warn({ slowNode: id, symptom, ms }, `${id} is slow: ${describeSlowness(slowness)}`)
+      } else if (id === selfId || peers.ifUp(id) !== undefined) {
+        log.info({ slowNode: id }, `${id} is no longer slow`)
+      }
+    }
+    if (slow.symmetricDifference(this.#slow).size > 0) this.#slow = slow
+  }
+
+  /** The peers of the circle that are up. Those of other regions count only if this region has too few for a comparison. */
+  #comparedPeers(): ComparedPeer[] {
+    const { cluster, peers } = this.#parts
+    const all = cluster.others.flatMap(({ id }) => {
+      const speed = cluster.isInCircle(id) ? (peers.ifUp(id)?.speed ?? null) : null
+      return speed === null ? [] : { id, speed }
+    })
+    const near = all.filter(({ id }) => !cluster.isFar(id))
+    return near.length >= 2 ? near : all
+  }
+}
+
+/** Whether a request of a client may be waiting for the peer, and the peer has sent nothing for a whole check. */
+function keepsClientWaiting(remote: RemoteNode, roundTripMs: number, nowMs: number): boolean {
+  const isAwaited = remote.hasRequests && nowMs - remote.askedForClientMs <= awaitedForMs
+  return isAwaited && nowMs - remote.quietSinceMs >= checkMs + roundTripMs
+}
+
+/** Fits a duration into a field of `Speed`. */
+function wholeMs(ms: number): number {
+  return Math.min(Math.max(0, Math.round(ms)), 2 ** 32 - 1)
+}
