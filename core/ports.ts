@@ -43,6 +43,9 @@ export interface Log {
 /** `small` carries latency-sensitive requests, `bulk` the transfers that would delay them. */
 export type Channel = 'small' | 'bulk'
 
+/** What a dial waits for, in the order of its steps. */
+export type DialStep = 'the name server' | 'the TCP connection' | 'TLS' | 'the handshake'
+
 export interface ConnectionEvents {
   /** The connection can carry messages. Called at most once, never before `dial` or the accepting callback returned. */
   onOpen(): void
@@ -51,6 +54,10 @@ export interface ConnectionEvents {
   onDrain(): void
   /** The dialed node was reached, but TLS failed because one side is misconfigured. `onClose` follows. */
   onRefused?(detail: string): void
+  /** The dial has begun a step. Never called before `dial` returned. */
+  onStep?(step: DialStep): void
+  /** A step of the dial takes too long, or the name server has failed. The dial may still succeed. */
+  onStalled?(step: DialStep, reason: string): void
   /** Called exactly once and last, even if the connection never opened. */
   onClose(reason: string): void
 }
@@ -82,4 +89,6 @@ export interface Transport {
   listen(address: string, acceptor: AcceptConnection): Promise<Listener>
   /** Starts to connect and reports through `onOpen` or `onClose`. Never throws. */
   dial(address: string, channel: Channel, events: ConnectionEvents): Connection
+  /** Records that the peer which advertises `address` has opened this connection. A dial may go there if the name server fails. */
+  noteOrigin?(address: string, incoming: Connection): void
 }

@@ -1,5 +1,5 @@
 import { equalBytes } from '../../core/bytes.ts'
-import type { Channel, Log } from '../../core/ports.ts'
+import type { Channel, Connection, DialStep, Log } from '../../core/ports.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { DataDirectory } from '../cluster/data-directory.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
@@ -50,6 +50,8 @@ export class Discovery {
   readonly #found = new Map<string, { readonly peer: Answer; readonly atMs: number }>()
   /** The addresses at which a handshake has ever been refused. */
   readonly #refusing = new Set<string>()
+  /** The addresses that other nodes have advertised when they pinged this one. */
+  readonly #advertised = new Set<string>()
   #closed = false
 
   constructor(options: DiscoveryOptions) {
@@ -119,6 +121,15 @@ export class Discovery {
     this.refresh()
   }
 
+  /**
+   * Records where a peer has connected from, for the time when its name cannot be looked up. The handshake is not enough for
+   * that. A copy of a member passes it too, and would be confirmed by a dial, but it sends no ping before it is confirmed.
+   */
+  noteFirstPing({ peerAddress }: Greeting, incoming: Connection): void {
+    this.#advertised.add(peerAddress)
+    this.#options.transport.noteOrigin?.(peerAddress, incoming)
+  }
+
   get links(): readonly PeerLink[] {
     return [...this.dialed.values()].flatMap(({ links }) => links)
   }
@@ -148,8 +159,15 @@ export class Discovery {
   #dial(address: string): void {
     const { clock, handshake, log, refusals, silenceMs } = this.#options
     const found = (peer: Answer) => this.#found.set(address, { peer, atMs: clock.monotonic() })
+    /** The steps that the log has named since both links were last ready. */
+    const logged = new Set<DialStep>()
     const events: PeerLinkOptions['events'] = {
+      onStalled: (waitsFor, reason) => {
+        if (!logged.has(waitsFor)) log.warn({ address, waitsFor, reason }, 'a dial is held up')
+        logged.add(waitsFor)
+      },
       onReady: (peer, clockMs) => {
+        if (remote.isReady) logged.clear()
         found(peer)
         remote.clock.set(clockMs, clock.monotonic())
         this.#onReady(remote, peer)
@@ -165,7 +183,8 @@ export class Discovery {
       onRefused: (code, detail) => {
         this.#refusing.add(address)
         if (code !== 'itself') return refusals.refused(address, code, detail, 'outgoing')
-        if (remote.small.isReady) return
+        // A peer that has connected through a local proxy has an origin that leads back to this node.
+        if (remote.small.isReady || this.#advertised.has(address)) return
         found({ nodeId: handshake.self.nodeId, clusterId: '' })
         this.refresh()
       }

@@ -48,6 +48,8 @@ export interface PeerAcceptorOptions extends Pick<PeerLinkOptions, 'timers' | 'e
   readonly handle: RequestHandler
   /** Called after the handshake, before the first request. */
   readonly onReady: (acceptor: PeerAcceptor, peer: Greeting) => void
+  /** Called for the first ping, which shows that the peer uses this link. */
+  readonly onFirstPing?: (peer: Greeting, connection: Connection) => void
   /** Called when an authenticated connection closes. */
   readonly onGone: (acceptor: PeerAcceptor) => void
   readonly onRefused: (remote: string, code: RefusalCode, detail: string) => void
@@ -67,6 +69,7 @@ export class PeerAcceptor implements ConnectionEvents {
   #inFlight = 0
   #isClosed = false
   #isRefused = false
+  #wasPinged = false
 
   constructor(connection: Connection, options: PeerAcceptorOptions) {
     this.#options = options
@@ -132,6 +135,10 @@ export class PeerAcceptor implements ConnectionEvents {
         const problem = `node ${this.#options.handshake.self.nodeId} does not know this request`
         this.#fail(id, 'bad_request', `${problem}: run the same release on all nodes`)
         continue
+      }
+      if (request.kind === 'ping' && !this.#wasPinged) {
+        this.#wasPinged = true
+        this.#options.onFirstPing?.(peer, connection)
       }
       const memory = this.#admit(id, request, linkMemory)
       if (memory === null) continue

@@ -2,6 +2,7 @@ import type {
   Channel,
   Clock,
   Connection,
+  DialStep,
   RandomSource,
   TimerHandle,
   Timers,
@@ -35,6 +36,7 @@ export interface PeerLinkOptions {
     onHeard(): void
     onDown(reason: string): void
     onRefused(code: RefusalCode, detail: string): void
+    onStalled?(step: DialStep, reason: string): void
   }
 }
 
@@ -55,6 +57,8 @@ export class PeerLink {
   #state: LinkState = { kind: 'new' }
   /** The attempts that have failed since the link was last ready. */
   #failures = 0
+  /** What the latest dial waits for. Null until the transport reports a step. */
+  #step: DialStep | null = null
 
   constructor(options: PeerLinkOptions) {
     this.#options = options
@@ -81,8 +85,12 @@ export class PeerLink {
     if (this.#state.kind === 'new') this.#dial()
   }
 
+  /** Dials at once. It gives up a dial that waits for its TCP connection, because the peer may have left that IP address. */
   skipBackoff(): void {
-    if (this.#state.kind === 'backoff') this.#dial()
+    if (this.#state.kind === 'handshaking' && this.#step === 'the TCP connection') {
+      this.#disconnect('the link is dialed again', { kind: 'new' })
+      this.#dial()
+    } else if (this.#state.kind === 'backoff') this.#dial()
   }
 
   /** Closes the connection and dials again after the backoff. */
@@ -135,7 +143,12 @@ export class PeerLink {
     const { transport, address, channel, timers, events } = this.#options
     const handshake = new DialerHandshake(this.#options.handshake)
     const decoder = new LinkDecoder()
+    this.#step = null
     const connection: Connection = transport.dial(address, channel, {
+      onStep: (step) => {
+        this.#step = step
+      },
+      onStalled: (step, reason) => events.onStalled?.(step, reason),
       onOpen: () => connection.send(handshake.start()),
       onMessage: (message) => {
         if (!this.#uses(connection)) return
@@ -150,8 +163,18 @@ export class PeerLink {
         if (this.#uses(connection)) this.reconnect(reason)
       }
     })
-    const timer = timers.set(() => this.reconnect('the handshake timed out'), handshakeTimeoutMs)
+    const timer = timers.set(() => this.#timeOut(), handshakeTimeoutMs)
     this.#enter({ kind: 'handshaking', connection, timer })
+  }
+
+  #timeOut(): void {
+    const step = this.#step
+    if (step === null || this.#state.kind === 'refused') {
+      return this.reconnect('the handshake timed out')
+    }
+    const reason = `the dial timed out after ${handshakeTimeoutMs} ms while it waited for ${step}`
+    this.#options.events.onStalled?.(step, reason)
+    this.reconnect(reason)
   }
 
   #shakeHands(handshake: DialerHandshake, message: Uint8Array): void {

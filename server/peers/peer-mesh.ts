@@ -153,6 +153,7 @@ export class PeerMesh {
         this.#accepted.add(acceptor)
         this.discovery.dialBack(peer, acceptor.connection.channel)
       },
+      onFirstPing: (peer, connection) => this.discovery.noteFirstPing(peer, connection),
       onGone: (acceptor) => {
         this.#accepted.delete(acceptor)
         if (acceptor.connection.channel !== 'small') return

@@ -3,10 +3,11 @@ import { addAbortSignal } from 'node:stream'
 import { checkServerIdentity } from 'node:tls'
 import { type ChannelOptions, Client, credentials, Metadata } from '@grpc/grpc-js'
 import { messageOf } from '../../../core/errors.ts'
-import type { Channel, Connection, ConnectionEvents } from '../../../core/ports.ts'
-import { formatAddress, parseAddress } from '../../config/address.ts'
+import type { Channel, Connection, ConnectionEvents, DialStep } from '../../../core/ports.ts'
+import { type Address, formatAddress, parseAddress } from '../../config/address.ts'
 import { TlsRefusal } from '../../tls/endpoint.ts'
 import { GrpcConnection } from './connection.ts'
+import type { NameTable } from './name-table.ts'
 import {
   channelHeader,
   commonGrpcOptions,
@@ -16,7 +17,7 @@ import {
   passThrough,
   receiveWindowBytes
 } from './options.ts'
-import { probePeer } from './probe.ts'
+import { type ProbedPeer, probePeer } from './probe.ts'
 import { reportFirstSocket } from './report-first-socket.ts'
 
 /** Makes one connection attempt, on a gRPC channel of its own that ends with the stream. */
@@ -24,6 +25,7 @@ export function dialGrpc(
   address: string,
   channel: Channel,
   events: ConnectionEvents,
+  names: NameTable,
   options: GrpcTransportOptions
 ): Connection {
   const closed = new AbortController()
@@ -36,13 +38,33 @@ export function dialGrpc(
   })
   connection.events = events
   const timeoutMs = options.connectTimeoutMs ?? connectTimeoutMsDefault
-  const timeOut = () => connection.close(`${address} did not answer within ${timeoutMs} ms`)
+  let step: DialStep = 'the name server'
+  const begin = (next: DialStep) => {
+    step = next
+    if (!connection.isClosed) events.onStep?.(step)
+  }
+  const reportStall = (reason: string) => {
+    if (!connection.isClosed) events.onStalled?.(step, reason)
+  }
+  const timeOut = () => {
+    const reason = `the dial timed out after ${timeoutMs} ms while it waited for ${step}`
+    reportStall(reason)
+    connection.close(reason)
+  }
   const timer = setTimeout(timeOut, timeoutMs).unref()
   closed.signal.addEventListener('abort', () => clearTimeout(timer))
 
+  async function findIps(host: string): Promise<readonly string[]> {
+    return isIP(host) === 0 ? names.resolve(host, reportStall) : [host]
+  }
+
   async function openStream(): Promise<void> {
-    const client = await createClient(address, options, closed.signal)
-    if (connection.isClosed) return client.close()
+    const peer = parseAddress(address)
+    const ips = await findIps(peer.host)
+    if (connection.isClosed) return
+    const probed = await probePeer(peer, ips, options.tls, closed.signal, begin)
+    if (connection.isClosed) return
+    const client = createClient(peer, probed, options)
     const metadata = new Metadata()
     metadata.set(channelHeader, channel)
     const stream = reportFirstSocket(
@@ -70,13 +92,12 @@ export function dialGrpc(
   return connection
 }
 
-async function createClient(
-  address: string,
-  options: GrpcTransportOptions,
-  signal: AbortSignal
-): Promise<Client> {
-  const { host, port } = parseAddress(address)
-  const { ip, usesTls } = await probePeer({ host, port }, options.tls, signal)
+/** Creates a client for the IP address that has answered, so grpc-js looks up no name. The certificate must still name the host. */
+function createClient(
+  { host, port }: Address,
+  { ip, usesTls }: ProbedPeer,
+  options: GrpcTransportOptions
+): Client {
   const target = `dns:${formatAddress({ host: ip, port })}`
   const channelOptions: ChannelOptions = {
     ...commonGrpcOptions(options),

@@ -2,6 +2,7 @@ import type { ChannelOptions } from '@grpc/grpc-js'
 import { asBuffer } from '../../../core/bytes.ts'
 import { mebi } from '../../../core/limits.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
+import type { LookUp } from './name-table.ts'
 
 export interface GrpcTransportOptions {
   /**
@@ -14,6 +15,8 @@ export interface GrpcTransportOptions {
   readonly connectTimeoutMs?: number
   /** The most connections that a listener accepts. */
   readonly connectionsMax?: number
+  /** Default: the resolver of the operating system. */
+  readonly lookUp?: LookUp
   /** Null sends plain text. */
   readonly tls: TlsEndpoint | null
 }

@@ -165,7 +165,7 @@ describe('gRPC transport: a peer that is gone', () => {
     })
     const { recorder } = dial(`127.0.0.1:${address.port}`, hasty)
     await journal.until(() => recorder.isClosed)
-    assert.match(recorder.closeReason ?? '', /did not answer within 50 ms/)
+    assert.match(recorder.closeReason ?? '', /after 50 ms while it waited for the handshake/)
     await gone
     silent.close()
     await untilSockets(sockets)
