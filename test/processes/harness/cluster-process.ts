@@ -2,6 +2,7 @@ import { mkdirSync, rmSync } from 'node:fs'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import type { DelayingProxy } from './delaying-proxy.ts'
 import { freePorts } from './free-ports.ts'
 import { bearer, rootToken } from './root-token.ts'
 import { ServerProcess, type ServerSettings } from './server-process.ts'
@@ -9,7 +10,7 @@ import { ServerProcess, type ServerSettings } from './server-process.ts'
 export { freePorts }
 
 /** The addresses at which one node can run, each as host:port. */
-export type Place = Pick<ServerSettings, 'http' | 'peer' | 'redis'>
+export type Place = Pick<ServerSettings, 'http' | 'peer' | 'advertisePeer' | 'redis'>
 
 export interface ClusterSettings {
   /** The nodes that found the cluster. Default: 3. */
@@ -26,6 +27,8 @@ export interface ClusterSettings {
   readonly needsTokens?: boolean
   /** Gives each node a port for Redis clients. */
   readonly servesRedis?: boolean
+  /** Makes the nodes connect to each other through this proxy. It has no effect with `addressesOf`. */
+  readonly peerProxy?: DelayingProxy
   /** Another build to run. */
   readonly program?: string | undefined
   /** The directory for the data. Default: a new temporary one. */
@@ -53,7 +56,7 @@ export class ClusterProcess {
 
   private constructor(settings: ClusterSettings, directory: string, places: readonly Place[]) {
     this.directory = directory
-    this.seeds = places.slice(0, settings.nodes ?? usualNodes).map(({ peer }) => peer)
+    this.seeds = places.slice(0, settings.nodes ?? usualNodes).map(seedOf)
     this.#settings = settings
     this.#places = places
   }
@@ -128,9 +131,10 @@ export class ClusterProcess {
         data,
         http: place.http,
         peer: place.peer,
+        advertisePeer: place.advertisePeer,
         redis: place.redis,
         // A founder may have been replaced, so a node also knows the places that are in use.
-        seeds: [...new Set([...this.seeds, ...taken])],
+        seeds: [...new Set([...this.seeds, ...this.nodes.map(({ settings }) => seedOf(settings))])],
         set: [...shape, ...auth, ...set],
         env,
         launcher: launcherOf?.(index + 1) ?? []
@@ -185,10 +189,14 @@ export class ClusterProcess {
   }
 }
 
-async function loopbackPlace({ servesRedis }: ClusterSettings): Promise<Place> {
+function seedOf({ peer, advertisePeer }: Place): string {
+  return advertisePeer ?? peer
+}
+
+async function loopbackPlace({ servesRedis, peerProxy }: ClusterSettings): Promise<Place> {
   const ports = await freePorts(servesRedis ? 3 : 2)
   const [http = '', peer = '', redis] = ports.map((port) => `127.0.0.1:${port}`)
-  return { http, peer, redis }
+  return { http, peer, advertisePeer: await peerProxy?.forwardTo(peer), redis }
 }
 
 /** Resolves once each of the nodes is ready, and sees exactly these nodes up. */

@@ -24,6 +24,8 @@ export interface ServerSettings {
   /** host:port */
   readonly http: string
   readonly peer: string
+  /** The address that the other nodes connect to. Default: `peer`. */
+  readonly advertisePeer?: string | undefined
   readonly redis?: string | undefined
   readonly seeds: readonly string[]
   /** As after `--set`: `limits.maxInFlightRequests=8`. */
@@ -82,7 +84,7 @@ export class ServerProcess {
 
   /** Starts the process and does not wait for anything. `set` adds to the settings, this time only. */
   spawn(set: readonly string[] = []): void {
-    const { id, data, http, peer, redis, seeds } = this.settings
+    const { id, data, http, peer, advertisePeer, redis, seeds } = this.settings
     const flags = Object.entries({
       id,
       data,
@@ -93,7 +95,8 @@ export class ServerProcess {
       ...(redis && { redis })
     })
     const args = flags.flatMap(([name, value]) => [`--${name}`, value])
-    const all = [...(this.settings.set ?? []), ...set]
+    const advertised = advertisePeer === undefined ? [] : [`node.advertisePeer=${advertisePeer}`]
+    const all = [...advertised, ...(this.settings.set ?? []), ...set]
     const sets = all.flatMap((setting) => ['--set', setting])
     // The pipe stops the node if the test dies. The long timeout allows for a busy machine.
     const env = { ANNEAL_PARENT_PIPE: '1', ANNEAL_HTTP__DEFAULT_TIMEOUT_MS: '30000' }
