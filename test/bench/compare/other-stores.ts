@@ -147,7 +147,7 @@ async function connect(
 const outputCharsMax = 2000
 
 /** A process of etcd or Valkey. */
-class Server {
+export class Server {
   readonly address: string
   readonly #child: ChildProcess
   readonly #closed: Promise<unknown>
