@@ -7,7 +7,7 @@ import type { Speed } from '../peers/codec/frames.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { RemoteNode } from '../peers/remote-node.ts'
 import { type ComparedPeer, type DiskDurations, SelfDiagnosis } from './self-diagnosis.ts'
-import { describeSlowness, type Slowness, slownessIn } from './slowness.ts'
+import { describeSlowness, type OwnSymptom, type Slowness, slownessIn } from './slowness.ts'
 
 /**
  * The states of a node, from the best choice for a request to the worst.
@@ -70,6 +70,8 @@ export class Health {
   readonly #parts: HealthParts
   readonly #diagnosis: SelfDiagnosis
   #own: Finding | null = null
+  /** The symptom that this node may have, while it is not slow yet. */
+  #suspicion: { readonly symptom: OwnSymptom; readonly sinceMs: number } | null = null
   /** The peers that have answered far later than the others. */
   readonly #late = new Map<string, Finding>()
   readonly #silent = new Set<string>()
@@ -161,7 +163,8 @@ export class Health {
       linkMs: wholeMs(this.#diagnosis.usualMs('link', peers, nowMs)),
       pausesMs: wholeMs(this.#diagnosis.usualMs('pauses', peers, nowMs)),
       symptom: slowness?.symptom ?? '',
-      symptomMs: wholeMs(slowness?.ms ?? 0)
+      symptomMs: wholeMs(slowness?.ms ?? 0),
+      suspicion: this.#suspicion?.symptom ?? ''
     }
   }
 
@@ -188,6 +191,13 @@ export class Health {
     })
   }
 
+  /** Measures what a peer suspects of itself. This node may have the same trouble, and may not have noticed it yet. */
+  notePing(speed: Speed | undefined): void {
+    if (speed?.suspicion === 'sync') void this.#probeDisk()
+    if (speed?.suspicion === 'link')
+      this.#pingAll(this.#comparedPeers(), this.#parts.clock.monotonic() - 2 * checkMs)
+  }
+
   /** Notes the answer to a ping that was sent at `askedMs` of the monotonic clock. */
   notePong(peer: string, askedMs: number): void {
     const { cluster, clock } = this.#parts
@@ -209,40 +219,50 @@ export class Health {
     this.#diagnosis.addDelay(delayMs, nowMs)
     if (this.#dueMs === null || delayMs > checkMs) this.#listeningSinceMs = nowMs
     const compared = this.#comparedPeers()
-    const isInDoubt = this.#judgeSelf(compared, nowMs)
+    this.#judgeSelf(compared, nowMs)
     this.#judgePeers(compared, nowMs)
     this.#reportChanges()
-    const isBusy = isInDoubt || !peers.isIdle
+    const isBusy = this.#suspicion !== null || !peers.isIdle
     this.#dueMs = isBusy ? nowMs + checkMs : null
     this.#timer = peers.polls.set(() => this.#check(), isBusy ? checkMs : idleCheckMs)
   }
 
-  /** Returns whether this node is suspect, and has asked its peers for fresh figures. */
-  #judgeSelf(compared: readonly ComparedPeer[], nowMs: number): boolean {
+  #judgeSelf(compared: readonly ComparedPeer[], nowMs: number): void {
     const { peers } = this.#parts
     const before = this.#own?.slowness.symptom
     const slowness = this.#diagnosis.diagnose(compared, nowMs)
-    const isWarmingUp = slowness?.symptom === 'pauses' && nowMs - this.#startedMs < warmUpMs
-    if (slowness !== null && !isWarmingUp) this.#own = { slowness, atMs: nowMs }
+    if (slowness !== null && this.#mayConclude(slowness, nowMs))
+      this.#own = { slowness, atMs: nowMs }
     else if (this.#own !== null && nowMs - this.#own.atMs >= forgiveAfterMs) this.#own = null
     const symptom = this.#own?.slowness.symptom
     if (symptom !== before) peers.alertAll()
-    if (symptom !== undefined) {
-      // The links and the checks must stay in use, or the evidence would end with the requests that now go elsewhere.
-      peers.noteClient()
-      if (symptom === 'sync' && nowMs >= this.#probeDiskAtMs) void this.#probeDisk()
-    }
-    const isSuspect = symptom === undefined && this.#diagnosis.isSuspect(compared, nowMs)
-    if (isSuspect) this.#pingAll(compared, nowMs)
+    // A slow node gets little work, and its evidence must not end for that reason.
+    if (symptom !== undefined) peers.noteClient()
+    if (symptom === 'sync') void this.#probeDisk()
+
+    const suspected = symptom === undefined ? this.#diagnosis.suspicion(compared, nowMs) : undefined
+    if (suspected !== this.#suspicion?.symptom)
+      this.#suspicion = suspected === undefined ? null : { symptom: suspected, sinceMs: nowMs }
+    if (suspected !== undefined) this.#pingAll(compared, nowMs)
     else if (this.#diagnosis.hasSlowLink(compared, nowMs))
       this.#pingAll(compared, nowMs - 2 * probeMs)
-    return isSuspect
   }
 
+  /** Whether a diagnosis is mature. A node that is slow already only renews it. */
+  #mayConclude({ symptom, ms }: Slowness, nowMs: number): boolean {
+    if (symptom === 'pauses') return nowMs - this.#startedMs >= warmUpMs
+    if (symptom !== 'link' || this.#own !== null) return true
+    // If all links have become slow, the peers need two round trips to hear of the suspicion, to measure theirs, and to report.
+    return nowMs - (this.#suspicion?.sinceMs ?? nowMs) >= 2 * ms + checkMs
+  }
+
+  /** Writes to the disk, unless it has been probed a moment ago. */
   async #probeDisk(): Promise<void> {
+    const { clock, probeDisk } = this.#parts
+    if (clock.monotonic() < this.#probeDiskAtMs) return
     this.#probeDiskAtMs = Infinity
-    await this.#parts.probeDisk()
-    this.#probeDiskAtMs = this.#parts.clock.monotonic() + probeMs
+    await probeDisk()
+    this.#probeDiskAtMs = clock.monotonic() + probeMs
   }
 
   /** Pings the peers that have not been pinged since that time. */

@@ -118,9 +118,9 @@ export class SelfDiagnosis {
     return this.#durationsOf('link', peers).some((one) => one.usualMs(nowMs) >= floorsMs.link)
   }
 
-  /** Whether this node would be slow if its latest figures lasted. It then needs fresh figures from its peers. */
-  isSuspect(peers: readonly ComparedPeer[], nowMs: number): boolean {
-    return ownSymptoms.some((symptom) => {
+  /** Returns the symptom that this node would have if its latest figures lasted. It then needs fresh figures from its peers. */
+  suspicion(peers: readonly ComparedPeer[], nowMs: number): OwnSymptom | undefined {
+    return ownSymptoms.find((symptom) => {
       const ms =
         symptom === 'pauses'
           ? this.#longestDelayMs(stallsWithinMs, nowMs)

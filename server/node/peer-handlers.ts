@@ -58,16 +58,18 @@ function clusterHandlersOf(
     selfId,
     cluster,
     peers,
+    health,
     clock,
     timers,
     founding
-  }: Pick<Node, 'selfId' | 'cluster' | 'peers' | 'clock' | 'timers' | 'founding'>,
+  }: Pick<Node, 'selfId' | 'cluster' | 'peers' | 'health' | 'clock' | 'timers' | 'founding'>,
   service: Pick<PeerHandler, 'handle' | 'condition' | 'speed'>
 ): HandlersOf<'ping' | 'gossip' | 'init' | 'reserve' | 'relay'> {
   const relay = { selfId, peers, clock, timers }
   return {
     ping(request, { nodeId }) {
       peers.receivePing(nodeId, request)
+      health.notePing(request.speed)
       return {
         kind: 'pong',
         tableDigest: cluster.heartbeatDigest,

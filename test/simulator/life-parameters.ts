@@ -87,6 +87,8 @@ export interface LifeParameters {
   readonly driftPpmMax: number
   /** Client contexts with more entries contain only the heads. */
   readonly contextEntriesMax: number
+  /** A short window lets the tombstones of consistent keys be collected while the faults last. */
+  readonly receiptWindowMs: number
   readonly loseProbability: number
   /** The probability that either side of a row stream crashes when the next rows are requested. */
   readonly streamCrashProbability: number
@@ -178,6 +180,7 @@ export function drawParameters(seed: number): LifeParameters {
     clockOffsetMaxMs: random.pick([0, 0, 0, 100, 100, 60_000]),
     driftPpmMax: random.pick([0, 200]),
     contextEntriesMax: new SeededRandom(seed).fork('contexts').pick([36, 36, 36, 3, 1, 0]),
+    receiptWindowMs: new SeededRandom(seed).fork('receipts').pick([1000, 5000, 5000, 60_000]),
     loseProbability: sometimes(random, 0.3, 0.02),
     streamCrashProbability: 0,
     incarnationsPerMinute: seed % 25 === 7 ? 120 : 0,
@@ -353,7 +356,8 @@ export function clusterOptionsOf(parameters: LifeParameters): SimClusterOptions 
     readMsMax: diskMaxMs / 4,
     clockOffsetMsMax: clockOffsetMsMaxOf(parameters),
     driftPpmMax: parameters.driftPpmMax,
-    contextEntriesMax: parameters.contextEntriesMax
+    contextEntriesMax: parameters.contextEntriesMax,
+    receiptWindowMs: parameters.receiptWindowMs
   }
 }
 

@@ -392,10 +392,13 @@ class Life {
 
   /** A damaged disk or a second cluster would be a second fault. */
   async #brokenPromise() {
-    const { clockOffsetMaxMs, driftPpmMax, faults } = this.#parameters
+    const { clockOffsetMaxMs, driftPpmMax, latencyMaxMs, diskMaxMs, faults } = this.#parameters
     if (this.#faults.lostSynced || this.#faults.tampered > 0 || this.#other !== null) return null
     const hasExactClocks = clockOffsetMaxMs === 0 && driftPpmMax === 0 && faults.clockJump === 0
-    return brokenPromise(this.#cluster, hasExactClocks)
+    return brokenPromise(this.#cluster, {
+      hasExactClocks,
+      isFast: latencyMaxMs <= 10 && diskMaxMs <= 5
+    })
   }
 
   /** Checks that replicas converge and go quiet without client traffic. */

@@ -1,4 +1,5 @@
 import { AnnealError } from '../../../core/errors.ts'
+import { receiptWindowMs as usualWindowMs } from '../../../core/limits.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
@@ -27,13 +28,15 @@ export class ScriptedCluster extends OperatedCluster {
   static async open(
     initialMembers: number,
     spares: number,
-    settings = noRepair
+    settings = noRepair,
+    receiptWindowMs = usualWindowMs
   ): Promise<ScriptedCluster> {
     const cluster = new ScriptedCluster({
       initialMembers,
       nodes: initialMembers + spares,
       partitions,
-      settings
+      settings,
+      receiptWindowMs
     })
     const ids = cluster.sim.nodes.map(({ id }) => id)
     await cluster.startNodes(...ids.slice(0, initialMembers))

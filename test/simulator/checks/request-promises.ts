@@ -2,26 +2,44 @@ import { unnamedRegion } from '../../../ring/replication.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
+import { illnesses } from '../faults/illnesses.ts'
 import { failuresWhileSilent, silences } from '../faults/silent-node.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
+import { harmOfIllness } from './sick-node.ts'
 
 const keysWhileSilent = 24
 const hotWrites = 300
 const healedAfterMs = 3000
+/** A hung disk has finished its batch by then, and its node has been forgiven. */
+const curedAfterMs = 30_000
 
 const putOf = (text: string) => ({ contentType: 'text/plain', meta: [], value: Buffer.from(text) })
+
+interface Circumstances {
+  readonly hasExactClocks: boolean
+  /** The links and disks are so fast that an illness stands out. */
+  readonly isFast: boolean
+}
 
 /**
  * Injects one fault at a time into a healed cluster, and checks the promises that hold only then. The history of a life
  * cannot show them, because its faults overlap. Applies to three or more replicas in one region.
  */
-export async function brokenPromise(cluster: SimCluster, hasExactClocks: boolean) {
+export async function brokenPromise(
+  cluster: SimCluster,
+  { hasExactClocks, isFast }: Circumstances
+) {
   const random = cluster.random.fork('promises')
   const { ring } = cluster.present[0]?.node?.cluster ?? {}
   if (ring === undefined || !ring.replication.has(unnamedRegion) || ring.replicas(0).length < 3)
     return null
   const silent = random.pick(cluster.present.filter(({ id }) => ring.memberIds.includes(id)))
   const [how, silence] = random.pick(Object.entries(silences))
+  const [name, illness] = random.pick(Object.entries(illnesses))
+  const harm = isFast ? await harmOfIllness(cluster, silent, illness) : null
+  if (harm !== null)
+    return { invariant: 'sick node', detail: `while ${silent.id} ${name}: ${harm}` }
+  if (isFast) await cluster.time.advance(curedAfterMs)
   const survivor = await valueThatSurvivesDelete(cluster)
   if (survivor !== null) return { invariant: 'delete', detail: survivor }
   const lost = hasExactClocks ? await laterWriteThatLoses(cluster) : null

@@ -43,6 +43,39 @@ export const clockScripts = {
     }
   },
 
+  'a proposer whose time is ahead frees no lease': {
+    async play(s) {
+      await s.run('A', 'lease')
+      s.host('A').skewTime(hourMs)
+      await expectLeaseHeld(s, 'A')
+      s.only('AB')
+      await expectLeaseHeld(s, 'A')
+    }
+  },
+
+  'a node whose clocks leap together expires no value': {
+    async play(s) {
+      s.connect('ABC')
+      const { sim } = s.cluster
+      const session = {
+        contentType: 'text/plain',
+        meta: [],
+        value: Buffer.from('v'),
+        ttlSeconds: 1800
+      }
+      await sim.settle(s.node('A').data.put('sessions', 'k', { ...session, w: 'all' }))
+      await s.run('A', 'lease')
+      s.host('A').leapClocks(hourMs)
+      assert.equal(s.node('A').clock.agreedMs(), 0, 'A would collect what has expired in the leap')
+      await expectLeaseHeld(s, 'B')
+      await s.repair('ABC')
+      await expectTime(s, 'ABC', 100)
+      s.connect('ABC')
+      const { state } = await sim.settle(s.node('A').data.get('sessions', 'k', { r: 'all' }))
+      assert.equal(state, 'found')
+    }
+  },
+
   'a clock that is wrong after another has been corrected moves nothing': {
     async play(s) {
       s.host('A').jumpClock(hourMs)

@@ -1,11 +1,14 @@
 import assert from 'node:assert/strict'
-import { noBytes } from '../../../core/bytes.ts'
+import { ByteWriter, noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { deadlinesOf, tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { Node } from '../../../server/node/node.ts'
 import {
   type ChangeFunction,
+  type Command,
   type CommandReply,
+  outcomeUnknown,
   readVersion
 } from '../../../server/paxos/command.ts'
 import { ownRequest } from '../../../server/process/request-record.ts'
@@ -26,6 +29,8 @@ export interface CommandRequest {
   readonly ttlMs?: number
   /** The value is padded with spaces to this size. */
   readonly bytes?: number
+  /** The client gives the command an id. If it has no answer after `afterMs`, it turns to this node, and repeats the command. */
+  readonly repeat?: { readonly afterMs: number; readonly through: () => Node | undefined }
 }
 
 const textOf = (bytes: Uint8Array | null = null) => String(Buffer.from(bytes ?? noBytes)).trimEnd()
@@ -115,13 +120,12 @@ export class CommandHistory {
       outcome: 'unknown'
     }
     this.#operations.push(operation)
-    this.#deadlinesMs.set(operation, startMs + timeoutMs)
+    this.#deadlinesMs.set(operation, startMs + timeoutMs + (request.repeat?.afterMs ?? 0))
     this.onBusy()
     const argument = Buffer.from(JSON.stringify({ kind, token, expected, ttlMs, bytes }))
     const command = kind === 'get' ? readVersion : { change: simulatedChange, argument }
     try {
-      const request = ownRequest(node.clock, timeoutMs)
-      this.#record(operation, await node.requests.commands.run(this.key, command, request))
+      this.#record(operation, await this.#send(node, command, request))
       if (kind === 'lease') this.#leaseEndsMs.set(token, this.#lastMs + ttlMs + this.#skewMs)
       return null
     } catch (thrown) {
@@ -130,6 +134,25 @@ export class CommandHistory {
       this.note(`${token} ${operation.outcome}: ${error.code}`)
       return error
     }
+  }
+
+  /** Sends a command as a client does. After a repeat, it discards the first answer, and believes only one with a receipt. */
+  async #send(node: Node, command: Command, request: CommandRequest): Promise<CommandReply> {
+    const { time, random } = this.#cluster
+    const { timeoutMs, repeat } = request
+    const attempt = ({ requests, clock }: Node, identity?: Command['identity']) =>
+      requests.commands.run(this.key, { ...command, identity }, ownRequest(clock, timeoutMs))
+    if (repeat === undefined || command.change.isReadOnly) return attempt(node)
+    const id = new ByteWriter().uint48(time.clock.now()).bytes(random.bytes(10)).finish()
+    const first = attempt(node, { id, fingerprint: 1, isFirstAttempt: true })
+    const answer = await withTimeLimit(deadlinesOf(time.timers), repeat.afterMs, first)
+    if (answer !== tooLate) return answer
+    const next = repeat.through()
+    this.note(`the client repeats a command through ${next?.id}`)
+    const reply =
+      next && (await attempt(next, { id, fingerprint: 1, isFirstAttempt: false }).catch(() => null))
+    if (reply?.hasReceipt) return reply
+    throw outcomeUnknown('timeout', 'the repeat has brought no receipt')
   }
 
   /** A fault has struck that consistent buckets do not promise to survive. Only the answers before it are judged. */

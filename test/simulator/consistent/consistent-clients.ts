@@ -43,6 +43,8 @@ const hotCommands = 30
 const timeoutsMs = [20, 300, 2000, 5000, 5000, 5000]
 /** How far an answer may exceed its timeout. Each hop waits a little for a late answer. */
 const lateMsMax = 250
+/** One client in five repeats its command at another node after one of these times. */
+const repeatsAfterMs = [2, 20, 500]
 const largeBytes = 6000
 const settleMs = 120_000
 const patientMs = 30_000
@@ -195,12 +197,24 @@ export class ConsistentClients {
     if (nodes.length === 0) return
     const node = random.pick(nodes)
     const timeoutMs = random.pick(timeoutsMs)
-    const answer = history.run(node, {
+    const request = {
       kind: random.pick(kinds),
       timeoutMs,
       ttlMs: random.pick([200, 2000, 10_000]),
       bytes: parameters.largeValues && random.chance(0.1) ? largeBytes : 0
-    })
+    }
+    if (random.chance(0.2)) {
+      const through = () => {
+        const others = this.#readyNodes.filter(knowsBucket)
+        return others[random.int(Math.max(1, others.length))]
+      }
+      await history.run(node, {
+        ...request,
+        repeat: { afterMs: random.pick(repeatsAfterMs), through }
+      })
+      return
+    }
+    const answer = history.run(node, request)
     const onLate = () =>
       violation('deadline', `${node.id} has not answered a command within ${timeoutMs} ms`, history)
     const patience = { onLate, withinMs: timeoutMs + lateMsMax }

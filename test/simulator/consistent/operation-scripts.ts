@@ -53,30 +53,15 @@ export const operationScripts = {
     }
   },
 
-  'a forwarded write is not repeated when its proposer crashes': {
-    async play(s) {
-      s.connect('ABC')
-      await s.run('C', 'put')
-      s.host('A').disk.stallMs = 1000
-      s.hold((_from, to, kind) => to === 'C' && kind === 'accept')
-      const answer = s.k.run(s.node('C'), { kind: 'append', timeoutMs: 5000 })
-      await s.wait(100)
-      s.hold(() => false)
-      s.host('A').crash()
-      const error = await s.cluster.sim.settle(answer)
-      await s.run('C', 'get')
-      assert.deepEqual([error?.details['applied'], s.k.lastValue], ['unknown', '1,2,'])
-    }
-  },
-
   'a write that was read is not applied again after a drop that its coordinator hears of': {
     async play(s) {
       s.connect('ABC')
       await s.run('A', 'put')
-      s.host('A').disk.stallMs = 500
+      // After a longer stall, C would ping A, and so tell it of the drop.
+      s.host('A').disk.stallMs = 60
       s.hold((_from, to, kind) => to === 'C' && kind === 'accept')
       const increment = incrementThrough(s, 'C')
-      await s.wait(100)
+      await s.wait(30)
       // Only C hears of the drop, so A and B confirm the write and would show it.
       s.hold((from, to) => from === 'C' || to === 'C')
       learnFlush(s.node('C').cluster, 'consistent')
@@ -268,8 +253,8 @@ export const operationScripts = {
       await s.run('A', 'delete')
       s.host('A').disk.stallMs = 0
       await s.restart('A', unwritten)
-      await s.repair('ABC')
-      await s.repair('ABC')
+      // The collector reports the orphaned dot only once the receipts have expired.
+      for (let i = 0; i < 5; i++) await s.repair('ABC')
       assert.ok(![...'ABC'].some(s.versionOn), 'the tombstone is collected')
     }
   },

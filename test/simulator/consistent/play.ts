@@ -9,8 +9,10 @@ import { logScripts } from './log-scripts.ts'
 import { operationScripts } from './operation-scripts.ts'
 import { plainScripts } from './plain-scripts.ts'
 import { plainWriteScripts } from './plain-write-scripts.ts'
+import { receiptScripts } from './receipt-scripts.ts'
 import { restoreScripts } from './restore-scripts.ts'
 import { ruleScripts } from './rule-scripts.ts'
+import { sickNodeScripts } from './sick-node-scripts.ts'
 import { silentDiskScripts } from './silent-disk-scripts.ts'
 import { type Script, Stage } from './stage.ts'
 
@@ -27,6 +29,8 @@ export type ScriptName =
   | keyof typeof restoreScripts
   | keyof typeof plainScripts
   | keyof typeof fillScripts
+  | keyof typeof receiptScripts
+  | keyof typeof sickNodeScripts
 
 export const scripts: Readonly<Record<string, Script>> = {
   ...plainWriteScripts,
@@ -40,7 +44,9 @@ export const scripts: Readonly<Record<string, Script>> = {
   ...silentDiskScripts,
   ...restoreScripts,
   ...plainScripts,
-  ...fillScripts
+  ...fillScripts,
+  ...receiptScripts,
+  ...sickNodeScripts
 }
 
 /** Plays a script and judges its histories. A failed assertion violates the invariant `script`. */

@@ -149,7 +149,7 @@ export const ruleScripts = {
   'an expired lease stays expired under a slower clock': {
     async play(s) {
       await s.run('A', 'lease')
-      s.host('A').skewTime(60_000)
+      for (const name of 'AB') s.host(name).skewTime(60_000)
       await s.run('A', 'swap')
       s.only('BC')
       await s.run('B', 'get')

@@ -24,6 +24,8 @@ export interface Script {
   readonly spares?: number
   /** By default the ballots count up by one, as they do while they are ahead of the time. No rule may depend on a clock. */
   readonly hasTimedBallots?: boolean
+  /** Five seconds by default, so that a tombstone is collected within one `repair`. */
+  readonly receiptWindowMs?: number
   play(stage: Stage): Promise<void>
 }
 
@@ -76,7 +78,13 @@ export class Stage {
       'storage.rowCacheBytes=0',
       ...(script.settings ?? [])
     ]
-    const stage = new Stage(await ScriptedCluster.open(members, spares, settings), hasTimedBallots)
+    const cluster = await ScriptedCluster.open(
+      members,
+      spares,
+      settings,
+      script.receiptWindowMs ?? 5000
+    )
+    const stage = new Stage(cluster, hasTimedBallots)
     createBucket(stage.node('A'))
     await stage.cluster.until('all know the bucket', () => stage.cluster.running.every(knowsBucket))
     await stage.untilSettled()

@@ -19,6 +19,20 @@ export const clockMutants: readonly Mutant[] = [
     edits: [{ file, find: 'this.#doubt() else', replace: 'this.#agree(offsetMs)\nelse' }]
   },
   {
+    name: 'round-by-own-time',
+    rule: 'Rule 5: a proposer expires no value on its own word.',
+    caughtBy: ['script'],
+    script: 'a proposer whose time is ahead frees no lease',
+    edits: [{ file: 'server/paxos/round.ts', find: '[ownMs, ...knownMs]', replace: '[ownMs]' }]
+  },
+  {
+    name: 'leap-unnoticed',
+    rule: 'After a gap in its time, a node asks its peers before it expires anything.',
+    caughtBy: ['script'],
+    script: 'a node whose clocks leap together expires no value',
+    edits: [{ file, find: 'this.#options.readEveryMs + stepMs', replace: 'Infinity' }]
+  },
+  {
     name: 'restart-forgets-the-time',
     rule: 'A restarted process continues the time of the one before.',
     caughtBy: ['script'],

@@ -66,7 +66,7 @@ export const consistentMutants: readonly Mutant[] = [
     rule: 'Rule 2: a read waits for every replica within reach.',
     caughtBy: ['linearizable'],
     script: 'a slow replica outvotes a row that has vanished on the proposer',
-    edits: [{ file: gather, find: '&& !this.#awaitsRow', replace: '' }]
+    edits: [{ file: gather, find: '&& !this.#waitsForRows()', replace: '' }]
   },
   {
     name: 'abstainer-hides-row',
@@ -83,8 +83,9 @@ export const consistentMutants: readonly Mutant[] = [
     edits: [
       {
         file: round,
-        find: 'apply(round, latest.version)',
-        replace: 'apply(round, await withOwnVersion(round, (own) => own))'
+        find: 'await apply(round, latest)',
+        replace:
+          'await apply(round, { ...latest, version: await withOwnVersion(round, (own) => own) })'
       }
     ]
   },
@@ -92,8 +93,8 @@ export const consistentMutants: readonly Mutant[] = [
     name: 'silent-replica-awaited',
     rule: 'Rule 2: a silent replica delays the rounds only once.',
     caughtBy: ['script'],
-    script: 'a replica with a stalled disk delays commands for one second',
-    edits: [{ file: gather, find: '!openReads.isOverdue(id, nowMs)', replace: 'true' }]
+    script: 'a replica that withholds its votes for an unknown reason delays commands only once',
+    edits: [{ file: gather, find: 'health.noteLate(id, reachMs)', replace: 'void 0' }]
   },
   {
     name: 'read-without-majority',
@@ -138,14 +139,14 @@ export const consistentMutants: readonly Mutant[] = [
   },
   {
     name: 'forwarded-command-repeated',
-    rule: 'Rule 4: a forwarded write is not sent again after its connection was lost.',
+    rule: 'Rule 4: a forwarded write is sent again only with its id.',
     caughtBy: ['linearizable'],
-    script: 'a forwarded write is not repeated when its proposer crashes',
+    script: 'a forwarded write takes effect once although its proposer crashes',
     edits: [
       {
         file: 'server/paxos/command-router.ts',
-        find: "reason === 'unreachable' || (isSimpleRead && lostPeers.size < 2)",
-        replace: 'true'
+        find: 'identity && { ...identity, isFirstAttempt: false }',
+        replace: 'undefined'
       }
     ]
   },
@@ -157,8 +158,8 @@ export const consistentMutants: readonly Mutant[] = [
     edits: [
       {
         file: apply,
-        find: 'hasExpired(held, nowMs)) write(null)',
-        replace: 'hasExpired(held, nowMs)) state = { ...state, value: null }'
+        find: 'hasExpired(held, nowMs)) this.#write(null)',
+        replace: 'hasExpired(held, nowMs)) this.state = { ...this.state, value: null }'
       }
     ]
   },
@@ -170,8 +171,8 @@ export const consistentMutants: readonly Mutant[] = [
     edits: [
       {
         file: apply,
-        find: 'revisionOf(ballot, writesBefore + ++writes)',
-        replace: '(++writes, (state.revision || revisionOf(1, 0)) + 1n)'
+        find: 'revisionOf(ballot, writesBefore + ++this.writes)',
+        replace: '(++this.writes, (this.state.revision || revisionOf(1, 0)) + 1n)'
       }
     ]
   },

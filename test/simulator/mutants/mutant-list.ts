@@ -4,8 +4,10 @@ import { clockMutants } from './clock-mutants.ts'
 import { consistentMutants } from './consistent-mutants.ts'
 import { documentMutants } from './document-mutants.ts'
 import { fillMutants } from './fill-mutants.ts'
+import { healthMutants } from './health-mutants.ts'
 import { logMutants } from './log-mutants.ts'
 import type { Mutant } from './mutant.ts'
+import { receiptMutants } from './receipt-mutants.ts'
 import { redisMutants } from './redis-mutants.ts'
 import { repairMutants } from './repair-mutants.ts'
 import { restoreMutants } from './restore-mutants.ts'
@@ -25,5 +27,7 @@ export const mutants: readonly Mutant[] = [
   ...repairMutants,
   ...restoreMutants,
   ...consistentMutants,
+  ...receiptMutants,
+  ...healthMutants,
   ...fillMutants
 ]

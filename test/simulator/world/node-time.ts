@@ -15,6 +15,7 @@ export class NodeTime {
   readonly #rate: number
   readonly startMs: number
   #offsetMs: number
+  #leapMs = 0
   #isStopped = false
   #isPaused = false
   /** The timers that came due during a pause, in order. */
@@ -48,6 +49,11 @@ export class NodeTime {
     this.#offsetMs += byMs
   }
 
+  /** Moves both clocks forward, as a faulty clock source does. The timers keep their pace. */
+  leap(byMs: number): void {
+    this.#leapMs += byMs
+  }
+
   stop(): void {
     this.#isStopped = true
     this.#held.clear()
@@ -72,7 +78,7 @@ export class NodeTime {
   }
 
   #monotonicMs(): number {
-    return (this.#time.nowMs - this.startMs) * this.#rate
+    return (this.#time.nowMs - this.startMs) * this.#rate + this.#leapMs
   }
 
   #set(callback: () => void, delayMs: number): TimerHandle {

@@ -239,6 +239,11 @@ export class SimNode {
     this.#nodeTime?.jump(byMs)
   }
 
+  /** Lets the monotonic clock of the process leap together with its wall clock. */
+  leapClocks(byMs: number): void {
+    this.#nodeTime?.leap(byMs)
+  }
+
   #end(): void {
     this.#lives++
     this.#state = 'down'

@@ -227,6 +227,7 @@ const heartbeat = {
       linkMs: uint32,
       pausesMs: uint32,
       symptom: text,
+      suspicion: text,
       symptomMs: uint32
     },
     plain

@@ -1,0 +1,92 @@
+import type { Mutant } from './mutant.ts'
+
+const health = 'server/health/health.ts'
+const diagnosis = 'server/health/self-diagnosis.ts'
+const router = 'server/paxos/command-router.ts'
+
+/** Each mutant keeps all data safe, but lets a sick node harm the clients of the others, or blames the wrong node. */
+export const healthMutants: readonly Mutant[] = [
+  {
+    name: 'slow-proposer-kept',
+    rule: 'A command goes to the healthiest replica.',
+    caughtBy: ['script'],
+    script: 'one of three nodes has a slow link',
+    edits: [{ file: router, find: "if (state === 'healthy') return id", replace: 'return id' }]
+  },
+  {
+    name: 'slow-replica-awaited',
+    rule: 'Rule 2: a round does not wait for a slow replica.',
+    caughtBy: ['script'],
+    script: 'one of three nodes has a slow link',
+    edits: [
+      {
+        file: 'server/paxos/gather-votes.ts',
+        find: '.filter(health.isWithinReach)',
+        replace: '.filter((id) => peers.isUp(id))'
+      }
+    ]
+  },
+  {
+    name: 'lost-command-not-repeated',
+    rule: 'A command goes on to the next proposer when the first has died.',
+    caughtBy: ['script'],
+    script: 'a forwarded write takes effect once although its proposer crashes',
+    edits: [{ file: router, find: '!isRepeatable(first.command)', replace: '!change.isReadOnly' }]
+  },
+  {
+    name: 'silent-proposer-awaited',
+    rule: 'A command goes on to the next proposer when the first is silent.',
+    caughtBy: ['script'],
+    script: 'one of three nodes is frozen',
+    edits: [{ file: router, find: 'if (!mayMoveOn) return answer', replace: 'return answer' }]
+  },
+  {
+    name: 'silence-unnoticed',
+    rule: 'A peer that keeps a client waiting is found silent long before it is down.',
+    caughtBy: ['script'],
+    script: 'one of three nodes is frozen',
+    edits: [{ file: health, find: 'this.#silent.add(id)', replace: 'void 0' }]
+  },
+  {
+    name: 'hang-unnoticed',
+    rule: 'An unfinished sync counts with its age.',
+    caughtBy: ['script'],
+    script: 'one of three nodes has a hung disk',
+    edits: [{ file: 'server/health/durations.ts', find: 'openMs >= hangMs', replace: 'false' }]
+  },
+  {
+    name: 'pauses-unnoticed',
+    rule: 'A node that keeps pausing is slow between its pauses too.',
+    caughtBy: ['script'],
+    script: 'one of three nodes keeps pausing',
+    edits: [{ file: diagnosis, find: 'return secondLongestMs', replace: 'return 0' }]
+  },
+  {
+    name: 'slow-is-absolute',
+    rule: 'If all nodes are slow, none is.',
+    caughtBy: ['script'],
+    script: 'if all disks and links are slow, no node is',
+    edits: [{ file: diagnosis, find: 'slowFactor * othersMs', replace: '0' }]
+  },
+  {
+    name: 'slow-disk-not-probed',
+    rule: 'A slow node is not forgiven only because it gets no work.',
+    caughtBy: ['script'],
+    script:
+      'a slow node stays passed over while it is idle, and is forgiven ten seconds after its cure',
+    edits: [{ file: health, find: 'void this.#probeDisk()', replace: 'void 0' }]
+  },
+  {
+    name: 'restart-awaits-hung-disk',
+    rule: 'Rule 11: a replica that restarts does not wait for one that is out of reach.',
+    caughtBy: ['script'],
+    script: 'a replica that restarts does not wait for a hung disk',
+    edits: [
+      {
+        file: 'server/paxos/catch-up/ballot-goals.ts',
+        find: '&& view.isWithinReach(id)',
+        replace: ''
+      }
+    ]
+  }
+]
