@@ -1,4 +1,5 @@
 import { distinct, except, sum, sumOf } from '../../core/lists.ts'
+import { deadlinesOf, tooLate, withTimeLimit } from '../../core/waiting.ts'
 import { allPartitions, type Ring, targetOf } from '../../ring/ring.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import { partitionRange } from '../../storage/rows/keys.ts'
@@ -66,16 +67,21 @@ export class ProgressReports {
 
   /**
    * Asks the nodes for their progress. A node of another ring epoch gives no answer, and neither does a node that cannot
-   * sync its disk.
+   * sync its disk in time, even if it is this node.
    */
   async ask(
     ids: readonly string[],
     { wantsSizes }: ProgressRequest = { wantsSizes: false }
   ): Promise<ProgressAnswers> {
-    const { selfId, peers } = this.#options
+    const { selfId, peers, timers } = this.#options
+    const askSelf = async () => {
+      const reading = this.own({ wantsSizes }).catch(() => null)
+      const answer = await withTimeLimit(deadlinesOf(timers), timeoutMs, reading)
+      return answer === tooLate ? null : answer
+    }
     const ask = (id: string) =>
       id === selfId
-        ? this.own({ wantsSizes }).catch(() => null)
+        ? askSelf()
         : peers.ask(id, 'small', { kind: 'askProgress', wantsSizes }, timeoutMs)
     const answers = await Promise.all(ids.map(async (id) => [id, await ask(id)] as const))
     return new Map(
