@@ -22,12 +22,29 @@ export interface Tracer {
 export interface Trace {
   /** Null unless the request is sampled. */
   readonly span: Span | null
-  /** The node whose answer came last before the result, or the nodes whose answers are missing. */
-  waitedFor: string | readonly string[]
+  /** The longest wait of the request so far; null before the first. */
+  longestWait: Wait | null
 }
 
-export function noteWait(trace: Trace | undefined, nodes: Trace['waitedFor']): void {
-  if (trace !== undefined) trace.waitedFor = nodes
+interface Wait {
+  /** One node, several nodes, or a phrase such as "the queue of n1". The id of this node stands for its disk. */
+  readonly cause: string | readonly string[]
+  readonly ms: number
+}
+
+/**
+ * Notes that the request has waited for `cause` during the last `ms`. Call it when a wait ends, whether with an answer or
+ * because the request gives up. Waits may overlap, and the trace keeps the longest.
+ */
+export function noteWait(trace: Trace | undefined, cause: Wait['cause'], ms: number): void {
+  if (trace === undefined || cause.length === 0) return
+  if (ms >= (trace.longestWait?.ms ?? 0)) trace.longestWait = { cause, ms }
+}
+
+/** Names the cause of a wait on the node `selfId`. */
+export function describeWait({ cause }: Wait, selfId: string): string {
+  const causes = typeof cause === 'string' ? [cause] : cause
+  return causes.map((one) => (one === selfId ? `the disk of ${selfId}` : one)).join(', ')
 }
 
 /** Shows the time until `done` settles as a wait for the disk, if the request is sampled. Returns `done`. */

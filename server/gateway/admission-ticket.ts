@@ -1,7 +1,7 @@
 import { setImmediate, setTimeout } from 'node:timers/promises'
 import { assert } from '../../core/assert.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
-import type { Span, Trace, Tracer } from '../../core/trace.ts'
+import { describeWait, noteWait, type Span, type Trace, type Tracer } from '../../core/trace.ts'
 import { deadlinesOf, tooLate, withTimeLimit } from '../../core/waiting.ts'
 import type { NodeEnvironment } from '../api/environment.ts'
 import type { AdmissionApi, StatisticsApi } from '../api/gateway-api.ts'
@@ -43,7 +43,7 @@ export interface Caller extends AuditedCaller {
 interface TicketChecks {
   readonly authenticator: Pick<Authenticator, 'identify'>
   readonly rates: Pick<TokenRates, 'take'>
-  readonly admission: Pick<AdmissionApi, 'unreadiness' | 'wasPaused'>
+  readonly admission: Pick<AdmissionApi, 'unreadiness' | 'wasPaused' | 'wasPausedSince'>
   readonly resumeGate: Pick<ResumeGate, 'opened'>
   readonly memory: Pick<FairShare, 'hold'>
   readonly dataRequests: Pick<FairShare, 'hold' | 'used'>
@@ -73,7 +73,10 @@ export type Scope = string | typeof noBucket | typeof everyBucket
 const catchUpMs = 100
 /** How many buckets the record of a slow request names. */
 const notedBucketsMax = 8
-const noNodes: readonly string[] = []
+/** A wait that is a smaller share of a request does not explain its duration. */
+const explainingShareMin = 0.25
+/** A request notes its time in the queue only from this duration on. */
+const queuedMsMin = 1
 
 /**
  * Takes one request through the gateway. A protocol calls `authorize` and `checkReady` when the request begins,
@@ -82,7 +85,7 @@ const noNodes: readonly string[] = []
  */
 export class Ticket implements Trace, RequestRecord {
   span: Span | null = null
-  waitedFor: Trace['waitedFor'] = noNodes
+  longestWait: Trace['longestWait'] = null
   readonly trace: Trace = this
   readonly party: Party
   /** The memory of the request. Its body, its reads and writes and its response each take a part. */
@@ -203,7 +206,7 @@ export class Ticket implements Trace, RequestRecord {
   async start(bodyBytes: number, parts: number | null = null): Promise<void> {
     if (this.#running !== null) return
     const gateway = this.#gateway
-    const { config, clock } = gateway.environment
+    const { config, clock, nodeId } = gateway.environment
     const { isData, isWatch, isPipelined, turns } = requestTreatments[this.#operation]
     const requests = isData ? gateway.dataRequests : gateway.adminRequests
     this.#running = requests.hold(this.party)
@@ -222,8 +225,14 @@ export class Ticket implements Trace, RequestRecord {
       this.span = gateway.tracer?.forClient(this.#operation, this.caller.traceparent) ?? null
     const resumed = gateway.resumeGate.opened(this.#startedMs)
     if (resumed !== null) await this.#awaitResume(resumed)
-    if (turns !== null && !this.hasParts) await this.#awaitTurn(turns)
-    await joinBatch(this.party, loadOf(bodyBytes, count))
+    const queuedAtMs = resumed === null ? this.#startedMs : clock.monotonic()
+    try {
+      if (turns !== null && !this.hasParts) await this.#awaitTurn(turns)
+      await joinBatch(this.party, loadOf(bodyBytes, count))
+    } finally {
+      const queuedMs = clock.monotonic() - queuedAtMs
+      if (queuedMs >= queuedMsMin) noteWait(this, `the queue of ${nodeId}`, queuedMs)
+    }
     // The token is checked again, because a client with a stolen token could delay the body until after the revocation.
     this.checkToken()
   }
@@ -240,9 +249,11 @@ export class Ticket implements Trace, RequestRecord {
 
   /** Waits until the node has caught up after a process pause. Errors: `overloaded`, `not_ready`. */
   async #awaitResume(resumed: Promise<void>): Promise<void> {
-    const { nodeId, timers } = this.#gateway.environment
-    if ((await withTimeLimit(deadlinesOf(timers), this.deadline.leftMs, resumed)) === tooLate)
-      throw overloaded('it is catching up after a pause')
+    const { nodeId, timers, clock } = this.#gateway.environment
+    const sinceMs = clock.monotonic()
+    const outcome = await withTimeLimit(deadlinesOf(timers), this.deadline.leftMs, resumed)
+    noteWait(this, `a pause of ${nodeId}`, clock.monotonic() - sinceMs)
+    if (outcome === tooLate) throw overloaded('it is catching up after a pause')
     // After this wait, `stillWanted` may no longer notice the pause, so the client is checked here.
     if (!requestTreatments[this.#operation].isRead && !this.caller.isConnected)
       throw abandoned(nodeId)
@@ -321,9 +332,20 @@ export class Ticket implements Trace, RequestRecord {
       metrics.record(this.#operation, status, this.#arrivedMs, this.#startedMs, nowMs)
     this.span?.end(status >= 500 ? String(status) : null, {
       'http.response.status_code': status,
-      'anneal.waited_for': String(this.waitedFor)
+      'anneal.waited_for': this.#waitedFor(nowMs) ?? ''
     })
     this.#reportIfSlow(status, nowMs)
+  }
+
+  /** Names what has taken the time of the request. Returns null if no wait explains it. */
+  #waitedFor(nowMs: number): string | null {
+    const { admission, environment } = this.#gateway
+    const wait = this.longestWait
+    const startedMs = this.#startedMs ?? nowMs
+    // A paused process reads no answers, so the peers only seem to be late.
+    if (admission.wasPausedSince(startedMs)) return `a pause of ${environment.nodeId}`
+    if (wait === null || wait.ms < explainingShareMin * (nowMs - startedMs)) return null
+    return describeWait(wait, environment.nodeId)
   }
 
   #reportIfSlow(status: number, nowMs: number): void {
@@ -339,7 +361,7 @@ export class Ticket implements Trace, RequestRecord {
       operation: this.#operation,
       status,
       durationMs,
-      waitedFor: this.waitedFor.length === 0 ? null : String(this.waitedFor),
+      waitedFor: this.#waitedFor(nowMs),
       traceparent: this.span?.traceparent ?? this.caller.traceparent,
       buckets: this.#buckets,
       tokenName: this.tokenName

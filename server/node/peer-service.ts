@@ -151,7 +151,7 @@ export class PeerService implements PeerHandler {
     const span = this.#parts.tracer?.forPeer(request.kind, traceparent, origin.nodeId) ?? null
     return {
       request,
-      origin: { ...origin, traceparent: undefined, trace: { span, waitedFor: '' } },
+      origin: { ...origin, traceparent: undefined, trace: { span, longestWait: null } },
       respond(response) {
         span?.end(response.kind === 'failure' ? response.code : null)
         respond(response)

@@ -2,7 +2,7 @@ import { assert } from '../../core/assert.ts'
 import { ByteWriter, noBytes } from '../../core/bytes.ts'
 import { AnnealError, checkInput, DecodeError, notReady } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
-import { noteWait, type Trace } from '../../core/trace.ts'
+import { describeWait, noteWait, type Trace } from '../../core/trace.ts'
 import { pause } from '../../core/waiting.ts'
 import { isVotingMajority, majority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -59,6 +59,8 @@ const pauseMs = 15
 const gossipMs = 800
 /** The time beyond the deadline in which the proposer's answer may still say that a command was not applied. */
 const lateAnswerMs = 100
+/** The answer to a forwarded command names a wait of at least this duration, in at most this many characters. */
+const reportedWait = { msMin: 20, charactersMax: 200 }
 
 /**
  * The one entry for the commands on consistent keys. It brings each command to the healthiest replica of its partition that
@@ -124,7 +126,7 @@ export class CommandRouter {
   async answerForwarded(
     request: Body<'propose'>,
     sender: string,
-    trace?: Trace
+    senderTrace?: Trace
   ): Promise<Body<'proposed'>> {
     const { selfId, clock, partitionOf } = this.#context
     const key = keyOf(request.bucket, request.key)
@@ -139,6 +141,7 @@ export class CommandRouter {
     const identity = id.length === 0 ? undefined : { id, fingerprint, isFirstAttempt }
     const command = { change, argument: request.object, identity }
     const deadlineMs = Math.min(request.notAfterMs, clock.monotonic() + timeoutMsMax)
+    const trace: Trace = senderTrace ?? { span: null, longestWait: null }
     const outcome = await this.#route({
       key,
       partition: partitionOf(key),
@@ -151,8 +154,12 @@ export class CommandRouter {
     if (outcome === 'declined') throw notReady(`node ${selfId} does not propose now`)
     if (outcome instanceof AnnealError) throw outcome
     const { result: object, revision, expiresAtMs, hasReceipt, proposer, answered, asked } = outcome
+    const wait = trace.longestWait
+    const hasWaited = wait !== null && wait.ms >= reportedWait.msMin
     return {
       kind: 'proposed',
+      waitedFor: hasWaited ? describeWait(wait, selfId) : '',
+      waitedMs: hasWaited ? wait.ms : 0,
       object,
       revision,
       expiresAtMs,
@@ -228,7 +235,7 @@ export class CommandRouter {
     proposer: string,
     lost: ReadonlySet<string>
   ): Promise<AttemptOutcome> {
-    const { selfId, health } = this.#context
+    const { selfId, health, clock } = this.#context
     const { key, command, deadlineMs, trace } = routed
     const rank = health.rankOf(proposer)
     const answer =
@@ -237,11 +244,13 @@ export class CommandRouter {
         : forwardCommand(this.#context, routed, proposer)
     const mayMoveOn = isRepeatable(command) && new Set([...lost, proposer]).size < lostProposersMax
     if (!mayMoveOn) return answer
+    const givenMs = clock.monotonic()
     const outcome = await health.whileWithinReach(proposer, answer, () => {
       const next = this.#choose(routed, new Set())
       const rankNow = health.rankOf(proposer)
       return rankNow > rank && next !== null && health.rankOf(next) < rankNow
     })
+    if (outcome === outOfReach) noteWait(trace, proposer, clock.monotonic() - givenMs)
     return outcome === outOfReach ? 'lost' : outcome
   }
 }
@@ -289,8 +298,13 @@ async function forwardCommand(
   const bytes = reservedBytesOf(routed.command) ?? object.length
   const channel = bytes > smallMessageBytesMax ? 'bulk' : 'small'
   const { trace } = routed
-  noteWait(trace, peer)
+  const sentMs = clock.monotonic()
   const outcome = await peers.ask(peer, channel, body, leftMs + lateAnswerMs, { trace })
+  const tookMs = clock.monotonic() - sentMs
+  if (outcome.kind === 'proposed' && outcome.waitedMs > tookMs / 2) {
+    const cause = outcome.waitedFor.slice(0, reportedWait.charactersMax)
+    noteWait(trace, `${peer}, which waited for ${cause}`, tookMs)
+  } else noteWait(trace, peer, tookMs)
   if (outcome.kind === 'proposed') {
     const { object: result, revision, expiresAtMs, hasReceipt, proposer, answered, asked } = outcome
     return { result, revision, expiresAtMs, hasReceipt, proposer, answered, asked }

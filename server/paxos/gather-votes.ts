@@ -48,6 +48,7 @@ class VoteGathering {
   #resolve: ((votes: VoteTally | null) => void) | null
   #tally: VoteTally
   #timer: TimerHandle | null = null
+  readonly #startedMs: number
   #sends = 0
   /** The peers whose rows a read still waits for, and the monotonic time since which it has waited. */
   #unheard = { peers: new Set<string>(), sinceMs: 0 }
@@ -62,6 +63,7 @@ class VoteGathering {
     this.#context = context
     this.#request = request
     this.#resolve = resolve
+    this.#startedMs = context.clock.monotonic()
     this.#tally = this.#newTally()
   }
 
@@ -71,6 +73,7 @@ class VoteGathering {
     const { deadlineMs, isWanted } = this.#request
     const leftMs = deadlineMs - clock.monotonic()
     this.#timer = null
+    if (this.#wonAtMs !== null) this.#noteWait([...this.#unheard.peers])
     if (leftMs <= 0 || !isWanted()) return this.#end(null)
     // Rule 13: votes of two ring epochs make no majority.
     if (this.#tally.ring !== cluster.ring) this.#tally = this.#newTally()
@@ -88,7 +91,6 @@ class VoteGathering {
     const body = this.#request.body(ballots.starts.encode(tally.replicas))
     const channel = 'object' in body && body.object.length > smallMessageBytesMax ? 'bulk' : 'small'
     const isFirstAccept = this.#sends++ === 0 && body.kind === 'accept'
-    this.#noteWait(others)
     const trace = this.#sampled
     for (const id of others) {
       const done = (outcome: Outcome) => this.#onOutcome(tally, id, outcome)
@@ -104,9 +106,10 @@ class VoteGathering {
     return this.#request.commands.find(({ trace }) => trace?.span)?.trace
   }
 
-  #noteWait(nodes: Trace['waitedFor']): void {
+  #noteWait(nodes: string | readonly string[]): void {
     if (this.#resolve === null) return
-    for (const { trace } of this.#request.commands) noteWait(trace, nodes)
+    const waitedMs = this.#context.clock.monotonic() - this.#startedMs
+    for (const { trace } of this.#request.commands) noteWait(trace, nodes, waitedMs)
   }
 
   #newTally(): VoteTally {

@@ -2,7 +2,7 @@ import { assert } from '../../core/assert.ts'
 import { logIfBug } from '../../core/errors.ts'
 import { except } from '../../core/lists.ts'
 import { getOrCreate } from '../../core/maps.ts'
-import type { Trace } from '../../core/trace.ts'
+import { noteWait, type Trace } from '../../core/trace.ts'
 import { backoffMs, withTimeLimit } from '../../core/waiting.ts'
 import { isVotingMajority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -81,11 +81,14 @@ export class Proposer {
     deadlineMs: number,
     trace?: Trace
   ): Promise<CommandOutcome> {
-    const { clock, deadlines, partitionOf } = this.#context
+    const { clock, deadlines, partitionOf, cluster, health } = this.#context
     const leadership = this.lead(partitionOf(key))
     if (leadership === null) return 'declined'
     const submission = new Submission(command, deadlineMs, trace)
+    const submittedMs = clock.monotonic()
     const timeOut = () => {
+      const sick = cluster.ring.replicas(partitionOf(key)).filter((id) => !health.isWithinReach(id))
+      noteWait(trace, sick, clock.monotonic() - submittedMs)
       const why = 'no majority of the replicas has confirmed the change in time'
       submission.answer(
         submission.state === 'proposed' ? outcomeUnknown('timeout', why) : 'declined'

@@ -8,12 +8,15 @@ import { describeSpace, whatToDo } from '../process/disk-watch.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 import { type QuorumNumbers, quorumOf, shortfall } from './quorum.ts'
 
+/** Builds the error of a read or a listing whose time has run out. It names the replicas in `silent`. */
 export function quorumTimeout(
   what: 'read' | 'listing',
   numbers: QuorumNumbers,
-  timeoutMs: number
+  timeoutMs: number,
+  silent: readonly string[]
 ): AnnealError {
-  const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the ${what} needs answered within ${timeoutMs} ms`
+  const why = silent.length > 0 ? ` (no answer from ${silent.join(', ')})` : ''
+  const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the ${what} needs answered within ${timeoutMs} ms${why}`
   return new AnnealError('timeout', message, numbers)
 }
 

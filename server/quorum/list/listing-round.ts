@@ -207,12 +207,14 @@ export class ListingRound {
       poll.pending.clear()
     }
     this.#openPolls++
+    const { clock } = this.#context
+    const sentMs = clock.monotonic()
     for (const [id, share] of shares) {
       const limit = limitFor(this.#request.limit, share / this.#parts.length)
       this.#send(id, this.#message(limit, []), (answer) => {
         if (!poll.pending.delete(id)) return
         poll.answers.set(id, answer)
-        noteWait(this.#request.trace, id)
+        noteWait(this.#request.trace, id, clock.monotonic() - sentMs)
         decide()
       })
     }
@@ -238,7 +240,10 @@ export class ListingRound {
         new AnnealError(isLate ? 'timeout' : 'quorum_unavailable', message, details)
       )
     } else if (isLate) {
-      this.#result.reject(quorumTimeout('listing', numbers, this.#request.timeoutMs))
+      const silent = replicas.filter(
+        (id) => poll.pending.has(id) || poll.answers.get(id) === 'timeout'
+      )
+      this.#result.reject(quorumTimeout('listing', numbers, this.#request.timeoutMs, silent))
     } else {
       const isBehind = (id: string) => typeof poll.answers.get(id) === 'object' && !hasListed(id)
       const behind = replicas.filter(isBehind)

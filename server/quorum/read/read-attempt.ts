@@ -130,6 +130,7 @@ export class ReadAttempt {
   #ownRow: NodeRead['own'] = null
   /** Null until `start`. */
   #machine: QuorumRead | null = null
+  #startedMs = 0
   #asksAll = false
   /** Gets the result of the machine. Null while the machine is not waiting. */
   #onDecided: DecisionListener | null = null
@@ -183,6 +184,7 @@ export class ReadAttempt {
     const { mode, probability } = readRepair.policy
     this.#asksAll = mode !== 'off' && plan.sample < probability
     this.#machine = machine
+    this.#startedMs = context.clock.monotonic()
     if (!(this.#preloaded instanceof Promise) && this.#preloaded?.kind === 'versions')
       this.#ownRow = this.#preloaded
     this.#onDecided = {
@@ -261,14 +263,18 @@ export class ReadAttempt {
   }
 
   #ask(question: Question): void {
-    const { selfId, standings, deadlines } = this.#context
+    const { selfId, standings, deadlines, clock } = this.#context
     const { node, source, purpose } = question
     const nodeRead = this.#nodeReadOf(node, source)
-    const onAnswer = (answer: NodeAnswer) => this.#receive(question, nodeRead, answer)
+    const askedMs = clock.monotonic()
+    const onAnswer = (answer: NodeAnswer) => {
+      this.#noteWait(node, askedMs)
+      this.#receive(question, nodeRead, answer)
+    }
     if (purpose === 'holder') {
       mark('a read asks the hint holders before a replica')
       const patienceMs = patienceMsFor(this.#context, node, this.deadline.leftMs)
-      deadlines.deadline(() => this.#bypass(node), patienceMs)
+      deadlines.deadline(() => this.#bypass(node, askedMs), patienceMs)
     }
     if (node !== selfId) return this.#reader.readPeer(nodeRead, onAnswer)
 
@@ -290,7 +296,6 @@ export class ReadAttempt {
     if (this.#phase === 'finished') return
     if (answer.kind === 'withheld') return this.#fetchLarge(question, nodeRead, answer.bytes)
     if (node === selfId && source === 'row' && answer.kind === 'versions') this.#ownRow = answer
-    if (this.#phase === 'open') noteWait(this.read.request.trace, node)
     const isMismatch = answer.kind === 'epoch' || cluster.ring !== this.#ring
     if (isMismatch && !this.#isLast && this.#started.state.kind === 'waiting')
       this.fail(new EpochMismatch(node))
@@ -299,6 +304,11 @@ export class ReadAttempt {
       return this.#apply((machine) => machine.expire())
     const counted: ReadAnswer = isMismatch ? { kind: 'epoch' } : answer
     this.#apply((machine) => machine.receive(question, counted))
+  }
+
+  #noteWait(nodes: string | readonly string[], sinceMs: number): void {
+    if (this.#phase !== 'open') return
+    noteWait(this.read.request.trace, nodes, this.#context.clock.monotonic() - sinceMs)
   }
 
   /** Gives the machine an event. The merge of answers that contradict each other throws, which fails only this read. */
@@ -328,9 +338,11 @@ export class ReadAttempt {
     })
   }
 
-  #bypass(holder: string): void {
+  #bypass(holder: string, askedMs: number): void {
     if (this.#phase !== 'open' || this.deadline.leftMs === 0) return
-    this.#apply((machine) => machine.bypass(holder))
+    this.#apply((machine) => {
+      if (machine.bypass(holder)) this.#noteWait(holder, askedMs)
+    })
   }
 
   /** Starts the wait for slow replicas whenever the machine has asked a further one. */
@@ -359,6 +371,7 @@ export class ReadAttempt {
       // While this node is short of memory, one more copy would only add to the shortage.
       const mustWait = this.#large?.waitsForMemory === true
       this.#speculateAtMs = mustWait ? clock.monotonic() + memoryRecheckMs : never
+      if (!mustWait) this.#noteWait(this.#started.replicasWith('awaited'), this.#startedMs)
       if (!mustWait && this.#started.speculate()) metrics.speculations.inc()
     }
     this.#setAlarm()
@@ -437,7 +450,11 @@ export class ReadAttempt {
     }
     const isStarting = context.standings.startupWait(this.read.key, null) !== null
     if (machine.hasTimedOut && isStarting) return missedInCheck(this.deadline, numbers)
-    if (machine.hasTimedOut) return quorumTimeout('read', numbers, this.deadline.timeoutMs)
+    if (machine.hasTimedOut) {
+      const silent = machine.replicasWith('timeout').sort()
+      this.#noteWait(silent, this.#startedMs)
+      return quorumTimeout('read', numbers, this.deadline.timeoutMs, silent)
+    }
     const replicas = this.#ring.replicas(context.partitionOf(this.read.key))
     const behind = machine.replicasWith('not_ready')
     return quorumUnavailable(context, 'read', replicas, machine.shortfallAtBest, behind)

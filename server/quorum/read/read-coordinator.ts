@@ -189,8 +189,8 @@ async function forwardRead(
     timeoutMs / 3,
     Math.max(patienceMsMin, 2 * forwardingTimes.reads.boundMs)
   )
-  noteWait(trace, replica)
   const outcome = await withTimeLimit(deadlines, patienceMs, reading)
+  noteWait(trace, replica, clock.monotonic() - sentMs)
   if (outcome === tooLate || outcome.kind !== 'readCoordinated' || outcome.isSloppy) return null
   const { object, answered, asked, hinted, isSloppy } = outcome
   const versions = object.length === 0 ? [] : tryDecode(() => decodeForeignObject(object))

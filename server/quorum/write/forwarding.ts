@@ -99,9 +99,10 @@ type Reply<T> =
   | { readonly node: string; readonly failure: Outcome }
   | { readonly node: string; readonly thrown: unknown }
 
-/** The coordinator that got the step last, and the monotonic time at which it counts as silent. */
+/** The coordinator that got the step last, and the monotonic times at which it got the step and at which it counts as silent. */
 interface Offer {
   readonly node: string
+  readonly sentMs: number
   readonly silentAtMs: number
 }
 
@@ -183,7 +184,8 @@ class Offers<T> {
     this.#awaited.set(node, reply)
     const mayMoveOn = this.#isRepeatable && node !== selfId
     const patienceMs = mayMoveOn ? this.#patienceMs(node, candidates) : Infinity
-    return { node, silentAtMs: clock.monotonic() + patienceMs }
+    const sentMs = clock.monotonic()
+    return { node, sentMs, silentAtMs: sentMs + patienceMs }
   }
 
   /**
@@ -195,7 +197,11 @@ class Offers<T> {
     for (;;) {
       const patienceMs = (latest?.silentAtMs ?? Infinity) - clock.monotonic()
       const reply = await withTimeLimit(deadlines, patienceMs, Promise.race(this.#awaited.values()))
-      if (reply === tooLate) return null
+      if (reply === tooLate) {
+        const { trace } = this.#step.write.request
+        if (latest !== null) noteWait(trace, latest.node, clock.monotonic() - latest.sentMs)
+        return null
+      }
       if ('result' in reply) return reply
       this.#awaited.delete(reply.node)
       if ('thrown' in reply) throw this.#forClient(AnnealError.from(reply.thrown))
@@ -212,10 +218,9 @@ class Offers<T> {
     const { kind, here, decode } = this.#step
     const { trace, deadline } = write.request
     if (node === selfId) return { node, result: await here(write) }
-    // After a silent coordinator, the wait for that one is what has made the write slow.
-    if (this.#awaited.size === 0) noteWait(trace, node)
     const sentMs = clock.monotonic()
     const outcome = await sendWrite(context, node, kind, write, this.#cancellation)
+    noteWait(trace, node, clock.monotonic() - sentMs)
     const result = decode(outcome, node)
     if (result !== undefined) {
       if (kind === 'coordinate' && health.isWithinReach(node))

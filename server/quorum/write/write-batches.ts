@@ -91,7 +91,7 @@ export class WriteBatches {
   }
 
   #startIfLoaded(waiting: WaitingTurn, router: BatchRouter): void {
-    const { store, deadlines, selfId } = this.#context
+    const { store, deadlines, selfId, clock } = this.#context
     const { key, request } = waiting.turn.write
     let isInBatch = true
     const loading = store.withRows(key, this.#needsOf(waiting.turn), () => {
@@ -105,9 +105,13 @@ export class WriteBatches {
     loading.catch((thrown) => refuse(waiting, thrown))
     if (waiting.isOver) return
     const { deadline, trace } = request
-    noteWait(trace, selfId)
-    void traceDisk(trace, loading)
-    const expire = () => refuse(waiting, timedOutBeforeStart(deadline.timeoutMs))
+    const sinceMs = clock.monotonic()
+    const noteDisk = () => noteWait(trace, selfId, clock.monotonic() - sinceMs)
+    traceDisk(trace, loading).then(noteDisk, noteDisk)
+    const expire = () => {
+      noteDisk()
+      refuse(waiting, timedOutBeforeStart(deadline.timeoutMs))
+    }
     waiting.alarm ??= deadlines.deadline(expire, deadline.leftMs)
   }
 

@@ -65,6 +65,7 @@ export class WriteReplication {
    * Errors: `timeout`, `quorum_unavailable`, `overloaded`, `disk_full`, `bucket_dropped`.
    */
   readonly result = this.#outcome.promise
+  readonly #startedMs: number
   #trace: Trace | undefined
   /** Only this attempt counts, because acknowledgements from two ring epochs do not form a quorum. */
   #attempt: Attempt
@@ -90,6 +91,7 @@ export class WriteReplication {
     this.#staged = staged
     this.#memory = memory
     this.#cancellation = memory.amount > 0 ? new Cancellation() : undefined
+    this.#startedMs = context.clock.monotonic()
     this.#trace = request.trace
     void traceDisk(request.trace, staged.durable)
     // While the write may still become a hint, this node's watermark reports stay below its dot.
@@ -121,7 +123,7 @@ export class WriteReplication {
     const attempt = this.#attempt
     const { machine } = attempt
     const onDisk = (state: 'durable' | 'lost') => {
-      noteWait(this.#trace, this.#context.selfId)
+      this.#noteWait(this.#context.selfId, this.#startedMs)
       this.#endWait(attempt, () => machine.stagedCopyIs(state))
     }
     this.#openWaits++
@@ -174,12 +176,13 @@ export class WriteReplication {
 
   /** Sends at once what the client waits for, and lets the rest cross to other regions in batches. */
   #send(attempt: Attempt, receivers: readonly Receiver[]): void {
-    const { relays, cluster } = this.#context
+    const { relays, cluster, clock } = this.#context
     const { object } = this.#staged
     const { bucket, key } = this.#key
     const isNear = (id: string) => !cluster.isFar(id) && attempt.machine.mayCount(id)
     const needsOtherRegions = this.#alarm !== null && !isMetBy(attempt.route.quorum, isNear)
     this.#openWaits += receivers.length
+    const sentMs = clock.monotonic()
     relays.send(receivers, {
       write: { kind: 'replicate', bucket, key, object, synced: false, sender: '' },
       cause: 'write',
@@ -188,7 +191,10 @@ export class WriteReplication {
       pace: needsOtherRegions ? 'awaited' : 'batched',
       cancellation: this.#cancellation,
       trace: this.#trace,
-      onOutcome: (receiver, outcome) => this.#onOutcome(attempt, receiver, outcome)
+      onOutcome: (receiver, outcome) => {
+        this.#noteWait(receiver.node, sentMs)
+        this.#onOutcome(attempt, receiver, outcome)
+      }
     })
   }
 
@@ -196,7 +202,6 @@ export class WriteReplication {
     const { node, hintFor } = receiver
     const { machine, route } = attempt
     const isReplica = hintFor === '' && route.replicas.includes(node)
-    noteWait(this.#trace, node)
     if (hintFor !== '') this.#noteRemoteHint(node, outcome)
     if (isReplica && outcome.kind === 'acknowledged')
       this.#context.local.quarantine(this.#key, outcome.quarantined)
@@ -258,6 +263,10 @@ export class WriteReplication {
     })
   }
 
+  #noteWait(nodes: string | readonly string[], sinceMs: number): void {
+    noteWait(this.#trace, nodes, this.#context.clock.monotonic() - sinceMs)
+  }
+
   #expire(): void {
     this.#attempt.machine.expire()
     this.#answer(this.#attempt)
@@ -269,10 +278,8 @@ export class WriteReplication {
     this.#alarm = null
     if (machine.decision === 'acknowledged') this.#outcome.resolve(this.#resultOf(attempt))
     else {
-      noteWait(
-        this.#trace,
-        route.replicas.filter((id) => !machine.counts(id))
-      )
+      const missing = route.replicas.filter((id) => !machine.counts(id))
+      this.#noteWait(missing, this.#startedMs)
       this.#outcome.reject(this.#missedQuorum(attempt))
     }
     this.#trace = undefined

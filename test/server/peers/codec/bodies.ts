@@ -52,6 +52,8 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       revision: fc.bigInt(0n, 2n ** 63n),
       expiresAtMs: milliseconds,
       hasReceipt: bool,
+      waitedFor: text,
+      waitedMs: milliseconds,
       answered: uint32,
       asked: uint32,
       object: bytes
