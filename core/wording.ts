@@ -70,3 +70,8 @@ export function isoTime(ms: number): string {
 export function optionalIsoTime(ms: number | null): string | null {
   return ms === null || ms === 0 ? null : isoTime(ms)
 }
+
+/** Formats a latency in whole milliseconds. */
+export function showLatency(ms: number): string {
+  return ms < 1 ? '<1 ms' : `${Math.round(ms)} ms`
+}

@@ -14,6 +14,7 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   availability: ['availability', ({ health }) => health.summary],
   votes: ['votes', () => 'no key is waiting for a voting majority'],
   reachability: ['reachability', showAnswers],
+  speed: ['speed', () => 'no member is slow'],
   members: [
     'members',
     ({ change }) =>

@@ -8,7 +8,7 @@ import { joinLines, printable } from '../common/format.ts'
 import { countMembers, shortListMax } from '../common/hosts.ts'
 import { isStyled, onStopSignal, type Paint, painter } from '../common/terminal.ts'
 import { fetchReport, isMember, type StatusReport } from './report.ts'
-import { groupTable, memberTable, needsAttention, storageTable } from './tables.ts'
+import { groupTable, memberTable, needsAttention, speedTable, storageTable } from './tables.ts'
 import {
   activityLines,
   historyShown,
@@ -72,7 +72,7 @@ async function watch({ client, options, terminal }: Invocation<StatusOptions>): 
   try {
     while (!signal.aborted) {
       const { text, pauseMs } = screen
-      const gist = text.replaceAll(/\d+[dhms]\b|[\d.]+\/s|\s/g, '')
+      const gist = text.replaceAll(/\d+[dhms]\b|<?\d+ m?s\b|[\d.]+\/s|\s/g, '')
       if (isStyled(terminal)) await terminal.out(`\u001b[H\u001b[2J${text}`)
       else if (gist !== shown) await terminal.out(`${new Date().toISOString()}\n${text}\n`)
       if (terminal.isOutClosed()) return
@@ -119,6 +119,7 @@ function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions
     isShort
       ? storageTable(members)
       : `${members.length - listed.length} members are ready and not listed; --all lists them\n`,
+    speedTable(listed),
     hotKeyTable(report.hotKeys),
     joinLines([...activityLines(report), ...findings]),
     historyTable(options.history ? history : history.slice(0, historyShown), paint)

@@ -1,5 +1,5 @@
 import { sum, sumOf } from '../../core/lists.ts'
-import { showSize } from '../../core/wording.ts'
+import { showLatency, showSize } from '../../core/wording.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { printable, showDuration, table } from '../common/format.ts'
 import { hostColumns, linesByHost } from '../common/hosts.ts'
@@ -31,7 +31,10 @@ export function memberTable(
     }
     return [
       ...cells(line),
-      paint(isAnswering(model) ? 'good' : 'bad', printable(stateOf(model))),
+      paint(
+        isAnswering(model) && model.slowness === null ? 'good' : 'bad',
+        printable(stateOf(model))
+      ),
       ...(hasZones ? [printable([model.region, model.zone].filter(Boolean).join('/') || '-')] : []),
       ...(hasMixedVersions ? [printable(model.version ?? '-')] : []),
       uptimes.length === 0 ? '-' : showDuration(Math.min(...uptimes)),
@@ -64,6 +67,19 @@ export function storageTable(members: readonly NodeOverview[]): string {
   return rows.length === 0 ? '' : table(head, rows)
 }
 
+/** Compares the hosts while one of them is slow. A line has the highest figures of the host's processes. */
+export function speedTable(members: readonly NodeOverview[]): string {
+  if (members.every(({ slowness }) => slowness === null)) return ''
+  const rows = linesByHost(members).map(({ name, nodes }) => {
+    const latencies = (['syncMs', 'roundTripMs', 'p99Ms'] as const).map((field) => {
+      const known = nodes.flatMap((node) => node[field] ?? [])
+      return known.length === 0 ? '-' : showLatency(Math.max(...known))
+    })
+    return [printable(name), ...latencies]
+  })
+  return table(['speed', 'sync', 'round trip', 'requests (p99)'], rows)
+}
+
 /** One line for each group, if there are several. */
 export function groupTable({ tolerance: { groups }, members }: StatusReport): string {
   const hosts = new HostNames(members)
@@ -81,14 +97,15 @@ export function needsAttention(node: NodeOverview): boolean {
 
 /** Orders the processes of a host by their health. The healthiest has the lowest score. */
 function flawScoreOf(node: NodeOverview): number {
-  const scoreOfRunning = node.state === 'ready' ? 0 : 2
+  const scoreOfRunning = node.state === 'ready' && node.slowness === null ? 0 : 2
   const scoreOfState = node.state === 'down' ? 4 : scoreOfRunning
   return scoreOfState + (node.membership === 'normal' ? 0 : 1)
 }
 
-function stateOf({ state, waiting, membership }: NodeOverview): string {
+function stateOf({ state, waiting, membership, slowness }: NodeOverview): string {
   if (waiting) return state === 'down' ? state : 'waiting to join'
-  return membership === 'normal' ? state : `${state}, ${membership}`
+  const shown = slowness === null ? state : 'slow'
+  return membership === 'normal' ? shown : `${shown}, ${membership}`
 }
 
 /** Returns the age of the least recently verified partition of the nodes. */

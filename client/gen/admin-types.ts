@@ -156,6 +156,7 @@ export interface ClusterStatus {
             | 'availability'
             | 'votes'
             | 'reachability'
+            | 'speed'
             | 'members'
             | 'identity'
             | 'versions'
@@ -293,6 +294,10 @@ export interface ClusterStatus {
            * The members that cannot reach this node
            */
           readonly downAsSeenBy: readonly string[]
+          /**
+           * Why the node is slow, such as "its disk takes 700 ms for a sync"; null if it is not
+           */
+          readonly slowness: string | null
           readonly version: string | null
           readonly epoch: string | null
           /**
@@ -334,6 +339,18 @@ export interface ClusterStatus {
            * The rate of the data requests that clients send to it
            */
           readonly requestsPerSecond: number | null
+          /**
+           * The longest of its recent syncs. An unfinished sync counts with its age
+           */
+          readonly syncMs: number | null
+          /**
+           * The median of its round trips to its peers. A usual round trip to another region counts as 0
+           */
+          readonly roundTripMs: number | null
+          /**
+           * The 99th percentile of the latency of its data requests in the last two seconds; null if there were none
+           */
+          readonly p99Ms: number | null
           readonly hints: {
             /**
              * The hints that this node keeps for other nodes
@@ -622,7 +639,7 @@ export interface SlowRequestList {
      */
     readonly durationMs: number
     /**
-     * The nodes that it waited for last; the node's own id means its disk
+     * What it waited for the longest: other nodes, or the disk, the queue or a pause of its node; null if no wait explains its duration
      */
     readonly waitedFor: string | null
     readonly traceId: string | null

@@ -11,6 +11,7 @@ import type { Founding } from '../membership/founding.ts'
 import type { NodeFacts, NodeLoad, NodeStatus } from '../status/cluster-view.ts'
 import type { Meters } from '../status/collect/load-recorder.ts'
 import { OwnRepairs } from '../status/collect/own-repairs.ts'
+import { slowNodesSeenBy } from '../status/collect/slow-nodes.ts'
 import type { Vitals } from '../status/history/alarm-watch.ts'
 import { endpointsOf, hasFailedReload } from '../tls/node-tls.ts'
 import type { Lifecycle } from './lifecycle.ts'
@@ -102,6 +103,7 @@ export class OwnStatus {
       full: others.filter(
         (id) => peers.isUp(id) && !this.#sources.network.health.accepts(id, 'value')
       ),
+      slow: slowNodesSeenBy(selfId, network.health).filter(({ id }) => members.includes(id)),
       isDiskFull: storage.disk.full !== null,
       hasUnusableTlsFiles: hasFailedReload(ports.tls),
       isBehind: replica.standings.isBehindAnywhere,
@@ -134,13 +136,17 @@ export class OwnStatus {
   }
 
   /** Returns the part of the status that changes all the time. */
-  #figures(load: NodeLoad): NodeStatus['figures'] {
+  #figures({ cpu, requestsPerSecond, hotKeys, p99Ms }: NodeLoad): NodeStatus['figures'] {
     const { storage, network, repair, hints } = this.#sources
     const { disk } = storage
-    const { clock } = network
+    const { selfId, clock, health } = network
+    const { syncMs, linkMs } = health.speed
     return {
       ...this.#usage,
-      ...load,
+      cpu,
+      requestsPerSecond,
+      hotKeys,
+      speed: { syncMs, linkMs, p99Ms, slowNodes: slowNodesSeenBy(selfId, health) },
       ...storageReport(storage),
       ...clock.report,
       nowMs: clock.now(),

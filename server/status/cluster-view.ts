@@ -8,7 +8,9 @@ import type { Overview } from './schemas.ts'
 
 export type NodeFacts = Plain<schema.NodeFacts>
 export type NodeFigures = Plain<schema.NodeFigures>
-export type NodeLoad = Pick<NodeFigures, 'cpu' | 'requestsPerSecond' | 'hotKeys'>
+export type NodeSpeed = Plain<schema.NodeSpeed>
+export type NodeLoad = Pick<NodeFigures, 'cpu' | 'requestsPerSecond' | 'hotKeys'> &
+  Pick<NodeSpeed, 'p99Ms'>
 export type PeerLedger = Plain<schema.NodeLedger_Peer>
 export type RunningRepair = Plain<schema.RunningRepair>
 export type HistoryEntry = Plain<schema.HistoryEntry>

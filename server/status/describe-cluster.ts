@@ -1,5 +1,6 @@
 import { distinct, idsOf, mapById, sum, sumOf } from '../../core/lists.ts'
 import { namesThat } from '../../core/wording.ts'
+import { describeSlowness } from '../health/slowness.ts'
 import { clusterHistory, runningRepairs, waitsOf } from './assess/activity.ts'
 import { type Availability, assessAvailability } from './assess/availability.ts'
 import { assessCopies, type PartitionState } from './assess/copies.ts'
@@ -10,6 +11,7 @@ import { Liveness } from './assess/liveness.ts'
 import { nodeFindings } from './assess/node-findings.ts'
 import { assessReplicas } from './assess/replicas.ts'
 import { securityFindings } from './assess/security-findings.ts'
+import { slowFindings } from './assess/slow-findings.ts'
 import { assessTolerance } from './assess/tolerance.ts'
 import { assessVotes } from './assess/votes.ts'
 import type {
@@ -51,6 +53,8 @@ export function describeCluster(view: ClusterView): ClusterDescription {
   const findings = [
     ...availabilityFindings(view, availability),
     ...(votes ? [votes] : []),
+    // A slow member comes before the findings that it may have caused.
+    ...slowFindings(liveness),
     ...nodeFindings(view, liveness),
     ...differingSettings(liveness),
     ...securityFindings(liveness, view.nowMs),
@@ -156,6 +160,7 @@ function describeNode(
   const figures = answer?.figures
   const diskBytes = ifMeasured(figures?.diskBytes)
   const liveKeys = answer?.keys.live ?? []
+  const slowness = liveness.slow.get(id)
   return {
     id,
     host: member.host,
@@ -168,6 +173,7 @@ function describeNode(
     waiting: member.waiting,
     state: stateOf(member, liveness),
     downAsSeenBy: [...liveness.downAsSeenBy(id)],
+    slowness: slowness ? describeSlowness(slowness) : null,
     version: facts?.release ?? null,
     epoch: facts?.epoch ?? null,
     uptimeSeconds: answer ? secondsBetween(answer.facts.startedMs, answer.figures.nowMs) : null,
@@ -182,6 +188,9 @@ function describeNode(
     memoryBytes: ifMeasured(figures?.memoryBytes),
     cpu: figures ? Number(figures.cpu.toFixed(3)) : null,
     requestsPerSecond: figures ? Number(figures.requestsPerSecond.toFixed(1)) : null,
+    syncMs: figures?.speed?.syncMs ?? null,
+    roundTripMs: figures?.speed?.linkMs ?? null,
+    p99Ms: ifMeasured(figures?.speed?.p99Ms),
     hints: figures ? hintsOf(figures) : null,
     repair: answer ? backgroundRepairOf(answer, verifiedAt, nowMs) : null
   }
@@ -193,9 +202,9 @@ function stateOf({ id, answer }: MemberView, liveness: Liveness): NodeDescriptio
   return reported ?? (liveness.isUp(id) ? 'silent' : 'down')
 }
 
-/** Returns null for a size that was not measured, which a peer message gives as 0. */
-function ifMeasured(bytes: number | undefined): number | null {
-  return bytes === undefined || bytes === 0 ? null : bytes
+/** Returns null for a figure that was not measured, which a peer message gives as 0. */
+function ifMeasured(figure: number | undefined): number | null {
+  return figure === undefined || figure === 0 ? null : figure
 }
 
 function storageOf(figures: NodeFigures): NodeDescription['storage'] {

@@ -26,6 +26,7 @@ export const findingKinds = [
   'availability',
   'votes',
   'reachability',
+  'speed',
   'members',
   'identity',
   'versions',
@@ -188,6 +189,9 @@ const node = Type.Object({
     description: 'A node is silent if it runs, but has not answered'
   }),
   downAsSeenBy: texts('The members that cannot reach this node'),
+  slowness: nullable(
+    text('Why the node is slow, such as "its disk takes 700 ms for a sync"; null if it is not')
+  ),
   version: nullable(anyText),
   epoch: nullable(anyText),
   uptimeSeconds: figure(
@@ -208,6 +212,13 @@ const node = Type.Object({
   memoryBytes: figure('The resident memory of its process'),
   cpu: figure('The processor time that it uses, in cores'),
   requestsPerSecond: figure('The rate of the data requests that clients send to it'),
+  syncMs: figure('The longest of its recent syncs. An unfinished sync counts with its age'),
+  roundTripMs: figure(
+    'The median of its round trips to its peers. A usual round trip to another region counts as 0'
+  ),
+  p99Ms: figure(
+    'The 99th percentile of the latency of its data requests in the last two seconds; null if there were none'
+  ),
   hints: nullable(
     Type.Object({
       count: count('The hints that this node keeps for other nodes'),
@@ -340,7 +351,9 @@ export const slowRequestsSchema = Type.Object({
       status: count('The HTTP status, or the one that corresponds to the outcome in Redis'),
       durationMs: count('The time from the end of the upload to the response'),
       waitedFor: nullable(
-        text("The nodes that it waited for last; the node's own id means its disk")
+        text(
+          'What it waited for the longest: other nodes, or the disk, the queue or a pause of its node; null if no wait explains its duration'
+        )
       ),
       traceId: nullable(anyText)
     }),

@@ -54,7 +54,7 @@ function timeLeftOf(
 
 /** Lists the work that is held up, and what it is waiting for. */
 export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['waits'] {
-  const { answered, down, hosts } = liveness
+  const { answered, down, slow, hosts } = liveness
   const waits: Overview['waits'] = []
   const add = (what: string, waitsFor: string, verb = 'is') =>
     waits.push({ what, waitsFor, summary: `${what} ${verb} waiting for ${waitsFor}` })
@@ -80,8 +80,10 @@ export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['
     add('the membership change', waitsFor)
   }
   const unreported = answered.flatMap(({ facts }) => facts.unreported)
-  const awaited = distinct([...down, ...unreported]).sort()
   const unsettled = answered.flatMap(({ id, facts }) => (facts.votes?.unsettled ? id : []))
+  // The healthy replicas cannot settle a partition without the slow one, so they are not named for it.
+  const delaying = unsettled.length > 0 ? [...slow.keys()] : []
+  const awaited = distinct([...down, ...unreported, ...delaying]).sort()
   const collection = 'the collection of new tombstones'
   if (change !== null) add(collection, 'the membership change to end')
   else if (awaited.length > 0) add(collection, liveness.names(awaited))

@@ -1,17 +1,20 @@
 import { idsOf, mapById } from '../../../core/lists.ts'
 import { names, namesThat } from '../../../core/wording.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
+import { ownSymptoms, type Slowness } from '../../health/slowness.ts'
 import type { ClusterView, MemberStatus, MemberView, NodeFacts } from '../cluster-view.ts'
 
 /** A member together with the status that it has reported. */
 export type AnsweredMember = MemberView & MemberStatus
 
-/** Decides which members are up, from the statuses received. Ignores nodes that wait to join. */
+/** Decides which members are up and which are slow, from the statuses received. Ignores nodes that wait to join. */
 export class Liveness {
   readonly members: readonly MemberView[]
   readonly answered: readonly AnsweredMember[]
   /** The members that no other member can reach. */
   readonly down: readonly string[]
+  /** The members that are up and slow, each with the cause. */
+  readonly slow: ReadonlyMap<string, Slowness>
   /** The names of the members. */
   readonly hosts: HostNames
   readonly #byId: ReadonlyMap<string, MemberView>
@@ -37,6 +40,13 @@ export class Liveness {
       if (answer !== null || isReachable || isSeen) this.#up.add(id)
     }
     this.down = idsOf(this.members.filter(({ id }) => !this.isUp(id)))
+    const reported = reportedSlowness(this.answered)
+    this.slow = new Map(
+      idsOf(this.members).flatMap((id) => {
+        const slowness = reported.get(id)
+        return slowness !== undefined && this.isUp(id) ? [[id, slowness] as const] : []
+      })
+    )
   }
 
   readonly isUp = (id: string): boolean => this.#up.has(id)
@@ -79,6 +89,23 @@ export class Liveness {
   downAsSeenBy(id: string): readonly string[] {
     return this.#downAsSeenBy.get(id) ?? []
   }
+}
+
+/**
+ * Returns the best explanation for each node that any member treats as slow. The node's own report is the most recent. Its peers
+ * repeat what its heartbeats have said, so it need not have answered. Late answers count last, because they name no cause.
+ */
+function reportedSlowness(answered: readonly AnsweredMember[]): Map<string, Slowness> {
+  const best = new Map<string, Slowness>()
+  for (const { id: reporter, figures } of answered) {
+    for (const { id, symptom: name, ms } of figures.speed?.slowNodes ?? []) {
+      // A symptom of a later release counts as late answers.
+      const symptom = ownSymptoms.find((known) => known === name) ?? 'answers'
+      const isExplained = (best.get(id)?.symptom ?? 'answers') !== 'answers'
+      if (id === reporter || !isExplained) best.set(id, { symptom, ms })
+    }
+  }
+  return best
 }
 
 export function answeredOf(members: readonly MemberView[]): AnsweredMember[] {

@@ -64,7 +64,10 @@ function* reachabilityFindings(
     const text = `${observers} cannot reach ${liveness.names(idsOf(group))}`
     yield finding('problem', 'reachability', text, lookAtLogs)
   }
-  const silent = running.filter(({ isReachable, answer }) => isReachable && answer === null)
+  // The finding about a slow member already explains why it has not answered.
+  const silent = running.filter(
+    ({ id, isReachable, answer }) => isReachable && answer === null && !liveness.slow.has(id)
+  )
   if (hasAskedAll && silent.length > 0) {
     const text = `${liveness.namesThat(idsOf(silent), 'has', 'have')} not answered in time`
     yield finding('problem', 'reachability', text, 'look for a paused or overloaded process')

@@ -209,9 +209,17 @@ function overdueVerification(
   return [finding('warning', 'verification', text, advice)]
 }
 
-/** Warns of the nodes whose background repair is paused, once for each reason. */
+/**
+ * Warns of the nodes whose background repair is paused, once for each reason. While a member is slow, it leaves out the pauses
+ * that slow requests have caused, because they would point to the healthy nodes.
+ */
 function pausedRepair(liveness: Liveness): Finding[] {
-  const paused = liveness.answered.filter(({ facts }) => facts.repairState === 'paused')
+  const paused = liveness.answered
+    .filter(({ facts }) => facts.repairState === 'paused')
+    .filter(
+      ({ facts }) =>
+        liveness.slow.size === 0 || facts.isPausedByOperator || isSwitchedOff(facts.repairReason)
+    )
   return [...Map.groupBy(paused, ({ facts }) => facts.repairReason)].map(([reason, group]) => {
     // A node reports its reason as a whole clause, whose beginning this sentence would repeat.
     const cause = reason.replace(/^background repair is |^paused: /, '')
@@ -220,25 +228,32 @@ function pausedRepair(liveness: Liveness): Finding[] {
   })
 }
 
+function isSwitchedOff(reason: string): boolean {
+  return reason.includes('repair.enabled')
+}
+
 function adviceToResume(nodes: readonly AnsweredMember[], reason: string): string {
   if (nodes.some(({ facts }) => facts.isPausedByOperator)) return 'run `anneal repair resume --all`'
-  if (reason.includes('repair.enabled')) {
+  if (isSwitchedOff(reason)) {
     return 'set `repair.enabled` to true, or run `anneal repair --all` regularly'
   }
   return 'repair pauses while the requests of clients are slow. Find out why they are slow'
 }
 
-/** Warns of old hints whose target is up. Old hints are normal if their holder cannot reach the target. */
+/** Warns of old hints whose target is up. Old hints are normal if their holder cannot reach the target, or if the target is slow. */
 function overdueHints(liveness: Liveness): Finding[] {
   const limitSeconds = overdueMsOf(liveness) / 1000
   const advice =
     'call `POST /admin/hints/flush` on the node that keeps the hints, to send them again now. The log of the receiving node shows why it refuses them'
-  const { answered, hosts, isUp } = liveness
+  const { answered, hosts, isUp, slow } = liveness
   const old = answered.flatMap(({ id, figures, facts }) =>
     figures.hints
       .filter(
         ({ target, oldestSeconds }) =>
-          oldestSeconds > limitSeconds && isUp(target) && !facts.down.includes(target)
+          oldestSeconds > limitSeconds &&
+          isUp(target) &&
+          !slow.has(target) &&
+          !facts.down.includes(target)
       )
       .map(({ target, count }) => ({
         holder: hosts.hostOf(id),

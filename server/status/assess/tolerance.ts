@@ -9,7 +9,7 @@ import type { Liveness } from './liveness.ts'
 
 /**
  * Says which members may be down together. Every key must keep a majority in each region of each layout, and its default
- * quorums. The answer counts hosts, because the replicas of a partition never share one.
+ * quorums. The answer counts hosts, because the replicas of a partition never share one. A slow member counts as down.
  *
  * The layout that is being filled counts already, so that the answer stays true when it comes into force.
  */
@@ -27,7 +27,10 @@ export function assessTolerance(
   )
   for (const [partition, holders] of table.entries()) {
     const serves = (id: string) =>
-      holders.includes(id) && liveness.isUp(id) && !isImpaired(id, partition)
+      holders.includes(id) &&
+      liveness.isUp(id) &&
+      !liveness.slow.has(id) &&
+      !isImpaired(id, partition)
     const stricter = distinct(holders.map(regionOf))
       .flatMap((region) => [
         ...quorumOf('r', partition, region),
@@ -45,8 +48,11 @@ export function assessTolerance(
   return { summary: summarize(groups, liveness), groups }
 }
 
-function summarize(groups: Overview['tolerance']['groups'], { hosts, down }: Liveness): string {
-  const noun = `${down.length > 0 ? 'further ' : ''}${hosts.isShared ? 'host' : 'member'}`
+function summarize(
+  groups: Overview['tolerance']['groups'],
+  { hosts, down, slow }: Liveness
+): string {
+  const noun = `${down.length + slow.size > 0 ? 'further ' : ''}${hosts.isShared ? 'host' : 'member'}`
   const spares = groups.flatMap(({ spare }) => spare || [])
   if (spares.length === 0) return `no ${noun} may go down`
   const any = `any ${amount(Math.min(...spares), noun)}`

@@ -28,7 +28,7 @@ const latencyClasses = 36
 /** Keeps the load of this node over the last hours, in memory. */
 export class LoadRecorder {
   /** The load between the last two ticks. */
-  current = { cpu: 0, requestsPerSecond: 0 }
+  current = { cpu: 0, requestsPerSecond: 0, p99Ms: 0 }
   readonly #samples = new Map<number, LoadSums>()
   #open = noSums(0)
   #last: Meters | null = null
@@ -57,7 +57,8 @@ export class LoadRecorder {
     open.diskUsed = meters.diskUsed
     this.current = {
       cpu: (meters.cpuMs - last.cpuMs) / elapsedMs,
-      requestsPerSecond: ((open.reads + open.writes) * 1000) / elapsedMs
+      requestsPerSecond: ((open.reads + open.writes) * 1000) / elapsedMs,
+      p99Ms: percentileMs(open.latencies, 0.99) ?? 0
     }
     addTo(this.#samples, { ...open, startMs: meters.nowMs - elapsedMs / 2 }, loadStepSeconds)
     for (const startMs of this.#samples.keys()) {

@@ -1,6 +1,8 @@
+import { describeSlowness } from '../../health/slowness.ts'
 import { assessAvailability } from '../assess/availability.ts'
 import { Liveness } from '../assess/liveness.ts'
 import type { ClusterView } from '../cluster-view.ts'
+import type { SlowNode } from '../collect/slow-nodes.ts'
 import type { History } from './history.ts'
 
 /**
@@ -11,6 +13,8 @@ export interface Vitals {
   readonly down: readonly string[]
   /** The peers that are up and refuse values. */
   readonly full: readonly string[]
+  /** The members that this node treats as slow, which may include itself. */
+  readonly slow: readonly SlowNode[]
   readonly isDiskFull: boolean
   readonly isBehind: boolean
   readonly isDamaged: boolean
@@ -19,8 +23,8 @@ export interface Vitals {
 }
 
 /**
- * Records in the history when an alarm begins and ends. A node raises the alarms about itself. The running member with
- * the lowest id raises those about the cluster.
+ * Records in the history when an alarm begins and ends. A node raises the alarms about itself, and about a peer whose answers it
+ * has found late. The member with the lowest id that is up and not slow raises those about the cluster.
  */
 export class AlarmWatch {
   readonly #selfId: string
@@ -41,15 +45,24 @@ export class AlarmWatch {
     if (situation === this.#checked) return
     this.#checked = situation
     const isUp = (id: string) => vitals.members.includes(id) && !vitals.down.includes(id)
-    const isReporter = vitals.members.find(isUp) === selfId
+    const isFast = (id: string) => vitals.slow.every((node) => node.id !== id)
+    const running = vitals.members.filter(isUp)
+    const isReporter = (running.find(isFast) ?? running[0]) === selfId
     const own = Object.entries(alarmsAbout(selfId, vitals)).flatMap(([subject, holds]) =>
       holds ? subject : []
     )
-    const all = [...this.#clusterAlarms(vitals), ...own]
+    const late = vitals.slow.filter(({ symptom }) => symptom === 'answers').map(slowSubjectOf)
+    const causes = new Map(vitals.slow.map((node) => [slowSubjectOf(node), describeSlowness(node)]))
+    const all = [...this.#clusterAlarms(vitals), ...causes.keys(), ...own]
     const open = history.entries.filter(({ outcome }) => outcome === 'raised')
-    for (const subject of isReporter ? all : own) {
+    for (const subject of isReporter ? all : [...late, ...own]) {
       if (open.every((alarm) => alarm.subject !== subject)) {
-        history.record({ kind: 'alarm', subject, outcome: 'raised' })
+        history.record({
+          kind: 'alarm',
+          subject,
+          outcome: 'raised',
+          detail: causes.get(subject) ?? ''
+        })
       }
     }
     for (const alarm of open) {
@@ -73,6 +86,11 @@ export class AlarmWatch {
     const outages = hosts.shorten(down).map((name) => liveness.sayDown(hosts.idsOf(name)))
     return [...outages, ...(unreadable + unwritable > 0 ? [text] : [])]
   }
+}
+
+/** The subject leaves out the cause, whose figure changes while the alarm lasts. */
+function slowSubjectOf({ id }: SlowNode): string {
+  return `${id} is slow`
 }
 
 /** The alarms that a node can raise about itself, each with whether it holds for these vitals. */

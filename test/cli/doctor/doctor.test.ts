@@ -38,6 +38,7 @@ test('doctor checks the machine and the cluster, and leaves no file behind', asy
         'availability',
         'votes',
         'reachability',
+        'speed',
         'members',
         'identity',
         'versions',

@@ -155,3 +155,19 @@ test('with 100 members, status lists the groups and the members that need attent
   const all = await run(['status', '--all', '--node', url])
   assert.equal(all.stdout.match(/^n\d+ +(down|ready)/gm)?.length, 100)
 })
+
+test('status and doctor name a slow member, and status compares the nodes', async (t) => {
+  const speed = { syncMs: 2, linkMs: 0, p99Ms: 4.2, slowNodes: [] }
+  const slow = { ...speed, syncMs: 700, slowNodes: [{ id: 'n2', symptom: 'sync', ms: 700 }] }
+  const node = await startDescribedCluster(t, [
+    { figures: { speed } },
+    { figures: { speed: slow } }
+  ])
+  const { exitCode, stdout } = await run(['status', '--node', node.url])
+  assert.equal(exitCode, 3)
+  assert.match(stdout, /\nn2 +slow /)
+  assert.match(stdout, /\nn1 +2 ms +<1 ms +4 ms\nn2 +700 ms /)
+  assert.match(stdout, /\nproblem: n2 is slow: its disk takes 700 ms for a sync\n/)
+  const doctor = await run(['doctor', '--node', node.url])
+  assert.match(doctor.stdout, /\nfail +speed +n2 is slow: /)
+})

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/overview.proto.
  */
 export const file_anneal_peer_v1_overview: GenFile = /*@__PURE__*/
-  fileDesc("Ch1hbm5lYWwvcGVlci92MS9vdmVydmlldy5wcm90bxIOYW5uZWFsLnBlZXIudjEiGgoJQXNrU3RhdHVzEg0KBWtub3duGAEgAygJIvkBCgpOb2RlU3RhdHVzEg8KB2RpZ2VzdHMYASADKAkSKAoFZmFjdHMYAiABKAsyGS5hbm5lYWwucGVlci52MS5Ob2RlRmFjdHMSKgoGbGVkZ2VyGAMgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZUxlZGdlchImCgRrZXlzGAQgASgLMhguYW5uZWFsLnBlZXIudjEuTm9kZUtleXMSLAoHZmlndXJlcxgFIAEoCzIbLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzEi4KB3JlcGFpcnMYBiADKAsyHS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyIuYECglOb2RlRmFjdHMSDwoHcmVsZWFzZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRITCgt1bnJlYWRpbmVzcxgDIAEoCRISCgpzdGFydGVkX21zGAQgASgBEg0KBWVwb2NoGAUgASgJEgwKBGRvd24YBiADKAkSFAoMZGlza19yZWZ1c2FsGAcgASgJEhAKCHJlZnVzYWxzGAggAygJEhEKCXN0cmFuZ2VycxgJIAMoCRIOCgZiZWhpbmQYCiADKA0SEAoIdW5maWxsZWQYCyADKA0SEwoLcXVhcmFudGluZWQYDCABKAESEgoKaXNfZGFtYWdlZBgNIAEoCBISCgp1bnJlcGFpcmVkGBMgASgNEhQKDHJlcGFpcl9zdGF0ZRgOIAEoCRIVCg1yZXBhaXJfcmVhc29uGA8gASgJEh0KFWlzX3BhdXNlZF9ieV9vcGVyYXRvchgQIAEoCBIaChJyZXBhaXJfaW50ZXJ2YWxfbXMYESABKAESEgoKdW5yZXBvcnRlZBgSIAMoCRIvCghzZXR0aW5ncxgyIAMoCzIdLmFubmVhbC5wZWVyLnYxLlNoYXJlZFNldHRpbmcSKAoDdGxzGDwgAygLMhsuYW5uZWFsLnBlZXIudjEuTGlzdGVuZXJUbHMSGgoSaXNfY2hhbmdpbmdfc2VjcmV0GD0gASgIEhQKDG5lZWRzX3Rva2VucxhGIAEoCBITCgtsYWNrc19zZWVkcxhHIAEoCBIRCglwcm9jZXNzZXMYSyABKA0SKAoFdm90ZXMYUCABKAsyGS5hbm5lYWwucGVlci52MS5Ob2RlVm90ZXMiRAoJTm9kZVZvdGVzEhMKC2Fic3RlbnRpb25zGAEgAygNEg8KB3Vuc291bmQYAiADKA0SEQoJdW5zZXR0bGVkGAMgASgNIpABCgtMaXN0ZW5lclRscxISCgpleHBpcmVzX21zGAEgASgBEhUKDWNhX2V4cGlyZXNfbXMYAiABKAESEwoLYWxsb3dfcGxhaW4YAyABKAgSFgoOcmVsb2FkX2ZhaWx1cmUYBCABKAkSGAoQY2VydGlmaWNhdGVfbmFtZRgFIAEoCRIPCgdjYV9uYW1lGAYgASgJIpwBCgpOb2RlTGVkZ2VyEi4KBXBlZXJzGAEgAygLMh8uYW5uZWFsLnBlZXIudjEuTm9kZUxlZGdlci5QZWVyGl4KBFBlZXISDAoEcGVlchgBIAEoCRISCgpwYXJ0aXRpb25zGAIgAygNEhAKCGVxdWFsX21zGAMgAygBEhIKCmRpZmZlcnNfbXMYBCADKAESDgoGcmVhc29uGAUgASgJIigKCE5vZGVLZXlzEg4KBmNvdW50cxgBIAMoDRIMCgRsaXZlGAIgAygNIqgGCgtOb2RlRmlndXJlcxIOCgZub3dfbXMYASABKAESDwoHd2FsbF9tcxgQIAEoARIRCglhZ3JlZWRfbXMYESABKAESEgoKZGF0YV9ieXRlcxgCIAEoARIXCg9kaXNrX2ZyZWVfYnl0ZXMYAyABKAESEgoKZGlza19ieXRlcxgEIAEoARIUCgxtZW1vcnlfYnl0ZXMYBSABKAESEgoKb3Blbl9maWxlcxgGIAEoARIWCg5vcGVuX2ZpbGVzX21heBgHIAEoARILCgNjcHUYCCABKAESGwoTcmVxdWVzdHNfcGVyX3NlY29uZBgJIAEoARIwCgVoaW50cxgKIAMoCzIhLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzLkhpbnRzEjQKB2VudHJvcHkYCyADKAsyIy5hbm5lYWwucGVlci52MS5Ob2RlRmlndXJlcy5FbnRyb3B5EhIKCmxpdmVfYnl0ZXMYDCABKAESEgoKZGVhZF9ieXRlcxgNIAEoARIdChVjb21wYWN0aW9uX2RlYnRfYnl0ZXMYDiABKAESGwoTd3JpdGVfYW1wbGlmaWNhdGlvbhgPIAEoARI0Cghob3Rfa2V5cxgeIAMoCzIiLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzLkhvdEtleRpNCgVIaW50cxIOCgZ0YXJnZXQYASABKAkSDQoFY291bnQYAiABKAESDQoFYnl0ZXMYAyABKAESFgoOb2xkZXN0X3NlY29uZHMYBCABKAEaigEKB0VudHJvcHkSDgoGcmVnaW9uGAEgASgJEg8KB2JhY2tsb2cYAiABKAESHAoUZGl2ZXJnaW5nX3Blcl9zZWNvbmQYAyABKAESHQoVY29udmVyZ2luZ19wZXJfc2Vjb25kGAQgASgBEgwKBG5vZGUYBSABKAkSEwoLbGFja3NfaGludHMYBiABKAgaWgoGSG90S2V5Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSGAoQcmVhZHNfcGVyX3NlY29uZBgDIAEoARIZChF3cml0ZXNfcGVyX3NlY29uZBgEIAEoASLvAgoNUnVubmluZ1JlcGFpchIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEg0KBXBlZXJzGAMgAygJEhIKCnN0YXJ0ZWRfbXMYBCABKAESFwoPcGFydGl0aW9uc19kb25lGAUgASgBEhgKEHBhcnRpdGlvbnNfdG90YWwYBiABKAESEAoIcHJvZ3Jlc3MYByABKAESEwoLZXRhX3NlY29uZHMYCCABKAESEwoLZGlmZmVyZW5jZXMYCSABKAESDAoEcm93cxgKIAEoARINCgVieXRlcxgLIAEoARIOCgZyZWFzb24YDCABKAkSNwoIc2Vzc2lvbnMYDSADKAsyJS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyLlNlc3Npb24aTAoHU2Vzc2lvbhIMCgRwZWVyGAEgASgJEhEKCWRpZmZlcmluZxgCIAMoDRIOCgZjb3BpZWQYAyADKA0SEAoIcmVjZWl2ZXIYBCABKAkikQEKDEhpc3RvcnlFbnRyeRIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEgwKBG5vZGUYAyABKAkSDwoHc3ViamVjdBgEIAEoCRIPCgdvdXRjb21lGAUgASgJEg4KBmRldGFpbBgGIAEoCRISCgpzdGFydGVkX21zGAcgASgBEhMKC2ZpbmlzaGVkX21zGAggASgBIjAKB0Fza0xvYWQSDwoHZnJvbV9tcxgBIAEoARIUCgxzdGVwX3NlY29uZHMYAiABKA0iMwoETG9hZBIrCgdzYW1wbGVzGAEgAygLMhouYW5uZWFsLnBlZXIudjEuTG9hZFNhbXBsZSK1AQoKTG9hZFNhbXBsZRIQCghzdGFydF9tcxgBIAEoARINCgVyZWFkcxgCIAEoARIOCgZ3cml0ZXMYAyABKAESDgoGZXJyb3JzGAQgASgBEhUKDXJvd3NfcmVwYWlyZWQYBSABKAESFAoMaGludF9zZWNvbmRzGAYgASgBEhEKCWxhdGVuY2llcxgHIAMoDRITCgtjcHVfc2Vjb25kcxgIIAEoARIRCglkaXNrX3VzZWQYCSABKAEiSwoMQ291bnRCdWNrZXRzEhIKCnBhcnRpdGlvbnMYASADKA0SDAoEZnJvbRgCIAEoDBIKCgJ0bxgDIAEoDBINCgVsaW1pdBgEIAEoDSLGAQoOQnVja2V0c0NvdW50ZWQSNQoHYnVja2V0cxgBIAMoCzIkLmFubmVhbC5wZWVyLnYxLkJ1Y2tldHNDb3VudGVkLkNvdW50EgwKBG5leHQYAiABKAwSEgoKcGFydGl0aW9ucxgDIAMoDRITCgtpc19lc3RpbWF0ZRgEIAEoCBpGCgVDb3VudBIOCgZidWNrZXQYASABKAwSDAoEa2V5cxgCIAEoARINCgVieXRlcxgDIAEoARIQCghleHBpcmluZxgEIAEoASJXCgNBY3QSDgoGYWN0aW9uGAEgASgJEgoKAmlkGAIgASgJEg8KB2lzX2Z1bGwYAyABKAgSEgoKaXNfZHJ5X3J1bhgEIAEoCBIPCgdidWNrZXRzGAUgAygJIhUKBUFjdGVkEgwKBGpzb24YASABKAkiLAoNU2hhcmVkU2V0dGluZxIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJYgZwcm90bzM");
+  fileDesc("Ch1hbm5lYWwvcGVlci92MS9vdmVydmlldy5wcm90bxIOYW5uZWFsLnBlZXIudjEiGgoJQXNrU3RhdHVzEg0KBWtub3duGAEgAygJIvkBCgpOb2RlU3RhdHVzEg8KB2RpZ2VzdHMYASADKAkSKAoFZmFjdHMYAiABKAsyGS5hbm5lYWwucGVlci52MS5Ob2RlRmFjdHMSKgoGbGVkZ2VyGAMgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZUxlZGdlchImCgRrZXlzGAQgASgLMhguYW5uZWFsLnBlZXIudjEuTm9kZUtleXMSLAoHZmlndXJlcxgFIAEoCzIbLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzEi4KB3JlcGFpcnMYBiADKAsyHS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyIuYECglOb2RlRmFjdHMSDwoHcmVsZWFzZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRITCgt1bnJlYWRpbmVzcxgDIAEoCRISCgpzdGFydGVkX21zGAQgASgBEg0KBWVwb2NoGAUgASgJEgwKBGRvd24YBiADKAkSFAoMZGlza19yZWZ1c2FsGAcgASgJEhAKCHJlZnVzYWxzGAggAygJEhEKCXN0cmFuZ2VycxgJIAMoCRIOCgZiZWhpbmQYCiADKA0SEAoIdW5maWxsZWQYCyADKA0SEwoLcXVhcmFudGluZWQYDCABKAESEgoKaXNfZGFtYWdlZBgNIAEoCBISCgp1bnJlcGFpcmVkGBMgASgNEhQKDHJlcGFpcl9zdGF0ZRgOIAEoCRIVCg1yZXBhaXJfcmVhc29uGA8gASgJEh0KFWlzX3BhdXNlZF9ieV9vcGVyYXRvchgQIAEoCBIaChJyZXBhaXJfaW50ZXJ2YWxfbXMYESABKAESEgoKdW5yZXBvcnRlZBgSIAMoCRIvCghzZXR0aW5ncxgyIAMoCzIdLmFubmVhbC5wZWVyLnYxLlNoYXJlZFNldHRpbmcSKAoDdGxzGDwgAygLMhsuYW5uZWFsLnBlZXIudjEuTGlzdGVuZXJUbHMSGgoSaXNfY2hhbmdpbmdfc2VjcmV0GD0gASgIEhQKDG5lZWRzX3Rva2VucxhGIAEoCBITCgtsYWNrc19zZWVkcxhHIAEoCBIRCglwcm9jZXNzZXMYSyABKA0SKAoFdm90ZXMYUCABKAsyGS5hbm5lYWwucGVlci52MS5Ob2RlVm90ZXMiRAoJTm9kZVZvdGVzEhMKC2Fic3RlbnRpb25zGAEgAygNEg8KB3Vuc291bmQYAiADKA0SEQoJdW5zZXR0bGVkGAMgASgNIpABCgtMaXN0ZW5lclRscxISCgpleHBpcmVzX21zGAEgASgBEhUKDWNhX2V4cGlyZXNfbXMYAiABKAESEwoLYWxsb3dfcGxhaW4YAyABKAgSFgoOcmVsb2FkX2ZhaWx1cmUYBCABKAkSGAoQY2VydGlmaWNhdGVfbmFtZRgFIAEoCRIPCgdjYV9uYW1lGAYgASgJIpwBCgpOb2RlTGVkZ2VyEi4KBXBlZXJzGAEgAygLMh8uYW5uZWFsLnBlZXIudjEuTm9kZUxlZGdlci5QZWVyGl4KBFBlZXISDAoEcGVlchgBIAEoCRISCgpwYXJ0aXRpb25zGAIgAygNEhAKCGVxdWFsX21zGAMgAygBEhIKCmRpZmZlcnNfbXMYBCADKAESDgoGcmVhc29uGAUgASgJIigKCE5vZGVLZXlzEg4KBmNvdW50cxgBIAMoDRIMCgRsaXZlGAIgAygNItIGCgtOb2RlRmlndXJlcxIOCgZub3dfbXMYASABKAESDwoHd2FsbF9tcxgQIAEoARIRCglhZ3JlZWRfbXMYESABKAESEgoKZGF0YV9ieXRlcxgCIAEoARIXCg9kaXNrX2ZyZWVfYnl0ZXMYAyABKAESEgoKZGlza19ieXRlcxgEIAEoARIUCgxtZW1vcnlfYnl0ZXMYBSABKAESEgoKb3Blbl9maWxlcxgGIAEoARIWCg5vcGVuX2ZpbGVzX21heBgHIAEoARILCgNjcHUYCCABKAESGwoTcmVxdWVzdHNfcGVyX3NlY29uZBgJIAEoARIwCgVoaW50cxgKIAMoCzIhLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzLkhpbnRzEjQKB2VudHJvcHkYCyADKAsyIy5hbm5lYWwucGVlci52MS5Ob2RlRmlndXJlcy5FbnRyb3B5EhIKCmxpdmVfYnl0ZXMYDCABKAESEgoKZGVhZF9ieXRlcxgNIAEoARIdChVjb21wYWN0aW9uX2RlYnRfYnl0ZXMYDiABKAESGwoTd3JpdGVfYW1wbGlmaWNhdGlvbhgPIAEoARI0Cghob3Rfa2V5cxgeIAMoCzIiLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzLkhvdEtleRIoCgVzcGVlZBgfIAEoCzIZLmFubmVhbC5wZWVyLnYxLk5vZGVTcGVlZBpNCgVIaW50cxIOCgZ0YXJnZXQYASABKAkSDQoFY291bnQYAiABKAESDQoFYnl0ZXMYAyABKAESFgoOb2xkZXN0X3NlY29uZHMYBCABKAEaigEKB0VudHJvcHkSDgoGcmVnaW9uGAEgASgJEg8KB2JhY2tsb2cYAiABKAESHAoUZGl2ZXJnaW5nX3Blcl9zZWNvbmQYAyABKAESHQoVY29udmVyZ2luZ19wZXJfc2Vjb25kGAQgASgBEgwKBG5vZGUYBSABKAkSEwoLbGFja3NfaGludHMYBiABKAgaWgoGSG90S2V5Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSGAoQcmVhZHNfcGVyX3NlY29uZBgDIAEoARIZChF3cml0ZXNfcGVyX3NlY29uZBgEIAEoASKqAQoJTm9kZVNwZWVkEg8KB3N5bmNfbXMYASABKAESDwoHbGlua19tcxgCIAEoARIOCgZwOTlfbXMYAyABKAESNgoKc2xvd19ub2RlcxgEIAMoCzIiLmFubmVhbC5wZWVyLnYxLk5vZGVTcGVlZC5TbG93Tm9kZRozCghTbG93Tm9kZRIKCgJpZBgBIAEoCRIPCgdzeW1wdG9tGAIgASgJEgoKAm1zGAMgASgBIu8CCg1SdW5uaW5nUmVwYWlyEgoKAmlkGAEgASgJEgwKBGtpbmQYAiABKAkSDQoFcGVlcnMYAyADKAkSEgoKc3RhcnRlZF9tcxgEIAEoARIXCg9wYXJ0aXRpb25zX2RvbmUYBSABKAESGAoQcGFydGl0aW9uc190b3RhbBgGIAEoARIQCghwcm9ncmVzcxgHIAEoARITCgtldGFfc2Vjb25kcxgIIAEoARITCgtkaWZmZXJlbmNlcxgJIAEoARIMCgRyb3dzGAogASgBEg0KBWJ5dGVzGAsgASgBEg4KBnJlYXNvbhgMIAEoCRI3CghzZXNzaW9ucxgNIAMoCzIlLmFubmVhbC5wZWVyLnYxLlJ1bm5pbmdSZXBhaXIuU2Vzc2lvbhpMCgdTZXNzaW9uEgwKBHBlZXIYASABKAkSEQoJZGlmZmVyaW5nGAIgAygNEg4KBmNvcGllZBgDIAMoDRIQCghyZWNlaXZlchgEIAEoCSKRAQoMSGlzdG9yeUVudHJ5EgoKAmlkGAEgASgJEgwKBGtpbmQYAiABKAkSDAoEbm9kZRgDIAEoCRIPCgdzdWJqZWN0GAQgASgJEg8KB291dGNvbWUYBSABKAkSDgoGZGV0YWlsGAYgASgJEhIKCnN0YXJ0ZWRfbXMYByABKAESEwoLZmluaXNoZWRfbXMYCCABKAEiMAoHQXNrTG9hZBIPCgdmcm9tX21zGAEgASgBEhQKDHN0ZXBfc2Vjb25kcxgCIAEoDSIzCgRMb2FkEisKB3NhbXBsZXMYASADKAsyGi5hbm5lYWwucGVlci52MS5Mb2FkU2FtcGxlIrUBCgpMb2FkU2FtcGxlEhAKCHN0YXJ0X21zGAEgASgBEg0KBXJlYWRzGAIgASgBEg4KBndyaXRlcxgDIAEoARIOCgZlcnJvcnMYBCABKAESFQoNcm93c19yZXBhaXJlZBgFIAEoARIUCgxoaW50X3NlY29uZHMYBiABKAESEQoJbGF0ZW5jaWVzGAcgAygNEhMKC2NwdV9zZWNvbmRzGAggASgBEhEKCWRpc2tfdXNlZBgJIAEoASJLCgxDb3VudEJ1Y2tldHMSEgoKcGFydGl0aW9ucxgBIAMoDRIMCgRmcm9tGAIgASgMEgoKAnRvGAMgASgMEg0KBWxpbWl0GAQgASgNIsYBCg5CdWNrZXRzQ291bnRlZBI1CgdidWNrZXRzGAEgAygLMiQuYW5uZWFsLnBlZXIudjEuQnVja2V0c0NvdW50ZWQuQ291bnQSDAoEbmV4dBgCIAEoDBISCgpwYXJ0aXRpb25zGAMgAygNEhMKC2lzX2VzdGltYXRlGAQgASgIGkYKBUNvdW50Eg4KBmJ1Y2tldBgBIAEoDBIMCgRrZXlzGAIgASgBEg0KBWJ5dGVzGAMgASgBEhAKCGV4cGlyaW5nGAQgASgBIlcKA0FjdBIOCgZhY3Rpb24YASABKAkSCgoCaWQYAiABKAkSDwoHaXNfZnVsbBgDIAEoCBISCgppc19kcnlfcnVuGAQgASgIEg8KB2J1Y2tldHMYBSADKAkiFQoFQWN0ZWQSDAoEanNvbhgBIAEoCSIsCg1TaGFyZWRTZXR0aW5nEgwKBG5hbWUYASABKAkSDQoFdmFsdWUYAiABKAliBnByb3RvMw");
 
 /**
  * @generated from message anneal.peer.v1.AskStatus
@@ -525,6 +525,13 @@ export type NodeFigures = Message<"anneal.peer.v1.NodeFigures"> & {
    * @generated from field: repeated anneal.peer.v1.NodeFigures.HotKey hot_keys = 30;
    */
   hotKeys: NodeFigures_HotKey[];
+
+  /**
+   * Absent if the node runs a release that does not measure it.
+   *
+   * @generated from field: anneal.peer.v1.NodeSpeed speed = 31;
+   */
+  speed?: NodeSpeed | undefined;
 };
 
 /**
@@ -649,6 +656,75 @@ export const NodeFigures_HotKeySchema: GenMessage<NodeFigures_HotKey> = /*@__PUR
   messageDesc(file_anneal_peer_v1_overview, 7, 2);
 
 /**
+ * @generated from message anneal.peer.v1.NodeSpeed
+ */
+export type NodeSpeed = Message<"anneal.peer.v1.NodeSpeed"> & {
+  /**
+   * These two are `sync_ms` and `link_ms` of its heartbeats.
+   *
+   * @generated from field: double sync_ms = 1;
+   */
+  syncMs: number;
+
+  /**
+   * @generated from field: double link_ms = 2;
+   */
+  linkMs: number;
+
+  /**
+   * The 99th percentile of the latency of its clients' latest requests; 0 if there were none.
+   *
+   * @generated from field: double p99_ms = 3;
+   */
+  p99Ms: number;
+
+  /**
+   * The nodes that it treats as slow, which may include itself.
+   *
+   * @generated from field: repeated anneal.peer.v1.NodeSpeed.SlowNode slow_nodes = 4;
+   */
+  slowNodes: NodeSpeed_SlowNode[];
+};
+
+/**
+ * Describes the message anneal.peer.v1.NodeSpeed.
+ * Use `create(NodeSpeedSchema)` to create a new message.
+ */
+export const NodeSpeedSchema: GenMessage<NodeSpeed> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_overview, 8);
+
+/**
+ * @generated from message anneal.peer.v1.NodeSpeed.SlowNode
+ */
+export type NodeSpeed_SlowNode = Message<"anneal.peer.v1.NodeSpeed.SlowNode"> & {
+  /**
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * sync, read, link, pauses or answers
+   *
+   * @generated from field: string symptom = 2;
+   */
+  symptom: string;
+
+  /**
+   * The duration that shows the symptom.
+   *
+   * @generated from field: double ms = 3;
+   */
+  ms: number;
+};
+
+/**
+ * Describes the message anneal.peer.v1.NodeSpeed.SlowNode.
+ * Use `create(NodeSpeed_SlowNodeSchema)` to create a new message.
+ */
+export const NodeSpeed_SlowNodeSchema: GenMessage<NodeSpeed_SlowNode> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_overview, 8, 0);
+
+/**
  * A requested repair with all its sessions, or one other session that the node has initiated.
  *
  * @generated from message anneal.peer.v1.RunningRepair
@@ -735,7 +811,7 @@ export type RunningRepair = Message<"anneal.peer.v1.RunningRepair"> & {
  * Use `create(RunningRepairSchema)` to create a new message.
  */
 export const RunningRepairSchema: GenMessage<RunningRepair> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 8);
+  messageDesc(file_anneal_peer_v1_overview, 9);
 
 /**
  * @generated from message anneal.peer.v1.RunningRepair.Session
@@ -773,7 +849,7 @@ export type RunningRepair_Session = Message<"anneal.peer.v1.RunningRepair.Sessio
  * Use `create(RunningRepair_SessionSchema)` to create a new message.
  */
 export const RunningRepair_SessionSchema: GenMessage<RunningRepair_Session> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 8, 0);
+  messageDesc(file_anneal_peer_v1_overview, 9, 0);
 
 /**
  * The value of a record of the kind "history". Its key is the id.
@@ -833,7 +909,7 @@ export type HistoryEntry = Message<"anneal.peer.v1.HistoryEntry"> & {
  * Use `create(HistoryEntrySchema)` to create a new message.
  */
 export const HistoryEntrySchema: GenMessage<HistoryEntry> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 9);
+  messageDesc(file_anneal_peer_v1_overview, 10);
 
 /**
  * Asks for the load of a node since some time, for the charts.
@@ -857,7 +933,7 @@ export type AskLoad = Message<"anneal.peer.v1.AskLoad"> & {
  * Use `create(AskLoadSchema)` to create a new message.
  */
 export const AskLoadSchema: GenMessage<AskLoad> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 10);
+  messageDesc(file_anneal_peer_v1_overview, 11);
 
 /**
  * @generated from message anneal.peer.v1.Load
@@ -876,7 +952,7 @@ export type Load = Message<"anneal.peer.v1.Load"> & {
  * Use `create(LoadSchema)` to create a new message.
  */
 export const LoadSchema: GenMessage<Load> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 11);
+  messageDesc(file_anneal_peer_v1_overview, 12);
 
 /**
  * Sums over one step.
@@ -945,7 +1021,7 @@ export type LoadSample = Message<"anneal.peer.v1.LoadSample"> & {
  * Use `create(LoadSampleSchema)` to create a new message.
  */
 export const LoadSampleSchema: GenMessage<LoadSample> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 12);
+  messageDesc(file_anneal_peer_v1_overview, 13);
 
 /**
  * Asks for the counters of the first buckets in a range of names. It needs equal ring epochs.
@@ -985,7 +1061,7 @@ export type CountBuckets = Message<"anneal.peer.v1.CountBuckets"> & {
  * Use `create(CountBucketsSchema)` to create a new message.
  */
 export const CountBucketsSchema: GenMessage<CountBuckets> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 13);
+  messageDesc(file_anneal_peer_v1_overview, 14);
 
 /**
  * @generated from message anneal.peer.v1.BucketsCounted
@@ -1023,7 +1099,7 @@ export type BucketsCounted = Message<"anneal.peer.v1.BucketsCounted"> & {
  * Use `create(BucketsCountedSchema)` to create a new message.
  */
 export const BucketsCountedSchema: GenMessage<BucketsCounted> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 14);
+  messageDesc(file_anneal_peer_v1_overview, 15);
 
 /**
  * @generated from message anneal.peer.v1.BucketsCounted.Count
@@ -1061,7 +1137,7 @@ export type BucketsCounted_Count = Message<"anneal.peer.v1.BucketsCounted.Count"
  * Use `create(BucketsCounted_CountSchema)` to create a new message.
  */
 export const BucketsCounted_CountSchema: GenMessage<BucketsCounted_Count> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 14, 0);
+  messageDesc(file_anneal_peer_v1_overview, 15, 0);
 
 /**
  * Passes an operator's call on to the receiver. server/admin/member-actions.ts lists the actions.
@@ -1106,7 +1182,7 @@ export type Act = Message<"anneal.peer.v1.Act"> & {
  * Use `create(ActSchema)` to create a new message.
  */
 export const ActSchema: GenMessage<Act> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 15);
+  messageDesc(file_anneal_peer_v1_overview, 16);
 
 /**
  * @generated from message anneal.peer.v1.Acted
@@ -1125,7 +1201,7 @@ export type Acted = Message<"anneal.peer.v1.Acted"> & {
  * Use `create(ActedSchema)` to create a new message.
  */
 export const ActedSchema: GenMessage<Acted> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 16);
+  messageDesc(file_anneal_peer_v1_overview, 17);
 
 /**
  * @generated from message anneal.peer.v1.SharedSetting
@@ -1149,5 +1225,5 @@ export type SharedSetting = Message<"anneal.peer.v1.SharedSetting"> & {
  * Use `create(SharedSettingSchema)` to create a new message.
  */
 export const SharedSettingSchema: GenMessage<SharedSetting> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 17);
+  messageDesc(file_anneal_peer_v1_overview, 18);
 

@@ -1,0 +1,33 @@
+import { maxBy } from '../../../core/order.ts'
+import { describeSlowness, type Slowness } from '../../health/slowness.ts'
+import type { Finding } from '../schemas.ts'
+import { finding } from './finding.ts'
+import type { Liveness } from './liveness.ts'
+
+const diskAdvice =
+  'check its disk with `iostat -x` and `dmesg`, and look for other programs that use the disk'
+
+const adviceBySymptom: Record<Slowness['symptom'], string> = {
+  sync: diskAdvice,
+  read: diskAdvice,
+  link: 'check its network for lost packets and for a saturated link',
+  pauses: 'check its machine for swapping, a limit on the CPU, and other busy programs',
+  answers: 'it has found no cause itself, so check its log and its links to the other members'
+}
+
+/**
+ * Reports the slow members. Each is a problem, because it is out of reach like a member that is down. The processes of a host
+ * share its disk and its network, so they are reported together if they have the same symptom.
+ */
+export function slowFindings({ slow, hosts }: Liveness): Finding[] {
+  const groups = Map.groupBy(slow, ([id, { symptom }]) => `${hosts.hostOf(id)} ${symptom}`)
+  return [...groups.values()].flatMap((group) => {
+    const [, worst] = maxBy(group, ([, { ms }]) => ms)
+    const advice = `${adviceBySymptom[worst.symptom]}. Requests avoid it where they can. Do not stop another node meanwhile`
+    return hosts
+      .shorten(group.map(([id]) => id))
+      .map((name) =>
+        finding('problem', 'speed', `${name} is slow: ${describeSlowness(worst)}`, advice)
+      )
+  })
+}
