@@ -42,8 +42,10 @@ export function MemberTable({
   )
 }
 
-export function isUnusualNode({ state, membership, downAsSeenBy }: NodeJson): boolean {
-  return state !== 'ready' || membership !== 'normal' || downAsSeenBy.length > 0
+export function isUnusualNode({ state, membership, downAsSeenBy, slowness }: NodeJson): boolean {
+  return (
+    state !== 'ready' || slowness !== null || membership !== 'normal' || downAsSeenBy.length > 0
+  )
 }
 
 /** The state that the processes of a host share, or else how many of them are ready. */
@@ -54,12 +56,12 @@ export function HostState({ nodes }: { nodes: NodeJson[] }) {
   return <Mark tone="warn" text={`${ready} of ${nodes.length} ready`} />
 }
 
-function markOfNode({ state, waiting, membership, downAsSeenBy }: NodeJson): MarkProps {
+function markOfNode({ state, waiting, membership, downAsSeenBy, slowness }: NodeJson): MarkProps {
   if (waiting) return { tone: 'idle', text: commaList('waits to join', state === 'down' && 'down') }
-  const text = commaList(state, membership !== 'normal' && membership)
+  const text = commaList(slowness === null ? state : 'slow', membership !== 'normal' && membership)
   if (state === 'down') return { tone: 'bad', text }
   if (downAsSeenBy.length > 0) {
     return { tone: 'warn', text: `${text}, cut off from ${downAsSeenBy.length}` }
   }
-  return { tone: state === 'ready' ? 'good' : 'warn', text }
+  return { tone: state === 'ready' && slowness === null ? 'good' : 'warn', text }
 }

@@ -1,5 +1,5 @@
 import { sum } from '../../../core/lists.ts'
-import { showSize } from '../../../core/wording.ts'
+import { showLatency, showSize } from '../../../core/wording.ts'
 import type { NodeJson } from '../../api-types.ts'
 import { commaList, countText, durationText, percentText } from '../format.ts'
 
@@ -20,6 +20,7 @@ function combinedBy(combine: (known: number[]) => number) {
 
 const summed = combinedBy(sum)
 const least = combinedBy((known) => Math.min(...known))
+const most = combinedBy((known) => Math.max(...known))
 
 function distinct(read: (node: NodeJson) => string | null): NodeFigure {
   return (nodes) => commaList(...new Set(nodes.map(read))) || null
@@ -36,6 +37,9 @@ export const memberColumns = {
   Memory: summed((node) => node.memoryBytes, showSize),
   CPU: summed((node) => node.cpu, percentText),
   'Requests/s': summed((node) => node.requestsPerSecond, countText),
+  p99: most((node) => node.p99Ms, showLatency),
+  Sync: most((node) => node.syncMs, showLatency),
+  'Round trip': most((node) => node.roundTripMs, showLatency),
   Hints: summed((node) => node.hints?.count, countText),
   Uptime: least((node) => node.uptimeSeconds, durationText),
   Version: distinct((node) => node.version)
@@ -51,6 +55,7 @@ export const nodeCards: Record<string, Record<string, NodeFigure>> = {
     Uptime: memberColumns.Uptime,
     Memory: memberColumns.Memory,
     CPU: memberColumns.CPU,
+    'Slow because': distinct((node) => node.slowness),
     'Certificate expires in': least((node) => node.certificateSeconds, durationText)
   },
   Storage: {
