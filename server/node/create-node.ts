@@ -13,6 +13,7 @@ import {
   membershipMetrics,
   peerMetrics,
   sharedHostOf,
+  speedMetrics,
   tlsMetrics
 } from './metrics/cluster-metrics.ts'
 import { NodeMetrics } from './metrics/node-metrics.ts'
@@ -261,6 +262,7 @@ function exposeMetrics(node: Node, { isSalvaged }: NodePorts): void {
     () => storageMetrics({ store, disk, space, throttle }),
     () => damageMetrics(repair.scrub, isSalvaged ? clock.now() - lifecycle.uptimeMs : null),
     () => peerMetrics(cluster, peers, requests.reads),
+    () => speedMetrics(node.id, node.health),
     () => tlsMetrics(node.tls, clock),
     () => consistentMetrics(requests.commands, repair.ballots.catchUps),
     () => hintMetrics(node.handoff),

@@ -1,5 +1,6 @@
 /** Builds the interfaces of `server/api` from the parts of a node. The front ends see nothing else of it. */
 
+import { deadlinesOf, withTimeLimit } from '../../core/waiting.ts'
 import { summarizeHints } from '../../repair/hinted-handoff/hints-report.ts'
 import { includesMember } from '../../ring/layout.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
@@ -41,6 +42,9 @@ import { describeSlowness } from '../health/slowness.ts'
 import { spread } from '../peers/spread-records.ts'
 import { describeTls } from '../tls/node-tls.ts'
 import type { Node } from './node.ts'
+
+/** A scrape waits this long for the disk. It then repeats the previous sizes, because a node whose disk hangs must still report that. */
+const bucketSizesMs = 500
 
 export function nodeApiOf(node: Node): NodeApi {
   const { clock, cluster, peers } = node
@@ -147,7 +151,7 @@ export function tokensOf({ id, config, clock, timers, cluster, peers, disk }: No
   return new TokenAdmin({ selfId: id, config, clock, timers, cluster, peers, disk })
 }
 
-function healthOf({ id, lifecycle, cluster, health, requests, metrics }: Node): HealthApi {
+function healthOf({ id, lifecycle, cluster, health, requests, metrics, timers }: Node): HealthApi {
   return {
     started: lifecycle.started.promise,
     clusterId: () => cluster.id,
@@ -161,7 +165,10 @@ function healthOf({ id, lifecycle, cluster, health, requests, metrics }: Node): 
       return slowness === null ? null : describeSlowness(slowness)
     },
     async scrape() {
-      metrics.usage.sizes = await requests.localBucketSizes()
+      const reading = requests.localBucketSizes().then((sizes) => {
+        metrics.usage.sizes = sizes
+      })
+      await withTimeLimit(deadlinesOf(timers), bucketSizesMs, reading)
       return metrics.scrape()
     }
   }

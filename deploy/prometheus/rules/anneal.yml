@@ -31,6 +31,31 @@ groups:
       - record: anneal:disk_free:ratio
         expr: anneal_disk_free_bytes / anneal_disk_size_bytes
 
+  # With a scrape every 15 seconds, this interval lets the alert fire within 30 seconds.
+  - name: anneal-slow-members
+    interval: 5s
+    rules:
+      # The range keeps a member that flaps in one alert.
+      - record: anneal:member_slow:max5m
+        expr: max by (job, member, symptom) (label_replace(max_over_time(anneal_member_slow[5m]), "member", "$1", "member_host", "(.+)"))
+      - alert: AnnealNodeSlow
+        # Late answers count only if the member has found no cause itself.
+        expr: >-
+          anneal:member_slow:max5m{symptom!="answers"} > 0
+          or on (job, member) anneal:member_slow:max5m > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            {{ $labels.member }} is slow:
+            {{ if eq $labels.symptom "sync" }}its disk is slow to sync
+            {{- else if eq $labels.symptom "read" }}its disk is slow to read
+            {{- else if eq $labels.symptom "link" }}its link has a long round trip
+            {{- else if eq $labels.symptom "pauses" }}its process pauses
+            {{- else }}it leaves requests unanswered{{ end }}
+          description: 'Requests avoid it where they can, so the cluster has one replica less to spare. "anneal status" gives the figures.'
+          runbook: docs/how-to/alerts.md#annealnodeslow
+
   # The processes of a host have the label `host`. It replaces their `instance`, so that an alert fires once for each host.
   - name: anneal-alerts
     rules:

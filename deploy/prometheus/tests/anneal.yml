@@ -571,3 +571,43 @@ tests:
               summary: 'h does not answer Prometheus'
               description: 'The process has exited, hangs or is unreachable. The other nodes serve its partitions and keep hints for it.'
               runbook: docs/how-to/alerts.md#annealnodedown
+
+  # The disk of host n3 flaps, and its processes and a peer report that. Only a peer notices n4.
+  - interval: 1m
+    input_series:
+      - series: 'anneal_member_slow{job="anneal", instance="c1", member="n3", member_host="n3", symptom="sync"}'
+        values: '0 0 1 0 1 0x10'
+      - series: 'anneal_member_slow{job="anneal", instance="c2", member="n3.2", member_host="n3", symptom="sync"}'
+        values: '0 0 1 0 1 0x10'
+      - series: 'anneal_member_slow{job="anneal", instance="a", member="n3", member_host="n3", symptom="answers"}'
+        values: '_ _ 1 stale'
+      - series: 'anneal_member_slow{job="anneal", instance="a", member="n4", symptom="answers"}'
+        values: '_ _ _ 1 stale'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: AnnealNodeSlow
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: AnnealNodeSlow
+        exp_alerts:
+          - exp_labels: { severity: warning, job: anneal, member: n3, symptom: sync }
+            exp_annotations:
+              summary: 'n3 is slow: its disk is slow to sync'
+              description: 'Requests avoid it where they can, so the cluster has one replica less to spare. "anneal status" gives the figures.'
+              runbook: docs/how-to/alerts.md#annealnodeslow
+      - eval_time: 3m
+        alertname: AnnealNodeSlow
+        exp_alerts:
+          - exp_labels: { severity: warning, job: anneal, member: n3, symptom: sync }
+            exp_annotations:
+              summary: 'n3 is slow: its disk is slow to sync'
+              description: 'Requests avoid it where they can, so the cluster has one replica less to spare. "anneal status" gives the figures.'
+              runbook: docs/how-to/alerts.md#annealnodeslow
+          - exp_labels: { severity: warning, job: anneal, member: n4, symptom: answers }
+            exp_annotations:
+              summary: 'n4 is slow: it leaves requests unanswered'
+              description: 'Requests avoid it where they can, so the cluster has one replica less to spare. "anneal status" gives the figures.'
+              runbook: docs/how-to/alerts.md#annealnodeslow
+      - eval_time: 10m
+        alertname: AnnealNodeSlow
+        exp_alerts: []

@@ -5,9 +5,12 @@ import type { RepairService } from '../../../repair/schedule/repair-service.ts'
 import type { Member } from '../../../ring/member.ts'
 import type { ClusterClock } from '../../cluster/cluster-clock.ts'
 import { type ClusterState, isPresent } from '../../cluster/cluster-state.ts'
+import type { Health } from '../../health/health.ts'
+import { ownSymptoms } from '../../health/slowness.ts'
 import type { Peers } from '../../peers/peers.ts'
 import type { RequestCounts } from '../../peers/traffic.ts'
 import type { ReadCoordinator } from '../../quorum/read/read-coordinator.ts'
+import { slowNodesSeenBy } from '../../status/collect/slow-nodes.ts'
 import type { OverviewService } from '../../status/overview-service.ts'
 import { findingKinds, healthStates, type Overview } from '../../status/schemas.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
@@ -152,6 +155,25 @@ export function peerMetrics(
     ],
     anneal_peer_sent_messages_total: ['Messages sent to peers', sent('messages'), 'region'],
     anneal_peer_sent_bytes_total: ['Bytes of messages sent to peers', sent('bytes'), 'region']
+  }
+}
+
+/** The metrics of slow nodes. A node also reports its slow peers, because a slow node may miss its own scrape. */
+export function speedMetrics(selfId: string, health: Health): MetricTable {
+  // Samples with equal labels add up, so these only make the node's own series exist.
+  const zeros = ownSymptoms.map((symptom) => [[selfId, symptom], 0] as const)
+  const slow = slowNodesSeenBy(selfId, health).map(({ id, symptom }) => [[id, symptom], 1] as const)
+  return {
+    anneal_member_slow: [
+      '1 if this node treats the member as slow',
+      [...zeros, ...slow],
+      'member',
+      'symptom'
+    ],
+    anneal_link_round_trip_seconds: [
+      'The median of the round trips of this node to its peers',
+      health.speed.linkMs / 1000
+    ]
   }
 }
 

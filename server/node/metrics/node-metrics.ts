@@ -18,7 +18,7 @@ export type MetricTable = Readonly<Record<string, MetricEntry>>
 type SharedHostOf = (id: string) => string | null
 
 /** The labels whose values are ids of members. */
-const memberLabels = new Set(['peer', 'target'])
+const memberLabels = new Set(['peer', 'target', 'member'])
 
 /** A node's Prometheus registry and event counters. Several nodes can share one process. */
 export class NodeMetrics {
@@ -79,7 +79,7 @@ export class NodeMetrics {
 
   /**
    * Adds the labels by which alerts fire once for each host. All series get `host` and `node` if this node has the setting
-   * `node.host`. A series about a peer that shares its host gets `peer_host` or `target_host`.
+   * `node.host`. A series about a member that shares its host gets `peer_host`, `target_host` or `member_host`.
    */
   labelHosts({ id, host }: Config['node'], sharedHostOf: SharedHostOf): void {
     if (host !== null) this.registry.setDefaultLabels({ host, node: id })
