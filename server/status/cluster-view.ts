@@ -8,7 +8,7 @@ import type { Overview } from './schemas.ts'
 
 export type NodeFacts = Plain<schema.NodeFacts>
 export type NodeFigures = Plain<schema.NodeFigures>
-export type NodeSpeed = Plain<schema.NodeSpeed>
+type NodeSpeed = Plain<schema.NodeSpeed>
 export type NodeLoad = Pick<NodeFigures, 'cpu' | 'requestsPerSecond' | 'hotKeys'> &
   Pick<NodeSpeed, 'p99Ms'>
 export type PeerLedger = Plain<schema.NodeLedger_Peer>
