@@ -3,12 +3,14 @@ import type { AdmissionApi, TokenDoubt } from '../api/gateway-api.ts'
 import type { TokenRecord } from '../cluster/access/token-record.ts'
 import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import { type ClusterState, isPresent } from '../cluster/cluster-state.ts'
+import type { Health } from '../health/health.ts'
 import type { Peers } from '../peers/peers.ts'
 import { spread } from '../peers/spread-records.ts'
 
 interface AdmissionParts {
   readonly cluster: ClusterState
   readonly peers: Peers
+  readonly health: Pick<Health, 'stalledMsSince'>
   readonly clock: Pick<ClusterClock, 'isAgreed'>
   readonly timers: Timers
   /** Returns why the node does not serve data, or null if it does. */
@@ -50,6 +52,10 @@ export class NodeAdmission implements AdmissionApi {
 
   wasPausedSince(sinceMs: number): boolean {
     return this.#parts.peers.wasPausedSince(sinceMs)
+  }
+
+  stalledMsSince(sinceMs: number): number {
+    return this.#parts.health.stalledMsSince(sinceMs)
   }
 
   knowsTime(): boolean {

@@ -38,6 +38,8 @@ export interface AdmissionApi {
   wasPaused(): boolean
   /** Whether the process was paused after the given monotonic time. */
   wasPausedSince(sinceMs: number): boolean
+  /** How long the process has stood still since the given monotonic time, which must be recent. */
+  stalledMsSince(sinceMs: number): number
   /** Whether the peers have confirmed the cluster's time since this node last doubted it. */
   knowsTime(): boolean
   /** Fetches the buckets and the tokens from the peers. Resolves with whether a majority has answered, and never rejects. */

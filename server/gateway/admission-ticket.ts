@@ -43,7 +43,7 @@ export interface Caller extends AuditedCaller {
 interface TicketChecks {
   readonly authenticator: Pick<Authenticator, 'identify'>
   readonly rates: Pick<TokenRates, 'take'>
-  readonly admission: Pick<AdmissionApi, 'unreadiness' | 'wasPaused' | 'wasPausedSince'>
+  readonly admission: Pick<AdmissionApi, 'unreadiness' | 'wasPaused' | 'stalledMsSince'>
   readonly resumeGate: Pick<ResumeGate, 'opened'>
   readonly memory: Pick<FairShare, 'hold'>
   readonly dataRequests: Pick<FairShare, 'hold' | 'used'>
@@ -343,8 +343,11 @@ export class Ticket implements Trace, RequestRecord {
     const wait = this.longestWait
     const startedMs = this.#startedMs ?? nowMs
     // A paused process reads no answers, so the peers only seem to be late.
-    if (admission.wasPausedSince(startedMs)) return `a pause of ${environment.nodeId}`
-    if (wait === null || wait.ms < explainingShareMin * (nowMs - startedMs)) return null
+    const stalledMs = admission.stalledMsSince(startedMs)
+    const explainingMs = explainingShareMin * (nowMs - startedMs)
+    if (stalledMs > Math.max(explainingMs, (wait?.ms ?? 0) / 2))
+      return `a pause of ${environment.nodeId}`
+    if (wait === null || wait.ms < explainingMs) return null
     return describeWait(wait, environment.nodeId)
   }
 

@@ -191,6 +191,12 @@ export class Health {
     })
   }
 
+  /** How long this process has stood still since a recent monotonic time. It includes a stall that no check has seen yet. */
+  stalledMsSince(sinceMs: number): number {
+    const overdueMs = this.#parts.clock.monotonic() - (this.#dueMs ?? Infinity)
+    return this.#diagnosis.stalledMsSince(sinceMs) + (overdueMs > checkMs ? overdueMs : 0)
+  }
+
   /** Measures what a peer suspects of itself. This node may have the same trouble, and may not have noticed it yet. */
   notePing(speed: Speed | undefined): void {
     if (speed?.suspicion === 'sync') void this.#probeDisk()

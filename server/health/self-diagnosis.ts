@@ -20,6 +20,8 @@ const slowFactor = 3
 const delaysPerOperation = 3
 /** The event loop counts as busy for this long after a delay. */
 const delayLastsMs = 1000
+/** A shorter delay of the event loop is ordinary work, and no stall. */
+const stallMsMin = 100
 /** Two stalls within this time are pauses. A single one may be a garbage collection. */
 const stallsWithinMs = 5000
 /** A large batch gets the time in which any disk can write it. */
@@ -99,6 +101,12 @@ export class SelfDiagnosis {
   /** Notes by how much the event loop has delayed a timer. */
   addDelay(ms: number, nowMs: number): void {
     this.#delays = [...this.#delaysWithin(stallsWithinMs, nowMs), { ms, atMs: nowMs }]
+  }
+
+  /** How long the event loop has stood still in the stalls that have ended after `sinceMs`. */
+  stalledMsSince(sinceMs: number): number {
+    const stalls = this.#delays.filter(({ ms, atMs }) => atMs > sinceMs && ms >= stallMsMin)
+    return sumOf(stalls, ({ ms }) => ms)
   }
 
   addRoundTrip(peer: string, place: 'near' | 'far', ms: number, nowMs: number): void {

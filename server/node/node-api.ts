@@ -72,7 +72,14 @@ export function gatewayApiOf(node: Node): GatewayApi {
     environment: environmentOf(node),
     auditLog,
     memory,
-    admission: new NodeAdmission({ cluster, peers, clock: node.clock, timers, unreadiness }),
+    admission: new NodeAdmission({
+      cluster,
+      peers,
+      health: node.health,
+      clock: node.clock,
+      timers,
+      unreadiness
+    }),
     statistics: statisticsOf(node)
   }
 }
