@@ -77,9 +77,9 @@ async function loseProposer(s: Stage, meanwhile = async () => {}): Promise<Annea
 export const receiptScripts = {
   'a forwarded write takes effect once although its proposer crashes': {
     async play(s) {
-      assert.equal(await loseProposer(s), null)
+      const error = await loseProposer(s)
       await s.run('C', 'get')
-      assert.equal(s.k.lastValue, '1,2,')
+      assert.deepEqual([error, s.k.lastValue], [null, '1,2,'])
     }
   },
 

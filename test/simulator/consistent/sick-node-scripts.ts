@@ -41,6 +41,16 @@ export const sickNodeScripts = {
   'one of five nodes keeps pausing': harmsNoClient(illnesses['keeps pausing'], 5),
   'one of five nodes is frozen': harmsNoClient(illnesses['is frozen'], 5),
 
+  'the command of a frozen proposer is repeated within a second': {
+    async play(s) {
+      s.connect('ABC')
+      await keepAppending(s, 5)
+      s.host('A').pause()
+      const answer = s.k.run(s.node('B'), { kind: 'append', timeoutMs: 1000 })
+      assert.equal(await s.cluster.sim.settle(answer), null)
+    }
+  },
+
   'if all disks and links are slow, no node is': {
     async play(s) {
       s.connect('ABC')

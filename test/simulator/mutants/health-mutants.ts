@@ -44,7 +44,7 @@ export const healthMutants: readonly Mutant[] = [
     name: 'silence-unnoticed',
     rule: 'A peer that keeps a client waiting is found silent long before it is down.',
     caughtBy: ['script'],
-    script: 'one of three nodes is frozen',
+    script: 'the command of a frozen proposer is repeated within a second',
     edits: [{ file: health, find: 'this.#silent.add(id)', replace: 'void 0' }]
   },
   {
@@ -74,7 +74,7 @@ export const healthMutants: readonly Mutant[] = [
     caughtBy: ['script'],
     script:
       'a slow node stays passed over while it is idle, and is forgiven ten seconds after its cure',
-    edits: [{ file: health, find: 'void this.#probeDisk()', replace: 'void 0' }]
+    edits: [{ file: health, find: "symptom === 'sync'", replace: 'false' }]
   },
   {
     name: 'restart-awaits-hung-disk',

@@ -1,7 +1,7 @@
 import { availableParallelism } from 'node:os'
 import { parseArgs } from 'node:util'
 import { runCommand, UsageError, wholeNumber } from '../runner/command.ts'
-import type { Mutant } from './mutant.ts'
+import { type Mutant, mutatedFiles } from './mutant.ts'
 import { MutantHunter } from './mutant-hunt.ts'
 import { mutants } from './mutant-list.ts'
 
@@ -32,6 +32,8 @@ async function main(): Promise<number> {
   const every = Math.max(1, wholeNumber('every', values.every))
   const sample = mutants.filter((_, index) => index % every === 0)
   const chosen = positionals.length === 0 ? sample : positionals.map(mutantNamed)
+  // An error in the middle of the hunts would leave the other workers running.
+  for (const mutant of chosen) mutatedFiles(mutant)
   const hunter = new MutantHunter(workers)
   const left = chosen.values()
   let survivors = 0
