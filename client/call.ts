@@ -16,6 +16,8 @@ export interface Call {
   readonly isSafeToRetry?: boolean
   /** Whether the answer has `chunks`. The time limit then ends with the headers. */
   readonly isStream?: boolean
+  /** Whether the process may exit while the request is open. */
+  readonly isBackground?: boolean
   /** For a call that waits: returns the call for the next node, which waits only for the time that is left. */
   readonly remainder?: () => Call
   /** Accepts responses other than 2xx. */
@@ -30,4 +32,6 @@ export interface CallAttempt {
   readonly headers: HeaderMap
   /** By `performance.now`. */
   readonly deadlineMs: number
+  /** Whether the request is given up if its node is silent, because the call can go on at another. */
+  readonly mayLeaveSilentNode: boolean
 }

@@ -53,8 +53,8 @@ const quarantinePage = 1000
 const listBackupsMs = 120_000
 
 /**
- * A client for one cluster. If a node is unavailable, the client tries the next and keeps using it. It resends a write
- * only if the write was certainly not applied.
+ * A client for one cluster. If a node is unavailable, the client tries the next, and returns when the node is well again.
+ * It resends a write only if the write was certainly not applied.
  *
  * Every method rejects with AnnealClientError.
  */

@@ -66,7 +66,7 @@ export class DataClient {
     this.caller = new HttpCaller(options)
   }
 
-  /** The base URLs of the nodes, in the order in which the next call tries them. A call on a key may try its replicas first. */
+  /** The base URLs of the given and the learnt nodes, in the order of the next call. A call on a key tries its replicas first. */
   get nodes(): readonly string[] {
     return this.caller.nodes
   }

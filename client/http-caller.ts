@@ -2,8 +2,9 @@ import { Answer } from './answer.ts'
 import type { Call, CallAttempt } from './call.ts'
 import { AnnealClientError } from './client-error.ts'
 import { isBrowser } from './node-modules.ts'
+import { NodeTable, type RoutingMode, ringVersionHeader } from './node-table.ts'
 import { checkOptions, escapePath } from './requests.ts'
-import { RingRouter, type RoutingMode, ringVersionHeader } from './ring-router.ts'
+import { SilenceDetector } from './silence-detector.ts'
 import { sleep } from './sleep.ts'
 import { batchedByTick, type SendAttempt } from './tick-batcher.ts'
 import { type TlsOptions, tlsFromEnvironment } from './tls.ts'
@@ -17,10 +18,12 @@ const graceMs = 5000
 const transitMs = 1000
 /** The default of the server's `http.defaultTimeoutMs`. */
 const serverDefaultMs = 5000
-/** The time limit for checking an advertised address. */
+/** The time limit for checking an avoided address. */
 const identifyMs = 2000
-/** The errors of a node that may be cut off from its peers, or may have left the cluster. */
-const dueToNodeCodes = ['quorum_unavailable', 'unauthenticated', 'unexpected_answer']
+/** The errors of a node that may have left the cluster. */
+const formerMemberCodes = ['unauthenticated', 'unexpected_answer']
+/** After this many refusals a call tries only given nodes, so that a refusal is not multiplied by the number of members. */
+const refusalsMax = 3
 /** Bad Gateway, Service Unavailable and Gateway Timeout. */
 const unavailableStatuses = [502, 503, 504]
 
@@ -39,24 +42,24 @@ export interface AnnealClientOptions {
   /** Called when all nodes are unavailable. Returns further nodes of the same cluster, from service discovery for example. */
   readonly moreNodes?: (() => Promise<readonly string[]>) | undefined
   /**
-   * Whether a call on a key goes straight to one of its replicas, in the region of the first node. With `auto`, the default,
-   * it does if every one of `nodes` is an address that a member advertises, and so never behind a proxy or a load balancer.
+   * Whether the client also uses the other members in the region of the first node, and sends a call on a key straight to
+   * a replica. With `auto`, the default, it does if members advertise every one of `nodes`, and so never behind a proxy.
    */
   readonly ringAware?: boolean | 'auto' | undefined
   /** Whether the calls of one event-loop tick share requests. Each call keeps its own result. Default: true. */
   readonly autoBatch?: boolean | undefined
 }
 
-/** Sends a call to a replica of its key or to the preferred node, and fails over to the others. */
+/** Sends a call to the best node for it, and fails over to the others. */
 export class HttpCaller {
-  #nodes: readonly string[]
+  readonly #table: NodeTable
+  readonly #silence: SilenceDetector
   readonly #timeoutMs: number
   readonly #send: Transport
   /** The URL scheme of a node that is given as `host:port`. */
   readonly #scheme: 'http' | 'https'
   readonly #moreNodes: AnnealClientOptions['moreNodes']
   readonly #credentials: () => Map<string, string>
-  readonly #router: RingRouter | null
   readonly #batcher: SendAttempt | null
 
   constructor(options: AnnealClientOptions) {
@@ -66,7 +69,6 @@ export class HttpCaller {
       token = tokenFromEnvironment(),
       tls = tlsFromEnvironment(),
       moreNodes,
-      ringAware = 'auto',
       autoBatch = true
     } = options
     this.#credentials = credentialsFor(token)
@@ -87,18 +89,23 @@ export class HttpCaller {
     this.#send = transportFor(tls)
     const hasTls = (tls.ca ?? tls.cert) !== undefined
     this.#scheme = hasTls ? 'https' : 'http'
-    this.#nodes = nodes.map((node) => baseUrl(node, this.#scheme))
     this.#timeoutMs = timeoutMs
     this.#moreNodes = moreNodes
-    // A web page usually cannot reach the members at their own addresses.
-    const mayRoute = ringAware === 'auto' ? !isBrowser : ringAware
-    this.#router = mayRoute ? this.#createRouter(ringAware === true ? 'always' : 'auto') : null
+    const given = nodes.map((node) => baseUrl(node, this.#scheme))
+    this.#table = new NodeTable(given, routingModeOf(options), {
+      fetchRing: (node) =>
+        this.#getInBackground(node, '/ring', this.#credentials(), serverDefaultMs),
+      identify: (node) => this.#getInBackground(node, '/readyz?quorum', new Map(), identifyMs)
+    })
+    this.#silence = new SilenceDetector((node, limitMs) =>
+      this.#getInBackground(node, '/livez', new Map(), limitMs)
+    )
     this.#batcher = autoBatch ? batchedByTick((attempt) => this.#fetch(attempt)) : null
   }
 
-  /** The base URLs, in the order in which calls try them. A node that fails moves to the end. */
+  /** The base URLs, in the order in which a call without a key tries them. */
   get nodes(): readonly string[] {
-    return this.#nodes
+    return this.#table.order(null)
   }
 
   /** Resolves with the JSON body. Checks only that the named fields exist. */
@@ -130,14 +137,14 @@ export class HttpCaller {
   /** Sends a call to one node after another, until one accepts it, the call must not be repeated, or its time is up. */
   async #failOver(original: Call): Promise<Answer> {
     const deadlineMs = performance.now() + this.#timeLimitOf(original)
-    const route = new Route(() => this.#nodes, this.#router, original.key)
+    const route = new Route(this.#table, original.key)
     for (let call = original; ; call = call.remainder?.() ?? call) {
       try {
         return await this.#attempt(route, call, deadlineMs)
       } catch (thrown) {
         if (!(thrown instanceof AnnealClientError)) throw thrown
         thrown.mayBeApplied = !isSafeToRetry(call) && !wasNotApplied(thrown)
-        if (thrown.code !== 'unreachable') route.refusal = thrown
+        route.noteFailure(thrown)
         if (mayWaitFor(thrown, deadlineMs)) await sleep(thrown.retryAfterMs, call.signal)
         else await this.#advanceOrThrow(route, thrown, deadlineMs)
       }
@@ -152,11 +159,10 @@ export class HttpCaller {
 
   /** Moves the route to its next node after an error. Throws if no other node can or may get the call. */
   async #advanceOrThrow(route: Route, error: AnnealClientError, deadlineMs: number): Promise<void> {
-    // If the router's choice of a node may have caused the error, the call goes on with the nodes that the user gave.
-    const isDueToRouter = route.isChoiceOfRouter && dueToNodeCodes.includes(error.code)
-    if (isDueToRouter) route.ignoreRouter()
     if (isUnavailable(error) && route.isAtLastNode) await this.#addNodes()
-    const isDueToNode = isUnavailable(error) || isDueToRouter
+    // The ring may be outdated, so the node that the user prefers decides whether such an error is final.
+    const mayHaveLeft = route.isChoiceOfRing && formerMemberCodes.includes(error.code)
+    const isDueToNode = isUnavailable(error) || mayHaveLeft
     // Later calls avoid this node, even if this call cannot be retried.
     // An abort after the request was sent counts too, because callers often use a signal as a shorter timeout.
     if (isDueToNode || (error.code === 'aborted' && error.sent)) this.avoid(route.node)
@@ -168,29 +174,13 @@ export class HttpCaller {
 
   /** Makes later calls prefer another node. */
   avoid(node: string): void {
-    this.#router?.avoid(node)
-    if (this.#nodes.includes(node))
-      this.#nodes = [...this.#nodes.filter((one) => one !== node), node]
-  }
-
-  #createRouter(mode: RoutingMode): RingRouter {
-    const get = (node: string, path: string, headers: HeaderMap, timeoutMs: number) =>
-      this.#fetch({
-        node,
-        call: { method: 'GET', path },
-        headers,
-        deadlineMs: performance.now() + timeoutMs
-      })
-    return new RingRouter(this.#nodes, mode, {
-      fetchRing: (node) => get(node, '/ring', this.#credentials(), serverDefaultMs),
-      identify: (node) => get(node, '/readyz?quorum', new Map(), identifyMs)
-    })
+    this.#table.avoid(node)
   }
 
   /** Appends the nodes that the option `moreNodes` returns. */
   async #addNodes(): Promise<void> {
-    const more = ((await this.#moreNodes?.()) ?? []).map((node) => baseUrl(node, this.#scheme))
-    this.#nodes = [...this.#nodes, ...more.filter((node) => !this.#nodes.includes(node))]
+    const more = (await this.#moreNodes?.()) ?? []
+    this.#table.addGiven(more.map((node) => baseUrl(node, this.#scheme)))
   }
 
   /** Sends a call to the current node of its route. Rejects unless the call accepts the answer. */
@@ -203,27 +193,58 @@ export class HttpCaller {
     const batcher = call.key !== undefined && route.isFirstAttempt ? this.#batcher : null
     // The node then refuses `ifNoneMatch` in a bucket where several claims could win, also within a batch.
     const headers = this.#credentials().set('prefer', 'handling=strict')
-    if (call.key !== undefined && this.#router !== null)
-      headers.set(ringVersionHeader, this.#router.version)
-    const attempt = { node, call, headers, deadlineMs: performance.now() + timeoutMs }
+    const { version } = this.#table
+    if (version !== null) headers.set(ringVersionHeader, version)
+    const isLastResort = this.#table.isAvoided(node)
+    const startMs = performance.now()
+    const attempt = {
+      node,
+      call,
+      headers,
+      deadlineMs: startMs + timeoutMs,
+      mayLeaveSilentNode: mayTryAnother
+    }
     const answer = await (batcher?.(attempt) ?? this.#fetch(attempt))
+    // The time of a call that waits for a change says nothing about the network.
+    if (call.remainder === undefined) this.#silence.noteRoundTrip(performance.now() - startMs)
     const isSuccess = answer.status >= 200 && answer.status < 300
-    if (isSuccess || call.isAccepted?.(answer) === true) return answer
+    if (isSuccess || call.isAccepted?.(answer) === true) {
+      if (isLastResort) this.#table.restore(node)
+      return answer
+    }
     const error = AnnealClientError.fromAnswer(node, answer.status, answer.text())
     const retryAfterSeconds = Number(answer.headers.get('retry-after'))
     error.retryAfterMs = Number.isNaN(retryAfterSeconds) ? 0 : 1000 * retryAfterSeconds
     throw error
   }
 
+  #getInBackground(
+    node: string,
+    path: string,
+    headers: HeaderMap,
+    timeoutMs: number
+  ): Promise<Answer> {
+    const call: Call = { method: 'GET', path, isBackground: true }
+    const deadlineMs = performance.now() + timeoutMs
+    return this.#fetch({ node, call, headers, deadlineMs, mayLeaveSilentNode: false })
+  }
+
   /** Makes one HTTP request. Any response is an answer. Errors: `aborted`, `unreachable`. */
-  async #fetch({ node, call, headers, deadlineMs }: CallAttempt): Promise<Answer> {
+  async #fetch({
+    node,
+    call,
+    headers,
+    deadlineMs,
+    mayLeaveSilentNode
+  }: CallAttempt): Promise<Answer> {
     const { signal } = call
     if (signal?.aborted) throw AnnealClientError.aborted(node, false, signal.reason)
     // The time limit must not abort a stream after its headers, so it reaches the request through a removable listener.
     const limit = AbortSignal.timeout(Math.max(1, Math.ceil(deadlineMs - performance.now())))
     const attempt = new AbortController()
-    const giveUp = () => attempt.abort(limit.reason)
+    const giveUp = () => attempt.abort(new DOMException('no answer in time', 'TimeoutError'))
     limit.addEventListener('abort', giveUp)
+    const stopWatching = mayLeaveSilentNode ? this.#silence.watch(node, giveUp) : null
     const timeout = attempt.signal
     try {
       const response = await this.#send(`${node}${escapePath(call.path)}`, {
@@ -231,38 +252,39 @@ export class HttpCaller {
         headers: new Map([...(call.headers ?? []), ...headers]),
         body: call.body,
         isStream: call.isStream,
+        isBackground: call.isBackground,
         signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout])
       })
       const answer = new Answer(node, response)
-      this.#router?.learnFrom(answer)
+      this.#silence.noteAnswer(node)
+      this.#table.learnFrom(answer)
       return answer
     } catch (thrown) {
       if (signal?.aborted) throw AnnealClientError.aborted(node, true, signal.reason)
       throw AnnealClientError.unreachable(node, thrown)
     } finally {
       limit.removeEventListener('abort', giveUp)
+      stopWatching?.()
     }
   }
 }
 
-/**
- * The nodes that one call tries, each at most once: the replicas of its key, the nodes that the user has given, and then
- * the other members.
- */
+/** The way of one call through the table. It follows the table's present order, and tries each node once. */
 class Route {
-  /** The latest error that was not a failure to connect. */
-  refusal: AnnealClientError | null = null
-  readonly #given: () => readonly string[]
+  readonly #table: NodeTable
+  readonly #partition: number | null
+  /** The given node that was first in the order when the call began. */
+  readonly #preferred: string | undefined
   readonly #tried = new Set<string>()
-  /** Null if the call has no key, or no longer follows the router. */
-  #routing: { readonly router: RingRouter; readonly replicas: readonly string[] } | null = null
+  /** The errors that were not failures to connect. */
+  readonly #refusals: AnnealClientError[] = []
+  #hasFailed = false
   #node: string
 
-  constructor(given: () => readonly string[], router: RingRouter | null, key: Call['key']) {
-    this.#given = given
-    if (router !== null && key !== undefined) {
-      this.#routing = { router, replicas: router.chooseReplicas(key.bucket, key.name) }
-    }
+  constructor(table: NodeTable, key: Call['key']) {
+    this.#table = table
+    this.#partition = key === undefined ? null : table.partitionOf(key.bucket, key.name)
+    this.#preferred = table.order(null).find((node) => table.isGiven(node))
     this.#node = this.#takeNext()
   }
 
@@ -271,23 +293,27 @@ class Route {
     return this.#node
   }
 
+  /** The latest error that was not a failure to connect. */
+  get refusal(): AnnealClientError | null {
+    return this.#refusals.at(-1) ?? null
+  }
+
   get isFirstAttempt(): boolean {
-    return this.#tried.size === 1 && this.refusal === null
+    return !this.#hasFailed
   }
 
   get isAtLastNode(): boolean {
     return this.#findUntried() === undefined
   }
 
-  /** Whether the call follows the router, and has not yet tried the node that the client prefers. */
-  get isChoiceOfRouter(): boolean {
-    const [preferred] = this.#given()
-    return this.#routing !== null && preferred !== undefined && !this.#tried.has(preferred)
+  /** Whether the ring has led the call past the given node that the client prefers. */
+  get isChoiceOfRing(): boolean {
+    return this.#preferred !== undefined && !this.#tried.has(this.#preferred)
   }
 
-  /** Leaves only the given nodes on the route. */
-  ignoreRouter(): void {
-    this.#routing = null
+  noteFailure(error: AnnealClientError): void {
+    this.#hasFailed = true
+    if (error.code !== 'unreachable') this.#refusals.push(error)
   }
 
   advance(): void {
@@ -295,6 +321,7 @@ class Route {
   }
 
   #takeNext(): string {
+    this.#table.startChecks()
     const node = this.#findUntried()
     if (node === undefined) throw new Error('assertion failed: a route has an untried node')
     this.#tried.add(node)
@@ -302,12 +329,16 @@ class Route {
   }
 
   #findUntried(): string | undefined {
-    const isUntried = (node: string) => !this.#tried.has(node)
-    const preferred = this.#routing?.replicas.find(isUntried) ?? this.#given().find(isUntried)
-    if (preferred !== undefined) return preferred
-    // The other members are asked only while no node has answered, so that a refusal is not multiplied by their number.
-    return this.refusal === null ? this.#routing?.router.members.find(isUntried) : undefined
+    const mayTry = (node: string) =>
+      this.#refusals.length < refusalsMax || this.#table.isGiven(node)
+    return this.#table.order(this.#partition).find((node) => !this.#tried.has(node) && mayTry(node))
   }
+}
+
+function routingModeOf({ ringAware = 'auto' }: AnnealClientOptions): RoutingMode {
+  // A web page usually cannot reach the members at their own addresses.
+  if (ringAware === 'auto') return isBrowser ? 'never' : 'auto'
+  return ringAware ? 'always' : 'never'
 }
 
 /**

@@ -24,7 +24,7 @@ interface NodeModules {
   'node:https': HttpModule
 }
 
-/** A process or one of its pipes. */
+/** A process, one of its pipes, or a socket. */
 interface NodeHandle {
   on(event: string, listener: (value: unknown) => void): void
   ref(): void
@@ -53,6 +53,7 @@ export interface IncomingResponse extends AsyncIterable<Uint8Array> {
 
 interface OutgoingRequest {
   on(event: 'error', listener: (error: Error) => void): OutgoingRequest
+  on(event: 'socket', listener: (socket: NodeHandle) => void): OutgoingRequest
   end(body?: Uint8Array): void
 }
 

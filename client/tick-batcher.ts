@@ -47,7 +47,7 @@ function flush(send: SendAttempt, waiting: readonly Waiting[]): void {
   const batchesBySignal = new Map<AbortSignal | undefined, Map<string, Batch>>()
   const batches: Batch[] = []
   for (const one of waiting) {
-    const { node, call, headers } = one.attempt
+    const { node, call, headers, mayLeaveSilentNode } = one.attempt
     // A batch would run the calls on one key one after the other, and their times would add up.
     const mayShare = waiting.length > 1 && callsByKey.get(keyOf(one)) === 1
     const operation = mayShare ? operationOf(call) : null
@@ -58,7 +58,8 @@ function flush(send: SendAttempt, waiting: readonly Waiting[]): void {
     const { query, json } = operation
     const open = batchesBySignal.get(call.signal) ?? new Map<string, Batch>()
     // Reads stay apart from writes, so that they never wait for a disk to sync.
-    const kind = [node, call.method === 'GET', query, headers.get('authorization')].join(' ')
+    const isRead = call.method === 'GET'
+    const kind = [node, isRead, mayLeaveSilentNode, query, headers.get('authorization')].join(' ')
     let batch = open.get(kind)
     if (batch === undefined || batch.calls.length === operationsMax) {
       batch = { query, first: one.attempt, calls: [], operations: [] }

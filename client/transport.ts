@@ -11,6 +11,8 @@ interface HttpRequest {
   readonly signal?: AbortSignal
   /** Whether a 200 response returns its `chunks` instead of a `body`. */
   readonly isStream?: boolean | undefined
+  /** Whether the process may exit while the request is open. */
+  readonly isBackground?: boolean | undefined
 }
 
 export interface HttpResponse {
@@ -72,6 +74,9 @@ async function sendWithNode(url: string, request: HttpRequest, httpsAgent: objec
   const incoming = await new Promise<IncomingResponse>((resolve, reject) =>
     nodeModule(isSecure ? 'node:https' : 'node:http')
       .request(url, options, resolve)
+      .on('socket', (socket) => {
+        if (request.isBackground) socket.unref()
+      })
       .on('error', reject)
       .end(body)
   )

@@ -166,10 +166,12 @@ export class ClusterConnection {
   /** Returns the identity of each server that responds at these URLs. This must never send a token. */
   async #probeAll(urls: readonly string[]): Promise<Reached[]> {
     const probe = (url: string) =>
-      new AnnealClient({ nodes: [url], timeoutMs: probeTimeoutMs, token: null }).identify().then(
-        (identity) => [{ ...identity, url }],
-        () => []
-      )
+      this.clientFor({ nodes: [url], timeoutMs: probeTimeoutMs, token: null })
+        .identify()
+        .then(
+          (identity) => [{ ...identity, url }],
+          () => []
+        )
     return (await Promise.all(urls.map(probe))).flat()
   }
 }

@@ -43,6 +43,7 @@ export function typescriptAdapter(): { ask: Ask; stop(): void } {
         const timeoutMs = (given.timeout ?? 60) * 1000
         client = new AnnealClient({ nodes: args, timeoutMs, token: given.token, tls })
       },
+      nodes: () => client.nodes,
       start_get() {
         const controller = new AbortController()
         const ended = client.get(bucket, key, { signal: controller.signal }).catch(() => null)

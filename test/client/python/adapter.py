@@ -49,6 +49,8 @@ class Adapter:
                     args, **{"timeout": 60, **options}
                 )
                 return None
+            case "nodes":
+                return self.client.nodes
             case "start_get":
                 self.task = IS_ASYNC and asyncio.create_task(self.client.get(*args))
                 return IS_ASYNC

@@ -3,6 +3,6 @@
 import json
 import sys
 
-from anneal_client._router import partition_of
+from anneal_client._node_table import partition_of
 
 print(json.dumps([partition_of(bucket, key, 4096) for bucket, key in json.loads(sys.stdin.buffer.read())]))

@@ -71,7 +71,12 @@ export class SoakNode {
     this.url = process.url
     this.redisPort = redisPort
     this.data = process.settings.data
-    this.client = new AnnealClient({ nodes: [this.url], token: rootToken, timeoutMs: 60_000 })
+    this.client = new AnnealClient({
+      nodes: [this.url],
+      token: rootToken,
+      timeoutMs: 60_000,
+      ringAware: false
+    })
     this.#process = process
     this.#journal = journal
   }

@@ -15,7 +15,19 @@ import httpx
 
 from . import _buckets, _httpx, _lease, _listing, _reads, _update, _watch, _writes
 from ._caller import Caller
-from ._effects import Effect, Emit, Receive, Response, Send, Sleep, Spawn, Steps, Stream, T
+from ._effects import (
+    SILENCE_POLL_SECONDS,
+    Effect,
+    Emit,
+    Receive,
+    Response,
+    Send,
+    Sleep,
+    Spawn,
+    Steps,
+    Stream,
+    T,
+)
 from ._requests import Ttl
 from ._settings import BaseClient
 from .batch import run as run_batch
@@ -202,18 +214,19 @@ class _Driver:
                 await self._connection.aclose()
 
     async def _perform(self, effect: Effect) -> object:
-        """Performs one effect, and returns its outcome. Any effect but `Receive` closes the open stream."""
+        """Performs one effect, and returns its outcome. Only `Receive` and `Spawn` leave a stream open."""
         if isinstance(effect, Receive):
             return await anext(self._chunks, None)
+        if isinstance(effect, Spawn):
+            task = asyncio.create_task(self._client._run(effect.steps))
+            self._client._tasks.add(task)
+            task.add_done_callback(self._client._tasks.discard)
+            return None
         await self._connection.aclose()
         if isinstance(effect, Send):
             return await self._send(effect)
         if isinstance(effect, Sleep):
             await asyncio.sleep(effect.seconds)
-        elif isinstance(effect, Spawn):
-            task = asyncio.create_task(self._client._run(effect.steps))
-            self._client._tasks.add(task)
-            task.add_done_callback(self._client._tasks.discard)
         else:
             turn = self._client._turns.setdefault(effect.name, asyncio.Lock())
             await self._turn.enter_async_context(turn)
@@ -225,7 +238,11 @@ class _Driver:
         idle = self._client._idle[request.url.netloc]
         transport = self._take_transport(idle)
         request.extensions["trace"] = self._note_socket
-        response = await transport.handle_async_request(request)
+        requesting = transport.handle_async_request(request)
+        if send.is_silent is None:
+            response = await requesting
+        else:
+            response = await self._unless_silent(asyncio.create_task(requesting), send.is_silent)
         self._chunks = response.aiter_raw()
         if send.is_stream and response.status_code == 200:
             return _httpx.stream_of(request, response)
@@ -240,6 +257,22 @@ class _Driver:
             self._connection.pop_all()
             idle.append(transport)
         return _httpx.response_of(response, b"".join(chunks))
+
+    async def _unless_silent(
+        self, pending: asyncio.Task[httpx.Response], is_silent: Callable[[], Steps[bool]]
+    ) -> httpx.Response:
+        """Waits for a response. It cancels the request if the node is silent, or if the call is cancelled."""
+        try:
+            while True:
+                await asyncio.wait([pending], timeout=SILENCE_POLL_SECONDS)
+                if pending.done():
+                    return pending.result()
+                if await self._client._run(is_silent()):
+                    raise TimeoutError
+        except BaseException:
+            pending.cancel()
+            await asyncio.gather(pending, return_exceptions=True)
+            raise
 
     def _take_transport(self, idle: list[httpx.AsyncHTTPTransport]) -> httpx.AsyncHTTPTransport:
         """Returns an idle transport or a new one. It closes with the connection, unless `_send` keeps it."""

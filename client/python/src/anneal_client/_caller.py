@@ -1,14 +1,15 @@
-"""Sends a call to the preferred node, and fails over to the others where that is safe."""
+"""Sends a call to the best node for it, and fails over to the others where that is safe."""
 
 import json
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
 from ._effects import NoResponseError, Response, Send, Sleep, Steps
 from ._errors import AnnealError, error_of
-from ._router import RING_VERSION, Router
+from ._node_table import RING_VERSION, NodeTable
+from ._silence import SilenceDetector
 
 # The client waits this much longer than the server, so that the server's error reaches the application.
 _GRACE_SECONDS = 5
@@ -17,8 +18,10 @@ _TRANSIT_SECONDS = 1
 _ATTEMPT_SECONDS_MIN = 0.001
 # The default of the server's `http.defaultTimeoutMs`.
 _SERVER_DEFAULT_SECONDS = 5
-# The errors of a node that may be cut off from its peers, or may have left the cluster.
-_DUE_TO_NODE = ("quorum_unavailable", "unauthenticated", "unexpected_answer")
+# The errors of a node that may have left the cluster.
+_FORMER_MEMBER_CODES = ("unauthenticated", "unexpected_answer")
+# After this many refusals a call tries only given nodes, so that the members do not multiply a refusal.
+_REFUSALS_MAX = 3
 
 
 @dataclass(frozen=True)
@@ -96,30 +99,70 @@ class Call:
         return not self.only_reads and self.method not in ("GET", "HEAD")
 
 
+class _Route:
+    """The way of one call through the table. It follows the table's order, and tries each node once."""
+
+    def __init__(self, table: NodeTable, key: tuple[str, str] | None, seconds: float) -> None:
+        self.deadline = time.monotonic() + seconds
+        self.refusals: list[AnnealError] = []
+        """The errors that were not failures to connect."""
+        self._table = table
+        self._key = key
+        self._preferred = next(filter(table.is_given, table.order(None)))
+        self.node = table.order(key)[0]
+        """The base URL of the node that gets the current attempt."""
+        self._tried = {self.node}
+
+    @property
+    def is_choice_of_ring(self) -> bool:
+        """Whether the ring has led the call past the given node that the client prefers."""
+        return self._preferred not in self._tried
+
+    @property
+    def is_at_last_node(self) -> bool:
+        return not self._untried()
+
+    def note_failure(self, error: AnnealError) -> None:
+        if error.code != "unreachable":
+            self.refusals.append(error)
+
+    def advance(self) -> bool:
+        """Moves to the next node. Returns False if there is none."""
+        untried = self._untried()
+        if untried:
+            self.node = untried[0]
+            self._tried.add(self.node)
+        return bool(untried)
+
+    def _untried(self) -> list[str]:
+        untried = [node for node in self._table.order(self._key) if node not in self._tried]
+        return untried if len(self.refusals) < _REFUSALS_MAX else list(filter(self._table.is_given, untried))
+
+
 class Caller:
-    """The nodes of a cluster, and the rules for choosing among them. Threads may share it."""
+    """Sends calls to the nodes of a cluster. Threads may share it."""
 
     def __init__(
-        self, nodes: Sequence[str], timeout: float, token: Callable[[], str | None], router: Router | None
+        self, table: NodeTable, silence: SilenceDetector, timeout: float, token: Callable[[], str | None]
     ) -> None:
-        self.nodes = tuple(nodes)
-        """The base URLs, in the order in which calls try them. A node that fails moves to the end."""
         self.is_closed = False
+        self._table = table
+        self._silence = silence
         self._timeout = timeout
         self._token = token
-        self._router = router
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        """The base URLs, in the order in which a call without a key tries them."""
+        return tuple(self._table.order(None))
 
     def within(self, seconds: float) -> "Caller":
         """Returns a caller for the same nodes whose calls take at most this long."""
-        return Caller(self.nodes, min(seconds, self._timeout), self._token, self._router)
+        return Caller(self._table, self._silence, min(seconds, self._timeout), self._token)
 
     def avoid(self, node: str) -> None:
         """Makes later calls prefer another node."""
-        if self._router:
-            self._router.avoid(node)
-        nodes = self.nodes
-        if node in nodes:
-            self.nodes = (*(other for other in nodes if other != node), node)
+        self._table.avoid(node)
 
     def call(self, call: Call) -> Steps[Answer]:
         """Returns an accepted answer, or raises AnnealError. It resends only what was not applied."""
@@ -131,57 +174,42 @@ class Caller:
         return (yield from self._fail_over(call))
 
     def _fail_over(self, call: Call) -> Steps[Answer]:
-        """Tries the replicas of the key, then the given nodes, and then the other members, each once."""
+        """Tries one node after another, until one accepts the call or the call must not be sent again."""
         if self.is_closed:
             raise RuntimeError("the client is closed; create a new one")
         seconds = self._timeout
         if call.server_timeout is not None:
             seconds = max(seconds, call.server_timeout + _GRACE_SECONDS)
-        deadline = time.monotonic() + seconds
-        given = self.nodes
-        replicas: list[str] = []
-        others: list[str] = []
-        if self._router and call.key:
-            replicas = yield from self._router.choose_replicas(*call.key)
-            others = self._router.members
-        tried: list[str] = []
-        errors: list[AnnealError] = []
-        while untried := [node for node in dict.fromkeys([*replicas, *given, *others]) if node not in tried]:
-            node = untried[0]
-            tried.append(node)
+        route = _Route(self._table, call.key, seconds)
+        while True:
             try:
-                return (yield from self._ask_within_rate(node, call, deadline, nodes_left=len(untried) - 1))
+                return (yield from self._ask_within_rate(route, call))
             except AnnealError as error:
-                # The router may have chosen a node that is cut off or has left. The user's nodes then decide.
-                if replicas and given[0] not in tried and error.code in _DUE_TO_NODE:
-                    replicas = []
-                elif not is_node_unavailable(error):
-                    raise
-                # Other members are asked only while no node has answered, so a refusal is not multiplied.
-                if error.code != "unreachable":
-                    others = []
-                # Later calls avoid this node, even if this call cannot be sent again.
-                self.avoid(node)
-                if error.may_be_applied:
-                    raise
-                errors.append(error)
-            if time.monotonic() >= deadline:
-                break
+                self._advance_or_raise(route, error)
             call = call.remainder() if call.remainder else call
-        # A refusal by a node says more than a connection error.
-        refusals = [error for error in errors if error.code != "unreachable"]
-        raise refusals[-1] if refusals else errors[-1]
 
-    def _ask_within_rate(self, node: str, call: Call, deadline: float, nodes_left: int) -> Steps[Answer]:
+    def _advance_or_raise(self, route: _Route, error: AnnealError) -> None:
+        """Moves the route to its next node after an error. Raises if no other node can or may be asked."""
+        route.note_failure(error)
+        # The ring may be outdated, so the node that the user prefers decides whether such an error is final.
+        may_have_left = route.is_choice_of_ring and error.code in _FORMER_MEMBER_CODES
+        if not (is_node_unavailable(error) or may_have_left):
+            raise error
+        # Later calls avoid this node, even if this call cannot be sent again.
+        self.avoid(route.node)
+        if error.may_be_applied:
+            raise error
+        if time.monotonic() >= route.deadline or not route.advance():
+            # A refusal by a node says more than a connection error.
+            raise route.refusals[-1] if route.refusals else error
+
+    def _ask_within_rate(self, route: _Route, call: Call) -> Steps[Answer]:
         """Asks a node. Over the token's rate, it waits as the node says and asks again, while it has time."""
         while True:
-            left = max(_ATTEMPT_SECONDS_MIN, deadline - time.monotonic())
-            may_try_another = nodes_left > 0 and not call.is_write
-            seconds = _attempt_seconds(call, left) if may_try_another else left
             try:
-                return (yield from self._ask(node, call, seconds))
+                return (yield from self._ask(route, call))
             except AnnealError as error:
-                has_time = 0 < error.retry_after < deadline - time.monotonic() - _TRANSIT_SECONDS
+                has_time = 0 < error.retry_after < route.deadline - time.monotonic() - _TRANSIT_SECONDS
                 if error.status != 429 or error.may_be_applied or not has_time:
                     raise
                 yield Sleep(error.retry_after)
@@ -189,27 +217,40 @@ class Caller:
                     raise
             call = call.remainder() if call.remainder else call
 
-    def _ask(self, node: str, call: Call, seconds: float) -> Steps[Answer]:
-        """Makes one request. Raises AnnealError unless the call accepts the answer."""
+    def _ask(self, route: _Route, call: Call) -> Steps[Answer]:
+        """Makes one request to the route's node. Raises AnnealError unless the call accepts the answer."""
+        yield from self._table.start_checks()
+        node = route.node
         token = self._token()
         credentials = {} if token is None else {"authorization": f"Bearer {token}".encode()}
         # The node then refuses `if_none_match` in a bucket where several claims could win, also in a batch.
         headers = {**call.headers, **credentials, "prefer": b"handling=strict"}
-        router = self._router if call.key else None
-        if router:
-            headers[RING_VERSION] = router.version.encode()
+        if self._table.version is not None:
+            headers[RING_VERSION] = self._table.version.encode()
+        start = time.monotonic()
+        left = max(_ATTEMPT_SECONDS_MIN, route.deadline - start)
+        may_try_another = not call.is_write and not route.is_at_last_node
+        seconds = _attempt_seconds(call, left) if may_try_another else left
+        is_silent = self._silence.watch(node) if may_try_another else None
+        is_last_resort = self._table.is_avoided(node)
+        url = node + call.path
         try:
-            response = yield Send(call.method, node + call.path, headers, call.body, seconds, call.is_stream)
+            response = yield Send(call.method, url, headers, call.body, seconds, call.is_stream, is_silent)
         except BaseException:
             # The call was cancelled. That counts against the node, because it is often a shorter timeout.
             self.avoid(node)
             raise
         if isinstance(response, NoResponseError):
             raise unreachable(node, response, is_write=call.is_write)
-        if router:
-            yield from router.learn_from(node, response, credentials)
+        self._silence.note_answer(node)
+        # The time of a call that waits for a change says nothing about the network.
+        if call.remainder is None:
+            self._silence.note_round_trip(time.monotonic() - start)
+        yield from self._table.learn_from(node, response, credentials)
         answer = Answer(response.status, response.headers, response.body, node, call.is_write)
         if 200 <= answer.status < 300 or (call.accepts is not None and call.accepts(answer)):
+            if is_last_resort:
+                self._table.restore(node)
             return answer
         error = answer.error()
         if (wait := answer.headers.get("retry-after", "")).isdecimal():

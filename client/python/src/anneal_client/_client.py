@@ -4,8 +4,10 @@ import functools
 import math
 import os
 import socket
+import ssl
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from typing import Any, Concatenate, ParamSpec, cast
@@ -15,7 +17,19 @@ import httpx
 
 from . import _buckets, _httpx, _lease, _listing, _reads, _update, _watch, _writes
 from ._caller import Caller
-from ._effects import Effect, Emit, Receive, Response, Send, Sleep, Spawn, Steps, Stream, T
+from ._effects import (
+    SILENCE_POLL_SECONDS,
+    Effect,
+    Emit,
+    Receive,
+    Response,
+    Send,
+    Sleep,
+    Spawn,
+    Steps,
+    Stream,
+    T,
+)
 from ._requests import Ttl
 from ._settings import BaseClient
 from .batch import run as run_batch
@@ -51,8 +65,8 @@ def _iterator(
 class Client(BaseClient):
     """A blocking client for one cluster. Create one for the whole process: threads may share it.
 
-    If a node is unavailable, the client tries the next and keeps using it. It resends a write only if the
-    write was certainly not applied. Every method raises AnnealError.
+    If a node is unavailable, the client tries the next, and returns when the node is well again. It resends
+    a write only if it was certainly not applied. Every method raises AnnealError.
     """
 
     get = _method(_reads.get)
@@ -119,7 +133,8 @@ class Client(BaseClient):
             # Closing a socket does not wake the thread that reads it.
             with suppress(OSError):
                 socket.socket.shutdown(stream, socket.SHUT_RDWR)
-        self._transport.close()
+        for connection in self._connections.copy():
+            connection.transport.close()
 
     def __enter__(self) -> "Client":
         return self
@@ -129,7 +144,9 @@ class Client(BaseClient):
 
     def _reset(self) -> None:
         """Creates the state that belongs to one process: its connections and its turns."""
-        self._transport = httpx.HTTPTransport(verify=self._tls, limits=_httpx.LIMITS)
+        self._connections: set[_Connection] = set()
+        self._idle: defaultdict[bytes, list[_Connection]] = defaultdict(list)
+        """The unused connections by the address of their node."""
         self._streams: set[socket.socket] = set()
         self._turns: WeakValueDictionary[str, threading.Lock] = WeakValueDictionary()
         self._turns_guard = threading.Lock()
@@ -151,6 +168,25 @@ class Lock(_lease.Lease):
     def wait_until_lost(self, timeout: float = math.inf) -> bool:
         """Returns True as soon as `is_held` is false, or False after `timeout` seconds."""
         return bool(self._run(self._wait_until_lost(timeout)))
+
+
+class _Connection:
+    """A transport with one socket. A pool of httpx would not tell on which socket a request waits."""
+
+    open_socket: socket.socket
+
+    def __init__(self, tls: ssl.SSLContext) -> None:
+        self.transport = httpx.HTTPTransport(verify=tls, limits=_httpx.ONE_CONNECTION)
+
+    def has_response(self, seconds: float) -> bool:
+        """Waits until a read would not block, and reads nothing. Returns False after `seconds`."""
+        try:
+            self.open_socket.settimeout(seconds)
+            # A TLS socket cannot peek, so this looks at its encrypted bytes.
+            socket.socket.recv(self.open_socket, 1, socket.MSG_PEEK)
+        except TimeoutError:
+            return False
+        return True
 
 
 class _Driver:
@@ -188,15 +224,15 @@ class _Driver:
             self._response.close()
 
     def _perform(self, effect: Effect) -> object:
-        """Performs one effect, and returns its outcome. Any effect but `Receive` closes the open stream."""
+        """Performs one effect, and returns its outcome. Only `Receive` and `Spawn` leave a stream open."""
         if isinstance(effect, Receive):
             return next(self._chunks, None)
-        self._response.close()
         if isinstance(effect, Spawn):
             # No thread starts while the interpreter shuts down. That must not fail the call.
             with suppress(RuntimeError):
                 threading.Thread(target=self._client._run, args=[effect.steps], daemon=True).start()
             return None
+        self._response.close()
         if isinstance(effect, Send):
             return self._send(effect)
         if isinstance(effect, Sleep):
@@ -215,13 +251,25 @@ class _Driver:
     def _send(self, send: Send) -> Response:
         deadline = time.monotonic() + send.timeout
         request = _httpx.request_of(send)
-        response = self._client._transport.handle_request(request)
+        idle = self._client._idle[request.url.netloc]
+        connection = self._take_connection(idle)
+
+        def trace(event: str, details: dict[str, Any]) -> None:
+            if event in ("connection.connect_tcp.complete", "connection.start_tls.complete"):
+                connection.open_socket = details["return_value"].get_extra_info("socket")
+            # httpx cannot interrupt its wait for a response, so the wait happens here.
+            elif event == "http11.receive_response_headers.started" and send.is_silent is not None:
+                while not connection.has_response(SILENCE_POLL_SECONDS):
+                    if time.monotonic() > deadline or self._client._run(send.is_silent()):
+                        raise TimeoutError
+
+        request.extensions["trace"] = trace
+        response = connection.transport.handle_request(request)
         self._response.callback(response.close)
         self._chunks = response.iter_raw()
         if send.is_stream and response.status_code == 200:
-            stream = response.extensions["network_stream"].get_extra_info("socket")
-            self._client._streams.add(stream)
-            self._response.callback(self._client._streams.discard, stream)
+            self._client._streams.add(connection.open_socket)
+            self._response.callback(self._client._streams.discard, connection.open_socket)
             return _httpx.stream_of(request, response)
         chunks = []
         for chunk in self._chunks:
@@ -229,4 +277,19 @@ class _Driver:
             if time.monotonic() > deadline:
                 raise TimeoutError
             chunks.append(chunk)
+        if len(idle) < _httpx.IDLE_CONNECTIONS_MAX and not self._client._caller.is_closed:
+            # The response is complete, so the connection stays open for the next request.
+            self._response.pop_all()
+            idle.append(connection)
         return _httpx.response_of(response, b"".join(chunks))
+
+    def _take_connection(self, idle: list[_Connection]) -> _Connection:
+        """Returns an idle connection or a new one. It closes with the response, unless `_send` keeps it."""
+        try:
+            connection = idle.pop()
+        except IndexError:
+            connection = _Connection(self._client._tls)
+            self._client._connections.add(connection)
+        self._response.callback(self._client._connections.discard, connection)
+        self._response.callback(connection.transport.close)
+        return connection

@@ -4,11 +4,12 @@ Every operation is a generator that yields effects and receives their outcomes. 
 effects by blocking, and `AsyncClient` by awaiting, so both run the same logic.
 """
 
-from collections.abc import Generator, Mapping
+from collections.abc import Callable, Generator, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeAlias, TypeVar
 
 T = TypeVar("T")
+SILENCE_POLL_SECONDS = 0.05
 
 
 @dataclass(frozen=True)
@@ -22,6 +23,8 @@ class Send:
     timeout: float
     is_stream: bool
     """Whether the body of a 200 response is left for `Receive`. `timeout` then ends with the headers."""
+    is_silent: "Callable[[], Steps[bool]] | None" = None
+    """Runs every `SILENCE_POLL_SECONDS` until the response begins. If it returns True, the request fails."""
 
 
 @dataclass(frozen=True)
@@ -68,9 +71,10 @@ class Response:
 class NoResponseError(Exception):
     """A request got no complete response. If `was_sent` is false, it certainly reached no node."""
 
-    def __init__(self, reason: str, *, was_sent: bool) -> None:
+    def __init__(self, reason: str, *, was_sent: bool, is_timeout: bool = False) -> None:
         super().__init__(reason)
         self.was_sent = was_sent
+        self.is_timeout = is_timeout
 
 
 Effect: TypeAlias = Send | Receive | Sleep | TakeTurn | Spawn

@@ -12,11 +12,7 @@ from ._effects import NoResponseError, Response, Send
 
 FAILURES = (httpx.TransportError, OSError)
 IDLE_CONNECTIONS_MAX = 64
-# Each watch keeps a connection, so a limit on connections would let watches block all other calls.
-LIMITS = httpx.Limits(
-    max_connections=None, max_keepalive_connections=IDLE_CONNECTIONS_MAX, keepalive_expiry=30
-)
-ONE_CONNECTION = httpx.Limits(max_connections=1, keepalive_expiry=LIMITS.keepalive_expiry)
+ONE_CONNECTION = httpx.Limits(max_connections=1, keepalive_expiry=30)
 _CONNECT_SECONDS_MAX = 3.0
 # A node sends something on a stream every 15 seconds. A connection that is silent for this long is dead.
 _SILENCE_SECONDS_MAX = 40
@@ -55,7 +51,8 @@ def no_response(error: Exception) -> NoResponseError:
     is_timeout = isinstance(error, httpx.TimeoutException | TimeoutError)
     reason = "no answer in time" if is_timeout else str(error) or "the connection was closed"
     advice = _tls_advice(error)
-    failure = NoResponseError(f"{advice} ({reason})" if advice else reason, was_sent=was_sent)
+    message = f"{advice} ({reason})" if advice else reason
+    failure = NoResponseError(message, was_sent=was_sent, is_timeout=is_timeout)
     failure.__cause__ = error
     return failure
 

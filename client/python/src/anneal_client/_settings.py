@@ -12,7 +12,8 @@ from typing import Literal, TypeAlias
 from urllib.parse import urlsplit
 
 from ._caller import Caller
-from ._router import Router
+from ._node_table import NodeTable, RoutingMode
+from ._silence import SilenceDetector
 
 File: TypeAlias = str | os.PathLike[str]
 _REREAD_SECONDS = 1
@@ -47,8 +48,9 @@ class BaseClient:
             ca_file: The authorities to trust instead of the system's. The default is ANNEAL_CACERT.
             cert_file: A client certificate. The default is ANNEAL_CLIENT_CERT.
             key_file: The key of that certificate. The default is ANNEAL_CLIENT_KEY.
-            ring_aware: Whether a call on a key goes straight to one of its replicas. By default it does so
-                if members advertise every one of `nodes`, so never behind a proxy.
+            ring_aware: Whether the client also uses the other members in the region of the first node, and
+                sends a call on a key straight to a replica. By default it does so if members advertise every
+                one of `nodes`, so never behind a proxy.
         """
         given = nodes.split(",") if isinstance(nodes, str) else nodes
         if not given:
@@ -59,8 +61,9 @@ class BaseClient:
         cert_file = cert_file or os.environ.get("ANNEAL_CLIENT_CERT")
         self._tls = _tls_context(ca_file, cert_file, key_file or os.environ.get("ANNEAL_CLIENT_KEY"))
         urls = [_base_url(node.strip(), "https" if ca_file or cert_file else "http") for node in given]
-        router = Router(urls, "always" if ring_aware is True else "auto") if ring_aware else None
-        self._caller = Caller(urls, timeout, _token_source(token), router)
+        mode: RoutingMode = "always" if ring_aware else "never"
+        table = NodeTable(urls, "auto" if ring_aware == "auto" else mode)
+        self._caller = Caller(table, SilenceDetector(), timeout, _token_source(token))
         self._reset()
 
     def _reset(self) -> None:
@@ -69,7 +72,7 @@ class BaseClient:
 
     @property
     def nodes(self) -> Sequence[str]:
-        """The base URLs, in the order in which a call tries them after the replicas of its key."""
+        """The given and the learnt base URLs, in the order of a call after the replicas of its key."""
         return self._caller.nodes
 
 
