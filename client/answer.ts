@@ -26,6 +26,11 @@ export class Answer {
     return parseObject(this.text())?.['code'] === 'not_found'
   }
 
+  /** Whether an error is the recorded outcome of a write, which every attempt with its idempotency key gets. */
+  hasReceipt(): boolean {
+    return parseObject(this.text())?.['receipt'] === true
+  }
+
   /** Parses the body as JSON. Checks only that the named fields exist. */
   json<T>(...fields: readonly (string & keyof T)[]): T {
     const parsed = parseObject(this.text())

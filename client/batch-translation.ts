@@ -1,5 +1,6 @@
 /** Translates a call into an operation of a batch, and its result into the response that the call would have got alone. */
 import type { Call } from './call.ts'
+import { idempotencyKeyHeader } from './idempotency.ts'
 import type { BatchResultJson } from './results.ts'
 import type { HttpResponse } from './transport.ts'
 import { asHeader, bytesOf, fromBase64, toBase64 } from './values.ts'
@@ -20,7 +21,8 @@ const fieldByHeader = new Map([
   ['causal-context', 'context'],
   ['if-match', 'ifMatch'],
   ['if-none-match', 'ifNoneMatch'],
-  ['content-type', 'contentType']
+  ['content-type', 'contentType'],
+  [idempotencyKeyHeader, 'idempotencyKey']
 ])
 
 /** Returns null if a batch cannot express the call. */

@@ -14,6 +14,11 @@ export interface Call {
   readonly signal?: AbortSignal | undefined
   /** Whether the call may be sent again although a node may have applied it. Default: true for GET and HEAD. */
   readonly isSafeToRetry?: boolean
+  /**
+   * A write that a consistent bucket can keep a receipt for is `supported`. The caller then gives its attempts an
+   * idempotency key, and each is a `first attempt` or a `repeat`.
+   */
+  readonly idempotency?: 'supported' | 'first attempt' | 'repeat' | undefined
   /** Whether the answer has `chunks`. The time limit then ends with the headers. */
   readonly isStream?: boolean
   /** Whether the process may exit while the request is open. */

@@ -54,7 +54,7 @@ const listBackupsMs = 120_000
 
 /**
  * A client for one cluster. If a node is unavailable, the client tries the next, and returns when the node is well again.
- * It resends a write only if the write was certainly not applied.
+ * It resends a write only if the write was certainly not applied, or if a receipt keeps it from being applied twice.
  *
  * Every method rejects with AnnealClientError.
  */
@@ -66,8 +66,8 @@ export class AnnealClient extends DataClient {
    * Reads a key, passes its values to `merge`, and writes the result in their place. It retries transient errors, and
    * never applies a change twice. Updates of one key by this client run in order.
    *
-   * In a consistent bucket it is a compare-and-set, and starts again if another client was first. After a write with an
-   * unknown outcome, it throws AnnealClientError with `mayBeApplied`.
+   * In a consistent bucket it is a compare-and-set, and starts again if another client was first. If the outcome of its write
+   * stays unknown, it throws AnnealClientError with `mayBeApplied`.
    */
   async update(
     bucket: string,
@@ -90,8 +90,8 @@ export class AnnealClient extends DataClient {
 
   /**
    * Takes a lock in a consistent bucket. Resolves with null if another client still holds it after `waitSeconds`. It retries
-   * transient errors, and finds out whether a write with a lost answer has taken the lock. If it fails or is aborted, it
-   * releases what it may have taken. Only if that fails too can the lock stay blocked, for at most one lease or five seconds.
+   * transient errors. If it fails or is aborted, it releases what it may have taken. Only if that fails too can the lock
+   * stay blocked, for at most one lease or five seconds.
    */
   async lock(bucket: string, key: string, options: LockOptions): Promise<Lock | null> {
     return new Lease(this, bucket, key, options).take()

@@ -38,6 +38,9 @@ export const touchOptions = ['ifMatch', 'ifNoneMatch', 'ttlSeconds'] as const
 const putOptions = [...writeOptions, 'contentType', 'meta', 'ttlSeconds'] as const
 export const rangeOptions = ['prefix', 'start', 'end', 'reverse', 'limit', 'r'] as const
 
+/** The methods of a put, a delete, an increment and a touch. */
+const methodsWithReceipts = ['PUT', 'DELETE', 'POST']
+
 /** Builds a call on one key. It refuses options that are neither shared nor in `own`. An `action` is appended to the path. */
 export function keyCall(
   method: Call['method'],
@@ -53,7 +56,8 @@ export function keyCall(
   const headers = dataHeaders(options)
   const keyPath = `/kv/${segment('bucket', bucket)}/${segment('key', key)}`
   const path = withQuery(action === undefined ? keyPath : `${keyPath}/${action}`, query)
-  return { method, path, key: { bucket, name: key }, headers, ...callLimits(options) }
+  const idempotency = methodsWithReceipts.includes(method) ? 'supported' : undefined
+  return { method, path, key: { bucket, name: key }, headers, idempotency, ...callLimits(options) }
 }
 
 /** Builds a read of one key. It accepts the answers for siblings and for a missing key. */

@@ -124,7 +124,7 @@ export class DataClient {
     return { ...writeResultOf(answer), document }
   }
 
-  /** Adds to a number of 64 bits in a consistent bucket. After an error with `mayBeApplied`, a second call may count twice. */
+  /** Adds to a number of 64 bits in a consistent bucket. One call counts once, even if the client has to repeat it. */
   async increment(
     bucket: string,
     key: string,

@@ -1,6 +1,7 @@
 import { Answer } from './answer.ts'
 import type { Call, CallAttempt } from './call.ts'
 import { AnnealClientError } from './client-error.ts'
+import { firstAttemptOf, IdempotencyKeys, repeatOf } from './idempotency.ts'
 import { isBrowser } from './node-modules.ts'
 import { NodeTable, type RoutingMode, ringVersionHeader } from './node-table.ts'
 import { checkOptions, escapePath } from './requests.ts'
@@ -24,6 +25,13 @@ const identifyMs = 2000
 const formerMemberCodes = ['unauthenticated', 'unexpected_answer']
 /** After this many refusals a call tries only given nodes, so that a refusal is not multiplied by the number of members. */
 const refusalsMax = 3
+/** After this many refused idempotency keys a write goes without one, so that a hot key cannot starve it. */
+const refusedKeysMax = 2
+/** A write is repeated for this long while all nodes refuse it. That outlasts a takeover, but not a lost quorum. */
+const takeoverMs = 3000
+/** The bounds of the pause before a repeated write goes round the nodes again. */
+const roundPauseMsMin = 50
+const roundPauseMsMax = 500
 /** Bad Gateway, Service Unavailable and Gateway Timeout. */
 const unavailableStatuses = [502, 503, 504]
 
@@ -54,6 +62,7 @@ export interface AnnealClientOptions {
 export class HttpCaller {
   readonly #table: NodeTable
   readonly #silence: SilenceDetector
+  readonly #idempotencyKeys = new IdempotencyKeys()
   readonly #timeoutMs: number
   readonly #send: Transport
   /** The URL scheme of a node that is given as `host:port`. */
@@ -138,15 +147,60 @@ export class HttpCaller {
   async #failOver(original: Call): Promise<Answer> {
     const deadlineMs = performance.now() + this.#timeLimitOf(original)
     const route = new Route(this.#table, original.key)
+    let refusedKeys = 0
     for (let call = original; ; call = call.remainder?.() ?? call) {
+      const hasKey = call.idempotency === 'supported' && refusedKeys < refusedKeysMax
+      const sent = hasKey ? firstAttemptOf(call, this.#idempotencyKeys.next()) : call
       try {
-        return await this.#attempt(route, call, deadlineMs)
+        return await this.#attempt(route, sent, deadlineMs)
       } catch (thrown) {
         if (!(thrown instanceof AnnealClientError)) throw thrown
         thrown.mayBeApplied = !isSafeToRetry(call) && !wasNotApplied(thrown)
+        if (hasKey && thrown.code === 'idempotency_key_expired' && !thrown.mayBeApplied) {
+          this.#idempotencyKeys.learnTimeFrom(thrown)
+          refusedKeys++
+          continue
+        }
         route.noteFailure(thrown)
+        if (hasKey && mayHaveReceipt(thrown))
+          return this.#repeat(route, repeatOf(sent), thrown, deadlineMs)
         if (mayWaitFor(thrown, deadlineMs)) await sleep(thrown.retryAfterMs, call.signal)
         else await this.#advanceOrThrow(route, thrown, deadlineMs)
+      }
+    }
+  }
+
+  /**
+   * Repeats a write whose first attempt has ended with the error `unknown`, until a node answers with its receipt. An
+   * error without a receipt says nothing about the first attempt, so the call then fails with `unknown`.
+   */
+  async #repeat(
+    route: Route,
+    call: Call,
+    unknown: AnnealClientError,
+    deadlineMs: number
+  ): Promise<Answer> {
+    let error = unknown
+    let giveUpAtMs = 0
+    for (;;) {
+      if (!wasNotApplied(error)) giveUpAtMs = performance.now() + takeoverMs
+      if (mayWaitFor(error, deadlineMs)) await sleep(error.retryAfterMs, call.signal)
+      else if (!(await this.#avoidIfAtFault(route, error))) throw unknown
+      else if (!route.isAtLastNode) route.advance()
+      else if (performance.now() < giveUpAtMs) await route.startNextRound(call.signal)
+      else throw unknown
+      if (performance.now() >= deadlineMs) throw unknown
+      try {
+        return await this.#attempt(route, call, deadlineMs)
+      } catch (thrown) {
+        if (!(thrown instanceof AnnealClientError)) throw unknown
+        if (thrown.problem['receipt'] === true) throw thrown
+        if (thrown.code === 'aborted') {
+          thrown.mayBeApplied = true
+          throw thrown
+        }
+        route.noteFailure(thrown)
+        error = thrown
       }
     }
   }
@@ -159,6 +213,15 @@ export class HttpCaller {
 
   /** Moves the route to its next node after an error. Throws if no other node can or may get the call. */
   async #advanceOrThrow(route: Route, error: AnnealClientError, deadlineMs: number): Promise<void> {
+    const isDueToNode = await this.#avoidIfAtFault(route, error)
+    if (!isDueToNode || error.mayBeApplied) throw error
+    // A refusal by a node is more informative than a connection error.
+    if (route.isAtLastNode || performance.now() >= deadlineMs) throw route.refusal ?? error
+    route.advance()
+  }
+
+  /** Avoids the route's node if the error may be its fault. Returns whether another node may serve the call. */
+  async #avoidIfAtFault(route: Route, error: AnnealClientError): Promise<boolean> {
     if (isUnavailable(error) && route.isAtLastNode) await this.#addNodes()
     // The ring may be outdated, so the node that the user prefers decides whether such an error is final.
     const mayHaveLeft = route.isChoiceOfRing && formerMemberCodes.includes(error.code)
@@ -166,10 +229,7 @@ export class HttpCaller {
     // Later calls avoid this node, even if this call cannot be retried.
     // An abort after the request was sent counts too, because callers often use a signal as a shorter timeout.
     if (isDueToNode || (error.code === 'aborted' && error.sent)) this.avoid(route.node)
-    if (!isDueToNode || error.mayBeApplied) throw error
-    // A refusal by a node is more informative than a connection error.
-    if (route.isAtLastNode || performance.now() >= deadlineMs) throw route.refusal ?? error
-    route.advance()
+    return isDueToNode
   }
 
   /** Makes later calls prefer another node. */
@@ -189,10 +249,15 @@ export class HttpCaller {
     const leftMs = callDeadlineMs - performance.now()
     const mayTryAnother = isSafeToRetry(call) && !route.isAtLastNode
     const timeoutMs = mayTryAnother ? attemptTimeoutMs(leftMs, call) : leftMs
+    // A write with a key goes round the nodes, so it may also leave the last one.
+    const hasKey = call.idempotency === 'first attempt' || call.idempotency === 'repeat'
+    const mayLeaveSilentNode = hasKey ? route.hasOtherNode : mayTryAnother
     // The calls of a batch share a time limit, which only first attempts have in common.
     const batcher = call.key !== undefined && route.isFirstAttempt ? this.#batcher : null
     // The node then refuses `ifNoneMatch` in a bucket where several claims could win, also within a batch.
-    const headers = this.#credentials().set('prefer', 'handling=strict')
+    const prefer =
+      call.idempotency === 'first attempt' ? 'handling=strict, first-attempt' : 'handling=strict'
+    const headers = this.#credentials().set('prefer', prefer)
     const { version } = this.#table
     if (version !== null) headers.set(ringVersionHeader, version)
     const isLastResort = this.#table.isAvoided(node)
@@ -202,7 +267,7 @@ export class HttpCaller {
       call,
       headers,
       deadlineMs: startMs + timeoutMs,
-      mayLeaveSilentNode: mayTryAnother
+      mayLeaveSilentNode
     }
     const answer = await (batcher?.(attempt) ?? this.#fetch(attempt))
     // The time of a call that waits for a change says nothing about the network.
@@ -269,7 +334,7 @@ export class HttpCaller {
   }
 }
 
-/** The way of one call through the table. It follows the table's present order, and tries each node once. */
+/** The way of one call through the table. It follows the table's present order, and tries each node once in a round. */
 class Route {
   readonly #table: NodeTable
   readonly #partition: number | null
@@ -277,8 +342,9 @@ class Route {
   readonly #preferred: string | undefined
   readonly #tried = new Set<string>()
   /** The errors that were not failures to connect. */
-  readonly #refusals: AnnealClientError[] = []
+  #refusals: AnnealClientError[] = []
   #hasFailed = false
+  #pauseMs = roundPauseMsMin
   #node: string
 
   constructor(table: NodeTable, key: Call['key']) {
@@ -306,6 +372,10 @@ class Route {
     return this.#findUntried() === undefined
   }
 
+  get hasOtherNode(): boolean {
+    return this.#tried.size > 1 || !this.isAtLastNode
+  }
+
   /** Whether the ring has led the call past the given node that the client prefers. */
   get isChoiceOfRing(): boolean {
     return this.#preferred !== undefined && !this.#tried.has(this.#preferred)
@@ -318,6 +388,15 @@ class Route {
 
   advance(): void {
     this.#node = this.#takeNext()
+  }
+
+  /** Pauses, and then starts again with the node that is the best by then. */
+  async startNextRound(signal: AbortSignal | undefined): Promise<void> {
+    await sleep(this.#pauseMs * (0.5 + Math.random() / 2), signal)
+    this.#pauseMs = Math.min(2 * this.#pauseMs, roundPauseMsMax)
+    this.#tried.clear()
+    this.#refusals = []
+    this.advance()
   }
 
   #takeNext(): string {
@@ -378,11 +457,25 @@ export function isUnavailable({ code, status }: { code?: string; status: number 
  * Whether a failed write certainly had no effect. A bare 503 does not prove that: a proxy may send it after the node
  * has applied the write.
  */
-function wasNotApplied({ code, status, sent, problem }: AnnealClientError): boolean {
+function wasNotApplied(error: AnnealClientError): boolean {
+  const { code, status, sent, problem } = error
   if ('applied' in problem) return problem['applied'] === false
-  const isFromNode = code !== 'unexplained' && code !== 'unexpected_answer'
-  const wasRefused = isFromNode && status >= 400 && status < 500 && status !== 429
+  const wasRefused = isFromNode(error) && status >= 400 && status < 500 && status !== 429
   return !sent || wasRefused || code === 'not_ready' || problem['stored'] === false
+}
+
+/**
+ * Whether a write has an unknown outcome that a repeat may find out. Only the errors of a consistent bucket have the
+ * field `applied`, so any other error of a node shows a bucket that keeps no receipts.
+ */
+function mayHaveReceipt(error: AnnealClientError): boolean {
+  return (
+    error.mayBeApplied && isUnavailable(error) && (!isFromNode(error) || 'applied' in error.problem)
+  )
+}
+
+function isFromNode({ code }: AnnealClientError): boolean {
+  return !['unreachable', 'unexplained', 'unexpected_answer'].includes(code)
 }
 
 /** Normalizes a URL or `host:port`. Throws TypeError unless it is an HTTP or HTTPS URL. */

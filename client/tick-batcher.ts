@@ -59,7 +59,7 @@ function flush(send: SendAttempt, waiting: readonly Waiting[]): void {
     const open = batchesBySignal.get(call.signal) ?? new Map<string, Batch>()
     // Reads stay apart from writes, so that they never wait for a disk to sync.
     const isRead = call.method === 'GET'
-    const kind = [node, isRead, mayLeaveSilentNode, query, headers.get('authorization')].join(' ')
+    const kind = [node, isRead, mayLeaveSilentNode, query, ...headers.values()].join(' ')
     let batch = open.get(kind)
     if (batch === undefined || batch.calls.length === operationsMax) {
       batch = { query, first: one.attempt, calls: [], operations: [] }

@@ -12,7 +12,7 @@ export async function allow(
   limit: number,
   windowSeconds: number
 ): Promise<boolean> {
-  // A repeated increment may count twice. That can refuse a request, but never allows one too many.
+  // A second call after an outage may count twice. That never allows a request too many.
   const count = await retry(() => client.increment('limits', user, { ttlSeconds: windowSeconds }))
   return count.value <= limit
 }

@@ -14,7 +14,7 @@ export function claim(client: AnnealClient, name: string, userId: string): Promi
     } catch (error) {
       if (!hasCode(error, 'precondition_failed')) throw error
     }
-    // The name may have been taken by an earlier attempt of this user, whose answer was lost.
+    // The owner may be this user, if an outage has left the outcome of an earlier call unknown.
     const owner = await client.get('names', name)
     return owner.kind === 'value' && owner.text() === userId
   })

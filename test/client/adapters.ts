@@ -1,9 +1,10 @@
 /** Gives the clients of both languages one interface. It uses the names of the Python client. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
+import { type TestContext, test } from 'node:test'
 import { AnnealClient, AnnealClientError, type Lock, type WatchEvent } from '../../client/index.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: The arguments and results are JSON that the scenarios check.
@@ -11,6 +12,23 @@ type Json = any
 
 /** Calls a method. Bytes are text with one character each, and an error is `{ error, mayBeApplied, message }`. */
 export type Ask = (method: string, args?: Json[], options?: Json) => Promise<Json>
+
+/** Declares a test for the TypeScript client, and one for each Python client. */
+export function testEveryClient(
+  title: string,
+  run: (t: TestContext, ask: Ask) => Promise<void>
+): void {
+  const python = join(import.meta.dirname, '../../node_modules/.cache/python-client/bin/python')
+  for (const flavour of ['TypeScript', 'blocking', 'asyncio']) {
+    const isPython = flavour !== 'TypeScript'
+    const skip = isPython && !existsSync(python) && 'NOT TRIED: run test/client/python/check.sh'
+    test(`the ${flavour} client ${title}`, { skip }, (t) => {
+      const { ask, stop } = isPython ? pythonAdapter(python, flavour) : typescriptAdapter()
+      t.after(stop)
+      return run(t, ask)
+    })
+  }
+}
 
 export function pythonAdapter(python: string, flavour: string): { ask: Ask; stop(): void } {
   const args = ['-B', join(import.meta.dirname, 'python/adapter.py'), flavour]

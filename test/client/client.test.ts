@@ -16,6 +16,9 @@ import { failureOf } from './client-failure.ts'
 
 const unreachable = `http://${deadAddress}`
 
+/** A write that has no idempotency key, and so is never repeated. */
+const patch = (client: AnnealClient) => client.patch('b', 'k', [])
+
 type LookupAll = (error: Error | null, addresses: readonly dns.LookupAddress[]) => void
 
 test('get returns the value with all its metadata', async (t) => {
@@ -214,14 +217,14 @@ test('if all nodes fail, a refusal is reported in preference to a connection err
   // The caller must learn that a node may have applied the write.
   const cut = await startFakeNode(t, (_, response) => response.destroy())
   const client = new AnnealClient({ nodes: [unready.url, cut.url] })
-  assert.equal((await failureOf(client.put('b', 'k', 'v'))).code, 'unreachable')
+  assert.equal((await failureOf(patch(client))).code, 'unreachable')
 })
 
-test('a silent node fails only one write', async (t) => {
+test('a silent node fails only one patch', async (t) => {
   const silent = await startFakeNode(t, () => {})
   const good = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c'))
   const client = new AnnealClient({ nodes: [silent.url, good.url], timeoutMs: 1500 })
-  const error = await failureOf(client.put('b', 'k', 'v'))
+  const error = await failureOf(patch(client))
   assert.deepEqual([error.code, error.sent], ['unreachable', true])
   await client.put('b', 'k', 'v')
   assert.deepEqual([silent.requests.length, good.requests.length], [1, 1])
@@ -238,19 +241,19 @@ test('a silent node fails only one call, even if the caller aborts early', async
   assert.equal(silent.requests.length, 1)
 })
 
-test('a write is not retried after an error without a body', async (t) => {
+test('a patch is not retried after an error without a body', async (t) => {
   const proxy = await startFakeNode(t, (_, response) => response.writeHead(503).end())
   const good = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c'))
   const client = new AnnealClient({ nodes: [proxy.url, good.url] })
-  assert.equal((await failureOf(client.put('b', 'k', 'v'))).code, 'unexplained')
+  assert.equal((await failureOf(patch(client))).code, 'unexplained')
   assert.equal(good.requests.length, 0)
 })
 
-test('a write that may have arrived is not repeated, a read is', async (t) => {
+test('a patch that may have arrived is not repeated, a read is', async (t) => {
   const cut = await startFakeNode(t, (_, response) => response.destroy())
   const good = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c'))
   const nodes = [cut.url, good.url]
-  const error = await failureOf(new AnnealClient({ nodes }).put('b', 'k', 'v'))
+  const error = await failureOf(patch(new AnnealClient({ nodes })))
   assert.deepEqual([error.code, error.sent], ['unreachable', true])
   assert.equal(good.requests.length, 0)
   assert.equal((await new AnnealClient({ nodes }).get('b', 'k')).kind, 'value')

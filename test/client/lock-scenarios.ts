@@ -1,9 +1,10 @@
-/** What the lock of every client must do when requests and answers are lost. The clients may run a scenario at the same time. */
+/** What the writes and the lock of every client must do when requests and answers are lost. The clients may run a scenario at the same time. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import type { AnnealClient } from '../../client/index.ts'
 import type { Ask } from './adapters.ts'
 import type { LossyProxy } from './lossy-proxy.ts'
+import { has } from './scenarios.ts'
 
 interface LockStage {
   /** A client that is connected through the proxy. */
@@ -19,7 +20,31 @@ const forAnHour = { ttl: 3600 }
 const patiently = { ttlSeconds: 3600, waitSeconds: 60 }
 
 export const lockScenarios: Record<string, (stage: LockStage) => Promise<void>> = {
-  async 'a lock finds out what its writes with lost answers have done'({ ask, proxy, at, rival }) {
+  async 'a write whose answer is lost is applied once, and has its result'({ ask, proxy, at }) {
+    proxy.next = { PUT: 'lose', POST: 'lose', DELETE: 'lose' }
+    assert.equal((await ask('put', [...at, '1'], { if_none_match: '*' })).error, undefined)
+    const counted = await ask('increment', [...at, 1])
+    has(counted, { value: '2' })
+    has(await ask('get', at), { value: '2', etag: counted.etag })
+    assert.equal((await ask('delete', at, { if_match: counted.etag })).error, undefined)
+  },
+
+  async 'a first attempt that arrives after its repeat has no effect'({ ask, proxy, at }) {
+    proxy.next = { POST: 'delay' }
+    assert.equal(await ask('touch', at, forAnHour), null)
+    proxy.next = { POST: 'delay' }
+    has(await ask('increment', [...at, 1]), { value: '1' })
+    await proxy.deliverDelayed()
+    has(await ask('get', at), { value: '1', expires: null })
+  },
+
+  async 'a lost answer of a plain bucket leaves the outcome unknown'({ ask, proxy, at: [, key] }) {
+    proxy.next = { PUT: 'lose' }
+    has(await ask('put', ['plain', key, 'v']), { error: 'unreachable', mayBeApplied: true })
+    has(await ask('get', ['plain', key]), { kind: 'value', value: 'v' })
+  },
+
+  async 'a lock survives the loss of the answers to its writes'({ ask, proxy, at, rival }) {
     proxy.next = { PUT: 'lose', POST: 'lose' }
     assert.match(await ask('lock', at, forAnHour), /^\d+$/)
     const held = await rival.get(...at)

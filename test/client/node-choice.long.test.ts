@@ -1,17 +1,12 @@
 /** How every client chooses among nodes that fail, freeze, are slow and recover. The nodes are fakes. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { existsSync } from 'node:fs'
 import type { ServerResponse } from 'node:http'
-import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { type Handler, sendJson, sendProblem, sendValue, startFakeNode } from '../cli/fake-node.ts'
-import { type Ask, pythonAdapter, typescriptAdapter } from './adapters.ts'
-
-const python = join(import.meta.dirname, '../../node_modules/.cache/python-client/bin/python')
-const skip = !existsSync(python) && 'NOT TRIED: run test/client/python/check.sh'
+import { type Ask, testEveryClient } from './adapters.ts'
 
 /** A `busy` node takes two seconds for a call, and answers probes at once. */
 type Health = 'well' | 'down' | 'frozen' | 'slow' | 'busy'
@@ -160,18 +155,12 @@ const scenarios: Record<string, (ask: Ask, cluster: FakeCluster, t: TestContext)
     }
   }
 
-for (const flavour of ['TypeScript', 'blocking', 'asyncio']) {
-  const options = { skip: flavour !== 'TypeScript' && skip }
-  for (const [title, scenario] of Object.entries(scenarios)) {
-    test(`the ${flavour} client ${title}`, options, async (t) => {
-      const { ask, stop } =
-        flavour === 'TypeScript' ? typescriptAdapter() : pythonAdapter(python, flavour)
-      t.after(stop)
-      const cluster = await FakeCluster.start(t)
-      await scenario(ask, cluster, t)
-      assert.deepEqual(cluster.leaks, [])
-    })
-  }
+for (const [title, scenario] of Object.entries(scenarios)) {
+  testEveryClient(title, async (t, ask) => {
+    const cluster = await FakeCluster.start(t)
+    await scenario(ask, cluster, t)
+    assert.deepEqual(cluster.leaks, [])
+  })
 }
 
 test('a request in the background does not keep a process running', async (t) => {

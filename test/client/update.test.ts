@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { AnnealClient, type Merge } from '../../client/index.ts'
-import { sendProblem, sendValue, startFakeNode } from '../cli/fake-node.ts'
+import { type FakeNode, sendProblem, sendValue, startFakeNode } from '../cli/fake-node.ts'
 
 const statuses = {
   timeout: 504,
@@ -11,11 +11,16 @@ const statuses = {
   value_too_large: 413
 }
 
-/** Each read finds a higher number. Writes fail as listed, and then succeed. */
+function isFirstPut({ method, headers }: FakeNode['requests'][number]): boolean {
+  return method === 'PUT' && String(headers['prefer']).includes('first-attempt')
+}
+
+/** Each read finds a higher number. Writes fail as listed, and then succeed. The bucket keeps no receipts. */
 async function startNode(t: TestContext, failures: (keyof typeof statuses | 'reset')[]) {
   let reads = 0
-  const node = await startFakeNode(t, ({ method }, response) => {
-    if (method === 'GET') return sendValue(response, String(10 * ++reads), `c${reads}`)
+  const node = await startFakeNode(t, (request, response) => {
+    if (request.method === 'GET') return sendValue(response, String(10 * ++reads), `c${reads}`)
+    if (!isFirstPut(request)) return sendProblem(response, 400, 'idempotency_unsupported')
     const failure = failures.shift()
     if (failure === 'reset') return response.destroy()
     if (failure !== undefined) return sendProblem(response, statuses[failure], failure)
@@ -23,7 +28,7 @@ async function startNode(t: TestContext, failures: (keyof typeof statuses | 'res
   })
   const writes = () =>
     node.requests
-      .filter(({ method }) => method === 'PUT')
+      .filter(isFirstPut)
       .map(({ body, headers }) => `${body} ${headers['causal-context']}`)
   return { client: new AnnealClient({ nodes: [node.url] }), writes, node }
 }
@@ -90,12 +95,13 @@ test('a signal ends the retries', async (t) => {
   await assert.rejects(client.update('b', 'k', plusOne, options), { code: 'aborted' })
 })
 
-test('a compare-and-set starts again after a 412, and is never resent after an unknown outcome', async (t) => {
+test('a compare-and-set starts again after a 412, and never after an outcome that stays unknown', async (t) => {
   let revision = 0
   const failures: [number, string, false | 'unknown'][] = [
     [412, 'precondition_failed', false],
     [504, 'timeout', false],
-    [503, 'not_ready', 'unknown']
+    [503, 'not_ready', 'unknown'],
+    [412, 'precondition_failed', false]
   ]
   const node = await startFakeNode(t, ({ method }, response) => {
     if (method === 'GET')
@@ -111,6 +117,6 @@ test('a compare-and-set starts again after a 412, and is never resent after an u
   const writes = node.requests.filter(({ method }) => method === 'PUT')
   assert.deepEqual(
     writes.map(({ body, headers }) => `${body} ${headers['if-match']}`),
-    ['11 1', '21 2', '21 2']
+    ['11 1', '21 2', '21 2', '21 2']
   )
 })

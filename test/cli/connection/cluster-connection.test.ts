@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { deadAddress, sendJson, sendValue, startFakeNode } from '../fake-node.ts'
+import { deadAddress, sendJson, sendProblem, sendValue, startFakeNode } from '../fake-node.ts'
 import { run } from '../fake-terminal.ts'
 
 /** Three nodes. A test changes `states` to kill one, or to put another cluster at its address. */
@@ -13,10 +13,12 @@ async function startNodes(t: TestContext, advertise = (url: string) => new URL(u
   const nodes = []
   for (const index of states.keys()) {
     const id = `n${index + 1}`
-    const node = await startFakeNode(t, ({ method, url }, response) => {
+    const node = await startFakeNode(t, ({ method, url, headers }, response) => {
       const state = states[index]
       if (state === 'dead' || (state === 'diesOnWrite' && method === 'PUT'))
         return response.destroy()
+      if (method === 'PUT' && !headers['prefer']?.includes('first-attempt'))
+        return sendProblem(response, 400, 'idempotency_unsupported')
       const cluster = state === 'foreign' ? 'other' : 'ours'
       response
         .setHeader('x-coordinator', id)
@@ -76,7 +78,7 @@ test('another cluster at a learned or advertised address gets no token and no re
   assert.deepEqual([...new Set(seen)], ['/livez undefined'])
 })
 
-test('a write that may have been applied is not sent to another node', async (t) => {
+test('a write that may have been applied goes to another node only with its idempotency key', async (t) => {
   const { states, nodes, urls, env } = await startNodes(t)
   states[0] = 'diesOnWrite'
   for (const ANNEAL_NODE of [env.ANNEAL_NODE, urls.join()]) {
@@ -84,8 +86,13 @@ test('a write that may have been applied is not sent to another node', async (t)
     assert.equal(exitCode, 1)
     assert.match(stderr, /may have been applied/)
   }
-  const puts = nodes.map(({ requests }) => requests.filter(({ method }) => method === 'PUT').length)
-  assert.deepEqual(puts, [2, 0, 0])
+  const keys = nodes.map(({ requests }) =>
+    requests
+      .filter(({ method }) => method === 'PUT')
+      .map(({ headers }) => headers['idempotency-key'])
+  )
+  assert.equal(new Set(keys[0]).size, 2)
+  assert.deepEqual(keys, [keys[0], keys[0], []])
 })
 
 test('members that are up but out of reach are no problem of the cluster', async (t) => {

@@ -1,13 +1,15 @@
 """Sends a call to the best node for it, and fails over to the others where that is safe."""
 
 import json
+import random
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
-from typing import Any
+from dataclasses import dataclass, field, replace
+from typing import Any, Literal
 
 from ._effects import NoResponseError, Response, Send, Sleep, Steps
 from ._errors import AnnealError, error_of
+from ._idempotency import IdempotencyKeys
 from ._node_table import RING_VERSION, NodeTable
 from ._silence import SilenceDetector
 
@@ -22,6 +24,13 @@ _SERVER_DEFAULT_SECONDS = 5
 _FORMER_MEMBER_CODES = ("unauthenticated", "unexpected_answer")
 # After this many refusals a call tries only given nodes, so that the members do not multiply a refusal.
 _REFUSALS_MAX = 3
+# After this many refused idempotency keys a write goes without one, so that a hot key cannot starve it.
+_REFUSED_KEYS_MAX = 2
+# A write is repeated for this long while all nodes refuse it. That outlasts a takeover, but no lost quorum.
+_TAKEOVER_SECONDS = 3
+# The bounds of the pause before a repeated write goes round the nodes again.
+_ROUND_PAUSE_SECONDS_MIN = 0.05
+_ROUND_PAUSE_SECONDS_MAX = 0.5
 
 
 @dataclass(frozen=True)
@@ -42,6 +51,11 @@ class Answer(Response):
     def code(self) -> object:
         """The field `code` of the body, or None if the body has none."""
         return (object_of(self.body) or {}).get("code")
+
+    @property
+    def has_receipt(self) -> bool:
+        """Whether an error is the recorded outcome of a write, which every attempt with its key gets."""
+        return (object_of(self.body) or {}).get("receipt") is True
 
     def error(self) -> AnnealError:
         """Returns the error that a refusal stands for, also if it comes from a proxy."""
@@ -93,14 +107,34 @@ class Call:
     """For a call that waits: returns the call for the next node, with the time that is left."""
     key: tuple[str, str] | None = None
     """The bucket and the key of a call that any replica of the key serves best."""
+    attempt: Literal["first", "repeat"] | None = None
+    """For a write with an idempotency key: whether an earlier attempt with the key may have had an effect."""
 
     @property
     def is_write(self) -> bool:
         return not self.only_reads and self.method not in ("GET", "HEAD")
 
+    @property
+    def supports_receipt(self) -> bool:
+        """Whether the call is a put, a delete, an increment or a touch."""
+        return self.key is not None and self.method in ("PUT", "DELETE", "POST")
+
+    def as_first_attempt(self, idempotency_key: str) -> "Call":
+        """Adds an idempotency key. A bucket that is not consistent ignores that of a first attempt."""
+        headers = {**self.headers, "idempotency-key": idempotency_key.encode()}
+        return replace(self, headers=headers, attempt="first")
+
+    def is_accepted(self, answer: Answer) -> bool:
+        if 200 <= answer.status < 300:
+            return True
+        # A refusal without a receipt does not keep the first attempt from arriving and taking effect.
+        if self.attempt == "repeat" and not answer.has_receipt:
+            return False
+        return self.accepts is not None and self.accepts(answer)
+
 
 class _Route:
-    """The way of one call through the table. It follows the table's order, and tries each node once."""
+    """The way of one call through the table. It follows the table's order, and asks a node once a round."""
 
     def __init__(self, table: NodeTable, key: tuple[str, str] | None, seconds: float) -> None:
         self.deadline = time.monotonic() + seconds
@@ -112,6 +146,7 @@ class _Route:
         self.node = table.order(key)[0]
         """The base URL of the node that gets the current attempt."""
         self._tried = {self.node}
+        self._pause = _ROUND_PAUSE_SECONDS_MIN
 
     @property
     def is_choice_of_ring(self) -> bool:
@@ -121,6 +156,10 @@ class _Route:
     @property
     def is_at_last_node(self) -> bool:
         return not self._untried()
+
+    @property
+    def has_other_node(self) -> bool:
+        return len(self._tried) > 1 or not self.is_at_last_node
 
     def note_failure(self, error: AnnealError) -> None:
         if error.code != "unreachable":
@@ -134,6 +173,14 @@ class _Route:
             self._tried.add(self.node)
         return bool(untried)
 
+    def start_next_round(self) -> Steps[None]:
+        """Pauses, and then starts again with the node that is the best by then."""
+        yield Sleep(random.uniform(self._pause / 2, self._pause))
+        self._pause = min(2 * self._pause, _ROUND_PAUSE_SECONDS_MAX)
+        self._tried.clear()
+        self.refusals.clear()
+        self.advance()
+
     def _untried(self) -> list[str]:
         untried = [node for node in self._table.order(self._key) if node not in self._tried]
         return untried if len(self.refusals) < _REFUSALS_MAX else list(filter(self._table.is_given, untried))
@@ -143,11 +190,17 @@ class Caller:
     """Sends calls to the nodes of a cluster. Threads may share it."""
 
     def __init__(
-        self, table: NodeTable, silence: SilenceDetector, timeout: float, token: Callable[[], str | None]
+        self,
+        table: NodeTable,
+        silence: SilenceDetector,
+        idempotency_keys: IdempotencyKeys,
+        timeout: float,
+        token: Callable[[], str | None],
     ) -> None:
         self.is_closed = False
         self._table = table
         self._silence = silence
+        self._idempotency_keys = idempotency_keys
         self._timeout = timeout
         self._token = token
 
@@ -158,14 +211,15 @@ class Caller:
 
     def within(self, seconds: float) -> "Caller":
         """Returns a caller for the same nodes whose calls take at most this long."""
-        return Caller(self._table, self._silence, min(seconds, self._timeout), self._token)
+        timeout = min(seconds, self._timeout)
+        return Caller(self._table, self._silence, self._idempotency_keys, timeout, self._token)
 
     def avoid(self, node: str) -> None:
         """Makes later calls prefer another node."""
         self._table.avoid(node)
 
     def call(self, call: Call) -> Steps[Answer]:
-        """Returns an accepted answer, or raises AnnealError. It resends only what was not applied."""
+        """Returns an accepted answer, or raises AnnealError. No write is applied twice."""
         answer = yield from self._fail_over(call)
         if "x-cut-off" not in answer.headers:
             return answer
@@ -181,27 +235,63 @@ class Caller:
         if call.server_timeout is not None:
             seconds = max(seconds, call.server_timeout + _GRACE_SECONDS)
         route = _Route(self._table, call.key, seconds)
+        refused_keys = 0
         while True:
+            has_key = call.supports_receipt and refused_keys < _REFUSED_KEYS_MAX
+            sent = call.as_first_attempt(self._idempotency_keys.next()) if has_key else call
+            try:
+                return (yield from self._ask_within_rate(route, sent))
+            except AnnealError as error:
+                if has_key and error.code == "idempotency_key_expired" and not error.may_be_applied:
+                    self._idempotency_keys.learn_time_from(error)
+                    refused_keys += 1
+                elif not self._avoid_if_at_fault(route, error):
+                    raise
+                elif has_key and _may_have_receipt(error):
+                    return (yield from self._repeat(route, replace(sent, attempt="repeat"), error))
+                elif error.may_be_applied:
+                    raise
+                elif time.monotonic() >= route.deadline or not route.advance():
+                    # A refusal by a node says more than a connection error.
+                    failure = route.refusals[-1] if route.refusals else error
+                    break
+            call = call.remainder() if call.remainder else call
+        raise failure
+
+    def _repeat(self, route: _Route, call: Call, unknown: AnnealError) -> Steps[Answer]:
+        """Repeats a write whose first attempt has ended with `unknown`, until a node has its receipt.
+
+        An error without a receipt says nothing about the first attempt, so the call then raises `unknown`.
+        """
+        give_up_at = time.monotonic() + _TAKEOVER_SECONDS
+        while True:
+            if not route.advance():
+                if time.monotonic() >= give_up_at:
+                    break
+                yield from route.start_next_round()
+            if time.monotonic() >= route.deadline or self.is_closed:
+                break
             try:
                 return (yield from self._ask_within_rate(route, call))
             except AnnealError as error:
-                self._advance_or_raise(route, error)
-            call = call.remainder() if call.remainder else call
+                if error.problem.get("receipt") is True:
+                    raise error from None
+                if not self._avoid_if_at_fault(route, error):
+                    break
+                if error.may_be_applied:
+                    give_up_at = time.monotonic() + _TAKEOVER_SECONDS
+        raise unknown
 
-    def _advance_or_raise(self, route: _Route, error: AnnealError) -> None:
-        """Moves the route to its next node after an error. Raises if no other node can or may be asked."""
+    def _avoid_if_at_fault(self, route: _Route, error: AnnealError) -> bool:
+        """Avoids the route's node if the error may be its fault. Returns whether it has done so."""
         route.note_failure(error)
         # The ring may be outdated, so the node that the user prefers decides whether such an error is final.
         may_have_left = route.is_choice_of_ring and error.code in _FORMER_MEMBER_CODES
-        if not (is_node_unavailable(error) or may_have_left):
-            raise error
+        is_due_to_node = is_node_unavailable(error) or may_have_left
         # Later calls avoid this node, even if this call cannot be sent again.
-        self.avoid(route.node)
-        if error.may_be_applied:
-            raise error
-        if time.monotonic() >= route.deadline or not route.advance():
-            # A refusal by a node says more than a connection error.
-            raise route.refusals[-1] if route.refusals else error
+        if is_due_to_node:
+            self.avoid(route.node)
+        return is_due_to_node
 
     def _ask_within_rate(self, route: _Route, call: Call) -> Steps[Answer]:
         """Asks a node. Over the token's rate, it waits as the node says and asks again, while it has time."""
@@ -224,14 +314,18 @@ class Caller:
         token = self._token()
         credentials = {} if token is None else {"authorization": f"Bearer {token}".encode()}
         # The node then refuses `if_none_match` in a bucket where several claims could win, also in a batch.
-        headers = {**call.headers, **credentials, "prefer": b"handling=strict"}
+        prefer = b"handling=strict, first-attempt" if call.attempt == "first" else b"handling=strict"
+        headers = {**call.headers, **credentials, "prefer": prefer}
         if self._table.version is not None:
             headers[RING_VERSION] = self._table.version.encode()
         start = time.monotonic()
         left = max(_ATTEMPT_SECONDS_MIN, route.deadline - start)
-        may_try_another = not call.is_write and not route.is_at_last_node
+        is_safe_to_resend = not call.is_write or call.attempt == "repeat"
+        may_try_another = is_safe_to_resend and not route.is_at_last_node
         seconds = _attempt_seconds(call, left) if may_try_another else left
-        is_silent = self._silence.watch(node) if may_try_another else None
+        # A write with a key goes round the nodes, so it may also leave the last one.
+        may_leave_silent_node = route.has_other_node if call.attempt else may_try_another
+        is_silent = self._silence.watch(node) if may_leave_silent_node else None
         is_last_resort = self._table.is_avoided(node)
         url = node + call.path
         try:
@@ -248,7 +342,7 @@ class Caller:
             self._silence.note_round_trip(time.monotonic() - start)
         yield from self._table.learn_from(node, response, credentials)
         answer = Answer(response.status, response.headers, response.body, node, call.is_write)
-        if 200 <= answer.status < 300 or (call.accepts is not None and call.accepts(answer)):
+        if call.is_accepted(answer):
             if is_last_resort:
                 self._table.restore(node)
             return answer
@@ -259,12 +353,22 @@ class Caller:
 
 
 def _attempt_seconds(call: Call, left: float) -> float:
-    """Returns the time limit of one attempt of a read.
+    """Returns the time limit of one attempt of a call that is safe to send again.
 
     It leaves time for another node, but lets the server use its whole timeout if that fits.
     """
     answered = (call.server_timeout or _SERVER_DEFAULT_SECONDS) + _TRANSIT_SECONDS
     return max(left / 2, answered) if answered < left else left / 2
+
+
+def _may_have_receipt(error: AnnealError) -> bool:
+    """Whether a write has an unknown outcome that a repeat may find out.
+
+    Only the errors of a consistent bucket have the field `applied`, so any other error of a node shows a
+    bucket that keeps no receipts.
+    """
+    is_from_node = error.code not in ("unreachable", "unexplained", "unexpected_answer")
+    return error.may_be_applied and (not is_from_node or "applied" in error.problem)
 
 
 def is_node_unavailable(error: AnnealError) -> bool:

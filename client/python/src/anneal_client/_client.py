@@ -66,7 +66,8 @@ class Client(BaseClient):
     """A blocking client for one cluster. Create one for the whole process: threads may share it.
 
     If a node is unavailable, the client tries the next, and returns when the node is well again. It resends
-    a write only if it was certainly not applied. Every method raises AnnealError.
+    a write only if it was certainly not applied, or if a receipt keeps it from being applied twice.
+    Every method raises AnnealError.
     """
 
     get = _method(_reads.get)

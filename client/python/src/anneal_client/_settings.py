@@ -12,6 +12,7 @@ from typing import Literal, TypeAlias
 from urllib.parse import urlsplit
 
 from ._caller import Caller
+from ._idempotency import IdempotencyKeys
 from ._node_table import NodeTable, RoutingMode
 from ._silence import SilenceDetector
 
@@ -63,7 +64,7 @@ class BaseClient:
         urls = [_base_url(node.strip(), "https" if ca_file or cert_file else "http") for node in given]
         mode: RoutingMode = "always" if ring_aware else "never"
         table = NodeTable(urls, "auto" if ring_aware == "auto" else mode)
-        self._caller = Caller(table, SilenceDetector(), timeout, _token_source(token))
+        self._caller = Caller(table, SilenceDetector(), IdempotencyKeys(), timeout, _token_source(token))
         self._reset()
 
     def _reset(self) -> None:

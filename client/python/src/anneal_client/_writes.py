@@ -121,8 +121,8 @@ def increment(
 ) -> Steps[Counted]:
     """Adds to a number of 64 bits in a consistent bucket.
 
-    A missing key starts at 0, and only such a key gets `ttl`. After OutcomeUnknownError, a second call may
-    count twice.
+    A missing key starts at 0, and only such a key gets `ttl`. One call counts once, even if the client has
+    to repeat it. After OutcomeUnknownError, a second call may count twice.
     """
     headers = conditions(None, if_match, if_none_match)
     answer = yield from caller.call(
