@@ -57,8 +57,8 @@ const renewalMsMin = 1000
 const trustedPart = 0.9
 
 /**
- * Takes and holds a lock. The key has the name of the holder as its value, and a random id in its metadata. The id lets the
- * lease recognise its own write after a lost answer, even if two holders have one name.
+ * Takes and holds a lock. The key has the name of the holder as its value, and a random id in its metadata. The client repeats a
+ * write whose answer is lost. If the outcome stays unknown even so, the id lets the lease recognise its key later.
  *
  * Taking needs two writes: a claim that expires soon, and a renewal that gives it the whole lease. No condition can stop a
  * delayed claim that arrives after the caller has given up, so it must not block the lock for long. A delayed renewal names
@@ -76,6 +76,8 @@ export class Lease implements Lock {
   readonly #ended = new AbortController()
   /** Whether a claim may have reached the cluster. */
   #hasClaimed = false
+  /** The ETag from the latest confirmed renewal. Null until the lock is taken. */
+  #etag: string | null = null
   /** When the trusted part of the lease ends, by `performance.now`. Null until the lock is taken. */
   #endMs: number | null = null
   #timer: ReturnType<typeof setTimeout> | undefined
@@ -119,15 +121,9 @@ export class Lease implements Lock {
   async release(): Promise<boolean> {
     const wasHeld = !this.signal.aborted
     this.#end()
-    // A delete whose answer was lost leaves no trace, so the result depends on the read before it.
-    let wasFound = false
-    await retrying(() =>
-      this.#whileOwn((ifMatch) => {
-        wasFound = true
-        return this.#keys.delete(this.#bucket, this.#key, { ifMatch })
-      })
-    )
-    return wasHeld && wasFound
+    const remove = (ifMatch: string) => this.#keys.delete(this.#bucket, this.#key, { ifMatch })
+    const isRemoved = await retrying(() => this.#whileOwn(remove))
+    return wasHeld && isRemoved
   }
 
   /** Reads the key until it is free, and then takes it. Returns false if another client holds it until the deadline. */
@@ -139,7 +135,7 @@ export class Lease implements Lock {
       const isFree = read.kind !== 'value' || read.revision === undefined
       if (isFree || this.#isOwn(read)) {
         this.#hasClaimed = true
-        // If the key is already this lease's own, the answer to an earlier claim was lost.
+        // If the key is already this lease's own, an earlier attempt has failed after its claim.
         const claim = isFree ? await unlessOvertaken(this.#putClaim()) : read
         if (claim === null) continue
         const taken = await unlessOvertaken(this.#extend(claim.etag, signal))
@@ -200,6 +196,7 @@ export class Lease implements Lock {
         true
       )
     }
+    this.#etag = written.etag
     this.#endMs = endMs
     clearTimeout(this.#timer)
     this.#timer = setTimeout(() => this.#end(), endMs - performance.now())
@@ -209,16 +206,17 @@ export class Lease implements Lock {
     return written
   }
 
-  /** Writes the key if it still belongs to this lease. The ETag is read each time, because a lost answer may hide a change. */
+  /** Writes the key if it still belongs to this lease. Returns whether it has done so. */
   async #whileOwn(
     write: (etag: string) => Promise<WriteResult | null>,
     signal?: AbortSignal
   ): Promise<boolean> {
-    for (;;) {
+    for (let etag = this.#etag; ; ) {
+      if (etag !== null && (await unlessOvertaken(write(etag)))) return true
+      // The key has changed or is gone. The change may be a write of this lease whose outcome has stayed unknown.
       const read = await this.#keys.get(this.#bucket, this.#key, { signal })
       if (read.kind !== 'value' || !this.#isOwn(read)) return false
-      // A write without a result has found the key changed or gone, and the next read tells which.
-      if (await unlessOvertaken(write(read.etag))) return true
+      etag = read.etag
     }
   }
 

@@ -1,7 +1,7 @@
 """A lock with a lease and a fencing token, in one key of a consistent bucket.
 
-The key has the name of the holder as its value, and a random id in its metadata. The id lets a lease
-recognise its own write after a lost answer, even if two holders have one name.
+The key has the name of the holder as its value, and a random id in its metadata. The client repeats a write
+whose answer is lost. If the outcome stays unknown even so, the id lets a lease recognise its key later.
 
 Taking needs two writes: a claim that expires soon, and a renewal that gives it the whole lease. No condition
 can stop a delayed claim that arrives after the caller has given up, so it must not block the lock for long.
@@ -14,6 +14,7 @@ import secrets
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from ._caller import Caller
@@ -46,6 +47,8 @@ class Lease:
     # When the trusted part of the lease ends, by `time.monotonic`. It is None until the lock is taken.
     _end: float | None = None
     _has_ended = False
+    # The ETag from the latest confirmed renewal. It is None until the lock is taken.
+    _etag: str | None = None
     # The id of the process that has claimed the lock. A forked child does not inherit the lock.
     _claimant: int | None = None
 
@@ -99,7 +102,7 @@ class Lease:
                     )
                     yield from self._extend(self._caller, claim.etag)
                 elif read.meta.get("lease") == self._id:
-                    # The answer to an earlier claim was lost.
+                    # An earlier attempt has failed after its claim.
                     yield from self._extend(self._caller, read.etag)
                 elif (left := min(deadline - time.monotonic(), _WAIT_SECONDS_MAX)) > 0:
                     yield from wait_for_change(self._caller, self._bucket, self._key, read.etag, wait=left)
@@ -138,30 +141,21 @@ class Lease:
         self._has_ended = True
         # A cancelled attempt must not wait long for a node that is silent.
         caller = self._caller if self._end is not None else self._caller.within(_SHORTEST_LIMIT_SECONDS)
-        was_found = False
 
-        def remove() -> Steps[None]:
-            # A delete whose answer was lost leaves no trace, so the result depends on the read before it.
-            nonlocal was_found
-            while self._claimant == os.getpid() and (etag := (yield from self._own_etag(caller))):
-                was_found = True
-                with suppress(PreconditionFailedError):
-                    yield from delete(caller, self._bucket, self._key, if_match=etag)
-                    return
+        def remove(etag: str) -> Steps[bool]:
+            yield from delete(caller, self._bucket, self._key, if_match=etag)
+            return True
 
         try:
-            yield from _retrying(remove)
-            was_held &= was_found
+            if self._claimant == os.getpid():
+                was_held &= yield from _retrying(lambda: self._while_own(caller, remove))
         except AnnealError as error:
             _log.warning("The lock %r may stay taken until its lease ends: %s", self._key, error.detail)
         return was_held
 
     def _renew_once(self, caller: Caller) -> Steps[None]:
-        while self.is_held and (etag := (yield from self._own_etag(caller))):
-            with suppress(PreconditionFailedError):
-                if (yield from self._extend(caller, etag)):
-                    return
-        self._has_ended = True
+        if not (self.is_held and (yield from self._while_own(caller, partial(self._extend, caller)))):
+            self._has_ended = True
 
     def _extend(self, caller: Caller, etag: str) -> Steps[bool]:
         """Gives the key the whole lease. Returns False if the key is gone."""
@@ -175,16 +169,22 @@ class Lease:
         # The token is the revision of the first renewal, which has taken the lock.
         if self._end is None and written.revision is not None:
             self.token = written.revision
+        self._etag = written.etag
         self._end = end
         return True
 
-    def _own_etag(self, caller: Caller) -> Steps[str | None]:
-        """Reads the ETag, which a write with a lost answer may have changed.
-
-        Returns None if the key no longer belongs to this lease.
-        """
-        read = yield from get(caller, self._bucket, self._key)
-        return read.etag if isinstance(read, Value) and read.meta.get("lease") == self._id else None
+    def _while_own(self, caller: Caller, write: Callable[[str], Steps[bool]]) -> Steps[bool]:
+        """Writes the key if it still belongs to this lease. Returns whether it has done so."""
+        etag = self._etag
+        while True:
+            with suppress(PreconditionFailedError):
+                if etag is not None and (yield from write(etag)):
+                    return True
+            # The key has changed or is gone. The change may be an own write whose outcome has stayed unknown.
+            read = yield from get(caller, self._bucket, self._key)
+            if not isinstance(read, Value) or read.meta.get("lease") != self._id:
+                return False
+            etag = read.etag
 
     def _lost(self) -> LockLostError:
         return LockLostError("lock_lost", f"the lease of the lock {self._key!r} has ended")
