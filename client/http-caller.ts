@@ -249,9 +249,11 @@ export class HttpCaller {
     const leftMs = callDeadlineMs - performance.now()
     const mayTryAnother = isSafeToRetry(call) && !route.isAtLastNode
     const timeoutMs = mayTryAnother ? attemptTimeoutMs(leftMs, call) : leftMs
-    // A write with a key goes round the nodes, so it may also leave the last one.
+    // A silent node may only be paused. A write with a key can come back to it, but another call needs a better node.
     const hasKey = call.idempotency === 'first attempt' || call.idempotency === 'repeat'
-    const mayLeaveSilentNode = hasKey ? route.hasOtherNode : mayTryAnother
+    const mayLeaveSilentNode = hasKey
+      ? route.hasOtherNode
+      : mayTryAnother && route.hasUsableNodeLeft
     // The calls of a batch share a time limit, which only first attempts have in common.
     const batcher = call.key !== undefined && route.isFirstAttempt ? this.#batcher : null
     // The node then refuses `ifNoneMatch` in a bucket where several claims could win, also within a batch.
@@ -370,6 +372,11 @@ class Route {
 
   get isAtLastNode(): boolean {
     return this.#findUntried() === undefined
+  }
+
+  get hasUsableNodeLeft(): boolean {
+    const next = this.#findUntried()
+    return next !== undefined && !this.#table.isAvoided(next)
   }
 
   get hasOtherNode(): boolean {

@@ -152,6 +152,16 @@ const scenarios: Record<string, (ask: Ask, cluster: FakeCluster, t: TestContext)
       cluster.health['eu2'] = 'busy'
       assert.equal(await listingNode(ask), 'eu2')
       assert.deepEqual(cluster.asked, ['eu1', 'eu2', 'eu2'])
+    },
+
+    async 'does not leave a silent node for one that has failed'(ask, cluster, t) {
+      const pausing = await startFakeNode(t, (_, response) => {
+        void setTimeout(2500).then(() => sendValue(response, 'late', 'c1'))
+      })
+      cluster.health['eu1'] = 'down'
+      await ask('connect', [...cluster.urlsOf('eu1'), pausing.url], { token })
+      for (let calls = 0; calls < 2; calls++)
+        assert.equal((await ask('get', ['b', 'k'])).value, 'late')
     }
   }
 

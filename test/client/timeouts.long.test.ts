@@ -8,7 +8,9 @@ import { failureOf } from './client-failure.ts'
 test('the client waits long enough for a node to report its own timeout', async (t) => {
   // The default time that a node waits for its replicas.
   const answer = (response: ServerResponse) => sendProblem(response, 504, 'timeout')
-  const slow = await startFakeNode(t, (_, response) => setTimeout(answer, 5100, response))
+  const slow = await startFakeNode(t, ({ url }, response) =>
+    url === '/livez' ? response.end() : setTimeout(answer, 5100, response)
+  )
   const client = new AnnealClient({ nodes: [slow.url, `http://${deadAddress}`] })
   assert.equal((await failureOf(client.get('b', 'k'))).code, 'timeout')
 })

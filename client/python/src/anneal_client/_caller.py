@@ -158,6 +158,10 @@ class _Route:
         return not self._untried()
 
     @property
+    def has_usable_node_left(self) -> bool:
+        return not all(map(self._table.is_avoided, self._untried()))
+
+    @property
     def has_other_node(self) -> bool:
         return len(self._tried) > 1 or not self.is_at_last_node
 
@@ -323,8 +327,10 @@ class Caller:
         is_safe_to_resend = not call.is_write or call.attempt == "repeat"
         may_try_another = is_safe_to_resend and not route.is_at_last_node
         seconds = _attempt_seconds(call, left) if may_try_another else left
-        # A write with a key goes round the nodes, so it may also leave the last one.
-        may_leave_silent_node = route.has_other_node if call.attempt else may_try_another
+        # A silent node may only be paused. A write with a key can come back to it, but a read cannot.
+        may_leave_silent_node = (
+            route.has_other_node if call.attempt else may_try_another and route.has_usable_node_left
+        )
         is_silent = self._silence.watch(node) if may_leave_silent_node else None
         is_last_resort = self._table.is_avoided(node)
         url = node + call.path
