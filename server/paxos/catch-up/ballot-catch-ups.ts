@@ -48,7 +48,11 @@ interface BegunCatchUp {
 const trustAfterMs = 5000
 /** A session locks its partitions on both nodes, and none of them counts before it has ended. */
 const partitionsPerSession = 64
-/** The takeovers that follow a failure share their sessions. */
+/**
+ * No request waits for a ballot to be settled, and a failure leaves a third of them unsettled. If that is all that is open, the
+ * steps are this far apart, so that the takeovers in between share one, and each starts one small session with each peer.
+ */
+const settling = { stepMs: 300, partitionsPerSession: 16 }
 const wakeDelayMs = 10
 const urgentPollMs = 100
 const retry = { minMs: 100, maxMs: 2000 }
@@ -64,6 +68,10 @@ export class BallotCatchUps implements CatchUpGoals {
   readonly #options: BallotCatchUpsOptions
   readonly #startedMs: number
   readonly #paces = new Map<string, ExchangePace>()
+  /** The peers with which a session has begun to settle ballots since the last step. */
+  readonly #settledWith = new Set<string>()
+  /** Monotonic. */
+  #steppedMs = -Infinity
   #ring: Ring | null = null
   /** The partitions that this node holds in that ring. */
   #partitions = new Map<number, PartitionCatchUp>()
@@ -146,8 +154,10 @@ export class BallotCatchUps implements CatchUpGoals {
     const { votes = [], others = [] } = Object.groupBy(this.#open, ({ attempt }) =>
       attempt?.goal === 'vote' ? 'votes' : 'others'
     )
-    const wanted = [...votes, ...others].flatMap(({ partition, sources }) =>
-      sources.map((peer) => ({ peer, partition }))
+    const wanted = [...votes, ...others].flatMap(({ partition, sources, isSettling }) =>
+      sources
+        .filter((peer) => !isSettling || !this.#settledWith.has(peer))
+        .map((peer) => ({ peer, partition }))
     )
     return Array.from(
       Map.groupBy(wanted, ({ peer }) => peer),
@@ -160,6 +170,7 @@ export class BallotCatchUps implements CatchUpGoals {
 
   begin(peer: string, free: readonly number[]): PlannedCatchUp {
     const begun: BegunCatchUp[] = []
+    let settled = 0
     // Partitions whose sessions keep failing must not starve the others.
     const sessionsOf = (partition: number) =>
       this.#partitions.get(partition)?.attempt?.sessions ?? 0
@@ -168,11 +179,13 @@ export class BallotCatchUps implements CatchUpGoals {
       const attempt = catchUp?.attempt
       const theirs = attempt?.heard.get(peer)
       if (attempt?.session !== null || theirs === undefined || catchUp?.maySkip(theirs)) continue
+      if (catchUp?.isSettling && ++settled > settling.partitionsPerSession) continue
       attempt.session = { peer, theirs }
       attempt.sessions++
       begun.push({ partition, attempt, session: attempt.session })
       if (begun.length === partitionsPerSession) break
     }
+    if (settled > 0) this.#settledWith.add(peer)
     if (begun.length === 0) this.#wake()
     return {
       partitions: begun.map(({ partition }) => partition),
@@ -201,7 +214,15 @@ export class BallotCatchUps implements CatchUpGoals {
   }
 
   #step(): void {
-    const { selfId, ballots, isAvailable, pollMs, onQueued } = this.#options
+    const { selfId, ballots, clock, isAvailable, pollMs, onQueued } = this.#options
+    const restMs = this.#steppedMs + settling.stepMs - clock.monotonic()
+    const isUrgent = this.#options.ring().phase !== 'settled' || this.abstentions.length > 0
+    if (restMs > 0 && !isUrgent) {
+      this.#state = 'waiting'
+      return this.#stepIn(restMs)
+    }
+    this.#steppedMs = clock.monotonic()
+    this.#settledWith.clear()
     const { hasWaited } = this
     for (const one of this.#followRing().values()) one.step(hasWaited)
     const open = this.#open

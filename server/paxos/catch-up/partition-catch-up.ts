@@ -74,6 +74,11 @@ export class PartitionCatchUp {
     return attempt !== null && attempt.name === this.#nameOf(this.#goal) ? attempt : null
   }
 
+  /** Whether the attempt in progress only settles a ballot (rule 8). */
+  get isSettling(): boolean {
+    return this.#attempt?.goal === 'term' || this.#attempt?.goal === 'adopt'
+  }
+
   /** The peers with which a session would help now. */
   get sources(): string[] {
     const { attempt } = this
