@@ -13,12 +13,13 @@ import { describeSlowness, type OwnSymptom, type Slowness, slownessIn } from './
  * The states of a node, from the best choice for a request to the worst.
  *
  * - `full`: its disk has no room for values.
+ * - `starting`: it has restarted, and catches up before it votes. It also compiles its code, and so answers slowly.
  * - `stopping`: it drains, and may close its links before it has answered.
  * - `slow`: it has said so itself, or has answered far later than the other replicas. See `Slowness`.
  * - `silent`: it has not answered a ping, and has sent nothing else. It is probably frozen or cut off.
  * - `down`: its links are closed, or it has been silent for several heartbeats.
  */
-const states = ['healthy', 'full', 'stopping', 'slow', 'silent', 'down'] as const
+const states = ['healthy', 'full', 'starting', 'stopping', 'slow', 'silent', 'down'] as const
 
 export type HealthState = (typeof states)[number]
 
@@ -78,6 +79,8 @@ export class Health {
   #slow: ReadonlySet<string> = new Set()
   /** By peer: the functions that end a `whileWithinReach`. */
   readonly #waiters = new Map<string, Set<() => void>>()
+  /** Null once the node is no longer `starting`. */
+  #isReady: (() => boolean) | null = () => false
   #isStopping = false
   #startedMs = 0
   #timer: TimerHandle | null = null
@@ -93,7 +96,9 @@ export class Health {
     this.#diagnosis = new SelfDiagnosis(parts.disk)
   }
 
-  start(): void {
+  /** Begins the checks. The node is `starting` until `isReady` is true, which must be no later than for `/readyz`. */
+  start(isReady: () => boolean): void {
+    this.#isReady = isReady
     this.#startedMs = this.#parts.clock.monotonic()
     this.#check()
   }
@@ -120,6 +125,7 @@ export class Health {
     if (this.#silent.has(id)) return 'silent'
     if (this.slownessOf(id) !== null) return 'slow'
     if (isSelf ? this.#isStopping : remote?.pong?.stopping) return 'stopping'
+    if (isSelf ? this.#isReady !== null : (remote?.speed?.starting ?? true)) return 'starting'
     return this.accepts(id, 'value') ? 'healthy' : 'full'
   }
 
@@ -164,7 +170,8 @@ export class Health {
       pausesMs: wholeMs(this.#diagnosis.usualMs('pauses', peers, nowMs)),
       symptom: slowness?.symptom ?? '',
       symptomMs: wholeMs(slowness?.ms ?? 0),
-      suspicion: this.#suspicion?.symptom ?? ''
+      suspicion: this.#suspicion?.symptom ?? '',
+      starting: this.#isReady !== null
     }
   }
 
@@ -225,12 +232,19 @@ export class Health {
     this.#diagnosis.addDelay(delayMs, nowMs)
     if (this.#dueMs === null || delayMs > checkMs) this.#listeningSinceMs = nowMs
     const compared = this.#comparedPeers()
+    this.#endStart()
     this.#judgeSelf(compared, nowMs)
     this.#judgePeers(compared, nowMs)
     this.#reportChanges()
-    const isBusy = this.#suspicion !== null || !peers.isIdle
+    const isBusy = this.#isReady !== null || this.#suspicion !== null || !peers.isIdle
     this.#dueMs = isBusy ? nowMs + checkMs : null
     this.#timer = peers.polls.set(() => this.#check(), isBusy ? checkMs : idleCheckMs)
+  }
+
+  #endStart(): void {
+    if (this.#isReady === null || !this.#isReady()) return
+    this.#isReady = null
+    this.#parts.peers.alertAll()
   }
 
   #judgeSelf(compared: readonly ComparedPeer[], nowMs: number): void {

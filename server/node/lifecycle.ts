@@ -91,6 +91,11 @@ export class Lifecycle {
     )
   }
 
+  /** Whether the check `votes` of `readiness` passes. It does in a cluster without consistent buckets. */
+  get hasVotes(): boolean {
+    return this.#voteChecks().every(({ ok }) => ok)
+  }
+
   /** Why `servesData` is false; empty if it is true. */
   get unreadiness(): string {
     const failed = this.#dataChecks().filter(({ ok }) => !ok)

@@ -31,6 +31,8 @@ export interface VoteRequest {
 const reachMs = 1000
 /** If a majority has answered within this time, the replica that takes `reachMs` is slow, and not the whole cluster. */
 const promptMs = reachMs / 4
+/** A replica that is starting was down a moment ago. A read that has its majority waits only this much longer for it. */
+const startingMs = 30
 const resend = { minMs: 20, maxMs: 200 }
 
 /** Sends a request, and resends it unchanged, until a majority has granted it. Resolves with null if it ends without a majority. */
@@ -169,10 +171,13 @@ class VoteGathering {
   #waitsForRows(): boolean {
     const { clock, health, peers } = this.#context
     const { sinceMs } = this.#unheard
-    const awaited = [...this.#unheard.peers].filter(health.isWithinReach)
-    if (awaited.length === 0) return false
     const nowMs = clock.monotonic()
     this.#wonAtMs ??= nowMs
+    const waitsForStarting = nowMs < this.#wonAtMs + startingMs
+    const awaited = [...this.#unheard.peers].filter(
+      (id) => health.isWithinReach(id) && (waitsForStarting || health.stateOf(id) !== 'starting')
+    )
+    if (awaited.length === 0) return false
     if (nowMs < sinceMs + reachMs) return true
     if (this.#wonAtMs - sinceMs > promptMs || peers.wasPausedSince(sinceMs)) return false
     for (const id of awaited) {

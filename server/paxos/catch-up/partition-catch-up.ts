@@ -22,6 +22,8 @@ export interface PartitionCatchUpOptions {
   readonly standings: Pick<Standings, 'may'>
   /** Whether the node is this one, or a peer that is up and not stopping. */
   readonly isAvailable: (id: string) => boolean
+  /** Whether the node is `starting`. Its own catch-ups come before the ballots are settled. */
+  readonly isStarting: (id: string) => boolean
   /** See `Health.isWithinReach`. A slow replica is still a source, but this one does not wait for it. */
   readonly isWithinReach: (id: string) => boolean
   readonly declaredDead: () => ReadonlySet<string>
@@ -183,15 +185,15 @@ export class PartitionCatchUp {
 
   /** Null if no catch-up would help now. */
   get #goal(): BallotGoal | null {
-    const { ballots, terms, isAvailable } = this.#options
+    const { ballots, terms, isAvailable, isStarting } = this.#options
     const { partition } = this
     const votes = ballots.votes(partition)
     // Without a consistent bucket, a membership change does not depend on votes.
     if (this.#awaitsCompletion && (votes || !ballots.isInUse)) return 'complete'
     if (!votes) return 'vote'
     if (!ballots.isInUse || ballots.isSettled(partition)) return null
-    if (this.#ring.phase !== 'settled' || !this.#ring.replicas(partition).every(isAvailable))
-      return null
+    const isFit = (id: string) => isAvailable(id) && !isStarting(id)
+    if (this.#ring.phase !== 'settled' || !this.#ring.replicas(partition).every(isFit)) return null
     if (terms.activeIn(partition) !== null) return 'term'
     // An exchange would bring the new ballot to the peers before its `prepare`, which they would then refuse.
     return terms.proposes(partition) ? null : 'adopt'

@@ -90,6 +90,29 @@ export const sickNodeScripts = {
     }
   },
 
+  'a replica that is starting delays no command, and is awaited again once it is ready': {
+    async play(s) {
+      s.connect('ABC')
+      await s.run('A', 'put')
+      const stateOfC = () => s.node('A').health.stateOf(s.id('C'))
+      const appendPromptly = () =>
+        s.cluster.sim.settle(s.k.run(s.node('A'), { kind: 'append', timeoutMs: 200 }))
+      s.hold((from, to, kind) =>
+        to === 'C' ? kind === 'readAccepted' : from === 'C' && kind === 'askBallots'
+      )
+      await s.restart('C')
+      await s.wait(1000)
+      assert.equal(stateOfC(), 'starting')
+      assert.equal(await appendPromptly(), null)
+      s.release()
+      await s.cluster.until('C votes', () => s.votes('C'))
+      await s.wait(300)
+      assert.equal(stateOfC(), 'healthy')
+      s.hold((_from, to, kind) => to === 'C' && kind === 'readAccepted')
+      assert.notEqual(await appendPromptly(), null)
+    }
+  },
+
   'a slow node stays passed over while it is idle, and is forgiven ten seconds after its cure': {
     async play(s) {
       s.connect('ABC')

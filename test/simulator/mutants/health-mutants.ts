@@ -21,10 +21,30 @@ export const healthMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/paxos/gather-votes.ts',
-        find: '.filter(health.isWithinReach)',
-        replace: '.filter((id) => peers.isUp(id))'
+        find: 'health.isWithinReach(id)',
+        replace: 'peers.isUp(id)'
       }
     ]
+  },
+  {
+    name: 'starting-replica-awaited',
+    rule: 'Rule 2: a round waits only briefly for a replica that is not ready yet.',
+    caughtBy: ['script'],
+    script: 'a replica that is starting delays no command, and is awaited again once it is ready',
+    edits: [
+      {
+        file: 'server/paxos/gather-votes.ts',
+        find: 'const startingMs = 30',
+        replace: 'const startingMs = 1000'
+      }
+    ]
+  },
+  {
+    name: 'ready-replica-passed-over',
+    rule: 'Rule 2: a replica is no longer starting once it is ready.',
+    caughtBy: ['script'],
+    script: 'a replica that is starting delays no command, and is awaited again once it is ready',
+    edits: [{ file: health, find: '!this.#isReady()', replace: 'true' }]
   },
   {
     name: 'lost-command-not-repeated',

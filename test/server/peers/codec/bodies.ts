@@ -230,6 +230,7 @@ const heartbeat = {
       pausesMs: uint32,
       symptom: text,
       suspicion: text,
+      starting: bool,
       symptomMs: uint32
     },
     plain
