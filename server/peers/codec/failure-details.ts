@@ -19,6 +19,7 @@ const schemas = {
   parameter: name,
   siblings: count,
   siblingsMax: count,
+  clusterTimeMs: count,
   stored: anyBoolean,
   applied: Type.Union([Type.Literal(false), Type.Literal('unknown')])
 }
