@@ -38,7 +38,7 @@ export interface AdmissionApi {
   wasPaused(): boolean
   /** Whether the process was paused after the given monotonic time. */
   wasPausedSince(sinceMs: number): boolean
-  /** How long the process has stood still since the given monotonic time, which must be recent. */
+  /** How long the process has been stalled since the given monotonic time, which must be recent. */
   stalledMsSince(sinceMs: number): number
   /** Whether the peers have confirmed the cluster's time since this node last doubted it. */
   knowsTime(): boolean

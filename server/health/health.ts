@@ -198,7 +198,7 @@ export class Health {
     })
   }
 
-  /** How long this process has stood still since a recent monotonic time. It includes a stall that no check has seen yet. */
+  /** How long this process has been stalled since a recent monotonic time. It includes a stall that no check has seen yet. */
   stalledMsSince(sinceMs: number): number {
     const overdueMs = this.#parts.clock.monotonic() - (this.#dueMs ?? Infinity)
     return this.#diagnosis.stalledMsSince(sinceMs) + (overdueMs > checkMs ? overdueMs : 0)

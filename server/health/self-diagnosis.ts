@@ -103,7 +103,7 @@ export class SelfDiagnosis {
     this.#delays = [...this.#delaysWithin(stallsWithinMs, nowMs), { ms, atMs: nowMs }]
   }
 
-  /** How long the event loop has stood still in the stalls that have ended after `sinceMs`. */
+  /** How long the event loop has been blocked in the stalls that have ended after `sinceMs`. */
   stalledMsSince(sinceMs: number): number {
     const stalls = this.#delays.filter(({ ms, atMs }) => atMs > sinceMs && ms >= stallMsMin)
     return sumOf(stalls, ({ ms }) => ms)

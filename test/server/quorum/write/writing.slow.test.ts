@@ -178,8 +178,11 @@ describe('a write forwarded right after two nodes connect', () => {
       const [first = assert.fail()] = replicas
       const other = cluster.nodes.find((node) => !replicas.includes(node)) ?? assert.fail()
       await cluster.settle(other.stop())
+      // All links come up at once, because a replica that has answered a ping would be preferred.
+      for (const { id } of replicas)
+        cluster.network.setLatency(other.id, id, { minMs: 20, maxMs: 20 })
       void other.start()
-      const hasReached = () => other.node?.peers.isUp(first.id) === true
+      const hasReached = () => replicas.every(({ id }) => other.node?.peers.isUp(id))
       assert.ok(await cluster.time.runUntil(hasReached, 60_000))
       if (how === 'is paused') first.pause()
       else cluster.network.setLatency(other.id, first.id, { minMs: 2500, maxMs: 2500 })
