@@ -7,7 +7,7 @@ import { decodeObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { incarnationLength, makeActor } from '../../storage/versions/version-vector.ts'
 import { versionOf } from '../paxos/apply-commands.ts'
-import { type Command, type CommandReply, notApplied } from '../paxos/command.ts'
+import { type Command, type CommandReply, findReceipt, notApplied } from '../paxos/command.ts'
 import type { CommandRouter } from '../paxos/command-router.ts'
 import { reservedRead, withheldBytesOf } from '../paxos/reserved-read.ts'
 import { outOfMemory, transferMs } from '../process/request-memory.ts'
@@ -108,12 +108,9 @@ export class ConsistentKeys implements KeyService {
   async touch(bucket: string, key: ObjectKey, request: Started<TouchRequest>): Promise<WriteReply> {
     const ttlMs = this.#ttlMs(bucket, request)
     // A forgotten parameter must not make a lock or a session permanent.
-    if (ttlMs === 0 && request.ttlSeconds === undefined) {
-      const message =
-        'the bucket has no default ttl, so a touch needs one: give the seconds, or 0 for never'
-      throw new AnnealError('bad_parameter', message, { parameter: 'ttl', applied: false })
-    }
-    const reply = await this.#write(key, touchCommand(ttlMs, request.conditions), request)
+    const refusal = ttlMs === 0 && request.ttlSeconds === undefined ? missingTtl() : undefined
+    const command = touchCommand(ttlMs, request.conditions)
+    const reply = await this.#write(key, command, { ...request, refusal })
     checkApplied(reply)
     return writeReplyOf(reply)
   }
@@ -171,12 +168,17 @@ export class ConsistentKeys implements KeyService {
     } catch (thrown) {
       throw notApplied(thrown)
     }
-    const { idempotencyKey } = request
+    const { idempotencyKey, refusal } = request
     const identity = idempotencyKey && {
       ...idempotencyKey,
       fingerprint: fingerprintOf(change.name, request)
     }
-    return this.#commands.run(key, { change, argument, identity }, request)
+    if (refusal === undefined)
+      return this.#commands.run(key, { change, argument, identity }, request)
+    if (identity?.isFirstAttempt !== false) throw refusal
+    const reply = await this.#commands.run(key, { ...findReceipt, identity }, request)
+    if (!reply.hasReceipt) throw refusal
+    return reply
   }
 
   /** Returns the TTL of the request, or else that of the bucket. 0 means that the value never expires. */
@@ -184,6 +186,12 @@ export class ConsistentKeys implements KeyService {
     const ttlSeconds = request.ttlSeconds ?? this.#context.cluster.propertiesOf(bucket).ttlSeconds
     return Math.ceil(1000 * (ttlSeconds ?? 0))
   }
+}
+
+function missingTtl(): AnnealError {
+  const message =
+    'the bucket has no default ttl, so a touch needs one: give the seconds, or 0 for never'
+  return new AnnealError('bad_parameter', message, { parameter: 'ttl', applied: false })
 }
 
 /** A checksum of what the client has asked for. The command itself would not do, because it has the bucket's TTL, which may change. */

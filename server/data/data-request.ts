@@ -1,6 +1,7 @@
 /** The requests and results of `DataService`, which are the same for all types of bucket. */
 
 import { toHex } from '../../core/bytes.ts'
+import type { AnnealError } from '../../core/errors.ts'
 import type { QuorumSpec } from '../../ring/replication.ts'
 import type { PatchOperation } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -40,6 +41,8 @@ export type IdempotencyKey = Omit<CommandIdentity, 'fingerprint'>
 export interface WriteRequest extends RequestOptions {
   /** Makes a put, a delete, an increment or a touch in a consistent bucket safe to repeat. Elsewhere only a first attempt may have one. */
   readonly idempotencyKey?: IdempotencyKey | undefined
+  /** The write must not run, and fails with this error, unless an earlier attempt with its `idempotencyKey` has left a receipt. */
+  readonly refusal?: AnnealError | undefined
   /**
    * In a consistent bucket, the check and the write are one step. In any other, the conditions exclude no other writer:
    * they are checked against a quorum read, which shares its timeout with the write.

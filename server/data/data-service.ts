@@ -1,9 +1,10 @@
 import { ownBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { keyBytes, keyText } from '../../core/key-text.ts'
-import { keyBytesCeiling } from '../../core/limits.ts'
+import { clockSkewMsMax, keyBytesCeiling } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
 import { getOrCreate } from '../../core/maps.ts'
+import { pause } from '../../core/waiting.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import { isRemoval } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -29,7 +30,6 @@ import { notStored } from '../quorum/write/write-errors.ts'
 import type { BucketTransitions } from './bucket-transitions.ts'
 import type { ConsistentKeys } from './consistent-keys.ts'
 import type {
-  IdempotencyKey,
   IncrementReply,
   IncrementRequest,
   KeyService,
@@ -109,8 +109,8 @@ export class DataService {
       checkValueSize(request, this.#context.config.limits)
       checkContentType(request.contentType)
       const grows: Grows = (view) => putGrows(request, typeOf(key), view)
-      return this.#withinQuota(bucket, key, request, grows, () =>
-        this.#serviceOf(key).put(bucket, key, request)
+      return this.#withinQuota(bucket, key, request, grows, (checked) =>
+        this.#serviceOf(key).put(bucket, key, checked)
       )
     })
   }
@@ -146,8 +146,8 @@ export class DataService {
   increment(bucket: string, name: string, options: IncrementRequest): Promise<IncrementReply> {
     const request = this.timed(options)
     return this.#write('consistent', bucket, name, request, (key) =>
-      this.#withinQuota(bucket, key, request, alwaysGrows, () =>
-        this.#services.consistent.increment(bucket, key, request)
+      this.#withinQuota(bucket, key, request, alwaysGrows, (checked) =>
+        this.#services.consistent.increment(bucket, key, checked)
       )
     )
   }
@@ -305,26 +305,28 @@ export class DataService {
   }
 
   /**
-   * Runs a write, unless it adds to a bucket that has reached a quota. Only in such a bucket is the key read first.
+   * Runs a write, unless it adds to a bucket that has reached a quota. Only in such a bucket is the key read first. A repeat
+   * goes on with its refusal, because its first attempt may be the write that has filled the bucket.
    */
-  #withinQuota<T>(
+  #withinQuota<Request extends Started<WriteRequest>, T>(
     bucket: string,
     key: ObjectKey,
-    request: Started<WriteRequest>,
+    request: Request,
     grows: Grows,
-    write: () => Promise<T>
+    write: (checked: Request) => Promise<T>
   ): Promise<T> {
     const reached = this.#quotas.reached(bucket, request)
-    if (reached === null) return write()
-    const checked = reached.then(async (quota) => {
-      if (quota === undefined) return
+    if (reached === null) return write(request)
+    return reached.then(async (quota) => {
+      if (quota === undefined) return write(request)
       const view = await this.#readWithoutContext(bucket, key, request).catch((thrown: unknown) => {
         throw notStored(notApplied(thrown))
       })
-      if (view.state !== 'found' || (quota === 'maxBytes' && grows(view)))
-        throw quotaExceeded(`bucket ${JSON.stringify(bucket)}`, quota)
+      if (view.state === 'found' && !(quota === 'maxBytes' && grows(view))) return write(request)
+      const refusal = quotaExceeded(`bucket ${JSON.stringify(bucket)}`, quota)
+      if (request.idempotencyKey?.isFirstAttempt !== false) throw refusal
+      return write({ ...request, refusal })
     })
-    return checked.then(write)
   }
 
   /**
@@ -357,17 +359,22 @@ export class DataService {
           'and only a consistent bucket can honour an Idempotency-Key, so nothing was written: leave the key out, or use a bucket of that type'
         return this.#refuseType('idempotency_unsupported', bucket, key, request, reason)
       }
-      if (idempotencyKey !== undefined) this.#checkHorizon(bucket, idempotencyKey)
+      const horizonMs = this.#context.cluster.buckets.get(bucket)?.horizonMs ?? 0
+      if (idempotencyKey !== undefined && timeOfId(idempotencyKey.id) <= horizonMs)
+        return this.#refuseOldKey(bucket, horizonMs)
       return run(key)
     })
   }
 
-  /** Rule 6 of receipts: another attempt may have been applied in an earlier generation. Errors: `idempotency_key_expired`. */
-  #checkHorizon(bucket: string, { id }: IdempotencyKey): void {
-    const { cluster, clock } = this.#context
-    const horizonMs = cluster.buckets.get(bucket)?.horizonMs ?? 0
-    if (timeOfId(id) > horizonMs) return
-    const why = `is from before bucket ${JSON.stringify(bucket)} was dropped or got its type`
+  /**
+   * Rule 6 of receipts: another attempt may have been applied in an earlier generation. Right after a drop, the horizon lies in the
+   * future, so the refusal waits until a proposer accepts the time that it suggests. Errors: `idempotency_key_expired`.
+   */
+  async #refuseOldKey(bucket: string, horizonMs: number): Promise<never> {
+    const { clock, timers } = this.#context
+    const earlyMs = horizonMs - clockSkewMsMax / 2 - clock.now()
+    if (earlyMs > 0) await pause(timers, Math.min(earlyMs, 2 * clockSkewMsMax))
+    const why = `is from before bucket ${JSON.stringify(bucket)} was dropped or got its type, or from the half second after that`
     throw idExpired(why, Math.max(Math.floor(clock.now()), horizonMs + 1))
   }
 

@@ -116,7 +116,8 @@ class ChangingKey {
     const circumstances = { nowMs: this.#nowMs, key: this.#round.key.key, revision, modifiedMs }
     const { next, result = noBytes } = await change.apply(current, argument, circumstances)
     // Rule 2 of receipts: a repeat leaves a receipt even if it changes nothing, because the first attempt may still arrive.
-    const hasWritten = next !== undefined || identity?.isFirstAttempt === false
+    const isRepeat = identity?.isFirstAttempt === false && !change.isReadOnly
+    const hasWritten = next !== undefined || isRepeat
     if (hasWritten) checkWrite(this.#round, next ?? null)
     if (next !== undefined) this.#write(next)
     // A key without a row has no version that could carry the receipt.

@@ -19,6 +19,7 @@ import {
   type CommandOutcome,
   type CommandReply,
   commandIdBytes,
+  findReceipt,
   notApplied,
   outcomeUnknown,
   readVersion
@@ -71,7 +72,9 @@ export class CommandRouter {
   /** The commands of this node's clients whose outcome is unknown, since the node started. */
   unknownOutcomes = 0
   readonly #context: PaxosContext
-  readonly #functions = new Map([[readVersion.change.name, readVersion.change]])
+  readonly #functions = new Map(
+    [readVersion, findReceipt].map(({ change }) => [change.name, change])
+  )
 
   constructor(context: PaxosContext) {
     this.#context = context

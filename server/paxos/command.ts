@@ -108,6 +108,12 @@ export const readVersion: Command = {
   argument: noBytes
 }
 
+/** Changes nothing, and leaves no receipt. With the identity of another command, its reply is that command's receipt, if there is one. */
+export const findReceipt: Command = {
+  change: { name: 'receipt', isReadOnly: true, apply: () => ({}) },
+  argument: noBytes
+}
+
 /** Adds `applied: false` to an error. */
 export function notApplied(thrown: unknown): AnnealError {
   return withDetails(thrown, { applied: false })

@@ -16,7 +16,7 @@ export function idempotencyKeyOf(
   if (!uuidV7.test(uuid)) {
     throw badParameter(
       'Idempotency-Key',
-      'the Idempotency-Key must be a UUID of version 7, which begins with the present time, such as 019b7a3c-5e21-7d4f-8a10-3c9e6f1b2d47'
+      'the Idempotency-Key must be one UUID of version 7: tttttttt-tttt-7xxx-8xxx-xxxxxxxxxxxx, where t is the present Unix time in milliseconds and x is random, both in hexadecimal'
     )
   }
   return {

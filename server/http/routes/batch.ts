@@ -187,7 +187,7 @@ class BatchRun {
     if (operation.by !== undefined && op !== 'increment')
       throw badBody(`a ${op} takes no by: use an increment`)
     if (operation.idempotencyKey !== undefined && (op === 'get' || op === 'set')) {
-      const message = `a ${op} is safe to repeat, and takes no idempotencyKey: leave it out`
+      const message = `a ${op} takes no idempotencyKey, so it was not run: leave the key out`
       throw new AnnealError('idempotency_unsupported', message)
     }
     const hasConditions = ifMatch !== undefined || ifNoneMatch !== undefined

@@ -65,8 +65,14 @@ test('a key that is used for another request is refused', async () => {
 
 test('a key with a wrong time is refused with a time that works', async () => {
   for (const errorMs of [-120_000, 120_000]) {
-    const increment = (timeMs: number) =>
-      send(url, 'POST', `/kv/c/${errorMs}/increment`, { headers: keyAt(timeMs) })
+    const increment = (timeMs: number, node = url) =>
+      send(node, 'POST', `/kv/c/${errorMs}/increment`, { headers: keyAt(timeMs) })
+    for (const node of cluster.urls) {
+      const { clusterTimeMs } = jsonOf<{ clusterTimeMs: unknown }>(
+        await increment(Date.now() + errorMs, node)
+      )
+      assert.equal(typeof clusterTimeMs, 'number', node)
+    }
     const refusal = await increment(Date.now() + errorMs)
     expectProblem(refusal, 409, 'idempotency_key_expired')
     assert.equal(
@@ -96,6 +102,36 @@ test('a key is refused where it cannot be honoured, unless the request is a firs
     })
     expectProblem(answer, 400, 'bad_parameter')
   }
+})
+
+test('a repeat gets its receipt although the bucket would now refuse the write', async () => {
+  await sendJson(url, 'PUT', '/buckets/small', { type: 'consistent', ttl: 600 })
+  const [added, touched] = [keyAt(), keyAt()]
+  const increment = (headers: typeof added) =>
+    send(url, 'POST', '/kv/small/n/increment', { headers })
+  const touch = (headers: typeof added) => send(url, 'POST', '/kv/small/n/touch', { headers })
+  assert.equal((await increment(added)).text, '1')
+  assert.equal((await touch(touched)).status, 204)
+  await sendJson(url, 'PUT', '/buckets/small', { type: 'consistent', ttl: null, maxBytes: 1 })
+  assert.equal((await increment(added)).text, '1')
+  assert.equal((await touch(touched)).status, 204)
+  expectProblem(await increment(keyAt()), 507, 'quota_exceeded')
+  expectProblem(await touch(keyAt()), 400, 'bad_parameter')
+})
+
+test('right after a drop, a key is refused with a time that works', async () => {
+  await sendJson(url, 'PUT', '/buckets/dropped', { type: 'consistent' })
+  const increment = (timeMs: number) =>
+    send(url, 'POST', '/kv/dropped/n/increment', { headers: keyAt(timeMs) })
+  const beforeMs = Date.now()
+  await send(url, 'DELETE', '/buckets/dropped')
+  await sendJson(url, 'PUT', '/buckets/dropped', { type: 'consistent' })
+  const refusal = await increment(beforeMs)
+  expectProblem(refusal, 409, 'idempotency_key_expired')
+  assert.equal(
+    (await increment(jsonOf<{ clusterTimeMs: number }>(refusal).clusterTimeMs)).text,
+    '1'
+  )
 })
 
 test('an operation of a batch can be repeated as a single request', async () => {

@@ -34,7 +34,7 @@ export const receiptMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/paxos/apply-commands.ts',
-        find: '|| identity?.isFirstAttempt === false',
+        find: '|| isRepeat',
         replace: ''
       }
     ]
@@ -78,9 +78,7 @@ export const receiptMutants: readonly Mutant[] = [
     rule: 'Rule 6: an id from an earlier generation is refused.',
     caughtBy: ['script'],
     script: 'a command is not repeated in the next generation of its bucket',
-    edits: [
-      { file: 'server/data/data-service.ts', find: 'timeOfId(id) > horizonMs', replace: 'true' }
-    ]
+    edits: [{ file: 'server/data/data-service.ts', find: '.id) <= horizonMs', replace: '.id) < 0' }]
   },
   {
     name: 'horizon-without-margin',
