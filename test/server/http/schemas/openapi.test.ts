@@ -214,7 +214,7 @@ function requestOf(path: string, { parameters = [], requestBody }: Operation): f
 
 /** Whether only the server can generate this value: a context, an ETag or a cursor. */
 function isGivenOut(place: Parameter['in'], name: string): boolean {
-  return place === 'header' || ['cursor', 'after'].includes(name)
+  return place === 'header' ? name !== 'Idempotency-Key' : ['cursor', 'after'].includes(name)
 }
 
 function textOf(schema: Shape): fc.Arbitrary<string> {
