@@ -17,7 +17,7 @@ type Case = keyof typeof expected
 const cases = ['added', 'changed', 'deleted'] as const
 const roundsWhenReady = 20
 /** Hints are delivered slowly and in partition order, so these delay the ones under test. */
-const earlierHints = 30
+const earlierHints = 120
 const earlierValue = 'x'.repeat(4000)
 
 let cluster: ClusterProcess
