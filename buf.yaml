@@ -6,7 +6,7 @@ lint:
   use:
     - STANDARD
   except:
-    # The only service is one stream that carries the same message type in both directions.
+    # A response is named after what it says, and several methods may share it.
     - SERVICE_SUFFIX
     - RPC_REQUEST_RESPONSE_UNIQUE
     - RPC_REQUEST_STANDARD_NAME

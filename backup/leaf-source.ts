@@ -1,7 +1,7 @@
 import { assert } from '../core/assert.ts'
 import { ByteWriter, noBytes } from '../core/bytes.ts'
 import { AnnealError, checkInput, DecodeError } from '../core/errors.ts'
-import { leavesPerPartition, mebi, messageBytesMax, sliceRowsMax } from '../core/limits.ts'
+import { chunkedBytesMax, leavesPerPartition, mebi, sliceRowsMax } from '../core/limits.ts'
 import type { Clock, Timers } from '../core/ports.ts'
 import type { HintStore } from '../storage/hints/hint-store.ts'
 import { leafRangesOf } from '../storage/merkle/leaf-ranges.ts'
@@ -52,7 +52,7 @@ const responseBytes = mebi
 /** The part of a message that is kept free of rows, so that the whole message stays within its limit. */
 const messageMarginBytes = 8 * mebi
 /** The most bytes of rows in one response. */
-const leafBytesMax = messageBytesMax - messageMarginBytes
+const leafBytesMax = chunkedBytesMax - messageMarginBytes
 /** Starting a scan costs as much as skipping this many rows. */
 const rowsSkippedMax = 16
 /** A request that has waited this long for the budget is refused as overloaded, and its sender asks again. */

@@ -73,6 +73,31 @@ export class AnnealError extends Error {
   }
 }
 
+/** Why a peer has refused a request. `epoch` means that it has another ring. */
+export type FailureCode = ErrorCode | 'epoch'
+
+/**
+ * A call to a peer has failed. Either the peer has refused it, or the call was `lost` or has reached its `deadline`. In those
+ * two cases the peer may have executed it.
+ */
+export class CallError extends Error {
+  readonly code: FailureCode | 'lost' | 'deadline'
+  /** The details of the peer's error as JSON, or empty. */
+  readonly details: string
+
+  constructor(code: CallError['code'], message: string, details = '') {
+    super(message)
+    this.name = 'CallError'
+    this.code = code
+    this.details = details
+  }
+}
+
+/** Reads the code of a peer's failure. An unknown one counts as `internal`. */
+export function parseFailureCode(text: string): FailureCode {
+  return text === 'epoch' ? text : (errorCodes.find((code) => code === text) ?? 'internal')
+}
+
 /** Returns the error with further details. */
 export function withDetails(thrown: unknown, more: ErrorDetails): AnnealError {
   const { code, message, details, cause } = AnnealError.from(thrown)

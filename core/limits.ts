@@ -24,23 +24,24 @@ export const smallMessageBytesMax = 64 * kibi
 /** The most bytes that a node handles as one batch of rows, or accepts from a peer without a reservation. */
 export const batchBytesMax = 256 * kibi
 
-/** The most bytes of frames in one message of a link. A larger frame travels in pieces. */
-export const linkPayloadBytesMax = 64 * kibi
+/**
+ * The largest messages between peers, before compression. Two bytes can decode to an object of hundreds of bytes, so these
+ * limits are low. Large values are no part of a message: they follow it in chunks.
+ */
+export const messageBytesMax = {
+  handshake: 16 * kibi,
+  batch: 256 * kibi,
+  call: 8 * mebi
+} as const
 
-/** The largest message of a link, before and after compression. It also bounds what an unauthenticated peer can send. */
-export const linkMessageBytesMax = 128 * kibi
+/** The most requests or responses in one batch. */
+export const batchEntriesMax = 256
 
-/** The most frames in one message. An empty frame has two bytes, but takes far more memory once it is decoded. */
-export const batchFramesMax = 8192
-
-/** The most requests or responses in one frame. */
-export const frameEntriesMax = 256
-
-/** How long a frame may wait to be batched. Anti-entropy treats an older difference as a lost write. */
+/** How long a request may wait to be batched. Anti-entropy treats an older difference as a lost write. */
 export const lingerMsMax = 1000
 
-/** The largest request or response between peers, once its pieces are joined. */
-export const messageBytesMax = 256 * mebi
+/** The most bytes in the chunks that follow one message. */
+export const chunkedBytesMax = 256 * mebi
 
 /** The most unanswered requests on one link. The link refuses further ones as `overloaded`. */
 export const linkRequestsInFlightMax = 4096
@@ -163,11 +164,7 @@ assert(
 assert(inlineValueBytesMax < smallMessageBytesMax, 'inline values travel with the small messages')
 assert(smallMessageBytesMax <= batchBytesMax, 'a small message needs no reservation')
 assert(
-  linkPayloadBytesMax + 8 * batchFramesMax <= linkMessageBytesMax,
-  'a message of a link has room for the tag and the length of each frame'
+  valueBytesCeiling * largestValuesPerObject < chunkedBytesMax,
+  'a request holds the largest values that a key always has room for'
 )
-assert(
-  valueBytesCeiling * largestValuesPerObject < messageBytesMax,
-  'a message holds the largest values that a key always has room for'
-)
-assert(objectBytesMax * 3 < messageBytesMax, 'a message holds three merged objects')
+assert(objectBytesMax * 3 < chunkedBytesMax, 'a request holds three merged objects')

@@ -1,4 +1,5 @@
 /** The ports through which a node gets time, randomness and the network. The simulator substitutes its own. */
+import type { DescMethod } from '@bufbuild/protobuf'
 
 export interface Clock {
   /** Milliseconds since 1970; may jump in both directions. The parts of a node get the cluster's time here. */
@@ -40,42 +41,82 @@ export interface Log {
   error(fields: object, message: string): void
 }
 
-/** `small` carries latency-sensitive requests, `bulk` the transfers that would delay them. */
+/** `small` carries latency-sensitive requests, `bulk` the transfers that would delay them. Each has its own connection. */
 export type Channel = 'small' | 'bulk'
 
 /** What a dial waits for, in the order of its steps. */
 export type DialStep = 'the name server' | 'the TCP connection' | 'TLS' | 'the handshake'
 
-export interface ConnectionEvents {
-  /** The connection can carry messages. Called at most once, never before `dial` or the accepting callback returned. */
-  onOpen(): void
-  onMessage(message: Uint8Array): void
-  /** Called when backpressure ends, after `send` returned false. */
-  onDrain(): void
-  /** The dialed node was reached, but TLS failed because one side is misconfigured. `onClose` follows. */
-  onRefused?(detail: string): void
-  /** The dial has begun a step. Never called before `dial` returned. */
-  onStep?(step: DialStep): void
-  /** A step of the dial takes too long, or the name server has failed. The dial may still succeed. */
-  onStalled?(step: DialStep, reason: string): void
-  /** Called exactly once and last, even if the connection never opened. */
-  onClose(reason: string): void
+/** The progress of a dial. No event is reported before `dial` has returned. */
+export interface DialEvents {
+  onStep(step: DialStep): void
+  /** The name server is late or has failed. The dial may still succeed. */
+  onStalled(step: DialStep, reason: string): void
+  /** The dialed node was reached, but TLS failed because one side is misconfigured. The connection then closes. */
+  onRefused(detail: string): void
 }
 
-/** An ordered, bidirectional message stream. A close may lose any messages in transit. */
+/** A connection between two nodes. It carries the messages of their handshake first, and calls afterwards. */
 export interface Connection {
-  readonly channel: Channel
   /** The peer's address, for logs. */
   readonly remote: string
-  /** Queues a non-empty message. False means backpressure: wait for `onDrain`. Ignored after a close. */
-  send(message: Uint8Array): boolean
-  /** Marks the peer as authenticated. Its connection is no longer displaced by new ones, and may be idle. */
-  trust?(): void
+  /** Resolves with the reason when the connection has closed, even if it never opened. */
+  readonly closed: Promise<string>
+  /** Sends a message of the handshake. Resolves when it has left, or the connection has closed. */
+  send(message: Uint8Array): Promise<void>
+  /** Resolves with the next message of the handshake, or with null if the connection has closed. */
+  receive(): Promise<Uint8Array | null>
+  /** Ends all calls. Messages in transit may be lost. */
   close(reason: string): void
 }
 
-/** Returns the event handlers for an incoming connection. */
-export type AcceptConnection = (connection: Connection) => ConnectionEvents
+export interface OutgoingConnection extends Connection {
+  /** Ends the handshake. Only then may calls begin. */
+  startCalls(): void
+  /** Makes a unary call, and resolves with its response. Errors: CallError. */
+  call(method: DescMethod, request: Uint8Array, options: CallOptions): Promise<Uint8Array>
+  /** Begins a call of a streaming method. */
+  open(method: DescMethod, options: CallOptions): OutgoingStream
+}
+
+export interface IncomingConnection extends Connection {
+  /** Ends the handshake, and passes the peer's calls to the handler. Until then, the peer can call no method. */
+  serve(handler: CallHandler): void
+}
+
+export interface CallMetadata {
+  /** The caller's ring epoch. */
+  readonly epoch: string
+  /** The caller's span if the call is part of a sampled trace. Otherwise it is empty. */
+  readonly traceparent: string
+}
+
+export interface CallOptions extends CallMetadata {
+  /** Infinity for a call without a deadline. */
+  readonly timeoutMs: number
+}
+
+/** Answers the calls on one connection. A call ends when its promise settles, and fails if that rejects with a CallError. */
+export interface CallHandler {
+  answer(method: DescMethod, request: Uint8Array, metadata: CallMetadata): Promise<Uint8Array>
+  serve(method: DescMethod, stream: ByteStream, metadata: CallMetadata): Promise<void>
+}
+
+/** One side of a streaming call. Its messages arrive in order, and none is missing unless the call fails. */
+export interface ByteStream {
+  /** Resolves when the call is over, for whatever reason. Messages that have arrived can still be received. */
+  readonly ended: Promise<void>
+  /** Queues a message. Resolves when there is room for another, or when the call is over. */
+  send(message: Uint8Array): Promise<void>
+  /** Resolves with the next message, or with null after the last. A peer whose messages are not received must wait. Errors: CallError. */
+  receive(): Promise<Uint8Array | null>
+}
+
+export interface OutgoingStream extends ByteStream {
+  /** Tells the peer that no further message follows. */
+  finish(): void
+  cancel(): void
+}
 
 export interface Listener {
   /** The bound address, with the chosen port if 0 was requested. */
@@ -86,9 +127,9 @@ export interface Listener {
 
 export interface Transport {
   /** Rejects if the address cannot be bound. */
-  listen(address: string, acceptor: AcceptConnection): Promise<Listener>
-  /** Starts to connect and reports through `onOpen` or `onClose`. Never throws. */
-  dial(address: string, channel: Channel, events: ConnectionEvents): Connection
+  listen(address: string, accept: (connection: IncomingConnection) => void): Promise<Listener>
+  /** Starts to connect. It has no time limit of its own, and never throws. */
+  dial(address: string, channel: Channel, events: DialEvents): OutgoingConnection
   /** Records that the peer which advertises `address` has opened this connection. A dial may go there if the name server fails. */
   noteOrigin?(address: string, incoming: Connection): void
 }

@@ -7,7 +7,7 @@ import {
 } from '@bufbuild/protobuf'
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
 import { DecodeError, messageOf } from './errors.ts'
-import { increaseCount } from './maps.ts'
+import { mebi, messageBytesMax } from './limits.ts'
 
 /** The fields of a generated message as read-only data, without the library's bookkeeping. */
 export type Plain<T> = T extends Uint8Array | string | number | bigint | boolean | undefined
@@ -16,68 +16,57 @@ export type Plain<T> = T extends Uint8Array | string | number | bigint | boolean
     ? readonly Plain<Element>[]
     : { readonly [Name in keyof T as Exclude<Name, '$typeName' | '$unknown'>]: Plain<T[Name]> }
 
-/** The maximum number of values of a field, counted over a whole message. */
-export type FieldLimits = ReadonlyMap<DescField, number>
-
-const defaultFieldLimit = 2 ** 18
+/** The most memory that the decoded form of a message may take, apart from its strings. */
+const decodedBytesMax = 64 * mebi
+/** About what a submessage or a `bytes` field takes in the heap, and what any other value takes. */
+const objectBytes = 128
+const scalarBytes = 32
 
 /**
- * Decodes an untrusted message. Its `bytes` fields share memory with the input.
+ * Decodes a message without its unknown fields. Its `bytes` fields share memory with the input.
  *
- * Two bytes of input can decode to an object of hundreds of bytes, so a size limit alone does not bound memory. A first
- * pass therefore counts the values of each field without creating them.
+ * Two bytes can decode to an object of 128. The size of an ordinary message bounds that well enough. A few kinds of message must be
+ * far larger, such as the cluster's metadata, so the values of a large one are counted before they are created.
  *
- * Errors: DecodeError if the input is malformed or a field exceeds its limit.
+ * Errors: DecodeError.
  */
 export function decodeMessage<Schema extends DescMessage>(
   schema: Schema,
-  bytes: Uint8Array,
-  limits?: FieldLimits
+  bytes: Uint8Array
 ): MessageShape<Schema> {
-  const counts = new Map<DescField, number>()
   try {
-    visitValues(schema, new BinaryReader(bytes), bytes.length, (field) => {
-      const count = increaseCount(counts, field)
-      const limit = limits?.get(field) ?? defaultFieldLimit
-      if (count > limit) throw new Error(`${field.name} has more than ${limit} values`)
-    })
+    if (bytes.length > messageBytesMax.batch && decodedBytes(schema, bytes) > decodedBytesMax)
+      throw new Error('it has too many values')
     return fromBinary(schema, bytes, { readUnknownFields: false })
   } catch (thrown) {
     throw new DecodeError(`invalid ${schema.name} message: ${messageOf(thrown)}`)
   }
 }
 
-// `fromBinary` checks neither wire types nor nested lengths. Without those checks here, it could parse the input
-// differently and create values that were not counted.
-function visitValues(
-  schema: DescMessage,
-  reader: BinaryReader,
-  end: number,
-  visit: (field: DescField) => void
-): void {
-  while (reader.pos < end) {
+/**
+ * Estimates the memory of a decoded message. It insists on wire types and lengths, because `fromBinary` does not, and could read other
+ * values than those that were counted.
+ */
+function decodedBytes(schema: DescMessage, bytes: Uint8Array): number {
+  const reader = new BinaryReader(bytes)
+  let total = objectBytes
+  while (reader.pos < reader.len && total <= decodedBytesMax) {
     const [number, wireType] = reader.tag()
     const field = schema.fields.find((candidate) => candidate.number === number)
-    if (field === undefined) {
-      reader.skip(wireType, number)
-      continue
+    if (field === undefined) reader.skip(wireType, number)
+    else if (field.fieldKind === 'list' && field.packed && wireType === WireType.LengthDelimited) {
+      const list = new BinaryReader(reader.bytes())
+      for (const each = wireTypeOf(field); list.pos < list.len; list.skip(each))
+        total += scalarBytes
+    } else if (wireType !== wireTypeOf(field))
+      throw new Error(`${field.name} has wire type ${wireType}`)
+    else if (field.message !== undefined) total += decodedBytes(field.message, reader.bytes())
+    else {
+      reader.skip(wireType)
+      total += field.scalar === ScalarType.BYTES ? objectBytes : scalarBytes
     }
-    const valueType = wireTypeOf(field)
-    if (wireType === valueType) {
-      visit(field)
-      if (field.message === undefined) skipValue(reader, valueType)
-      else visitValues(field.message, reader, reader.uint32() + reader.pos, visit)
-    } else if (field.fieldKind === 'list' && wireType === WireType.LengthDelimited) {
-      const packed = new BinaryReader(reader.bytes())
-      for (; packed.pos < packed.len; skipValue(packed, valueType)) visit(field)
-    } else throw new Error(`${field.name} has wire type ${wireType}`)
   }
-  if (reader.pos !== end) throw new Error(`a field overruns ${schema.name}`)
-}
-
-function skipValue(reader: BinaryReader, wireType: WireType): void {
-  if (wireType === WireType.Varint) reader.uint32()
-  else reader.skip(wireType)
+  return total
 }
 
 function wireTypeOf({ message, scalar }: DescField): WireType {

@@ -3,7 +3,7 @@ import { asBuffer } from '../core/bytes.ts'
 import { DecodeError } from '../core/errors.ts'
 import { layoutsMax, membersMax, replicasMax } from '../core/limits.ts'
 import { idsOf } from '../core/lists.ts'
-import * as schema from '../proto/gen/anneal/peer/v1/membership_pb.ts'
+import * as schema from '../proto/gen/anneal/peer/v1/records_pb.ts'
 import { claimantOf } from './claim/claimant.ts'
 import {
   type ChangeStep,

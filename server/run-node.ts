@@ -4,7 +4,7 @@ import { setTimeout } from 'node:timers/promises'
 import type { Metric } from 'prom-client'
 import { AnnealError } from '../core/errors.ts'
 import { featureLevelProblem } from '../core/feature-level.ts'
-import { contextEntriesMax, linkMessageBytesMax, receiptWindowMs } from '../core/limits.ts'
+import { contextEntriesMax, receiptWindowMs } from '../core/limits.ts'
 import type { Log } from '../core/ports.ts'
 import { registerSecret } from '../core/redaction.ts'
 import { type ClusterKeys, deriveKeys } from '../core/secrets.ts'
@@ -60,7 +60,6 @@ const workingShare = 0.1
  * connection with the longest headers and a small body needs a third.
  */
 const budgetPerConnection = 128 * 1024
-const keepaliveMs = 3000
 const eventLinesPerMinute = 60
 /** The share of the drain time in which load balancers can notice that the node is not ready. */
 const noticeShare = 0.1
@@ -260,11 +259,7 @@ function portsOf(
     database: opened.database,
     isSalvaged: opened.isSalvaged,
     onFailure,
-    transport: createGrpcTransport({
-      messageBytesMax: linkMessageBytesMax,
-      keepaliveMs,
-      tls: parts.tls.peer
-    }),
+    transport: createGrpcTransport({ tls: parts.tls.peer }),
     machineClock: systemClock,
     boot: systemBoot(),
     timers: systemTimers,

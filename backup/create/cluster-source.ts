@@ -10,9 +10,9 @@ type Message<Kind, Fields> = { readonly kind: Kind } & Plain<Fields>
 
 /** A request from the node that writes a backup to a replica. backup.proto documents every field. */
 export type SourceRequest =
-  | Message<'sumLeaves', schema.SumLeaves>
-  | Message<'readLeaves', schema.ReadLeaves>
-  | Message<'listHints', schema.ListHints>
+  | Message<'sumLeaves', schema.SumLeavesRequest>
+  | Message<'readLeaves', schema.ReadLeavesRequest>
+  | Message<'listHints', schema.ListHintsRequest>
 
 export type LeavesRead = Message<'leavesRead', schema.LeavesRead>
 

@@ -1,6 +1,6 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { checkInput } from '../../core/errors.ts'
-import { messageBytesMax } from '../../core/limits.ts'
+import { chunkedBytesMax } from '../../core/limits.ts'
 import { leafBytes } from '../../storage/merkle/leaf-sums.ts'
 import { compress, decompress } from './compression.ts'
 
@@ -54,7 +54,7 @@ export async function blockOf(leaves: readonly Leaf[]): Promise<Block> {
 /** Decompresses a block and splits it into its leaves. Errors: DecodeError. */
 export async function leavesIn({ leaves, sums, frame }: Block): Promise<Leaf[]> {
   checkInput(rowCountOf({ leaves, sums }) <= blockRowsMax, 'a block has too many rows')
-  const reader = new ByteReader(await decompress(frame, messageBytesMax))
+  const reader = new ByteReader(await decompress(frame, chunkedBytesMax))
   const found = leaves.map((leaf, position) => {
     const rows: PackedRow[] = []
     for (let left = rowCountAt(sums, position); left > 0; left--) {

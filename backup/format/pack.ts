@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
 import { checkInput, DecodeError } from '../../core/errors.ts'
-import { leavesPerPartition, mebi, messageBytesMax } from '../../core/limits.ts'
+import { chunkedBytesMax, leavesPerPartition, mebi } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
 import { leafBytes } from '../../storage/merkle/leaf-sums.ts'
 import { type Archive, showNumber } from './archive.ts'
@@ -41,7 +41,7 @@ export interface PackFile {
 
 /** A pack's name consists of the number of the backup that it was written for, and a random part. */
 export const packNamePattern = /^(\d{6,12})-[0-9a-f]{24}$/
-export const packBytesMax = 2 * messageBytesMax
+export const packBytesMax = 2 * chunkedBytesMax
 const trailerBytes = 4
 /** A pack is closed when its index reaches one of these sizes. */
 const blocksMax = 2 ** 14

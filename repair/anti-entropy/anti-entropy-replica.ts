@@ -28,9 +28,10 @@ import type {
   PartitionSnapshot,
   RowSlice,
   RowToShip,
+  SessionScope,
   ShippedRow,
   SliceRequest
-} from './session-replica.ts'
+} from './session-ports.ts'
 
 export interface AntiEntropyReplicaOptions {
   readonly store: Store
@@ -51,11 +52,7 @@ export interface AntiEntropyReplicaOptions {
   readonly disk: { unlessFull(written: Promise<void>): Promise<void> }
   /** The minimum time for which tombstones are kept. */
   readonly graceMs: number
-  /**
-   * Shows only the consistent keys, for the catch-ups for votes. A replica therefore votes again long before it has the
-   * rows of its other buckets (docs/decisions/0097-votes-first.md).
-   */
-  readonly isForVotes: boolean
+  readonly scope: SessionScope
 }
 
 /** The local replica, as the initiator and the responder of a session use it. A rejected promise ends the session. */
@@ -73,8 +70,7 @@ export class AntiEntropyReplica {
   readonly partitionCount: number
   readonly graceMs: number
   readonly facts: SessionFacts
-  /** Whether it shows only consistent keys, which lie in too many short ranges to be streamed. */
-  readonly isForVotes: boolean
+  readonly scope: SessionScope
   readonly #options: AntiEntropyReplicaOptions
   /** The result of `Ballots.proofStampOf` when each partition was last opened. Its lock admits one session at a time. */
   readonly #proofStamps = new Map<number, string | null>()
@@ -86,7 +82,7 @@ export class AntiEntropyReplica {
     this.partitionCount = options.trees.partitions
     this.graceMs = options.graceMs
     this.facts = options.facts
-    this.isForVotes = options.isForVotes
+    this.scope = options.scope
   }
 
   /** Copies the trees. An entry is null if the tree is not loaded or the node does not replicate the partition. */
@@ -94,7 +90,9 @@ export class AntiEntropyReplica {
     const { standings, keeper, trees } = this.#options
     return partitions.map((partition) => {
       if (!standings.may('store', partition) || !keeper.isReady(partition)) return null
-      return this.isForVotes ? trees.consistentSnapshot(partition) : trees.snapshot(partition)
+      return this.scope === 'consistentKeys'
+        ? trees.consistentSnapshot(partition)
+        : trees.snapshot(partition)
     })
   }
 
@@ -114,7 +112,10 @@ export class AntiEntropyReplica {
       partition,
       leaf,
       // With eight partitions, the leaves of consistent keys have other rows too.
-      entries: this.isForVotes ? entries.filter(({ key }) => typeOf(key) === 'consistent') : entries
+      entries:
+        this.scope === 'consistentKeys'
+          ? entries.filter(({ key }) => typeOf(key) === 'consistent')
+          : entries
     }))
   }
 
@@ -144,8 +145,6 @@ export class AntiEntropyReplica {
     const rows: ShippedRow[] = []
     let bytes = 0
     let from = request.from ?? range.from
-    // The peer supplies the cursor, which must not reach into another partition.
-    if (compareBytes(from, range.from) < 0) from = range.from
     while (compareBytes(from, range.to) < 0) {
       // The next request would have to read any surplus again.
       const limit =

@@ -1,23 +1,49 @@
 // Converts between lists and the columns of anti_entropy.proto. The decoders throw DecodeError.
 
 import { asBuffer, equalBytes, latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
+import { checkInput } from '../../core/errors.ts'
 import { checksum64 } from '../../core/hash.ts'
 import { distinct, sum } from '../../core/lists.ts'
 import { ascending } from '../../core/order.ts'
-import type { DotLists, Rows } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import type {
+  DotLists,
+  LeavesResponse,
+  Page
+} from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
 import { leafRangesOf } from '../../storage/merkle/leaf-ranges.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
+import { stepsPerMs } from '../../storage/versions/timestamp.ts'
 import {
   counterMax,
   type Dot,
+  emptyVector,
   epochOf,
   incarnationLength,
   incarnationOf,
-  makeActor
+  makeActor,
+  type VersionVector
 } from '../../storage/versions/version-vector.ts'
-import { checkMessage } from './messages.ts'
-import type { ShippedRow } from './session-replica.ts'
+import type { ResponderStream, ShippedRow } from './session-ports.ts'
+
+/** The lengths of the digests in a message. */
+export const digestLengths = {
+  root: 8,
+  wholeRoot: 16,
+  node: 5,
+  key: 5,
+  keyPrefix: 3,
+  entry: 6,
+  wideEntry: 16
+} as const
+
+/** Well above the rows that fit the largest page. */
+const pageRowsMax = 32_768
+
+/** Checks a rule that the schema cannot express. Errors: DecodeError. */
+export function checkMessage(holds: boolean, violation: string): asserts holds {
+  checkInput(holds, `invalid anti-entropy message: ${violation}`)
+}
 
 /** Cuts a column into consecutive groups of the given lengths. */
 export function split<T>(column: readonly T[], lengths: readonly number[]): T[][] {
@@ -29,7 +55,7 @@ export function split<T>(column: readonly T[], lengths: readonly number[]): T[][
   })
 }
 
-export function trimEnd<T>(column: readonly T[], omitted: T): T[] {
+function trimEnd<T>(column: readonly T[], omitted: T): T[] {
   return column.slice(0, column.findLastIndex((value) => value !== omitted) + 1)
 }
 
@@ -81,39 +107,47 @@ export function rowBytes({ key, object }: ShippedRow): number {
   return key.bucket.length + key.key.length + object.length
 }
 
-export function encodeRows(rows: readonly ShippedRow[], isPage = false) {
-  if (rows.length === 0) return undefined
+/** Returns the field `page` of a message, and the data that must follow that message. */
+export function encodePage(rows: readonly ShippedRow[], use: 'fill' | 'repair') {
+  if (rows.length === 0) return { page: undefined, data: [] }
   const parts: Uint8Array[] = []
   for (const { key, object } of rows) parts.push(key.bucket, key.key, object)
   const data = Buffer.concat(parts)
-  return {
+  const page = {
     bucketLengths: rows.map(({ key }) => key.bucket.length),
     keyLengths: rows.map(({ key }) => key.key.length),
     objectLengths: rows.map(({ object }) => object.length),
-    data,
-    pageChecksum: isPage ? checksum64(data) : noBytes
+    checksum: use === 'fill' ? checksum64(data) : noBytes
   }
+  return { page, data: [data] }
 }
 
-/** Yields rows lazily. Thousands of decoded rows in queued messages would make every garbage collection slow. */
-export function* decodeRows(rows: Rows | undefined): Generator<ShippedRow> {
-  if (rows === undefined) return
-  const data = asBuffer(rows.data)
-  const isStreamed = rows.pageChecksum.length > 0
-  checkMessage(!isStreamed || equalBytes(checksum64(data), rows.pageChecksum), 'a page is damaged')
+/** Receives the rows that a message has announced. They share the memory of their data. Errors: CallError, DecodeError. */
+export async function receivePage(
+  stream: Pick<ResponderStream, 'receiveData'>,
+  page: Page | undefined
+): Promise<ShippedRow[]> {
+  if (page === undefined) return []
+  const { bucketLengths, keyLengths, objectLengths, checksum } = page
+  const { length } = keyLengths
+  checkMessage(length <= pageRowsMax, 'a page has too many rows')
+  checkMessage(
+    bucketLengths.length === length && objectLengths.length === length,
+    'the columns of a page differ in length'
+  )
+  const data = await stream.receiveData(sum(bucketLengths) + sum(keyLengths) + sum(objectLengths))
+  const isStreamed = checksum.length > 0
+  checkMessage(!isStreamed || equalBytes(checksum64(data), checksum), 'a page is damaged')
   let end = 0
-  const take = (length: number | undefined) => {
-    checkMessage(length !== undefined && end + length <= data.length, 'a row is truncated')
-    end += length
-    return data.subarray(end - length, end)
+  const take = (bytes = 0) => {
+    end += bytes
+    return data.subarray(end - bytes, end)
   }
-  for (let i = 0; i < rows.keyLengths.length; i++) {
-    const bucket = take(rows.bucketLengths[i])
-    const key = take(rows.keyLengths[i])
+  return keyLengths.map((keyLength, i) => {
+    const bucket = take(bucketLengths[i])
     checkMessage(bucket.length <= 0xffff, 'a bucket name is too long')
-    const object = take(rows.objectLengths[i])
-    yield { key: keyOf(bucket, key), object, isStreamed }
-  }
+    return { key: keyOf(bucket, take(keyLength)), object: take(objectLengths[i]), isStreamed }
+  })
 }
 
 export function encodeDotLists(lists: readonly (readonly Dot[])[]) {
@@ -124,7 +158,7 @@ export function encodeDotLists(lists: readonly (readonly Dot[])[]) {
   const lengths = lists.map(({ length }) => length)
   return {
     lengths: trimEnd(lengths, 0),
-    incarnations: incarnations.map(latin1Bytes),
+    incarnations: latin1Bytes(incarnations.join('')),
     incarnationIndexes: dots.map(({ actor }) => indexes.get(incarnationOf(actor)) ?? 0),
     epochs: dots.map(({ actor }) => BigInt(epochOf(actor))),
     counterOffsets: dots.map(({ actor, counter }) => BigInt(counter - epochOf(actor)))
@@ -134,14 +168,72 @@ export function encodeDotLists(lists: readonly (readonly Dot[])[]) {
 /** Returns the lists without the trailing empty ones. */
 export function decodeDotLists(lists: DotLists | undefined): Dot[][] {
   if (lists === undefined) return []
-  const incarnations = lists.incarnations.map(latin1Of)
+  const incarnations = latin1Of(lists.incarnations)
   const dots = lists.incarnationIndexes.map((index, i) => {
-    const incarnation = incarnations[index]
+    const incarnation = incarnations.slice(
+      index * incarnationLength,
+      (index + 1) * incarnationLength
+    )
     const epoch = Number(lists.epochs[i])
     const counter = epoch + Number(lists.counterOffsets[i])
-    checkMessage(incarnation?.length === incarnationLength, 'a dot has no incarnation')
+    checkMessage(incarnation.length === incarnationLength, 'a dot has no incarnation')
     checkMessage(counter > 0 && counter <= counterMax, 'a counter is out of range')
     return { actor: makeActor(incarnation, epoch), counter }
   })
   return split(dots, lists.lengths)
+}
+
+/** A version without its value. */
+export interface VersionHeader {
+  readonly dot: Dot
+  readonly causalContext: VersionVector
+  /** The `lwwRankOf` the version, which is its ballot in a consistent bucket. Null unless the mode is `lww`. */
+  readonly timeMs: number | null
+}
+
+/** One row of a LeavesResponse. */
+export interface RowHeader {
+  readonly keyDigest: number
+  readonly youngMs: number
+  readonly versions: readonly VersionHeader[]
+}
+
+const noTime = -1
+
+/** Converts the rows of each leaf to the columns of a LeavesResponse. */
+export function encodeHeaders(leaves: readonly (readonly RowHeader[])[]) {
+  const rows = leaves.flat()
+  const versions = rows.flatMap((row) => row.versions)
+  const keyDigests = rows.map((row) => row.keyDigest)
+  const youngMs = rows.map((row) => row.youngMs)
+  const times = versions.map(({ timeMs }) => (timeMs === null ? noTime : timeMs * stepsPerMs))
+  const dots = versions.map(({ dot, causalContext }) => [
+    dot,
+    ...Array.from(causalContext, ([actor, counter]) => ({ actor, counter }))
+  ])
+  return {
+    rowCounts: leaves.map(({ length }) => length),
+    keyDigests: encodeDigests(keyDigests, digestLengths.key),
+    versionCounts: rows.map((row) => row.versions.length),
+    youngMs: trimEnd(youngMs, 0),
+    versions: encodeDotLists(dots),
+    times: trimEnd(times, noTime).map(BigInt)
+  }
+}
+
+/** Returns the rows of each leaf. Errors: DecodeError. */
+export function decodeHeaders(response: LeavesResponse): RowHeader[][] {
+  const { keyDigests, versionCounts, youngMs, times } = response
+  const versions = decodeDotLists(response.versions).map(([dot, ...seen], i): VersionHeader => {
+    checkMessage(dot !== undefined, 'a version has no dot')
+    const entries = seen.map(({ actor, counter }) => [actor, counter] as const)
+    const causalContext = seen.length === 0 ? emptyVector : new Map(entries)
+    const timeMs = Number(times[i] ?? noTime) / stepsPerMs
+    return { dot, causalContext, timeMs: timeMs < 0 ? null : timeMs }
+  })
+  const byRow = split(versions, versionCounts)
+  const rows = decodeDigests(keyDigests, digestLengths.key, byRow.length).map((keyDigest, i) => {
+    return { keyDigest, youngMs: youngMs[i] ?? 0, versions: byRow[i] ?? [] }
+  })
+  return split(rows, response.rowCounts)
 }

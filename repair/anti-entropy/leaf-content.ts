@@ -4,10 +4,8 @@ import { sumOf } from '../../core/lists.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { type Version, type Versions, withoutCollectable } from '../../storage/versions/version.ts'
 import type { SessionFacts } from '../tombstones/watermark-facts.ts'
-import type { AbsenceRule, ComparedRow } from './session-replica.ts'
-
-export const keyDigestBytes = 5
-export const keyPrefixBytes = 3
+import { digestLengths } from './column-codec.ts'
+import type { AbsenceRule, ComparedRow } from './session-ports.ts'
 
 /** The time in which a write normally reaches all replicas. A younger difference is compared again before repair. */
 export const replicationMs = 2000
@@ -32,19 +30,14 @@ export function presentVersions(
   return withoutCollectable(versions, isAbsent)
 }
 
-/** Returns the length of an entry digest in a compare request. */
-export function entryBytes(wide: boolean): number {
-  return wide ? 16 : 6
-}
-
-/** Names a row within its leaf. The session id is a salt, so two keys that collide do not collide in the next session. */
-export function keyDigestOf(session: Uint8Array, key: ObjectKey): number {
-  return asBuffer(hash64(session, key.row)).readUIntBE(0, keyDigestBytes)
+/** Names a row within its leaf. With the salt of the session, two keys that collide do not collide in the next one. */
+export function keyDigestOf(salt: Uint8Array, key: ObjectKey): number {
+  return asBuffer(hash64(salt, key.row)).readUIntBE(0, digestLengths.key)
 }
 
 /** Returns the part of a key digest by which the initiator asks for a row. */
 export function prefixOf(keyDigest: number): number {
-  return Math.floor(keyDigest / 2 ** (8 * (keyDigestBytes - keyPrefixBytes)))
+  return Math.floor(keyDigest / 2 ** (8 * (digestLengths.key - digestLengths.keyPrefix)))
 }
 
 /**

@@ -1,15 +1,25 @@
 /** How long a reservation lasts. It outlasts the retry of a catch-up, and so expires only if that node has gone. */
 const reservedMs = 30_000
 
+/** A session as a holder of locks. */
+export interface Claim {
+  readonly catchesUp: boolean
+  /** True for an initiator until its peer has answered the first roots. Its locks can be taken from it until then. */
+  isTentative: boolean
+}
+
 /**
  * Keeps each partition in at most one session, so that two peers never ship the same rows. A session never waits for a
  * lock, which rules out deadlocks: it reports the partition as busy, and the scheduler retries.
+ *
+ * Nodes that call each other in a circle would all hold their own locks, and all be refused, again and again on a slow link. So
+ * a tentative claim gives way to a peer with a lower id, and the session of the lowest id always proceeds.
  *
  * A partition that was busy for a catch-up is reserved for its retry. Otherwise the ordinary sessions over a hot key
  * could follow each other without a gap, and a membership change would never end.
  */
 export class PartitionLocks {
-  readonly #holders = new Map<number, object>()
+  readonly #holders = new Map<number, Claim>()
   /** When each reservation ends, by the monotonic clock. */
   readonly #reservedUntilMs = new Map<number, number>()
 
@@ -17,23 +27,30 @@ export class PartitionLocks {
     return this.#holders.size
   }
 
-  /** Locks and returns the partitions that no other holder has locked. Only a catch-up gets reserved ones. */
+  /** Locks and returns the partitions that are available to the claim. `goesFirst` is set for a peer with a lower id. */
   take(
     partitions: readonly number[],
-    holder: object,
-    { catchesUp, nowMs }: { readonly catchesUp: boolean; readonly nowMs: number }
+    claim: Claim,
+    { nowMs, goesFirst = false }: { readonly nowMs: number; readonly goesFirst?: boolean }
   ): number[] {
-    const isAvailable = (partition: number) =>
-      this.#holders.has(partition)
-        ? this.#holders.get(partition) === holder
-        : catchesUp || (this.#reservedUntilMs.get(partition) ?? nowMs) <= nowMs
+    const isAvailable = (partition: number) => {
+      const holder = this.#holders.get(partition)
+      if (holder === claim) return true
+      if (holder !== undefined && !(goesFirst && holder.isTentative)) return false
+      const isReserved = (this.#reservedUntilMs.get(partition) ?? nowMs) > nowMs
+      return claim.catchesUp || !(isReserved || holder?.catchesUp)
+    }
     const taken = partitions.filter(isAvailable)
-    if (catchesUp) this.reserve(partitions, nowMs)
+    if (claim.catchesUp) this.reserve(partitions, nowMs)
     for (const partition of taken) {
-      this.#holders.set(partition, holder)
-      if (catchesUp) this.#reservedUntilMs.delete(partition)
+      this.#holders.set(partition, claim)
+      if (claim.catchesUp) this.#reservedUntilMs.delete(partition)
     }
     return taken
+  }
+
+  isHeldBy(partition: number, claim: Claim): boolean {
+    return this.#holders.get(partition) === claim
   }
 
   reserve(partitions: readonly number[], nowMs: number): void {
@@ -44,14 +61,14 @@ export class PartitionLocks {
     this.#reservedUntilMs.clear()
   }
 
-  /** Unlocks and returns the partitions that this holder has locked. */
-  release(partitions: readonly number[], holder: object): number[] {
-    const released = partitions.filter((partition) => this.#holders.get(partition) === holder)
+  /** Unlocks and returns the partitions that the claim holds. */
+  release(partitions: readonly number[], claim: Claim): number[] {
+    const released = partitions.filter((partition) => this.isHeldBy(partition, claim))
     for (const partition of released) this.#holders.delete(partition)
     return released
   }
 
-  releaseAll(holder: object): void {
-    this.release([...this.#holders.keys()], holder)
+  releaseAll(claim: Claim): void {
+    this.release([...this.#holders.keys()], claim)
   }
 }

@@ -1,25 +1,23 @@
-import { toHex } from '../../core/bytes.ts'
+import { noBytes } from '../../core/bytes.ts'
 import {
   type Fact,
   FactKind,
-  type OpenRequest,
-  type OpenResponse
+  type RootsRequest,
+  type RootsResponse
 } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
 import { hashObject } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { SessionReplica } from './anti-entropy-replica.ts'
-import { decodeRanges, encodeRanges } from './column-codec.ts'
-import type { LeafContent } from './leaf-content.ts'
-import { presentVersions } from './leaf-content.ts'
-import { checkMessage } from './messages.ts'
+import { checkMessage, decodeRanges, encodeRanges } from './column-codec.ts'
+import { type LeafContent, presentVersions } from './leaf-content.ts'
 import type {
   AbsenceRule,
   ComparedLeaf,
   ComparedRow,
   FactName,
   FactOffer
-} from './session-replica.ts'
+} from './session-ports.ts'
 
 type FactId = Pick<FactOffer, 'kind' | 'name'>
 
@@ -48,7 +46,7 @@ export class PeerFacts {
   }
 
   /** Records the peer's clock and offers. `nowMs` is this node's wall clock. Errors: DecodeError. */
-  opened(open: OpenRequest | OpenResponse, nowMs: number): void {
+  opened(open: RootsRequest | RootsResponse, nowMs: number): void {
     checkMessage(open.nowMs <= Number.MAX_SAFE_INTEGER, 'the clock is out of range')
     const newer = decodeOffers(open.offers)
     // Merges two lists of offers. A newer offer replaces all older ones for its partitions: a peer that has found damage
@@ -120,7 +118,8 @@ export class PeerFacts {
       const id = decodeId(fact)
       const partitions = offered.get(keyOf(id))?.flatMap((offer) => offer.partitions)
       offered.delete(keyOf(id))
-      if (partitions !== undefined) this.#replica.facts.learn({ ...id, partitions }, fact.content)
+      if (partitions !== undefined)
+        this.#replica.facts.learn({ ...id, partitions }, fact.content ?? noBytes)
     }
   }
 
@@ -201,13 +200,13 @@ const wireKinds = {
 }
 
 function encodeId({ kind, name }: FactId) {
-  return { kind: wireKinds[kind], name: Buffer.from(name, 'hex') }
+  return { kind: wireKinds[kind], name: BigInt(`0x${name}`) }
 }
 
 function decodeId(fact: Fact): FactId {
   const kind = kinds.find((known) => wireKinds[known] === fact.kind)
-  checkMessage(kind !== undefined && fact.name.length === 8, 'a fact has an invalid kind or name')
-  return { kind, name: toHex(fact.name) }
+  checkMessage(kind !== undefined, 'a fact has an unknown kind')
+  return { kind, name: fact.name.toString(16).padStart(16, '0') }
 }
 
 function keyOf({ kind, name }: FactId): string {

@@ -1,4 +1,3 @@
-import { assert } from '../../core/assert.ts'
 import { notReady } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
@@ -7,19 +6,30 @@ import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { PendingOutcome, ReceiveOutcome } from '../ingest/ingest.ts'
 import type { Budget } from '../pacing/budget.ts'
 import type { SessionReplica } from './anti-entropy-replica.ts'
-import { rowsBytesMax } from './messages.ts'
+import { partitionOfLeaf } from './descent.ts'
 import type { PartitionLocks } from './partition-locks.ts'
-import type { RowToShip, ShippedRow, SliceRequest } from './session-replica.ts'
-import { partitionOfLeaf } from './tree-nodes.ts'
+import type {
+  RowSlice,
+  RowToShip,
+  SessionScope,
+  ShippedRow,
+  SliceRequest
+} from './session-ports.ts'
 
 /** The parts of a node that all its sessions share. */
 export interface SessionPorts {
-  readonly replica: SessionReplica
-  readonly locks: PartitionLocks
+  /** The local replica as the sessions of each scope see it, and the locks that those sessions share. */
+  readonly scopes: Record<
+    SessionScope,
+    { readonly replica: SessionReplica; readonly locks: PartitionLocks }
+  >
   readonly clock: Clock
   readonly timers: Timers
   readonly budget: Budget
 }
+
+/** The target size of the rows in one page. A single row may be larger. */
+export const rowsBytesMax = 192 * 1024
 
 /** The number of partitions that are processed between two looks at the clock. */
 const batchSize = 8
@@ -37,16 +47,15 @@ const urgentListings = 16
  * to the repair budget. After `stop`, every call rejects or never settles, so a cancelled session writes nothing.
  */
 export class SessionWorker {
+  readonly replica: SessionReplica
   readonly #ports: SessionPorts
   readonly #peer: string
   readonly #cancels = new Set<() => void>()
-  readonly #ingesting = new Mutex()
-  readonly #listing = new Mutex()
-  readonly #slicing = new Mutex()
   #busySinceMs = 0
   #stopped = false
 
-  constructor(ports: SessionPorts, peer: string) {
+  constructor(ports: SessionPorts, peer: string, scope: SessionScope) {
+    this.replica = ports.scopes[scope].replica
     this.#ports = ports
     this.#peer = peer
   }
@@ -55,7 +64,7 @@ export class SessionWorker {
     return this.#stopped
   }
 
-  /** The size at which a page of a stream ends. Large pages cost less for each row, but would be bursts at a low rate. */
+  /** The size at which a page of a fill ends. Large pages cost less for each row, but would be bursts at a low rate. */
   get pageBytes(): number {
     return this.#ports.budget.isAmpleFor(this.#peer) ? 4 * rowsBytesMax : rowsBytesMax
   }
@@ -136,8 +145,9 @@ export class SessionWorker {
   }
 
   #take(bytes: number, isWanted: () => boolean): Promise<void> {
-    const { budget, replica } = this.#ports
-    if (replica.isForVotes) return budget.takeForVotes(bytes, this.#peer, isWanted)
+    const { budget } = this.#ports
+    if (this.replica.scope === 'consistentKeys')
+      return budget.takeForVotes(bytes, this.#peer, isWanted)
     return budget.take(bytes, this.#peer, isWanted)
   }
 
@@ -146,18 +156,18 @@ export class SessionWorker {
    * sides makes a leaf differ.
    */
   snapshots(partitions: readonly number[]) {
-    const copy = (batch: number[]) => this.#ports.replica.snapshots(batch)
+    const copy = (batch: number[]) => this.replica.snapshots(batch)
     return this.run(async () => {
       const trees = await this.#paced(batches(partitions, batchSize), copy, 0)
       return new Map(trees.filter((tree) => tree !== null).map((tree) => [tree.partition, tree]))
     })
   }
 
-  /** Lists ascending leaves for one request at a time, so that each listing is fresh when it is compared. */
+  /** Lists ascending leaves. */
   list(leaves: readonly number[]) {
     const list = ([partition, group]: [number, number[]]) => {
       const indexes = group.map((leaf) => leaf % leavesPerPartition)
-      return this.#ports.replica.list(partition, indexes)
+      return this.replica.list(partition, indexes)
     }
     // Partitions are read together, because each read takes several ticks, however few rows it finds.
     const { isBusy, isUrgent, tickMs } = this.#ports.budget
@@ -165,46 +175,45 @@ export class SessionWorker {
     const atOnce = isBusy && isUrgent ? urgentListings : usual
     const groups = batches(Map.groupBy(leaves, partitionOfLeaf), atOnce)
     const listAll = async (some: [number, number[]][]) => (await Promise.all(some.map(list))).flat()
-    return this.run(() => this.#listing.inside(() => this.#paced(groups, listAll)))
+    return this.run(() => this.#paced(groups, listAll))
   }
 
   async read(wanted: readonly RowToShip[]) {
     if (wanted.length === 0) return []
-    const { replica, budget } = this.#ports
-    const parts = batches(wanted, budget.rowsAtOnce)
-    return this.run(() => this.#paced(parts, (batch) => replica.readRows(batch)))
+    const parts = batches(wanted, this.#ports.budget.rowsAtOnce)
+    return this.run(() => this.#paced(parts, (batch) => this.replica.readRows(batch)))
   }
 
-  /** Reads one slice at a time, so that rows are shipped in key order. */
-  slice(request: SliceRequest) {
-    const { replica, budget, clock } = this.#ports
-    const read = async () => {
-      const sinceMs = clock.monotonic()
-      const slice = await replica.slice(request)
-      await budget.giveWay(sinceMs)
-      return slice
-    }
-    budget.noteStream()
-    return this.run(() => this.#slicing.inside(read))
+  /** Reads the rows of some leaves in key order, a page at a time. */
+  async *pages(
+    request: Omit<SliceRequest, 'from' | 'bytesMax'>
+  ): AsyncGenerator<readonly ShippedRow[]> {
+    const { budget, clock } = this.#ports
+    let from: Buffer | null = null
+    do {
+      budget.noteStream()
+      const { rows, next } = await this.run(async (): Promise<RowSlice> => {
+        const sinceMs = clock.monotonic()
+        const slice = await this.replica.slice({ ...request, from, bytesMax: this.pageBytes })
+        await budget.giveWay(sinceMs)
+        return slice
+      })
+      from = next
+      if (rows.length > 0) yield rows
+    } while (from !== null)
   }
 
-  /**
-   * Ingests one message at a time. Concurrent messages would all finish together and leave the node idle until the next
-   * ones arrive. A message that waits for a peer check lets the others pass.
-   */
-  ingest(rows: Iterable<ShippedRow>, catchesUp: boolean): Promise<ReceiveOutcome[]> {
-    const ingest = async (batch: readonly ShippedRow[]) => {
-      if (batch[0]?.isStreamed) this.#ports.budget.noteStream()
-      const outcomes = await this.#ports.replica.receive(
-        batch,
-        this.#peer,
-        () => !this.#stopped,
-        catchesUp
-      )
-      return outcomes.every(isDecided) ? outcomes : this.#ingesting.outside(Promise.all(outcomes))
-    }
-    const parts = batches(rows, this.#ports.budget.rowsAtOnce)
-    return this.run(() => this.#ingesting.inside(() => this.#paced(parts, ingest)))
+  /** Merges the peer's rows into the replica, and waits for the peer checks that they need. */
+  async ingest(rows: readonly ShippedRow[], catchesUp: boolean): Promise<ReceiveOutcome[]> {
+    if (rows.length === 0) return []
+    const { budget } = this.#ports
+    if (rows[0]?.isStreamed) budget.noteStream()
+    const ingest = (batch: ShippedRow[]) =>
+      this.replica.receive(batch, this.#peer, () => !this.#stopped, catchesUp)
+    return this.run(async () => {
+      const outcomes = await this.#paced(batches(rows, budget.rowsAtOnce), ingest)
+      return outcomes.every(isDecided) ? outcomes : Promise.all(outcomes)
+    })
   }
 
   /** Quarantines the versions `dots[i]` of each row `rows[i]`. */
@@ -213,7 +222,7 @@ export class SessionWorker {
     await this.run(async () => {
       for (const [i, { key }] of rows.entries()) {
         this.checkRunning()
-        if (dots[i]?.length) await this.#ports.replica.quarantine(key, dots[i])
+        if (dots[i]?.length) await this.replica.quarantine(key, dots[i])
       }
     })
   }
@@ -256,42 +265,4 @@ export function* batches<T>(
     weight = 0
   }
   if (batch.length > 0) yield batch
-}
-
-/** A first-in, first-out lock for async work. */
-class Mutex {
-  #taken = false
-  readonly #waiting: (() => void)[] = []
-
-  /** Runs `work` while holding the lock. */
-  async inside<T>(work: () => Promise<T>): Promise<T> {
-    await this.#enter()
-    try {
-      return await work()
-    } finally {
-      this.#leave()
-    }
-  }
-
-  /** Releases the held lock until `awaited` settles. */
-  async outside<T>(awaited: Promise<T>): Promise<T> {
-    this.#leave()
-    try {
-      return await awaited
-    } finally {
-      await this.#enter()
-    }
-  }
-
-  async #enter(): Promise<void> {
-    if (this.#taken) await new Promise<void>((resolve) => this.#waiting.push(resolve))
-    this.#taken = true
-  }
-
-  #leave(): void {
-    assert(this.#taken, 'only a held lock is released')
-    const next = this.#waiting.shift()
-    if (next === undefined) this.#taken = false
-    else next()
-  }
 }

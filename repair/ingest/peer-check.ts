@@ -2,7 +2,10 @@ import { mark } from '../../core/coverage-marks.ts'
 import { tryDecode } from '../../core/errors.ts'
 import { except } from '../../core/lists.ts'
 import type { Plain } from '../../core/protobuf.ts'
-import type { PeerCheckReply, PeerCheckRequest } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import type {
+  PeerCheckReply,
+  PeerCheck as PeerCheckRequest
+} from '../../proto/gen/anneal/peer/v1/replica_pb.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { encodeDots } from '../../storage/versions/dots-codec.ts'
 import { type Dot, formatDot } from '../../storage/versions/version-vector.ts'

@@ -22,7 +22,7 @@ export interface CatchUpGoals {
 export type WantedCatchUp = Pick<SessionRequest, 'peer' | 'partitions'>
 
 /** A session that is about to start. Without partitions, it does not start. */
-export interface PlannedCatchUp extends Pick<SessionRequest, 'partitions' | 'lowBounds'> {
+export interface PlannedCatchUp extends Pick<SessionRequest, 'partitions' | 'lowBounds' | 'scope'> {
   /**
    * Called when the session has ended and its watermarks are staged. The ring may have changed meanwhile. `failures` counts
    * the sessions in a row with this peer in which no partition has caught up.

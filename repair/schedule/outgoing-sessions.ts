@@ -1,8 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
-import type { InitiatorSession } from '../anti-entropy/initiator/initiator.ts'
-import type { SessionSpec } from '../anti-entropy/initiator/session-context.ts'
+import type { InitiatorSession, SessionSpec } from '../anti-entropy/initiator.ts'
 import {
   noCounters,
   noProgress,

@@ -172,7 +172,7 @@ export class PeerWork {
   readonly #treeSizes: ReadonlyMap<number, number>
   /** The sum of the counters of the sessions that have ended. */
   #finished = noCounters
-  /** Sessions started since a partition last finished. */
+  /** Sessions started since a partition last finished, or a broken session last shipped rows. */
   #attempts = 0
   #lastUpMs: number
   #hasGivenUp = false
@@ -261,11 +261,14 @@ export class PeerWork {
   }
 
   /** Records the end of the session. It schedules the next one, or gives up after too many attempts. */
-  ended({ counters, recomputed, partitions, reason }: SessionOutcome): void {
+  ended({ end, counters, recomputed, partitions, reason }: SessionOutcome): void {
     const { clock, random, skipped } = this.#options
     this.session = null
     this.#finished = addCounters(this.#finished, { ...counters, rowsToShip: 0, leavesToCompare: 0 })
     for (const partition of recomputed) this.#toRecompute.delete(partition)
+    // What a broken stream has repaired stays repaired, so a run goes on for as long as its sessions get rows across.
+    if (end === 'failed' && counters.rowsSent + counters.rowsReceived > counters.refused)
+      this.#attempts = 0
     const cause = [...this.remaining].map((id) => partitions.get(id)?.reason).find(Boolean)
     this.reason = `${this.peer}: ${reason || cause || 'not everything was compared'}`
     this.dueMs = clock.monotonic() + backoffMs(this.#attempts, retry, random)

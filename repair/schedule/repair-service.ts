@@ -2,7 +2,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { findById } from '../../core/lists.ts'
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
-import type { IncomingSessions, ResponderOptions } from '../anti-entropy/responder/responder.ts'
+import type { IncomingSessions, ResponderOptions } from '../anti-entropy/responder.ts'
 import {
   nothingShipped,
   type PartitionOutcome,
@@ -26,16 +26,10 @@ import { type BackgroundSession, type RepairPeer, Scheduler } from './scheduler.
 import { type QueueEntry, startDueSessions } from './session-queue.ts'
 import { SessionTotals } from './session-totals.ts'
 
-/** Builds both sides of one kind of session. */
-interface SessionFactory {
+/** Builds both sides of a session. */
+export interface SessionFactory {
   readonly startSession: OutgoingSessionsOptions['startSession']
   readonly createResponder: (onOpen: ResponderOptions['onOpen']) => IncomingSessions
-}
-
-/** The sessions of one kind that this node initiates, and those that it answers. */
-interface Sessions {
-  readonly outgoing: OutgoingSessions
-  readonly incoming: IncomingSessions
 }
 
 /** The partitions that this node shares with each other member in one ring epoch. */
@@ -66,8 +60,6 @@ interface RepairServiceOptions
   readonly pace: () => Pace
   /** The catch-ups of consistent buckets. Like those of a membership change, they ignore a pause. */
   readonly ballotCatchUps: CatchUpGoals
-  /** Builds the sessions of those catch-ups, which cover only consistent keys. */
-  readonly forVotes: SessionFactory
   /** Whether this node or the peer must catch up before it votes on consistent keys. */
   readonly awaitsVotes: (peer: string) => boolean
   readonly store: MetaStore
@@ -99,8 +91,8 @@ export class RepairService {
   readonly runs: RepairRuns
   readonly membershipCatchUps: MembershipCatchUps
   readonly #catchUps: CatchUpDriver
-  /** The catch-ups for votes have slots and locks of their own, so that they never wait for a fill of many hours. */
-  readonly #votes: Sessions
+  /** The catch-ups for votes have slots of their own, so that they never wait for a fill of many hours. */
+  readonly #outgoingForVotes: OutgoingSessions
   readonly #voteCatchUps: CatchUpDriver
   readonly #options: RepairServiceOptions
   readonly #scheduler: Scheduler
@@ -108,7 +100,7 @@ export class RepairService {
   readonly #waitReasons = new Map<string, string>()
   #shared: SharedPartitions | null = null
   /** The ring at the last step. */
-  #ring: Ring | null = null
+  #ring: Ring
   /** Null before `start` and after `stop`. */
   #timer: TimerHandle | null = null
   #isPaused: boolean
@@ -117,6 +109,7 @@ export class RepairService {
   constructor(options: RepairServiceOptions) {
     const { selfId, clock, random, log, store, ring, keysIn, keysOf, onRun } = options
     this.#options = options
+    this.#ring = ring()
     this.#isPaused = store.readMeta(pausedRow)?.[0] === pauseCodes.paused
     this.#scheduler = new Scheduler({
       selfId,
@@ -130,11 +123,11 @@ export class RepairService {
     this.#planner = createPlanner(options, this.ledger)
     this.ledger.onEqual = (peer, partition) => this.#planner.foundEqual(peer, partition)
 
-    const { startSession, createResponder } = options
-    const { outgoing, incoming } = this.#openSessions({ startSession, createResponder })
+    const outgoing = this.#createOutgoing()
+    const incoming = this.#createIncoming()
     this.outgoing = outgoing
     this.incoming = incoming
-    this.#votes = this.#openSessions(options.forVotes)
+    this.#outgoingForVotes = this.#createOutgoing()
     this.totals = new SessionTotals({ keysIn, outgoing, incoming })
     this.runs = new RepairRuns({
       clock,
@@ -156,19 +149,22 @@ export class RepairService {
     this.#catchUps = new CatchUpDriver(driverOptions, outgoing, this.membershipCatchUps)
     this.#voteCatchUps = new CatchUpDriver(
       driverOptions,
-      this.#votes.outgoing,
+      this.#outgoingForVotes,
       options.ballotCatchUps
     )
   }
 
-  #openSessions({ startSession, createResponder }: SessionFactory): Sessions {
-    const { clock, concurrency, refreshReports } = this.#options
+  #createOutgoing(): OutgoingSessions {
+    const { clock, concurrency, refreshReports, startSession } = this.#options
     const onSessionEnd = (session: EndedSession) => this.#noteEnded(session)
-    const outgoing = new OutgoingSessions(
+    return new OutgoingSessions(
       { clock, concurrency, refreshReports, startSession, onSessionEnd },
       this.ledger
     )
-    const incoming = createResponder(() => {
+  }
+
+  #createIncoming(): IncomingSessions {
+    return this.#options.createResponder(() => {
       const since = this.ledger.lastMark
       return (report) => {
         this.totals.addIncoming(report)
@@ -176,7 +172,6 @@ export class RepairService {
         this.responded(report.peer, report.proven, since)
       }
     })
-    return { outgoing, incoming }
   }
 
   /** Records the end of a session that this node has initiated. */
@@ -189,12 +184,6 @@ export class RepairService {
     this.#noteShipped(peer, counters)
     this.wake()
     onSessionEnd(session)
-  }
-
-  /** Answers a request of a session that a peer has initiated. */
-  readonly handle: IncomingSessions['handle'] = (request, origin, respond) => {
-    const incoming = request.forVotes ? this.#votes.incoming : this.incoming
-    return incoming.handle(request, origin, respond)
   }
 
   get intervalMs(): number {
@@ -357,7 +346,7 @@ export class RepairService {
     this.#cancelLongPaused(nowMs)
     queue.push(...this.#backgroundEntries(peers, nowMs))
     const waitMs = Math.min(
-      startDueSessions(this.#voteCatchUps.queued(), this.#votes.outgoing, nowMs, copiesOf),
+      startDueSessions(this.#voteCatchUps.queued(), this.#outgoingForVotes, nowMs, copiesOf),
       startDueSessions(queue, this.outgoing, nowMs, copiesOf)
     )
     this.#stepIn(Math.max(stepMsMin, Math.min(waitMs, pollMs, runs.sampleEveryMs)))
@@ -387,12 +376,8 @@ export class RepairService {
   }
 
   readonly #runBackground = async (session: BackgroundSession): Promise<void> => {
-    const { clock } = this.#options
-    const startedMs = clock.monotonic()
     const outcome = await this.outgoing.run(session, null)
-    const nowMs = clock.monotonic()
-    if (outcome.end === 'busy') this.#scheduler.giveWay(nowMs - startedMs, nowMs)
-    this.#scheduler.ended(session, outcome, nowMs)
+    this.#scheduler.ended(session, outcome, this.#options.clock.monotonic())
   }
 
   /** Ends all sessions if the ring has changed, because their partitions may have moved. It also forgets former members. */
@@ -400,7 +385,7 @@ export class RepairService {
     const before = this.#ring
     const ring = this.#options.ring()
     this.#ring = ring
-    if (before === null || before.epoch === ring.epoch) return
+    if (before.epoch === ring.epoch) return
     this.#cancelAll('the ring has changed')
     for (const { id, partitions } of this.peers) this.ledger.keepOnly(id, partitions)
     for (const id of before.memberIds) {
@@ -414,10 +399,9 @@ export class RepairService {
   }
 
   #cancelAll(reason: string): void {
-    for (const { outgoing, incoming } of [this, this.#votes]) {
-      outgoing.cancelAll(reason)
-      incoming.close()
-    }
+    this.outgoing.cancelAll(reason)
+    this.#outgoingForVotes.cancelAll(reason)
+    this.incoming.close(reason)
   }
 }
 

@@ -109,8 +109,6 @@ const hintWaitIntervalsMax = 15
 export class Scheduler {
   readonly #options: SchedulerOptions
   readonly #states = new Map<string, PeerState>()
-  /** No session starts before this time. See `giveWay`. */
-  #yieldsUntilMs = 0
 
   constructor(options: SchedulerOptions) {
     this.#options = options
@@ -164,17 +162,6 @@ export class Scheduler {
       this.#backOff(state, firstReason === null ? summary : `${summary}: ${firstReason}`, nowMs)
     }
     if (isWholeRound) this.#scheduleRound(peer, state, nowMs)
-  }
-
-  /**
-   * Leaves this node's partitions free for a random time, after a session has locked them for `lostMs` in vain. Otherwise
-   * it would turn straight to its next peer, and on slow links all nodes would keep each other busy for minutes. After a
-   * shorter session, the backoff of each peer leaves enough free time.
-   */
-  giveWay(lostMs: number, nowMs: number): void {
-    if (lostMs <= firstBackoffMs) return
-    // On average, the node gives way for as long as it has held the locks.
-    this.#yieldsUntilMs = nowMs + 2 * lostMs * this.#options.random.fraction()
   }
 
   /** Records that a session of the peer has covered a whole round. */
@@ -275,7 +262,7 @@ export class Scheduler {
     }
     const holdMs = peer.isFar ? Math.min(farHoldMsMax, this.#options.intervalMs / 10) : 0
     const cameUpMs = nowMs - peer.upForMs
-    const earliestMs = Math.max(state.backoff?.untilMs ?? 0, cameUpMs + holdMs, this.#yieldsUntilMs)
+    const earliestMs = Math.max(state.backoff?.untilMs ?? 0, cameUpMs + holdMs)
     return [...state.dueMs].map(([reason, atMs]) => ({
       partitions,
       peer: peer.id,

@@ -1,4 +1,4 @@
-import type { IncomingSessions, ResponderReport } from '../anti-entropy/responder/responder.ts'
+import type { IncomingSessions, ResponderReport } from '../anti-entropy/responder.ts'
 import {
   addCounters,
   noCounters,

@@ -6,7 +6,7 @@ import { distinct, except } from '../../core/lists.ts'
 import { getOrCreate } from '../../core/maps.ts'
 import { sortedByKey } from '../../core/order.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
-import { RegionStatementSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { RegionStatementSchema } from '../../proto/gen/anneal/peer/v1/tombstones_pb.ts'
 import { memoize } from './memoize.ts'
 import {
   decodeWatermark,
@@ -150,9 +150,6 @@ export function statementAbout(
 
 /** The most regions, and the most vectors, that a peer's statement may list. */
 const statementEntriesMax = 256
-const statementLimits = new Map(
-  RegionStatementSchema.fields.map((field) => [field, statementEntriesMax])
-)
 
 /** Returns a string that is equal for equal statements, and cheaper than their encoding. */
 export const fingerprintOf = memoize(({ gathered, complete }: RegionStatement): string =>
@@ -184,7 +181,11 @@ export function decodeStatement(
   content: Uint8Array,
   intern: (vector: WatermarkVector) => WatermarkVector
 ): RegionStatement {
-  const message = decodeMessage(RegionStatementSchema, content, statementLimits)
+  const message = decodeMessage(RegionStatementSchema, content)
+  checkInput(
+    Math.max(message.vectors.length, message.regions.length) <= statementEntriesMax,
+    'a statement has too many entries'
+  )
   const vectors = message.vectors.map((bytes) => intern(decodeWatermark(bytes)))
   const byRegion = (field: 'gatheredIndex' | 'completeIndex') =>
     new Map(

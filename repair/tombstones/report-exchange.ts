@@ -1,7 +1,7 @@
 import { ByteReader, ByteWriter, noBytes, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { Plain } from '../../core/protobuf.ts'
-import type * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import type * as schema from '../../proto/gen/anneal/peer/v1/tombstones_pb.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
 import { type Incarnation, incarnationLength } from '../../storage/versions/version-vector.ts'
 import { decodeIds, encodeIds } from './incarnation-archives.ts'
@@ -18,7 +18,7 @@ import {
 } from './watermark-vector.ts'
 import type { Watermarks } from './watermarks.ts'
 
-export type Report = Plain<schema.Report> & { readonly kind: 'report' }
+export type Report = Plain<schema.ReportRequest> & { readonly kind: 'report' }
 export type Reported = Plain<schema.Reported> & { readonly kind: 'reported' }
 
 export interface ReportExchangeOptions extends ReporterOptions, WatermarkExchangeOptions {
@@ -250,7 +250,7 @@ class WatermarkExchange {
   }
 }
 
-/** Encodes the `hinted` field of an answer, as described in peer.proto. */
+/** Encodes the `hinted` field of an answer, as described in tombstones.proto. */
 export function encodeHintedDots(dots: HintedDots | null): Uint8Array {
   if (dots === null) return noBytes
   const writer = new ByteWriter().varint(dots.size)

@@ -98,7 +98,7 @@ interface EncodedTable {
 const reportFlags = { running: 0, ended: 1 } as const
 
 /**
- * Encodes a table canonically, as described in peer.proto. The `settled` part rarely changes, so
+ * Encodes a table canonically, as described in tombstones.proto. The `settled` part rarely changes, so
  * gossip compares its hash first.
  */
 export const encodeTable = memoize((table: ReportTable): EncodedTable => {

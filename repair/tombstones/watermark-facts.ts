@@ -5,7 +5,7 @@ import { mark } from '../../core/coverage-marks.ts'
 import { checkInput, notReady } from '../../core/errors.ts'
 import { getOrCreate } from '../../core/maps.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
-import { RelayedProofsSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { RelayedProofsSchema } from '../../proto/gen/anneal/peer/v1/tombstones_pb.ts'
 import { deadForMs, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type {
@@ -14,7 +14,7 @@ import type {
   FactOffer,
   PreparedProof,
   ProofNote
-} from '../anti-entropy/session-replica.ts'
+} from '../anti-entropy/session-ports.ts'
 import type { Standings } from '../standings.ts'
 import {
   decodeStatement,
@@ -41,7 +41,8 @@ import type { Watermarks } from './watermarks.ts'
 const factsKeptMax = 64
 /** More statements are kept than other facts, because under load few partitions have the same one. */
 const statementsKeptMax = 2048
-const relayLimits = new Map(RelayedProofsSchema.fields.map((field) => [field, 4096]))
+/** The most tables, and the most proofs, that a peer may relay at once. */
+const relayedMax = 4096
 
 /** The facts that a session exchanges and consults, and the proofs that it records. */
 export type SessionFacts = Pick<
@@ -213,7 +214,11 @@ export class WatermarkFacts {
   }
 
   #hearRelayedProofs(partitions: readonly number[], content: Uint8Array): void {
-    const relayed = decodeMessage(RelayedProofsSchema, content, relayLimits)
+    const relayed = decodeMessage(RelayedProofsSchema, content)
+    checkInput(
+      Math.max(relayed.tables.length, relayed.proofs.length) <= relayedMax,
+      'too many proofs are relayed'
+    )
     const tables = relayed.tables.map(
       (one) => this.#tables.get(nameOfContent(one)) ?? unpackTable(one)
     )

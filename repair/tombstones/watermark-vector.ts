@@ -91,7 +91,7 @@ export const meetWatermarks = memoizeLarge((a, b) => {
   return makeWatermark(met, a.archives)
 })
 
-/** The canonical encoding, described in peer.proto. */
+/** The canonical encoding, described in tombstones.proto. */
 export const encodeWatermark = memoize((watermark: WatermarkVector): Buffer => {
   const writer = new ByteWriter().varint(watermark.size)
   for (const [id, counter] of sortedByKey(watermark)) {

@@ -11,8 +11,8 @@ import { hashObject, type Version } from '../../storage/versions/version.ts'
 import { formatDot } from '../../storage/versions/version-vector.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { etagOf } from '../data/data-request.ts'
-import type { Outcome } from '../peers/link-requests.ts'
 import type { Peers } from '../peers/peers.ts'
+import type { Outcome } from '../peers/requests.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
 
 interface InspectedNode {

@@ -2,7 +2,7 @@ import { create, toBinary } from '@bufbuild/protobuf'
 import { checkInput } from '../../core/errors.ts'
 import { metadataMembersMax } from '../../core/limits.ts'
 import { decodeMessage, type Plain } from '../../core/protobuf.ts'
-import { type BackupTime, BackupTimeSchema } from '../../proto/gen/anneal/peer/v1/backup_pb.ts'
+import { type BackupTime, BackupTimeSchema } from '../../proto/gen/anneal/peer/v1/records_pb.ts'
 import { isMemberId } from '../../ring/member.ts'
 import type { RecordKind } from './table/records.ts'
 

@@ -1,10 +1,10 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { checkInput, DecodeError } from '../../core/errors.ts'
-import { messageBytesMax, metadataMembersMax } from '../../core/limits.ts'
+import { chunkedBytesMax, metadataMembersMax } from '../../core/limits.ts'
 import { mapById } from '../../core/lists.ts'
 import { compareById } from '../../core/order.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
-import * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import * as schema from '../../proto/gen/anneal/peer/v1/records_pb.ts'
 import { mergeLayouts, mergeStaged, nothingStaged, type Staged } from '../../ring/layout.ts'
 import { decodeLayouts, decodeStaged, encodeLayout, encodeStaged } from '../../ring/layout-codec.ts'
 import { compareMembers, type Member, validateMember } from '../../ring/member.ts'
@@ -35,7 +35,7 @@ export const emptyMetadata: ClusterMetadata = {
 export const metadataKind: RecordKind<ClusterMetadata> = {
   name: metadataKindName,
   recordsMax: 1,
-  valueBytesMax: messageBytesMax,
+  valueBytesMax: chunkedBytesMax,
   /** The members are sorted, so that equal metadata has equal bytes. */
   encode({ id, members, layouts, staged }) {
     const sorted = [...members.values()].sort(compareById)

@@ -8,7 +8,7 @@ import type {
   CountBucketsRequest,
   KeysListed,
   ListKeysRequest
-} from '../peers/codec/frames.ts'
+} from '../peers/requests.ts'
 import {
   type BucketSizes,
   countBuckets,

@@ -3,7 +3,7 @@ import { latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { mebi } from '../../core/limits.ts'
 import { idsOf, sumOf } from '../../core/lists.ts'
 import { maxBy } from '../../core/order.ts'
-import type { Body } from '../peers/codec/frames.ts'
+import type { Body } from '../peers/requests.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 
 type Request = Omit<Body<'sharedTable'>, 'kind'>

@@ -8,7 +8,7 @@ import { getOrCreate } from '../../core/maps.ts'
 import { lowerMedian } from '../../core/order.ts'
 import type { Clock } from '../../core/ports.ts'
 import { type Database, operationBytes } from '../../storage/rows/database.ts'
-import type { Speed } from '../peers/codec/frames.ts'
+import type { Speed } from '../peers/requests.ts'
 import { Durations } from './durations.ts'
 import { type OwnSymptom, ownSymptoms, type Slowness } from './slowness.ts'
 

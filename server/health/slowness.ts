@@ -1,4 +1,4 @@
-import type { Speed } from '../peers/codec/frames.ts'
+import type { Speed } from '../peers/requests.ts'
 
 /** What a node measures of itself: its syncs, its reads from the disk, its round trips, and the stalls of its event loop. */
 export const ownSymptoms = ['sync', 'read', 'link', 'pauses'] as const

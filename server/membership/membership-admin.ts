@@ -8,7 +8,7 @@ import { type Proposal, propose, proposeCancel } from '../../ring/membership/tra
 import { countedRegion } from '../../ring/replication.ts'
 import { targetOf } from '../../ring/ring.ts'
 import { removedNotice } from '../cluster/own-record.ts'
-import type { Progress } from '../peers/codec/frames.ts'
+import type { Progress } from '../peers/requests.ts'
 import { ChangeDriver } from './change-driver.ts'
 import { lostByRemoval } from './commit-safety-checks.ts'
 import { type MembershipParts, reachableNodes } from './membership-parts.ts'

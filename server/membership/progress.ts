@@ -5,7 +5,7 @@ import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import { partitionRange } from '../../storage/rows/keys.ts'
 import { isLargeValue, valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { processCount } from '../config/processes.ts'
-import type { Progress } from '../peers/codec/frames.ts'
+import type { Progress } from '../peers/requests.ts'
 import { spread } from '../peers/spread-records.ts'
 import { type MembershipParts, missingSiblings } from './membership-parts.ts'
 

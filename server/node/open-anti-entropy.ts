@@ -1,13 +1,12 @@
 import { assert } from '../../core/assert.ts'
 import { increaseCount } from '../../core/maps.ts'
 import { AntiEntropyReplica } from '../../repair/anti-entropy/anti-entropy-replica.ts'
-import { InitiatorSession } from '../../repair/anti-entropy/initiator/initiator.ts'
-import type { InitiatorOptions } from '../../repair/anti-entropy/initiator/request-retry.ts'
+import { InitiatorSession } from '../../repair/anti-entropy/initiator.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
-import { Responder, type ResponderOptions } from '../../repair/anti-entropy/responder/responder.ts'
+import { Responder } from '../../repair/anti-entropy/responder.ts'
+import type { SessionScope } from '../../repair/anti-entropy/session-ports.ts'
 import type { Governor } from '../../repair/pacing/governor.ts'
-import type { SessionRequest } from '../../repair/schedule/outgoing-sessions.ts'
-import { RepairService } from '../../repair/schedule/repair-service.ts'
+import { RepairService, type SessionFactory } from '../../repair/schedule/repair-service.ts'
 import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
 import type { Peers } from '../peers/peers.ts'
@@ -22,7 +21,7 @@ import type { NodeStorage } from './open-storage.ts'
 /** The comparison of a node's Merkle trees with those of its peers. */
 interface AntiEntropy {
   readonly service: RepairService
-  /** The requests of sessions that failed or got no response, by reason. */
+  /** The sessions whose call has failed, by reason. */
   readonly requestFailures: ReadonlyMap<string, number>
 }
 
@@ -36,12 +35,6 @@ interface AntiEntropyNeeds {
   readonly history: History
 }
 
-/** The two sides of one kind of session. */
-interface SessionSides {
-  readonly createResponder: (onOpen: ResponderOptions['onOpen']) => Responder
-  readonly startSession: (session: SessionRequest) => InitiatorSession
-}
-
 const progressTimeoutMs = 5000
 
 /** Assembles anti-entropy: both sides of a session, and the service that schedules the sessions. */
@@ -50,17 +43,14 @@ export function openAntiEntropy(
   reports: ReportGossip,
   ballotCatchUps: BallotCatchUps
 ): AntiEntropy {
-  const { request, requestFailures } = countedRequests(needs.network.peers)
-  const sessions = {
-    forAllKeys: openSessions(needs, request, 'allKeys'),
-    forVotes: openSessions(needs, request, 'consistentKeys')
-  }
+  const requestFailures = new Map<string, number>()
+  const sessions = openSessions(needs, (code) => increaseCount(requestFailures, code))
   return { service: createService(needs, sessions, reports, ballotCatchUps), requestFailures }
 }
 
 function createService(
   needs: AntiEntropyNeeds,
-  sessions: Record<'forAllKeys' | 'forVotes', SessionSides>,
+  sessions: SessionFactory,
   reports: ReportGossip,
   ballotCatchUps: BallotCatchUps
 ): RepairService {
@@ -109,9 +99,8 @@ function createService(
     hintsBetween: (peer) => hintsBetween(needs, peer),
     awaitsVotes: (peer) => awaitsVotes(needs, peer),
     pace: () => governor.pace,
-    createResponder: sessions.forAllKeys.createResponder,
-    startSession: sessions.forAllKeys.startSession,
-    forVotes: sessions.forVotes,
+    createResponder: sessions.createResponder,
+    startSession: sessions.startSession,
     ballotCatchUps,
     onRun,
     onSessionEnd
@@ -139,63 +128,54 @@ function awaitsVotes({ network: { peers }, replica }: AntiEntropyNeeds, peer: st
   return peers.isBehind(peer) || replica.needsRepair()
 }
 
-/** Builds both sides of the sessions that compare the given keys. They share the local replica and the partition locks. */
+/** Builds both sides of a session. They share the views of the local replica and the partition locks. */
 function openSessions(
-  { ports, storage, network, replica, governor }: AntiEntropyNeeds,
-  request: InitiatorOptions['request'],
-  scope: 'allKeys' | 'consistentKeys'
-): SessionSides {
-  const { config, timers, random } = ports
-  const { selfId, cluster, peers, clock } = network
-  const { budget } = governor
-  const isForVotes = scope === 'consistentKeys'
-  const { facts, standings } = isForVotes ? replica.forVotes : replica
-  const ownSide = new AntiEntropyReplica({
+  needs: AntiEntropyNeeds,
+  onCallFailed: (code: string) => void
+): SessionFactory {
+  const { config, timers, random } = needs.ports
+  const { selfId, peers, clock } = needs.network
+  const { budget } = needs.governor
+  const { concurrency } = config.repair
+  const scopes = {
+    allKeys: openScope(needs, 'allKeys'),
+    consistentKeys: openScope(needs, 'consistentKeys')
+  }
+  const isUp = (peer: string) => peers.isUp(peer)
+  const openStream = (peer: string) => peers.openSession(peer)
+  const initiator = { scopes, clock, timers, random, budget, openStream, onCallFailed }
+  const copies = (partition: number) => copiesOf(needs.network, partition)
+  return {
+    createResponder: (onOpen) =>
+      new Responder({ selfId, scopes, clock, timers, budget, concurrency, isUp, onOpen }),
+    startSession: (session) =>
+      new InitiatorSession(initiator, {
+        ...session,
+        partitions: session.partitions.toSorted((a, b) => copies(a) - copies(b)),
+        table: currentTableOf(scopes[session.scope ?? 'allKeys'].facts),
+        connectedSinceMs: clock.now() - peers.upForMs(session.peer)
+      })
+  }
+}
+
+function openScope({ ports, storage, network, replica }: AntiEntropyNeeds, scope: SessionScope) {
+  const { facts, standings } = scope === 'consistentKeys' ? replica.forVotes : replica
+  const view = new AntiEntropyReplica({
     store: storage.store,
     trees: storage.trees,
     keeper: storage.keeper,
     disk: storage.disk,
     writesRefused: storage.storageState.writesRefused,
-    generations: cluster.generations,
-    graceMs: config.tombstones.graceMs,
+    generations: network.cluster.generations,
+    graceMs: ports.config.tombstones.graceMs,
     local: replica.local,
     ingest: replica.ingest,
     ballots: replica.ballots,
     facts,
     standings,
-    isForVotes
+    scope
   })
-  const locks = new PartitionLocks()
-  const initiator: InitiatorOptions = {
-    replica: ownSide,
-    locks,
-    clock,
-    timers,
-    random,
-    budget,
-    request
-  }
-  const fewestCopiesFirst = (a: number, b: number) => copiesOf(network, a) - copiesOf(network, b)
-  return {
-    createResponder: (onOpen) =>
-      new Responder({
-        selfId,
-        replica: ownSide,
-        locks,
-        clock,
-        timers,
-        budget,
-        concurrency: config.repair.concurrency,
-        onOpen
-      }),
-    startSession: (session) =>
-      new InitiatorSession(initiator, {
-        ...session,
-        partitions: session.partitions.toSorted(fewestCopiesFirst),
-        table: currentTableOf(facts),
-        connectedSinceMs: clock.now() - peers.upForMs(session.peer)
-      })
-  }
+  return { replica: view, locks: new PartitionLocks(), facts }
 }
 
 /** Returns the name of this node's table of reports. That table is the first offer, whatever the partitions and the peer. */
@@ -203,18 +183,6 @@ function currentTableOf(facts: Replica['facts']): string {
   const [table] = facts.offers([], '')
   assert(table?.kind === 'table', 'the first offer is the table of reports')
   return table.name
-}
-
-/** Sends the requests of sessions, and counts those that fail or get no response, by reason. */
-function countedRequests(peers: Peers) {
-  const requestFailures = new Map<string, number>()
-  const request: InitiatorOptions['request'] = (peer, channel, body, timeoutMs, callback) =>
-    peers.request(peer, channel, body, timeoutMs, (outcome) => {
-      if (outcome.kind === 'failure') increaseCount(requestFailures, outcome.code)
-      if (outcome.kind === 'noResponse') increaseCount(requestFailures, outcome.reason)
-      callback(outcome)
-    })
-  return { request, requestFailures }
 }
 
 /** Counts the replicas of a partition that are running. */

@@ -3,7 +3,6 @@ import type { NodeBackup } from '../../backup/node-backup.ts'
 import { noBytes } from '../../core/bytes.ts'
 import { checkInput, notReady } from '../../core/errors.ts'
 import { traceDisk } from '../../core/trace.ts'
-import { decodeRequest } from '../../repair/anti-entropy/messages.ts'
 import { compareLeaves } from '../../repair/membership/handover.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import type { Store } from '../../storage/rows/store.ts'
@@ -11,13 +10,11 @@ import { answerAction } from '../admin/member-actions.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Requests } from '../data/open-requests.ts'
 import { Acceptor } from '../paxos/acceptor.ts'
-import type { Body, Response } from '../peers/codec/frames.ts'
-import type { PeerRequestKind } from '../peers/codec/request-table.ts'
 import { answerGossip } from '../peers/metadata-gossip.ts'
-import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peer-mesh.ts'
+import type { RequestOrigin } from '../peers/peer-server.ts'
 import { actAsRelay } from '../peers/regions/act-as-relay.ts'
-import { outOfMemory } from '../process/request-memory.ts'
+import type { Body, PeerRequestKind, Response } from '../peers/requests.ts'
 import { ReplicaService } from '../replica/replica-service.ts'
 import type { Subscriptions } from '../watch/subscriptions.ts'
 import type { Lifecycle } from './lifecycle.ts'
@@ -64,7 +61,7 @@ function clusterHandlersOf(
     founding
   }: Pick<Node, 'selfId' | 'cluster' | 'peers' | 'health' | 'clock' | 'timers' | 'founding'>,
   service: Pick<PeerHandler, 'handle' | 'condition' | 'speed'>
-): HandlersOf<'ping' | 'gossip' | 'init' | 'reserve' | 'relay'> {
+): HandlersOf<'ping' | 'gossip' | 'init' | 'relay'> {
   const relay = { selfId, peers, clock, timers }
   return {
     ping(request, { nodeId }) {
@@ -83,10 +80,6 @@ function clusterHandlersOf(
     async init(request, { nodeId }) {
       await founding.answer(request, nodeId)
       return acknowledged
-    },
-    async reserve(request, { linkMemory }) {
-      if (await linkMemory.grant(request)) return acknowledged
-      throw outOfMemory(request.bytes)
     },
     relay: (request, origin) => actAsRelay(relay, request, origin, service.handle)
   }
@@ -197,11 +190,9 @@ function repairHandlersOf({
   keeper,
   isReplica
 }: Pick<Node, 'repair' | 'store' | 'trees' | 'keeper' | 'isReplica'>): HandlersOf<
-  'antiEntropy' | 'report' | 'askProgress' | 'compareLeaves'
+  'report' | 'askProgress' | 'compareLeaves'
 > {
   return {
-    antiEntropy: (request, origin) =>
-      new Promise((respond) => repair.service.handle(decodeRequest(request), origin, respond)),
     report: (request, { nodeId }) => repair.reports.answer(request, nodeId),
     askProgress: ({ wantsSizes }) => repair.membership.progress({ wantsSizes }),
     async compareLeaves({ partition, digests }) {

@@ -1,19 +1,21 @@
 import { assert } from '../../core/assert.ts'
-import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
+import { AnnealError, CallError, DecodeError, notReady } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
 import type { Tracer } from '../../core/trace.ts'
+import { receiveStart } from '../../repair/anti-entropy/responder.ts'
+import type { ResponderStream } from '../../repair/anti-entropy/session-ports.ts'
 import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'
 import type { Fence } from '../cluster/buckets/transition.ts'
 import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { BucketTransitions } from '../data/bucket-transitions.ts'
 import type { Health } from '../health/health.ts'
-import { encodeDetails } from '../peers/codec/failure-details.ts'
-import type { NodeCondition, Pong, Request, Response, Speed } from '../peers/codec/frames.ts'
-import { type PeerRequestKind, requestTable } from '../peers/codec/request-table.ts'
-import type { PeerCall, RequestOrigin } from '../peers/peer-acceptor.ts'
+import { encodeDetails } from '../peers/failure-details.ts'
 import type { PeerHandler } from '../peers/peer-mesh.ts'
+import type { CallOrigin, PeerCall } from '../peers/peer-server.ts'
 import type { Peers } from '../peers/peers.ts'
+import type { Failure, NodeCondition, Pong, Response, Speed } from '../peers/requests.ts'
+import { type PeerRequestKind, requestTable } from '../peers/requests.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
 import type { Lifecycle } from './lifecycle.ts'
 import type { HintedHandoff } from './open-hints.ts'
@@ -119,12 +121,12 @@ export class PeerService implements PeerHandler {
   }
 
   /**
-   * Answers the requests of one frame. Requests on keys first wait until this node has asked the sender about an unknown
+   * Answers requests that have arrived together. Requests on keys first wait until this node has asked the sender about an unknown
    * generation of the bucket, and until the bucket is not fenced.
    */
   readonly handle = (received: readonly PeerCall[]): void => {
     const [first] = received
-    assert(first !== undefined, 'a frame has a request')
+    assert(first !== undefined, 'a batch has a request')
     const { request, origin } = first
     const { traceparent } = origin
     const calls =
@@ -134,7 +136,7 @@ export class PeerService implements PeerHandler {
 
     const { cluster, peers } = this.#parts
     const fail = (thrown: unknown) => {
-      const failure = this.#failure(request, origin, notStored(thrown))
+      const failure = this.#failure(request.kind, origin, notStored(thrown))
       for (const { respond } of calls) respond(failure)
     }
     const answerAfterFence = () => {
@@ -144,6 +146,25 @@ export class PeerService implements PeerHandler {
     }
     if (!cluster.generations.isUnknown(request.bucket)) return answerAfterFence()
     peers.gossipMetadata(origin.nodeId, learnTimeoutMs, answerAfterFence)
+  }
+
+  /** Answers a session of anti-entropy. It must begin in this node's ring epoch, and a change of the ring ends it. */
+  readonly serveSession = async (stream: ResponderStream, caller: CallOrigin): Promise<void> => {
+    const { cluster, selfId, repair } = this.#parts
+    let failure: Failure
+    try {
+      const start = await receiveStart(stream)
+      if (cluster.id === null) throw notReady(`node ${selfId} belongs to no cluster yet`)
+      if (caller.epoch === cluster.ring.epoch) {
+        checkNotRemoved(cluster, caller.nodeId)
+        return await repair.service.incoming.serve(stream, caller.nodeId, start)
+      }
+      failure = this.#epochMismatch(caller)
+    } catch (thrown) {
+      if (thrown instanceof CallError) throw thrown
+      failure = this.#failure('reconcile', caller, thrown)
+    }
+    throw new CallError(failure.code, failure.message)
   }
 
   /** Gives a request that the sender traces a span of its own. */
@@ -178,7 +199,7 @@ export class PeerService implements PeerHandler {
       throw notReady(`node ${selfId} has not heard of the bucket's generation`)
   }
 
-  /** Checks the first request of a frame, which stands for all, and then answers each. */
+  /** Checks the first request of a batch, which stands for all, and then answers each. */
   #answerAll(first: PeerCall, calls: readonly PeerCall[]): void {
     const refusal = this.#refusalOf(first)
     for (const call of calls) {
@@ -200,12 +221,12 @@ export class PeerService implements PeerHandler {
       if ('bucket' in request) this.#checkGeneration(request.kind, request.bucket)
       return null
     } catch (thrown) {
-      return this.#failure(request, origin, thrown)
+      return this.#failure(request.kind, origin, thrown)
     }
   }
 
   #answer({ request, origin, respond }: PeerCall): void {
-    const fail = (thrown: unknown) => respond(this.#failure(request, origin, thrown))
+    const fail = (thrown: unknown) => respond(this.#failure(request.kind, origin, thrown))
     try {
       let response = callHandler(this.#handlers, request.kind, request, origin)
       if ('bucket' in request && confirmations.has(request.kind))
@@ -236,17 +257,17 @@ export class PeerService implements PeerHandler {
     return response
   }
 
-  #epochMismatch(origin: RequestOrigin): Response {
+  #epochMismatch(origin: CallOrigin): Failure {
     this.#parts.epochMismatches.inc()
     const message = `ring epoch mismatch: node ${origin.nodeId} has ${origin.epoch}, this node has ${this.#parts.cluster.ring.epoch}`
     return { kind: 'failure', code: 'epoch', message, details: '' }
   }
 
-  #failure(request: Request, origin: RequestOrigin, thrown: unknown): Response {
+  #failure(method: string, origin: CallOrigin, thrown: unknown): Failure {
     const { log } = this.#parts
     const error = AnnealError.from(thrown)
     const { code, message } = error
-    const fields = { peer: origin.nodeId, request: request.kind, reason: message }
+    const fields = { peer: origin.nodeId, request: method, reason: message }
     if (thrown instanceof DecodeError) {
       log.error(fields, 'a peer sent a malformed request')
       return { kind: 'failure', code: 'bad_request', message: thrown.message, details: '' }

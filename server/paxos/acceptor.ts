@@ -12,7 +12,7 @@ import { checkedBallot, isWrittenBack } from '../../storage/versions/acceptance.
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterClock } from '../cluster/cluster-clock.ts'
-import type { Body } from '../peers/codec/frames.ts'
+import type { Body } from '../peers/requests.ts'
 import { type LocalReplica, needsToReceive } from '../replica/local-replica.ts'
 import type { Ballots } from './ballots.ts'
 

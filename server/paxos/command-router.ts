@@ -9,8 +9,8 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import { bucketDropped, bucketNameOf, typeOf } from '../../storage/rows/stored-bucket.ts'
 import { outOfReach } from '../health/health.ts'
-import { decodeDetails } from '../peers/codec/failure-details.ts'
-import type { Body } from '../peers/codec/frames.ts'
+import { decodeDetails } from '../peers/failure-details.ts'
+import type { Body } from '../peers/requests.ts'
 import type { RequestRecord } from '../process/request-record.ts'
 import {
   type ChangeFunction,

@@ -1,6 +1,6 @@
+import type { Hello } from '../../proto/gen/anneal/peer/v1/handshake_pb.ts'
 import { hasFixedAddress, type Member } from '../../ring/member.ts'
 import { describeMisplaced } from '../cluster/cluster-state.ts'
-import type { Greeting } from './codec/handshake-codec.ts'
 
 /** This node's cluster, as the handshake sees it. */
 export interface OwnCluster {
@@ -17,17 +17,13 @@ export interface OwnCluster {
 }
 
 /** Returns why a peer with the right cluster name belongs to another cluster, or null. */
-export function foreignClusterReason(
-  cluster: OwnCluster,
-  self: Greeting,
-  peer: Greeting
-): string | null {
+export function foreignClusterReason(cluster: OwnCluster, self: Hello, peer: Hello): string | null {
   if (cluster.id === null || peer.clusterId === '' || peer.clusterId === cluster.id) return null
   return `${describe(peer)}, ${describe(self)}: they stay two clusters. Remove the addresses of one cluster from the seeds of the other; to move a node, start it with an empty data directory`
 }
 
 /** Returns why the member records do not allow a peer at the address that it advertises, or null. */
-export function wrongAddressReason(cluster: OwnCluster, peer: Greeting): string | null {
+export function wrongAddressReason(cluster: OwnCluster, peer: Hello): string | null {
   const { nodeId, peerAddress, clusterId } = peer
   const isEmpty = clusterId === ''
   // If this node is misplaced, its records may be outdated, so it leaves the decision to the peer. An empty peer has no
@@ -48,16 +44,12 @@ export function wrongAddressReason(cluster: OwnCluster, peer: Greeting): string 
  * Returns why a cluster must not adopt an empty node that it has dialed, or null. The address of a former member may now
  * belong to a node whose seeds lead to another cluster.
  */
-export function foreignSeedReason(
-  cluster: OwnCluster,
-  self: Greeting,
-  peer: Greeting
-): string | null {
+export function foreignSeedReason(cluster: OwnCluster, self: Hello, peer: Hello): string | null {
   const seed = peer.seeds.find((address) => !cluster.knowsAddress(address))
   if (seed === undefined || cluster.id === null) return null
   return `${describe(self)}, which does not know the seed ${seed} of the empty node ${peer.nodeId} at ${peer.peerAddress}. If that node should join this cluster, add ${self.peerAddress} to its seeds`
 }
 
-function describe({ nodeId, peerAddress, clusterName, clusterId }: Greeting): string {
+function describe({ nodeId, peerAddress, clusterName, clusterId }: Hello): string {
   return `node ${nodeId} at ${peerAddress} belongs to cluster "${clusterName}" (id ${clusterId})`
 }

@@ -1,28 +1,49 @@
-import { ByteWriter, equalBytes } from '../../core/bytes.ts'
-import { tryDecode } from '../../core/errors.ts'
-import { featureLevelProblem } from '../../core/feature-level.ts'
-import type { Clock, RandomSource } from '../../core/ports.ts'
-import { type ClusterKeys, equalDigests } from '../../core/secrets.ts'
+/** Authenticates two nodes to each other, once for each connection. A stranger never gets past it, and so can call no method. */
+import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
+import { ByteWriter, equalBytes, ownBytes } from '../../core/bytes.ts'
+import { checkInput, DecodeError, tryDecode } from '../../core/errors.ts'
+import { featureLevelProblem, latestFeatureLevel } from '../../core/feature-level.ts'
+import type { Channel, Clock, Connection, RandomSource } from '../../core/ports.ts'
 import {
-  createGreeting,
-  decodeHandshake,
-  encodeGreeting,
-  encodeHandshake,
-  type Greeting,
-  type HandshakeStep
-} from './codec/handshake-codec.ts'
+  acceptedKeys,
+  type ClusterKeys,
+  equalDigests,
+  type SecretKeys
+} from '../../core/secrets.ts'
+import {
+  type Handshake,
+  HandshakeSchema,
+  type Hello,
+  HelloSchema
+} from '../../proto/gen/anneal/peer/v1/handshake_pb.ts'
+import { validateClusterId } from '../cluster/cluster-metadata.ts'
 import {
   foreignClusterReason,
   foreignSeedReason,
   type OwnCluster,
   wrongAddressReason
 } from './foreign-cluster.ts'
-import { secretDigests, sharedKeys } from './handshake-digests.ts'
+import { checkClock } from './request-codec.ts'
+
+/**
+ * What this program speaks. Nodes with different protocol versions refuse each other, so an addition to the protocol gets a
+ * new feature level instead. See docs/internals/peer-protocol.md.
+ */
+export const spokenVersions = { protocolVersion: 15, featureLevelMax: latestFeatureLevel }
 
 export const handshakeTimeoutMs = 5000
 const nonceBytes = 16
 const seedsMax = 16
 const detailCharsMax = 500
+/** Refusals and logs quote the greeting of an unauthenticated sender, so its fields are short. */
+const greetingTextMax = 256
+const greetingBytesMax = 64
+
+/** A node's description of itself, including any fields that a later release has added. */
+export type Greeting = Hello
+
+/** One message of a handshake. `case` is its name in handshake.proto. */
+export type HandshakeStep = Handshake['step']
 
 /** The fields of a greeting that are constant for a process. */
 export type SelfDescription = Pick<
@@ -81,18 +102,32 @@ const refusalCodes = [
 
 export type RefusalCode = (typeof refusalCodes)[number]
 
+/** Runs one side of a handshake until it has succeeded or is refused. Resolves with null if the connection closes first. */
+export async function shakeHands(
+  connection: Connection,
+  side: DialerHandshake | AcceptorHandshake
+): Promise<Exclude<HandshakeOutcome, { kind: 'continue' }> | null> {
+  for (;;) {
+    const message = await connection.receive()
+    if (message === null) return null
+    const outcome = side.receive(message)
+    if (outcome.send !== null) await connection.send(outcome.send)
+    if (outcome.kind !== 'continue') return outcome
+  }
+}
+
 /**
  * The dialing side of hello, welcome, proof, accepted. Both sides prove that they know the cluster
- * secret, the acceptor first.
+ * secret, the acceptor first. The proofs cover a fresh nonce of each side, so a recorded connection cannot be replayed.
  */
 export class DialerHandshake {
   readonly #options: HandshakeOptions
   readonly greeting: Greeting
   #agreed: Greeting | null = null
 
-  constructor(options: HandshakeOptions) {
+  constructor(options: HandshakeOptions, channel: Channel = 'small') {
     this.#options = options
-    this.greeting = greet(options)
+    this.greeting = { ...greet(options), isBulk: channel === 'bulk' }
   }
 
   start(): Uint8Array {
@@ -180,13 +215,13 @@ function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
   const clusterId = cluster.id ?? ''
   const seeds = cluster.id === null ? cluster.seeds().slice(0, seedsMax) : []
   const nonce = random.bytes(nonceBytes)
-  return createGreeting({
+  return create(HelloSchema, {
     ...self,
     clusterId,
     featureLevel: cluster.featureLevel,
     seeds,
     nonce,
-    secretDigests: secretDigests(keys, nonce)
+    secretDigests: acceptedKeys(keys).map(({ greeting }) => greeting(nonce))
   })
 }
 
@@ -243,8 +278,8 @@ function prove(
   const writer = new ByteWriter()
   writer
     .string(role)
-    .lengthPrefixed(encodeGreeting(dialer))
-    .lengthPrefixed(encodeGreeting(acceptor))
+    .lengthPrefixed(toBinary(HelloSchema, dialer))
+    .lengthPrefixed(toBinary(HelloSchema, acceptor))
   return (sharedKeys(keys, dialer, acceptor) ?? keys).handshake(writer.finish())
 }
 
@@ -267,7 +302,10 @@ function sameId(id: string): HandshakeOutcome {
 }
 
 function unexpected(step: HandshakeStep | null): HandshakeOutcome {
-  if (step === null) return refuse('malformed', 'the peer does not speak this protocol')
+  if (step === null) {
+    const problem = 'the peer does not speak this protocol'
+    return refuse('malformed', `${problem}: it is no Anneal node, or runs release 0.3.0 or earlier`)
+  }
   if (step.case !== 'refused') return refuse('malformed', `handshake: ${step.case} is out of order`)
   const code = refusalCodes.find((known) => known === step.value.code) ?? 'malformed'
   return { kind: 'refused', code, detail: step.value.detail.slice(0, detailCharsMax), send: null }
@@ -280,4 +318,63 @@ function refuse(code: RefusalCode, detail: string): Refusal {
     detail,
     send: encodeHandshake({ case: 'refused', value: { code, detail } })
   }
+}
+
+/**
+ * Returns the keys of the first secret that both greetings name, in the order of the dialer's. Returns undefined if the
+ * nodes share no secret.
+ */
+function sharedKeys(
+  keys: ClusterKeys,
+  dialer: Greeting,
+  acceptor: Greeting
+): SecretKeys | undefined {
+  const shared = acceptedKeys(keys).filter((one) => positionIn(acceptor, one) >= 0)
+  return shared
+    .filter((one) => positionIn(dialer, one) >= 0)
+    .sort((a, b) => positionIn(dialer, a) - positionIn(dialer, b))[0]
+}
+
+/** Whether an authenticated peer has another `cluster.secret`, and so keys its Merkle trees differently. */
+export function hasOtherSecret(keys: ClusterKeys, peer: Greeting | null): boolean {
+  return peer !== null && positionIn(peer, keys) !== 0
+}
+
+function positionIn({ nonce, secretDigests }: Greeting, keys: SecretKeys): number {
+  const expected = keys.greeting(nonce)
+  return secretDigests.findIndex((digest) => equalDigests(expected, digest))
+}
+
+export function encodeHandshake(
+  step: Exclude<MessageInitShape<typeof HandshakeSchema>['step'], undefined>
+): Uint8Array {
+  return toBinary(HandshakeSchema, create(HandshakeSchema, { step }))
+}
+
+/** Decodes a message with its unknown fields, because the proofs cover them. Errors: DecodeError. */
+export function decodeHandshake(bytes: Uint8Array): HandshakeStep {
+  let step: HandshakeStep
+  try {
+    // A copy, so that a long-lived greeting does not pin the socket's buffer.
+    step = fromBinary(HandshakeSchema, ownBytes(bytes)).step
+  } catch (thrown) {
+    throw new DecodeError(`not a peer message: ${thrown}`)
+  }
+  checkInput(step.case !== undefined, 'a message that is not part of a handshake')
+  if (step.case === 'hello') checkGreeting(step.value)
+  if (step.case === 'welcome') checkGreeting(step.value.hello)
+  if (step.case === 'accepted') checkClock(step.value.clockMs)
+  return step
+}
+
+function checkGreeting(hello: Hello | undefined): void {
+  checkInput(hello !== undefined, 'a welcome without a greeting')
+  const { clusterName, replicas, nodeId, peerAddress, release, nonce, process } = hello
+  for (const text of [clusterName, replicas, nodeId, release, peerAddress, ...hello.seeds]) {
+    checkInput(text.length <= greetingTextMax, 'a text field of the greeting is too long')
+  }
+  for (const bytes of [nonce, process, ...hello.secretDigests]) {
+    checkInput(bytes.length <= greetingBytesMax, 'a bytes field of the greeting is too long')
+  }
+  if (hello.clusterId !== '') validateClusterId(hello.clusterId)
 }

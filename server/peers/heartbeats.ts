@@ -1,11 +1,10 @@
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 import { counterpart } from '../../ring/counterpart.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import type { NodeCondition, Pong, Speed } from './codec/frames.ts'
-import type { OnOutcome } from './link-requests.ts'
 import { gossipIfDifferent } from './metadata-gossip.ts'
 import { PauseDetector } from './pause-detector.ts'
 import type { RemoteNode } from './remote-node.ts'
+import type { NodeCondition, OnOutcome, Pong, Speed } from './requests.ts'
 import type { Traffic } from './traffic.ts'
 
 interface HeartbeatsOptions {
@@ -30,6 +29,8 @@ const idlePingMs = 30_000
 const outerPingMs = 5000
 /** The first nodes of two regions ping each other once in this many intervals, because that traffic costs money. */
 const regionWatchIntervals = 3
+/** A peer's connections are replaced after its pings have gone unanswered for this long. TCP would retry ever more slowly. */
+const deadLinkMs = 12_000
 /** Alerts between two beats are gathered for this long, which bounds their rate. */
 const alertDelayMs = 20
 
@@ -168,6 +169,10 @@ export class Heartbeats {
     this.#view = view
     if (alert) this.#useCircle()
     for (const [id, remote] of linked) {
+      if (this.#isDead(remote)) {
+        for (const link of remote.links) link.reconnect('the peer has not answered its pings')
+        continue
+      }
       // A request counts as a ping, so a peer that has not answered it is silent since then.
       const heardMs = remote.unansweredSinceMs ?? nowMs
       const isLate = remote.owesResponse(previousBeatMs) || nowMs - heardMs > heartbeatMs / 4
@@ -180,6 +185,13 @@ export class Heartbeats {
       // A peer that was not pinged does not count as silent.
       else remote.detector.heard(heardMs)
     }
+  }
+
+  /** Counts a beat of silence. Beats are counted instead of time, because a pause of this process says nothing about the peer. */
+  #isDead({ small, awaitsPongSinceMs }: RemoteNode): boolean {
+    const { heartbeatMs, silenceMs } = this.#options
+    if (awaitsPongSinceMs !== null) small.silentBeats++
+    return small.silentBeats * heartbeatMs >= Math.max(deadLinkMs, silenceMs)
   }
 
   #useCircle(isWanted = (_id: string) => true): void {

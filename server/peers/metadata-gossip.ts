@@ -2,9 +2,8 @@ import { equalBytes, noBytes, toHex } from '../../core/bytes.ts'
 import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { type EncodedRecord, isMetadata } from '../cluster/table/records.ts'
-import type { Body } from './codec/frames.ts'
-import type { Outcome } from './link-requests.ts'
 import type { RemoteNode } from './remote-node.ts'
+import type { Body, Outcome } from './requests.ts'
 
 type Gossip = Body<'gossip'>
 type Gossiped = Body<'gossiped'>

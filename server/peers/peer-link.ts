@@ -1,25 +1,25 @@
 import type {
   Channel,
   Clock,
-  Connection,
   DialStep,
+  OutgoingConnection,
   RandomSource,
   TimerHandle,
   Timers,
   Transport
 } from '../../core/ports.ts'
 import { backoffMs } from '../../core/waiting.ts'
-import type { Request } from './codec/frames.ts'
-import type { Greeting } from './codec/handshake-codec.ts'
-import { LinkDecoder } from './codec/link-codec.ts'
-import type { PeerRoute } from './frame-sender.ts'
 import {
   DialerHandshake,
+  type Greeting,
   type HandshakeOptions,
   handshakeTimeoutMs,
-  type RefusalCode
+  type RefusalCode,
+  shakeHands
 } from './handshake.ts'
-import { LinkRequests, type OnOutcome, type SendOptions } from './link-requests.ts'
+import type { PeerRoute } from './message-stream.ts'
+import { PeerClient } from './peer-client.ts'
+import type { OnOutcome, Request, SendOptions } from './requests.ts'
 
 export interface PeerLinkOptions {
   readonly address: string
@@ -30,7 +30,7 @@ export interface PeerLinkOptions {
   readonly random: RandomSource
   readonly handshake: HandshakeOptions
   readonly epoch: () => string
-  readonly routeTo: (peer: Greeting) => PeerRoute | null
+  readonly routeTo: (peer: Greeting, onHeard: () => void) => PeerRoute
   readonly events: {
     onReady(peer: Greeting, peerClockMs: number): void
     onHeard(): void
@@ -43,16 +43,18 @@ export interface PeerLinkOptions {
 type LinkState =
   | { kind: 'new' | 'closed' }
   | { kind: 'backoff'; timer: TimerHandle }
-  | { kind: 'handshaking' | 'refused'; connection: Connection; timer: TimerHandle }
-  | { kind: 'ready'; connection: Connection; peer: Greeting; requests: LinkRequests }
+  | { kind: 'handshaking' | 'refused'; connection: OutgoingConnection; timer: TimerHandle }
+  | { kind: 'ready'; connection: OutgoingConnection; peer: Greeting; client: PeerClient }
 
 const backoffLimits = { minMs: 100, maxMs: 2000 }
 
-/** An outgoing link to a peer. It dials with backoff, shakes hands, and then carries requests until it has to dial again. */
+/** An outgoing link to a peer. It dials with backoff, shakes hands, and then carries calls until it has to dial again. */
 export class PeerLink {
   readonly address: string
   /** Why the last handshake failed, if one of the two nodes is misconfigured. */
   refusal: string | null = null
+  /** The heartbeats that the peer has left unanswered since this link last heard from it. */
+  silentBeats = 0
   readonly #options: PeerLinkOptions
   #state: LinkState = { kind: 'new' }
   /** The attempts that have failed since the link was last ready. */
@@ -73,12 +75,13 @@ export class PeerLink {
     return this.#state.kind === 'ready' ? this.#state.peer : null
   }
 
-  get inFlight(): number {
-    return this.#requests?.inFlight ?? 0
+  /** Null unless the link is ready. */
+  get client(): PeerClient | null {
+    return this.#state.kind === 'ready' ? this.#state.client : null
   }
 
-  get hasOpenBatch(): boolean {
-    return this.#requests?.sender.hasOpenBatch === true
+  get inFlight(): number {
+    return this.client?.inFlight ?? 0
   }
 
   start(): void {
@@ -115,15 +118,11 @@ export class PeerLink {
   }
 
   request(body: Request, timeoutMs: number, callback: OnOutcome, options?: SendOptions): void {
-    if (this.#requests === null) callback({ kind: 'noResponse', reason: 'unreachable' })
-    else this.#requests.request(body, timeoutMs, callback, options)
+    if (this.client === null) callback({ kind: 'noResponse', reason: 'unreachable' })
+    else this.client.request(body, timeoutMs, callback, options)
   }
 
-  get #requests(): LinkRequests | null {
-    return this.#state.kind === 'ready' ? this.#state.requests : null
-  }
-
-  #uses(connection: Connection): boolean {
+  #uses(connection: OutgoingConnection): boolean {
     return 'connection' in this.#state && this.#state.connection === connection
   }
 
@@ -136,35 +135,26 @@ export class PeerLink {
     const state = this.#state
     this.#enter(next)
     if ('connection' in state) state.connection.close(reason)
-    if (state.kind === 'ready') state.requests.close()
+    if (state.kind === 'ready') state.client.close()
   }
 
   #dial(): void {
     const { transport, address, channel, timers, events } = this.#options
-    const handshake = new DialerHandshake(this.#options.handshake)
-    const decoder = new LinkDecoder()
     this.#step = null
-    const connection: Connection = transport.dial(address, channel, {
+    const connection = transport.dial(address, channel, {
       onStep: (step) => {
         this.#step = step
       },
       onStalled: (step, reason) => events.onStalled?.(step, reason),
-      onOpen: () => connection.send(handshake.start()),
-      onMessage: (message) => {
-        if (!this.#uses(connection)) return
-        if (!this.isReady) return this.#shakeHands(handshake, message)
-        events.onHeard()
-        const frames = decoder.decodeOrHangUp(message, (reason) => this.reconnect(reason))
-        this.#requests?.receive(frames)
-      },
-      onRefused: (detail) => this.#refuse('tls', detail, true),
-      onDrain: () => this.#requests?.sender.drained(),
-      onClose: (reason) => {
-        if (this.#uses(connection)) this.reconnect(reason)
-      }
+      onRefused: (detail) => this.#refuse('tls', detail, true)
     })
     const timer = timers.set(() => this.#timeOut(), handshakeTimeoutMs)
     this.#enter({ kind: 'handshaking', connection, timer })
+    void this.#shakeHands(connection)
+      .then(() => connection.closed)
+      .then((reason) => {
+        if (this.#uses(connection)) this.reconnect(reason)
+      })
   }
 
   #timeOut(): void {
@@ -177,20 +167,25 @@ export class PeerLink {
     this.reconnect(reason)
   }
 
-  #shakeHands(handshake: DialerHandshake, message: Uint8Array): void {
-    if (this.#state.kind !== 'handshaking') return
-    const { connection } = this.#state
-    const { routeTo, events } = this.#options
-    const outcome = handshake.receive(message)
-    if (outcome.send !== null) connection.send(outcome.send)
+  async #shakeHands(connection: OutgoingConnection): Promise<void> {
+    const { channel, clock, timers, epoch, routeTo, events } = this.#options
+    const handshake = new DialerHandshake(this.#options.handshake, channel)
+    await connection.send(handshake.start())
+    const outcome = await shakeHands(connection, handshake)
+    if (outcome === null || !this.#uses(connection)) return
     if (outcome.kind === 'ready') {
-      const requests = new LinkRequests(connection, routeTo(outcome.peer), this.#options)
-      this.#enter({ kind: 'ready', connection, peer: outcome.peer, requests })
-      connection.trust?.()
+      const route = routeTo(outcome.peer, () => {
+        this.silentBeats = 0
+        events.onHeard()
+      })
+      const client = new PeerClient(connection, { channel, route, clock, timers, epoch })
+      this.#enter({ kind: 'ready', connection, peer: outcome.peer, client })
+      connection.startCalls()
       this.#failures = 0
+      this.silentBeats = 0
       this.refusal = null
       events.onReady(outcome.peer, outcome.acceptorClockMs)
-    } else if (outcome.kind === 'refused') {
+    } else {
       const { code, detail, send } = outcome
       // This node is not misconfigured if it meets itself or another cluster, or if it refuses a copy of a member.
       const isHarmless =

@@ -3,6 +3,7 @@ import { equalBytes } from '../../core/bytes.ts'
 import type {
   Channel,
   Clock,
+  IncomingConnection,
   Listener,
   Log,
   RandomSource,
@@ -13,16 +14,23 @@ import type { ClusterKeys } from '../../core/secrets.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { DataDirectory } from '../cluster/data-directory.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
-import type { NodeCondition, Pong, Speed } from './codec/frames.ts'
-import type { Greeting } from './codec/handshake-codec.ts'
 import { Discovery, refusedNow } from './discovery.ts'
 import { wrongAddressReason } from './foreign-cluster.ts'
-import type { AcceptorHandshakeOptions, SelfDescription } from './handshake.ts'
+import {
+  AcceptorHandshake,
+  type AcceptorHandshakeOptions,
+  type Greeting,
+  handshakeTimeoutMs,
+  type SelfDescription,
+  shakeHands
+} from './handshake.ts'
 import { Heartbeats } from './heartbeats.ts'
+import type { PeerRoute } from './message-stream.ts'
 import { gossip } from './metadata-gossip.ts'
-import { PeerAcceptor, type PeerAcceptorOptions, type RequestHandler } from './peer-acceptor.ts'
+import { PeerServer, type PeerServerOptions, type RequestHandler } from './peer-server.ts'
 import { RefusalLog } from './refusal-log.ts'
 import type { RemoteNode } from './remote-node.ts'
+import type { NodeCondition, Pong, Speed } from './requests.ts'
 import { StartupWait } from './startup-wait.ts'
 import { Traffic } from './traffic.ts'
 
@@ -48,6 +56,7 @@ export interface PeerMeshOptions {
 /** The local node, as the links see it. */
 export interface PeerHandler {
   readonly handle: RequestHandler
+  readonly serveSession: PeerServerOptions['serveSession']
   readonly onUp: (id: string) => void
   readonly onPong: (id: string, pong: Pong, askedMs: number) => void
   readonly condition: () => NodeCondition
@@ -70,10 +79,9 @@ export class PeerMesh {
   readonly silenceMs: number
   readonly #options: PeerMeshOptions
   readonly #cluster: ClusterState
-  /** What the outgoing and the incoming links have in common. */
-  readonly #linkOptions: Pick<PeerAcceptorOptions, 'handshake' | 'timers' | 'routeTo' | 'epoch'>
-  /** The incoming links that have passed the handshake. */
-  readonly #accepted = new Set<PeerAcceptor>()
+  readonly #handshake: AcceptorHandshakeOptions
+  /** The incoming connections that have passed the handshake. */
+  readonly #accepted = new Map<IncomingConnection, Greeting>()
   #wasEmpty: boolean
   #handler: PeerHandler | null = null
   #listener: Listener | null = null
@@ -83,29 +91,20 @@ export class PeerMesh {
     this.#options = options
     this.#cluster = cluster
     this.#wasEmpty = cluster.id === null
-    this.#linkOptions = {
-      handshake: this.#handshakeOptions(),
-      timers: options.linkTimers,
-      routeTo: ({ nodeId }) => ({
-        traffic: this.traffic.with(nodeId),
-        compresses: () => options.compression && cluster.isFar(nodeId)
-      }),
-      epoch: () => cluster.ring.epoch
-    }
+    this.#handshake = this.#handshakeOptions()
     this.silenceMs = options.heartbeatMs * silentHeartbeats
     this.refusals = new RefusalLog(log, clock)
-    const { handshake, timers: linkTimers, routeTo, epoch } = this.#linkOptions
     this.discovery = new Discovery({
       directory: options.directory,
       seeds: options.seeds,
       transport: options.transport,
       clock,
-      timers: linkTimers,
+      timers: options.linkTimers,
       random,
       log,
-      handshake,
-      routeTo,
-      epoch,
+      handshake: this.#handshake,
+      routeTo: (peer, onHeard) => this.#routeTo(peer, onHeard),
+      epoch: () => cluster.ring.epoch,
       cluster,
       silenceMs: this.silenceMs,
       refusals: this.refusals,
@@ -135,36 +134,8 @@ export class PeerMesh {
   /** Errors: AnnealError if the address cannot be bound. */
   async listen(handler: PeerHandler): Promise<void> {
     this.#handler = handler
-    const { transport, listenAddress, memory } = this.#options
-    const { handshake, timers, routeTo, epoch } = this.#linkOptions
-    const options: PeerAcceptorOptions = {
-      handshake,
-      timers,
-      routeTo,
-      epoch,
-      memory,
-      handle: (calls) => {
-        const kind = calls[0]?.request.kind
-        if (kind === 'read' || kind === 'replicate' || kind === 'readAccepted')
-          this.heartbeats.useRegion()
-        handler.handle(calls)
-      },
-      onReady: (acceptor, peer) => {
-        this.#accepted.add(acceptor)
-        this.discovery.dialBack(peer, acceptor.connection.channel)
-      },
-      onFirstPing: (peer, connection) => this.discovery.noteFirstPing(peer, connection),
-      onGone: (acceptor) => {
-        this.#accepted.delete(acceptor)
-        if (acceptor.connection.channel !== 'small') return
-        this.discovery.linked.get(acceptor.peer?.nodeId ?? '')?.hints.lostAnnouncements()
-      },
-      onRefused: (remote, code, detail) => this.refusals.refused(remote, code, detail, 'incoming')
-    }
-    this.#listener = await transport.listen(
-      listenAddress,
-      (connection) => new PeerAcceptor(connection, options)
-    )
+    const { transport, listenAddress } = this.#options
+    this.#listener = await transport.listen(listenAddress, (one) => void this.#accept(one))
   }
 
   async close(): Promise<void> {
@@ -198,9 +169,67 @@ export class PeerMesh {
     return this.#handler
   }
 
+  /** Authenticates an incoming connection, and serves its calls until it closes. */
+  async #accept(connection: IncomingConnection): Promise<void> {
+    const { linkTimers: timers } = this.#options
+    const timer = timers.set(() => connection.close('the handshake timed out'), handshakeTimeoutMs)
+    const outcome = await shakeHands(connection, new AcceptorHandshake(this.#handshake))
+    if (outcome?.kind === 'refused') {
+      this.refusals.refused(connection.remote, outcome.code, outcome.detail, 'incoming')
+      // A close can overtake the refusal, so the side that receives the refusal closes.
+      if (outcome.send === null) connection.close(outcome.detail)
+      await connection.closed
+    }
+    timers.clear(timer)
+    if (outcome?.kind !== 'ready') return
+
+    const { peer } = outcome
+    this.#accepted.set(connection, peer)
+    connection.serve(this.#serverFor(connection, peer))
+    this.discovery.dialBack(peer, channelOf(peer))
+    await connection.closed
+    this.#accepted.delete(connection)
+    if (!peer.isBulk) this.discovery.linked.get(peer.nodeId)?.hints.lostAnnouncements()
+  }
+
+  #serverFor(connection: IncomingConnection, peer: Greeting): PeerServer {
+    const { linkTimers: timers, memory } = this.#options
+    let wasPinged = false
+    return new PeerServer({
+      peer: peer.nodeId,
+      channel: channelOf(peer),
+      route: this.#routeTo(peer, () => {}),
+      timers,
+      memory,
+      serveSession: this.#node.serveSession,
+      handle: (calls) => {
+        const kind = calls[0]?.request.kind
+        if (kind === 'read' || kind === 'replicate' || kind === 'readAccepted')
+          this.heartbeats.useRegion()
+        if (kind === 'ping' && !wasPinged) this.discovery.noteFirstPing(peer, connection)
+        wasPinged ||= kind === 'ping'
+        this.#node.handle(calls)
+      },
+      onMalformed: (request, reason) =>
+        this.#options.log.error(
+          { peer: peer.nodeId, request, reason },
+          'a peer sent a malformed request'
+        )
+    })
+  }
+
+  #routeTo({ nodeId }: Greeting, onHeard: () => void): PeerRoute {
+    const compresses = () => this.#options.compression && this.#cluster.isFar(nodeId)
+    return { traffic: this.traffic.with(nodeId), compresses, onHeard }
+  }
+
   #incomingChannels(id: string): ReadonlySet<Channel> {
-    const incoming = this.#accepted.values().filter(({ peer }) => peer?.nodeId === id)
-    return new Set(incoming.map(({ connection }) => connection.channel))
+    return new Set(
+      this.#accepted
+        .values()
+        .filter(({ nodeId }) => nodeId === id)
+        .map(channelOf)
+    )
   }
 
   #createStartupWait(): StartupWait {
@@ -253,10 +282,10 @@ export class PeerMesh {
   #onClusterChange(): void {
     const isRefused = (peer: Greeting) =>
       this.#cluster.isForeign(peer.clusterId) ||
-      wrongAddressReason(this.#linkOptions.handshake.cluster, peer) !== null
+      wrongAddressReason(this.#handshake.cluster, peer) !== null
     this.discovery.dropRefused(isRefused)
-    for (const { peer, connection } of this.#accepted) {
-      if (peer !== null && isRefused(peer)) connection.close(refusedNow)
+    for (const [connection, peer] of this.#accepted) {
+      if (isRefused(peer)) connection.close(refusedNow)
     }
     this.discovery.refresh()
     if (this.#wasEmpty && this.#cluster.id !== null) return this.#onEnteredCluster()
@@ -273,4 +302,8 @@ export class PeerMesh {
       this.#onLinked(id, remote)
     }
   }
+}
+
+function channelOf({ isBulk }: Greeting): Channel {
+  return isBulk ? 'bulk' : 'small'
 }

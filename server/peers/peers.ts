@@ -2,20 +2,18 @@ import { distinct, sumOf } from '../../core/lists.ts'
 import { PollTimers } from '../../core/poll-timers.ts'
 import type { Span } from '../../core/trace.ts'
 import { pause } from '../../core/waiting.ts'
+import type { InitiatorStream } from '../../repair/anti-entropy/session-ports.ts'
 import { unnamedRegion } from '../../ring/replication.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { restoredNotice } from '../cluster/data-directory.ts'
 import type { FullDisk } from '../process/disk-watch.ts'
-import type { Ping, Request } from './codec/frames.ts'
-import type { ChannelOf } from './codec/request-table.ts'
 import type { SeedState } from './discovery.ts'
-import { hasOtherSecret } from './handshake-digests.ts'
-import type { OnOutcome, Outcome, SendOptions } from './link-requests.ts'
+import { hasOtherSecret } from './handshake.ts'
 import { gossip } from './metadata-gossip.ts'
 import { type PeerHandler, PeerMesh, type PeerMeshOptions } from './peer-mesh.ts'
 import type { RemoteNode } from './remote-node.ts'
-import type { RoundTrip } from './round-trip.ts'
-import type { Traffic } from './traffic.ts'
+import type { ChannelOf, OnOutcome, Outcome, Ping, Request, SendOptions } from './requests.ts'
+import type { RoundTrip, Traffic } from './traffic.ts'
 
 const announceRetryMs = 25
 const clientRequests: ReadonlySet<Request['kind']> = new Set([
@@ -121,6 +119,12 @@ export class Peers {
     options?: SendOptions
   ): Promise<Outcome> {
     return new Promise((resolve) => this.request(id, channel, body, timeoutMs, resolve, options))
+  }
+
+  /** Begins the call of a session of anti-entropy. Returns null if the peer is down. */
+  openSession(id: string): InitiatorStream | null {
+    this.#mesh.heartbeats.use(null)
+    return this.#mesh.ifUp(id)?.bulk.client?.openSession() ?? null
   }
 
   /** Gossips with a peer after a ring epoch mismatch. Calls back once, within `timeoutMs`. */
@@ -302,9 +306,9 @@ export class Peers {
     return this.traffic.with(id).roundTrip
   }
 
-  /** Whether a small request to the peer would share its message with earlier ones. */
+  /** Whether a small request to the peer can share its message with earlier ones. */
   hasOpenBatch(id: string): boolean {
-    return this.#linked.get(id)?.small.hasOpenBatch === true
+    return this.#linked.get(id)?.small.client?.hasOpenBatch === true
   }
 
   /** The members that a starting node waits for. See `StartupWait`. */

@@ -1,8 +1,8 @@
 import type { Channel } from '../../core/ports.ts'
-import type { Pong, Speed } from './codec/frames.ts'
 import { FailureDetector } from './failure-detector.ts'
 import type { PeerLink } from './peer-link.ts'
 import { ReportedHints } from './reported-hints.ts'
+import type { Pong, Speed } from './requests.ts'
 
 /** The two outgoing links to one address, and the state of the node that answers there. */
 export class RemoteNode {

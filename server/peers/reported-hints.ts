@@ -1,5 +1,5 @@
 import { includesPlace } from '../../storage/hints/hint-places.ts'
-import type { NodeCondition } from './codec/frames.ts'
+import type { NodeCondition } from './requests.ts'
 
 type Hints = NodeCondition['hints']
 

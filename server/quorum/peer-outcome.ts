@@ -1,4 +1,4 @@
-import type { Outcome } from '../peers/link-requests.ts'
+import type { Outcome } from '../peers/requests.ts'
 
 /** Returns why a peer request failed: the peer's error code, or why no response came. */
 export function failureReasonOf(outcome: Outcome | undefined) {

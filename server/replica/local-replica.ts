@@ -2,7 +2,7 @@ import { assert } from '../../core/assert.ts'
 import { noBytes } from '../../core/bytes.ts'
 import type { AnnealError } from '../../core/errors.ts'
 import { notReady } from '../../core/errors.ts'
-import type { ShippedRow } from '../../repair/anti-entropy/session-replica.ts'
+import type { ShippedRow } from '../../repair/anti-entropy/session-ports.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import { DamagedRowError, unlessDamaged } from '../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -21,7 +21,7 @@ import {
 } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfIngest, type WriteKind } from '../../storage/versions/write-kind.ts'
-import type { Inspected } from '../peers/codec/frames.ts'
+import type { Inspected } from '../peers/requests.ts'
 
 /** A client's write that its coordinator has applied and queued for the disk. */
 export interface StagedWrite {

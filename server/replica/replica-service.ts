@@ -22,14 +22,14 @@ import {
 import { hashObject, type Versions } from '../../storage/versions/version.ts'
 import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { RequestOrigin } from '../peers/peer-server.ts'
 import type {
   PeerCheckRequest,
   ReadRequest,
   ReplicateRequest,
   Response,
   StoreHintRequest
-} from '../peers/codec/frames.ts'
-import type { RequestOrigin } from '../peers/peer-acceptor.ts'
+} from '../peers/requests.ts'
 import { outOfMemory } from '../process/request-memory.ts'
 import type { LocalHints } from './local-hints.ts'
 import { behindError, type LocalReplica, needsToReceive } from './local-replica.ts'

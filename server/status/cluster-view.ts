@@ -1,5 +1,5 @@
 import type { Plain } from '../../core/protobuf.ts'
-import type * as schema from '../../proto/gen/anneal/peer/v1/overview_pb.ts'
+import type * as schema from '../../proto/gen/anneal/peer/v1/admin_pb.ts'
 import type { Member } from '../../ring/member.ts'
 import type { PastChange } from '../../ring/membership/history.ts'
 import type { Quorum } from '../../ring/quorum.ts'
@@ -16,7 +16,7 @@ export type RunningRepair = Plain<schema.RunningRepair>
 export type HistoryEntry = Plain<schema.HistoryEntry>
 export type LoadStep = Plain<schema.LoadSample>
 
-/** What a node says about itself. overview.proto describes the fields. */
+/** What a node says about itself. admin.proto describes the fields. */
 export interface NodeStatus {
   readonly facts: NodeFacts
   readonly ledger: { readonly peers: readonly PeerLedger[] }

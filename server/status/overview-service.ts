@@ -1,5 +1,5 @@
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
-import type { OverviewRequest, Response } from '../peers/codec/frames.ts'
+import type { OverviewRequest, Response } from '../peers/requests.ts'
 import type { ClusterView, NodeLoad, NodeStatus } from './cluster-view.ts'
 import { HotKeys } from './collect/hot-keys.ts'
 import { LoadRecorder, loadStepSeconds, type Meters, sumLoads } from './collect/load-recorder.ts'

@@ -12,7 +12,7 @@ import { allPartitions, type Ring } from '../../ring/ring.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { hasDot } from '../../storage/versions/version.ts'
-import type { Body } from '../peers/codec/frames.ts'
+import type { Body } from '../peers/requests.ts'
 import type { Bookmarks } from './bookmarks.ts'
 import {
   decodeTopic,

@@ -9,7 +9,7 @@ import {
   type WatermarkVector
 } from '../../repair/tombstones/watermark-vector.ts'
 import { allPartitions, type Ring } from '../../ring/ring.ts'
-import type { Body } from '../peers/codec/frames.ts'
+import type { Body } from '../peers/requests.ts'
 import type { Bookmarks } from './bookmarks.ts'
 import { Feed, type FeedOwner, type FeedReport } from './feed.ts'
 import { Notifier, renewalSeconds } from './notifier.ts'

@@ -1,26 +1,51 @@
 import assert from 'node:assert/strict'
-import { test } from 'node:test'
+import { describe, test } from 'node:test'
+import { create, type DescMessage, toBinary } from '@bufbuild/protobuf'
+import { listLimitMax, messageBytesMax } from '../../core/limits.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
-import { KeysListedSchema, ListedKeySchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { DotListsSchema } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import { KeysListedSchema } from '../../proto/gen/anneal/peer/v1/replica_pb.ts'
 
-/** Returns a KeysListed message with `count` copies of one key. */
-const keys = (count: number) => Buffer.alloc(4 * count, '0a021801', 'hex')
+const decode = (hex: string) => decodeMessage(KeysListedSchema, Buffer.from(hex, 'hex'))
 
-test('a limit counts the values of a field across all submessages', () => {
-  const limits = new Map([[ListedKeySchema.field.live, 3]])
-  assert.equal(decodeMessage(KeysListedSchema, keys(3), limits).keys.length, 3)
-  assert.throws(() => decodeMessage(KeysListedSchema, keys(4), limits), /live has more than 3/)
+test('a truncated message is a DecodeError that names its type', () => {
+  assert.throws(() => decode('0a051801'), /DecodeError: invalid KeysListed message/)
 })
 
-test('a field without a limit of its own has the default limit', () => {
-  assert.throws(
-    () => decodeMessage(KeysListedSchema, keys(300_000)),
-    /DecodeError: .*keys has more/
-  )
+test('an unknown field is skipped, and not kept', () => {
+  const message = decode('f807010a021801')
+  assert.deepEqual([message.keys[0]?.live, message.$unknown], [true, undefined])
 })
 
-test('values cannot evade the count through a wrong wire type or length', () => {
-  const decode = (hex: string) => () => decodeMessage(KeysListedSchema, Buffer.from(hex, 'hex'))
-  assert.throws(decode('08021801'), /DecodeError: .*wire type 0/)
-  assert.throws(decode('0a011801'), /DecodeError: .*overruns ListedKey/)
+describe('a large message', () => {
+  const bytes = messageBytesMax.call
+  const decodeLarge =
+    (schema: DescMessage, ...parts: Buffer[]) =>
+    () =>
+      decodeMessage(schema, Buffer.concat(parts))
+  const emptyKeys = Buffer.alloc(bytes, '0a00', 'hex')
+
+  test('is refused if its submessages or numbers would fill the heap', () => {
+    assert.throws(decodeLarge(KeysListedSchema, emptyKeys), /DecodeError: .*too many values/)
+    const numbers = [Buffer.from('2280808004', 'hex'), Buffer.alloc(bytes)]
+    assert.throws(decodeLarge(DotListsSchema, ...numbers), /DecodeError: .*too many values/)
+  })
+
+  test('cannot hide values behind a wrong wire type or length', () => {
+    const hidden = (schema: DescMessage, hex: string) =>
+      decodeLarge(schema, Buffer.from(hex, 'hex'), emptyKeys)
+    assert.throws(hidden(KeysListedSchema, '0802'), /DecodeError: .*wire type 0/)
+    assert.throws(hidden(KeysListedSchema, '0a011801'), /DecodeError: .*premature EOF/)
+    assert.throws(hidden(DotListsSchema, '220180'), /DecodeError: .*premature EOF/)
+  })
+
+  test('is decoded if it has as many values as a listing', () => {
+    const keys = Array.from({ length: 2 * listLimitMax }, () => ({
+      key: Buffer.alloc(100),
+      objectHash: Buffer.alloc(16),
+      live: true
+    }))
+    const encoded = toBinary(KeysListedSchema, create(KeysListedSchema, { keys }))
+    assert.equal(decodeMessage(KeysListedSchema, encoded).keys.length, keys.length)
+  })
 })

@@ -369,7 +369,7 @@ class Life {
     if (!refused) this.#violate('epoch', 'a node accepted a request despite a ring epoch mismatch')
     const keptTo = await this.#cluster.settle(probeWithOldSnapshots(this.#cluster))
     if (!keptTo)
-      this.#violate('snapshots', 'a node accepted an anti-entropy request for the wrong snapshot')
+      this.#violate('snapshots', 'a node accepted an anti-entropy request for a released snapshot')
     await this.#consistent.checkEnd()
     await this.#redis.check()
     this.#checkAllCopies()
@@ -659,10 +659,9 @@ class Life {
     const { concurrency, hintBytesMax } = this.#parameters.healing
     for (const { id, peers, store, repair, handoff } of this.#nodes) {
       const { service } = repair
-      if (
-        service.outgoing.inFlight.length > concurrency ||
-        service.incoming.inProgress.length > concurrency
-      )
+      // The catch-ups for votes have a limit of their own, so that they never wait for a fill.
+      const incoming = Map.groupBy(service.incoming.inProgress, ({ scope }) => scope).values()
+      if ([service.outgoing.inFlight, ...incoming].some(({ length }) => length > concurrency))
         this.#violate('bounds', `${id} exceeds its limit of anti-entropy sessions`)
       for (const { target, bytes } of handoff.store.backlog()) {
         // A hint for the node itself replaces a row of the same size.

@@ -3,7 +3,10 @@ import { compareBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import { metadataTokensMax } from '../../../core/limits.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
-import { type AccessToken, AccessTokenSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import {
+  type AccessToken,
+  AccessTokenSchema
+} from '../../../proto/gen/anneal/peer/v1/records_pb.ts'
 import type { RecordKind } from '../table/records.ts'
 import { type Grant, roles } from './permissions.ts'
 

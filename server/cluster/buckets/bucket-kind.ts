@@ -1,7 +1,7 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { metadataBucketsMax } from '../../../core/limits.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
-import * as schema from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import * as schema from '../../../proto/gen/anneal/peer/v1/records_pb.ts'
 import type { RecordKind } from '../table/records.ts'
 import {
   type BucketProperties,

@@ -39,7 +39,7 @@ export function sessionMetrics(
     anneal_repair_keys_compared_total: sum('Keys in the compared partitions', 'keysCompared'),
     anneal_repair_leaves_compared_total: sum('Differing leaves listed', 'leavesCompared'),
     anneal_repair_round_trips_total: sum('Answered anti-entropy requests', 'roundTrips'),
-    anneal_repair_snapshot_mismatches_total: sum('Partitions restarted in a session', 'restarts'),
+    anneal_repair_restarts_total: sum('Partitions restarted in a session', 'restarts'),
     anneal_repair_rows_refused_total: sum('Rows that either side refused for now', 'refused'),
     anneal_repair_versions_quarantined_total: sum('Resurrected versions found', 'quarantined'),
     anneal_repair_divergence_ratio: byPeer(

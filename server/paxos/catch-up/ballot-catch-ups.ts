@@ -98,7 +98,7 @@ export class BallotCatchUps implements CatchUpGoals {
     return this.abstentions.filter((one) => this.#options.ballots.rowOf(one).disk !== 'sound')
   }
 
-  /** The state for operators, or null without a consistent bucket. `NodeVotes` in overview.proto describes the fields. */
+  /** The state for operators, or null without a consistent bucket. `NodeVotes` in admin.proto describes the fields. */
   get report() {
     const { ballots } = this.#options
     if (!ballots.isInUse) return null
@@ -189,6 +189,7 @@ export class BallotCatchUps implements CatchUpGoals {
     if (begun.length === 0) this.#wake()
     return {
       partitions: begun.map(({ partition }) => partition),
+      scope: 'consistentKeys',
       lowBounds: new Map(
         begun.map(({ partition, session }) => [partition, session.theirs.lowBound])
       ),

@@ -1,13 +1,13 @@
 import { checkInput, logIfBug } from '../../../core/errors.ts'
 import type { Plain } from '../../../core/protobuf.ts'
-import type * as schema from '../../../proto/gen/anneal/peer/v1/consistent_pb.ts'
+import type * as schema from '../../../proto/gen/anneal/peer/v1/paxos_pb.ts'
 import { checkedBallot } from '../../../storage/versions/acceptance.ts'
 import { firstBallot } from '../ballots.ts'
 import type { PaxosContext } from '../paxos-context.ts'
 import type { Proposer } from '../proposer.ts'
 import type { PeerBallots } from './ballot-goals.ts'
 
-type BallotQuestion = Plain<schema.AskBallots>
+type BallotQuestion = Plain<schema.AskBallotsRequest>
 type BallotAnswer = Plain<schema.Ballots>
 
 type ExchangeContext = Pick<PaxosContext, 'selfId' | 'log' | 'ballots' | 'cluster' | 'peers'>

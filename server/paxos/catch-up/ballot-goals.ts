@@ -1,5 +1,5 @@
 import type { Plain } from '../../../core/protobuf.ts'
-import type { BallotState } from '../../../proto/gen/anneal/peer/v1/consistent_pb.ts'
+import type { BallotState } from '../../../proto/gen/anneal/peer/v1/paxos_pb.ts'
 import { isMetBy, isVotingMajority, layoutMajority } from '../../../ring/quorum.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import type { BallotRow } from '../../../storage/rows/ballot-store.ts'

@@ -3,26 +3,28 @@ import { lookup } from 'node:dns/promises'
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js'
 import type { Transport } from '../../../core/ports.ts'
 import { systemClock, systemTimers } from '../../process/system-ports.ts'
-import { dialGrpc } from './dial.ts'
-import { GrpcListener } from './listener.ts'
-import { NameTable } from './name-table.ts'
-import type { GrpcTransportOptions } from './options.ts'
+import { GrpcClientConnection } from './dial.ts'
+import { GrpcListener, type ListenerOptions } from './listener.ts'
+import { type LookUp, NameTable } from './name-table.ts'
 
-/**
- * Carries each connection as one gRPC stream on its own TCP connection. With TLS, both ends need a
- * certificate. The handshake then checks the cluster secret.
- */
+interface GrpcTransportOptions extends ListenerOptions {
+  /** Default: the resolver of the operating system. */
+  readonly lookUp?: LookUp
+}
+
+/** Carries calls with grpc-js. With TLS, both ends of a connection need a certificate. The handshake then checks the cluster secret. */
 export function createGrpcTransport(options: GrpcTransportOptions): Transport {
-  // Otherwise grpc-js copies unauthenticated input to stderr without limit.
+  // Otherwise grpc-js copies the input of peers to stderr without limit.
   setLogVerbosity(logVerbosity.NONE)
   const names = new NameTable(options.lookUp ?? lookUpInSystem, systemClock, systemTimers)
   return {
-    listen: async (address, acceptor) => {
-      const listener = new GrpcListener(acceptor, options)
+    listen: async (address, accept) => {
+      const listener = new GrpcListener(accept, options)
       await listener.listen(address)
       return listener
     },
-    dial: (address, channel, events) => dialGrpc(address, channel, events, names, options),
+    dial: (address, channel, events) =>
+      new GrpcClientConnection(address, { channel, events, names, tls: options.tls }),
     noteOrigin: (address, { remote }) => names.noteOrigin(hostOf(address), hostOf(remote))
   }
 }

@@ -1,9 +1,9 @@
 import { DecodeError } from '../../../core/errors.ts'
 import type { Clock, TimerHandle, Timers } from '../../../core/ports.ts'
-import type { Relayed, RelayRequest } from '../codec/frames.ts'
-import { Cancellation, type Outcome } from '../link-requests.ts'
-import type { RequestHandler, RequestOrigin } from '../peer-acceptor.ts'
+import type { RequestHandler, RequestOrigin } from '../peer-server.ts'
 import type { Peers } from '../peers.ts'
+import type { Relayed, RelayRequest } from '../requests.ts'
+import { Cancellation, type Outcome } from '../requests.ts'
 import { receiversMax, requestFor } from './relay-protocol.ts'
 
 interface RelayContext {

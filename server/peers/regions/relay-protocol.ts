@@ -1,4 +1,4 @@
-import type { Receiver, ReplicateRequest, Request } from '../codec/frames.ts'
+import type { Receiver, ReplicateRequest, Request } from '../requests.ts'
 
 /** The most receivers of one relayed write. The relay's response has one bit for each. */
 export const receiversMax = 31

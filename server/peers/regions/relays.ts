@@ -6,10 +6,16 @@ import type { Trace } from '../../../core/trace.ts'
 import { counterpart } from '../../../ring/counterpart.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import type { ClusterState } from '../../cluster/cluster-state.ts'
-import type { Receiver, ReplicateRequest, Request } from '../codec/frames.ts'
-import type { Cause } from '../codec/request-table.ts'
-import type { Cancellation, OnOutcome, Outcome } from '../link-requests.ts'
 import type { Peers } from '../peers.ts'
+import type {
+  Cancellation,
+  Cause,
+  OnOutcome,
+  Outcome,
+  Receiver,
+  ReplicateRequest,
+  Request
+} from '../requests.ts'
 import { receiversMax, requestFor } from './relay-protocol.ts'
 
 interface RelaysOptions {

@@ -6,8 +6,9 @@ import { allPartitions } from '../../../ring/ring.ts'
 import { addCount, type Count, noCount } from '../../../storage/counts/count-table.ts'
 import type { NameRange } from '../../../storage/counts/stored-counts.ts'
 import { bucketNameOf, nameBytesOf } from '../../../storage/rows/stored-bucket.ts'
-import type { BucketsCounted, CountBucketsRequest } from '../../peers/codec/frames.ts'
+import type { BucketsCounted, CountBucketsRequest } from '../../peers/requests.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
+import { listBytesMax } from './local-scan.ts'
 
 /** Whether a copy is known to lack rows. */
 export type IsLacking = (node: string, partition: number) => boolean
@@ -91,10 +92,18 @@ export async function countBuckets(
     Math.max(1, Math.min(limit, listLimitMax)),
     new Set(partitions)
   )
+  // The names can be so long that they exceed a message.
+  const named = slice.counts.map((count) => ({ count, name: nameBytesOf(count.bucket) }))
+  named.sort((a, b) => compareBytes(a.name, b.name))
+  let bytes = 0
+  const fitting = named.filter(({ name }) => {
+    bytes += name.length
+    return bytes <= listBytesMax
+  })
   return {
     kind: 'bucketsCounted',
-    buckets: slice.counts,
-    next: slice.next ?? noBytes,
+    buckets: fitting.map(({ count }) => count),
+    next: named[fitting.length]?.name ?? slice.next ?? noBytes,
     partitions,
     isEstimate
   }

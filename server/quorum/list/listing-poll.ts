@@ -1,7 +1,7 @@
 /** Decides whether the answers of a listing make up the read quorum of a partition. */
 
 import { isMetBy, type Quorum, type ReplicaFilter } from '../../../ring/quorum.ts'
-import type { KeysListed } from '../../peers/codec/frames.ts'
+import type { KeysListed } from '../../peers/requests.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
 import { isInQuorum } from '../quorum.ts'
 import { servedAfterLoss } from './local-scan.ts'

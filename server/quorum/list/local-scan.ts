@@ -8,7 +8,7 @@ import { keyOf } from '../../../storage/rows/object-key.ts'
 import { rowOnly, rowUncached } from '../../../storage/rows/row-loader.ts'
 import { encodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import { liveVersions, type Versions } from '../../../storage/versions/version.ts'
-import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/codec/frames.ts'
+import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/requests.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
 /** A page, or a node's answer, ends once its keys and headers have this many bytes. */
@@ -154,6 +154,11 @@ async function listHints(
   const held = hintStore.targets.filter((id) => targets.includes(id))
   const sorted = (await Promise.all(held.map(firstKeysOf))).flat().sort(orderOf(range))
   const names = sorted.filter((name, i) => !equalBytes(name, sorted[i - 1] ?? noBytes))
-  const last = names.length > limit ? (names[limit - 1] ?? noBytes) : noBytes
-  return { kind: 'keysListed', keys: names.slice(0, limit).map(undecided), last, served: noBytes }
+  let bytes = 0
+  const listed = names.slice(0, limit).filter(({ length }) => {
+    bytes += length
+    return bytes <= listBytesMax
+  })
+  const last = names.length > listed.length ? (listed.at(-1) ?? noBytes) : noBytes
+  return { kind: 'keysListed', keys: listed.map(undecided), last, served: noBytes }
 }

@@ -22,8 +22,8 @@ import {
   formatDot,
   missingFrom
 } from '../../../storage/versions/version-vector.ts'
-import { Cancellation } from '../../peers/link-requests.ts'
 import { replicaReceiver } from '../../peers/regions/relay-protocol.ts'
+import { Cancellation } from '../../peers/requests.ts'
 import type { RequestDeadline } from '../../process/request-record.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { QuorumNumbers } from '../quorum.ts'

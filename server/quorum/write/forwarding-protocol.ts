@@ -26,9 +26,8 @@ import {
   withoutStamp
 } from '../../../storage/versions/write.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
-import type { Body, ForwardedWrite } from '../../peers/codec/frames.ts'
-import type { Cancellation, Outcome } from '../../peers/link-requests.ts'
-import type { RequestOrigin } from '../../peers/peer-acceptor.ts'
+import type { RequestOrigin } from '../../peers/peer-server.ts'
+import type { Body, Cancellation, ForwardedWrite, Outcome } from '../../peers/requests.ts'
 import { RequestDeadline } from '../../process/request-record.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { parseQuorum } from '../quorum.ts'

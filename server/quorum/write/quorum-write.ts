@@ -1,6 +1,6 @@
 import { isMetBy, type Quorum, type ReplicaFilter } from '../../../ring/quorum.ts'
-import type { Receiver } from '../../peers/codec/frames.ts'
 import { replicaReceiver } from '../../peers/regions/relay-protocol.ts'
+import type { Receiver } from '../../peers/requests.ts'
 import { epochRetriesMax } from '../coordinator-context.ts'
 import type { FallbackPlan } from '../sloppy-quorum.ts'
 

@@ -1,7 +1,7 @@
 import { toHex } from '../../../core/bytes.ts'
 import { hash64 } from '../../../core/hash.ts'
 import type { Clock } from '../../../core/ports.ts'
-import type { NodeStatusReply, Request, Response } from '../../peers/codec/frames.ts'
+import type { NodeStatusReply, Request, Response } from '../../peers/requests.ts'
 import type { MemberStatus, NodeStatus } from '../cluster-view.ts'
 import { sanitizeMessage } from './sanitize-message.ts'
 

@@ -1,4 +1,4 @@
-import type { FactOffer } from '../../../repair/anti-entropy/session-replica.ts'
+import type { FactOffer } from '../../../repair/anti-entropy/session-ports.ts'
 import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { counterOf, type WatermarkVector } from '../../../repair/tombstones/watermark-vector.ts'
 import { Watermarks } from '../../../repair/tombstones/watermarks.ts'

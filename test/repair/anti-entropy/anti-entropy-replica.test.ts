@@ -42,7 +42,7 @@ async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
     writesRefused: () => null,
     disk: { unlessFull: (written) => written },
     graceMs: 0,
-    isForVotes: false,
+    scope: 'allKeys',
     ...more
   })
   return { replica, side }

@@ -9,7 +9,7 @@ import type {
   RowToShip,
   ShippedRow,
   SliceRequest
-} from '../../../repair/anti-entropy/session-replica.ts'
+} from '../../../repair/anti-entropy/session-ports.ts'
 import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
 import type { SessionFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { leafOf, partitionOf } from '../../../ring/ring-position.ts'
@@ -122,7 +122,7 @@ function generationOf(object: Uint8Array): number {
 export class BulkReplica implements SessionReplica, SessionFacts {
   readonly partitionCount: number
   readonly graceMs = 0
-  readonly isForVotes = false
+  readonly scope = 'allKeys'
   readonly facts: SessionFacts = this
   readonly population: Population
   readonly generations: Uint8Array

@@ -1,44 +1,41 @@
 // Renders anti-entropy messages for transcripts. A tree node is written as partition/index, and a dot as node:counter.
 
 import { sum } from '../../../core/lists.ts'
-import { RootStatusSchema } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import {
+  type InitiatorMessage,
+  type ResponderMessage,
+  RootStatusSchema
+} from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import {
   decodeDeltas,
+  decodeHeaders,
   decodeRanges,
-  decodeRows,
-  split
+  split,
+  type VersionHeader
 } from '../../../repair/anti-entropy/column-codec.ts'
-import type {
-  AntiEntropyRequest,
-  AntiEntropyResponse
-} from '../../../repair/anti-entropy/messages.ts'
-import { decodeHeaders, type VersionHeader } from '../../../repair/anti-entropy/row-headers.ts'
+import type { ShippedRow } from '../../../repair/anti-entropy/session-ports.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 
-export function describeRequest(request: AntiEntropyRequest): string[] {
-  const { step } = request
+export function describeRequest({ step }: InitiatorMessage): string[] {
   switch (step.case) {
-    case 'open':
+    case 'roots':
       return decodeRanges(step.value.partitionRanges).map(
         (partition) => `partition ${partition}: root hash`
       )
-    case 'descend':
+    case 'descent':
       return [`hashes below level-1 nodes ${nodes(step.value.nodeDeltas, 16).join(' ')}`]
-    case 'compare':
+    case 'leaves':
       return nodes(step.value.leafDeltas).map(
         (leaf, i) => `leaf ${leaf}: hashes of ${step.value.rowCounts[i]} row(s)`
       )
-    case 'transfer':
+    case 'rows':
+      return nodes(step.value.leafDeltas).map((leaf) => `wants a row of leaf ${leaf}`)
+    case 'fill':
       return [
-        ...rowsOf(request),
-        ...nodes(step.value.leafDeltas).map((leaf) => `wants a row of leaf ${leaf}`)
+        `partition ${step.value.partition}, leaves ${step.value.leafFrom} to ${step.value.leafTo - 1}`
       ]
-    case 'pull':
-      return [
-        `partition ${request.partitions}, leaves ${step.value.leafFrom} to ${step.value.leafTo - 1}`
-      ]
-    case 'close':
+    case 'proof':
       return [`equal: ${decodeRanges(step.value.equalRanges).join(' ')}`]
     default:
       return []
@@ -46,15 +43,14 @@ export function describeRequest(request: AntiEntropyRequest): string[] {
 }
 
 export function describeResponse(
-  response: AntiEntropyResponse,
-  { step: asked, partitions }: AntiEntropyRequest
+  { step }: ResponderMessage,
+  { step: asked }: InitiatorMessage
 ): string[] {
-  const { step } = response
-  if (step.case === 'open' && asked.case === 'open') {
+  if (step.case === 'roots' && asked.case === 'roots') {
     const statuses = step.value.statuses.map((status) => RootStatusSchema.value[status]?.localName)
     return decodeRanges(asked.value.partitionRanges).map((p, i) => `partition ${p}: ${statuses[i]}`)
   }
-  if (step.case === 'compare' && asked.case === 'compare') {
+  if (step.case === 'leaves' && asked.case === 'leaves') {
     const { leafDeltas, rowCounts } = asked.value
     const unmatched = decodeDeltas(step.value.unmatchedDeltas)
     const flags = Array.from({ length: sum(rowCounts) }, (_, i) => Number(unmatched.includes(i)))
@@ -64,14 +60,12 @@ export function describeResponse(
       return `leaf ${nodes(leafDeltas)[i]}: ${counts[i]} unmatched; n2 has ${held} instead`
     })
   }
-  if (step.case === 'descend')
+  if (step.case === 'descent')
     return [`hashes below level-2 nodes ${nodes(step.value.nodeDeltas, 256).join(' ')}`]
-  if (step.case === 'close') return [`proven: ${decodeRanges(step.value.provenRanges).join(' ')}`]
-  const hasRoots = step.case === 'transfer' && step.value.roots.length > 0
-  return [
-    ...rowsOf(response),
-    ...(hasRoots ? [`new root hashes: ${partitions.toSorted().join(' ')}`] : [])
-  ]
+  if (step.case === 'proof') return [`proven: ${decodeRanges(step.value.provenRanges).join(' ')}`]
+  const roots =
+    step.case === 'rows' && asked.case === 'rows' ? decodeRanges(asked.value.rootRanges) : []
+  return roots.length > 0 ? [`new root hashes: ${roots.join(' ')}`] : []
 }
 
 export function describeVersions(versions: Versions): string {
@@ -84,9 +78,8 @@ function header({ dot, causalContext }: VersionHeader): string {
   return seen.length === 0 ? `[${own}]` : `[${own} after ${seen.join(' ')}]`
 }
 
-function rowsOf({ rows }: AntiEntropyRequest | AntiEntropyResponse): string[] {
-  return Array.from(
-    decodeRows(rows),
+export function describeRows(rows: readonly ShippedRow[]): string[] {
+  return rows.map(
     ({ key, object }) => `${key.key} = ${describeVersions(decodeForeignObject(object))}`
   )
 }

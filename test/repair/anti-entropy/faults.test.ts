@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import {
-  decodeRequest,
-  encodeRequest,
-  encodeResponse,
-  type RequestFrame
-} from '../../../repair/anti-entropy/messages.ts'
+import { isDeepStrictEqual } from 'node:util'
+import { CallError } from '../../../core/errors.ts'
+import { PartitionLocks } from '../../../repair/anti-entropy/partition-locks.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { merge } from '../../../storage/versions/merge.ts'
 import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { keyOf, MemoryReplica, tableName, version } from './memory-replica.ts'
-import { type Fate, Pair, stepOf } from './pair.ts'
+import { Pair, stepOf } from './pair.ts'
+import { StillTime } from './still-time.ts'
 
 const partitionCount = 16
 const partitions = Array.from({ length: partitionCount }, (_, p) => p)
@@ -28,176 +28,134 @@ function diverged(keys: number) {
   return { ours, theirs, pair: new Pair(ours, theirs) }
 }
 
-describe('lost, duplicated and late messages', () => {
-  for (const seed of ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h']) {
-    test(`end in equal replicas, and failed sessions release their locks (${seed})`, async () => {
-      const { ours, theirs, pair } = diverged(300)
-      const random = new SeededRandom(seed)
-      const fates: readonly Fate[] = ['lost', 'twice', 'twice', 'late']
-      pair.fate = () => (random.int(5) === 0 ? random.pick(fates) : 'arrives')
-      for (let i = 0; i < 20 && ours.roots().join() !== theirs.roots().join(); i++) {
-        const { end } = await pair.run({ partitions })
-        assert.ok(end === 'done' || end === 'failed', end)
-        assert.equal(pair.ourLocks.held, 0)
-        await pair.time.pass(30_000)
-      }
-      assert.deepEqual(ours.roots(), theirs.roots())
-      await pair.time.pass(30_000)
-      assert.equal(pair.theirLocks.held, 0, 'the peer releases an idle session')
-      assert.equal(pair.responder.inProgress.length, 0)
-    })
+/** Counts the rows that a side lacks, or of which it lacks a version. */
+function lackedBy(side: MemoryReplica, other: MemoryReplica): number {
+  const lacks = (key: ObjectKey) =>
+    !isDeepStrictEqual(merge(side.get(key), other.get(key), 'siblings'), side.get(key))
+  return other.keys().filter(lacks).length
+}
+
+describe('a stream that breaks', () => {
+  const situations = {
+    'that differ': () => diverged(300),
+    'of which the initiator is empty': () => oneEmpty('ours'),
+    'of which the responder is empty': () => oneEmpty('theirs')
   }
 
-  test('a duplicated request is executed once', async () => {
-    const { ours, theirs, pair } = diverged(300)
-    pair.fate = () => 'twice'
-    const { counters } = await pair.run({ partitions })
-    assert.deepEqual(ours.roots(), theirs.roots())
-    assert.equal(theirs.received, counters.rowsSent)
-    assert.equal(ours.received, counters.rowsReceived)
-    assert.equal(counters.restarts, 0)
-  })
-
-  for (const lost of [false, true]) {
-    test(`a session without proofs ends with an end request (response lost: ${lost})`, async () => {
-      const { pair } = diverged(10)
-      let ends = 0
-      pair.onRequest = (frame) => {
-        if (stepOf(frame) === 'end') ends++
-      }
-      pair.fate = (direction) => (lost && ends === 1 && direction === 'answer' ? 'lost' : 'arrives')
-      const { end } = await pair.run({ partitions, dryRun: true })
-      assert.equal(end, 'done')
-      assert.equal(ends, lost ? 2 : 1)
-      assert.equal(pair.responder.inProgress.length, 0)
-      assert.equal(pair.theirLocks.held, 0)
-      assert.equal(pair.reports.length, 1)
-      assert.equal((await pair.run({ partitions })).end, 'done')
-    })
+  function oneEmpty(empty: 'ours' | 'theirs') {
+    const sides = { ours: new MemoryReplica(2), theirs: new MemoryReplica(2) }
+    const full = empty === 'ours' ? sides.theirs : sides.ours
+    const value = Buffer.alloc(10_000)
+    for (let i = 0; i < 300; i++) full.set(keyOf('b', `key ${i}`), [version('n1', [], { value })])
+    return { ...sides, pair: new Pair(sides.ours, sides.theirs) }
   }
 
-  test('a silent peer fails the session after three attempts, and nothing stays locked', async () => {
-    const { pair } = diverged(10)
-    pair.fate = () => 'lost'
-    const { end } = await pair.run({ partitions })
-    assert.equal(end, 'failed')
-    assert.equal(pair.ourLocks.held + pair.theirLocks.held, 0)
-  })
+  for (const [title, create] of Object.entries(situations)) {
+    test(`at any message leaves no lock, and the next session ships the rest (replicas ${title})`, async () => {
+      for (let breakAt = 0, end = ''; end !== 'done'; breakAt++) {
+        const { ours, theirs, pair } = create()
+        const all = { partitions: partitions.slice(0, ours.partitionCount) }
+        const lacked = [lackedBy(ours, theirs), lackedBy(theirs, ours)]
+        let messages = 0
+        pair.breaks = () => messages++ === breakAt
+        const first = await pair.run(all)
+        end = first.end
+        assert.equal(end, messages > breakAt ? 'failed' : 'done', first.reason)
+        assert.equal(pair.ourLocks.held + pair.theirLocks.held, 0)
+        for (const { partitions: proven } of [...ours.proofs, ...theirs.proofs]) {
+          for (const one of proven) assert.equal(ours.roots()[one], theirs.roots()[one])
+        }
+        pair.breaks = () => false
+        assert.equal((await pair.run(all)).end, 'done')
+        assert.deepEqual(ours.roots(), theirs.roots())
+        assert.deepEqual([ours.received, theirs.received], lacked, `at message ${breakAt}`)
+      }
+    })
+
+    test(`again and again on a link of 700 ms ships only the rows that differ (replicas ${title})`, async () => {
+      for (const seed of ['a', 'b', 'c']) {
+        const { ours, theirs, pair } = create()
+        const all = { partitions: partitions.slice(0, ours.partitionCount) }
+        const lacked = [lackedBy(ours, theirs), lackedBy(theirs, ours)]
+        const random = new SeededRandom(seed)
+        pair.latencyMs = 350
+        pair.breaks = () => random.int(5) === 0
+        let sessions = 1
+        while ((await pair.run(all)).end !== 'done') assert.ok(++sessions < 500)
+        assert.ok(sessions > 1, 'a stream has broken')
+        assert.deepEqual(ours.roots(), theirs.roots())
+        assert.deepEqual([ours.received, theirs.received], lacked)
+      }
+    })
+  }
 })
 
-describe('messages of another session or snapshot', () => {
-  test('do not open a finished session again, which would count against the limit', async () => {
+describe('a session', () => {
+  test('without proofs ends with its stream, which releases the locks', async () => {
     const { pair } = diverged(10)
-    const sent: RequestFrame[] = []
-    pair.onRequest = (body) => sent.push({ ...body, payload: Buffer.from(body.payload) })
-    await pair.run({ partitions })
-    await pair.run({ partitions })
-    pair.deliver(sent[0] ?? assert.fail(), () => {})
+    assert.equal((await pair.run({ partitions, dryRun: true })).end, 'done')
     assert.equal(pair.responder.inProgress.length, 0)
+    assert.equal(pair.theirLocks.held, 0)
+    assert.equal(pair.reports.length, 1)
   })
 
-  test('change nothing when they are replayed', async () => {
-    const { ours, theirs, pair } = diverged(200)
-    const sent: RequestFrame[] = []
-    pair.onRequest = (body) => sent.push({ ...body, payload: Buffer.from(body.payload) })
-    await pair.run({ partitions })
-    const key = keyOf('b', 'key 0')
-    theirs.put(key, [version('n2', theirs.get(key))])
-    const received = theirs.received
-    const before = theirs.roots()
-    const second = pair.start({ partitions })
-    for (const body of sent) pair.deliver(body, () => {})
-    for (const body of sent.toReversed()) {
-      const { $typeName: _, ...request } = decodeRequest(body)
-      pair.deliver(encodeRequest({ ...request, session: Buffer.alloc(8) }), () => {})
+  test('fails if the responder falls silent, and nothing stays locked on this side', async () => {
+    const { pair } = diverged(10)
+    pair.carry = () => {}
+    const { end, reason } = await pair.run({ partitions })
+    assert.deepEqual([end, reason], ['failed', 'n2: no response for 80 s'])
+    assert.equal(pair.ourLocks.held, 0)
+  })
+
+  test('is ended by the responder if the initiator is down, although its stream looks open', async () => {
+    const { pair } = diverged(300)
+    pair.onRequest = (step) => {
+      if (step === 'descent') pair.carry = () => {}
     }
-    await pair.time.until(second.ended)
-    assert.deepEqual(theirs.roots(), before)
-    assert.equal(theirs.received, received)
-    assert.deepEqual(ours.roots(), theirs.roots())
+    pair.start({ partitions })
+    await pair.time.pass(30_000)
+    assert.equal(pair.theirLocks.held, partitionCount, 'an initiator that is up may take its time')
+    pair.isUp = false
+    await pair.time.pass(10_000)
+    assert.equal(pair.theirLocks.held, 0)
   })
 
-  test('partitions restart from their roots if the peer loses the session', async () => {
+  test('replaces an earlier one of the same peer whose stream looks open', async () => {
     const { ours, theirs, pair } = diverged(300)
-    let forgotten = false
-    pair.onRequest = () => {
-      if (pair.requests !== 3) return
-      forgotten = true
-      pair.time.atEndOfTick(() => pair.responder.close())
+    const { carry } = pair
+    pair.onRequest = (step) => {
+      if (step === 'descent') pair.carry = () => {}
     }
-    const first = await pair.run({ partitions })
-    assert.ok(forgotten)
-    // An ended session cannot be reopened.
-    assert.ok(first.counters.restarts > 0)
+    const first = pair.start({ partitions })
+    await pair.time.pass(1000)
+    first.cancel('its connection is dead')
+    Object.assign(pair, { carry, onRequest() {} })
     assert.equal((await pair.run({ partitions })).end, 'done')
     assert.deepEqual(ours.roots(), theirs.roots())
   })
 
-  test('the responder rejects a snapshot of another session', async () => {
-    const { theirs, pair } = diverged(300)
-    const other = new Pair(new MemoryReplica(partitionCount), theirs)
-    let asked = 0
-    theirs.onCall = (name) => {
-      if (name === 'list') asked++
+  test('ends as busy if the ring of the responder changes, and the next one finishes', async () => {
+    const { ours, theirs, pair } = diverged(300)
+    pair.onRequest = (step) => {
+      if (step === 'leaves') pair.responder.close('the ring has changed')
     }
-    const captured: RequestFrame[] = []
-    pair.onRequest = (body) => captured.push(body)
-    await pair.run({ partitions, dryRun: true })
-    const open = captured[0]
-    assert.ok(open)
-    asked = 0
-    const answers: string[] = []
-    // Replays the requests to a responder that has taken its own snapshots.
-    for (const body of captured.slice(0, -1)) {
-      other.deliver(body, (answer) => answers.push(answer.kind))
-      await other.time.pass(5)
-    }
-    assert.equal(answers.length, captured.length - 1)
-    assert.equal(asked, 0, 'no leaf is listed for a snapshot that is not known')
+    const { end, reason, counters } = await pair.run({ partitions })
+    assert.deepEqual([end, reason], ['busy', 'n2: the ring has changed'])
+    assert.ok(counters.restarts > 0)
+    pair.onRequest = () => {}
+    assert.equal((await pair.run({ partitions })).end, 'done')
+    assert.deepEqual(ours.roots(), theirs.roots())
   })
 
-  test('an overloaded peer ends the session as busy, not as failed', async () => {
-    const { pair } = diverged(10)
-    const message = 'n2 compares itself with 2 other nodes already'
-    pair.answerInstead = () => ({ kind: 'failure', code: 'overloaded', message, details: '' })
-    const outcome = await pair.run({ partitions })
-    assert.equal(outcome.end, 'busy')
-    assert.equal(outcome.reason, message)
-  })
-
-  test('a ring epoch mismatch ends the session cleanly', async () => {
-    const { pair } = diverged(10)
-    pair.answerInstead = () => ({
-      kind: 'failure',
-      code: 'epoch',
-      message: 'another ring',
-      details: ''
+  for (const code of ['overloaded', 'epoch'] as const) {
+    test(`ends as busy, not as failed, if the peer refuses it with ${code}`, async () => {
+      const { pair } = diverged(10)
+      pair.serve = () => Promise.reject(new CallError(code, 'not now'))
+      const { end, reason } = await pair.run({ partitions })
+      assert.deepEqual([end, reason], ['busy', 'n2: not now'])
+      assert.equal(pair.ourLocks.held, 0)
     })
-    const { end, reason } = await pair.run({ partitions })
-    assert.equal(end, 'busy')
-    assert.match(reason, /another ring/)
-    assert.equal(pair.ourLocks.held, 0)
-  })
-})
-
-describe('a pull response that does not advance', () => {
-  test('ends the stream', async () => {
-    const theirs = new MemoryReplica(1)
-    theirs.set(keyOf('b', 'key'), [version('n2')])
-    const pair = new Pair(new MemoryReplica(1), theirs)
-    const next = Buffer.from('o')
-    let pulls = 0
-    pair.answerInstead = (frame) => {
-      const isPull = stepOf(frame) === 'pull'
-      if (!isPull || ++pulls > 100) return null
-      return encodeResponse({ step: { case: 'pull', value: { next } } })
-    }
-    const { end, reason } = await pair.run({ partitions: [0] })
-    assert.equal(end, 'failed')
-    assert.match(reason, /does not advance/)
-    await pair.time.pass(20)
-    assert.equal(pair.ourLocks.held + pair.theirLocks.held, 0)
-  })
+  }
 })
 
 describe('a cancelled session', () => {
@@ -205,19 +163,20 @@ describe('a cancelled session', () => {
     test(`stops writing (during ${at})`, async () => {
       const { ours, pair } = diverged(3000)
       const running = pair.start({ partitions })
-      let received = -1
+      let isCancelled = false
+      const laterCalls: string[] = []
       ours.onCall = (name) => {
-        if (name === at && received < 0) {
+        if (isCancelled) laterCalls.push(name)
+        else if (name === at) {
           running.cancel('the operator said so')
-          received = ours.received
+          isCancelled = true
         }
       }
       const { end, reason } = await pair.time.until(running.ended)
       assert.equal(end, 'cancelled')
       assert.match(reason, /operator/)
       await pair.time.pass(20_000)
-      // The running call may finish.
-      assert.ok(ours.received <= received + 64)
+      assert.ok(!laterCalls.includes('receive'))
       assert.equal(ours.proofs.length, 0)
       assert.equal(pair.ourLocks.held + pair.theirLocks.held, 0)
     })
@@ -355,10 +314,11 @@ describe('proofs', () => {
     })
   }
 
-  test('are not recorded by the initiator if the close response is lost', async () => {
+  test('are not recorded by the initiator if the response is lost', async () => {
     const { ours, theirs, pair } = diverged(0)
     // The responder records the proof, and its response is lost.
-    pair.fate = (direction, count) => (direction === 'answer' && count > 2 ? 'lost' : 'arrives')
+    pair.breaks = (direction, bytes) =>
+      direction === 'response' && stepOf(direction, bytes) === 'proof'
     const { end } = await pair.run({ partitions })
     assert.equal(end, 'failed')
     assert.equal(theirs.proofs.length, 1)
@@ -416,17 +376,43 @@ describe('locked partitions', () => {
     assert.equal(new Set(sides.map((side) => side.roots().join())).size, 1)
   })
 
+  for (const catchesUp of [false, true]) {
+    test(`let one of three nodes go first if they call each other at once (catch-ups: ${catchesUp})`, async () => {
+      const time = new StillTime()
+      const nodes = ['n1', 'n2', 'n3'].map((id) => {
+        const replica = new MemoryReplica(partitionCount)
+        replica.set(keyOf('b', id), [version(id)])
+        return { id, replica, locks: new PartitionLocks() }
+      })
+      for (const step of [1, 2]) {
+        const sessions = nodes.map((from, i) => {
+          const to = nodes[(i + step) % nodes.length] ?? assert.fail()
+          const ends = { time, ids: [from.id, to.id], locks: [from.locks, to.locks] } as const
+          const pair = new Pair(from.replica, to.replica, ends)
+          pair.latencyMs = 350
+          return pair.start({ partitions, catchesUp }).ended
+        })
+        const outcomes = await time.until(Promise.all(sessions))
+        assert.deepEqual(
+          outcomes.map(({ end }) => end),
+          ['done', 'busy', 'busy']
+        )
+        await time.pass(60_000)
+      }
+    })
+  }
+
   test('end as busy on either side, and the others are compared', async () => {
     const { pair } = diverged(100)
-    const holder = {}
-    pair.theirLocks.take([3], holder, { catchesUp: false, nowMs: 0 })
-    pair.ourLocks.take([5], holder, { catchesUp: false, nowMs: 0 })
+    const holder = { catchesUp: false, isTentative: false }
+    pair.theirLocks.take([3], holder, { nowMs: 0 })
+    pair.ourLocks.take([5], holder, { nowMs: 0 })
     const { end, partitions: outcomes } = await pair.run({ partitions })
     assert.equal(end, 'done')
     const busy = [...outcomes].filter(([, { verdict }]) => verdict === 'busy').map(([p]) => p)
     assert.deepEqual(busy.sort(), [3, 5])
     assert.equal([...outcomes.values()].filter(({ verdict }) => verdict === 'equal').length, 14)
-    pair.theirLocks.take(partitions, holder, { catchesUp: false, nowMs: 0 })
+    pair.theirLocks.take(partitions, holder, { nowMs: 0 })
     assert.equal((await pair.run({ partitions: [3, 4] })).end, 'busy')
   })
 })

@@ -1,82 +1,138 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import {
-  decodeResponse,
-  encodeRequest,
-  type FailureFrame,
-  type RequestFields,
-  type RequestStep,
-  type ResponseFrame
-} from '../../../repair/anti-entropy/messages.ts'
+import { CallError } from '../../../core/errors.ts'
+import type { RequestFields } from '../../../repair/anti-entropy/session-ports.ts'
 import { mutateFields } from '../../simulator/fuzz/field-mutations.ts'
 import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { MemoryReplica, replicaWith } from './memory-replica.ts'
 import { Pair } from './pair.ts'
 
-/** Opens partition 0 at a responder and returns its reply to `step`. */
-async function replyTo(step: RequestStep) {
+type Step = NonNullable<RequestFields['step']>
+
+const start: Step = { case: 'start', value: { salt: Buffer.alloc(8) } }
+const rootsOf = (partition: number): Step => ({
+  case: 'roots',
+  value: { partitionRanges: [partition, 1], rootDigests: Buffer.alloc(8) }
+})
+
+/** Sends the requests to a responder. Resolves with `accepted`, or with the code with which it has ended the call. */
+async function outcomeOf(...requests: readonly RequestFields[]): Promise<string> {
   const pair = new Pair(new MemoryReplica(), replicaWith(50))
-  const send = (fields: RequestFields) => {
-    const { promise, resolve } = Promise.withResolvers<ResponseFrame | FailureFrame>()
-    pair.deliver(encodeRequest({ session: Buffer.alloc(8), ...fields }), resolve)
-    return pair.time.until(promise)
+  const { messages, finish } = pair.openStream()
+  for (const request of requests) await messages.send(request)
+  finish()
+  const readAll = async () => {
+    while ((await messages.receive()) !== null);
+    return 'accepted'
   }
-  const value = { partitionRanges: [0, 1], roots: [Buffer.alloc(8)] }
-  const reply = await send({ number: 1, step: { case: 'open', value } })
-  assert.ok(reply.kind === 'antiEntropyReply')
-  const opened = decodeResponse(reply).step
-  assert.ok(opened.case === 'open')
-  return send({ number: 2, partitions: [0], snapshots: [opened.value.snapshot], step })
+  const outcome = await pair.time.until(readAll()).catch((thrown: unknown) => {
+    assert.ok(thrown instanceof CallError)
+    return thrown.code
+  })
+  assert.equal(pair.theirLocks.held, 0)
+  return outcome
 }
 
+/** Like `outcomeOf`, after partition 0 was opened. */
+const outcomeAfterRoots = (...requests: readonly RequestFields[]) =>
+  outcomeOf({ step: start }, { step: rootsOf(0) }, ...requests)
+
 describe('the responder accepts the last valid number and rejects the next', () => {
-  const cases: Record<string, [number, (n: number) => RequestStep]> = {
-    verify: [15, (value) => ({ case: 'verify', value })],
-    open: [
+  const cases: Record<string, [number, (n: number) => Step]> = {
+    recompute: [15, (value) => ({ case: 'recompute', value })],
+    roots: [15, rootsOf],
+    descent: [
       15,
-      (n) => ({ case: 'open', value: { partitionRanges: [n, 1], roots: [Buffer.alloc(8)] } })
+      (n) => ({ case: 'descent', value: { nodeDeltas: [n], childDigests: Buffer.alloc(80) } })
     ],
-    descend: [
-      15,
-      (n) => ({ case: 'descend', value: { nodeDeltas: [n], childDigests: Buffer.alloc(80) } })
-    ],
-    compare: [1023, (n) => ({ case: 'compare', value: { leafDeltas: [n], rowCounts: [0] } })],
-    transfer: [
+    leaves: [1023, (n) => ({ case: 'leaves', value: { leafDeltas: [n], rowCounts: [0] } })],
+    rows: [
       1023,
-      (n) => ({ case: 'transfer', value: { leafDeltas: [n], keyDigests: Buffer.alloc(3) } })
+      (n) => ({ case: 'rows', value: { leafDeltas: [n], keyDigests: Buffer.alloc(3) } })
     ],
-    'pull to': [1024, (leafTo) => ({ case: 'pull', value: { leafTo } })],
-    'pull from': [4, (leafFrom) => ({ case: 'pull', value: { leafFrom, leafTo: 5 } })]
+    'roots after rows': [0, (n) => ({ case: 'rows', value: { rootRanges: [n, 1] } })],
+    'fill of': [0, (partition) => ({ case: 'fill', value: { partition, leafTo: 5 } })],
+    'fill to': [1024, (leafTo) => ({ case: 'fill', value: { leafTo } })],
+    'fill from': [4, (leafFrom) => ({ case: 'fill', value: { leafFrom, leafTo: 5 } })]
   }
   for (const [name, [last, stepWith]] of Object.entries(cases)) {
     test(name, async () => {
-      assert.equal((await replyTo(stepWith(last))).kind, 'antiEntropyReply')
-      const reply = await replyTo(stepWith(last + 1))
-      assert.equal(reply.kind === 'failure' && reply.code, 'bad_request')
+      assert.equal(await outcomeAfterRoots({ step: stepWith(last) }), 'accepted')
+      assert.equal(await outcomeAfterRoots({ step: stepWith(last + 1) }), 'bad_request')
     })
   }
+})
+
+describe('the responder ends a call that has', () => {
+  const zeros = (count: number) => new Array<number>(count).fill(0)
+  const rows: Step = { case: 'rows', value: {} }
+  const page = (objectLength: number) => ({
+    bucketLengths: [1],
+    keyLengths: [1],
+    objectLengths: [objectLength]
+  })
+  const cases: Record<string, readonly RequestFields[]> = {
+    'a second start': [{ step: start }],
+    'a message without a step': [{}],
+    'too many tree nodes': [
+      { step: { case: 'descent', value: { nodeDeltas: zeros(5000).fill(1) } } }
+    ],
+    'too many wanted rows': [
+      {
+        step: { case: 'rows', value: { leafDeltas: zeros(5000), keyDigests: Buffer.alloc(15_000) } }
+      }
+    ],
+    'too many rows in a page': [
+      {
+        step: rows,
+        page: {
+          bucketLengths: zeros(40_000),
+          keyLengths: zeros(40_000),
+          objectLengths: zeros(40_000)
+        }
+      }
+    ],
+    'another request in the place of the data of a page': [
+      { step: rows, page: page(10) },
+      { step: rows }
+    ],
+    'a page that announces too much data': [{ step: rows, page: page(2 ** 30) }],
+    'more data than its page has announced': [
+      { step: rows, page: page(1) },
+      { chunk: Buffer.alloc(4) }
+    ],
+    'a step in a partition that it has released': [
+      { step: { case: 'proof', value: { finishedRanges: [0, 1] } } },
+      { step: { case: 'fill', value: { leafTo: 5 } } }
+    ]
+  }
+  for (const [title, requests] of Object.entries(cases)) {
+    test(title, async () => assert.equal(await outcomeAfterRoots(...requests), 'bad_request'))
+  }
+
+  test('a page without its data, which counts as a broken stream', async () =>
+    assert.equal(await outcomeAfterRoots({ step: rows, page: page(10) }), 'lost'))
+
+  test('no start', async () => assert.equal(await outcomeOf({ step: rootsOf(0) }), 'bad_request'))
+
+  test('a narrow scope, but is no catch-up', async () => {
+    const step: Step = { case: 'start', value: { onlyConsistentKeys: true } }
+    assert.equal(await outcomeOf({ step }), 'bad_request')
+  })
 })
 
 test('a session with one corrupt message ends without an internal error and releases its locks', async () => {
   for (let seed = 0; seed < 200; seed++) {
     const random = new SeededRandom(`corrupt ${seed}`)
     const pair = new Pair(replicaWith(12), replicaWith(30))
-    let countdown = random.int(14)
-    const corrupt = <Frame extends { payload: Uint8Array }>(frame: Frame): Frame => {
-      const bytes = Buffer.from(frame.payload)
-      return countdown-- === 0 ? { ...frame, payload: mutateFields(random, bytes, bytes) } : frame
+    let countdown = random.int(18)
+    pair.alter = (message) => {
+      const bytes = Buffer.from(message)
+      return countdown-- === 0 ? mutateFields(random, bytes, bytes) : message
     }
-    const codes = new Set<string>()
-    const deliver = pair.deliver.bind(pair)
-    pair.deliver = (frame, respond) =>
-      deliver(corrupt(frame), (reply) => {
-        if (reply.kind === 'failure') codes.add(reply.code)
-        respond(reply.kind === 'failure' ? reply : corrupt(reply))
-      })
     const { reason } = await pair.run({ partitions: [0, 1, 2, 3] })
-    assert.ok(!codes.has('internal'), `seed ${seed}: ${reason}`)
+    assert.ok(!pair.failures.includes('internal'), `seed ${seed}: ${reason}`)
     assert.doesNotMatch(reason, /undefined|not a function|belongs to the session/, `seed ${seed}`)
-    await pair.time.pass(20_000)
     assert.equal(pair.ourLocks.held + pair.theirLocks.held, 0, `seed ${seed}`)
   }
 })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { compareBytes } from '../../../core/bytes.ts'
 import type { SessionReplica } from '../../../repair/anti-entropy/anti-entropy-replica.ts'
-import type { ShippedRow } from '../../../repair/anti-entropy/session-replica.ts'
+import type { ShippedRow } from '../../../repair/anti-entropy/session-ports.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { keyOf, MemoryReplica, replicaWith, version } from './memory-replica.ts'
 import { Pair } from './pair.ts'
@@ -53,48 +53,49 @@ class OrderedReplica extends MemoryReplica {
 }
 
 describe('messages with rows', () => {
-  test('are ingested one at a time while the next ones are requested', async () => {
+  test('are ingested one at a time', async () => {
     const ours = new SlowReplica()
     const theirs = replicaWith(rows)
     const pair = new Pair(ours, theirs)
-    let requests = 0
-    let asksMeanwhile = 0
-    pair.onRequest = () => requests++
-    ours.work = async () => {
-      const before = requests
-      await new Promise<void>((resolve) => pair.time.set(resolve, 5))
-      asksMeanwhile += requests - before
-    }
+    ours.work = () => new Promise<void>((resolve) => pair.time.set(resolve, 5))
     const { end, reason } = await pair.run({ partitions })
     assert.equal(end, 'done', reason)
     const runs = ours.taken.filter((partition, i) => partition !== ours.taken[i - 1])
     assert.equal(runs.length, partitions.length, `not one after the other: ${runs.join(' ')}`)
-    assert.ok(asksMeanwhile > 0)
     assert.deepEqual(ours.roots(), theirs.roots())
   })
 
-  test('overtake a message that waits for a peer check', async () => {
-    const ours = new SlowReplica()
-    const theirs = replicaWith(rows)
+  test('wait for their peer checks together, and are proven only afterwards', async () => {
+    const ours = new SlowReplica(1)
+    const theirs = new MemoryReplica(1)
+    for (let i = 0; i < rows; i++) theirs.set(keyOf('b', `key ${i}`), [version('n2')])
     const pair = new Pair(ours, theirs)
     const answered = Promise.withResolvers<void>()
-    let isAsked = false
-    ours.othersAreAsked = () => {
-      if (isAsked) return null
-      isAsked = true
-      return answered.promise
-    }
-    const othersCame = Promise.withResolvers<void>()
-    ours.work = async () => {
-      // Only the next message of the same lane waits.
-      if (new Set(ours.taken).size >= partitions.length - 1) othersCame.resolve()
-    }
-    const running = pair.start({ partitions })
-    await pair.time.until(othersCame.promise)
-    assert.ok(ours.received < rows, 'the message behind it waits')
+    ours.othersAreAsked = () => answered.promise
+    const running = pair.start({ partitions: [0] })
+    await pair.time.pass(1000)
+    assert.ok(ours.taken.length > 1, 'the first rows of a page do not hold the others up')
+    assert.equal(ours.proofs.length, 0)
     answered.resolve()
     const { end, reason } = await pair.time.until(running.ended)
     assert.equal(end, 'done', reason)
+    assert.deepEqual(ours.roots(), theirs.roots())
+  })
+
+  test('are read while earlier ones are written, but no further ahead than flow control allows', async () => {
+    const ours = new SlowReplica(1)
+    const theirs = new MemoryReplica(1)
+    const value = Buffer.alloc(100_000)
+    for (let i = 0; i < 200; i++) theirs.set(keyOf('b', `key ${i}`), [version('n2', [], { value })])
+    const pair = new Pair(ours, theirs)
+    const written = Promise.withResolvers<void>()
+    ours.work = () => written.promise
+    const running = pair.start({ partitions: [0] })
+    await pair.time.pass(1000)
+    const aheadMebibytes = pair.bytes / 2 ** 20
+    assert.ok(aheadMebibytes > 3 && aheadMebibytes < 7, `${aheadMebibytes} MiB were sent`)
+    written.resolve()
+    await pair.time.until(running.ended)
     assert.deepEqual(ours.roots(), theirs.roots())
   })
 

@@ -15,12 +15,10 @@ describe('a session with many rows to ship', () => {
       if (i % 2 === 0) theirs.set(keyOf('b', `key ${i}`), row)
     }
     const pair = new Pair(ours, theirs)
-    const deliver = pair.deliver.bind(pair)
     let isLost = false
-    pair.deliver = (body, respond) => {
-      const isFirst = !isLost && stepOf(body) === 'transfer'
-      isLost ||= isFirst
-      deliver(body, isFirst ? () => {} : respond)
+    pair.breaks = (direction, bytes) => {
+      isLost ||= direction === 'response' && stepOf(direction, bytes) === 'rows'
+      return isLost
     }
     const { partitions } = await pair.run({ partitions: numbers(256) })
     assert.ok(isLost)
@@ -28,6 +26,20 @@ describe('a session with many rows to ship', () => {
     for (const [partition, { verdict }] of partitions) {
       if (verdict === 'equal') assert.equal(here[partition], there[partition], `${partition}`)
     }
+  })
+
+  test('opens its partitions in several passes if their roots would not fit one message', async () => {
+    const [ours, theirs] = [new MemoryReplica(8192), new MemoryReplica(8192)]
+    for (const i of numbers(100)) theirs.set(keyOf('b', `key ${i}`), [version('n1')])
+    const pair = new Pair(ours, theirs)
+    let mostRoots = 0
+    pair.onRequest = (_, { step }) => {
+      if (step.case === 'roots') mostRoots = Math.max(mostRoots, step.value.rootDigests.length / 8)
+    }
+    const { partitions } = await pair.run({ partitions: numbers(8192) })
+    assert.equal(mostRoots, 4096)
+    assert.ok(partitions.values().every(({ verdict }) => verdict === 'equal'))
+    assert.equal(ours.size, 100)
   })
 
   test('ships each quarantined row once', async () => {
@@ -94,16 +106,18 @@ describe('a session with many rows to ship', () => {
   })
 
   for (const isOurs of [true, false]) {
-    for (const { rows, bytes, afterMs } of [
-      { rows: 2000, bytes: 10_000, afterMs: 60_000 },
-      { rows: 200, bytes: 100_000, afterMs: 130_000 }
+    for (const { rows, bytes } of [
+      { rows: 2000, bytes: 10_000 },
+      { rows: 200, bytes: 100_000 }
     ]) {
       test(`proves the partitions of a new disk as they fill (ours: ${isOurs}, ${rows} rows)`, async () => {
         const { pair, empty, full } = newDisk({ isOurs, rows, bytes })
         const session = pair.start({ partitions: numbers(16) })
-        await pair.time.pass(afterMs)
+        // A pass takes 30 seconds, and then finishes the four fills that are in flight.
+        for (let seconds = 0; seconds < 130 && provenIn(empty) === 0; seconds += 10)
+          await pair.time.pass(10_000)
         const proven = provenIn(empty)
-        assert.ok(proven > 0 && proven < 16, `${proven} proven`)
+        assert.ok(proven > 0 && proven < 8, `${proven} proven`)
         assert.equal(pair.theirLocks.held, 16 - proven)
         const { end, counters } = await pair.time.until(session.ended)
         assert.equal(end, 'done')

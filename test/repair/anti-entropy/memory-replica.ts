@@ -16,7 +16,7 @@ import type {
   RowToShip,
   ShippedRow,
   SliceRequest
-} from '../../../repair/anti-entropy/session-replica.ts'
+} from '../../../repair/anti-entropy/session-ports.ts'
 import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
 import type { PartitionStanding } from '../../../repair/standings.ts'
 import type { SessionFacts } from '../../../repair/tombstones/watermark-facts.ts'
@@ -83,7 +83,7 @@ interface HeldRow {
 export class MemoryReplica implements SessionReplica, SessionFacts {
   readonly partitionCount: number
   readonly graceMs = 0
-  readonly isForVotes = false
+  readonly scope = 'allKeys'
   readonly facts: SessionFacts = this
   readonly trees: MerkleTrees
   readonly #leaves = new Map<number, Map<string, HeldRow>>()

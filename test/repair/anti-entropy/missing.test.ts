@@ -35,8 +35,7 @@ for (const way of ['fetch', 'stream'] as const) {
     describe(`a listed row that is not transferred (${way}, held ${heldHere ? 'here' : 'there'})`, () => {
       test('is requested again', async () => {
         const { ours, theirs, holder, pair } = twoSides(way, heldHere)
-        // A stream of one partition is cut in four.
-        keepBack(holder, way === 'fetch' ? 1 : 4)
+        keepBack(holder, 1)
         const { partitions } = await pair.run({ partitions: [0] })
         assert.equal(partitions.get(0)?.verdict, 'equal')
         assert.deepEqual(ours.roots(), theirs.roots())

@@ -12,8 +12,9 @@ describe('the bytes that a session moves', () => {
     const pair = new Pair(new MemoryReplica(), replicaWith(rows))
     const { counters } = await pair.run({ partitions })
     const taken = pair.budgets.reduce((sum, bytes) => sum + bytes, 0)
-    // The receiver is not charged for small messages.
-    assert.equal(taken, counters.dataBytesReceived)
+    // Both sides charge the rows, and the receiver also the messages that announce them.
+    const beyondRows = taken - 2 * counters.dataBytesReceived
+    assert.ok(beyondRows >= 0 && beyondRows <= counters.indexBytes, `${beyondRows} bytes`)
   })
 
   test('are charged when the initiator pushes them in small messages', async () => {
@@ -43,7 +44,7 @@ describe('the bytes that a session moves', () => {
       if (pauseMs > 60_000) {
         assert.deepEqual(
           [end, reason],
-          ['busy', 'the peer ships no rows because its repair is paused']
+          ['busy', 'n2: it ships no rows because its repair is paused']
         )
         assert.ok(tookMs < 40_000, `${tookMs} ms`)
       } else {

@@ -1,281 +1,192 @@
-import type { Channel, Clock, TimerHandle, Timers } from '../../../core/ports.ts'
+import { AnnealError, CallError, DecodeError } from '../../../core/errors.ts'
+import { mebi, messageBytesMax } from '../../../core/limits.ts'
+import { decodeMessage } from '../../../core/protobuf.ts'
+import type { InitiatorMessage } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import type { SessionReplica } from '../../../repair/anti-entropy/anti-entropy-replica.ts'
-import { InitiatorSession } from '../../../repair/anti-entropy/initiator/initiator.ts'
-import type {
-  InitiatorOptions,
-  RequestOutcome
-} from '../../../repair/anti-entropy/initiator/request-retry.ts'
-import type { SessionSpec } from '../../../repair/anti-entropy/initiator/session-context.ts'
 import {
-  decodeRequest,
-  type FailureFrame,
-  type RequestFrame,
-  type ResponseFrame
-} from '../../../repair/anti-entropy/messages.ts'
+  type InitiatorOptions,
+  InitiatorSession,
+  type SessionSpec
+} from '../../../repair/anti-entropy/initiator.ts'
 import { PartitionLocks } from '../../../repair/anti-entropy/partition-locks.ts'
 import {
   Responder,
-  type ResponderReport
-} from '../../../repair/anti-entropy/responder/responder.ts'
+  type ResponderReport,
+  receiveStart
+} from '../../../repair/anti-entropy/responder.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
-import { decodeFrame, encodeFrame } from '../../../server/peers/codec/frame-codec.ts'
-import { encodeBatch } from '../../../server/peers/codec/link-codec.ts'
+import type { InitiatorStream } from '../../../repair/anti-entropy/session-ports.ts'
+import { MessageStream } from '../../../server/peers/message-stream.ts'
+import { sessionMethod } from '../../../server/peers/requests.ts'
 import { SeededRandom } from '../../simulator/world/seeded-random.ts'
+import { plainRoute as route } from '../../simulator/world/sent-messages.ts'
+import { SimStream } from '../../simulator/world/sim-stream.ts'
 import { timeBudget } from '../pacing/time-budget.ts'
 import { tableName } from './memory-replica.ts'
+import { StillTime } from './still-time.ts'
 
-interface Timer {
-  readonly atMs: number
-  readonly order: number
-  readonly callback: () => void
-}
-
-/** A virtual clock that jumps to the next timer when no other work is left. */
-export class StillTime implements Clock, Timers {
-  #nowMs = 1_000_000
-  #order = 0
-  #underWay = 0
-  readonly #timers = new Set<Timer>()
-
-  now(): number {
-    return this.#nowMs
-  }
-
-  monotonic(): number {
-    return this.#nowMs
-  }
-
-  set(callback: () => void, delayMs: number): TimerHandle {
-    const timer = { atMs: this.#nowMs + delayMs, order: this.#order++, callback }
-    this.#timers.add(timer)
-    return timer
-  }
-
-  clear(timer: TimerHandle | null): void {
-    for (const known of this.#timers) if (known === timer) this.#timers.delete(known)
-  }
-
-  atEndOfTick(callback: () => void): void {
-    this.soon(callback)
-  }
-
-  /** Runs the callback before time advances. */
-  soon(callback: () => void): void {
-    this.#underWay++
-    setImmediate(() => {
-      this.#underWay--
-      callback()
-    })
-  }
-
-  get waiting(): number {
-    return this.#timers.size
-  }
-
-  /** Advances time until the promise settles. */
-  async until<T>(promise: Promise<T>): Promise<T> {
-    let settled = false
-    const done = () => {
-      settled = true
-    }
-    promise.then(done, done)
-    for (let idle = 0; !settled; ) {
-      await new Promise((resolve) => setImmediate(resolve))
-      idle = this.#underWay > 0 ? 0 : idle + 1
-      if (idle < 4) continue
-      idle = 0
-      this.#fireNext()
-    }
-    return promise
-  }
-
-  /** Simulates processor time. */
-  work(ms: number): void {
-    this.#nowMs += ms
-  }
-
-  async pass(ms: number): Promise<void> {
-    await this.until(new Promise<void>((resolve) => this.set(resolve, ms)))
-  }
-
-  #fireNext(): void {
-    let next: Timer | null = null
-    for (const timer of this.#timers) {
-      const isSooner =
-        next === null ||
-        timer.atMs < next.atMs ||
-        (timer.atMs === next.atMs && timer.order < next.order)
-      if (isSooner) next = timer
-    }
-    if (next === null) return
-    this.#timers.delete(next)
-    this.#nowMs = Math.max(this.#nowMs, next.atMs)
-    next.callback()
-  }
-}
-
-export type Fate = 'arrives' | 'lost' | 'twice' | 'late'
-
-type Body = RequestFrame | ResponseFrame | FailureFrame
+export type Direction = 'request' | 'response'
 
 type Budget = InitiatorOptions['budget']['take']
+type Order = Partial<SessionSpec> & { readonly partitions: readonly number[] }
 
-/** An initiator and a responder, joined by a network that counts bytes and injects faults. */
+/** What several pairs share if they are parts of one cluster. */
+interface PairOptions {
+  readonly time?: StillTime
+  readonly ids?: readonly [initiator: string, responder: string]
+  readonly locks?: readonly [initiator: PartitionLocks, responder: PartitionLocks]
+}
+
+const { input, output } = sessionMethod
+
+/** An initiator and a responder, joined by simulated streams that count bytes and can break at any message. */
 export class Pair {
-  readonly time = new StillTime()
-  readonly ourLocks = new PartitionLocks()
-  readonly theirLocks = new PartitionLocks()
+  readonly time: StillTime
+  readonly ourLocks: PartitionLocks
+  readonly theirLocks: PartitionLocks
   readonly responder: Responder
-  readonly #initiator: InitiatorOptions
   readonly reports: ResponderReport[] = []
-  /** The bytes sent in both directions. */
-  bytes = 0
-  requests = 0
-  fate: (direction: 'request' | 'answer', count: number) => Fate = () => 'arrives'
-  /** Observes every request. */
-  onRequest: (body: RequestFrame) => void = () => {}
-  answerInstead: ((body: RequestFrame) => RequestOutcome | null) | null = null
+  /** The codes with which the responder has ended calls. */
+  readonly failures: string[] = []
+  /** The size of each message that was sent. */
+  readonly sizes: Record<Direction, number[]> = { request: [], response: [] }
   readonly budgets: number[] = []
+  /** The time that a message takes in either direction, beside that for its bytes. */
+  latencyMs = 0
+  bytesPerSecond = Infinity
+  /** Whether the two nodes see each other. */
+  isUp = true
   /** The client load on both sides. */
   requestsPerSecond = 0
   ourBudget: Budget = () => Promise.resolve()
   theirBudget: Budget = () => Promise.resolve()
-  #messages = 0
-  readonly #inFlight = new Set<(outcome: RequestOutcome) => void>()
-  #connection = {}
+  /** Observes every request as it is sent. */
+  onRequest: (step: InitiatorMessage['step']['case'], message: InitiatorMessage) => void = () => {}
+  /** May replace a message as it is sent. */
+  alter: (bytes: Uint8Array, direction: Direction) => Uint8Array = (bytes) => bytes
+  /** Decides whether the stream breaks when this message arrives. */
+  breaks: (direction: Direction, bytes: Uint8Array) => boolean = () => false
+  /** Carries a packet. A test may replace it to hold packets back. `bytes` is undefined unless the packet is a message. */
+  carry = (direction: Direction, arrive: () => void, bytes?: Uint8Array): void => {
+    const nowMs = this.time.monotonic()
+    const sendingMs = (1000 * (bytes?.length ?? 0)) / this.bytesPerSecond
+    this.#freeMs[direction] = Math.max(this.#freeMs[direction], nowMs) + sendingMs
+    const delayMs = this.#freeMs[direction] - nowMs + this.latencyMs
+    if (this.latencyMs === 0 && this.bytesPerSecond === Infinity) this.time.soon(arrive)
+    else this.time.set(arrive, delayMs)
+  }
+  readonly #initiator: InitiatorOptions
+  readonly #ids: NonNullable<PairOptions['ids']>
+  readonly #freeMs = { request: 0, response: 0 }
+  #streams: SimStream[] = []
 
-  constructor(ours: SessionReplica, theirs: SessionReplica) {
-    const { time } = this
-    const requestsPerSecond = () => this.requestsPerSecond
-    const ports = { clock: time, timers: time }
+  constructor(ours: SessionReplica, theirs: SessionReplica, options: PairOptions = {}) {
+    const { time = new StillTime(), ids = ['n1', 'n2'] } = options
+    this.time = time
+    this.#ids = ids
+    this.ourLocks = options.locks?.[0] ?? new PartitionLocks()
+    this.theirLocks = options.locks?.[1] ?? new PartitionLocks()
+    const portsOf = (replica: SessionReplica, locks: PartitionLocks, take: () => Budget) => ({
+      clock: time,
+      timers: time,
+      scopes: {
+        allKeys: { replica, locks },
+        consistentKeys: { replica, locks: new PartitionLocks() }
+      },
+      budget: timeBudget(
+        { clock: time, timers: time },
+        () => this.requestsPerSecond,
+        (bytes, peer, isWanted) => {
+          this.budgets.push(bytes)
+          return take()(bytes, peer, isWanted)
+        }
+      )
+    })
     this.responder = new Responder({
-      ...ports,
-      budget: timeBudget(ports, requestsPerSecond, (bytes, peer, isWanted) => {
-        this.budgets.push(bytes)
-        return this.theirBudget(bytes, peer, isWanted)
-      }),
-      replica: theirs,
-      locks: this.theirLocks,
-      selfId: 'n2',
-      concurrency: Number.POSITIVE_INFINITY,
+      ...portsOf(theirs, this.theirLocks, () => this.theirBudget),
+      selfId: ids[1],
+      concurrency: Infinity,
+      isUp: () => this.isUp,
       onOpen: () => (report) => this.reports.push(report)
     })
     this.#initiator = {
-      ...ports,
-      budget: timeBudget(ports, requestsPerSecond, (bytes, peer, isWanted) => {
-        this.budgets.push(bytes)
-        return this.ourBudget(bytes, peer, isWanted)
-      }),
-      replica: ours,
-      locks: this.ourLocks,
+      ...portsOf(ours, this.ourLocks, () => this.ourBudget),
       random: new SeededRandom('pair'),
-      request: (_, ...request) => this.#request(...request)
+      openStream: () => (this.isUp ? this.openStream() : null),
+      onCallFailed() {}
     }
   }
 
-  start(
-    order: Partial<SessionSpec> & { readonly partitions: readonly number[] }
-  ): InitiatorSession {
-    return new InitiatorSession(this.#initiator, {
-      peer: 'n2',
-      table: tableName,
-      connectedSinceMs: 0,
-      dryRun: false,
-      recompute: [],
-      ...order
-    })
+  /** The bytes that were sent in both directions. */
+  get bytes(): number {
+    return [...this.sizes.request, ...this.sizes.response].reduce((a, b) => a + b, 0)
   }
 
-  run(
-    order: Partial<SessionSpec> & { readonly partitions: readonly number[] }
-  ): Promise<SessionOutcome> {
-    return this.time.until(this.start(order).ended)
+  start(order: Order): InitiatorSession {
+    const spec = { peer: this.#ids[1], table: tableName, connectedSinceMs: 0, ...order }
+    return new InitiatorSession(this.#initiator, spec)
   }
 
-  /** Replaces the connection and loses the messages in transit. */
+  /** Runs a session, and waits until the responder has seen its end too. */
+  async run(order: Order): Promise<SessionOutcome> {
+    const outcome = await this.time.until(this.start(order).ended)
+    await this.time.pass(this.latencyMs)
+    return outcome
+  }
+
+  /** Breaks the connection, and so all calls. */
   breakLink(): void {
-    this.#connection = {}
-    for (const settle of this.#inFlight) settle({ kind: 'noResponse', reason: 'lost' })
+    for (const stream of this.#streams.splice(0))
+      stream.end(new CallError('lost', 'the link broke'))
   }
 
-  /** Passes a request to the responder. */
-  deliver(
-    body: RequestFrame,
-    respond: (body: ResponseFrame | FailureFrame) => void,
-    _channel: Channel = 'bulk'
-  ): void {
-    try {
-      this.responder.handle(
-        decodeRequest(body),
-        { nodeId: 'n1', connection: this.#connection },
-        respond
-      )
-    } catch (error) {
-      respond({ kind: 'failure', code: 'bad_request', message: String(error), details: '' })
-    }
+  /** Answers a call. A test may replace it to play another responder. */
+  serve = async (stream: SimStream): Promise<void> => {
+    const options = { incoming: input, outgoing: output, bytesMax: messageBytesMax.call, route }
+    const messages = new MessageStream(stream, options)
+    await this.responder.serve(messages, this.#ids[0], await receiveStart(messages))
   }
 
-  #request(
-    channel: Channel,
-    body: RequestFrame,
-    timeoutMs: number,
-    callback: (outcome: RequestOutcome) => void
-  ): void {
-    this.requests++
-    this.onRequest(body)
-    const instead = this.answerInstead?.(body) ?? null
-    if (instead !== null) {
-      this.time.soon(() => callback(instead))
-      return
-    }
-    let settled = false
-    const settle = (outcome: RequestOutcome) => {
-      if (settled) return
-      settled = true
-      this.#inFlight.delete(settle)
-      this.time.clear(timer)
-      callback(outcome)
-    }
-    this.#inFlight.add(settle)
-    const timer = this.time.set(() => settle({ kind: 'noResponse', reason: 'timeout' }), timeoutMs)
-    // Keep-alives depend on the clock and are not index bytes.
-    const counted = decodeRequest(body).number > 0
-    this.#carry('request', body, counted, (request) => {
-      if (request.kind !== 'antiEntropy') return
-      const respond = (answer: ResponseFrame | FailureFrame) => {
-        this.#carry('answer', answer, counted, (arrived) => {
-          if (arrived.kind !== 'antiEntropy') settle(arrived)
-        })
+  /** Begins a call of the responder. */
+  openStream(): InitiatorStream {
+    const client = this.#createSide('request', 'response')
+    const server = this.#createSide('response', 'request')
+    SimStream.pair(client, server, 4 * mebi)
+    this.#streams = [client, server]
+    this.serve(server).then(
+      () => server.conclude(null),
+      (thrown: unknown) => {
+        if (thrown instanceof CallError) return server.conclude(thrown)
+        const { code, message } = AnnealError.from(thrown)
+        const error = new CallError(thrown instanceof DecodeError ? 'bad_request' : code, message)
+        this.failures.push(error.code)
+        server.conclude(error)
       }
-      this.deliver(request, respond, channel)
+    )
+    const options = { incoming: output, outgoing: input, bytesMax: messageBytesMax.call, route }
+    const messages = new MessageStream(client, options)
+    return { messages, finish: () => client.finish(), cancel: () => client.cancel() }
+  }
+
+  #createSide(outgoing: Direction, incoming: Direction): SimStream {
+    const stream = new SimStream({
+      bytesMax: messageBytesMax.call,
+      transmit: (arrive, bytes) => this.carry(outgoing, arrive, bytes),
+      delivers: (bytes) => !this.breaks(incoming, bytes),
+      onEnded() {}
     })
-  }
-
-  // Uses the real frame codec, so that the byte count matches the wire.
-  #carry(
-    direction: 'request' | 'answer',
-    body: Body,
-    counted: boolean,
-    arrive: (body: Body) => void
-  ): void {
-    const frame = encodeFrame({ id: 100, epoch: 'e'.repeat(32), body })
-    if (counted) this.bytes += encodeBatch([frame]).length
-    const deliver = () => {
-      const found = decodeFrame(frame.message, frame.attachment).entries[0]?.body
-      if (
-        found?.kind === 'antiEntropy' ||
-        found?.kind === 'antiEntropyReply' ||
-        found?.kind === 'failure'
-      ) {
-        arrive(found)
-      }
+    const send = stream.send.bind(stream)
+    stream.send = (bytes) => {
+      this.sizes[outgoing].push(bytes.length)
+      const request = outgoing === 'request' ? decodeMessage(input, bytes) : null
+      if (request?.step.case !== undefined) this.onRequest(request.step.case, request)
+      return send(this.alter(bytes, outgoing))
     }
-    const fate = this.fate(direction, this.#messages++)
-    if (fate === 'lost') return
-    if (fate === 'late') this.time.set(deliver, 12_000)
-    else this.time.soon(deliver)
-    if (fate === 'twice') this.time.set(deliver, 20)
+    return stream
   }
 }
 
-export const stepOf = (frame: RequestFrame) => decodeRequest(frame).step.case
+/** Returns the step of a message. A chunk and a page of a response have none. */
+export function stepOf(direction: Direction, bytes: Uint8Array) {
+  return decodeMessage(direction === 'request' ? input : output, bytes).step.case
+}

@@ -4,19 +4,19 @@ import { create } from '@bufbuild/protobuf'
 import {
   FactKind,
   FactSchema,
-  OpenRequestSchema
+  RootsRequestSchema
 } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { encodeOffers, PeerFacts } from '../../../repair/anti-entropy/peer-facts.ts'
-import type { FactOffer } from '../../../repair/anti-entropy/session-replica.ts'
+import type { FactOffer } from '../../../repair/anti-entropy/session-ports.ts'
 import { MemoryReplica } from './memory-replica.ts'
 import { Pair } from './pair.ts'
 
 const name = (n: number) => n.toString(16).padStart(16, '0')
 const content = Buffer.from('w')
 const openWith = (offers: readonly FactOffer[]) =>
-  create(OpenRequestSchema, { offers: encodeOffers(offers) })
+  create(RootsRequestSchema, { offers: encodeOffers(offers) })
 const fact = (n: number, kind: FactKind = FactKind.WATERMARK) =>
-  create(FactSchema, { kind, name: Buffer.from(name(n), 'hex'), content })
+  create(FactSchema, { kind, name: BigInt(n), content })
 
 describe('a fact that the peer offers', () => {
   test('is learned once, for all partitions that it was offered for', () => {
@@ -64,7 +64,7 @@ describe('a fact that the peer offers', () => {
     const offers = [1, 2, 3].map((n) => ({ ...fact(n), partitionRanges: [0, 65_536] }))
     const facts = new PeerFacts(new MemoryReplica())
     assert.throws(
-      () => facts.opened(create(OpenRequestSchema, { offers }), 0),
+      () => facts.opened(create(RootsRequestSchema, { offers }), 0),
       /too many partitions/
     )
   })

@@ -15,9 +15,13 @@ async function pausesOfListing(isUrgent: boolean): Promise<number> {
     giveWay: async () => ++pauses
   }
   const replica = { list: async (partition: number) => [{ partition }] }
-  const ports = { budget, replica, clock: { monotonic: () => 0 } } as unknown as SessionPorts
+  const ports = {
+    budget,
+    scopes: { allKeys: { replica } },
+    clock: { monotonic: () => 0 }
+  } as unknown as SessionPorts
   const leaves = Array.from({ length: 64 }, (_, partition) => partition * leavesPerPartition)
-  assert.equal((await new SessionWorker(ports, 'n2').list(leaves)).length, 64)
+  assert.equal((await new SessionWorker(ports, 'n2', 'allKeys').list(leaves)).length, 64)
   return pauses
 }
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { keyOf, MemoryReplica, version } from './memory-replica.ts'
-import { Pair, stepOf } from './pair.ts'
+import { Pair } from './pair.ts'
 
 const all = (count: number) => Array.from({ length: count }, (_, p) => p)
 
@@ -95,7 +95,8 @@ describe('replicas that differ', () => {
   test('do not ship rows that clients write while two empty replicas open a session', async () => {
     const [ours, theirs] = [new MemoryReplica(), new MemoryReplica()]
     const pair = new Pair(ours, theirs)
-    pair.onRequest = () => {
+    pair.onRequest = (step) => {
+      if (step !== 'roots') return
       pair.onRequest = () => {}
       for (let i = 0; i < 300; i++) {
         const written = [version('n1')]
@@ -192,9 +193,9 @@ describe('tombstones that both sides may have collected', () => {
       keeping.put(key, [tombstone, expiring])
       collecting.put(key, [expiring])
       // The collector lists the leaf after this step has been sent.
-      const lastStep = collector === 'initiator' ? 'descend' : 'compare'
-      pair.onRequest = (request) => {
-        if (stepOf(request) !== lastStep) return
+      const lastStep = collector === 'initiator' ? 'descent' : 'leaves'
+      pair.onRequest = (step) => {
+        if (step !== lastStep) return
         pair.time.work(1000)
         collecting.set(key, [])
       }
@@ -280,11 +281,20 @@ describe('versions whose holder has a full quarantine', () => {
   }
 })
 
+test('rows whose versions exceed one response are described in several, and shipped once', async () => {
+  const { ours, theirs, pair } = twoSides(2000, 1)
+  const seen = Array.from({ length: 1000 }, (_, i) => version(`n${i}`))
+  for (let i = 0; i < 200; i++) theirs.set(keyOf('b', `new ${i}`), [version('x', seen)])
+  const { end, counters } = await pair.run({ partitions: [0] })
+  assert.deepEqual([end, counters.rowsReceived, counters.rowsSent], ['done', 200, 0])
+  assert.ok(counters.roundTrips >= 8, `${counters.roundTrips} round trips`)
+  assert.equal(ours.held(keyOf('b', 'new 199')).length, 1)
+})
+
 describe('a session that recomputes trees first', () => {
   test('skips partitions that another session has locked', async () => {
     const { ours, theirs, pair } = twoSides(100)
-    const other = {}
-    pair.ourLocks.take([1, 2], other, { catchesUp: false, nowMs: 0 })
+    pair.ourLocks.take([1, 2], { catchesUp: false, isTentative: false }, { nowMs: 0 })
     const { recomputed } = await pair.run({ partitions: all(5), recompute: [0, 1, 3, 9] })
     assert.deepEqual(recomputed, [0, 3])
     assert.deepEqual(ours.verified, [0, 3])
@@ -303,7 +313,7 @@ describe('a session that recomputes trees first', () => {
 
   test('does not count a tree if the peer has lost the session', async () => {
     const { theirs, pair } = twoSides(100)
-    theirs.onCall = () => pair.responder.close()
+    theirs.onCall = () => pair.responder.close('the ring has changed')
     const { recomputed } = await pair.run({ partitions: all(3), recompute: all(3) })
     assert.deepEqual(recomputed, [])
   })
@@ -327,6 +337,15 @@ describe('a session that recomputes trees first', () => {
     assert.equal(verifying.begun, 2)
   })
 
+  test('keeps its locks when a node with a lower id calls meanwhile', async () => {
+    const { pair } = slowVerify()
+    const session = pair.start({ partitions: all(3), recompute: all(3) })
+    await pair.time.pass(60_000)
+    const rival = { catchesUp: false, isTentative: false }
+    assert.deepEqual(pair.ourLocks.take(all(3), rival, { nowMs: 0, goesFirst: true }), [])
+    assert.deepEqual((await pair.time.until(session.ended)).recomputed, all(3))
+  })
+
   test('stops waiting when it is cancelled', async () => {
     const { pair } = slowVerify()
     const session = pair.start({ partitions: all(3), recompute: all(2) })
@@ -334,26 +353,22 @@ describe('a session that recomputes trees first', () => {
     session.cancel('enough')
     assert.equal((await pair.time.until(session.ended)).end, 'cancelled')
     await pair.time.pass(30_000)
-    const { requests } = pair
+    const { bytes } = pair
     await pair.time.pass(600_000)
-    assert.equal(pair.requests, requests)
+    assert.equal(pair.bytes, bytes)
   })
 
   test('times out eventually', async () => {
     const { pair, verifying } = slowVerify()
     verifying.ms = 1e9
     const { end, reason } = await pair.run({ partitions: all(3), recompute: all(2) })
-    assert.deepEqual([end, reason], ['failed', 'no response from n2: timeout'])
+    assert.deepEqual([end, reason], ['failed', 'n2: no response for 3600 s'])
   })
 
   test('does not wait for an unreachable peer', async () => {
     const { pair } = slowVerify()
-    pair.onRequest = (body) => {
-      if (stepOf(body) === 'keepAlive') return
-      pair.answerInstead = () => ({ kind: 'noResponse', reason: 'unreachable' })
-    }
-    const { end } = await pair.run({ partitions: all(3), recompute: all(2) })
-    assert.equal(end, 'failed')
-    assert.ok(pair.requests < 10)
+    pair.isUp = false
+    const { end, reason } = await pair.run({ partitions: all(3), recompute: all(2) })
+    assert.deepEqual([end, reason], ['failed', 'n2: it is unreachable'])
   })
 })

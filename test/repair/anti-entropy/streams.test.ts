@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { create } from '@bufbuild/protobuf'
 import { DecodeError } from '../../../core/errors.ts'
-import { RowsSchema } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
-import { decodeRows, encodeRows } from '../../../repair/anti-entropy/column-codec.ts'
+import { PageSchema } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import { encodePage, receivePage } from '../../../repair/anti-entropy/column-codec.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import { keyOf, MemoryReplica, version } from './memory-replica.ts'
 import { Pair } from './pair.ts'
@@ -44,6 +44,14 @@ for (const lacksHere of [true, false]) {
       assert.ok(compared > 0 && compared <= 448 - 420, `${compared} leaves were compared`)
     })
 
+    test('ships no row twice if a stream was interrupted at any leaf', async () => {
+      for (const end of [1, 5, 70, 1000]) {
+        const how = { lacksHere, isNewDisk: lacksHere }
+        const { missing, shipped } = await repair((leaf) => leaf < end, how)
+        assert.equal(shipped, missing, `at leaf ${end}`)
+      }
+    })
+
     test('is streamed although clients have written a few rows to it', async () => {
       const { shipped, compared } = await repair((_, i) => i % 50 === 0, { lacksHere })
       assert.deepEqual([shipped, compared], [rowCount, 0])
@@ -63,15 +71,17 @@ test('a new disk is streamed although it has a fifth of the rows', async () => {
   assert.equal(compared, 0)
 })
 
-test('a page with any flipped bit is refused as a whole', () => {
+test('a page with any flipped bit is refused as a whole', async () => {
   const rows = [1, 2].map((i) => ({
     key: keyOf('b', `key ${i}`),
     object: encodeObject([version('n1')], 'whole')
   }))
-  const page = create(RowsSchema, encodeRows(rows, true))
-  assert.equal([...decodeRows(page)].length, 2)
-  for (const [i, byte] of page.data.entries()) {
-    const data = Uint8Array.from(page.data).fill(byte ^ 1, i, i + 1)
-    assert.throws(() => decodeRows({ ...page, data }).next(), DecodeError)
+  const { page, data } = encodePage(rows, 'fill')
+  const receive = (bytes: Buffer) =>
+    receivePage({ receiveData: async () => bytes }, create(PageSchema, page))
+  const intact = Buffer.concat(data)
+  assert.equal((await receive(intact)).length, 2)
+  for (const [i, byte] of intact.entries()) {
+    await assert.rejects(receive(Buffer.from(intact).fill(byte ^ 1, i, i + 1)), DecodeError)
   }
 })

@@ -1,41 +1,45 @@
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
 import { test } from 'node:test'
-import {
-  decodeRequest,
-  decodeResponse,
-  type RequestFrame,
-  type Respond
-} from '../../../repair/anti-entropy/messages.ts'
+import { decodeMessage } from '../../../core/protobuf.ts'
+import type { InitiatorMessage, Page } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import { receivePage } from '../../../repair/anti-entropy/column-codec.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
+import { sessionMethod } from '../../../server/peers/requests.ts'
 import { hashContent, type Version } from '../../../storage/versions/version.ts'
 import { type CommandInput, runTranscript } from '../../support/transcript.ts'
-import { describeRequest, describeResponse, describeVersions } from './describe-messages.ts'
+import {
+  describeRequest,
+  describeResponse,
+  describeRows,
+  describeVersions
+} from './describe-messages.ts'
 import { keyOf, MemoryReplica, version } from './memory-replica.ts'
-import { Pair, stepOf } from './pair.ts'
+import { type Direction, Pair } from './pair.ts'
 
 const partitions = [0, 1, 2, 3]
 
-/** Two replicas whose requests wait until the transcript delivers them. n1 is the initiator. */
+/** A packet that waits to be delivered. */
+interface Packet {
+  readonly arrive: () => void
+  readonly bytes: Uint8Array | undefined
+}
+
+/** Two replicas whose messages wait until the transcript delivers them. n1 is the initiator. */
 class Story {
   readonly #nodes = {
     n1: new MemoryReplica(partitions.length),
     n2: new MemoryReplica(partitions.length)
   }
   readonly #pair = new Pair(this.#nodes.n1, this.#nodes.n2)
-  readonly #toResponder = this.#pair.deliver.bind(this.#pair)
-  readonly #queue: { frame: RequestFrame; respond: Respond }[] = []
+  readonly #waiting: Record<Direction, Packet[]> = { request: [], response: [] }
   readonly #events: string[] = []
-  #onRequest = () => {}
   #ended: Promise<SessionOutcome> | null = null
   #counter = 0
 
   constructor() {
-    this.#pair.deliver = (frame, respond) => {
-      if (stepOf(frame) === 'keepAlive') return this.#toResponder(frame, respond)
-      this.#queue.push({ frame, respond })
-      this.#onRequest()
-    }
+    this.#pair.carry = (direction, arrive, bytes) =>
+      this.#waiting[direction].push({ arrive, bytes })
     const verbs: Record<string, string> = {
       receive: 'merges rows',
       sync: 'syncs',
@@ -73,26 +77,30 @@ class Story {
     )
   }
 
-  /** Delivers n1's next request, and starts the session first if necessary. */
+  /** Delivers n1's next request and its response. It starts a session first if none is running. */
   async roundTrip({ options: { response: fate } }: CommandInput): Promise<string[]> {
     const { time } = this.#pair
     this.#ended ??= this.#pair.start({ partitions }).ended
-    const sent = Promise.withResolvers<void>()
-    this.#onRequest = sent.resolve
-    if (this.#queue.length === 0) await time.until(Promise.race([sent.promise, this.#ended]))
-    const { frame, respond } = this.#queue.shift() ?? assert.fail('the session has ended')
-    const request = decodeRequest(frame)
-    this.#print(`n1 -> n2 #${request.number} ${request.step.case}`, describeRequest(request))
-    const reply = await time.until(
-      new Promise<Parameters<Respond>[0]>((resolve) => this.#toResponder(frame, resolve))
-    )
-    assert.ok(reply.kind === 'antiEntropyReply')
-    const response = decodeResponse(reply)
-    this.#print(
-      `n1 <- n2 #${request.number} ${fate ?? response.step.case}`,
-      describeResponse(response, request)
-    )
-    if (fate !== 'lost') respond(reply)
+    await time.pass(1)
+    const requests = this.#waiting.request.splice(0)
+    let asked: InitiatorMessage | undefined
+    for (const { message, rows } of await messagesIn(requests, sessionMethod.input)) {
+      asked = message
+      this.#print(`n1 -> n2 ${message.step.case}`, [...rows, ...describeRequest(message)])
+    }
+    for (const { arrive } of requests) arrive()
+    await time.pass(1)
+    const responses = this.#waiting.response.splice(0)
+    for (const { message, rows } of await messagesIn(responses, sessionMethod.output)) {
+      const details = [...rows, ...describeResponse(message, asked ?? assert.fail('no request'))]
+      this.#print(`n1 <- n2 ${message.step.case ?? 'page'}`, details)
+    }
+    for (const { arrive } of fate === 'lost' ? [] : responses) arrive()
+    if (fate === 'lost') {
+      this.#pair.breakLink()
+      this.#events.push(`the stream breaks; the session has ${(await this.#ended).end}`)
+      this.#ended = null
+    }
     await time.pass(1)
     return this.#events.splice(0)
   }
@@ -111,6 +119,22 @@ class Story {
   #print(title: string, details: readonly string[]): void {
     this.#events.push(title, ...details.map((line) => `    ${line}`))
   }
+}
+
+/** Decodes the messages of some packets, each with the rows of its page. */
+async function messagesIn<Schema extends typeof sessionMethod.input | typeof sessionMethod.output>(
+  packets: readonly Packet[],
+  schema: Schema
+) {
+  const all = packets.flatMap(({ bytes }) => (bytes ? [decodeMessage(schema, bytes)] : []))
+  const described = []
+  for (const [i, message] of all.entries()) {
+    if (message.chunk.length > 0) continue
+    const receiveData = async () => Buffer.from(all[i + 1]?.chunk ?? [])
+    const page: Page | undefined = message.page
+    described.push({ message, rows: describeRows(await receivePage({ receiveData }, page)) })
+  }
+  return described
 }
 
 const testdata = new URL('testdata/', import.meta.url)

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { planTransfers } from '../../../repair/anti-entropy/initiator/transfer-plan.ts'
 import { youngMsOf } from '../../../repair/anti-entropy/leaf-content.ts'
+import { planTransfers } from '../../../repair/anti-entropy/transfer-plan.ts'
 import { hashContent, type Version } from '../../../storage/versions/version.ts'
 import { emptyVector, makeActor } from '../../../storage/versions/version-vector.ts'
 import { expectMarks } from '../../support/expect-marks.ts'
 import { keyOf, MemoryReplica, version } from './memory-replica.ts'
-import { Pair, stepOf } from './pair.ts'
+import { Pair } from './pair.ts'
 
 const nowMs = 1_000_000
 const youngMs = 2000
@@ -57,7 +57,7 @@ describe('a difference is young', () => {
       versions: [{ dot, causalContext, timeMs: null }]
     }
     const side = new MemoryReplica(1)
-    const rules = { replica: side, session: Buffer.alloc(8), nowMs, connectedSinceMs }
+    const rules = { replica: side, salt: Buffer.alloc(8), nowMs, connectedSinceMs }
     const [found] = planTransfers({ leaf: 0, ours: [], theirs: [header], collectable: [] }, rules)
     return found?.youngMs
   }
@@ -88,8 +88,8 @@ describe('a version that arrives after its leaf was listed', () => {
     const newer = [version('n2', ours.get(key))]
     theirs.set(key, newer)
     const pair = new Pair(ours, theirs)
-    pair.onRequest = (frame) => {
-      if (comes && stepOf(frame) === 'compare') ours.set(key, newer)
+    pair.onRequest = (step) => {
+      if (comes && step === 'leaves') ours.set(key, newer)
     }
     const { end, reason, counters } = await pair.run({ partitions })
     assert.equal(end, 'done', reason)
@@ -116,8 +116,8 @@ describe('a write between the snapshots of the two sides', () => {
       writeBoth('earlier')
       if (lasting > 0) theirs.set(keyOf('b', 'missed'), [version('n2')])
       const pair = new Pair(ours, theirs)
-      pair.onRequest = (frame) => {
-        if (stepOf(frame) === 'open') writeBoth('meanwhile')
+      pair.onRequest = (step) => {
+        if (step === 'roots') writeBoth('meanwhile')
       }
       const { counters, partitions } = await pair.run({ partitions: [0] })
       assert.deepEqual([counters.leavesCompared, counters.rowsReceived], [lasting, lasting])

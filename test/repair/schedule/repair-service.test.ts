@@ -51,7 +51,7 @@ function ringWith(...ids: readonly string[]) {
 
 const createResponder = () => ({
   inProgress: [],
-  handle() {},
+  async serve() {},
   close() {}
 })
 
@@ -122,8 +122,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
     onRun() {},
     onSessionEnd() {},
     copiesOf: () => 2,
-    createResponder,
-    forVotes: { createResponder, startSession: () => assert.fail() }
+    createResponder
   })
   return { time, service, begun, down, world, records }
 }

@@ -36,7 +36,6 @@ function schedulerOf(selfId = 'n1', seed = 1) {
       { nowMs, isWholeRound }: ReturnType<typeof round>,
       outcome: SessionOutcome
     ) => scheduler.ended({ peer: id, partitions: [], isWholeRound }, outcome, nowMs),
-    giveWay: (lostMs: number, nowMs: number) => scheduler.giveWay(lostMs, nowMs),
     cameUp: (id: string) => scheduler.cameUp(id),
     expedite: (id: string, nowMs: number) => scheduler.expedite(id, nowMs),
     coveredByPeer: (id: string, nowMs: number) => scheduler.coveredByPeer(id, nowMs)
@@ -97,16 +96,6 @@ describe('the scheduler', () => {
     const second = startOf(scheduler, [peer('n2')], first.atMs)
     const waitedMs = (second?.atMs ?? 0) - first.atMs
     assert.ok(waitedMs >= 0.9 * intervalMs - 50 && waitedMs <= 1.1 * intervalMs + 50)
-  })
-
-  it('leaves its partitions free for a random time after a session was busy', () => {
-    const starts = Array.from({ length: 20 }, (_, seed) => {
-      const scheduler = schedulerOf('n1', seed)
-      scheduler.giveWay(10_000, 0)
-      return startOf(scheduler, [peer('n2'), peer('n3')], 0)?.atMs ?? Number.NaN
-    })
-    assert.ok(Math.min(...starts) < 10_000 && Math.max(...starts) > 10_000)
-    assert.ok(Math.max(...starts) <= 20_000)
   })
 
   it('compares with a neighbour before it compares with another region', () => {

@@ -4,7 +4,7 @@ import { RemoteHints } from '../../../repair/tombstones/remote-hints.ts'
 import { ReportGossip } from '../../../repair/tombstones/report-gossip.ts'
 import { StartupReadGate } from '../../../repair/tombstones/startup-read-gate.ts'
 import { Watermarks } from '../../../repair/tombstones/watermarks.ts'
-import type { Body } from '../../../server/peers/codec/frames.ts'
+import type { Body } from '../../../server/peers/requests.ts'
 
 const partitions = 1000
 const replicas = ['n1', 'n2']

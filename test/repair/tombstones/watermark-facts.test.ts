@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { DecodeError } from '../../../core/errors.ts'
-import type { PreparedProof } from '../../../repair/anti-entropy/session-replica.ts'
+import type { PreparedProof } from '../../../repair/anti-entropy/session-ports.ts'
 import { makePair } from '../../../repair/tombstones/replica-proofs.ts'
 import {
   nameOfTable,

@@ -2,16 +2,18 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import fc from 'fast-check'
 import { deriveKeys } from '../../../core/secrets.ts'
-import { decodeHandshake, encodeHandshake } from '../../../server/peers/codec/handshake-codec.ts'
 import type { OwnCluster } from '../../../server/peers/foreign-cluster.ts'
 import {
   AcceptorHandshake,
   type AcceptorHandshakeOptions,
   DialerHandshake,
-  type HandshakeOutcome
+  decodeHandshake,
+  encodeHandshake,
+  type HandshakeOutcome,
+  hasOtherSecret,
+  spokenVersions
 } from '../../../server/peers/handshake.ts'
-import { hasOtherSecret } from '../../../server/peers/handshake-digests.ts'
-import { spokenVersions } from '../../../server/peers/protocol-versions.ts'
+import { systemRandom } from '../../../server/process/system-ports.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { withoutData } from '../../simulator/fuzz/handshake-targets.ts'
 import { ownCluster } from './own-cluster.ts'
@@ -185,7 +187,22 @@ describe('secrets', () => {
   })
 })
 
-describe('the recorded greeting of an earlier release is refused for its protocol version', () => {
+test('a recorded handshake cannot be replayed, in either direction', () => {
+  const [a, b] = [node('a', 1, spokenVersions), node('b', 2, spokenVersions)]
+  const dialer = new DialerHandshake({ ...a, random: systemRandom })
+  const acceptor = new AcceptorHandshake({ ...b, random: systemRandom })
+  const hello = dialer.start()
+  const welcome = acceptor.receive(hello).send ?? assert.fail()
+  const proof = dialer.receive(welcome).send ?? assert.fail()
+  assert.equal(acceptor.receive(proof).kind, 'ready')
+
+  const laterAcceptor = new AcceptorHandshake({ ...b, random: systemRandom })
+  laterAcceptor.receive(hello)
+  assert.equal(laterAcceptor.receive(proof).kind, 'refused')
+  assert.equal(new DialerHandshake({ ...a, random: systemRandom }).receive(welcome).kind, 'refused')
+})
+
+describe('a recorded greeting of another version of the protocol is refused', () => {
   const refusalOf = (hex: string) => {
     const acceptor = new AcceptorHandshake(node('new', 2, spokenVersions))
     const step = decodeHandshake(acceptor.receive(Buffer.from(hex, 'hex')).send ?? Buffer.alloc(0))
@@ -195,13 +212,13 @@ describe('the recorded greeting of an earlier release is refused for its protoco
 
   test('with both versions, if it names the secret', () => {
     const hello =
-      '1294010a910108031206616e6e65616c18800222036f6c642a05302e322e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e203348075a20313131313131313131313131313131313131313131313131313131313131313160016a086f6c643a39383031e20310e534935ba63d97c283970d4763ebcb32'
-    assert.match(refusalOf(hello), /speaks version 3 .* speaks version 14 .*: upgrade node old$/)
+      '0a910108031206616e6e65616c18800222036f6c642a05302e322e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e203348075a20313131313131313131313131313131313131313131313131313131313131313160016a086f6c643a39383031e20310e534935ba63d97c283970d4763ebcb32'
+    assert.match(refusalOf(hello), /speaks version 3 .* speaks version 15 .*: upgrade node old$/)
   })
 
   test('without a word about this node, if it names none', () => {
     const hello =
-      '12500a4e08031206616e6e65616c18800222036f6c642a05302e312e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e2033'
+      '0a4e08031206616e6e65616c18800222036f6c642a05302e312e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e2033'
     assert.equal(
       refusalOf(hello),
       'node old of release 0.1.0 speaks version 3 of the peer protocol, and the node that it dialed does not: run the same release on both'

@@ -1,21 +1,33 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { ConnectionEvents, Transport } from '../../../core/ports.ts'
+import type { DialEvents, Transport } from '../../../core/ports.ts'
 import { handshakeTimeoutMs } from '../../../server/peers/handshake.ts'
 import { PeerLink } from '../../../server/peers/peer-link.ts'
 import { dialerOptions } from '../../simulator/fuzz/handshake-targets.ts'
+import { plainRoute } from '../../simulator/world/sent-messages.ts'
 import { VirtualTime } from '../../simulator/world/virtual-time.ts'
 
 /** Starts a link whose dials never end by themselves. */
 function startLink() {
   const time = new VirtualTime()
-  const dials: ConnectionEvents[] = []
+  const dials: DialEvents[] = []
   const reports: string[] = []
   const transport: Transport = {
     listen: () => assert.fail(),
-    dial: (remote, channel, events) => {
+    dial: (remote, _channel, events) => {
       dials.push(events)
-      return { channel, remote, send: () => true, close: () => {} }
+      const never = new Promise<never>(() => {})
+      const unused = () => assert.fail()
+      return {
+        remote,
+        closed: never,
+        send: () => never,
+        receive: () => never,
+        close() {},
+        startCalls: unused,
+        call: unused,
+        open: unused
+      }
     }
   }
   const link = new PeerLink({
@@ -27,7 +39,7 @@ function startLink() {
     random: dialerOptions.random,
     handshake: dialerOptions,
     epoch: () => '',
-    routeTo: () => null,
+    routeTo: () => plainRoute,
     events: {
       onReady: () => {},
       onHeard: () => {},
@@ -42,17 +54,17 @@ function startLink() {
 
 test('a link that times out names the step of its dial', async () => {
   const { time, dials, reports } = startLink()
-  dials[0]?.onStep?.('TLS')
+  dials[0]?.onStep('TLS')
   await time.advance(handshakeTimeoutMs)
   assert.deepEqual(reports, ['TLS', 'the dial timed out after 5000 ms while it waited for TLS'])
 })
 
 test('a peer that connects restarts a dial only while it waits for the TCP connection', () => {
   const { link, dials, reports } = startLink()
-  dials[0]?.onStep?.('the TCP connection')
+  dials[0]?.onStep('the TCP connection')
   link.skipBackoff()
   assert.equal(dials.length, 2)
-  dials[1]?.onStep?.('the handshake')
+  dials[1]?.onStep('the handshake')
   link.skipBackoff()
   assert.equal(dials.length, 2)
   assert.deepEqual(reports, [])

@@ -1,18 +1,19 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { connect } from 'node:net'
 import { after, before, test } from 'node:test'
-import { type ChannelOptions, Client, credentials, Metadata } from '@grpc/grpc-js'
-import {
-  createGreeting,
-  decodeHandshake,
-  encodeHandshake
-} from '../../../server/peers/codec/handshake-codec.ts'
-import { exchangePath, passThrough } from '../../../server/peers/grpc/options.ts'
+import { Client, compressionAlgorithms, credentials, status } from '@grpc/grpc-js'
+import { parseAddress } from '../../../server/config/address.ts'
+import { passThrough, pathOf } from '../../../server/peers/grpc/calls.ts'
+import { decodeHandshake, encodeHandshake } from '../../../server/peers/handshake.ts'
+import { methods, sessionMethod } from '../../../server/peers/requests.ts'
 import { ClusterProcess, membersOf } from '../../processes/harness/cluster-process.ts'
 import type { ServerProcess } from '../../processes/harness/server-process.ts'
 import { describe, get, put } from '../../support/kv-client.ts'
 import { residentMib } from '../../support/process-memory.ts'
 import { RawConnection } from '../../support/raw-connection.ts'
+import { createGreeting } from './greetings.ts'
 
 const residentMibMax = 400
 const linesPerMinuteMax = 100
@@ -45,44 +46,33 @@ async function assertHealthy(): Promise<void> {
   assert.ok(node.log.length < linesPerMinuteMax, `${node.log.length} log lines`)
 }
 
-interface Exchange {
-  readonly received: Uint8Array[]
-  readonly status: number
-  readonly details: string
+/** Sends a message of the handshake, and resolves with the reply. That is empty if the node has only closed the connection. */
+async function exchange(message: Uint8Array): Promise<Buffer> {
+  const socket = connect(parseAddress(node.settings.peer)).on('error', () => {})
+  const length = Buffer.alloc(4)
+  length.writeUInt32BE(message.length)
+  socket.write(Buffer.concat([length, message]))
+  const reply = await new Promise<Buffer>((resolve) => {
+    socket.once('data', resolve).once('close', () => resolve(Buffer.alloc(0)))
+  })
+  socket.destroy()
+  return reply.subarray(length.length)
 }
 
-/** Opens a peer stream, sends the messages, and resolves with the replies. */
-function exchange(
-  messages: readonly Uint8Array[],
-  path = exchangePath,
-  options: ChannelOptions = {}
-): Promise<Exchange> {
+/** Calls a method as an ordinary gRPC client, and resolves with the status. */
+async function callAsStranger(path: string, message: Buffer): Promise<status> {
   const client = new Client(node.settings.peer, credentials.createInsecure(), {
     'grpc.use_local_subchannel_pool': 1,
-    ...options
+    'grpc.default_compression_algorithm': compressionAlgorithms.gzip
   })
-  const metadata = new Metadata()
-  metadata.set('anneal-channel', 'small')
-  const stream = client.makeBidiStreamRequest(path, passThrough, passThrough, metadata)
-  const received: Uint8Array[] = []
-  return new Promise((resolve) => {
-    stream.on('data', (message: Uint8Array) => {
-      // A keepalive.
-      if (message.length === 0) return
-      received.push(message)
-      // The side that receives a refusal closes the stream.
-      stream.cancel()
-    })
-    stream.on('error', () => {})
-    stream.once('status', ({ code, details }) => {
-      client.close()
-      resolve({ received, status: code, details })
-    })
-    for (const message of messages) stream.write(message)
-  })
+  const stream = client.makeBidiStreamRequest(path, passThrough, passThrough)
+  stream.end(message)
+  const [{ code }] = await once(stream.resume(), 'error')
+  client.close()
+  return code
 }
 
-test('a connection that is not gRPC is closed', async () => {
+test('a connection that speaks another protocol is closed', async () => {
   const url = `http://${node.settings.peer}`
   const nonsense = [
     randomBytes(10_000),
@@ -95,36 +85,34 @@ test('a connection that is not gRPC is closed', async () => {
   await assertHealthy()
 })
 
-test('foreign calls are answered as unimplemented', async () => {
-  const { status } = await exchange([], '/grpc.health.v1.Health/Check')
-  assert.equal(status, 12)
+test('a stranger can call no method', async () => {
+  const paths = [...Object.values(methods), sessionMethod].map(pathOf)
+  const codes = await Promise.all(paths.map((path) => callAsStranger(path, Buffer.alloc(0))))
+  assert.deepEqual(new Set(codes), new Set([status.UNAVAILABLE]))
   await assertHealthy()
 })
 
 test('messages that are not a handshake are refused', async () => {
-  const messages = [randomBytes(500), Buffer.alloc(100_000, 0xff)]
-  for (const message of messages) {
-    const { received } = await exchange([message])
-    assert.match(Buffer.concat(received).toString('latin1'), /does not speak this protocol/)
+  for (const message of [Buffer.alloc(0), Buffer.alloc(500, 0xff), Buffer.alloc(100_000, 0xff)]) {
+    assert.match((await exchange(message)).toString('latin1'), /does not speak this protocol/)
   }
   const outOfOrder = encodeHandshake({ case: 'proof', value: { proof: randomBytes(32) } })
-  const { received } = await exchange([outOfOrder])
-  assert.match(Buffer.concat(received).toString('latin1'), /out of order/)
+  assert.match((await exchange(outOfOrder)).toString('latin1'), /out of order/)
   await assertHealthy()
 })
 
-test('a peer that sends nothing, or only keepalives, is disconnected', async () => {
-  const { received } = await exchange([Buffer.alloc(0), Buffer.alloc(0)])
-  assert.deepEqual(received, [])
+test('a peer that sends nothing is disconnected', async () => {
+  await (await RawConnection.open(`http://${node.settings.peer}`)).closed()
   await assertHealthy()
 })
 
-test('an unauthenticated peer cannot fill the memory with compressed messages', async () => {
-  const packed = { 'grpc.default_compression_algorithm': 2 }
-  const flood = Array.from({ length: 8 }, () => {
-    return exchange([Buffer.alloc(100 * 1024 * 1024)], exchangePath, packed)
-  })
-  await Promise.all(flood)
+test('an unauthenticated peer cannot fill the memory with large or compressed messages', async () => {
+  const large = Buffer.alloc(100 * 1024 * 1024)
+  const flood = Array.from({ length: 4 }, () => [
+    exchange(large),
+    callAsStranger(pathOf(methods.replicate), large)
+  ])
+  await Promise.all(flood.flat())
   const { peak } = await residentMib(node.pid)
   assert.ok(peak < residentMibMax, `${Math.round(peak)} MiB were in use`)
   await assertHealthy()
@@ -137,7 +125,7 @@ test('an endless stream of handshakes is refused without a log line for each', a
       value: { code: 'secret', detail: randomBytes(8).toString('hex') }
     })
   const flood = async () => {
-    for (let i = 0; i < 40; i++) await exchange([refused()])
+    for (let i = 0; i < 40; i++) await exchange(refused())
   }
   await Promise.all(Array.from({ length: 8 }, flood))
   await assertHealthy()
@@ -158,11 +146,11 @@ test('a thousand idle connections do not lock out a peer', async () => {
 })
 
 test('a refusal from a stranger reaches neither the log nor the status', async () => {
-  await exchange([
+  await exchange(
     encodeHandshake({ case: 'refused', value: { code: 'cluster_id', detail: 'planted' } })
-  ])
-  const status = await get(node.url, '/admin/status')
-  assert.doesNotMatch(`${JSON.stringify(node.log)}${status.body}`, /planted/)
+  )
+  const { body } = await get(node.url, '/admin/status')
+  assert.doesNotMatch(`${JSON.stringify(node.log)}${body}`, /planted/)
 })
 
 test('a stranger of an earlier release is not greeted while a member is down', async () => {
@@ -170,7 +158,7 @@ test('a stranger of an earlier release is not greeted while a member is down', a
   await node.until('sees n2 down', async () => (await membersOf(node)).some(({ up }) => !up))
   const guess = { clusterName: 'guess', nodeId: 'old', release: '0.2.0', protocolVersion: 3 }
   const hello = encodeHandshake({ case: 'hello', value: createGreeting(guess) })
-  const [reply] = (await exchange([hello])).received.map(decodeHandshake)
+  const reply = decodeHandshake(await exchange(hello))
   assert.ok(reply?.case === 'refused' && reply.value.code === 'protocol', JSON.stringify(reply))
   assert.doesNotMatch(reply.value.detail, /anneal|n1/)
 })

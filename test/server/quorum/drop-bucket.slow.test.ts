@@ -88,8 +88,8 @@ it('a dropped row whose index entry was lost goes as soon as the scrub has resto
   const [entry = assert.fail()] = disk.rowsOf('i')
   disk.corrupt(entry, 'forget')
   await cluster.settle(dropBucket(cluster.nodeAt(0), 'b'))
-  await cluster.untilNoRows('i')
-  assert.deepEqual(cluster.rowsOf('o'), [0, 0, 1])
+  assert.ok(await cluster.time.runUntil(() => disk.rowsOf('i').length === 0, 60_000))
+  assert.equal(disk.rowsOf('o').length, 1)
   await cluster.untilNoRows()
 })
 

@@ -11,16 +11,16 @@ import { partitionOf } from '../../../ring/ring-position.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { RequestOptions } from '../../../server/data/data-request.ts'
 import type { Node } from '../../../server/node/node.ts'
-import type { Frame } from '../../../server/peers/codec/frames.ts'
+import type { Request, Response } from '../../../server/peers/requests.ts'
 import type { ReplicaCounts } from '../../../server/quorum/quorum.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
+import { bodiesIn } from '../../simulator/world/sent-messages.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 import { atOnce } from '../../simulator/world/sim-disk.ts'
 import type { SimNode } from '../../simulator/world/sim-node.ts'
 import { type CommandInput, runTranscript } from '../../support/transcript.ts'
-import { decodeLinkMessage } from '../peers/codec/link-messages.ts'
 
 const bucket = 'shop'
 const name = 'cart-2'
@@ -141,8 +141,8 @@ class Story {
     const startMs = time.nowMs
     const now = () => `${String(Math.round(time.nowMs - startMs)).padStart(3)} ms`
     const lines: string[] = []
-    network.onReceive = (from, to, message) => {
-      for (const { body } of decodeLinkMessage(message)) {
+    network.onReceive = (from, to, message, about) => {
+      for (const body of bodiesIn(message, about)) {
         const text = this.#showAnnouncement(body, from, to) ?? showMessage(body)
         if (text !== null) lines.push(`${now()}  ${from} -> ${to}  ${text}`)
       }
@@ -157,7 +157,7 @@ class Story {
   }
 
   /** A heartbeat is shown only if it tells its receiver of new hints. */
-  #showAnnouncement(body: Frame['body'], from: string, to: string): string | null {
+  #showAnnouncement(body: Request | Response, from: string, to: string): string | null {
     if (body.kind !== 'ping') return null
     const partition = partitionOf(key.ringPosition, this.#cluster.partitions)
     const { peers, cluster } = this.#node(to)
@@ -169,7 +169,7 @@ class Story {
   }
 }
 
-function showMessage(body: Frame['body']): string | null {
+function showMessage(body: Request | Response): string | null {
   switch (body.kind) {
     case 'stamp':
       return 'stamp a write'

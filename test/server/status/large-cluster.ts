@@ -1,6 +1,14 @@
+import type { DescMessage } from '@bufbuild/protobuf'
+import { decodeMessage } from '../../../core/protobuf.ts'
 import { withoutRegions } from '../../../ring/replication.ts'
-import { decodeFrame, encodeFrame } from '../../../server/peers/codec/frame-codec.ts'
-import type { OverviewRequest, Request, Response } from '../../../server/peers/codec/frames.ts'
+import { encodeMessage } from '../../../server/peers/message-stream.ts'
+import { fromMessage, toMessage } from '../../../server/peers/request-codec.ts'
+import {
+  methods,
+  type OverviewRequest,
+  type Request,
+  type Response
+} from '../../../server/peers/requests.ts'
 import {
   systemClock as clock,
   systemRandom,
@@ -16,22 +24,23 @@ import { fakeView } from './fake-view.ts'
 const partitions = 256
 const log = { debug() {}, info() {}, warn() {}, error() {} }
 
-/** The overview services of many nodes, which exchange real frames. The rest of each node is made up. */
+/** The overview services of many nodes, which exchange real messages. The rest of each node is made up. */
 export function largeCluster(size: number, down: readonly string[] = []) {
   const small = fakeView(Array.from({ length: size }, () => ({})))
   const ring = foundedRing(small.members, { partitions, replication: withoutRegions(3) })
   const running = ring.memberIds.filter((id) => !down.includes(id))
   const traffic = { requests: 0, bytes: 0 }
-  const overWire = <Body extends Request | Response>(body: Body) => {
-    const frame = encodeFrame({ id: 1, epoch: ring.epoch, body })
-    traffic.bytes += frame.bytes
-    return decodeFrame(frame.message, frame.attachment).entries[0]?.body as Body
+  const overWire = <Body extends Request | Response>(body: Body, schema: DescMessage) => {
+    const bytes = encodeMessage(schema, toMessage(body))
+    traffic.bytes += bytes.length
+    return fromMessage<Body>(body.kind, decodeMessage(schema, bytes))
   }
   const ask = async (peer: string, request: Request) => {
     if (down.includes(peer)) return null
     traffic.requests++
-    const response = await services.get(peer)?.answer(overWire(request as OverviewRequest))
-    return response === undefined ? null : overWire(response)
+    const { input, output } = methods[request.kind]
+    const response = await services.get(peer)?.answer(overWire(request as OverviewRequest, input))
+    return response === undefined ? null : overWire(response, output)
   }
   const view: OverviewServiceView = (answers) => ({
     ...{ ...small, ring, nowMs: clock.now() },

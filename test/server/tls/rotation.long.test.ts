@@ -4,14 +4,15 @@ import { once } from 'node:events'
 import { after, before, test } from 'node:test'
 import { type ConnectionOptions, connect } from 'node:tls'
 import { parseAddress } from '../../../server/config/address.ts'
-import {
-  createGreeting,
-  decodeHandshake,
-  encodeHandshake
-} from '../../../server/peers/codec/handshake-codec.ts'
 import { createGrpcTransport } from '../../../server/peers/grpc/transport.ts'
-import { spokenVersions } from '../../../server/peers/protocol-versions.ts'
+import {
+  decodeHandshake,
+  encodeHandshake,
+  spokenVersions
+} from '../../../server/peers/handshake.ts'
 import { runAnneal } from '../../processes/harness/run-anneal.ts'
+import { createGreeting } from '../peers/greetings.ts'
+import { noDialEvents } from '../peers/grpc/connect.ts'
 import {
   brokenTexts,
   dayMs,
@@ -151,8 +152,9 @@ test('the CA is rotated under load without a failed request or a lost link', asy
 test('a node with a certificate of the old CA says why it has no peers', async () => {
   await n3.end('SIGTERM')
   await writeTexts(n3.paths, await nodeTexts(oldCa))
+  const from = n3.log.length
   n3.spawn([...n3.tlsSettings, 'tls.allowPlain=true'])
-  const { detail } = await n3.logged(/peer refused/)
+  const { detail } = await n3.logged(/peer refused/, from)
   assert.match(String(detail), /the peer's certificate is refused .* shown "CN=node" .* CA file/)
   await writeTexts(n3.paths, await nodeTexts(newCa))
   await n3.reload()
@@ -171,7 +173,7 @@ test('a certificate without the secret learns nothing, even while a member is do
   const seesDown = async () => (await n1.client.status()).cluster.members.some(({ up }) => !up)
   await n1.until('sees n3 down', seesDown)
   const tls = await peerEndpoint(newCa)
-  const transport = createGrpcTransport({ messageBytesMax: 65_536, keepaliveMs: 10_000, tls })
+  const transport = createGrpcTransport({ tls })
   const greeting = createGreeting({
     ...spokenVersions,
     clusterName: 'guess',
@@ -179,14 +181,9 @@ test('a certificate without the secret learns nothing, even while a member is do
     nonce: Buffer.alloc(16),
     process: Buffer.alloc(16)
   })
-  const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>()
-  const connection = transport.dial(n1.settings.peer, 'small', {
-    onOpen: () => void connection.send(encodeHandshake({ case: 'hello', value: greeting })),
-    onMessage: resolve,
-    onDrain: () => {},
-    onClose: reject
-  })
-  const answer = decodeHandshake(await promise)
+  const connection = transport.dial(n1.settings.peer, 'small', noDialEvents)
+  await connection.send(encodeHandshake({ case: 'hello', value: greeting }))
+  const answer = decodeHandshake((await connection.receive()) ?? assert.fail('no answer'))
   connection.close('done')
   assert.ok(answer.case === 'refused')
   assert.doesNotMatch(answer.value.detail, /n1|anneal/)

@@ -1,18 +1,16 @@
+import assert from 'node:assert/strict'
+import { CallError } from '../../../core/errors.ts'
 import { RootStatus } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
-import {
-  decodeResponse,
-  encodeRequest,
-  type RequestFields,
-  rootBytes
-} from '../../../repair/anti-entropy/messages.ts'
+import type { RequestFields } from '../../../repair/anti-entropy/session-ports.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import { describeReplication, replicationOf } from '../../../server/config/replicas-setting.ts'
-import type { Request } from '../../../server/peers/codec/frames.ts'
-import type { Outcome } from '../../../server/peers/link-requests.ts'
+import { spokenVersions } from '../../../server/peers/handshake.ts'
+import type { PeerClient } from '../../../server/peers/peer-client.ts'
 import { PeerLink } from '../../../server/peers/peer-link.ts'
-import { spokenVersions } from '../../../server/peers/protocol-versions.ts'
+import type { Outcome } from '../../../server/peers/requests.ts'
 import { ownCluster } from '../../server/peers/own-cluster.ts'
 import { NodeTime } from '../world/node-time.ts'
+import { plainRoute } from '../world/sent-messages.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import { simulatedKeys } from '../world/sim-node.ts'
 
@@ -21,8 +19,8 @@ const answerLimitMs = 20_000
 const busyTriesMax = 30
 const busyPauseMs = 1000
 
-type Ask = (body: Request) => Promise<Outcome>
-type Conversation = (ask: Ask, pause: () => Promise<void>) => Promise<string>
+type Step = NonNullable<RequestFields['step']>
+type Conversation = (client: PeerClient, pause: () => Promise<void>) => Promise<string>
 
 /** Sends each node a read with an old ring epoch. Resolves with whether all refused it. */
 export async function probeWithOldEpoch(cluster: SimCluster): Promise<boolean> {
@@ -34,14 +32,14 @@ export async function probeWithOldEpoch(cluster: SimCluster): Promise<boolean> {
 }
 
 /**
- * Opens a session with each node and then names a wrong snapshot. Resolves with whether all found that request stale.
+ * Opens a session with each node, and descends in a snapshot that it has released. Resolves with whether all refused that.
  */
 export async function probeWithOldSnapshots(cluster: SimCluster): Promise<boolean> {
   const probes = cluster.nodes.map(({ id, node }, index) => {
     const ring = node?.cluster.ring
     const partition = ring === undefined ? -1 : firstPartitionOf(ring, id)
     if (ring === undefined || partition === -1) return right
-    const compare: Conversation = (ask, pause) => askBySnapshots(partition, ask, pause)
+    const compare: Conversation = (client, pause) => askBySnapshots(partition, client, pause)
     return converse(cluster, index, () => ring.epoch, compare)
   })
   const outcomes = await Promise.all(probes)
@@ -49,7 +47,7 @@ export async function probeWithOldSnapshots(cluster: SimCluster): Promise<boolea
 }
 
 const refused = 'refused'
-const right = 'descend, stale'
+const right = 'descent, proof, bad_request'
 
 /** Returns -1 if the node replicates no partition. */
 function firstPartitionOf(ring: Ring, id: string): number {
@@ -57,10 +55,10 @@ function firstPartitionOf(ring: Ring, id: string): number {
   return partitions.findIndex((partition) => ring.replicas(partition).includes(id))
 }
 
-async function askForRow(ask: Ask): Promise<string> {
+async function askForRow(client: PeerClient): Promise<string> {
   const [bucket, key] = [Buffer.from('stale'), Buffer.from('key')]
   const objectHash = Buffer.alloc(0)
-  const answer = await ask({
+  const body = {
     kind: 'read',
     bucket,
     key,
@@ -68,45 +66,50 @@ async function askForRow(ask: Ask): Promise<string> {
     fallback: false,
     reservedBytes: 0,
     waitMs: 0
-  })
+  } as const
+  const answer = await new Promise<Outcome>((done) => client.request(body, answerLimitMs, done))
   return answer.kind === 'failure' ? answer.code : answer.kind
 }
 
 async function askBySnapshots(
   partition: number,
-  ask: Ask,
+  client: PeerClient,
   pause: () => Promise<void>
 ): Promise<string> {
   let outcome = 'busy'
   for (let tries = 0; outcome === 'busy' && tries < busyTriesMax; tries++) {
     if (tries > 0) await pause()
-    outcome = await compareBySnapshots(partition, ask, Buffer.from([1, 2, 3, 4, 5, 6, 7, tries]))
+    outcome = await compareBySnapshots(partition, client)
   }
   return outcome
 }
 
 /** Runs one session. Resolves with `busy` if the partition is not available. */
-async function compareBySnapshots(
-  partition: number,
-  ask: Ask,
-  session: Uint8Array
-): Promise<string> {
-  let number = 0
-  const send = async (fields: RequestFields) => {
-    const reply = await ask(encodeRequest({ session, number: ++number, ...fields }))
-    return reply.kind === 'antiEntropyReply' ? decodeResponse(reply).step : null
+async function compareBySnapshots(partition: number, client: PeerClient): Promise<string> {
+  const { messages, cancel } = client.openSession()
+  const ask = async (step: Step) => {
+    await messages.send({ step })
+    return (await messages.receive())?.step
   }
-  const value = { partitionRanges: [partition, 1], roots: [Buffer.alloc(rootBytes, 1)] }
-  const opened = await send({ step: { case: 'open', value } })
-  if (opened?.case !== 'open') return 'busy'
-  const [status] = opened.value.statuses
-  if (status === RootStatus.BUSY || status === RootStatus.NOT_LOADED) return 'busy'
   const outcomes: (string | undefined)[] = []
-  for (const snapshot of [opened.value.snapshot, opened.value.snapshot + 1]) {
-    const step = { case: 'descend', value: {} } as const
-    outcomes.push((await send({ partitions: [partition], snapshots: [snapshot], step }))?.case)
+  try {
+    await messages.send({ step: { case: 'start', value: {} } })
+    const value = { partitionRanges: [partition, 1], rootDigests: Buffer.alloc(8, 1) }
+    const opened = await ask({ case: 'roots', value })
+    if (opened?.case !== 'roots' || opened.value.statuses[0] !== RootStatus.DIFFERENT) return 'busy'
+    const descent: Step = {
+      case: 'descent',
+      value: { nodeDeltas: [16 * partition], childDigests: Buffer.alloc(80) }
+    }
+    const release: Step = { case: 'proof', value: { finishedRanges: [partition, 1] } }
+    for (const step of [descent, release, descent]) outcomes.push((await ask(step))?.case)
+  } catch (thrown) {
+    if (!(thrown instanceof CallError)) throw thrown
+    if (thrown.code === 'overloaded') return 'busy'
+    outcomes.push(thrown.code)
+  } finally {
+    cancel()
   }
-  await send({ step: { case: 'end', value: true } })
   return outcomes.join(', ')
 }
 
@@ -132,7 +135,7 @@ async function converse(
   const random = cluster.random.fork(`stale/${index}`)
   return new Promise((resolve, reject) => {
     const link = new PeerLink({
-      routeTo: () => null,
+      routeTo: () => plainRoute,
       address: `10.0.0.${index + 1}:9801`,
       channel: 'small',
       transport: cluster.network.transportFor(`stale${index}`),
@@ -146,10 +149,8 @@ async function converse(
         onDown: () => {},
         onRefused: (code, detail) => resolve(code === 'cluster_id' ? refused : detail),
         onReady: () => {
-          const ask: Ask = (body) =>
-            new Promise((answered) => link.request(body, answerLimitMs, answered))
           const pause = () => new Promise<void>((resume) => timers.set(resume, busyPauseMs))
-          conversation(ask, pause)
+          conversation(link.client ?? assert.fail('the link is ready'), pause)
             .finally(() => link.close('done'))
             .then(resolve, reject)
         }

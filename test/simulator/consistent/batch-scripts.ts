@@ -11,6 +11,30 @@ const names = Array.from({ length: 40 }, (_, i) => `key-${i}`)
 const settings = ['readRepair.mode=off']
 const putOf = (text: string) => ({ value: Buffer.from(text), contentType: 'text/plain', meta: [] })
 
+/** A asks B for many keys, and B answers none. */
+function requestsEnd(fault: 'crash' | 'pause'): Script {
+  return {
+    async play(stage) {
+      const node = stage.node('A')
+      const host = stage.cluster.sim.nodes.find(({ id }) => id === stage.id('B')) ?? assert.fail()
+      const how = { objectHash: noBytes, fallback: false, reservedBytes: 0, waitMs: 0 }
+      const outcomes: string[] = []
+      for (const name of names) {
+        const { bucket, key } = node.data.checkKey('one', name)
+        const read = node.peers.ask(host.id, 'small', { kind: 'read', bucket, key, ...how }, 1000)
+        void read.then(({ kind }) => outcomes.push(kind))
+      }
+      host[fault]()
+      await stage.wait(1100)
+      assert.deepEqual(
+        outcomes,
+        names.map(() => 'noResponse')
+      )
+      if (fault === 'pause') host.resume()
+    }
+  }
+}
+
 export const batchScripts = {
   'the keys of one tick keep their replicas and their buckets': {
     members: 5,
@@ -116,6 +140,24 @@ export const batchScripts = {
       )
       const reasons = (await sim.settle(Promise.all(reads))).map(failureReasonOf)
       assert.deepEqual(new Set(reasons), new Set(['bucket_dropped']))
+    }
+  },
+
+  'the requests of a batch end when their link is lost': requestsEnd('crash'),
+  'the requests of a batch end by their deadline': requestsEnd('pause'),
+
+  'a replica checks each bucket of a batch': {
+    async play(stage) {
+      const { sim } = stage.cluster
+      const node = stage.node('A')
+      const keys = ['two', 'one', 'two'].map((bucket) => node.data.checkKey(bucket, 'key'))
+      await sim.settle(dropBucket(node, 'one'))
+      const how = { objectHash: noBytes, fallback: false, reservedBytes: 0, waitMs: 0 }
+      const reads = keys.map(({ bucket, key }) =>
+        node.peers.ask(stage.id('B'), 'small', { kind: 'read', bucket, key, ...how }, 1000)
+      )
+      const kinds = (await sim.settle(Promise.all(reads))).map(({ kind }) => kind)
+      assert.deepEqual(kinds, ['readReply', 'failure', 'readReply'])
     }
   }
 } satisfies Record<string, Script>

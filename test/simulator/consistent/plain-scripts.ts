@@ -43,7 +43,7 @@ export const plainScripts = {
       const rows = sim.nodes.flatMap(({ disk }) => disk.rowsWritten('o'))
       assert.ok(!rows.some((row) => row.endsWith('deleted')), 'the tombstone is collected')
 
-      stage.connect('ABC', 'antiEntropy')
+      stage.connect('ABC', 'reconcile')
       await stage.restart('C', old)
       // The first read comes before the node has heard its peers' watermarks, and the second one after that.
       for (const waitMs of [0, 5000]) {

@@ -67,7 +67,7 @@ export const ruleScripts = {
         await s.run('B', 'append')
         await s.cluster.kill(s.id('B'))
         await s.restart('C')
-        await s.catchUp('AC', 'antiEntropy')
+        await s.catchUp('AC', 'reconcile')
       })
     }
   },

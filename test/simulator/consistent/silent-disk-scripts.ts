@@ -131,7 +131,7 @@ export const silentDiskScripts = {
       s.host('A').rollBackDisk(snapshot)
       await s.cluster.startNodes(...[...'ABC'].map(s.id))
       // The sessions take longer than the wait of rule 11.
-      await s.catchUp('ABC', 'antiEntropy')
+      await s.catchUp('ABC', 'reconcile')
       s.only('AC')
       await s.attempt('A', 'get')
       await s.untilSettled()

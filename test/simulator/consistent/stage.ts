@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { PeerRequestKind } from '../../../server/peers/codec/request-table.ts'
+import type { PeerRequestKind } from '../../../server/peers/requests.ts'
 import { ScriptedCluster } from '../../server/membership/scripted-cluster.ts'
 import { versionsInUse } from '../checks/disk-inspection.ts'
 import type { DiskImage } from '../world/sim-disk.ts'
@@ -29,12 +29,13 @@ export interface Script {
   play(stage: Stage): Promise<void>
 }
 
-type Filter = (from: string, to: string, kind: PeerRequestKind) => boolean
+type Method = PeerRequestKind | 'reconcile'
+type Filter = (from: string, to: string, kind: Method) => boolean
 
 const letters = 'ABCDEFGH'
 const timeoutMs = 3000
 /** Without these requests, each node proposes its own commands, and learns of other ballots only from votes. */
-const coordination: readonly PeerRequestKind[] = ['propose', 'resign', 'askBallots', 'antiEntropy']
+const coordination: readonly Method[] = ['propose', 'resign', 'askBallots', 'reconcile']
 
 /**
  * A simulated cluster for scripts, with the consistent keys `k` and `l` in one partition. Its replicas are named A, B, C in
@@ -101,14 +102,14 @@ export class Stage {
   readonly versionOn = (name: string) => versionsInUse(this.host(name).disk, this.k.key.id)[0]
 
   /** Lets only these nodes exchange requests, except of the `lost` kinds. A space separates groups. */
-  connect(names: string, ...lost: readonly PeerRequestKind[]): void {
+  connect(names: string, ...lost: readonly Method[]): void {
     const groups = names.split(' ')
     this.#passes = (from, to, kind) =>
       !lost.includes(kind) && groups.some((group) => group.includes(from) && group.includes(to))
   }
 
   /** Like `connect`, without forwarding and catch-ups. */
-  only(names: string, ...lost: readonly PeerRequestKind[]): void {
+  only(names: string, ...lost: readonly Method[]): void {
     this.connect(names, ...lost, ...coordination)
   }
 
@@ -123,14 +124,14 @@ export class Stage {
   }
 
   /** Lets these nodes run their catch-ups for longer than a replica waits before it trusts its disk. */
-  async catchUp(names: string, ...lost: readonly PeerRequestKind[]): Promise<void> {
+  async catchUp(names: string, ...lost: readonly Method[]): Promise<void> {
     this.connect(names, ...lost)
     await this.wait(8000)
     this.only(names)
   }
 
   /** Like `catchUp`, with enough rounds of anti-entropy to prove and collect a tombstone. */
-  async repair(names: string, ...lost: readonly PeerRequestKind[]): Promise<void> {
+  async repair(names: string, ...lost: readonly Method[]): Promise<void> {
     this.connect(names, ...lost)
     for (const { repair } of this.cluster.running) void repair.service.resume()
     await this.wait(20_000)
@@ -200,6 +201,16 @@ export class Stage {
       if (this.#isHeld(...route)) this.#held.push(send)
       else if (this.#passes(...route)) send()
       else done({ kind: 'noResponse', reason: 'unreachable' })
+    }
+    const openSession = peers.openSession.bind(peers)
+    peers.openSession = (to) => {
+      const passes = () => this.#passes(nameOf(id), nameOf(to), 'reconcile')
+      const stream = passes() ? openSession(to) : null
+      if (stream === null) return null
+      const send = stream.messages.send.bind(stream.messages)
+      // A session that is running breaks at its next request.
+      stream.messages.send = async (...message) => (passes() ? send(...message) : stream.cancel())
+      return stream
     }
     node.requests.commands.register([simulatedChange])
     if (!this.#hasTimedBallots) node.eras.leastBallot = () => node.eras.current

@@ -1,10 +1,11 @@
-import { decodeRequest } from '../../../repair/anti-entropy/messages.ts'
-import { decodeLinkMessage } from '../../server/peers/codec/link-messages.ts'
+import { sessionMethod } from '../../../server/peers/requests.ts'
 import { keyOf, newRow } from '../../storage/open-store.ts'
 import { drawSettings, type LifeParameters } from '../life-parameters.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
+import { decodeSent } from '../world/sent-messages.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import type { DiskImage } from '../world/sim-disk.ts'
+import type { MessageOrigin } from '../world/sim-endpoint.ts'
 import type { SimNode } from '../world/sim-node.ts'
 import { WrongClocks } from './wrong-clocks.ts'
 
@@ -179,8 +180,8 @@ export class FaultInjector {
   #interruptStreams(): void {
     const { network, nodes } = this.#cluster
     const { streamCrashProbability, latencyMaxMs, diskMaxMs } = this.#parameters
-    network.onReceive = (receiver, source, message) => {
-      if (!pullsRows(message) || !this.#random.chance(streamCrashProbability)) return
+    network.onReceive = (receiver, source, message, about) => {
+      if (!pullsRows(message, about) || !this.#random.chance(streamCrashProbability)) return
       const side = this.#random.pick(['source', 'receiver'] as const)
       const node = nodes.find(({ id }) => id === { source, receiver }[side])
       this.#after(0, latencyMaxMs + 2 * diskMaxMs, () => {
@@ -474,15 +475,9 @@ export class FaultInjector {
   }
 }
 
-function pullsRows(message: Uint8Array): boolean {
-  try {
-    return decodeLinkMessage(message).some(
-      ({ body }) => body.kind === 'antiEntropy' && decodeRequest(body).step.case === 'pull'
-    )
-  } catch {
-    // The handshake has another format.
-    return false
-  }
+function pullsRows(message: Uint8Array, about: MessageOrigin | null): boolean {
+  if (about?.method !== sessionMethod || about.sender !== 'client') return false
+  return decodeSent(sessionMethod.input, message).step.case === 'fill'
 }
 
 function names(nodes: readonly SimNode[]): string {

@@ -11,13 +11,13 @@ const untimed = { timeMsMax: null }
 
 describe('mutated inputs break no rule of', () => {
   for (const name of Object.keys(targets)) {
-    test(name, () => {
+    test(name, async () => {
       const target = targetOf(name, seed)
       assert.ok(target !== null)
       for (const input of target.corpus) {
-        assert.equal(examine(target, input, untimed), 'accepted', input.toString('hex'))
+        assert.equal(await examine(target, input, untimed), 'accepted', input.toString('hex'))
       }
-      const { tally, finding } = fuzz(target, { seed, from: 0, to: inputsPerTarget }, untimed)
+      const { tally, finding } = await fuzz(target, { seed, from: 0, to: inputsPerTarget }, untimed)
       const found = `${finding?.rule}\ninput ${finding?.index}: ${finding?.input.toString('hex')}`
       assert.equal(finding, null, found)
       assert.ok(tally.refused > 0 && tally.accepted > 0, 'some are accepted, and some refused')
@@ -27,10 +27,10 @@ describe('mutated inputs break no rule of', () => {
 
 describe('regression', () => {
   for (const { name, target: targetName, input, verdict } of regressions) {
-    test(`${targetName}: ${name}`, () => {
+    test(`${targetName}: ${name}`, async () => {
       const target = targetOf(targetName, seed)
       assert.ok(target !== null)
-      assert.deepEqual(examine(target, input, untimed), verdict)
+      assert.deepEqual(await examine(target, input, untimed), verdict)
     })
   }
 })

@@ -28,30 +28,30 @@ function targetWith(use: (count: number, content: Buffer) => void): FuzzTarget {
 }
 
 describe('the fuzzer finds a planted bug:', () => {
-  test('an undocumented exception', () => {
+  test('an undocumented exception', async () => {
     const target = targetWith((count, content) => {
       if (count > content.length) content.readUInt8(count)
     })
     assert.match(
-      fuzz(target, inputs, untimed).finding?.rule ?? '',
+      (await fuzz(target, inputs, untimed)).finding?.rule ?? '',
       /documented errors.*RangeError/s
     )
   })
 
-  test('an allocation that trusts a count', () => {
+  test('an allocation that trusts a count', async () => {
     const target = targetWith((count, content) => {
       Buffer.alloc(Math.min(count, 2 ** 24))
       if (count !== content.length) throw new DecodeError('not as many as were announced')
     })
-    assert.match(fuzz(target, inputs, untimed).finding?.rule ?? '', /allocated \d+ bytes/)
+    assert.match((await fuzz(target, inputs, untimed)).finding?.rule ?? '', /allocated \d+ bytes/)
   })
 
-  test('a non-canonical encoding', () => {
+  test('a non-canonical encoding', async () => {
     const target = targetWith((count, content) => mustHold(count === content.length, 'as many'))
-    assert.equal(fuzz(target, inputs, untimed).finding?.rule, 'as many')
+    assert.equal((await fuzz(target, inputs, untimed)).finding?.rule, 'as many')
   })
 
-  test('an error message that echoes the input', () => {
+  test('an error message that echoes the input', async () => {
     const target = targetWith(() => {})
     const run = (input: Buffer) =>
       attempt(() => {
@@ -63,15 +63,18 @@ describe('the fuzzer finds a planted bug:', () => {
       ...target,
       run: (input: Buffer) => (run(input) ? 'accepted' : 'refused')
     } as const
-    assert.match(fuzz(spelled, inputs, untimed).finding?.rule ?? '', /a refusal of \d+ characters/)
+    assert.match(
+      (await fuzz(spelled, inputs, untimed)).finding?.rule ?? '',
+      /a refusal of \d+ characters/
+    )
   })
 })
 
-test('a correct decoder breaks no rule, and both accepts and rejects inputs', () => {
+test('a correct decoder breaks no rule, and both accepts and rejects inputs', async () => {
   const target = targetWith((count, content) => {
     if (count !== content.length) throw new DecodeError('not as many as were announced')
   })
-  const { tally, finding } = fuzz(target, inputs, untimed)
+  const { tally, finding } = await fuzz(target, inputs, untimed)
   assert.equal(finding, null)
   assert.ok(tally.accepted > 100 && tally.refused > 100)
   assert.equal(tally.inputs, 3000)
@@ -87,12 +90,12 @@ test('an input depends only on the seed and its index', () => {
   )
 })
 
-test('a failing input shrinks to its cause', () => {
+test('a failing input shrinks to its cause', async () => {
   const input = Buffer.concat([Buffer.alloc(500, 1), Buffer.of(7, 9), Buffer.alloc(300, 2)])
   const target = targetWith((_, content) => mustHold(!content.includes(9), 'no nine'))
-  const small = shrink(
+  const small = await shrink(
     input,
-    (candidate) => typeof examine(target, candidate, untimed) !== 'string'
+    async (candidate) => typeof (await examine(target, candidate, untimed)) !== 'string'
   )
   assert.ok(small.length <= 2 && small.includes(9), small.toString('hex'))
 })

@@ -44,17 +44,17 @@ export function inputAt(target: FuzzTarget, seed: string, index: number): Buffer
 }
 
 /** Runs the inputs of a range, up to the first that breaks a rule. */
-export function fuzz(
+export async function fuzz(
   target: FuzzTarget,
   { seed, from, to }: FuzzRange,
   limits: FuzzLimits
-): { readonly tally: Tally; readonly finding: Finding | null } {
+): Promise<{ readonly tally: Tally; readonly finding: Finding | null }> {
   const startedMs = performance.now()
   const counts = { accepted: 0, refused: 0 }
   let finding: Finding | null = null
   for (let index = from; index < to && finding === null; index++) {
     const input = inputAt(target, seed, index)
-    const outcome = examine(target, input, limits)
+    const outcome = await examine(target, input, limits)
     if (outcome === 'accepted' || outcome === 'refused') counts[outcome]++
     else finding = { target: target.name, seed, index, input, rule: outcome.rule }
   }
@@ -63,13 +63,13 @@ export function fuzz(
 }
 
 /** Returns the verdict on one input, or the rule that it broke. */
-export function examine(
+export async function examine(
   target: FuzzTarget,
   input: Buffer,
   limits: FuzzLimits
-): Verdict | { readonly rule: string } {
+): Promise<Verdict | { readonly rule: string }> {
   try {
-    return runBounded(target, input, limits)
+    return await runBounded(target, input, limits)
   } catch (thrown) {
     if (thrown instanceof BrokenRule) return { rule: thrown.message }
     const said = thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown)
@@ -83,7 +83,11 @@ const allocatedBytesPerInputByte = 4096
 const timeMsPerInputByte = 0.1
 const confirmations = 4
 
-function runBounded(target: FuzzTarget, input: Buffer, { timeMsMax }: FuzzLimits): Verdict {
+async function runBounded(
+  target: FuzzTarget,
+  input: Buffer,
+  { timeMsMax }: FuzzLimits
+): Promise<Verdict> {
   const bytesMax = allocatedBytesMax + allocatedBytesPerInputByte * input.length
   const msMax =
     timeMsMax === null ? Number.POSITIVE_INFINITY : timeMsMax + timeMsPerInputByte * input.length
@@ -91,7 +95,7 @@ function runBounded(target: FuzzTarget, input: Buffer, { timeMsMax }: FuzzLimits
   for (let run = 1; ; run++) {
     const bytesBefore = allocatedBytes()
     const msBefore = performance.now()
-    const verdict = target.run(Buffer.from(input))
+    const verdict = await target.run(Buffer.from(input))
     const ms = performance.now() - msBefore
     const bytes = allocatedBytes() - bytesBefore
     if (bytes <= bytesMax && ms <= msMax) return verdict

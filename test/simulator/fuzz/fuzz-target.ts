@@ -15,7 +15,7 @@ export interface FuzzTarget {
   readonly donors: readonly Buffer[]
   readonly mutate: Mutator
   /** Throws if the input breaks a rule. */
-  readonly run: (input: Buffer) => Verdict
+  readonly run: (input: Buffer) => Verdict | Promise<Verdict>
 }
 
 export class BrokenRule extends Error {

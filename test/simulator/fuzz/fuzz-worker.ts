@@ -10,5 +10,5 @@ parentPort?.on('message', (message) => {
   const job = message as FuzzJob
   const target = targetOf(job.target, job.seed)
   if (target === null) throw new Error(`there is no target ${job.target}`)
-  parentPort?.postMessage(fuzz(target, job, { timeMsMax }))
+  void fuzz(target, job, { timeMsMax }).then((result) => parentPort?.postMessage(result))
 })

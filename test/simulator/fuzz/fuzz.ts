@@ -47,10 +47,10 @@ if (unknown !== undefined) {
 }
 if (!Number.isSafeInteger(inputs) || inputs < 1) usage('--inputs takes a positive whole number')
 
-function replay(hex: string): void {
+async function replay(hex: string): Promise<void> {
   const [name] = names
   if (names.length !== 1 || name === undefined) usage('--replay needs --only with its target')
-  const outcome = outcomeOf(name, Buffer.from(hex, 'hex'))
+  const outcome = await outcomeOf(name, Buffer.from(hex, 'hex'))
   console.log(typeof outcome === 'string' ? outcome : `BROKEN: ${outcome.rule}`)
   if (typeof outcome !== 'string') process.exitCode = 1
 }
@@ -81,7 +81,7 @@ async function fuzzAll(): Promise<void> {
     if (finding !== null && !findings.has(target)) findings.set(target, finding)
   })
   console.log(`seed ${seed}\n\n${table(tallies)}`)
-  for (const finding of findings.values()) report(finding)
+  for (const finding of findings.values()) await report(finding)
   if (findings.size > 0) process.exitCode = 1
 }
 
@@ -116,14 +116,15 @@ function rowOf(name: string, { inputs, accepted, refused, durationMs }: Tally): 
   return [name, ...[inputs, accepted, refused, perSecond].map(String)]
 }
 
-function report({ target, index, input, rule }: Finding): void {
-  const fails = (candidate: Buffer): boolean => typeof outcomeOf(target, candidate) !== 'string'
-  const hex = shrink(Buffer.from(input), fails).toString('hex')
+async function report({ target, index, input, rule }: Finding): Promise<void> {
+  const fails = async (candidate: Buffer) =>
+    typeof (await outcomeOf(target, candidate)) !== 'string'
+  const hex = (await shrink(Buffer.from(input), fails)).toString('hex')
   console.log(`\n${target}, input ${index}: ${rule}`)
   console.log(`  input   ${Buffer.from(input).toString('hex')}`)
   console.log(`  shrunk  ${hex}`)
   console.log(`  replay  npm run suite -- fuzz --only ${target} --seed ${seed} --replay ${hex}`)
 }
 
-if (options.replay !== undefined) replay(options.replay)
+if (options.replay !== undefined) await replay(options.replay)
 else await fuzzAll()

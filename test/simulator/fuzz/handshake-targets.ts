@@ -2,18 +2,16 @@ import { toHex } from '../../../core/bytes.ts'
 import type { RandomSource } from '../../../core/ports.ts'
 import { type ClusterKeys, deriveKeys } from '../../../core/secrets.ts'
 import {
-  decodeHandshake,
-  encodeGreeting,
-  type Greeting
-} from '../../../server/peers/codec/handshake-codec.ts'
-import {
   AcceptorHandshake,
   type AcceptorHandshakeOptions,
   DialerHandshake,
+  decodeHandshake,
+  type Greeting,
   type HandshakeOptions,
-  type HandshakeOutcome
+  type HandshakeOutcome,
+  spokenVersions
 } from '../../../server/peers/handshake.ts'
-import { spokenVersions } from '../../../server/peers/protocol-versions.ts'
+import { encodeGreeting } from '../../server/peers/greetings.ts'
 import { ownCluster } from '../../server/peers/own-cluster.ts'
 import { type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 import { mutateMessages, packMessages, unpackMessages } from './message-list.ts'
@@ -60,7 +58,7 @@ const clock = { now: () => 0, monotonic: () => 0 }
 const withoutPeers = { clock, isTaken: () => false }
 
 /** The accepting node of all targets. */
-export const acceptorOptions: AcceptorHandshakeOptions = {
+const acceptorOptions: AcceptorHandshakeOptions = {
   ...selfOptions,
   ...withoutPeers,
   isTaken: (nodeId) => nodeId === 'taken'
@@ -103,12 +101,12 @@ function converse(dialerOf: HandshakeOptions, acceptorOf: AcceptorHandshakeOptio
 }
 
 /** Returns the messages that a legitimate dialer sends to the acceptor. */
-export function dialedBy(peer: number): readonly Uint8Array[] {
+function dialedBy(peer: number): readonly Uint8Array[] {
   return converse(optionsOf(peers[peer] ?? self), acceptorOptions).dialed
 }
 
 /** Returns the messages that a legitimate acceptor sends to the dialer. */
-export function answeredBy(peer: number): readonly Uint8Array[] {
+function answeredBy(peer: number): readonly Uint8Array[] {
   const options = optionsOf(peers[peer] ?? self)
   return converse(dialerOptions, { ...options, ...withoutPeers }).accepted
 }

@@ -1,6 +1,9 @@
+import type { DescMessage } from '@bufbuild/protobuf'
 import fc from 'fast-check'
 import { equalBytes } from '../../../core/bytes.ts'
 import { errorStatus } from '../../../core/errors.ts'
+import { decodeMessage } from '../../../core/protobuf.ts'
+import { FailureSchema } from '../../../proto/gen/anneal/peer/v1/common_pb.ts'
 import { withoutRegions } from '../../../ring/replication.ts'
 import {
   type ClusterMetadata,
@@ -9,35 +12,59 @@ import {
   metadataKind,
   validateMetadata
 } from '../../../server/cluster/cluster-metadata.ts'
-import {
-  createGreeting,
-  decodeHandshake,
-  encodeHandshake
-} from '../../../server/peers/codec/handshake-codec.ts'
+import { entrySchemaOf } from '../../../server/peers/batch-stream.ts'
+import { decodeHandshake, encodeHandshake } from '../../../server/peers/handshake.ts'
+import { encodeMessage } from '../../../server/peers/message-stream.ts'
+import { fromMessage, responseKindOf, toMessage } from '../../../server/peers/request-codec.ts'
+import { methods, type Request, type Response } from '../../../server/peers/requests.ts'
 import { clusterId, documents, foundedRing, layoutOf, memberOf } from '../../ring/arbitraries.ts'
-import { anyBodies, framesOf } from '../../server/peers/codec/bodies.ts'
-import { batchOf, decodeLinkMessage } from '../../server/peers/codec/link-messages.ts'
+import { anyBodies } from '../../server/peers/bodies.ts'
+import { createGreeting } from '../../server/peers/greetings.ts'
 import { mutateFields } from './field-mutations.ts'
-import { attempt, type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
+import { attempt, type FuzzTarget, type Mutator, mustHold, type Verdict } from './fuzz-target.ts'
 import { mostlySmall, sample } from './samples.ts'
 
-/** Messages of frames, with bodies of every kind. */
-export function framesTarget(seed: string): FuzzTarget {
-  const messages = fc.array(framesOf(anyBodies), { maxLength: 4 })
-  const corpus = mostlySmall(sample(messages, seed, 300).map(batchOf))
+/** Every kind of request and response, with its schema. The first byte of an input chooses among them. */
+const kinds: readonly (readonly [string, DescMessage])[] = [
+  ['failure', FailureSchema],
+  ...Object.values(methods).flatMap(({ localName, input, output }) => [
+    [localName, entrySchemaOf(input)] as const,
+    [responseKindOf(entrySchemaOf(output)), entrySchemaOf(output)] as const
+  ])
+]
+
+function encodeBody(body: Request | Response): Buffer {
+  const index = kinds.findIndex(([kind]) => kind === body.kind)
+  const [, schema = FailureSchema] = kinds[index] ?? []
+  return Buffer.concat([Buffer.of(index), encodeMessage(schema, toMessage(body))])
+}
+
+function decodeBody(input: Buffer): Request | Response {
+  const [kind = '', schema = FailureSchema] = kinds[(input[0] ?? 0) % kinds.length] ?? []
+  return fromMessage(kind, decodeMessage(schema, input.subarray(1)))
+}
+
+/** Requests and responses of every kind. */
+export function bodiesTarget(seed: string): FuzzTarget {
+  const corpus = mostlySmall(sample(anyBodies, seed, 600).map(encodeBody))
   const run = (input: Buffer): Verdict => {
-    const frames = attempt(() => decodeLinkMessage(input), 'decode error')
-    if (!frames.ok) return 'refused'
-    const once = batchOf(frames.value)
-    const twice = batchOf(decodeLinkMessage(once))
-    mustHold(equalBytes(once, twice), 'a round trip preserves frames')
-    for (const { body } of frames.value) {
-      if (body.kind !== 'failure' || body.code === 'epoch') continue
-      mustHold(Object.hasOwn(errorStatus, body.code), 'failures have codes out of a closed set')
-    }
+    const body = attempt(() => decodeBody(input), 'decode error')
+    if (!body.ok) return 'refused'
+    const once = encodeBody(body.value)
+    mustHold(equalBytes(once, encodeBody(decodeBody(once))), 'a round trip preserves a body')
+    if (body.value.kind === 'failure' && body.value.code !== 'epoch')
+      mustHold(
+        Object.hasOwn(errorStatus, body.value.code),
+        'failures have codes out of a closed set'
+      )
     return 'accepted'
   }
-  return { name: 'frames', corpus, donors: corpus, mutate: mutateFields, run }
+  const mutate: Mutator = (random, input, donor) =>
+    Buffer.concat([
+      input.subarray(0, 1),
+      mutateFields(random, input.subarray(1), donor.subarray(1))
+    ])
+  return { name: 'bodies', corpus, donors: corpus, mutate, run }
 }
 
 const bytes = fc.uint8Array({ maxLength: 40 })
@@ -71,7 +98,7 @@ export function handshakeTarget(seed: string): FuzzTarget {
   const corpus = mostlySmall(
     sample(steps, seed, 200).map((step) => Buffer.from(encodeHandshake(step)))
   )
-  const frames = framesTarget(seed).corpus
+  const donors = bodiesTarget(seed).corpus.map((input) => input.subarray(1))
   const run = (input: Buffer): Verdict => {
     const step = attempt(() => decodeHandshake(input), 'decode error')
     if (!step.ok) return 'refused'
@@ -80,7 +107,7 @@ export function handshakeTarget(seed: string): FuzzTarget {
     mustHold(equalBytes(once, twice), 'a round trip preserves a handshake')
     return 'accepted'
   }
-  return { name: 'handshake', corpus, donors: frames, mutate: mutateFields, run }
+  return { name: 'handshake', corpus, donors, mutate: mutateFields, run }
 }
 
 const known: ClusterMetadata = {

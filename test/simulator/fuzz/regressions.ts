@@ -1,18 +1,17 @@
 import assert from 'node:assert/strict'
 import { create, toBinary } from '@bufbuild/protobuf'
 import { ByteWriter } from '../../../core/bytes.ts'
-import {
-  ClusterMetadataSchema,
-  FrameSchema,
-  LinkMessageSchema
-} from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import { encodeRequest } from '../../../repair/anti-entropy/messages.ts'
+import { FailureSchema } from '../../../proto/gen/anneal/peer/v1/common_pb.ts'
+import { ClusterMetadataSchema } from '../../../proto/gen/anneal/peer/v1/records_pb.ts'
 import { partitionsMax } from '../../../ring/ring-position.ts'
-import { createGreeting, encodeHandshake } from '../../../server/peers/codec/handshake-codec.ts'
+import { encodeHandshake } from '../../../server/peers/handshake.ts'
+import { encodeMessage } from '../../../server/peers/message-stream.ts'
+import { methods, sessionMethod } from '../../../server/peers/requests.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
-import { anyBodies } from '../../server/peers/codec/bodies.ts'
-import { batchOf } from '../../server/peers/codec/link-messages.ts'
+import { anyBodies } from '../../server/peers/bodies.ts'
+import { createGreeting } from '../../server/peers/greetings.ts'
 import type { Verdict } from './fuzz-target.ts'
+import { batchOf } from './link-targets.ts'
 import { packMessages } from './message-list.ts'
 import { sample } from './samples.ts'
 
@@ -101,18 +100,16 @@ function lingeringRelayRequest(lingerMs: number): Buffer {
     1
   )
   assert(body?.kind === 'relay')
-  return packMessages([batchOf([{ id: 1, epoch: '', body: { ...body, lingerMs } }])])
+  return packMessages([batchOf(methods.relay.input, [{ ...body, lingerMs }])])
 }
 
 function failureWith(code: string): Buffer {
-  const frame = { ids: [1], body: { case: 'failure' as const, value: { code } } }
-  const frames = [toBinary(FrameSchema, create(FrameSchema, frame))]
-  return Buffer.from(toBinary(LinkMessageSchema, create(LinkMessageSchema, { frames })))
+  return Buffer.concat([Buffer.of(0), encodeMessage(FailureSchema, { code })])
 }
 
-function closeOf(partitions: number): Buffer {
-  const step = { case: 'close' as const, value: { equalRanges: [0, partitions] } }
-  return Buffer.from(encodeRequest({ session: Buffer.alloc(8), step }).payload)
+function proofOf(partitions: number): Buffer {
+  const step = { case: 'proof' as const, value: { equalRanges: [0, partitions] } }
+  return Buffer.from(encodeMessage(sessionMethod.input, { step }))
 }
 
 export const regressions: readonly Regression[] = [
@@ -157,26 +154,26 @@ export const regressions: readonly Regression[] = [
   },
   {
     name: 'a failure with a code that every object has',
-    target: 'frames',
+    target: 'bodies',
     input: failureWith('constructor'),
     verdict: 'accepted'
   },
   {
     name: 'a request to a relay whose response may linger for weeks',
-    target: 'peer-acceptor',
+    target: 'peer-server',
     input: lingeringRelayRequest(2 ** 31),
     verdict: 'accepted'
   },
   {
     name: 'all partitions in a few bytes',
     target: 'anti-entropy-request',
-    input: closeOf(partitionsMax),
+    input: proofOf(partitionsMax),
     verdict: 'accepted'
   },
   {
     name: 'more partitions than a cluster can have',
     target: 'anti-entropy-request',
-    input: closeOf(2 ** 32 - 1),
+    input: proofOf(2 ** 32 - 1),
     verdict: 'refused'
   },
   {

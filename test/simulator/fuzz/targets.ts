@@ -1,8 +1,8 @@
 import { antiEntropyRequestTarget, antiEntropyResponseTarget } from './anti-entropy-targets.ts'
 import type { FuzzTarget } from './fuzz-target.ts'
 import { acceptorHandshakeTarget, dialerHandshakeTarget } from './handshake-targets.ts'
-import { peerAcceptorTarget, peerLinkTarget } from './link-targets.ts'
-import { framesTarget, handshakeTarget, metadataTarget } from './proto-targets.ts'
+import { peerClientTarget, peerServerTarget } from './link-targets.ts'
+import { bodiesTarget, handshakeTarget, metadataTarget } from './proto-targets.ts'
 import { redisRequestTarget } from './redis-targets.ts'
 import {
   identityTarget,
@@ -27,13 +27,13 @@ export const targets: Readonly<Record<string, (seed: string) => FuzzTarget>> = {
   object: objectTarget,
   identity: identityTarget,
   'object-key': objectKeyTarget,
-  frames: framesTarget,
+  bodies: bodiesTarget,
   metadata: metadataTarget,
   handshake: handshakeTarget,
   'acceptor-handshake': acceptorHandshakeTarget,
   'dialer-handshake': dialerHandshakeTarget,
-  'peer-acceptor': peerAcceptorTarget,
-  'peer-link': peerLinkTarget,
+  'peer-server': peerServerTarget,
+  'peer-client': peerClientTarget,
   'anti-entropy-request': antiEntropyRequestTarget,
   'anti-entropy-response': antiEntropyResponseTarget,
   watermark: watermarkTarget,

@@ -15,15 +15,15 @@ export const batchMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'frame-mixes-buckets',
-    rule: 'Requests share a frame only if they have the same bucket.',
+    name: 'batch-mixes-buckets',
+    rule: 'Requests are checked together only if they have the same bucket.',
     caughtBy: ['script'],
-    script: 'the keys of one tick keep their replicas and their buckets',
+    script: 'a replica checks each bucket of a batch',
     edits: [
       {
-        file: 'server/peers/key-batches.ts',
-        find: ' && equalBytes(open.bucket, bucket)',
-        replace: ''
+        file: 'server/peers/peer-server.ts',
+        find: '|| equalBytes(a.bucket, b.bucket)',
+        replace: '|| true'
       }
     ]
   },

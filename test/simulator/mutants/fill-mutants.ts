@@ -10,8 +10,8 @@ export const fillMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/node/open-anti-entropy.ts',
-        find: '    standings,\n    isForVotes\n',
-        replace: '    standings,\n    isForVotes: false\n'
+        find: '    standings,\n    scope\n',
+        replace: "    standings,\n    scope: 'allKeys'\n"
       }
     ]
   },

@@ -20,7 +20,7 @@ const ingestRule = 'repair/ingest/resurrection-rule.ts'
 const collection = 'repair/tombstones/collection-rule.ts'
 const ingest = 'repair/ingest/ingest.ts'
 const hashTrees = 'storage/merkle/merkle-trees.ts'
-const responder = 'repair/anti-entropy/responder/responder-session.ts'
+const responder = 'repair/anti-entropy/responder.ts'
 
 /** Mutants of hints, Merkle trees, anti-entropy and watermarks. */
 export const repairMutants: readonly Mutant[] = [
@@ -201,9 +201,9 @@ export const repairMutants: readonly Mutant[] = [
     situation: shortOutages,
     edits: [
       {
-        file: 'repair/anti-entropy/initiator/passes.ts',
-        find: '.run([...leaves, ...backlog])',
-        replace: '.run([])'
+        file: 'repair/anti-entropy/initiator.ts',
+        find: '#repairLeaves([...leaves, ...deferredLeaves])',
+        replace: '#repairLeaves([])'
       }
     ]
   },
@@ -280,15 +280,15 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'snapshot-not-compared',
-    rule: 'Both sides of a session use the same two snapshots.',
+    name: 'snapshot-outlives-its-lock',
+    rule: 'A responder uses a snapshot only while it holds the lock of its partition.',
     caughtBy: ['snapshots'],
     situation: everyRequest,
     edits: [
       {
         file: responder,
-        find: 'open.snapshot !== snapshots[i]',
-        replace: 'snapshots[i] === undefined'
+        find: 'this.#trees.delete(partition)\n    this.#locks.release(',
+        replace: 'void partition\n    this.#locks.release('
       }
     ]
   },

@@ -390,26 +390,26 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'lost-request-forgotten',
     rule: 'Every request to a peer ends, even if its link is lost.',
-    caughtBy: ['deadline'],
-    situation: shortOutages,
+    caughtBy: ['script'],
+    script: 'the requests of a batch end when their link is lost',
     edits: [
       {
-        file: 'server/peers/link-requests.ts',
-        find: 'for (const id of [...this.#pending.keys()]) this.#complete(id, lost)',
-        replace: 'for (const [id] of this.#pending.entries()) this.#pending.delete(id)'
+        file: 'server/peers/peer-client.ts',
+        find: 'if (pending.stream === stream) this.#complete(id, lost)',
+        replace: 'if (pending.stream === stream) this.#pending.delete(id)'
       }
     ]
   },
   {
     name: 'no-deadline',
     rule: 'A request to a peer ends by its deadline.',
-    caughtBy: ['deadline'],
-    situation: shortOutages,
+    caughtBy: ['script'],
+    script: 'the requests of a batch end by their deadline',
     edits: [
       {
-        file: 'server/peers/link-requests.ts',
-        find: 'if (deadlineMs > nowMs)',
-        replace: 'if (deadlineMs > nowMs / 1e9)'
+        file: 'server/peers/peer-client.ts',
+        find: 'if (deadlineMs <= nowMs)',
+        replace: 'if (deadlineMs <= nowMs / 1e9)'
       }
     ]
   },

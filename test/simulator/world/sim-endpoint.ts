@@ -1,4 +1,14 @@
-import type { Channel, Connection, ConnectionEvents } from '../../../core/ports.ts'
+import type { DescMethod } from '@bufbuild/protobuf'
+import { CallError } from '../../../core/errors.ts'
+import { messageBytesMax } from '../../../core/limits.ts'
+import type {
+  CallHandler,
+  CallOptions,
+  IncomingConnection,
+  OutgoingConnection,
+  OutgoingStream
+} from '../../../core/ports.ts'
+import { type CallSide, Inbox, SimStream } from './sim-stream.ts'
 import type { Packet, SimWire } from './sim-wire.ts'
 import type { VirtualTime } from './virtual-time.ts'
 
@@ -10,60 +20,53 @@ export interface SimHost {
   readonly deferred: (() => void)[]
 }
 
+/** The call to which a message belongs, and the side that has sent it. */
+export interface MessageOrigin {
+  readonly method: DescMethod
+  readonly sender: 'client' | 'server'
+}
+
 /** The part of the network that an endpoint uses. */
 export interface EndpointNetwork {
   readonly time: VirtualTime
-  readonly messageBytesMax: number
+  /** The most bytes of one stream that its receiver has not read. */
   readonly sendWindowBytes: number
   /** Adds an event to the trace. */
   note(what: string, endpoint: SimEndpoint, bytes?: Uint8Array): void
   /** Draws how many of `count` packets in flight arrive after their sender has closed. */
   survivors(count: number): number
-  isLost(sender: SimEndpoint): boolean
+  /** Decides whether a message that has reached its receiver is delivered, or lost. */
+  delivers(receiver: SimEndpoint, bytes: Uint8Array, about: MessageOrigin | null): boolean
   isPaused(nodeName: string): boolean
   finished(endpoint: SimEndpoint): void
 }
 
-// As in the real transport: a queued message costs memory besides its bytes.
-const messageOverheadBytes = 256
-
-/** One end of a simulated connection. */
-export class SimEndpoint implements Connection {
+/** One end of a simulated connection. It treats calls as gRPC does, with deadlines, cancellation and flow control. */
+export class SimEndpoint implements IncomingConnection, OutgoingConnection {
   readonly name: string
   readonly host: SimHost
-  readonly channel: Channel
   readonly remote: string
+  readonly closed: Promise<string>
+  isClosed = false
   readonly #network: EndpointNetwork
   readonly #outgoing: SimWire
-  #state: 'connecting' | 'open' | 'closed' = 'connecting'
-  #events: ConnectionEvents | null = null
+  readonly #closed = Promise.withResolvers<string>()
+  readonly #handshake = new Inbox()
+  readonly #streams = new Set<SimStream>()
   #peer: SimEndpoint | null = null
-  #inFlightBytes = 0
-  #isFull = false
+  #handler: CallHandler | null = null
 
   constructor(
     network: EndpointNetwork,
     outgoing: SimWire,
-    about: { name: string; host: SimHost; channel: Channel; remote: string }
+    about: { name: string; host: SimHost; remote: string }
   ) {
     this.#network = network
     this.#outgoing = outgoing
     this.name = about.name
     this.host = about.host
-    this.channel = about.channel
     this.remote = about.remote
-  }
-
-  get isClosed(): boolean {
-    return this.#state === 'closed'
-  }
-
-  get isConnecting(): boolean {
-    return this.#state === 'connecting'
-  }
-
-  tell(events: ConnectionEvents): void {
-    this.#events = events
+    this.closed = this.#closed.promise
   }
 
   join(peer: SimEndpoint): void {
@@ -71,39 +74,69 @@ export class SimEndpoint implements Connection {
     peer.#peer = this
   }
 
-  send(message: Uint8Array): boolean {
-    if (this.#state === 'closed' || !this.host.isAlive) return false
-    const { messageBytesMax, sendWindowBytes } = this.#network
-    if (message.length > messageBytesMax) {
-      this.close(
-        `a message of ${message.length} bytes; ${messageBytesMax} is the most that is sent`
-      )
-      return false
-    }
+  async send(message: Uint8Array): Promise<void> {
+    if (!this.#isUsable) return
     this.#network.note('send', this, message)
     // Copy, because real processes share no memory.
-    const bytes = Buffer.from(message)
-    this.#inFlightBytes += bytes.length + messageOverheadBytes
-    this.#outgoing.send({ kind: 'message', bytes })
-    if (this.#inFlightBytes > sendWindowBytes) this.#isFull = true
-    return !this.#isFull
+    this.#outgoing.send({ kind: 'message', bytes: Buffer.from(message) })
+  }
+
+  receive(): Promise<Uint8Array | null> {
+    return this.#handshake.next()
+  }
+
+  startCalls(): void {}
+
+  serve(handler: CallHandler): void {
+    this.#handler = handler
+  }
+
+  async call(method: DescMethod, request: Uint8Array, options: CallOptions): Promise<Uint8Array> {
+    const stream = this.open(method, options)
+    void stream.send(request)
+    const response = await stream.receive()
+    if (response === null) throw new CallError('lost', 'no response')
+    return response
+  }
+
+  open(method: DescMethod, options: CallOptions): OutgoingStream {
+    const { time, sendWindowBytes } = this.#network
+    const client = this.#createStream({ method, sender: 'server' })
+    const peer = this.#peer
+    if (peer === null || this.isClosed) {
+      client.end(new CallError('lost', 'the connection is closed'))
+      return client
+    }
+    const server = peer.#createStream({ method, sender: 'client' })
+    SimStream.pair(client, server, sendWindowBytes)
+    this.#streams.add(client)
+    this.#transmit(() => peer.#begin(method, server, options))
+    if (options.timeoutMs < Infinity) {
+      const expire = () => client.abort(new CallError('deadline', 'the deadline has passed'))
+      const timer = time.schedule(() => this.#tell(expire), options.timeoutMs)
+      void client.ended.then(() => time.cancel(timer))
+    }
+    return client
   }
 
   close(reason: string): void {
-    if (this.#state === 'closed' || !this.host.isAlive) return
+    if (!this.#isUsable) return
     this.#outgoing.keepFirst(this.#network.survivors(this.#outgoing.length))
-    this.#outgoing.send({ kind: 'close', reason: `closed by the other side: ${reason}` })
+    this.#outgoing.send({ kind: 'close', reason: 'the peer has closed the connection' })
     this.finish(reason)
   }
 
   /** Closes without notifying the peer. */
   finish(reason: string): void {
-    if (this.#state === 'closed') return
-    this.#state = 'closed'
+    if (this.isClosed) return
+    this.isClosed = true
     this.#network.note(`close ${reason}`, this)
-    this.#network.time.schedule(() => {
-      this.#tell(() => this.#events?.onClose(reason))
-    }, 0)
+    const tell = () => {
+      this.#handshake.end(null)
+      this.#closed.resolve(reason)
+      for (const stream of this.#streams) stream.end(new CallError('lost', reason))
+    }
+    this.#network.time.schedule(() => this.#tell(tell), 0)
     this.#network.finished(this)
   }
 
@@ -114,43 +147,65 @@ export class SimEndpoint implements Connection {
     this.finish('crashed')
   }
 
-  opened(): void {
-    if (this.#state !== 'connecting' || !this.host.isAlive) return
-    this.#state = 'open'
-    this.#network.note('open', this)
-    this.#events?.onOpen()
-    this.#drain()
-  }
-
-  receive(packet: Packet): void {
-    if (packet.kind === 'message') this.#peer?.hasArrived(packet.bytes.length)
-    if (this.#state === 'closed' || !this.host.isAlive) return
+  arrive(packet: Packet): void {
+    if (!this.#isUsable) return
     switch (packet.kind) {
-      case 'accepted':
-        this.opened()
-        break
       case 'refused':
-        this.finish('the connection was refused')
-        break
+        return this.finish('the connection was refused')
       case 'message':
-        this.#receiveMessage(packet.bytes)
-        break
-      case 'room':
-        this.#drain()
-        break
+        if (this.#network.delivers(this, packet.bytes, null)) this.#handshake.push(packet.bytes)
+        else this.close('a message of the handshake was lost')
+        return
+      case 'frame':
+        return packet.arrive()
       case 'close':
-        this.finish(packet.reason)
-        break
+        return this.finish(packet.reason)
     }
   }
 
-  #receiveMessage(bytes: Uint8Array): void {
-    if (this.#network.isLost(this)) {
-      this.#network.note('lose', this, bytes)
-      return
+  get #isUsable(): boolean {
+    return !this.isClosed && this.host.isAlive
+  }
+
+  /** Creates this end's side of a call. `incoming` describes the messages that it gets. */
+  #createStream(incoming: MessageOrigin): SimStream {
+    const side: CallSide = {
+      bytesMax: messageBytesMax.call,
+      transmit: (arrive, bytes) => {
+        if (bytes !== undefined && this.#isUsable) this.#network.note('send', this, bytes)
+        this.#transmit(arrive)
+      },
+      delivers: (bytes) => this.#network.delivers(this, bytes, incoming),
+      onEnded: () => this.#streams.delete(stream)
     }
-    this.#network.note('receive', this, bytes)
-    this.#events?.onMessage(bytes)
+    const stream = new SimStream(side)
+    return stream
+  }
+
+  #transmit(arrive: () => void): void {
+    if (this.#isUsable) this.#outgoing.send({ kind: 'frame', arrive })
+  }
+
+  /** Runs the handler of a call that has arrived. */
+  #begin(method: DescMethod, stream: SimStream, { epoch, traceparent }: CallOptions): void {
+    const handler = this.#handler
+    if (handler === null) return this.close('a call has arrived before the handshake has ended')
+    this.#streams.add(stream)
+    const run = async () => {
+      if (method.methodKind !== 'unary')
+        return handler.serve(method, stream, { epoch, traceparent })
+      const request = await stream.receive()
+      if (request !== null)
+        void stream.send(await handler.answer(method, request, { epoch, traceparent }))
+    }
+    run().then(
+      () => stream.conclude(null),
+      (thrown: unknown) => {
+        // gRPC would answer any other error with a status too, but a node must throw none.
+        if (!(thrown instanceof CallError)) throw thrown
+        stream.conclude(thrown)
+      }
+    )
   }
 
   /** Delivers an event now, or after the host's pause. */
@@ -158,27 +213,5 @@ export class SimEndpoint implements Connection {
     if (!this.host.isAlive) return
     if (this.#network.isPaused(this.host.name)) this.host.deferred.push(() => this.#tell(what))
     else what()
-  }
-
-  /** Handles the delivery of a sent message. The window update travels back like any other packet. */
-  hasArrived(bytes: number): void {
-    const hadRoom = this.#hasRoom()
-    this.#inFlightBytes -= bytes + messageOverheadBytes
-    if (this.#isFull && !hadRoom && this.#hasRoom()) this.#peer?.sendWindowUpdate()
-  }
-
-  sendWindowUpdate(): void {
-    this.#outgoing.send({ kind: 'room' })
-  }
-
-  #hasRoom(): boolean {
-    return this.#inFlightBytes <= this.#network.sendWindowBytes / 2
-  }
-
-  #drain(): void {
-    if (!this.#isFull || this.#state !== 'open' || !this.#hasRoom()) return
-    this.#isFull = false
-    this.#network.note('drain', this)
-    this.#events?.onDrain()
   }
 }

@@ -1,16 +1,18 @@
 import { AnnealError } from '../../../core/errors.ts'
-import { linkMessageBytesMax } from '../../../core/limits.ts'
 import type {
-  AcceptConnection,
-  Channel,
-  Connection,
-  ConnectionEvents,
+  IncomingConnection,
   Listener,
+  OutgoingConnection,
   Transport
 } from '../../../core/ports.ts'
 import { formatAddress, parseAddress } from '../../../server/config/address.ts'
 import type { SeededRandom } from './seeded-random.ts'
-import { type EndpointNetwork, SimEndpoint, type SimHost } from './sim-endpoint.ts'
+import {
+  type EndpointNetwork,
+  type MessageOrigin,
+  SimEndpoint,
+  type SimHost
+} from './sim-endpoint.ts'
 import { type LatencyRange, SimTopology } from './sim-topology.ts'
 import { type Packet, SimWire } from './sim-wire.ts'
 import { TraceDigest } from './trace-digest.ts'
@@ -20,16 +22,14 @@ export interface SimNetworkOptions {
   readonly time: VirtualTime
   readonly random: SeededRandom
   readonly latency?: LatencyRange
-  readonly messageBytesMax?: number
   readonly sendWindowBytes?: number
-  readonly connectTimeoutMs?: number
   /** How long a connection survives a cut. */
   readonly keepaliveMs?: number
 }
 
 /** Per-message fault probabilities. They may change during a run. */
 export interface ChanceFaults {
-  /** A message is lost while the connection stays open. */
+  /** A message is lost, which breaks its call. The connection stays open, unless the message is part of its handshake. */
   lose: number
 }
 
@@ -43,7 +43,7 @@ interface Link {
 
 interface SimListener {
   readonly host: SimHost
-  readonly acceptor: AcceptConnection
+  readonly accept: (connection: IncomingConnection) => void
 }
 
 const noBytes = new Uint8Array(0)
@@ -58,17 +58,17 @@ const firstChosenPort = 20_000
  */
 export class SimNetwork implements EndpointNetwork {
   readonly time: VirtualTime
-  readonly messageBytesMax: number
   readonly sendWindowBytes: number
   readonly faults: ChanceFaults = { lose: 0 }
   /** Called with each trace line, to find where two runs diverge. */
   onTrace: ((line: string) => void) | null = null
-  /** Called with each message just before its receiver gets it. */
-  onReceive: ((from: string, to: string, message: Uint8Array) => void) | null = null
+  /** Called with each message just before its receiver gets it. A message of a handshake has no method. */
+  onReceive:
+    | ((from: string, to: string, message: Uint8Array, about: MessageOrigin | null) => void)
+    | null = null
   /** Called when a message is lost on an open connection. */
   onLost: (from: string, to: string) => void = () => {}
   readonly #random: SeededRandom
-  readonly #connectTimeoutMs: number
   readonly #keepaliveMs: number
   readonly #topology: SimTopology
   readonly #hosts = new Map<string, SimHost>()
@@ -87,9 +87,7 @@ export class SimNetwork implements EndpointNetwork {
     this.time = options.time
     this.#random = options.random.fork('network')
     this.#topology = new SimTopology(this.#random, options.latency ?? { minMs: 0.2, maxMs: 3 })
-    this.messageBytesMax = options.messageBytesMax ?? linkMessageBytesMax
-    this.sendWindowBytes = options.sendWindowBytes ?? 1024 * 1024
-    this.#connectTimeoutMs = options.connectTimeoutMs ?? 5000
+    this.sendWindowBytes = options.sendWindowBytes ?? 4 * 1024 * 1024
     this.#keepaliveMs = options.keepaliveMs ?? 10_000
   }
 
@@ -103,8 +101,8 @@ export class SimNetwork implements EndpointNetwork {
     const host = this.#hosts.get(nodeName) ?? { name: nodeName, isAlive: true, deferred: [] }
     this.#hosts.set(nodeName, host)
     return {
-      listen: (address, acceptor) => this.#listen(host, address, acceptor),
-      dial: (address, channel, events) => this.#dial(host, address, channel, events)
+      listen: (address, accept) => this.#listen(host, address, accept),
+      dial: (address) => this.#dial(host, address)
     }
   }
 
@@ -225,13 +223,6 @@ export class SimNetwork implements EndpointNetwork {
 
   note(what: string, endpoint: SimEndpoint, bytes: Uint8Array = noBytes): void {
     this.#trace.add(this.time.nowMs, endpoint.name, what, bytes)
-    if (what === 'receive') {
-      this.onReceive?.(
-        this.#owners.get(endpoint.remote) ?? endpoint.remote,
-        endpoint.host.name,
-        bytes
-      )
-    }
     this.onTrace?.(`${this.time.nowMs} ${endpoint.name} ${what} ${bytes.length}`)
   }
 
@@ -239,11 +230,17 @@ export class SimNetwork implements EndpointNetwork {
     return this.#random.int(count + 1)
   }
 
-  isLost({ host, remote }: SimEndpoint): boolean {
+  delivers(receiver: SimEndpoint, bytes: Uint8Array, about: MessageOrigin | null): boolean {
+    const { host, remote } = receiver
+    const sender = this.#owners.get(remote) ?? remote
     const isLost = this.faults.lose > 0 && this.#random.chance(this.faults.lose)
-    if (isLost) this.#disturb(host.name)
-    if (isLost) this.onLost(host.name, this.#owners.get(remote) ?? remote)
-    return isLost
+    this.note(isLost ? 'lose' : 'receive', receiver, bytes)
+    if (!isLost) this.onReceive?.(sender, host.name, bytes, about)
+    else {
+      this.#disturb(host.name)
+      this.onLost(host.name, sender)
+    }
+    return !isLost
   }
 
   finished(endpoint: SimEndpoint): void {
@@ -259,7 +256,7 @@ export class SimNetwork implements EndpointNetwork {
     this.#owners.set(address, nodeName)
   }
 
-  async #listen(host: SimHost, wanted: string, acceptor: AcceptConnection): Promise<Listener> {
+  async #listen(host: SimHost, wanted: string, accept: SimListener['accept']): Promise<Listener> {
     const parsed = parseAddress(wanted)
     if (!host.isAlive) throw new AnnealError('internal', `${host.name} has crashed`)
     const port = parsed.port === 0 ? this.#nextPort++ : parsed.port
@@ -268,7 +265,7 @@ export class SimNetwork implements EndpointNetwork {
       const message = `cannot listen on ${address}: the port is in use`
       throw new AnnealError('bad_parameter', message, { address })
     }
-    const listener: SimListener = { host, acceptor }
+    const listener: SimListener = { host, accept }
     this.#disturb(host.name)
     this.#listeners.set(address, listener)
     this.#owners.set(address, host.name)
@@ -283,7 +280,7 @@ export class SimNetwork implements EndpointNetwork {
     }
   }
 
-  #dial(host: SimHost, dialed: string, channel: Channel, events: ConnectionEvents): Connection {
+  #dial(host: SimHost, dialed: string): OutgoingConnection {
     const address = this.#resolve(dialed)
     const acceptorNode = this.#owners.get(address) ?? address
     const name = `${host.name}>${acceptorNode}#${++this.#linkCount}`
@@ -293,12 +290,11 @@ export class SimNetwork implements EndpointNetwork {
     const backward = new SimWire(
       this.time,
       this.#topology.path(acceptorNode, host.name),
-      (packet) => dialer.receive(packet)
+      (packet) => dialer.arrive(packet)
     )
-    const dialer = new SimEndpoint(this, forward, { name, host, channel, remote: address })
+    const dialer = new SimEndpoint(this, forward, { name, host, remote: address })
     const wires = [forward, backward]
     const link: Link = { dialer, dialerNode: host.name, acceptorNode, wires, acceptor: null }
-    dialer.tell(events)
     if (!host.isAlive) return dialer
     this.#links.add(link)
     this.#connect(dialer, forward, address)
@@ -320,14 +316,11 @@ export class SimNetwork implements EndpointNetwork {
       return
     }
     forward.send({ kind: 'connect' })
-    this.time.schedule(() => {
-      if (dialer.isConnecting) dialer.close(`${address} did not answer in time`)
-    }, this.#connectTimeoutMs)
   }
 
   #arriveAtAcceptor(link: Link, backward: SimWire, address: string, packet: Packet): void {
     if (packet.kind !== 'connect') {
-      link.acceptor?.receive(packet)
+      link.acceptor?.arrive(packet)
       return
     }
     const listener = this.#listeners.get(address)
@@ -339,16 +332,12 @@ export class SimNetwork implements EndpointNetwork {
     const acceptor = new SimEndpoint(this, backward, {
       name: `${dialer.name}<`,
       host: listener.host,
-      channel: dialer.channel,
       remote: link.dialerNode
     })
     link.acceptor = acceptor
     this.#links.add(link)
     acceptor.join(dialer)
-    acceptor.tell(listener.acceptor(acceptor))
-    if (acceptor.isClosed) return
-    backward.send({ kind: 'accepted' })
-    acceptor.opened()
+    listener.accept(acceptor)
   }
 
   #linksOf(node: string): Link[] {

@@ -3,10 +3,10 @@ import type { VirtualTime } from './virtual-time.ts'
 /** A unit of transmission on a connection. */
 export type Packet =
   | { readonly kind: 'connect' }
-  | { readonly kind: 'accepted' }
   | { readonly kind: 'refused' }
   | { readonly kind: 'message'; readonly bytes: Uint8Array }
-  | { readonly kind: 'room' }
+  /** A step of a call. `arrive` tells its other side. */
+  | { readonly kind: 'frame'; readonly arrive: () => void }
   | { readonly kind: 'close'; readonly reason: string }
 
 /** The current route from one node to another. */

@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import type { Database } from '../../../storage/rows/database.ts'
 import { keysPerCallMax, ReadRounds } from '../../../storage/rows/read-rounds.ts'
 import { rowOnly, rowUncached } from '../../../storage/rows/row-loader.ts'
-import { StillTime } from '../../repair/anti-entropy/pair.ts'
+import { StillTime } from '../../repair/anti-entropy/still-time.ts'
 import { keyOf, memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
 
 /** Opens a store on a virtual clock. Only the keys whose names contain "cold" are read from its disk. */

@@ -8,7 +8,7 @@ import {
   encodeToken,
   type TokenRecord
 } from '../../../../server/cluster/access/token-record.ts'
-import { tokenRecords } from '../../peers/codec/bodies.ts'
+import { tokenRecords } from '../../peers/bodies.ts'
 import { memoryTable } from '../table/memory-table.ts'
 
 const idOf = (number: number) => number.toString(16).padStart(16, '0')

@@ -1,21 +1,25 @@
 import assert from 'node:assert/strict'
-import { type ChildProcess, spawn } from 'node:child_process'
-import { randomBytes } from 'node:crypto'
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { connect as connectHttp2 } from 'node:http2'
-import { connect, createServer, type Socket } from 'node:net'
+import { type AddressInfo, connect as connectTcp, createServer, type Socket } from 'node:net'
 import { createInterface } from 'node:readline'
-import { after, before, describe, test } from 'node:test'
-import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
-import { Client, credentials, Metadata, status } from '@grpc/grpc-js'
-import type { Connection, Listener, Transport } from '../../../../core/ports.ts'
+import { type TestContext, test } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
+import { noBytes } from '../../../../core/bytes.ts'
+import { CallError } from '../../../../core/errors.ts'
+import { mebi } from '../../../../core/limits.ts'
+import type { IncomingConnection } from '../../../../core/ports.ts'
 import { createGrpcTransport } from '../../../../server/peers/grpc/transport.ts'
-import { Journal, type Recorded, Recorder } from './recorder.ts'
+import { PeerClient } from '../../../../server/peers/peer-client.ts'
+import { PeerServer } from '../../../../server/peers/peer-server.ts'
+import { Cancellation, methods, type Outcome } from '../../../../server/peers/requests.ts'
+import { systemClock, systemTimers } from '../../../../server/process/system-ports.ts'
+import { plainRoute } from '../../../simulator/world/sent-messages.ts'
+import { ampleMemory } from '../../../support/request-memory.ts'
+import { admit, connect, echo, noDeadline, noDialEvents } from './connect.ts'
 
-const messageBytesMax = 64 * 1024
-const limit = { timeout: 30_000 }
-const exchangePath = '/anneal.peer.v1.PeerLink/Exchange'
-const pass = (bytes: Buffer): Buffer => bytes
+const limit = { timeout: 60_000 }
+const transport = createGrpcTransport({ tls: null })
 
 function openSockets(): number {
   return process.getActiveResourcesInfo().filter((type) => type === 'TCPSocketWrap').length
@@ -26,300 +30,144 @@ async function untilSockets(count: number): Promise<void> {
   while (openSockets() > count) await setImmediate()
 }
 
-interface EchoPeer {
-  readonly process: ChildProcess
-  readonly exited: Promise<unknown>
-  readonly address: string
-}
-
-async function startPeer(keepaliveMs = 60_000): Promise<EchoPeer> {
-  const path = `${import.meta.dirname}/echo-peer.ts`
-  const child = spawn(process.execPath, [path, String(keepaliveMs)], {
+async function startPeer(t: TestContext) {
+  const child = spawn(process.execPath, [`${import.meta.dirname}/echo-peer.ts`], {
     stdio: ['pipe', 'pipe', 'inherit']
   })
   const exited = once(child, 'exit')
+  t.after(() => {
+    child.kill('SIGKILL')
+    return exited
+  })
   const [address] = await once(createInterface({ input: child.stdout }), 'line')
-  return { process: child, exited, address: String(address) }
+  return { child, address: String(address) }
 }
 
-/** A proxy that forwards about 8 MB/s in each direction. */
-async function slowLine(target: string): Promise<{ address: string; close: () => void }> {
-  const pass = async (from: Socket, to: Socket): Promise<void> => {
-    for await (const chunk of from) {
-      to.write(chunk)
-      await sleep(chunk.length / 8192)
-    }
-    to.end()
-  }
-  const server = createServer((near) => {
-    const far = connect(Number(target.split(':').at(-1)), '127.0.0.1')
-    for (const [from, to] of [
-      [near, far],
-      [far, near]
-    ] as const)
-      pass(from, to).catch(() => to.destroy())
+async function listen(t: TestContext) {
+  const accepted: IncomingConnection[] = []
+  const listener = await transport.listen('127.0.0.1:0', (connection) => {
+    accepted.push(connection)
+    void admit(connection, echo)
   })
-  await once(server.listen(0, '127.0.0.1'), 'listening')
-  const address = server.address()
-  assert.ok(typeof address === 'object' && address !== null)
-  return { address: `127.0.0.1:${address.port}`, close: () => server.close() }
+  t.after(() => listener.close())
+  return { listener, accepted, port: Number(listener.address.split(':').at(-1)) }
 }
 
-describe('gRPC transport: a peer that is gone', () => {
-  const journal = new Journal()
-  const transport = createGrpcTransport({ messageBytesMax, keepaliveMs: 60_000, tls: null })
+test('a connection to a killed peer closes at once, and fails its calls', limit, async (t) => {
+  const { child, address } = await startPeer(t)
+  const connection = await connect(transport, address)
+  const stream = connection.open(methods.read, noDeadline)
+  await stream.send(Buffer.of(1))
+  await stream.receive()
+  child.kill('SIGKILL')
+  await assert.rejects(stream.receive(), CallError)
+  await connection.closed
+})
 
-  const dial = (address: string, from: Transport = transport): Recorded => {
-    const recorder = new Recorder(journal)
-    return { connection: from.dial(address, 'small', recorder), recorder }
-  }
+test('a close frees the socket although the peer is frozen, at any step', limit, async (t) => {
+  const { child, address } = await startPeer(t)
+  const sockets = openSockets()
+  const linked = await connect(transport, address)
+  const stream = linked.open(methods.read, noDeadline)
+  await linked.call(methods.askLoad, Buffer.of(1), noDeadline)
+  child.kill('SIGSTOP')
+  for (let i = 0; i < 20; i++) void stream.send(Buffer.alloc(mebi))
+  const greeting = transport.dial(address, 'small', noDialEvents)
+  await greeting.send(Buffer.of(1))
+  for (const connection of [linked, greeting]) connection.close('enough')
+  await untilSockets(sockets)
+})
 
-  test('killed: closes at once, long before any keepalive', limit, async () => {
-    const peer = await startPeer()
-    const { connection, recorder } = dial(peer.address)
-    await journal.until(() => recorder.isOpen)
-    connection.send(Buffer.from('hello'))
-    await journal.until(() => recorder.messages.length === 1)
-    peer.process.kill('SIGKILL')
-    await journal.until(() => recorder.isClosed)
-    await peer.exited
-  })
-
-  test('frozen: found by the keepalive; a close does not wait for it', limit, async () => {
-    const sockets = openSockets()
-    const keepaliveMs = 300
-    const peer = await startPeer()
-    const lively = await startPeer(keepaliveMs)
-    const patient = dial(peer.address)
-    const watchful = dial(
-      lively.address,
-      createGrpcTransport({ messageBytesMax, keepaliveMs, tls: null })
+test('closing on either side leaves no sockets behind', limit, async (t) => {
+  const { listener, accepted } = await listen(t)
+  const sockets = openSockets()
+  for (const closer of ['dialer', 'acceptor']) {
+    accepted.length = 0
+    const all = await Promise.all(
+      Array.from({ length: 10 }, () => connect(transport, listener.address))
     )
-    await journal.until(() => patient.recorder.isOpen && watchful.recorder.isOpen)
-    await sleep(6 * keepaliveMs)
-    assert.ok(!watchful.recorder.isClosed, 'an idle peer stays connected')
-    peer.process.kill('SIGSTOP')
-    lively.process.kill('SIGSTOP')
-    await journal.until(() => watchful.recorder.isClosed)
-    while (patient.connection.send(Buffer.alloc(messageBytesMax)));
-    patient.connection.close('enough')
+    await Promise.all(all.map((one) => one.call(methods.askLoad, Buffer.of(1), noDeadline)))
+    for (const connection of closer === 'dialer' ? all : accepted) connection.close('done')
+    await Promise.all([...all, ...accepted].map(({ closed }) => closed))
     await untilSockets(sockets)
-    assert.equal(patient.recorder.closeReason, 'enough')
-    for (const { process, exited } of [peer, lively]) {
-      process.kill('SIGKILL')
-      await exited
-    }
-  })
-
-  test('receiving a long backlog over a slow link: stays connected', limit, async (context) => {
-    const count = 128
-    const ways = [
-      ['dialer', 'acceptor'],
-      ['acceptor', 'dialer']
-    ] as const
-    for (const [from, to] of ways) {
-      const slow = createGrpcTransport({ messageBytesMax, keepaliveMs: 100, tls: null })
-      const accepted = new Recorder(journal)
-      let acceptedConnection: Connection | undefined
-      const listener = await slow.listen('127.0.0.1:0', (connection) => {
-        connection.trust?.()
-        acceptedConnection = connection
-        return accepted
-      })
-      const line = await slowLine(listener.address)
-      const dialed = dial(line.address, slow)
-      context.after(async () => {
-        dialed.connection.close('done')
-        await listener.close()
-        line.close()
-      })
-      await journal.until(() => dialed.recorder.isOpen && accepted.isOpen)
-      dialed.connection.trust?.()
-      const ends = {
-        dialer: dialed,
-        acceptor: { connection: acceptedConnection, recorder: accepted }
-      }
-      for (let i = 0; i < count; i++) ends[from].connection?.send(Buffer.alloc(messageBytesMax))
-      await journal.until(
-        () => ends[to].recorder.messages.length === count || dialed.recorder.isClosed
-      )
-      assert.equal(dialed.recorder.closeReason, null, `sent by the ${from}`)
-    }
-  })
-
-  test('silent from the start: given up after the connect timeout', limit, async () => {
-    const sockets = openSockets()
-    let left = (): void => {}
-    const gone = new Promise<void>((resolve) => {
-      left = resolve
-    })
-    const silent = createServer((socket) => socket.resume().on('close', left))
-    await once(silent.listen(0, '127.0.0.1'), 'listening')
-    const address = silent.address()
-    assert.ok(typeof address === 'object' && address !== null)
-    const hasty = createGrpcTransport({
-      messageBytesMax,
-      tls: null,
-      keepaliveMs: 60_000,
-      connectTimeoutMs: 50
-    })
-    const { recorder } = dial(`127.0.0.1:${address.port}`, hasty)
-    await journal.until(() => recorder.isClosed)
-    assert.match(recorder.closeReason ?? '', /after 50 ms while it waited for the handshake/)
-    await gone
-    silent.close()
-    await untilSockets(sockets)
-  })
-
-  test('the close reason reaches the other side', limit, async (context) => {
-    const listener = await transport.listen('127.0.0.1:0', (connection) => ({
-      ...{ onMessage: () => {}, onDrain: () => {}, onClose: () => {} },
-      onOpen: () => connection.close('nothing was heard')
-    }))
-    context.after(() => listener.close())
-    const { recorder } = dial(listener.address)
-    await journal.until(() => recorder.isClosed)
-    assert.equal(recorder.closeReason, 'closed by the other side: nothing was heard')
-  })
-
-  test('closing on either side leaves no sockets behind', limit, async () => {
-    const sockets = openSockets()
-    const accepted: Recorded[] = []
-    const listener = await transport.listen('127.0.0.1:0', (connection) => {
-      const recorder = new Recorder(journal)
-      accepted.push({ connection, recorder })
-      return recorder
-    })
-    for (const closer of ['dialer', 'acceptor']) {
-      accepted.length = 0
-      const all = Array.from({ length: 10 }, () => dial(listener.address))
-      await journal.until(() => all.every(({ recorder }) => recorder.isOpen))
-      for (const { connection } of closer === 'dialer' ? all : accepted) connection.close('done')
-      await untilSockets(sockets)
-      assert.ok([...all, ...accepted].every(({ recorder }) => recorder.isClosed))
-    }
-    await listener.close()
-  })
+  }
 })
 
-describe('gRPC transport: foreign traffic on the port', () => {
-  const journal = new Journal()
-  const transport = createGrpcTransport({ messageBytesMax, keepaliveMs: 60_000, tls: null })
-  const accepted: Recorded[] = []
-  let listener: Listener
-
-  before(async () => {
-    listener = await transport.listen('127.0.0.1:0', (connection) => {
-      const recorder = new Recorder(journal)
-      accepted.push({ connection, recorder })
-      return recorder
-    })
-  })
-
-  after(() => listener.close())
-
-  const port = (): number => Number(listener.address.split(':').at(-1))
-
-  async function stillServes(): Promise<void> {
-    const recorder = new Recorder(journal)
-    const connection = transport.dial(listener.address, 'small', recorder)
-    await journal.until(() => recorder.isOpen)
-    connection.close('done')
-    await journal.until(() => recorder.isClosed)
-  }
-
-  async function statusOf(path: string, metadata: Metadata, message?: Buffer): Promise<number> {
-    const client = new Client(listener.address, credentials.createInsecure())
-    const stream = client.makeBidiStreamRequest(path, pass, pass, metadata)
-    stream.on('error', () => {}).resume()
-    const ended = new Promise<number>((resolve) => stream.on('status', ({ code }) => resolve(code)))
-    if (message !== undefined) stream.write(message)
-    const code = await ended
-    client.close()
-    return code
-  }
-
-  const smallChannel = (): Metadata => {
-    const metadata = new Metadata()
-    metadata.set('anneal-channel', 'small')
-    return metadata
-  }
-
-  test('bytes that are not HTTP/2 are dropped', limit, async () => {
-    const bodies = [
-      randomBytes(10_000),
-      Buffer.from('GET / HTTP/1.1\r\nHost: x\r\n\r\n'),
-      Buffer.concat([Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'), randomBytes(10_000)])
-    ]
-    for (const body of bodies) {
-      const socket = connect(port(), '127.0.0.1').on('error', () => {})
-      socket.resume().write(body)
-      await once(socket, 'close')
-    }
-    await stillServes()
-  })
-
-  test('HTTP/2 that is not gRPC gets status 415', limit, async () => {
-    const session = connectHttp2(`http://${listener.address}`)
-    const request = session.request({ ':path': '/' })
-    const [headers] = await once(request, 'response')
-    assert.equal(headers[':status'], 415)
-    session.destroy()
-    await stillServes()
-  })
-
-  test('a peer may send more than the 64 KiB of HTTP/2 before it hears back', limit, async () => {
-    const session = connectHttp2(`http://${listener.address}`)
-    const request = session.request({
-      ':method': 'POST',
-      ':path': exchangePath,
-      'content-type': 'application/grpc',
-      'anneal-channel': 'bulk'
-    })
-    request.on('error', () => {})
-    while ((session.remoteSettings.initialWindowSize ?? 0) < 1024 * 1024) {
-      await once(session, 'remoteSettings')
-    }
-    while ((session.state.remoteWindowSize ?? 0) < 1024 * 1024) await setImmediate()
-    session.destroy()
-  })
-
-  test('unknown calls get an error status', limit, async () => {
-    assert.equal(await statusOf('/foreign.Service/Method', new Metadata()), status.UNIMPLEMENTED)
-    assert.equal(await statusOf(exchangePath, new Metadata()), status.INVALID_ARGUMENT)
-    const metadata = new Metadata()
-    metadata.set('anneal-channel', 'large')
-    assert.equal(await statusOf(exchangePath, metadata), status.INVALID_ARGUMENT)
-    await stillServes()
-  })
-
-  test('a message that is too large ends only its own connection', limit, async () => {
-    const before = accepted.length
-    const code = await statusOf(exchangePath, smallChannel(), Buffer.alloc(messageBytesMax + 1))
-    assert.equal(code, status.RESOURCE_EXHAUSTED)
-    await journal.until(() => accepted[before]?.recorder.isClosed === true)
-    await stillServes()
-  })
-
-  test(
-    'a connection that opens no stream is dropped after the connect timeout',
-    limit,
-    async () => {
-      const options = { messageBytesMax, keepaliveMs: 60_000, connectTimeoutMs: 50, tls: null }
-      const hasty = await createGrpcTransport(options).listen('127.0.0.1:0', () => assert.fail())
-      const socket = connect(Number(hasty.address.split(':').at(-1)), '127.0.0.1')
-      await once(socket.resume(), 'close')
-      await hasty.close()
-    }
-  )
-
-  test('closing the listener does not wait for an idle connection', limit, async () => {
-    const options = { messageBytesMax, keepaliveMs: 60_000, connectTimeoutMs: 600_000, tls: null }
-    const other = await createGrpcTransport(options).listen('127.0.0.1:0', () => assert.fail())
-    const session = connectHttp2(`http://${other.address}`)
-    await once(session, 'remoteSettings')
-    const closed = once(session, 'close')
-    await other.close()
-    await closed
-  })
+test('closing the listener does not wait for a silent connection', limit, async (t) => {
+  const { listener, port, accepted } = await listen(t)
+  const socket = connectTcp({ port, host: '127.0.0.1', allowHalfOpen: true }).on('error', () => {})
+  t.after(() => socket.destroy())
+  while (accepted.length === 0) await setImmediate()
+  await listener.close()
+  assert.equal(await accepted[0]?.closed, 'the listener was closed')
 })
+
+test('a client may send megabytes before it hears from the server again', limit, async (t) => {
+  const { port } = await listen(t)
+  let far: Socket | undefined
+  let forwardedBytes = 0
+  const proxy = createServer((near) => {
+    far = connectTcp(port, '127.0.0.1').on('error', () => {})
+    near
+      .on('error', () => {})
+      .pipe(far)
+      .pipe(near)
+    near.on('data', ({ length }) => {
+      forwardedBytes += length
+    })
+    t.after(() => far?.destroy())
+  })
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  t.after(() => proxy.close())
+  const connection = await connect(transport, `127.0.0.1:${(proxy.address() as AddressInfo).port}`)
+  t.after(() => connection.close('done'))
+  await connection.call(methods.askLoad, Buffer.of(1), noDeadline)
+  far?.unpipe()
+  void connection.open(methods.read, noDeadline).send(Buffer.alloc(3 * mebi))
+  while (forwardedBytes < 3 * mebi) await setImmediate()
+  assert.ok(forwardedBytes < 4 * mebi)
+})
+
+test(
+  'thousands of large requests that are withdrawn do not end the connection',
+  limit,
+  async (t) => {
+    const [timers, clock, route, channel] = [systemTimers, systemClock, plainRoute, 'bulk'] as const
+    const server = new PeerServer({
+      peer: 'a',
+      channel,
+      route,
+      timers,
+      memory: ampleMemory(timers),
+      handle(calls) {
+        for (const { respond } of calls) respond({ kind: 'acknowledged', quarantined: noBytes })
+      },
+      serveSession: (stream) => stream.ended,
+      onMalformed: (_method, reason) => assert.fail(reason)
+    })
+    const listener = await transport.listen('127.0.0.1:0', (one) => void admit(one, server))
+    t.after(() => listener.close())
+    const connection = await connect(transport, listener.address, channel)
+    t.after(() => connection.close('done'))
+    const client = new PeerClient(connection, { channel, route, clock, timers, epoch: () => '' })
+    const names = { bucket: Buffer.from('b'), key: Buffer.from('k') }
+    const write = {
+      kind: 'replicate',
+      ...names,
+      object: Buffer.alloc(300_000),
+      synced: false,
+      sender: ''
+    } as const
+    const ask = (cancellation = new Cancellation()) =>
+      new Promise<Outcome>((done) => client.request(write, 60_000, done, { cancellation }))
+    for (let round = 0; round < 25; round++) {
+      const cancellation = new Cancellation()
+      const first = ask()
+      const withdrawn = Array.from({ length: 100 }, () => ask(cancellation))
+      assert.equal((await first).kind, 'acknowledged')
+      cancellation.cancel()
+      await Promise.all(withdrawn)
+    }
+    assert.equal((await ask()).kind, 'acknowledged')
+  }
+)

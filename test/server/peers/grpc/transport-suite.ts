@@ -1,310 +1,313 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { Journal, Recorder } from './recorder.ts'
-import { patterned, TransportBench, type TransportFactory } from './transport-bench.ts'
+import { AnnealError, CallError } from '../../../../core/errors.ts'
+import { mebi, messageBytesMax } from '../../../../core/limits.ts'
+import type {
+  ByteStream,
+  CallHandler,
+  Connection,
+  IncomingConnection,
+  Listener,
+  Transport
+} from '../../../../core/ports.ts'
+import { methods } from '../../../../server/peers/requests.ts'
+import { admit, connect, echo, noDeadline, noDialEvents } from './connect.ts'
+
+/** One implementation of `Transport`, set up for one test. */
+export interface TransportHarness {
+  readonly dialer: Transport
+  readonly acceptor: Transport
+  /** A listen address whose port the transport chooses. */
+  readonly anyAddress: string
+  /** An address without a listener. */
+  readonly deadAddress: string
+  /** Lets time pass until the promise has settled. */
+  run(body: Promise<void>): Promise<void>
+}
+
+const unary = methods.askStatus
+const streaming = methods.read
+
+/** Returns bytes that reveal any shift, swap or truncation. */
+function patterned(length: number, seed: number): Buffer {
+  const bytes = Buffer.alloc(length)
+  for (let i = 0; i < length; i++) bytes[i] = (i * 31 + seed + (i >>> 8)) & 0xff
+  return bytes
+}
+
+const isCallError = (code: CallError['code']) => (thrown: unknown) =>
+  thrown instanceof CallError && thrown.code === code
+
+/** Both ends of a transport. It closes all that a test has opened. */
+class Bench {
+  readonly harness: TransportHarness
+  readonly accepted: IncomingConnection[] = []
+  readonly #listeners: Listener[] = []
+  readonly #dialed: Connection[] = []
+
+  constructor(harness: TransportHarness) {
+    this.harness = harness
+  }
+
+  async listen(handler: Partial<CallHandler> = {}, address = this.harness.anyAddress) {
+    const listener = await this.harness.acceptor.listen(address, (connection) => {
+      this.accepted.push(connection)
+      void admit(connection, { ...echo, ...handler })
+    })
+    this.#listeners.push(listener)
+    return listener
+  }
+
+  async connect({ address }: Listener) {
+    const connection = await connect(this.harness.dialer, address)
+    this.#dialed.push(connection)
+    return connection
+  }
+
+  /** Returns a connection to a new listener with this handler. */
+  async serve(handler: Partial<CallHandler> = {}) {
+    return this.connect(await this.listen(handler))
+  }
+
+  async stop(): Promise<void> {
+    for (const connection of this.#dialed) connection.close('the test is over')
+    await Promise.all(this.#listeners.map((listener) => listener.close()))
+  }
+}
+
+type Law = (title: string, body: (bench: Bench) => Promise<void>) => void
 
 /** The contract of `Transport` in core/ports.ts, for every implementation of it. */
-export function transportSuite(name: string, factory: TransportFactory): void {
-  const law = (title: string, body: (bench: TransportBench) => Promise<void>): void => {
+export function transportSuite(name: string, create: () => Promise<TransportHarness>): void {
+  const law: Law = (title, body) =>
     test(title, { timeout: 120_000 }, async () => {
-      const journal = new Journal()
-      const bench = new TransportBench(await factory(journal), journal)
-      try {
-        await body(bench)
-      } finally {
-        await bench.stop()
-      }
+      const bench = new Bench(await create())
+      await bench.harness.run(body(bench).finally(() => bench.stop()))
     })
-  }
-  describe(`${name}: opening`, () => openingLaws(law))
-  describe(`${name}: connecting`, () => connectingLaws(law))
-  describe(`${name}: messages`, () => messageLaws(law))
-  describe(`${name}: messages at the limits`, () => limitLaws(law))
-  describe(`${name}: closing`, () => closingLaws(law))
-  describe(`${name}: closing abruptly`, () => abruptClosingLaws(law))
-  describe(`${name}: listening`, () => listeningLaws(law))
+  describe(`${name}: a dial`, () => dialLaws(law))
+  describe(`${name}: a unary call`, () => unaryLaws(law))
+  describe(`${name}: a stream`, () => streamLaws(law))
+  describe(`${name}: a close`, () => closeLaws(law))
+  describe(`${name}: a listener`, () => listenerLaws(law))
 }
 
-type Law = (title: string, body: (bench: TransportBench) => Promise<void>) => void
-
-function openingLaws(law: Law): void {
-  law('notifies both sides asynchronously', async (bench) => {
-    const listener = await bench.listen()
-    const dialed = bench.dial(listener.address)
-    assert.deepEqual(dialed.recorder.events, [])
-    await bench.until(() => dialed.recorder.isOpen && bench.accepted[0]?.recorder.isOpen === true)
+function dialLaws(law: Law): void {
+  law('fails with a reason if there is no listener', async ({ harness }) => {
+    await assert.rejects(connect(harness.dialer, harness.deadAddress), /refused/)
   })
 
-  law('carries the channel to the other side and describes the remote end', async (bench) => {
-    const listener = await bench.listen()
-    for (const channel of ['small', 'bulk'] as const) {
-      const [dialed, accepted] = await bench.connect(listener, channel)
-      assert.equal(dialed.connection.channel, channel)
-      assert.equal(accepted.connection.channel, channel)
-      assert.equal(dialed.connection.remote, listener.address)
-      assert.notEqual(accepted.connection.remote, '')
+  law('reports an invalid address', async ({ harness }) => {
+    for (const address of [
+      '',
+      'nonsense',
+      '127.0.0.1',
+      '127.0.0.1:99999',
+      'http://127.0.0.1:80/',
+      ':1'
+    ]) {
+      await assert.rejects(connect(harness.dialer, address), /is not an address/)
     }
   })
 
-  law('closes without opening if there is no listener', async (bench) => {
-    const dialed = bench.dial(bench.harness.deadAddress)
-    assert.deepEqual(dialed.recorder.events, [])
-    await bench.until(() => dialed.recorder.isClosed)
-    assert.ok(!dialed.recorder.isOpen)
-    assert.notEqual(dialed.recorder.closeReason, '')
-  })
-
-  law('closes without opening and reports an invalid address', async (bench) => {
-    const addresses = ['', 'nonsense', '127.0.0.1', '127.0.0.1:99999', 'http://127.0.0.1:80/', ':1']
-    for (const address of addresses) {
-      const dialed = bench.dial(address)
-      assert.deepEqual(dialed.recorder.events, [], 'never out of dial')
-      await bench.until(() => dialed.recorder.isClosed)
-      assert.ok(!dialed.recorder.isOpen)
-      assert.match(dialed.recorder.closeReason ?? '', /is not an address/)
-    }
-  })
-}
-
-function connectingLaws(law: Law): void {
-  law('may be cancelled before it opened', async (bench) => {
+  law('may be given up at once', async (bench) => {
     const listener = await bench.listen()
-    const dialed = bench.dial(listener.address)
-    dialed.connection.close('changed my mind')
-    await bench.until(() => dialed.recorder.isClosed)
-    await bench.roundTrip()
-    assert.deepEqual(dialed.recorder.events, [{ kind: 'close', reason: 'changed my mind' }])
-    await bench.until(() => bench.accepted.every(({ recorder }) => recorder.isClosed))
-  })
-
-  law('may be refused by the acceptor', async (bench) => {
-    const listener = await bench.listen((connection) => {
-      const recorder = new Recorder(bench.journal)
-      bench.accepted.push({ connection, recorder })
-      connection.close('not you')
-      assert.deepEqual(recorder.events, [], 'never out of close')
-      return recorder
-    })
-    const dialed = bench.dial(listener.address)
-    await bench.until(() => dialed.recorder.isClosed)
-    const [accepted] = bench.accepted
-    await bench.until(() => accepted?.recorder.isClosed === true)
-    assert.deepEqual(accepted?.recorder.events, [{ kind: 'close', reason: 'not you' }])
+    const dialed = bench.harness.dialer.dial(listener.address, 'small', noDialEvents)
+    dialed.close('changed my mind')
+    assert.deepEqual([await dialed.closed, await dialed.receive()], ['changed my mind', null])
+    await bench.connect(listener)
   })
 
   law('opens many connections that do not disturb each other', async (bench) => {
-    const listener = await bench.listen(bench.echo)
-    const all = Array.from({ length: 40 }, (_, i) =>
-      bench.dial(listener.address, i % 2 === 0 ? 'small' : 'bulk')
+    const listener = await bench.listen()
+    const all = await Promise.all(Array.from({ length: 40 }, () => bench.connect(listener)))
+    const responses = await Promise.all(
+      all.map((one, i) => one.call(unary, patterned(100, i), noDeadline))
     )
-    await bench.until(() => all.every(({ recorder }) => recorder.isOpen))
-    all.forEach(({ connection }, i) => {
-      connection.send(patterned(100, i))
-    })
-    await bench.until(() => all.every(({ recorder }) => recorder.messages.length === 1))
-    all.forEach(({ recorder }, i) => {
-      assert.deepEqual(Buffer.from(recorder.messages[0] ?? []), patterned(100, i))
-    })
+    for (const [i, response] of responses.entries()) assert.ok(patterned(100, i).equals(response))
   })
 }
 
-function messageLaws(law: Law): void {
-  law('arrive whole and in order, in both directions at once', async (bench) => {
-    const listener = await bench.listen()
-    const [dialed, accepted] = await bench.connect(listener)
-    const count = 500
-    for (let i = 0; i < count; i++) {
-      dialed.connection.send(patterned(i + 1, i))
-      accepted.connection.send(patterned(count - i, i + 1))
-    }
-    const both = [dialed, accepted]
-    await bench.until(() => both.every(({ recorder }) => recorder.messages.length === count))
-    for (let i = 0; i < count; i++) {
-      assert.deepEqual(Buffer.from(accepted.recorder.messages[i] ?? []), patterned(i + 1, i))
-      assert.deepEqual(Buffer.from(dialed.recorder.messages[i] ?? []), patterned(count - i, i + 1))
+function unaryLaws(law: Law): void {
+  law('carries an empty message and the largest one', async (bench) => {
+    const connection = await bench.serve()
+    for (const request of [patterned(0, 0), patterned(messageBytesMax.call, 3)]) {
+      assert.ok(request.equals(await connection.call(unary, request, noDeadline)))
     }
   })
 
-  law('may be sent before the connection opened', async (bench) => {
-    const listener = await bench.listen()
-    const dialed = bench.dial(listener.address)
-    dialed.connection.send(patterned(10, 1))
-    dialed.connection.send(patterned(20, 2))
-    await bench.until(() => bench.accepted[0]?.recorder.messages.length === 2)
-    assert.deepEqual(
-      bench.accepted[0]?.recorder.messages.map((message) => Buffer.from(message)),
-      [patterned(10, 1), patterned(20, 2)]
-    )
-  })
-
-  for (const [title, bytesOf] of [
-    ['of one byte', () => 1],
-    ['of 1 MiB', () => 1024 * 1024],
-    ['of the largest size', (max: number) => max]
-  ] as const) {
-    law(`come back as they were: ${title}`, async (bench) => {
-      const listener = await bench.listen(bench.echo)
-      const [dialed] = await bench.connect(listener, 'bulk')
-      const message = patterned(bytesOf(bench.harness.messageBytesMax), 3)
-      dialed.connection.send(message)
-      await bench.until(() => dialed.recorder.messages.length === 1)
-      assert.ok(message.equals(dialed.recorder.messages[0] ?? Buffer.of(1)))
+  law('carries its method and metadata', async (bench) => {
+    const connection = await bench.serve({
+      answer: async ({ name }, _, metadata) => Buffer.from(JSON.stringify([name, metadata]))
     })
-  }
+    const metadata = { epoch: 'abc', traceparent: '00-1-2-01' }
+    const response = await connection.call(unary, patterned(1, 1), {
+      ...metadata,
+      timeoutMs: 60_000
+    })
+    assert.deepEqual(JSON.parse(Buffer.from(response).toString()), [unary.name, metadata])
+  })
+
+  law('fails with the code, the message and the details of its handler', async (bench) => {
+    const error = new CallError('quorum_unavailable', 'ä\n %zz', '{"down":["ü"]}')
+    const connection = await bench.serve({ answer: () => Promise.reject(error) })
+    const { code, message, details } = error
+    await assert.rejects(connection.call(unary, patterned(1, 1), noDeadline), {
+      code,
+      message,
+      details
+    })
+  })
+
+  law('ends at its deadline', async (bench) => {
+    const connection = await bench.serve({ answer: () => new Promise(() => {}) })
+    const call = connection.call(unary, patterned(1, 1), { ...noDeadline, timeoutMs: 50 })
+    await assert.rejects(call, isCallError('deadline'))
+  })
+
+  law('that is too large in either direction fails alone', async (bench) => {
+    const tooLarge = Buffer.alloc(messageBytesMax.call + 1)
+    const connection = await bench.serve({
+      answer: async (_, request) => (request.length === 1 ? tooLarge : request)
+    })
+    const stream = connection.open(streaming, noDeadline)
+    for (const request of [tooLarge, patterned(1, 1)]) {
+      await assert.rejects(connection.call(unary, request, noDeadline), CallError)
+    }
+    await stream.send(patterned(5, 5))
+    assert.equal((await stream.receive())?.length, 5)
+  })
 }
 
-function limitLaws(law: Law): void {
-  law('that are too large end the connection with a reason, from either side', async (bench) => {
-    const listener = await bench.listen()
-    for (const side of [0, 1] as const) {
-      const pair = await bench.connect(listener)
-      const sender = pair[side]
-      const tooLarge = Buffer.alloc(bench.harness.messageBytesMax + 1)
-      assert.equal(sender.connection.send(tooLarge), false)
-      await bench.until(() => pair.every(({ recorder }) => recorder.isClosed))
-      assert.match(sender.recorder.closeReason ?? '', new RegExp(`${tooLarge.length} bytes`))
-      assert.deepEqual(pair[1 - side]?.recorder.messages, [])
-    }
-    await bench.roundTrip()
+function streamLaws(law: Law): void {
+  law('delivers its messages whole and in order, and then its end', async (bench) => {
+    const stream = (await bench.serve()).open(streaming, noDeadline)
+    for (let i = 0; i < 500; i++) void stream.send(patterned(i, i))
+    stream.finish()
+    for (let i = 0; i < 500; i++)
+      assert.ok(patterned(i, i).equals((await stream.receive()) ?? assert.fail()))
+    assert.equal(await stream.receive(), null)
+    await stream.ended
   })
 
-  law('are accepted until the window is full, and again after a drain', async (bench) => {
-    const listener = await bench.listen()
-    const [dialed, accepted] = await bench.connect(listener, 'bulk')
-    for (const [from, to] of [
-      [dialed, accepted],
-      [accepted, dialed]
-    ] as const) {
-      let sent = 0
-      for (let round = 1; round <= 3; round++) {
-        while (from.connection.send(patterned(64 * 1024, sent++))) {
-          assert.ok(sent < 10_000, 'the window has an end')
+  law('delivers the messages that were sent before its failure', async (bench) => {
+    const connection = await bench.serve({
+      async serve(_, stream) {
+        await stream.send(patterned(5, 5))
+        throw new CallError('overloaded', 'enough')
+      }
+    })
+    const stream = connection.open(streaming, noDeadline)
+    assert.equal((await stream.receive())?.length, 5)
+    await assert.rejects(stream.receive(), isCallError('overloaded'))
+  })
+
+  law('that is cancelled ends on both sides, and leaves the others alone', async (bench) => {
+    const served = Promise.withResolvers<ByteStream>()
+    const connection = await bench.serve({
+      serve(_, stream) {
+        served.resolve(stream)
+        return stream.ended
+      }
+    })
+    const stream = connection.open(streaming, noDeadline)
+    await stream.send(patterned(1, 1))
+    const theirs = await served.promise
+    stream.cancel()
+    await assert.rejects(stream.receive(), isCallError('lost'))
+    await theirs.ended
+    await Promise.all([stream.send(patterned(1, 1)), theirs.send(patterned(1, 1))])
+    assert.equal((await connection.call(unary, patterned(2, 2), noDeadline)).length, 2)
+  })
+
+  for (const sender of ['client', 'server'] as const) {
+    law(`that is not read makes its ${sender} wait, and delays no other call`, async (bench) => {
+      const served = Promise.withResolvers<ByteStream>()
+      const connection = await bench.serve({
+        serve(_, stream) {
+          served.resolve(stream)
+          return stream.ended
         }
-        await bench.until(() => from.recorder.drains === round)
-      }
-      await bench.until(() => to.recorder.messages.length === sent)
-      to.recorder.messages.forEach((message, i) => {
-        assert.ok(patterned(64 * 1024, i).equals(message), `message ${i}`)
       })
-      assert.equal(from.recorder.drains, 3, 'a drain only follows a false')
-    }
-  })
-}
-
-function closingLaws(law: Law): void {
-  for (const side of [0, 1] as const) {
-    const who = side === 0 ? 'dialed' : 'accepted'
-    law(`reaches both sides once, from the side that ${who}`, async (bench) => {
-      const listener = await bench.listen()
-      const pair = await bench.connect(listener)
-      const closer = pair[side]
-      closer.connection.close('enough')
-      assert.ok(!closer.recorder.isClosed, 'never out of close')
-      closer.connection.close('again')
-      await bench.until(() => pair.every(({ recorder }) => recorder.isClosed))
-      assert.equal(closer.recorder.closeReason, 'enough')
-      for (const { connection } of pair) {
-        assert.equal(connection.send(patterned(10, 1)), false)
-        connection.close('once more')
+      const client = connection.open(streaming, noDeadline)
+      await client.send(patterned(0, 0))
+      const server = await served.promise
+      await server.receive()
+      const [from, to] = sender === 'client' ? [client, server] : [server, client]
+      const count = 160
+      let sent = 0
+      const sendAll = async () => {
+        for (; sent < count; sent++) await from.send(Buffer.alloc(mebi / 4, sent))
       }
-      // The recorders fail on any further event.
-      await bench.roundTrip()
-      for (const { recorder } of pair) assert.equal(recorder.events.length, 2)
+      const sending = sendAll()
+      // The sender has stopped when it makes no progress during many round trips.
+      for (let before = -1; before < sent; ) {
+        before = sent
+        for (let i = 0; i < 20; i++) await connection.call(unary, patterned(1, 1), noDeadline)
+      }
+      assert.ok(sent >= 12 && sent < count / 2, `${sent} messages were taken`)
+      for (let i = 0; i < count; i++) assert.equal((await to.receive())?.[0], i)
+      await sending
     })
   }
-
-  law('from both sides at once', async (bench) => {
-    const listener = await bench.listen()
-    const pair = await bench.connect(listener)
-    pair[0].connection.close('mine')
-    pair[1].connection.close('yours')
-    await bench.until(() => pair.every(({ recorder }) => recorder.isClosed))
-    assert.deepEqual(
-      pair.map(({ recorder }) => recorder.closeReason),
-      ['mine', 'yours']
-    )
-    await bench.roundTrip()
-  })
 }
 
-function abruptClosingLaws(law: Law): void {
-  law('in the middle of traffic leaves a prefix of the sent messages', async (bench) => {
-    const listener = await bench.listen()
-    const [dialed, accepted] = await bench.connect(listener)
-    for (let i = 0; i < 200; i++) dialed.connection.send(patterned(1000, i))
-    dialed.connection.close('in the middle')
-    await bench.until(() => accepted.recorder.isClosed)
-    accepted.recorder.messages.forEach((message, i) => {
-      assert.ok(patterned(1000, i).equals(message), `message ${i}`)
-    })
-  })
-
-  law('from an event handler notifies both sides', async (bench) => {
-    const listener = await bench.listen((connection) => {
-      const recorder = new Recorder(bench.journal, (event) => {
-        if (event.kind !== 'close') connection.close(`at ${event.kind}`)
+function closeLaws(law: Law): void {
+  for (const closer of ['dialer', 'acceptor'] as const) {
+    law(`by the ${closer} reaches both sides, and ends all calls`, async (bench) => {
+      const served = Promise.withResolvers<ByteStream>()
+      const dialed = await bench.serve({
+        answer: () => new Promise(() => {}),
+        serve(_, stream) {
+          served.resolve(stream)
+          return stream.ended
+        }
       })
-      bench.accepted.push({ connection, recorder })
-      return recorder
+      const accepted = bench.accepted[0] ?? assert.fail()
+      const call = assert.rejects(
+        dialed.call(unary, patterned(1, 1), noDeadline),
+        isCallError('lost')
+      )
+      const stream = dialed.open(streaming, noDeadline)
+      await stream.send(patterned(1, 1))
+      const theirs = await served.promise
+      const closing = closer === 'dialer' ? dialed : accepted
+      closing.close('enough')
+      closing.close('again')
+      assert.equal(await closing.closed, 'enough')
+      await Promise.all([dialed.closed, accepted.closed, call, theirs.ended])
+      await assert.rejects(stream.receive(), isCallError('lost'))
+      await assert.rejects(dialed.call(unary, patterned(1, 1), noDeadline), isCallError('lost'))
+      await assert.rejects(dialed.open(streaming, noDeadline).receive(), isCallError('lost'))
     })
-    const dialed = bench.dial(listener.address)
-    await bench.until(() => dialed.recorder.isClosed)
-    const [accepted] = bench.accepted
-    await bench.until(() => accepted?.recorder.isClosed === true)
-    assert.deepEqual(accepted?.recorder.events, [
-      { kind: 'open' },
-      { kind: 'close', reason: 'at open' }
-    ])
-  })
-
-  law('takes a reason in any characters and of any length', async (bench) => {
-    const listener = await bench.listen()
-    for (const reason of ['', 'ä\n\u0000 %zz', '\ud800', 'x'.repeat(100_000)]) {
-      const pair = await bench.connect(listener)
-      pair[1].connection.close(reason)
-      await bench.until(() => pair.every(({ recorder }) => recorder.isClosed))
-      assert.equal(pair[1].recorder.closeReason, reason)
-    }
-  })
+  }
 }
 
-function listeningLaws(law: Law): void {
-  law('ends with every accepted connection closed', async (bench) => {
+function listenerLaws(law: Law): void {
+  law('ends with every accepted connection closed, and may be closed twice', async (bench) => {
     const listener = await bench.listen()
-    const pairs = [await bench.connect(listener), await bench.connect(listener, 'bulk')]
-    await listener.close()
-    await bench.until(() => pairs.flat().every(({ recorder }) => recorder.isClosed))
-    const late = bench.dial(listener.address)
-    await bench.until(() => late.recorder.isClosed)
-    assert.ok(!late.recorder.isOpen)
-  })
-
-  law('may be closed twice', async (bench) => {
-    const listener = await bench.listen()
+    const connections = [await bench.connect(listener), await bench.connect(listener)]
     await Promise.all([listener.close(), listener.close()])
-    await listener.close()
+    await Promise.all([...connections, ...bench.accepted].map(({ closed }) => closed))
+    await assert.rejects(bench.connect(listener))
   })
 
   law('frees its address', async (bench) => {
     const listener = await bench.listen()
     await listener.close()
-    const again = await bench.harness.acceptor.listen(listener.address, bench.echo)
+    const again = await bench.listen({}, listener.address)
     assert.equal(again.address, listener.address)
-    const [dialed] = await bench.connect(again)
-    dialed.connection.send(patterned(5, 5))
-    await bench.until(() => dialed.recorder.messages.length === 1)
-    await again.close()
+    await bench.connect(again)
   })
 
-  law('on a used address rejects, names it, and keeps the first listener', async (bench) => {
+  law('refuses a used or invalid address, and names it', async (bench) => {
     const listener = await bench.listen()
-    await bench.rejectsListening(listener.address, listener.address)
-    await bench.connect(listener)
-  })
-
-  law('on an invalid address rejects, naming it', async (bench) => {
-    for (const address of ['', 'nonsense', '127.0.0.1:70000']) {
-      await bench.rejectsListening(address, JSON.stringify(address))
+    for (const address of [listener.address, 'nonsense', '127.0.0.1:70000']) {
+      const namesIt = (thrown: unknown) =>
+        thrown instanceof AnnealError &&
+        thrown.code === 'bad_parameter' &&
+        thrown.message.includes(address)
+      await assert.rejects(bench.listen({}, address), namesIt)
     }
+    await bench.connect(listener)
   })
 }

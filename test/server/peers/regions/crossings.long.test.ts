@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { decodeLinkMessage } from '../codec/link-messages.ts'
+import { bodiesIn } from '../../../simulator/world/sent-messages.ts'
 import { FarCluster, roundTripMs } from './far-cluster.ts'
 
 const eu = ['n1', 'n2', 'n3']
@@ -29,8 +29,8 @@ describe('a write', () => {
   it('crosses once, in a batch, and the client does not wait for it', async () => {
     const cluster = await twoRegions()
     let messages = 0
-    cluster.sim.network.onReceive = (_from, _to, message) => {
-      if (decodeLinkMessage(message).some(({ body }) => body.kind.startsWith('relay'))) messages++
+    cluster.sim.network.onReceive = (_from, _to, _message, about) => {
+      if (about?.method.localName === 'relay') messages++
     }
     // Shorter than the round trip, and no reason to give up on the other region.
     for (const name of names) await cluster.sim.settle(cluster.write('n1', name, { timeoutMs: 50 }))
@@ -136,12 +136,23 @@ describe('a link that returns', () => {
     await cluster.sim.settle(cluster.write('n1', 'k', { w: 'all' }))
     await cluster.sim.time.advance(5000)
     await cluster.kill('n4')
+    const gossips: { readonly bytes: number; readonly kinds: readonly string[] }[] = []
+    cluster.sim.network.onReceive = (_from, _to, bytes, about) => {
+      for (const body of bodiesIn(bytes, about)) {
+        if (body.kind !== 'gossip' && body.kind !== 'gossiped') continue
+        gossips.push({ bytes: bytes.length, kinds: body.records.map(({ kind }) => kind) })
+      }
+    }
     await cluster.startNodes('n4')
     await cluster.sim.time.advance(5000)
-    const counts = cluster.node('n4').peers.traffic.with('n1').byCause.get('metadata')
-    assert.ok(counts)
-    const bytes = (counts.requestBytes + counts.responseBytes) / counts.requests
-    assert.ok(bytes < 150, `${bytes} bytes for each request`)
+    assert.ok(gossips.length > 0)
+    // The others may have recorded that n4 was down.
+    for (const { bytes, kinds } of gossips.filter(({ kinds }) => !kinds.includes('history')))
+      assert.ok(bytes < 100, `${bytes} bytes with the records ${kinds}`)
+    assert.deepEqual(
+      gossips.flatMap(({ kinds }) => kinds).filter((kind) => kind !== 'history'),
+      []
+    )
   })
 })
 

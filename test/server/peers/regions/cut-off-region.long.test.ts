@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { toHex } from '../../../../core/bytes.ts'
+import { methods } from '../../../../server/peers/requests.ts'
+import { decodeSent } from '../../../simulator/world/sent-messages.ts'
 import { atOnce } from '../../../simulator/world/sim-disk.ts'
-import { decodeLinkMessage } from '../codec/link-messages.ts'
 import { FarCluster } from './far-cluster.ts'
 
 const regions = ['eu', 'us', 'ap']
@@ -125,13 +126,15 @@ it('twelve nodes become equal after a cut of minutes, a restart and a replacemen
 function countAcross(cluster: FarCluster, region: string) {
   const crossed = { all: 0, hints: 0 }
   const isInside = (id: string) => cluster.host(id).region === region
-  cluster.sim.network.onReceive = (from, to, message) => {
+  cluster.sim.network.onReceive = (from, to, message, about) => {
     if (isInside(from) === isInside(to)) return
     crossed.all += message.length
-    for (const { body, epoch } of decodeLinkMessage(message)) {
-      if (epoch !== cluster.host(to).node?.cluster.ring.epoch) continue
-      if (body.kind === 'relay' || body.kind === 'replicate') crossed.hints += body.object.length
-    }
+    const method = [methods.relay, methods.replicate].find((one) => one === about?.method)
+    if (method === undefined || about?.sender !== 'client') return
+    const { header, entries, chunk } = decodeSent(method.input, message)
+    crossed.hints += chunk.length
+    if (header?.epoch !== cluster.host(to).node?.cluster.ring.epoch) return
+    for (const { object } of entries) crossed.hints += object.length
   }
   return crossed
 }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { toHex } from '../../../../core/bytes.ts'
 import { partitionOf } from '../../../../ring/ring-position.ts'
 import type { PutRequest } from '../../../../server/data/data-request.ts'
-import type { Cause } from '../../../../server/peers/codec/request-table.ts'
+import type { Cause } from '../../../../server/peers/requests.ts'
 import { atOnce } from '../../../simulator/world/sim-disk.ts'
 import { OperatedCluster } from '../../membership/operated-cluster.ts'
 

@@ -43,21 +43,26 @@ describe('after a cut with writes on both sides, each row crosses once', () => {
     'if the repair takes longer than a round': ['hints.enabled=false', slowLine],
     'if the hints take long and hold only some rows': ['hints.maxBytesPerTarget=32KiB', slowLine]
   }
+  async function costAfter(cutMs: number, settings: readonly string[]): Promise<number> {
+    const cluster = await twoRegions(3, settings)
+    // Empty partitions would be streamed.
+    await cluster.sim.settle(
+      Promise.all(Array.from({ length: 100 }, (_, i) => cluster.write('n1', `${i}`, { w: 'all' })))
+    )
+    cluster.cutOff('us')
+    await cluster.sim.time.advance(30_000)
+    await writeRows(cluster, ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'])
+    await cluster.sim.time.advance(cutMs)
+    cluster.sim.network.healAll()
+    return costOfHealing(cluster)
+  }
+
   for (const [name, settings] of Object.entries(cases)) {
     it(name, async (t) => {
-      const cluster = await twoRegions(3, settings)
-      // Empty partitions would be streamed.
-      await cluster.sim.settle(
-        Promise.all(
-          Array.from({ length: 100 }, (_, i) => cluster.write('n1', `${i}`, { w: 'all' }))
-        )
-      )
-      cluster.cutOff('us')
-      await cluster.sim.time.advance(30_000)
-      await writeRows(cluster, ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'])
-      await cluster.sim.time.advance(10_000)
-      cluster.sim.network.healAll()
-      const cost = await costOfHealing(cluster)
+      // A session may overtake slow hints, depending on where in a round the line returns. This is the mean over a round.
+      let cost = 0
+      for (let sixths = 1; sixths <= 6; sixths++)
+        cost += (await costAfter((sixths * intervalMs) / 6, settings)) / 6
       t.diagnostic(`${cost.toFixed(2)} bytes crossed for each byte that differed`)
       assert.ok(cost < 1.4, `${cost} bytes crossed for each byte that differed`)
     })

@@ -3,15 +3,13 @@ import { describe, it } from 'node:test'
 import { noBytes } from '../../../../core/bytes.ts'
 import { DecodeError } from '../../../../core/errors.ts'
 import { withoutRegions } from '../../../../ring/replication.ts'
-import type { Request } from '../../../../server/peers/codec/frames.ts'
-import { LinkMemory } from '../../../../server/peers/link-memory.ts'
-import type { Outcome } from '../../../../server/peers/link-requests.ts'
-import type { RequestOrigin } from '../../../../server/peers/peer-acceptor.ts'
+import type { RequestOrigin } from '../../../../server/peers/peer-server.ts'
 import type { Peers } from '../../../../server/peers/peers.ts'
 import { actAsRelay } from '../../../../server/peers/regions/act-as-relay.ts'
 import { replicaReceiver } from '../../../../server/peers/regions/relay-protocol.ts'
 import { Relays } from '../../../../server/peers/regions/relays.ts'
-import { RoundTrip } from '../../../../server/peers/round-trip.ts'
+import type { Outcome, Request } from '../../../../server/peers/requests.ts'
+import { RoundTrip } from '../../../../server/peers/traffic.ts'
 import { systemTimers } from '../../../../server/process/system-ports.ts'
 import { foundedRing, memberOf } from '../../../ring/arbitraries.ts'
 import { VirtualTime } from '../../../simulator/world/virtual-time.ts'
@@ -109,9 +107,7 @@ describe('the relay', () => {
     nodeId: 'eu1',
     epoch: '',
     channel: 'small',
-    connection: {},
-    memory: memory.partOf(undefined),
-    linkMemory: new LinkMemory(memory, 'eu1', systemTimers)
+    memory: memory.partOf(undefined)
   }
 
   function relay(to = receivers) {

@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { noBytes } from '../../../../core/bytes.ts'
+import type { Outcome, Request } from '../../../../server/peers/requests.ts'
 import { keyOf } from '../../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
 import { atOnce } from '../../../simulator/world/sim-disk.ts'
@@ -90,6 +92,44 @@ describe('a listing in a simulated cluster', () => {
     const slices = scans.flatMap(({ mock }) => mock.calls.map(({ result }) => result))
     const rows = (await Promise.all(slices)).flatMap((slice) => slice?.rows ?? []).length
     assert.ok(rows > 0 && rows < 100, `the holders have read ${rows} rows`)
+  })
+
+  it('gets the hints and the counters of long names in parts that fit a message', async (t) => {
+    const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings })
+    assert.equal(await cluster.start(), true)
+    const { handoff, counts } = cluster.nodeAt(1)
+    const names = Array.from({ length: 1000 }, (_, i) => Buffer.from(`${i}`.padStart(10_000, '0')))
+    t.mock.getter(handoff.store, 'targets', () => ['n3'])
+    t.mock.method(handoff.store, 'listKeys', async () => ({ keys: names, rest: null }))
+    const all = names.map((name) => ({ bucket: name, keys: 1, bytes: 1, expiring: 0 }))
+    t.mock.method(counts, 'read', async () => ({ counts: all.toReversed(), next: null }))
+    const ask = (request: Request) =>
+      cluster.settle(
+        new Promise<Outcome>((done) =>
+          cluster.nodeAt(0).peers.request('n2', 'bulk', request, 10_000, done)
+        )
+      )
+
+    const range = { bucket, start: noBytes, end: noBytes, reverse: false }
+    const hints = await ask({
+      kind: 'listKeys',
+      ...range,
+      limit: 1000,
+      nowMs: 0,
+      hintsFor: ['n3'],
+      withDead: false
+    })
+    assert.ok(hints.kind === 'keysListed' && hints.keys.length > 0)
+    assert.equal(names[hints.keys.length - 1]?.equals(hints.last), true)
+    const sizes = await ask({
+      kind: 'countBuckets',
+      partitions: [0],
+      from: noBytes,
+      to: noBytes,
+      limit: 1000
+    })
+    assert.ok(sizes.kind === 'bucketsCounted' && sizes.buckets.length > 0)
+    assert.equal(names[sizes.buckets.length]?.equals(sizes.next), true)
   })
 
   it('includes keys whose rows are damaged on the coordinator', async () => {

@@ -2,257 +2,238 @@
 // @generated from file anneal/peer/v1/anti_entropy.proto (package anneal.peer.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
-import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
+import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
 /**
  * Describes the file anneal/peer/v1/anti_entropy.proto.
  */
 export const file_anneal_peer_v1_anti_entropy: GenFile = /*@__PURE__*/
-  fileDesc("CiFhbm5lYWwvcGVlci92MS9hbnRpX2VudHJvcHkucHJvdG8SDmFubmVhbC5wZWVyLnYxIsIEChJBbnRpRW50cm9weVJlcXVlc3QSDwoHc2Vzc2lvbhgBIAEoDBIOCgZudW1iZXIYAiABKA0SEgoKcGFydGl0aW9ucxgDIAMoDRIRCglzbmFwc2hvdHMYBCADKA0SIgoEcm93cxgFIAEoCzIULmFubmVhbC5wZWVyLnYxLlJvd3MSIwoFZmFjdHMYBiADKAsyFC5hbm5lYWwucGVlci52MS5GYWN0EioKDHdhbnRlZF9mYWN0cxgHIAMoCzIULmFubmVhbC5wZWVyLnYxLkZhY3QSKwoEb3BlbhgIIAEoCzIbLmFubmVhbC5wZWVyLnYxLk9wZW5SZXF1ZXN0SAASLAoHZGVzY2VuZBgJIAEoCzIZLmFubmVhbC5wZWVyLnYxLlRyZWVOb2Rlc0gAEjEKB2NvbXBhcmUYCiABKAsyHi5hbm5lYWwucGVlci52MS5Db21wYXJlUmVxdWVzdEgAEjMKCHRyYW5zZmVyGAsgASgLMh8uYW5uZWFsLnBlZXIudjEuVHJhbnNmZXJSZXF1ZXN0SAASKwoEcHVsbBgMIAEoCzIbLmFubmVhbC5wZWVyLnYxLlB1bGxSZXF1ZXN0SAASLQoFY2xvc2UYDSABKAsyHC5hbm5lYWwucGVlci52MS5DbG9zZVJlcXVlc3RIABIQCgZ2ZXJpZnkYDiABKA1IABINCgNlbmQYDyABKAhIABIUCgprZWVwX2FsaXZlGBAgASgISAASEQoJZm9yX3ZvdGVzGBEgASgIQgYKBHN0ZXAilAQKE0FudGlFbnRyb3B5UmVzcG9uc2USIgoEcm93cxgBIAEoCzIULmFubmVhbC5wZWVyLnYxLlJvd3MSIwoFZmFjdHMYAiADKAsyFC5hbm5lYWwucGVlci52MS5GYWN0EioKDHdhbnRlZF9mYWN0cxgDIAMoCzIULmFubmVhbC5wZWVyLnYxLkZhY3QSDwoFc3RhbGUYBCABKAhIABIUCgppbl90cmFuc2l0GAUgASgISAASLAoEb3BlbhgIIAEoCzIcLmFubmVhbC5wZWVyLnYxLk9wZW5SZXNwb25zZUgAEiwKB2Rlc2NlbmQYCSABKAsyGS5hbm5lYWwucGVlci52MS5UcmVlTm9kZXNIABIyCgdjb21wYXJlGAogASgLMh8uYW5uZWFsLnBlZXIudjEuQ29tcGFyZVJlc3BvbnNlSAASNAoIdHJhbnNmZXIYCyABKAsyIC5hbm5lYWwucGVlci52MS5UcmFuc2ZlclJlc3BvbnNlSAASLAoEcHVsbBgMIAEoCzIcLmFubmVhbC5wZWVyLnYxLlB1bGxSZXNwb25zZUgAEi4KBWNsb3NlGA0gASgLMh0uYW5uZWFsLnBlZXIudjEuQ2xvc2VSZXNwb25zZUgAEhAKBnZlcmlmeRgOIAEoCEgAEg0KA2VuZBgPIAEoCEgAEhQKCmtlZXBfYWxpdmUYECABKAhIAEIGCgRzdGVwIpIBCgtPcGVuUmVxdWVzdBIOCgZub3dfbXMYASABKAQSEAoIZ3JhY2VfbXMYAiABKAQSJAoGb2ZmZXJzGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuRmFjdBIYChBwYXJ0aXRpb25fcmFuZ2VzGAQgAygNEg0KBXJvb3RzGAUgAygMEhIKCmNhdGNoZXNfdXAYByABKAgiwQEKDE9wZW5SZXNwb25zZRIOCgZub3dfbXMYASABKAQSEAoIZ3JhY2VfbXMYAiABKAQSJAoGb2ZmZXJzGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuRmFjdBIQCghzbmFwc2hvdBgEIAEoDRIsCghzdGF0dXNlcxgFIAMoDjIaLmFubmVhbC5wZWVyLnYxLlJvb3RTdGF0dXMSFQoNY2hpbGRfZGlnZXN0cxgGIAEoDBISCgpyb3dfY291bnRzGAcgAygNIjcKCVRyZWVOb2RlcxITCgtub2RlX2RlbHRhcxgBIAMoDRIVCg1jaGlsZF9kaWdlc3RzGAIgASgMInIKDkNvbXBhcmVSZXF1ZXN0EhMKC2xlYWZfZGVsdGFzGAEgAygNEhIKCnJvd19jb3VudHMYAiADKA0SFQoNZW50cnlfZGlnZXN0cxgDIAEoDBIMCgR3aWRlGAQgASgIEhIKCmVsYXBzZWRfbXMYBSABKA0iuQEKD0NvbXBhcmVSZXNwb25zZRIYChB1bm1hdGNoZWRfZGVsdGFzGAEgAygNEhIKCnJvd19jb3VudHMYAiADKA0SEwoLa2V5X2RpZ2VzdHMYAyABKAwSFgoOdmVyc2lvbl9jb3VudHMYBCADKA0SEAoIeW91bmdfbXMYBSADKA0SKgoIdmVyc2lvbnMYBiABKAsyGC5hbm5lYWwucGVlci52MS5Eb3RMaXN0cxINCgV0aW1lcxgHIAMoEiJ4Cg9UcmFuc2ZlclJlcXVlc3QSEwoLbGVhZl9kZWx0YXMYASADKA0SEwoLa2V5X2RpZ2VzdHMYAiABKAwSJgoEZG90cxgDIAEoCzIYLmFubmVhbC5wZWVyLnYxLkRvdExpc3RzEhMKC3dhbnRzX3Jvb3RzGAQgASgIIo4BChBUcmFuc2ZlclJlc3BvbnNlEg8KB2hhbmRsZWQYASABKA0SLQoLcXVhcmFudGluZWQYAiABKAsyGC5hbm5lYWwucGVlci52MS5Eb3RMaXN0cxIrCgdyZWZ1c2VkGAMgAygLMhouYW5uZWFsLnBlZXIudjEuUmVmdXNlZFJvdxINCgVyb290cxgEIAMoDCIuCgpSZWZ1c2VkUm93EhAKCHBvc2l0aW9uGAEgASgNEg4KBnJlYXNvbhgCIAEoCSI/CgtQdWxsUmVxdWVzdBIRCglsZWFmX2Zyb20YASABKA0SDwoHbGVhZl90bxgCIAEoDRIMCgRmcm9tGAMgASgMIiwKDFB1bGxSZXNwb25zZRIMCgRuZXh0GAEgASgMEg4KBnBhdXNlZBgCIAEoCCKVAQoMQ2xvc2VSZXF1ZXN0Eg0KBXRhYmxlGAEgASgMEhQKDGVxdWFsX3JhbmdlcxgCIAMoDRIXCg9maW5pc2hlZF9yYW5nZXMYAyADKA0SLQoLcXVhcmFudGluZWQYBCABKAsyGC5hbm5lYWwucGVlci52MS5Eb3RMaXN0cxIYChB1bnNldHRsZWRfcmFuZ2VzGAUgAygNIkAKDUNsb3NlUmVzcG9uc2USFQoNcHJvdmVuX3JhbmdlcxgBIAMoDRIYChB1bnNldHRsZWRfcmFuZ2VzGAIgAygNInAKBFJvd3MSFgoOYnVja2V0X2xlbmd0aHMYASADKA0SEwoLa2V5X2xlbmd0aHMYAiADKA0SFgoOb2JqZWN0X2xlbmd0aHMYAyADKA0SDAoEZGF0YRgEIAEoDBIVCg1wYWdlX2NoZWNrc3VtGAUgASgMIncKCERvdExpc3RzEg8KB2xlbmd0aHMYASADKA0SFAoMaW5jYXJuYXRpb25zGAIgAygMEhsKE2luY2FybmF0aW9uX2luZGV4ZXMYAyADKA0SDgoGZXBvY2hzGAQgAygEEhcKD2NvdW50ZXJfb2Zmc2V0cxgFIAMoBCJnCgRGYWN0EiYKBGtpbmQYASABKA4yGC5hbm5lYWwucGVlci52MS5GYWN0S2luZBIMCgRuYW1lGAIgASgMEhgKEHBhcnRpdGlvbl9yYW5nZXMYAyADKA0SDwoHY29udGVudBgEIAEoDCq/AQoKUm9vdFN0YXR1cxIbChdST09UX1NUQVRVU19VTlNQRUNJRklFRBAAEhUKEVJPT1RfU1RBVFVTX0VRVUFMEAESGQoVUk9PVF9TVEFUVVNfRElGRkVSRU5UEAISFAoQUk9PVF9TVEFUVVNfQlVTWRAFEhoKFlJPT1RfU1RBVFVTX05PVF9MT0FERUQQBhIYChRST09UX1NUQVRVU19VTkZJTExFRBAHEhYKElJPT1RfU1RBVFVTX0JFSElORBAIKqoBCghGYWN0S2luZBIZChVGQUNUX0tJTkRfVU5TUEVDSUZJRUQQABITCg9GQUNUX0tJTkRfVEFCTEUQARIXChNGQUNUX0tJTkRfV0FURVJNQVJLEAISFAoQRkFDVF9LSU5EX1BST09GUxADEhMKD0ZBQ1RfS0lORF9GTE9PUhAEEhUKEUZBQ1RfS0lORF9SRUdJT05TEAUSEwoPRkFDVF9LSU5EX0RPVUJUEAZiBnByb3RvMw");
+  fileDesc("CiFhbm5lYWwvcGVlci92MS9hbnRpX2VudHJvcHkucHJvdG8SDmFubmVhbC5wZWVyLnYxIvIDChBJbml0aWF0b3JNZXNzYWdlEiYKBXN0YXJ0GAEgASgLMhUuYW5uZWFsLnBlZXIudjEuU3RhcnRIABITCglyZWNvbXB1dGUYAiABKA1IABItCgVyb290cxgDIAEoCzIcLmFubmVhbC5wZWVyLnYxLlJvb3RzUmVxdWVzdEgAEiwKB2Rlc2NlbnQYBCABKAsyGS5hbm5lYWwucGVlci52MS5UcmVlTm9kZXNIABIvCgZsZWF2ZXMYBSABKAsyHS5hbm5lYWwucGVlci52MS5MZWF2ZXNSZXF1ZXN0SAASKwoEcm93cxgGIAEoCzIbLmFubmVhbC5wZWVyLnYxLlJvd3NSZXF1ZXN0SAASKwoEZmlsbBgHIAEoCzIbLmFubmVhbC5wZWVyLnYxLkZpbGxSZXF1ZXN0SAASLQoFcHJvb2YYCCABKAsyHC5hbm5lYWwucGVlci52MS5Qcm9vZlJlcXVlc3RIABIiCgRwYWdlGAogASgLMhQuYW5uZWFsLnBlZXIudjEuUGFnZRIjCgVmYWN0cxgLIAMoCzIULmFubmVhbC5wZWVyLnYxLkZhY3QSKgoMd2FudGVkX2ZhY3RzGAwgAygLMhQuYW5uZWFsLnBlZXIudjEuRmFjdBINCgVjaHVuaxgPIAEoDEIGCgRzdGVwIrEDChBSZXNwb25kZXJNZXNzYWdlEhMKCXJlY29tcHV0ZRgCIAEoCEgAEi4KBXJvb3RzGAMgASgLMh0uYW5uZWFsLnBlZXIudjEuUm9vdHNSZXNwb25zZUgAEiwKB2Rlc2NlbnQYBCABKAsyGS5hbm5lYWwucGVlci52MS5UcmVlTm9kZXNIABIwCgZsZWF2ZXMYBSABKAsyHi5hbm5lYWwucGVlci52MS5MZWF2ZXNSZXNwb25zZUgAEiwKBHJvd3MYBiABKAsyHC5hbm5lYWwucGVlci52MS5Sb3dzUmVzcG9uc2VIABIOCgRmaWxsGAcgASgISAASLgoFcHJvb2YYCCABKAsyHS5hbm5lYWwucGVlci52MS5Qcm9vZlJlc3BvbnNlSAASIgoEcGFnZRgKIAEoCzIULmFubmVhbC5wZWVyLnYxLlBhZ2USIwoFZmFjdHMYCyADKAsyFC5hbm5lYWwucGVlci52MS5GYWN0EioKDHdhbnRlZF9mYWN0cxgMIAMoCzIULmFubmVhbC5wZWVyLnYxLkZhY3QSDQoFY2h1bmsYDyABKAxCBgoEc3RlcCJHCgVTdGFydBIMCgRzYWx0GAEgASgMEhIKCmNhdGNoZXNfdXAYAiABKAgSHAoUb25seV9jb25zaXN0ZW50X2tleXMYAyABKAgihgEKDFJvb3RzUmVxdWVzdBIOCgZub3dfbXMYASABKAQSEAoIZ3JhY2VfbXMYAiABKAQSJAoGb2ZmZXJzGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuRmFjdBIYChBwYXJ0aXRpb25fcmFuZ2VzGAQgAygNEhQKDHJvb3RfZGlnZXN0cxgFIAEoDCKwAQoNUm9vdHNSZXNwb25zZRIOCgZub3dfbXMYASABKAQSEAoIZ3JhY2VfbXMYAiABKAQSJAoGb2ZmZXJzGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuRmFjdBIsCghzdGF0dXNlcxgFIAMoDjIaLmFubmVhbC5wZWVyLnYxLlJvb3RTdGF0dXMSFQoNY2hpbGRfZGlnZXN0cxgGIAEoDBISCgpyb3dfY291bnRzGAcgAygNIjcKCVRyZWVOb2RlcxITCgtub2RlX2RlbHRhcxgBIAMoDRIVCg1jaGlsZF9kaWdlc3RzGAIgASgMInEKDUxlYXZlc1JlcXVlc3QSEwoLbGVhZl9kZWx0YXMYASADKA0SEgoKcm93X2NvdW50cxgCIAMoDRIVCg1lbnRyeV9kaWdlc3RzGAMgASgMEgwKBHdpZGUYBCABKAgSEgoKZWxhcHNlZF9tcxgFIAEoDSK4AQoOTGVhdmVzUmVzcG9uc2USGAoQdW5tYXRjaGVkX2RlbHRhcxgBIAMoDRISCgpyb3dfY291bnRzGAIgAygNEhMKC2tleV9kaWdlc3RzGAMgASgMEhYKDnZlcnNpb25fY291bnRzGAQgAygNEhAKCHlvdW5nX21zGAUgAygNEioKCHZlcnNpb25zGAYgASgLMhguYW5uZWFsLnBlZXIudjEuRG90TGlzdHMSDQoFdGltZXMYByADKBIidAoLUm93c1JlcXVlc3QSEwoLbGVhZl9kZWx0YXMYASADKA0SEwoLa2V5X2RpZ2VzdHMYAiABKAwSJgoEZG90cxgDIAEoCzIYLmFubmVhbC5wZWVyLnYxLkRvdExpc3RzEhMKC3Jvb3RfcmFuZ2VzGAQgAygNIoABCgxSb3dzUmVzcG9uc2USLQoLcXVhcmFudGluZWQYAiABKAsyGC5hbm5lYWwucGVlci52MS5Eb3RMaXN0cxIrCgdyZWZ1c2VkGAMgAygLMhouYW5uZWFsLnBlZXIudjEuUmVmdXNlZFJvdxIUCgxyb290X2RpZ2VzdHMYBCABKAwiLgoKUmVmdXNlZFJvdxIQCghwb3NpdGlvbhgBIAEoDRIOCgZyZWFzb24YAiABKAkiRAoLRmlsbFJlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNEhEKCWxlYWZfZnJvbRgCIAEoDRIPCgdsZWFmX3RvGAMgASgNIqYBCgxQcm9vZlJlcXVlc3QSDQoFdGFibGUYASABKAwSFAoMZXF1YWxfcmFuZ2VzGAIgAygNEhcKD2ZpbmlzaGVkX3JhbmdlcxgDIAMoDRItCgtxdWFyYW50aW5lZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkRvdExpc3RzEhgKEHVuc2V0dGxlZF9yYW5nZXMYBSADKA0SDwoHaXNfbGFzdBgGIAEoCCJACg1Qcm9vZlJlc3BvbnNlEhUKDXByb3Zlbl9yYW5nZXMYASADKA0SGAoQdW5zZXR0bGVkX3JhbmdlcxgCIAMoDSJdCgRQYWdlEhYKDmJ1Y2tldF9sZW5ndGhzGAEgAygNEhMKC2tleV9sZW5ndGhzGAIgAygNEhYKDm9iamVjdF9sZW5ndGhzGAMgAygNEhAKCGNoZWNrc3VtGAUgASgMIncKCERvdExpc3RzEg8KB2xlbmd0aHMYASADKA0SFAoMaW5jYXJuYXRpb25zGAIgASgMEhsKE2luY2FybmF0aW9uX2luZGV4ZXMYAyADKA0SDgoGZXBvY2hzGAQgAygEEhcKD2NvdW50ZXJfb2Zmc2V0cxgFIAMoBCJ4CgRGYWN0EiYKBGtpbmQYASABKA4yGC5hbm5lYWwucGVlci52MS5GYWN0S2luZBIMCgRuYW1lGAIgASgGEhgKEHBhcnRpdGlvbl9yYW5nZXMYAyADKA0SFAoHY29udGVudBgEIAEoDEgAiAEBQgoKCF9jb250ZW50Kr8BCgpSb290U3RhdHVzEhsKF1JPT1RfU1RBVFVTX1VOU1BFQ0lGSUVEEAASFQoRUk9PVF9TVEFUVVNfRVFVQUwQARIZChVST09UX1NUQVRVU19ESUZGRVJFTlQQAhIUChBST09UX1NUQVRVU19CVVNZEAUSGgoWUk9PVF9TVEFUVVNfTk9UX0xPQURFRBAGEhgKFFJPT1RfU1RBVFVTX1VORklMTEVEEAcSFgoSUk9PVF9TVEFUVVNfQkVISU5EEAgqqgEKCEZhY3RLaW5kEhkKFUZBQ1RfS0lORF9VTlNQRUNJRklFRBAAEhMKD0ZBQ1RfS0lORF9UQUJMRRABEhcKE0ZBQ1RfS0lORF9XQVRFUk1BUksQAhIUChBGQUNUX0tJTkRfUFJPT0ZTEAMSEwoPRkFDVF9LSU5EX0ZMT09SEAQSFQoRRkFDVF9LSU5EX1JFR0lPTlMQBRITCg9GQUNUX0tJTkRfRE9VQlQQBjJiCgtBbnRpRW50cm9weRJTCglSZWNvbmNpbGUSIC5hbm5lYWwucGVlci52MS5Jbml0aWF0b3JNZXNzYWdlGiAuYW5uZWFsLnBlZXIudjEuUmVzcG9uZGVyTWVzc2FnZSgBMAFiBnByb3RvMw");
 
 /**
- * @generated from message anneal.peer.v1.AntiEntropyRequest
+ * @generated from message anneal.peer.v1.InitiatorMessage
  */
-export type AntiEntropyRequest = Message<"anneal.peer.v1.AntiEntropyRequest"> & {
+export type InitiatorMessage = Message<"anneal.peer.v1.InitiatorMessage"> & {
   /**
-   * 8 random bytes.
-   *
-   * @generated from field: bytes session = 1;
-   */
-  session: Uint8Array;
-
-  /**
-   * Counts requests from 1. A retry repeats the number and gets the same response. Number 0 is never retried.
-   *
-   * @generated from field: uint32 number = 2;
-   */
-  number: number;
-
-  /**
-   * The open partitions that the step refers to, and the OpenResponse.snapshot of each.
-   *
-   * @generated from field: repeated uint32 partitions = 3;
-   */
-  partitions: number[];
-
-  /**
-   * @generated from field: repeated uint32 snapshots = 4;
-   */
-  snapshots: number[];
-
-  /**
-   * For transfer, rows that the responder lacks. For close, the keys of the quarantined versions.
-   *
-   * @generated from field: anneal.peer.v1.Rows rows = 5;
-   */
-  rows?: Rows | undefined;
-
-  /**
-   * Facts that the other side has asked for.
-   *
-   * @generated from field: repeated anneal.peer.v1.Fact facts = 6;
-   */
-  facts: Fact[];
-
-  /**
-   * @generated from field: repeated anneal.peer.v1.Fact wanted_facts = 7;
-   */
-  wantedFacts: Fact[];
-
-  /**
-   * @generated from oneof anneal.peer.v1.AntiEntropyRequest.step
+   * @generated from oneof anneal.peer.v1.InitiatorMessage.step
    */
   step: {
     /**
-     * @generated from field: anneal.peer.v1.OpenRequest open = 8;
+     * The first message. It gets no response.
+     *
+     * @generated from field: anneal.peer.v1.Start start = 1;
      */
-    value: OpenRequest;
-    case: "open";
+    value: Start;
+    case: "start";
+  } | {
+    /**
+     * Recomputes the tree of this partition from its rows. A full repair does so before the first pass.
+     *
+     * @generated from field: uint32 recompute = 2;
+     */
+    value: number;
+    case: "recompute";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.RootsRequest roots = 3;
+     */
+    value: RootsRequest;
+    case: "roots";
   } | {
     /**
      * The nodes of level 1 that differ.
      *
-     * @generated from field: anneal.peer.v1.TreeNodes descend = 9;
+     * @generated from field: anneal.peer.v1.TreeNodes descent = 4;
      */
     value: TreeNodes;
-    case: "descend";
+    case: "descent";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.CompareRequest compare = 10;
+     * @generated from field: anneal.peer.v1.LeavesRequest leaves = 5;
      */
-    value: CompareRequest;
-    case: "compare";
+    value: LeavesRequest;
+    case: "leaves";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.TransferRequest transfer = 11;
+     * @generated from field: anneal.peer.v1.RowsRequest rows = 6;
      */
-    value: TransferRequest;
-    case: "transfer";
+    value: RowsRequest;
+    case: "rows";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.PullRequest pull = 12;
+     * @generated from field: anneal.peer.v1.FillRequest fill = 7;
      */
-    value: PullRequest;
-    case: "pull";
+    value: FillRequest;
+    case: "fill";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.CloseRequest close = 13;
+     * @generated from field: anneal.peer.v1.ProofRequest proof = 8;
      */
-    value: CloseRequest;
-    case: "close";
-  } | {
-    /**
-     * Recomputes the tree of this partition from its rows.
-     *
-     * @generated from field: uint32 verify = 14;
-     */
-    value: number;
-    case: "verify";
-  } | {
-    /**
-     * Releases all partitions that are still open.
-     *
-     * @generated from field: bool end = 15;
-     */
-    value: boolean;
-    case: "end";
-  } | {
-    /**
-     * @generated from field: bool keep_alive = 16;
-     */
-    value: boolean;
-    case: "keepAlive";
+    value: ProofRequest;
+    case: "proof";
   } | { case: undefined; value?: undefined };
 
   /**
-   * The session covers only consistent keys. It runs beside the other sessions of the two nodes, and proves nothing.
+   * With `rows`: rows that the responder lacks. With `proof`: the keys of the versions that the initiator has quarantined.
    *
-   * @generated from field: bool for_votes = 17;
+   * @generated from field: anneal.peer.v1.Page page = 10;
    */
-  forVotes: boolean;
-};
-
-/**
- * Describes the message anneal.peer.v1.AntiEntropyRequest.
- * Use `create(AntiEntropyRequestSchema)` to create a new message.
- */
-export const AntiEntropyRequestSchema: GenMessage<AntiEntropyRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 0);
-
-/**
- * @generated from message anneal.peer.v1.AntiEntropyResponse
- */
-export type AntiEntropyResponse = Message<"anneal.peer.v1.AntiEntropyResponse"> & {
-  /**
-   * For transfer and pull, rows that the initiator lacks.
-   *
-   * @generated from field: anneal.peer.v1.Rows rows = 1;
-   */
-  rows?: Rows | undefined;
+  page?: Page | undefined;
 
   /**
-   * @generated from field: repeated anneal.peer.v1.Fact facts = 2;
+   * Facts that the other side has asked for.
+   *
+   * @generated from field: repeated anneal.peer.v1.Fact facts = 11;
    */
   facts: Fact[];
 
   /**
-   * @generated from field: repeated anneal.peer.v1.Fact wanted_facts = 3;
+   * @generated from field: repeated anneal.peer.v1.Fact wanted_facts = 12;
    */
   wantedFacts: Fact[];
 
   /**
-   * @generated from oneof anneal.peer.v1.AntiEntropyResponse.step
+   * A part of the data of the preceding page. Such a message has no other field.
+   *
+   * @generated from field: bytes chunk = 15;
+   */
+  chunk: Uint8Array;
+};
+
+/**
+ * Describes the message anneal.peer.v1.InitiatorMessage.
+ * Use `create(InitiatorMessageSchema)` to create a new message.
+ */
+export const InitiatorMessageSchema: GenMessage<InitiatorMessage> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_anti_entropy, 0);
+
+/**
+ * @generated from message anneal.peer.v1.ResponderMessage
+ */
+export type ResponderMessage = Message<"anneal.peer.v1.ResponderMessage"> & {
+  /**
+   * Completes the response to the step of the same name. A message that has only a page has no step.
+   *
+   * @generated from oneof anneal.peer.v1.ResponderMessage.step
    */
   step: {
     /**
-     * The session, a snapshot or the cached response is unknown. The initiator opens the partitions again.
-     *
-     * @generated from field: bool stale = 4;
+     * @generated from field: bool recompute = 2;
      */
     value: boolean;
-    case: "stale";
+    case: "recompute";
   } | {
     /**
-     * Answers a retry while the first response is still in transit.
-     *
-     * @generated from field: bool in_transit = 5;
+     * @generated from field: anneal.peer.v1.RootsResponse roots = 3;
      */
-    value: boolean;
-    case: "inTransit";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.OpenResponse open = 8;
-     */
-    value: OpenResponse;
-    case: "open";
+    value: RootsResponse;
+    case: "roots";
   } | {
     /**
      * The nodes of level 2 that differ.
      *
-     * @generated from field: anneal.peer.v1.TreeNodes descend = 9;
+     * @generated from field: anneal.peer.v1.TreeNodes descent = 4;
      */
     value: TreeNodes;
-    case: "descend";
+    case: "descent";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.CompareResponse compare = 10;
+     * @generated from field: anneal.peer.v1.LeavesResponse leaves = 5;
      */
-    value: CompareResponse;
-    case: "compare";
+    value: LeavesResponse;
+    case: "leaves";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.TransferResponse transfer = 11;
+     * @generated from field: anneal.peer.v1.RowsResponse rows = 6;
      */
-    value: TransferResponse;
-    case: "transfer";
+    value: RowsResponse;
+    case: "rows";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.PullResponse pull = 12;
-     */
-    value: PullResponse;
-    case: "pull";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.CloseResponse close = 13;
-     */
-    value: CloseResponse;
-    case: "close";
-  } | {
-    /**
-     * @generated from field: bool verify = 14;
+     * @generated from field: bool fill = 7;
      */
     value: boolean;
-    case: "verify";
+    case: "fill";
   } | {
     /**
-     * @generated from field: bool end = 15;
+     * @generated from field: anneal.peer.v1.ProofResponse proof = 8;
      */
-    value: boolean;
-    case: "end";
-  } | {
-    /**
-     * @generated from field: bool keep_alive = 16;
-     */
-    value: boolean;
-    case: "keepAlive";
+    value: ProofResponse;
+    case: "proof";
   } | { case: undefined; value?: undefined };
+
+  /**
+   * Rows that the initiator lacks. The response to `rows` or `fill` may have any number of pages.
+   *
+   * @generated from field: anneal.peer.v1.Page page = 10;
+   */
+  page?: Page | undefined;
+
+  /**
+   * These three are as in InitiatorMessage.
+   *
+   * @generated from field: repeated anneal.peer.v1.Fact facts = 11;
+   */
+  facts: Fact[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Fact wanted_facts = 12;
+   */
+  wantedFacts: Fact[];
+
+  /**
+   * @generated from field: bytes chunk = 15;
+   */
+  chunk: Uint8Array;
 };
 
 /**
- * Describes the message anneal.peer.v1.AntiEntropyResponse.
- * Use `create(AntiEntropyResponseSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.ResponderMessage.
+ * Use `create(ResponderMessageSchema)` to create a new message.
  */
-export const AntiEntropyResponseSchema: GenMessage<AntiEntropyResponse> = /*@__PURE__*/
+export const ResponderMessageSchema: GenMessage<ResponderMessage> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_anti_entropy, 1);
 
 /**
- * Locks partitions, takes snapshots of their trees and compares the roots.
- *
- * @generated from message anneal.peer.v1.OpenRequest
+ * @generated from message anneal.peer.v1.Start
  */
-export type OpenRequest = Message<"anneal.peer.v1.OpenRequest"> & {
+export type Start = Message<"anneal.peer.v1.Start"> & {
+  /**
+   * 8 random bytes. They salt the digests of keys, so two keys that collide do not collide in the next session.
+   *
+   * @generated from field: bytes salt = 1;
+   */
+  salt: Uint8Array;
+
+  /**
+   * The session is a catch-up: the initiator is a new replica, proves a new layout, or must regain its votes. It only has to get
+   * the responder's rows. The responder opens no partition in which it is behind.
+   *
+   * @generated from field: bool catches_up = 2;
+   */
+  catchesUp: boolean;
+
+  /**
+   * The catch-up sees only consistent keys. It has locks of its own, so that votes never wait for a fill.
+   *
+   * @generated from field: bool only_consistent_keys = 3;
+   */
+  onlyConsistentKeys: boolean;
+};
+
+/**
+ * Describes the message anneal.peer.v1.Start.
+ * Use `create(StartSchema)` to create a new message.
+ */
+export const StartSchema: GenMessage<Start> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_anti_entropy, 2);
+
+/**
+ * @generated from message anneal.peer.v1.RootsRequest
+ */
+export type RootsRequest = Message<"anneal.peer.v1.RootsRequest"> & {
   /**
    * The wall clock and tombstones.graceMs of the sender.
    *
@@ -278,29 +259,22 @@ export type OpenRequest = Message<"anneal.peer.v1.OpenRequest"> & {
   /**
    * 8 bytes for each partition.
    *
-   * @generated from field: repeated bytes roots = 5;
+   * @generated from field: bytes root_digests = 5;
    */
-  roots: Uint8Array[];
-
-  /**
-   * The initiator is a new replica, or proves a new layout. The responder opens no partition in which it is behind.
-   *
-   * @generated from field: bool catches_up = 7;
-   */
-  catchesUp: boolean;
+  rootDigests: Uint8Array;
 };
 
 /**
- * Describes the message anneal.peer.v1.OpenRequest.
- * Use `create(OpenRequestSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.RootsRequest.
+ * Use `create(RootsRequestSchema)` to create a new message.
  */
-export const OpenRequestSchema: GenMessage<OpenRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 2);
+export const RootsRequestSchema: GenMessage<RootsRequest> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_anti_entropy, 3);
 
 /**
- * @generated from message anneal.peer.v1.OpenResponse
+ * @generated from message anneal.peer.v1.RootsResponse
  */
-export type OpenResponse = Message<"anneal.peer.v1.OpenResponse"> & {
+export type RootsResponse = Message<"anneal.peer.v1.RootsResponse"> & {
   /**
    * @generated from field: uint64 now_ms = 1;
    */
@@ -315,13 +289,6 @@ export type OpenResponse = Message<"anneal.peer.v1.OpenResponse"> & {
    * @generated from field: repeated anneal.peer.v1.Fact offers = 3;
    */
   offers: Fact[];
-
-  /**
-   * Identifies the snapshots that both sides took for this request.
-   *
-   * @generated from field: uint32 snapshot = 4;
-   */
-  snapshot: number;
 
   /**
    * One for each partition.
@@ -346,11 +313,11 @@ export type OpenResponse = Message<"anneal.peer.v1.OpenResponse"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.OpenResponse.
- * Use `create(OpenResponseSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.RootsResponse.
+ * Use `create(RootsResponseSchema)` to create a new message.
  */
-export const OpenResponseSchema: GenMessage<OpenResponse> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 3);
+export const RootsResponseSchema: GenMessage<RootsResponse> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_anti_entropy, 4);
 
 /**
  * @generated from message anneal.peer.v1.TreeNodes
@@ -374,14 +341,14 @@ export type TreeNodes = Message<"anneal.peer.v1.TreeNodes"> & {
  * Use `create(TreeNodesSchema)` to create a new message.
  */
 export const TreeNodesSchema: GenMessage<TreeNodes> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 4);
+  messageDesc(file_anneal_peer_v1_anti_entropy, 5);
 
 /**
  * Lists the initiator's rows in the leaves that differ.
  *
- * @generated from message anneal.peer.v1.CompareRequest
+ * @generated from message anneal.peer.v1.LeavesRequest
  */
-export type CompareRequest = Message<"anneal.peer.v1.CompareRequest"> & {
+export type LeavesRequest = Message<"anneal.peer.v1.LeavesRequest"> & {
   /**
    * @generated from field: repeated uint32 leaf_deltas = 1;
    */
@@ -407,7 +374,7 @@ export type CompareRequest = Message<"anneal.peer.v1.CompareRequest"> & {
   wide: boolean;
 
   /**
-   * The time since the initiator sent the OpenRequest. Both sides add it to the clocks of the opening.
+   * The time since the initiator sent the RootsRequest. Both sides add it to the clocks of that request and its response.
    *
    * @generated from field: uint32 elapsed_ms = 5;
    */
@@ -415,18 +382,18 @@ export type CompareRequest = Message<"anneal.peer.v1.CompareRequest"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.CompareRequest.
- * Use `create(CompareRequestSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.LeavesRequest.
+ * Use `create(LeavesRequestSchema)` to create a new message.
  */
-export const CompareRequestSchema: GenMessage<CompareRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 5);
+export const LeavesRequestSchema: GenMessage<LeavesRequest> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_anti_entropy, 6);
 
 /**
  * Describes the responder's rows that match no entry of the request.
  *
- * @generated from message anneal.peer.v1.CompareResponse
+ * @generated from message anneal.peer.v1.LeavesResponse
  */
-export type CompareResponse = Message<"anneal.peer.v1.CompareResponse"> & {
+export type LeavesResponse = Message<"anneal.peer.v1.LeavesResponse"> & {
   /**
    * The positions of the entries that match no row.
    *
@@ -435,14 +402,14 @@ export type CompareResponse = Message<"anneal.peer.v1.CompareResponse"> & {
   unmatchedDeltas: number[];
 
   /**
-   * One for each leaf.
+   * One for each leaf. A response that has become large omits the last leaves, and the initiator asks for them again.
    *
    * @generated from field: repeated uint32 row_counts = 2;
    */
   rowCounts: number[];
 
   /**
-   * For each row, 5 bytes of a hash of the session and the key.
+   * For each row, 5 bytes of a hash of the salt and the key.
    *
    * @generated from field: bytes key_digests = 3;
    */
@@ -476,18 +443,18 @@ export type CompareResponse = Message<"anneal.peer.v1.CompareResponse"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.CompareResponse.
- * Use `create(CompareResponseSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.LeavesResponse.
+ * Use `create(LeavesResponseSchema)` to create a new message.
  */
-export const CompareResponseSchema: GenMessage<CompareResponse> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 6);
+export const LeavesResponseSchema: GenMessage<LeavesResponse> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_anti_entropy, 7);
 
 /**
- * Ships rows, and asks for rows that a CompareResponse has described.
+ * Ships the rows of its page, and asks for rows that a LeavesResponse has described.
  *
- * @generated from message anneal.peer.v1.TransferRequest
+ * @generated from message anneal.peer.v1.RowsRequest
  */
-export type TransferRequest = Message<"anneal.peer.v1.TransferRequest"> & {
+export type RowsRequest = Message<"anneal.peer.v1.RowsRequest"> & {
   /**
    * For each wanted row: its leaf, the first 3 bytes of its key digest, and its dots. No dots means all.
    *
@@ -506,31 +473,26 @@ export type TransferRequest = Message<"anneal.peer.v1.TransferRequest"> & {
   dots?: DotLists | undefined;
 
   /**
-   * @generated from field: bool wants_roots = 4;
+   * The partitions whose roots the response should have. If they are equal now, they need no further pass.
+   *
+   * @generated from field: repeated uint32 root_ranges = 4;
    */
-  wantsRoots: boolean;
+  rootRanges: number[];
 };
 
 /**
- * Describes the message anneal.peer.v1.TransferRequest.
- * Use `create(TransferRequestSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.RowsRequest.
+ * Use `create(RowsRequestSchema)` to create a new message.
  */
-export const TransferRequestSchema: GenMessage<TransferRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 7);
+export const RowsRequestSchema: GenMessage<RowsRequest> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_anti_entropy, 8);
 
 /**
- * @generated from message anneal.peer.v1.TransferResponse
+ * @generated from message anneal.peer.v1.RowsResponse
  */
-export type TransferResponse = Message<"anneal.peer.v1.TransferResponse"> & {
+export type RowsResponse = Message<"anneal.peer.v1.RowsResponse"> & {
   /**
-   * How many wanted rows were handled. The initiator asks again for the rest.
-   *
-   * @generated from field: uint32 handled = 1;
-   */
-  handled: number;
-
-  /**
-   * For each shipped row, the versions that the responder quarantined.
+   * For each shipped row, the versions that the responder has quarantined.
    *
    * @generated from field: anneal.peer.v1.DotLists quarantined = 2;
    */
@@ -542,19 +504,19 @@ export type TransferResponse = Message<"anneal.peer.v1.TransferResponse"> & {
   refused: RefusedRow[];
 
   /**
-   * If wanted, the current root (16 bytes) of each partition of the request.
+   * 16 bytes for each wanted root.
    *
-   * @generated from field: repeated bytes roots = 4;
+   * @generated from field: bytes root_digests = 4;
    */
-  roots: Uint8Array[];
+  rootDigests: Uint8Array;
 };
 
 /**
- * Describes the message anneal.peer.v1.TransferResponse.
- * Use `create(TransferResponseSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.RowsResponse.
+ * Use `create(RowsResponseSchema)` to create a new message.
  */
-export const TransferResponseSchema: GenMessage<TransferResponse> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 8);
+export const RowsResponseSchema: GenMessage<RowsResponse> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_anti_entropy, 9);
 
 /**
  * @generated from message anneal.peer.v1.RefusedRow
@@ -576,73 +538,45 @@ export type RefusedRow = Message<"anneal.peer.v1.RefusedRow"> & {
  * Use `create(RefusedRowSchema)` to create a new message.
  */
 export const RefusedRowSchema: GenMessage<RefusedRow> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 9);
+  messageDesc(file_anneal_peer_v1_anti_entropy, 10);
 
 /**
- * Asks for all rows of some leaves of the request's one partition.
+ * Asks for all rows of some leaves, in key order. A fill in the other direction is a series of RowsRequests.
  *
- * @generated from message anneal.peer.v1.PullRequest
+ * @generated from message anneal.peer.v1.FillRequest
  */
-export type PullRequest = Message<"anneal.peer.v1.PullRequest"> & {
+export type FillRequest = Message<"anneal.peer.v1.FillRequest"> & {
+  /**
+   * @generated from field: uint32 partition = 1;
+   */
+  partition: number;
+
   /**
    * Counted within the partition. The end is exclusive.
    *
-   * @generated from field: uint32 leaf_from = 1;
+   * @generated from field: uint32 leaf_from = 2;
    */
   leafFrom: number;
 
   /**
-   * @generated from field: uint32 leaf_to = 2;
+   * @generated from field: uint32 leaf_to = 3;
    */
   leafTo: number;
-
-  /**
-   * Empty, or the previous PullResponse.next.
-   *
-   * @generated from field: bytes from = 3;
-   */
-  from: Uint8Array;
 };
 
 /**
- * Describes the message anneal.peer.v1.PullRequest.
- * Use `create(PullRequestSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.FillRequest.
+ * Use `create(FillRequestSchema)` to create a new message.
  */
-export const PullRequestSchema: GenMessage<PullRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 10);
-
-/**
- * @generated from message anneal.peer.v1.PullResponse
- */
-export type PullResponse = Message<"anneal.peer.v1.PullResponse"> & {
-  /**
-   * Empty after the last row.
-   *
-   * @generated from field: bytes next = 1;
-   */
-  next: Uint8Array;
-
-  /**
-   * The responder's repair is paused. The initiator repeats the pull later.
-   *
-   * @generated from field: bool paused = 2;
-   */
-  paused: boolean;
-};
-
-/**
- * Describes the message anneal.peer.v1.PullResponse.
- * Use `create(PullResponseSchema)` to create a new message.
- */
-export const PullResponseSchema: GenMessage<PullResponse> = /*@__PURE__*/
+export const FillRequestSchema: GenMessage<FillRequest> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_anti_entropy, 11);
 
 /**
  * Records the proof for equal partitions and releases them. Each side syncs its rows before it sends its message.
  *
- * @generated from message anneal.peer.v1.CloseRequest
+ * @generated from message anneal.peer.v1.ProofRequest
  */
-export type CloseRequest = Message<"anneal.peer.v1.CloseRequest"> & {
+export type ProofRequest = Message<"anneal.peer.v1.ProofRequest"> & {
   /**
    * The name of the report table that is proven.
    *
@@ -663,7 +597,7 @@ export type CloseRequest = Message<"anneal.peer.v1.CloseRequest"> & {
   finishedRanges: number[];
 
   /**
-   * For each row of the request, the versions that the initiator quarantined.
+   * For each row of the page, the versions that the initiator has quarantined.
    *
    * @generated from field: anneal.peer.v1.DotLists quarantined = 4;
    */
@@ -675,19 +609,26 @@ export type CloseRequest = Message<"anneal.peer.v1.CloseRequest"> & {
    * @generated from field: repeated uint32 unsettled_ranges = 5;
    */
   unsettledRanges: number[];
+
+  /**
+   * No further request follows.
+   *
+   * @generated from field: bool is_last = 6;
+   */
+  isLast: boolean;
 };
 
 /**
- * Describes the message anneal.peer.v1.CloseRequest.
- * Use `create(CloseRequestSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.ProofRequest.
+ * Use `create(ProofRequestSchema)` to create a new message.
  */
-export const CloseRequestSchema: GenMessage<CloseRequest> = /*@__PURE__*/
+export const ProofRequestSchema: GenMessage<ProofRequest> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_anti_entropy, 12);
 
 /**
- * @generated from message anneal.peer.v1.CloseResponse
+ * @generated from message anneal.peer.v1.ProofResponse
  */
-export type CloseResponse = Message<"anneal.peer.v1.CloseResponse"> & {
+export type ProofResponse = Message<"anneal.peer.v1.ProofResponse"> & {
   /**
    * @generated from field: repeated uint32 proven_ranges = 1;
    */
@@ -702,16 +643,18 @@ export type CloseResponse = Message<"anneal.peer.v1.CloseResponse"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.CloseResponse.
- * Use `create(CloseResponseSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.ProofResponse.
+ * Use `create(ProofResponseSchema)` to create a new message.
  */
-export const CloseResponseSchema: GenMessage<CloseResponse> = /*@__PURE__*/
+export const ProofResponseSchema: GenMessage<ProofResponse> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_anti_entropy, 13);
 
 /**
- * @generated from message anneal.peer.v1.Rows
+ * Announces rows. Their data follows in chunks: the bucket, key and canonical object (see common.proto) of each row.
+ *
+ * @generated from message anneal.peer.v1.Page
  */
-export type Rows = Message<"anneal.peer.v1.Rows"> & {
+export type Page = Message<"anneal.peer.v1.Page"> & {
   /**
    * @generated from field: repeated uint32 bucket_lengths = 1;
    */
@@ -728,27 +671,19 @@ export type Rows = Message<"anneal.peer.v1.Rows"> & {
   objectLengths: number[];
 
   /**
-   * The bucket, key and canonical object (see peer.proto) of each row, concatenated. On the wire, this field is empty: a
-   * payload is the length of the message as a varint, the message, and then this data.
+   * Only in a fill: the XXH3 of the data. The receiver then need not hash each value, and reads the key range of the page
+   * once instead of looking each row up.
    *
-   * @generated from field: bytes data = 4;
+   * @generated from field: bytes checksum = 5;
    */
-  data: Uint8Array;
-
-  /**
-   * Only in a page of a stream: the XXH3 of `data`. The receiver then need not hash each value, and reads the key range of
-   * the page once instead of looking each row up.
-   *
-   * @generated from field: bytes page_checksum = 5;
-   */
-  pageChecksum: Uint8Array;
+  checksum: Uint8Array;
 };
 
 /**
- * Describes the message anneal.peer.v1.Rows.
- * Use `create(RowsSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.Page.
+ * Use `create(PageSchema)` to create a new message.
  */
-export const RowsSchema: GenMessage<Rows> = /*@__PURE__*/
+export const PageSchema: GenMessage<Page> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_anti_entropy, 14);
 
 /**
@@ -765,9 +700,9 @@ export type DotLists = Message<"anneal.peer.v1.DotLists"> & {
   /**
    * The distinct incarnations, 8 bytes each.
    *
-   * @generated from field: repeated bytes incarnations = 2;
+   * @generated from field: bytes incarnations = 2;
    */
-  incarnations: Uint8Array[];
+  incarnations: Uint8Array;
 
   /**
    * For each dot: the position of its incarnation, its epoch, and its counter minus the epoch.
@@ -806,11 +741,11 @@ export type Fact = Message<"anneal.peer.v1.Fact"> & {
   kind: FactKind;
 
   /**
-   * 8 bytes of a hash of the content.
+   * A hash of the content.
    *
-   * @generated from field: bytes name = 2;
+   * @generated from field: fixed64 name = 2;
    */
-  name: Uint8Array;
+  name: bigint;
 
   /**
    * In an offer, the partitions to which the fact applies.
@@ -820,11 +755,11 @@ export type Fact = Message<"anneal.peer.v1.Fact"> & {
   partitionRanges: number[];
 
   /**
-   * Canonical bytes, see peer.proto.
+   * Canonical bytes, see tombstones.proto.
    *
-   * @generated from field: bytes content = 4;
+   * @generated from field: optional bytes content = 4;
    */
-  content: Uint8Array;
+  content?: Uint8Array | undefined;
 };
 
 /**
@@ -873,7 +808,7 @@ export const RootStatus = {
   UNFILLED: 7,
 
   /**
-   * Answers only `catches_up`.
+   * Answers only a catch-up.
    *
    * @generated from enum value: ROOT_STATUS_BEHIND = 8;
    */
@@ -947,4 +882,35 @@ export type FactKind = (typeof FactKind)[keyof typeof FactKind] | UnknownEnum;
  */
 export const FactKindSchema: GenEnum<FactKind> = /*@__PURE__*/
   enumDesc(file_anneal_peer_v1_anti_entropy, 1);
+
+/**
+ * Anti-entropy finds the rows in which two replicas differ, and ships the missing versions.
+ *
+ * @generated from service anneal.peer.v1.AntiEntropy
+ */
+export const AntiEntropy: GenService<{
+  /**
+   * One session. The initiator begins with Start, and then works in passes over the partitions that are not finished:
+   *
+   *   1. roots    Both sides lock the partitions, take snapshots of their Merkle trees, and compare the roots.
+   *   2. descent  They compare the hashes below the nodes that differ, down to the leaves.
+   *   3. leaves   They compare the rows in the leaves that differ, by their versions and without their values.
+   *   4. rows     Each ships the versions that the other lacks. Where one side has almost no rows, a fill replaces steps 2 to 4.
+   *   5. proof    Both sync, and record the partitions that are equal. Tombstones are collected by these proofs.
+   *
+   * A partition that has shipped rows is compared again in the next pass. The responder answers the requests in their order,
+   * and the initiator keeps a few in flight.
+   *
+   * The locks and snapshots end with the stream. If it breaks, the rows that have arrived stay, and a new session starts from
+   * the roots. repair/anti-entropy/initiator.ts and responder.ts are the two sides.
+   *
+   * @generated from rpc anneal.peer.v1.AntiEntropy.Reconcile
+   */
+  reconcile: {
+    methodKind: "bidi_streaming";
+    input: typeof InitiatorMessageSchema;
+    output: typeof ResponderMessageSchema;
+  },
+}> = /*@__PURE__*/
+  serviceDesc(file_anneal_peer_v1_anti_entropy, 0);
 

@@ -2,22 +2,22 @@
 // @generated from file anneal/peer/v1/backup.proto (package anneal.peer.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
-import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
+import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file anneal/peer/v1/backup.proto.
  */
 export const file_anneal_peer_v1_backup: GenFile = /*@__PURE__*/
-  fileDesc("Chthbm5lYWwvcGVlci92MS9iYWNrdXAucHJvdG8SDmFubmVhbC5wZWVyLnYxIh4KCVN1bUxlYXZlcxIRCglwYXJ0aXRpb24YASABKA0iHAoMTGVhdmVzU3VtbWVkEgwKBHN1bXMYASABKAwiLwoKUmVhZExlYXZlcxIRCglwYXJ0aXRpb24YASABKA0SDgoGbGVhdmVzGAIgAygNIjoKCkxlYXZlc1JlYWQSDQoFZnJhbWUYASABKAwSDAoEc3VtcxgCIAEoDBIPCgdkYW1hZ2VkGAMgAygNIjwKCUxpc3RIaW50cxIRCglwYXJ0aXRpb24YASABKA0SDgoGdGFyZ2V0GAIgASgJEgwKBGZyb20YAyABKAwiKQoLSGludHNMaXN0ZWQSDAoEa2V5cxgBIAMoDBIMCgRuZXh0GAIgASgMIjEKCkJhY2t1cFRpbWUSDwoHdmVyc2lvbhgBIAEoDRISCgpzdGFydGVkX21zGAIgASgBIg0KC0Fza1NjaGVkdWxlIjkKDVNjaGVkdWxlU3RhdGUSFAoMaGFzX3NjaGVkdWxlGAEgASgIEhIKCmlzX3J1bm5pbmcYAiABKAhiBnByb3RvMw");
+  fileDesc("Chthbm5lYWwvcGVlci92MS9iYWNrdXAucHJvdG8SDmFubmVhbC5wZWVyLnYxIiUKEFN1bUxlYXZlc1JlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNIhwKDExlYXZlc1N1bW1lZBIMCgRzdW1zGAEgASgMIjYKEVJlYWRMZWF2ZXNSZXF1ZXN0EhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZsZWF2ZXMYAiADKA0iOgoKTGVhdmVzUmVhZBINCgVmcmFtZRgBIAEoDBIMCgRzdW1zGAIgASgMEg8KB2RhbWFnZWQYAyADKA0iQwoQTGlzdEhpbnRzUmVxdWVzdBIRCglwYXJ0aXRpb24YASABKA0SDgoGdGFyZ2V0GAIgASgJEgwKBGZyb20YAyABKAwiKQoLSGludHNMaXN0ZWQSDAoEa2V5cxgBIAMoDBIMCgRuZXh0GAIgASgMIhQKEkFza1NjaGVkdWxlUmVxdWVzdCI5Cg1TY2hlZHVsZVN0YXRlEhQKDGhhc19zY2hlZHVsZRgBIAEoCBISCgppc19ydW5uaW5nGAIgASgIMsICCgZCYWNrdXASSwoJU3VtTGVhdmVzEiAuYW5uZWFsLnBlZXIudjEuU3VtTGVhdmVzUmVxdWVzdBocLmFubmVhbC5wZWVyLnYxLkxlYXZlc1N1bW1lZBJNCgpSZWFkTGVhdmVzEiEuYW5uZWFsLnBlZXIudjEuUmVhZExlYXZlc1JlcXVlc3QaGi5hbm5lYWwucGVlci52MS5MZWF2ZXNSZWFkMAESSgoJTGlzdEhpbnRzEiAuYW5uZWFsLnBlZXIudjEuTGlzdEhpbnRzUmVxdWVzdBobLmFubmVhbC5wZWVyLnYxLkhpbnRzTGlzdGVkElAKC0Fza1NjaGVkdWxlEiIuYW5uZWFsLnBlZXIudjEuQXNrU2NoZWR1bGVSZXF1ZXN0Gh0uYW5uZWFsLnBlZXIudjEuU2NoZWR1bGVTdGF0ZWIGcHJvdG8z");
 
 /**
  * Asks a replica for all leaves of a partition's Merkle tree.
  *
- * @generated from message anneal.peer.v1.SumLeaves
+ * @generated from message anneal.peer.v1.SumLeavesRequest
  */
-export type SumLeaves = Message<"anneal.peer.v1.SumLeaves"> & {
+export type SumLeavesRequest = Message<"anneal.peer.v1.SumLeavesRequest"> & {
   /**
    * @generated from field: uint32 partition = 1;
    */
@@ -25,10 +25,10 @@ export type SumLeaves = Message<"anneal.peer.v1.SumLeaves"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.SumLeaves.
- * Use `create(SumLeavesSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.SumLeavesRequest.
+ * Use `create(SumLeavesRequestSchema)` to create a new message.
  */
-export const SumLeavesSchema: GenMessage<SumLeaves> = /*@__PURE__*/
+export const SumLeavesRequestSchema: GenMessage<SumLeavesRequest> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_backup, 0);
 
 /**
@@ -53,9 +53,9 @@ export const LeavesSummedSchema: GenMessage<LeavesSummed> = /*@__PURE__*/
 /**
  * Asks a replica for the rows of some leaves.
  *
- * @generated from message anneal.peer.v1.ReadLeaves
+ * @generated from message anneal.peer.v1.ReadLeavesRequest
  */
-export type ReadLeaves = Message<"anneal.peer.v1.ReadLeaves"> & {
+export type ReadLeavesRequest = Message<"anneal.peer.v1.ReadLeavesRequest"> & {
   /**
    * @generated from field: uint32 partition = 1;
    */
@@ -70,14 +70,15 @@ export type ReadLeaves = Message<"anneal.peer.v1.ReadLeaves"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.ReadLeaves.
- * Use `create(ReadLeavesSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.ReadLeavesRequest.
+ * Use `create(ReadLeavesRequestSchema)` to create a new message.
  */
-export const ReadLeavesSchema: GenMessage<ReadLeaves> = /*@__PURE__*/
+export const ReadLeavesRequestSchema: GenMessage<ReadLeavesRequest> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_backup, 2);
 
 /**
- * The first of the requested leaves: at least one, and as many as fit a response.
+ * The first of the requested leaves: at least one, and as many as fit about 1 MiB. A large frame continues in the `frame` of
+ * the following messages.
  *
  * @generated from message anneal.peer.v1.LeavesRead
  */
@@ -114,9 +115,9 @@ export const LeavesReadSchema: GenMessage<LeavesRead> = /*@__PURE__*/
 /**
  * Asks a fallback for the keys of its hints in a partition.
  *
- * @generated from message anneal.peer.v1.ListHints
+ * @generated from message anneal.peer.v1.ListHintsRequest
  */
-export type ListHints = Message<"anneal.peer.v1.ListHints"> & {
+export type ListHintsRequest = Message<"anneal.peer.v1.ListHintsRequest"> & {
   /**
    * @generated from field: uint32 partition = 1;
    */
@@ -138,10 +139,10 @@ export type ListHints = Message<"anneal.peer.v1.ListHints"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.ListHints.
- * Use `create(ListHintsSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.ListHintsRequest.
+ * Use `create(ListHintsRequestSchema)` to create a new message.
  */
-export const ListHintsSchema: GenMessage<ListHints> = /*@__PURE__*/
+export const ListHintsRequestSchema: GenMessage<ListHintsRequest> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_backup, 4);
 
 /**
@@ -171,47 +172,19 @@ export const HintsListedSchema: GenMessage<HintsListed> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_backup, 5);
 
 /**
- * The value of a record of the kind "backup-time". Its key is "latest/NODE" or "scheduled/NODE", and only that node writes it.
- *
- * @generated from message anneal.peer.v1.BackupTime
- */
-export type BackupTime = Message<"anneal.peer.v1.BackupTime"> & {
-  /**
-   * The greater version wins, so a node can replace a time that it took from a wrong clock.
-   *
-   * @generated from field: uint32 version = 1;
-   */
-  version: number;
-
-  /**
-   * When the node's latest complete backup began, in milliseconds since 1970.
-   *
-   * @generated from field: double started_ms = 2;
-   */
-  startedMs: number;
-};
-
-/**
- * Describes the message anneal.peer.v1.BackupTime.
- * Use `create(BackupTimeSchema)` to create a new message.
- */
-export const BackupTimeSchema: GenMessage<BackupTime> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_backup, 6);
-
-/**
  * Asks whether the receiver will run the scheduled backup that is due.
  *
- * @generated from message anneal.peer.v1.AskSchedule
+ * @generated from message anneal.peer.v1.AskScheduleRequest
  */
-export type AskSchedule = Message<"anneal.peer.v1.AskSchedule"> & {
+export type AskScheduleRequest = Message<"anneal.peer.v1.AskScheduleRequest"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.AskSchedule.
- * Use `create(AskScheduleSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.AskScheduleRequest.
+ * Use `create(AskScheduleRequestSchema)` to create a new message.
  */
-export const AskScheduleSchema: GenMessage<AskSchedule> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_backup, 7);
+export const AskScheduleRequestSchema: GenMessage<AskScheduleRequest> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_backup, 6);
 
 /**
  * @generated from message anneal.peer.v1.ScheduleState
@@ -237,5 +210,46 @@ export type ScheduleState = Message<"anneal.peer.v1.ScheduleState"> & {
  * Use `create(ScheduleStateSchema)` to create a new message.
  */
 export const ScheduleStateSchema: GenMessage<ScheduleState> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_backup, 8);
+  messageDesc(file_anneal_peer_v1_backup, 7);
+
+/**
+ * The node that writes a backup pulls rows from the replicas.
+ *
+ * @generated from service anneal.peer.v1.Backup
+ */
+export const Backup: GenService<{
+  /**
+   * @generated from rpc anneal.peer.v1.Backup.SumLeaves
+   */
+  sumLeaves: {
+    methodKind: "unary";
+    input: typeof SumLeavesRequestSchema;
+    output: typeof LeavesSummedSchema;
+  },
+  /**
+   * @generated from rpc anneal.peer.v1.Backup.ReadLeaves
+   */
+  readLeaves: {
+    methodKind: "server_streaming";
+    input: typeof ReadLeavesRequestSchema;
+    output: typeof LeavesReadSchema;
+  },
+  /**
+   * @generated from rpc anneal.peer.v1.Backup.ListHints
+   */
+  listHints: {
+    methodKind: "unary";
+    input: typeof ListHintsRequestSchema;
+    output: typeof HintsListedSchema;
+  },
+  /**
+   * @generated from rpc anneal.peer.v1.Backup.AskSchedule
+   */
+  askSchedule: {
+    methodKind: "unary";
+    input: typeof AskScheduleRequestSchema;
+    output: typeof ScheduleStateSchema;
+  },
+}> = /*@__PURE__*/
+  serviceDesc(file_anneal_peer_v1_backup, 0);
 

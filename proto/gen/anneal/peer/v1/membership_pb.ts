@@ -2,275 +2,22 @@
 // @generated from file anneal/peer/v1/membership.proto (package anneal.peer.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
-import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
+import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file anneal/peer/v1/membership.proto.
  */
 export const file_anneal_peer_v1_membership: GenFile = /*@__PURE__*/
-  fileDesc("Ch9hbm5lYWwvcGVlci92MS9tZW1iZXJzaGlwLnByb3RvEg5hbm5lYWwucGVlci52MSKbAwoGTGF5b3V0Eg4KBm51bWJlchgBIAEoDRIKCgJpZBgCIAEoCRIOCgZwYXJlbnQYAyABKAkSDQoFc3RhdGUYBCABKAkSIwoFc3RlcHMYBSADKAsyFC5hbm5lYWwucGVlci52MS5TdGVwEgwKBGRlYWQYBiADKAkSLgoHbWVtYmVycxgHIAMoCzIdLmFubmVhbC5wZWVyLnYxLkxheW91dC5NZW1iZXISLQoHcmVnaW9ucxgIIAMoCzIcLmFubmVhbC5wZWVyLnYxLlJlZ2lvbkNvcGllcxIOCgZjb3BpZXMYCSABKA0SEAoIcmVwbGljYXMYCiABKAwSEgoKc3RhcnRlZF9tcxgLIAEoARITCgtmaW5pc2hlZF9tcxgMIAEoARISCgpyb3dzX21vdmVkGA0gASgBEhMKC2J5dGVzX21vdmVkGA4gASgBGlAKBk1lbWJlchIKCgJpZBgBIAEoCRIMCgR6b25lGAIgASgJEg4KBnJlZ2lvbhgDIAEoCRIOCgZ3ZWlnaHQYBCABKA0SDAoEaG9zdBgFIAEoCSIsCgxSZWdpb25Db3BpZXMSDAoEbmFtZRgBIAEoCRIOCgZjb3BpZXMYAiABKA0i3AEKBFN0ZXASDgoGYWN0aW9uGAEgASgJEgwKBG5vZGUYAiABKAkSCgoCYnkYAyABKAkSEQoEem9uZRgEIAEoCUgAiAEBEhMKBndlaWdodBgFIAEoDUgBiAEBEhAKCHJlcGxpY2FzGAYgASgNEg0KBWZvcmNlGAcgASgIEhMKBnJlZ2lvbhgIIAEoCUgCiAEBEi0KB3JlZ2lvbnMYCSADKAsyHC5hbm5lYWwucGVlci52MS5SZWdpb25Db3BpZXNCBwoFX3pvbmVCCQoHX3dlaWdodEIJCgdfcmVnaW9uIk4KBlN0YWdlZBIPCgd2ZXJzaW9uGAEgASgNEg4KBndyaXRlchgCIAEoCRIjCgVzdGVwcxgDIAMoCzIULmFubmVhbC5wZWVyLnYxLlN0ZXAiIgoLQXNrUHJvZ3Jlc3MSEwoLd2FudHNfc2l6ZXMYASABKAgi3wIKCFByb2dyZXNzEg8KB3dhaXRpbmcYASADKA0SDgoGcmVhc29uGAIgASgJEhcKD2hhc19oYW5kZWRfb3ZlchgDIAEoCBISCgpyb3dzX21vdmVkGAQgASgBEhMKC2J5dGVzX21vdmVkGAUgASgBEgwKBHJvd3MYBiADKA0SEQoJcm93X2J5dGVzGAcgASgBEhcKCmZyZWVfYnl0ZXMYCCABKAFIAIgBARIWCg5yZXNlcnZlZF9ieXRlcxgJIAEoARIRCglhdXRvX2pvaW4YCiABKAgSFwoPbWV0YWRhdGFfZGlnZXN0GAsgASgJEg8KB2lzX2Z1bGwYDCABKAgSDwoHdW5zb3VuZBgNIAMoDRIVCg1sYWNrc19yZWNvcmRzGA4gASgIEhcKD3Jvd3NfcGVyX3NlY29uZBgPIAEoARIRCglwcm9jZXNzZXMYECABKA1CDQoLX2ZyZWVfYnl0ZXMiMwoNQ29tcGFyZUxlYXZlcxIRCglwYXJ0aXRpb24YASABKA0SDwoHZGlnZXN0cxgCIAEoDCIfCg5MZWF2ZXNDb21wYXJlZBINCgVlcXVhbBgBIAMoCCIqCgRJbml0Eg0KBW5vZGVzGAEgAygJEhMKC2J5X29wZXJhdG9yGAIgASgIYgZwcm90bzM");
-
-/**
- * A numbered assignment of replicas to partitions. Only its state and the last three figures change, and they only grow.
- *
- * @generated from message anneal.peer.v1.Layout
- */
-export type Layout = Message<"anneal.peer.v1.Layout"> & {
-  /**
-   * @generated from field: uint32 number = 1;
-   */
-  number: number;
-
-  /**
-   * Unique. Of two layouts with one number, the greater id stands.
-   *
-   * @generated from field: string id = 2;
-   */
-  id: string;
-
-  /**
-   * The id of the newest layout that the announcing node knew.
-   *
-   * @generated from field: string parent = 3;
-   */
-  parent: string;
-
-  /**
-   * announced, inForce, complete or settled
-   *
-   * @generated from field: string state = 4;
-   */
-  state: string;
-
-  /**
-   * @generated from field: repeated anneal.peer.v1.Step steps = 5;
-   */
-  steps: Step[];
-
-  /**
-   * The nodes that count as dead once this layout is in force.
-   *
-   * @generated from field: repeated string dead = 6;
-   */
-  dead: string[];
-
-  /**
-   * @generated from field: repeated anneal.peer.v1.Layout.Member members = 7;
-   */
-  members: Layout_Member[];
-
-  /**
-   * @generated from field: repeated anneal.peer.v1.RegionCopies regions = 8;
-   */
-  regions: RegionCopies[];
-
-  /**
-   * The number of replicas of each partition.
-   *
-   * @generated from field: uint32 copies = 9;
-   */
-  copies: number;
-
-  /**
-   * For each partition, `copies` indexes into `members`, each 2 bytes, big-endian. Empty in the history.
-   *
-   * @generated from field: bytes replicas = 10;
-   */
-  replicas: Uint8Array;
-
-  /**
-   * @generated from field: double started_ms = 11;
-   */
-  startedMs: number;
-
-  /**
-   * @generated from field: double finished_ms = 12;
-   */
-  finishedMs: number;
-
-  /**
-   * @generated from field: double rows_moved = 13;
-   */
-  rowsMoved: number;
-
-  /**
-   * @generated from field: double bytes_moved = 14;
-   */
-  bytesMoved: number;
-};
-
-/**
- * Describes the message anneal.peer.v1.Layout.
- * Use `create(LayoutSchema)` to create a new message.
- */
-export const LayoutSchema: GenMessage<Layout> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_membership, 0);
-
-/**
- * @generated from message anneal.peer.v1.Layout.Member
- */
-export type Layout_Member = Message<"anneal.peer.v1.Layout.Member"> & {
-  /**
-   * @generated from field: string id = 1;
-   */
-  id: string;
-
-  /**
-   * @generated from field: string zone = 2;
-   */
-  zone: string;
-
-  /**
-   * @generated from field: string region = 3;
-   */
-  region: string;
-
-  /**
-   * @generated from field: uint32 weight = 4;
-   */
-  weight: number;
-
-  /**
-   * @generated from field: string host = 5;
-   */
-  host: string;
-};
-
-/**
- * Describes the message anneal.peer.v1.Layout.Member.
- * Use `create(Layout_MemberSchema)` to create a new message.
- */
-export const Layout_MemberSchema: GenMessage<Layout_Member> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_membership, 0, 0);
-
-/**
- * The number of replicas in one region. A cluster without regions has one region, whose name is empty.
- *
- * @generated from message anneal.peer.v1.RegionCopies
- */
-export type RegionCopies = Message<"anneal.peer.v1.RegionCopies"> & {
-  /**
-   * @generated from field: string name = 1;
-   */
-  name: string;
-
-  /**
-   * @generated from field: uint32 copies = 2;
-   */
-  copies: number;
-};
-
-/**
- * Describes the message anneal.peer.v1.RegionCopies.
- * Use `create(RegionCopiesSchema)` to create a new message.
- */
-export const RegionCopiesSchema: GenMessage<RegionCopies> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_membership, 1);
-
-/**
- * @generated from message anneal.peer.v1.Step
- */
-export type Step = Message<"anneal.peer.v1.Step"> & {
-  /**
-   * join, leave, remove, replace, set, replicas or cancel
-   *
-   * @generated from field: string action = 1;
-   */
-  action: string;
-
-  /**
-   * @generated from field: string node = 2;
-   */
-  node: string;
-
-  /**
-   * For replace: the new node.
-   *
-   * @generated from field: string by = 3;
-   */
-  by: string;
-
-  /**
-   * @generated from field: optional string zone = 4;
-   */
-  zone?: string | undefined;
-
-  /**
-   * @generated from field: optional uint32 weight = 5;
-   */
-  weight?: number | undefined;
-
-  /**
-   * For replicas: the number in every region, unless `regions` has some.
-   *
-   * @generated from field: uint32 replicas = 6;
-   */
-  replicas: number;
-
-  /**
-   * For remove: the operator accepts the dangers of the change.
-   *
-   * @generated from field: bool force = 7;
-   */
-  force: boolean;
-
-  /**
-   * @generated from field: optional string region = 8;
-   */
-  region?: string | undefined;
-
-  /**
-   * For replicas: zero copies retire a region.
-   *
-   * @generated from field: repeated anneal.peer.v1.RegionCopies regions = 9;
-   */
-  regions: RegionCopies[];
-};
-
-/**
- * Describes the message anneal.peer.v1.Step.
- * Use `create(StepSchema)` to create a new message.
- */
-export const StepSchema: GenMessage<Step> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_membership, 2);
-
-/**
- * The steps that wait for a commit. The greater version wins a merge.
- *
- * @generated from message anneal.peer.v1.Staged
- */
-export type Staged = Message<"anneal.peer.v1.Staged"> & {
-  /**
-   * @generated from field: uint32 version = 1;
-   */
-  version: number;
-
-  /**
-   * @generated from field: string writer = 2;
-   */
-  writer: string;
-
-  /**
-   * @generated from field: repeated anneal.peer.v1.Step steps = 3;
-   */
-  steps: Step[];
-};
-
-/**
- * Describes the message anneal.peer.v1.Staged.
- * Use `create(StagedSchema)` to create a new message.
- */
-export const StagedSchema: GenMessage<Staged> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_membership, 3);
+  fileDesc("Ch9hbm5lYWwvcGVlci92MS9tZW1iZXJzaGlwLnByb3RvEg5hbm5lYWwucGVlci52MSIpChJBc2tQcm9ncmVzc1JlcXVlc3QSEwoLd2FudHNfc2l6ZXMYASABKAgi3wIKCFByb2dyZXNzEg8KB3dhaXRpbmcYASADKA0SDgoGcmVhc29uGAIgASgJEhcKD2hhc19oYW5kZWRfb3ZlchgDIAEoCBISCgpyb3dzX21vdmVkGAQgASgBEhMKC2J5dGVzX21vdmVkGAUgASgBEgwKBHJvd3MYBiADKA0SEQoJcm93X2J5dGVzGAcgASgBEhcKCmZyZWVfYnl0ZXMYCCABKAFIAIgBARIWCg5yZXNlcnZlZF9ieXRlcxgJIAEoARIRCglhdXRvX2pvaW4YCiABKAgSFwoPbWV0YWRhdGFfZGlnZXN0GAsgASgJEg8KB2lzX2Z1bGwYDCABKAgSDwoHdW5zb3VuZBgNIAMoDRIVCg1sYWNrc19yZWNvcmRzGA4gASgIEhcKD3Jvd3NfcGVyX3NlY29uZBgPIAEoARIRCglwcm9jZXNzZXMYECABKA1CDQoLX2ZyZWVfYnl0ZXMiOgoUQ29tcGFyZUxlYXZlc1JlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNEg8KB2RpZ2VzdHMYAiABKAwiHwoOTGVhdmVzQ29tcGFyZWQSDQoFZXF1YWwYASADKAgysAEKCk1lbWJlcnNoaXASSwoLQXNrUHJvZ3Jlc3MSIi5hbm5lYWwucGVlci52MS5Bc2tQcm9ncmVzc1JlcXVlc3QaGC5hbm5lYWwucGVlci52MS5Qcm9ncmVzcxJVCg1Db21wYXJlTGVhdmVzEiQuYW5uZWFsLnBlZXIudjEuQ29tcGFyZUxlYXZlc1JlcXVlc3QaHi5hbm5lYWwucGVlci52MS5MZWF2ZXNDb21wYXJlZGIGcHJvdG8z");
 
 /**
  * Asks a node how far it is in the current ring epoch. The response is sent once its facts are on disk.
  *
- * @generated from message anneal.peer.v1.AskProgress
+ * @generated from message anneal.peer.v1.AskProgressRequest
  */
-export type AskProgress = Message<"anneal.peer.v1.AskProgress"> & {
+export type AskProgressRequest = Message<"anneal.peer.v1.AskProgressRequest"> & {
   /**
    * Also estimate `row_bytes`.
    *
@@ -280,11 +27,11 @@ export type AskProgress = Message<"anneal.peer.v1.AskProgress"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.AskProgress.
- * Use `create(AskProgressSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.AskProgressRequest.
+ * Use `create(AskProgressRequestSchema)` to create a new message.
  */
-export const AskProgressSchema: GenMessage<AskProgress> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_membership, 4);
+export const AskProgressRequestSchema: GenMessage<AskProgressRequest> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_membership, 0);
 
 /**
  * @generated from message anneal.peer.v1.Progress
@@ -404,14 +151,14 @@ export type Progress = Message<"anneal.peer.v1.Progress"> & {
  * Use `create(ProgressSchema)` to create a new message.
  */
 export const ProgressSchema: GenMessage<Progress> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_membership, 5);
+  messageDesc(file_anneal_peer_v1_membership, 1);
 
 /**
  * From a former replica: asks which of its leaves a current replica has too, on disk.
  *
- * @generated from message anneal.peer.v1.CompareLeaves
+ * @generated from message anneal.peer.v1.CompareLeavesRequest
  */
-export type CompareLeaves = Message<"anneal.peer.v1.CompareLeaves"> & {
+export type CompareLeavesRequest = Message<"anneal.peer.v1.CompareLeavesRequest"> & {
   /**
    * @generated from field: uint32 partition = 1;
    */
@@ -426,11 +173,11 @@ export type CompareLeaves = Message<"anneal.peer.v1.CompareLeaves"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.CompareLeaves.
- * Use `create(CompareLeavesSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.CompareLeavesRequest.
+ * Use `create(CompareLeavesRequestSchema)` to create a new message.
  */
-export const CompareLeavesSchema: GenMessage<CompareLeaves> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_membership, 6);
+export const CompareLeavesRequestSchema: GenMessage<CompareLeavesRequest> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_membership, 2);
 
 /**
  * @generated from message anneal.peer.v1.LeavesCompared
@@ -447,34 +194,30 @@ export type LeavesCompared = Message<"anneal.peer.v1.LeavesCompared"> & {
  * Use `create(LeavesComparedSchema)` to create a new message.
  */
 export const LeavesComparedSchema: GenMessage<LeavesCompared> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_membership, 7);
+  messageDesc(file_anneal_peer_v1_membership, 3);
 
 /**
- * Asks an empty node to agree that these nodes found a cluster. The first of them asks all others, and then founds it.
- * The response is Acknowledged. docs/internals/founding.md explains the steps.
+ * Drives a membership change. docs/internals/membership.md explains the terms.
  *
- * @generated from message anneal.peer.v1.Init
+ * @generated from service anneal.peer.v1.Membership
  */
-export type Init = Message<"anneal.peer.v1.Init"> & {
+export const Membership: GenService<{
   /**
-   * Each node as "id at address", sorted by id.
-   *
-   * @generated from field: repeated string nodes = 1;
+   * @generated from rpc anneal.peer.v1.Membership.AskProgress
    */
-  nodes: string[];
-
+  askProgress: {
+    methodKind: "unary";
+    input: typeof AskProgressRequestSchema;
+    output: typeof ProgressSchema;
+  },
   /**
-   * An operator has started this init. A node that has rows refuses any other.
-   *
-   * @generated from field: bool by_operator = 2;
+   * @generated from rpc anneal.peer.v1.Membership.CompareLeaves
    */
-  byOperator: boolean;
-};
-
-/**
- * Describes the message anneal.peer.v1.Init.
- * Use `create(InitSchema)` to create a new message.
- */
-export const InitSchema: GenMessage<Init> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_membership, 8);
+  compareLeaves: {
+    methodKind: "unary";
+    input: typeof CompareLeavesRequestSchema;
+    output: typeof LeavesComparedSchema;
+  },
+}> = /*@__PURE__*/
+  serviceDesc(file_anneal_peer_v1_membership, 0);
 

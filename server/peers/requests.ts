@@ -1,0 +1,221 @@
+/** The methods that nodes call on each other, and the types of their requests and responses. The .proto files document every field. */
+
+import type { MessageShape } from '@bufbuild/protobuf'
+import type { FailureCode } from '../../core/errors.ts'
+import type { Channel } from '../../core/ports.ts'
+import type { Plain } from '../../core/protobuf.ts'
+import type { Trace } from '../../core/trace.ts'
+import { Admin } from '../../proto/gen/anneal/peer/v1/admin_pb.ts'
+import { AntiEntropy } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import { Backup } from '../../proto/gen/anneal/peer/v1/backup_pb.ts'
+import * as cluster from '../../proto/gen/anneal/peer/v1/cluster_pb.ts'
+import type * as common from '../../proto/gen/anneal/peer/v1/common_pb.ts'
+import { Coordinator } from '../../proto/gen/anneal/peer/v1/coordinator_pb.ts'
+import { Membership } from '../../proto/gen/anneal/peer/v1/membership_pb.ts'
+import { Paxos } from '../../proto/gen/anneal/peer/v1/paxos_pb.ts'
+import * as replica from '../../proto/gen/anneal/peer/v1/replica_pb.ts'
+import { Tombstones } from '../../proto/gen/anneal/peer/v1/tombstones_pb.ts'
+import { Watch } from '../../proto/gen/anneal/peer/v1/watch_pb.ts'
+import type { Meta } from '../../storage/versions/version.ts'
+import type { Sibling } from '../../storage/versions/write.ts'
+import type { EncodedRecord } from '../cluster/table/records.ts'
+import type { FullDisk } from '../process/disk-watch.ts'
+
+/** The methods that have one response for each request. The name of a method is the kind of its requests. */
+export const methods = {
+  ...cluster.Cluster.method,
+  ...Membership.method,
+  ...replica.Replica.method,
+  ...Coordinator.method,
+  ...Paxos.method,
+  ...Tombstones.method,
+  ...Watch.method,
+  ...Backup.method,
+  ...Admin.method
+}
+
+/** The only other method. Its call is a session of anti-entropy. */
+export const sessionMethod = AntiEntropy.method.reconcile
+
+export type PeerRequestKind = keyof typeof methods
+
+interface RequestRule {
+  /** The connection that carries the request. With `either`, the sender chooses, usually by the size of the object. */
+  readonly channel: Channel | 'either'
+  /**
+   * When sender and receiver must have the same ring epoch. A peer with another ring may choose other replicas for a key:
+   * a write that {A, B} acknowledged could then be read from {C, D}.
+   *
+   * - `throughout`: on arrival, and again when the response is ready.
+   * - `onArrival`: only then. The sender must learn what was stored, whatever the epoch has become.
+   * - `any`: never. These requests end a mismatch, show it to an operator, or do not depend on the ring.
+   */
+  readonly epoch: 'throughout' | 'onArrival' | 'any'
+  /** The label in the traffic metrics, unless the sender names another. */
+  readonly cause: string
+}
+
+/** The compiler demands a row for each method, and a handler in server/node/peer-handlers.ts. */
+// biome-ignore format: a table
+export const requestTable = {
+  ping:           { channel: 'small',  epoch: 'any',        cause: 'heartbeat' },
+  gossip:         { channel: 'small',  epoch: 'any',        cause: 'metadata' },
+  init:           { channel: 'small',  epoch: 'any',        cause: 'membership' },
+  askProgress:    { channel: 'small',  epoch: 'throughout', cause: 'membership' },
+  compareLeaves:  { channel: 'bulk',   epoch: 'throughout', cause: 'membership' },
+  read:           { channel: 'either', epoch: 'throughout', cause: 'read' },
+  replicate:      { channel: 'either', epoch: 'throughout', cause: 'write' },
+  storeHint:      { channel: 'either', epoch: 'onArrival',  cause: 'hint' },
+  relay:          { channel: 'either', epoch: 'throughout', cause: 'write' },
+  peerCheck:      { channel: 'small',  epoch: 'throughout', cause: 'peer_check' },
+  inspect:        { channel: 'small',  epoch: 'throughout', cause: 'admin' },
+  listKeys:       { channel: 'bulk',   epoch: 'throughout', cause: 'read' },
+  countBuckets:   { channel: 'bulk',   epoch: 'throughout', cause: 'admin' },
+  coordinateRead: { channel: 'small',  epoch: 'onArrival',  cause: 'read' },
+  stamp:          { channel: 'small',  epoch: 'onArrival',  cause: 'write' },
+  coordinate:     { channel: 'either', epoch: 'onArrival',  cause: 'write' },
+  sharedTable:    { channel: 'bulk',   epoch: 'any',        cause: 'metadata' },
+  propose:        { channel: 'either', epoch: 'onArrival',  cause: 'consistent' },
+  resign:         { channel: 'small',  epoch: 'onArrival',  cause: 'consistent' },
+  prepare:        { channel: 'small',  epoch: 'throughout', cause: 'consistent' },
+  readAccepted:   { channel: 'small',  epoch: 'throughout', cause: 'consistent' },
+  accept:         { channel: 'either', epoch: 'throughout', cause: 'consistent' },
+  askBallots:     { channel: 'small',  epoch: 'throughout', cause: 'consistent' },
+  acceptLoss:     { channel: 'small',  epoch: 'any',        cause: 'admin' },
+  report:         { channel: 'bulk',   epoch: 'throughout', cause: 'watermark' },
+  subscribe:      { channel: 'small',  epoch: 'any',        cause: 'watch' },
+  notify:         { channel: 'small',  epoch: 'any',        cause: 'watch' },
+  checkBookmark:  { channel: 'small',  epoch: 'any',        cause: 'watch' },
+  sumLeaves:      { channel: 'bulk',   epoch: 'throughout', cause: 'backup' },
+  readLeaves:     { channel: 'bulk',   epoch: 'throughout', cause: 'backup' },
+  listHints:      { channel: 'bulk',   epoch: 'throughout', cause: 'backup' },
+  askSchedule:    { channel: 'small',  epoch: 'any',        cause: 'admin' },
+  askStatus:      { channel: 'small',  epoch: 'any',        cause: 'admin' },
+  askLoad:        { channel: 'small',  epoch: 'any',        cause: 'admin' },
+  act:            { channel: 'bulk',   epoch: 'any',        cause: 'admin' }
+} as const satisfies Record<PeerRequestKind, RequestRule>
+
+/** The connections on which a request of this kind may be sent. */
+export type ChannelOf<Kind extends PeerRequestKind> = {
+  small: 'small'
+  bulk: 'bulk'
+  either: Channel
+}[(typeof requestTable)[Kind]['channel']]
+
+/** Why a request is sent. A metric label. */
+export type Cause =
+  | (typeof requestTable)[PeerRequestKind]['cause']
+  | 'anti_entropy'
+  | 'read_repair'
+  | 'relay'
+
+/** The generated message of one request or response. A batch has several of them. */
+type MessageOf<Kind extends PeerRequestKind, Side extends 'input' | 'output'> = EntryOf<
+  MessageShape<(typeof methods)[Kind][Side]>
+>
+type EntryOf<Message> = Message extends { chunk: Uint8Array; entries: (infer Entry)[] }
+  ? Entry
+  : Message
+
+/** The kind of a response is the name of its message. */
+type KindOf<Message> = Message extends { $typeName: `anneal.peer.v1.${infer Name}` }
+  ? Uncapitalize<Name>
+  : never
+
+/** The generated messages by their kind. */
+export type Messages = { [Kind in PeerRequestKind]: MessageOf<Kind, 'input'> } & {
+  [Message in MessageOf<PeerRequestKind, 'output'> | common.Failure as KindOf<Message>]: Message
+}
+
+/** The fields that request-codec.ts converts. All other fields have the types of the generated code. */
+interface Converted {
+  ping: { fullDisk: FullDisk | null }
+  pong: { fullDisk: FullDisk | null }
+  gossip: { records: readonly EncodedRecord[] }
+  gossiped: { records: readonly EncodedRecord[] }
+  stamp: ConvertedWrite
+  coordinate: ConvertedWrite
+  coordinated: { expiresAtMs: number }
+  failure: { code: FailureCode }
+}
+
+interface ConvertedWrite {
+  meta: Meta
+  ttlMs: number
+  expiresAtMs: number
+  siblings: readonly Sibling[]
+  notAfterMs: number
+}
+
+type Fields<Kind extends keyof Messages> = Kind extends keyof Converted
+  ? Readonly<Converted[Kind]> & Omit<Plain<Messages[Kind]>, keyof Converted[Kind]>
+  : Plain<Messages[Kind]>
+
+/** The request or response of one kind, or the union of those of several kinds. */
+export type Body<Kind extends keyof Messages> = Kind extends unknown
+  ? { readonly kind: Kind } & Fields<Kind>
+  : never
+
+export type Request = Body<PeerRequestKind>
+export type Response = Body<Exclude<keyof Messages, PeerRequestKind>>
+export type Failure = Body<'failure'>
+
+/** Why no response came. After `lost` and `timeout` the request may have been executed. */
+interface NoResponse {
+  readonly kind: 'noResponse'
+  readonly reason: 'unreachable' | 'lost' | 'timeout' | 'overloaded'
+}
+
+export type Outcome = Response | NoResponse
+export type OnOutcome = (outcome: Outcome) => void
+
+export interface SendOptions {
+  /** Default: the usual cause of this kind of request. */
+  readonly cause?: Cause
+  /** How long the request may wait to share a batch with later ones. */
+  readonly lingerMs?: number
+  /** A client waits for the response to this write. */
+  readonly isAwaited?: boolean
+  readonly cancellation?: Cancellation | undefined
+  /** The client's request. If it is sampled, `Peers` starts a span and sets `traceparent`. */
+  readonly trace?: Trace | undefined
+  readonly traceparent?: string
+}
+
+/** Lets a sender give up requests before their deadline, so that their bytes are freed. They end as timeouts. */
+export class Cancellation {
+  isCancelled = false
+  readonly listeners: (() => void)[] = []
+
+  cancel(): void {
+    this.isCancelled = true
+    for (const listener of this.listeners.splice(0)) listener()
+  }
+}
+
+export type Ping = Body<'ping'>
+export type Pong = Body<'pong'>
+export type ReadRequest = Body<'read'>
+export type ReplicateRequest = Body<'replicate'>
+export type RelayRequest = Body<'relay'>
+export type Relayed = Body<'relayed'>
+export type StoreHintRequest = Body<'storeHint'>
+/** Either step of a forwarded write. */
+export type ForwardedWrite = Body<'stamp' | 'coordinate'>
+export type Inspected = Body<'inspected'>
+export type ListKeysRequest = Body<'listKeys'>
+export type KeysListed = Body<'keysListed'>
+export type PeerCheckRequest = Body<'peerCheck'>
+export type OverviewRequest = Body<'askStatus'> | Body<'askLoad'>
+export type CountBucketsRequest = Body<'countBuckets'>
+export type BucketsCounted = Body<'bucketsCounted'>
+export type NodeStatusReply = Body<'nodeStatus'>
+export type Progress = Body<'progress'>
+
+export type Receiver = Plain<replica.Relay_Receiver>
+/** What a node tells its peers about its speed in every heartbeat. */
+export type Speed = Plain<cluster.Speed>
+export type ListedKey = Plain<replica.ListedKey>
+
+/** The state that a node announces in every heartbeat. */
+export type NodeCondition = Omit<Ping, 'kind' | 'tableDigest' | 'alert' | 'silent' | 'speed'>
