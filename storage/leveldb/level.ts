@@ -186,12 +186,8 @@ export function adaptLevel(level: AnyLevel): Database {
     async batch(operations, { sync }) {
       // The abstract types do not know `sync`.
       const options: object = { sync }
-      const batch = level.batch()
-      for (const operation of operations) {
-        if (operation.type === 'put') batch.put(operation.key, operation.value)
-        else batch.del(operation.key)
-      }
-      await batch.write(options)
+      // A chained batch would keep its copy of the values until a garbage collection, which does not know of that memory.
+      await level.batch([...operations], options)
     },
     async slice(from, to, limit, reverse = false) {
       const range = { gte: from, lt: to, limit: limit + 1, highWaterMarkBytes: sliceBytesMax }
