@@ -21,9 +21,11 @@ interface WaitingJob extends PromiseWithResolvers<ScriptResult> {
  * Runs scripts one at a time in a worker thread (decision 0077). Lua cannot be interrupted, so a script that misses its
  * deadline ends the thread, and the next script starts a new one. An idle thread does not keep the process alive.
  */
-class ScriptRunner {
+export class ScriptRunner {
   #worker: Worker | null = null
   #isServing = false
+  /** When the first thread became ready. On a busy machine its start takes seconds, and no script is to blame for that. */
+  #readyMs: number | null = null
   /** The waiting jobs of each connection, in order. */
   readonly #queues = new Map<string, WaitingJob[]>()
   /** When the penalty of each connection ends, by `performance.now`. */
@@ -48,7 +50,7 @@ class ScriptRunner {
   #takeNext(): WaitingJob | undefined {
     let first: { queue: WaitingJob[]; dueMs: number } | undefined
     for (const [connection, queue] of this.#queues) {
-      while (queue[0] !== undefined && performance.now() - queue[0].queuedMs > waitMsMax) {
+      while (queue[0] !== undefined && this.#waitMsOf(queue[0]) > waitMsMax) {
         const message = `the script has waited ${waitMsMax} ms for other scripts, and has not run; retry`
         queue.shift()?.reject(new AnnealError('overloaded', message, { applied: false }))
       }
@@ -63,10 +65,15 @@ class ScriptRunner {
     return first?.queue.shift()
   }
 
+  #waitMsOf({ queuedMs }: WaitingJob): number {
+    return performance.now() - Math.max(queuedMs, this.#readyMs ?? Infinity)
+  }
+
   async #execute(job: ScriptJob): Promise<ScriptResult> {
     this.#worker ??= await startWorker()
     const worker = this.#worker
     const startMs = performance.now()
+    this.#readyMs ??= startMs
     const deadline = new AbortController()
     // After a pause of the event loop, the timer fires before a result that has arrived meanwhile is read.
     const timer = setTimeout(() => setImmediate(() => deadline.abort()), scriptMsMax)

@@ -26,5 +26,7 @@ async function run(job: ScriptJob): Promise<ScriptResult> {
 
 // Emscripten prints a warning for a string that is not UTF-8, which does not belong in the node's log.
 globalThis.console = new Console(new Writable({ write: (_chunk, _encoding, done) => done() }))
+// The first sandbox takes far longer than the others, and that must not count against the deadline of a script.
+await LuaSandbox.create()
 parentPort?.on('message', async (job: ScriptJob) => parentPort?.postMessage(await run(job)))
 parentPort?.postMessage('ready')
