@@ -8,7 +8,7 @@ import type { NameRange } from '../../../storage/counts/stored-counts.ts'
 import { bucketNameOf, nameBytesOf } from '../../../storage/rows/stored-bucket.ts'
 import type { BucketsCounted, CountBucketsRequest } from '../../peers/requests.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { listBytesMax } from './local-scan.ts'
+import { fitInListing } from './local-scan.ts'
 
 /** Whether a copy is known to lack rows. */
 export type IsLacking = (node: string, partition: number) => boolean
@@ -95,11 +95,7 @@ export async function countBuckets(
   // The names can be so long that they exceed a message.
   const named = slice.counts.map((count) => ({ count, name: nameBytesOf(count.bucket) }))
   named.sort((a, b) => compareBytes(a.name, b.name))
-  let bytes = 0
-  const fitting = named.filter(({ name }) => {
-    bytes += name.length
-    return bytes <= listBytesMax
-  })
+  const fitting = fitInListing(named, ({ name }) => name)
   return {
     kind: 'bucketsCounted',
     buckets: fitting.map(({ count }) => count),

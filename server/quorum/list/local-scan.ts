@@ -154,11 +154,16 @@ async function listHints(
   const held = hintStore.targets.filter((id) => targets.includes(id))
   const sorted = (await Promise.all(held.map(firstKeysOf))).flat().sort(orderOf(range))
   const names = sorted.filter((name, i) => !equalBytes(name, sorted[i - 1] ?? noBytes))
-  let bytes = 0
-  const listed = names.slice(0, limit).filter(({ length }) => {
-    bytes += length
-    return bytes <= listBytesMax
-  })
+  const listed = fitInListing(names.slice(0, limit), (name) => name)
   const last = names.length > listed.length ? (listed.at(-1) ?? noBytes) : noBytes
   return { kind: 'keysListed', keys: listed.map(undecided), last, served: noBytes }
+}
+
+/** Returns the first items whose names together fit into one answer. */
+export function fitInListing<T>(items: readonly T[], nameOf: (item: T) => Uint8Array): T[] {
+  let bytes = 0
+  return items.filter((item) => {
+    bytes += nameOf(item).length
+    return bytes <= listBytesMax
+  })
 }
