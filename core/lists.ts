@@ -40,3 +40,22 @@ export function sum(numbers: readonly number[]): number {
 export function sumOf<Item>(items: readonly Item[], amountOf: (item: Item) => number): number {
   return items.reduce((total, item) => total + amountOf(item), 0)
 }
+
+/** Ends a batch as soon as the weights of its items add up to `size`. */
+export function* batches<Item>(
+  items: Iterable<Item>,
+  size: number,
+  weightOf = (_: Item) => 1
+): Generator<Item[]> {
+  let batch: Item[] = []
+  let weight = 0
+  for (const item of items) {
+    batch.push(item)
+    weight += weightOf(item)
+    if (weight < size) continue
+    yield batch
+    batch = []
+    weight = 0
+  }
+  if (batch.length > 0) yield batch
+}

@@ -1,18 +1,18 @@
 import { compareBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
 import { inlineValueBytesMax, mebi } from '../../core/limits.ts'
-import { sumOf } from '../../core/lists.ts'
+import { batches, sumOf } from '../../core/lists.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import { unlessDamaged } from '../../storage/rows/damage.ts'
-import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { lacksValues } from '../../storage/rows/row-codec.ts'
 import { rowUncached, wholeRowUncached } from '../../storage/rows/row-loader.ts'
 import type { ScannedRow } from '../../storage/rows/row-reader.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { Generations } from '../../storage/rows/stored-bucket.ts'
 import { typeOf } from '../../storage/rows/stored-bucket.ts'
-import { encodeObject, isPlainObject } from '../../storage/versions/object-codec.ts'
+import { encodeObject, isPlainObject, valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { hasDot, type Version, type Versions } from '../../storage/versions/version.ts'
 import { type Dot, includesDot } from '../../storage/versions/version-vector.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
@@ -150,19 +150,19 @@ export class AntiEntropyReplica {
       const limit =
         Math.ceil((bytesMax - bytes) / Math.min(this.#rowBytes, inlineValueBytesMax)) + 16
       const found = await store.scan({ from, to: range.to }, Math.min(limit, scannedRowsMax))
-      for (const scanned of found.rows) {
-        if (this.isDropped(scanned.key)) continue
-        const row = lacksValues(scanned.row)
-          ? await this.#loadPresent(partition, scanned.key, absence)
+      const wanted = found.rows.filter(({ key }) => !this.isDropped(key))
+      const [fitting = []] = batches(wanted, bytesMax - bytes, wholeBytesOf)
+      // The large values are read together. Otherwise each of them would wait for the disk by itself.
+      const present = async (scanned: ScannedRow) =>
+        lacksValues(scanned.row)
+          ? this.#loadPresent(partition, scanned.key, absence)
           : this.#present(partition, scanned, absence)
-        if (row === null) continue
-        rows.push(row)
-        bytes += row.object.length + row.key.row.length
-        this.#rowBytes = bytes / rows.length
-        if (bytes >= bytesMax) return { rows, next: rowAfter(scanned.key.row) }
-      }
-      if (found.next === null) break
-      from = found.next
+      rows.push(...(await Promise.all(fitting.map(present))).filter((row) => row !== null))
+      bytes = sumOf(rows, ({ key, object }) => key.row.length + object.length)
+      if (rows.length > 0) this.#rowBytes = bytes / rows.length
+      const next = wanted[fitting.length]?.key.row ?? found.next
+      if (next === null || bytes >= bytesMax) return { rows, next }
+      from = next
     }
     return { rows, next: null }
   }
@@ -324,4 +324,12 @@ export class AntiEntropyReplica {
     if (versions.length === 0) return null
     return { key, object: encodeObject(this.#options.store.withValues(key, versions), 'whole') }
   }
+}
+
+/** The size of a scanned row together with its large values. */
+function wholeBytesOf({ key, row }: ScannedRow): number {
+  if (row === null) return 0
+  return (
+    key.row.length + row.objectBytes.length + (lacksValues(row) ? valueBytesOf(row.versions) : 0)
+  )
 }

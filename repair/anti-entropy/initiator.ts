@@ -3,7 +3,7 @@ import { equalBytes, noBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import { AnnealError, CallError, messageOf } from '../../core/errors.ts'
 import { leavesPerPartition, treeFanOut } from '../../core/limits.ts'
-import { distinct, sum, sumOf } from '../../core/lists.ts'
+import { batches, distinct, sum, sumOf } from '../../core/lists.ts'
 import { ascending } from '../../core/order.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import {
@@ -71,7 +71,7 @@ import {
   type ShippedRow
 } from './session-ports.ts'
 import { inLanes, SessionRequests } from './session-requests.ts'
-import { batches, rowsBytesMax, type SessionPorts, SessionWorker } from './session-worker.ts'
+import { rowsBytesMax, type SessionPorts, SessionWorker } from './session-worker.ts'
 import { type LeafDifference, planTransfers, type RowTransfer } from './transfer-plan.ts'
 
 export interface InitiatorOptions extends SessionPorts {

@@ -1,5 +1,6 @@
 import { notReady } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
+import { batches } from '../../core/lists.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { type Deadline, tooLate, withTimeLimit } from '../../core/waiting.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
@@ -246,23 +247,4 @@ export class SessionWorker {
 
 function isDecided(outcome: PendingOutcome): outcome is ReceiveOutcome {
   return !(outcome instanceof Promise)
-}
-
-/** Ends a batch as soon as the weights of its items add up to `size`. */
-export function* batches<T>(
-  items: Iterable<T>,
-  size: number,
-  weightOf = (_: T) => 1
-): Generator<T[]> {
-  let batch: T[] = []
-  let weight = 0
-  for (const item of items) {
-    batch.push(item)
-    weight += weightOf(item)
-    if (weight < size) continue
-    yield batch
-    batch = []
-    weight = 0
-  }
-  if (batch.length > 0) yield batch
 }

@@ -1,13 +1,18 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
+import { leavesPerPartition } from '../../../core/limits.ts'
 import {
   AntiEntropyReplica,
   type AntiEntropyReplicaOptions
 } from '../../../repair/anti-entropy/anti-entropy-replica.ts'
+import type { RowSlice, ShippedRow } from '../../../repair/anti-entropy/session-ports.ts'
 import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { LocalReplica } from '../../../server/replica/local-replica.ts'
+import type { Database } from '../../../storage/rows/database.ts'
+import { isObjectRowKey } from '../../../storage/rows/keys.ts'
+import { rowOnly } from '../../../storage/rows/row-loader.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
 import {
@@ -26,8 +31,8 @@ const notAsked = () => {
   throw new Error('rows are ingested without it')
 }
 
-async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
-  const replica = await openReplica(await memoryDatabase())
+async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}, database?: Database) {
+  const replica = await openReplica(database ?? (await memoryDatabase()))
   const { store, ingest } = replica
   const side = new AntiEntropyReplica({
     ballots: noBallots,
@@ -121,4 +126,45 @@ test('a row that fails leaves no unhandled rejection of another row', async () =
     process.off('unhandledRejection', note)
   }
   assert.deepEqual(unheard, [])
+})
+
+test('the pages of a fill have each large value once, and read those of a page together', async () => {
+  const database = await memoryDatabase()
+  let readsOfValues = 0
+  const getMany = (keys: Buffer[]) => {
+    if (!keys.every(isObjectRowKey)) readsOfValues++
+    return database.getMany(keys)
+  }
+  const { replica, side } = await openSide({}, { ...database, getSync: () => undefined, getMany })
+  const written = new Map<string, Uint8Array>()
+  for (let i = 0; i < 50; i++) {
+    const key = keyOf(`large ${i}`)
+    const write = () => put(replica.store, key, writeOf(`${i}`.padEnd(10_000))).result
+    const { versions } = await replica.store.withRows(key, rowOnly, write)
+    written.set(key.id, encodeObject(versions, 'whole'))
+  }
+  await replica.store.sync()
+
+  readsOfValues = 0
+  const absence = { watermark: null, nowMs: 0, graceMs: 0 }
+  const request = {
+    partition: 0,
+    leafFrom: 0,
+    leafTo: leavesPerPartition,
+    absence,
+    bytesMax: 200_000
+  }
+  const pages: (readonly ShippedRow[])[] = []
+  let from: Buffer | null = null
+  do {
+    const { rows, next }: RowSlice = await side.slice({ ...request, from })
+    pages.push(rows)
+    from = next
+  } while (from !== null)
+  assert.deepEqual(
+    pages.map(({ length }) => length),
+    [20, 20, 10]
+  )
+  assert.deepEqual(new Map(pages.flat().map(({ key, object }) => [key.id, object])), written)
+  assert.equal(readsOfValues, pages.length)
 })
