@@ -282,7 +282,7 @@ class Life {
 
   #deliver({ to, object, onConfirmed }: Message): void {
     const confirmed = this.#unlessRepeated(() => to.receive(object))
-    if (confirmed !== null) void confirmed.then(onConfirmed)
+    if (confirmed !== null) void confirmed.then(() => this.#unlessRepeated(onConfirmed))
   }
 
   /** The fallback deletes its row once a replica has acknowledged it. */

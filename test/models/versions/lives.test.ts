@@ -29,5 +29,7 @@ test('a life in which a hint gives a reverted row a gap below its last write is 
 
 test('a life in which a node stores a dot from before its epoch counts as bad', async () => {
   const rewinding = brokenKinds.find(({ rules }) => rules?.afterCrash === 'rewind')
-  assert.ok((await life(1798706071, rewinding)).repeatedDots > 0)
+  // In the second life, the row is first read when a hint is deleted.
+  for (const seed of [1798706071, 1798755595])
+    assert.ok((await life(seed, rewinding)).repeatedDots > 0)
 })
