@@ -169,12 +169,12 @@ export class BatchStream {
   }
 
   async #sendQueue(): Promise<void> {
-    const { bytes } = this.messages
+    const { counts } = this.messages
     while (this.#queue.length > 0) {
       const batch = this.#takeBatch()
-      const before = bytes.sent + bytes.chunks
+      const before = counts.requestBytes
       await this.#send(batch)
-      this.#options.onSent(batch, bytes.sent + bytes.chunks - before)
+      this.#options.onSent(batch, counts.requestBytes - before)
     }
     this.#sending = null
   }

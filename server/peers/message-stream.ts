@@ -46,6 +46,8 @@ const framingBytes = 14
 export class MessageStream<In extends DescMessage, Out extends DescMessage> {
   /** The bytes of the messages so far, with their framing and before compression. The chunks are counted apart. */
   readonly bytes = { sent: 0, received: 0, chunks: 0 }
+  /** The same for the traffic metrics, which count the chunks too, but no framing. */
+  readonly counts: RequestCounts
   /** Resolves when the call is over. */
   readonly ended: Promise<void>
   readonly #stream: ByteStream
@@ -57,6 +59,7 @@ export class MessageStream<In extends DescMessage, Out extends DescMessage> {
   constructor(stream: ByteStream, options: MessageStreamOptions<In, Out>) {
     this.#stream = stream
     this.#options = options
+    this.counts = options.counts ?? { requests: 0, requestBytes: 0, responseBytes: 0 }
     this.ended = stream.ended.then(() => this.stopSending())
   }
 
@@ -121,18 +124,17 @@ export class MessageStream<In extends DescMessage, Out extends DescMessage> {
   }
 
   #write(message: Uint8Array): Promise<void> {
-    const { route, counts } = this.#options
     if (!this.#maySend) return Promise.resolve()
-    if (counts !== undefined) counts.requestBytes += message.length
-    return this.#stream.send(pack(message, route))
+    this.counts.requestBytes += message.length
+    return this.#stream.send(pack(message, this.#options.route))
   }
 
   async #read(): Promise<Uint8Array | null> {
-    const { route, bytesMax, counts } = this.#options
+    const { route, bytesMax } = this.#options
     const packed = await this.#stream.receive()
     if (packed === null) return null
     const message = unpack(packed, route, bytesMax)
-    if (counts !== undefined) counts.responseBytes += message.length
+    this.counts.responseBytes += message.length
     return message
   }
 }

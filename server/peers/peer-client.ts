@@ -249,8 +249,8 @@ export class PeerClient {
     }
     const answered = converse().finally(() => {
       call.cancel()
-      counts.requestBytes += messages.bytes.sent + messages.bytes.chunks
-      counts.responseBytes += messages.bytes.received
+      counts.requestBytes += messages.counts.requestBytes
+      counts.responseBytes += messages.counts.responseBytes
     })
     return Promise.race([answered, withdrawn.promise])
   }
@@ -280,12 +280,12 @@ export class PeerClient {
 
   /** Completes the requests of a shared stream until it ends. Errors: CallError, DecodeError. */
   async #receiveAll(method: DescMethod, batches: BatchStream): Promise<void> {
-    const { bytes } = batches.messages
+    const { counts } = batches.messages
     for (;;) {
-      const before = bytes.received + bytes.chunks
+      const before = counts.responseBytes
       const responses = await receiveResponses(method, batches)
       if (responses === null) return
-      const bytesEach = Math.round((bytes.received + bytes.chunks - before) / responses.length)
+      const bytesEach = Math.round((counts.responseBytes - before) / responses.length)
       for (const { id, response } of responses) {
         const pending = this.#pending.get(id)
         if (pending?.stream.batches !== batches) continue

@@ -147,6 +147,13 @@ describe('a request and its response', () => {
 })
 
 describe('the requests of one tick', () => {
+  test('count the bytes of their message, without the framing of the transport', async () => {
+    const { ask, time, traffic } = await linkedPair()
+    void ask(replicate(Buffer.of(1)))
+    await time.advance(100)
+    assert.equal(traffic.byCause.get('write')?.requestBytes, traffic.sent.bytes)
+  })
+
   test('share a message, and each is answered when it is finished', async () => {
     const { ask, settle, calls, time, traffic } = await linkedPair()
     const outcomes = [1, 2, 3].map((n) => ask(replicate(Buffer.of(n))))
