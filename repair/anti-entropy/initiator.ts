@@ -44,7 +44,7 @@ import {
   type SnapshotTrees,
   settledLeaves
 } from './descent.ts'
-import { keyDigestOf, prefixOf } from './leaf-content.ts'
+import { inShare, keyDigestOf, type LeafShare, prefixOf } from './leaf-content.ts'
 import type { Claim, PartitionLocks } from './partition-locks.ts'
 import {
   type MutableSessionCounters,
@@ -144,6 +144,10 @@ interface Listing {
   readonly nowMs: number
 }
 
+function partOf({ leaves, contents, nowMs }: Listing, start: number, end?: number): Listing {
+  return { leaves: leaves.slice(start, end), contents: contents.slice(start, end), nowMs }
+}
+
 /**
  * The time after which a pass starts no further partition, so that the finished ones get their proofs. Filling a new
  * disk can take days, and each proven partition already serves reads.
@@ -155,6 +159,9 @@ const shortPassMax = 1000
 const perRequest = { roots: 4096, nodes: 682, leaves: 256, rows: 1024, quarantined: 1000 }
 /** A transfer of up to this many rows asks for the new roots, which usually saves the next pass. */
 const rowsWithRootsMax = 64
+/** The most rows that a request lists. It has more than `perRequest.rows` only if a leaf is unusually large. */
+const listedRowsMax = 16_384
+const wholeLeaf: LeafShare = { share: 0, shareBits: 0 }
 const saltBytes = 8
 
 const busyHere = 'this node is comparing the partition with another node'
@@ -494,20 +501,27 @@ export class InitiatorSession {
   }
 
   /** Sends a digest of each row, and resolves with the rows of either side that have no identical row on the other. */
-  async #compareLeaves(listing: Listing, round: Round): Promise<LeafDifference[]> {
-    const { leaves, contents } = listing
+  async #compareLeaves(
+    listing: Listing,
+    round: Round,
+    share = wholeLeaf
+  ): Promise<LeafDifference[]> {
+    const { leaves } = listing
+    const contents = listing.contents.map((each) => inShare(each, share, this.#salt))
     const elapsedMs = () => Math.ceil(this.#options.clock.monotonic() - this.#passStartedMs)
     const contentsAfter = (ms: number) => contents.map((each) => this.#facts.contentOf(each, ms))
     const sentAfterMs = elapsedMs()
     const sent = contentsAfter(sentAfterMs)
     const entries = sent.flatMap(({ rows }) => rows)
+    if (entries.length > listedRowsMax) return this.#compareInParts(listing, round, share)
     const width = round === 'wide' ? digestLengths.wideEntry : digestLengths.entry
     const value = {
       leafDeltas: encodeDeltas(leaves),
       rowCounts: sent.map(({ rows }) => rows.length),
       entryDigests: Buffer.concat(entries.map((row) => row.entryDigest.subarray(0, width))),
       wide: round === 'wide',
-      elapsedMs: sentAfterMs
+      elapsedMs: sentAfterMs,
+      ...share
     }
     const response = await this.#peer.ask({ case: 'leaves', value })
     const headers = decodeHeaders(response)
@@ -523,9 +537,26 @@ export class InitiatorSession {
     })
     const { length } = differences
     if (length === leaves.length) return differences
-    checkMessage(length > 0, 'the response has no leaf')
-    const rest = { ...listing, leaves: leaves.slice(length), contents: contents.slice(length) }
-    return [...differences, ...(await this.#compareLeaves(rest, round))]
+    if (length === 0) return this.#compareInParts(listing, round, share)
+    return [...differences, ...(await this.#compareLeaves(partOf(listing, length), round))]
+  }
+
+  /** Compares leaves that are too large for one message: the first apart from the others, or a single leaf in two halves. */
+  async #compareInParts(listing: Listing, round: Round, { share, shareBits }: LeafShare) {
+    if (listing.leaves.length > 1) {
+      const first = await this.#compareLeaves(partOf(listing, 0, 1), round)
+      return [...first, ...(await this.#compareLeaves(partOf(listing, 1), round))]
+    }
+    checkMessage(shareBits < 31, 'the response has no leaf')
+    const half = (bit: number) => ({
+      share: share + bit * 2 ** shareBits,
+      shareBits: shareBits + 1
+    })
+    const [a] = await this.#compareLeaves(listing, round, half(0))
+    const [b] = await this.#compareLeaves(listing, round, half(1))
+    assert(a !== undefined && b !== undefined, 'each half has its difference')
+    const [ours, theirs] = [a.ours.concat(b.ours), a.theirs.concat(b.theirs)]
+    return [{ leaf: a.leaf, ours, theirs, collectable: a.collectable.concat(b.collectable) }]
   }
 
   /** Returns the transfers that are due now. A write that may still be replicating is left to the last round. */
@@ -584,7 +615,9 @@ export class InitiatorSession {
     const ships = transfers.filter(({ ship }) => ship !== null)
     const fetches = transfers.filter(({ fetch }) => fetch.length > 0)
     const shipBatches = [...batches(ships, rowsBytesMax, ({ shipBytes }) => shipBytes)]
-    const fetchBatches = [...batches(fetches, perRequest.rows)]
+    const fetchBatches = [
+      ...batches(fetches, perRequest.rows, ({ fetch }) => 1 + (fetch.length >> 5))
+    ]
     const requests = Math.max(shipBatches.length, fetchBatches.length)
     const isSmall = ships.length + fetches.length <= rowsWithRootsMax
     const partitions = distinct(transfers.map(({ leaf }) => partitionOfLeaf(leaf)))

@@ -1,11 +1,12 @@
 import { asBuffer } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
 import { sumOf } from '../../core/lists.ts'
+import type { LeavesRequest } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { type Version, type Versions, withoutCollectable } from '../../storage/versions/version.ts'
 import type { SessionFacts } from '../tombstones/watermark-facts.ts'
 import { digestLengths } from './column-codec.ts'
-import type { AbsenceRule, ComparedRow } from './session-ports.ts'
+import type { AbsenceRule, ComparedLeaf, ComparedRow } from './session-ports.ts'
 
 /** The time in which a write normally reaches all replicas. A younger difference is compared again before repair. */
 export const replicationMs = 2000
@@ -33,6 +34,14 @@ export function presentVersions(
 /** Names a row within its leaf. With the salt of the session, two keys that collide do not collide in the next one. */
 export function keyDigestOf(salt: Uint8Array, key: ObjectKey): number {
   return asBuffer(hash64(salt, key.row)).readUIntBE(0, digestLengths.key)
+}
+
+/** Selects the rows of a leaf whose key digest has `share` in its last `shareBits` bits. */
+export type LeafShare = Pick<LeavesRequest, 'share' | 'shareBits'>
+
+export function inShare(leaf: ComparedLeaf, { share, shareBits }: LeafShare, salt: Uint8Array) {
+  const isIn = ({ key }: ComparedRow) => keyDigestOf(salt, key) % 2 ** shareBits === share
+  return shareBits === 0 ? leaf : { ...leaf, entries: leaf.entries.filter(isIn) }
 }
 
 /** Returns the part of a key digest by which the initiator asks for a row. */

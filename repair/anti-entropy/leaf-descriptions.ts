@@ -21,7 +21,7 @@ import {
   type RowHeader
 } from './column-codec.ts'
 import { partitionOfLeaf, type SnapshotTrees } from './descent.ts'
-import { estimateBytes, keyDigestOf, prefixOf, youngMsOf } from './leaf-content.ts'
+import { estimateBytes, inShare, keyDigestOf, prefixOf, youngMsOf } from './leaf-content.ts'
 import type { PeerFacts } from './peer-facts.ts'
 import type { ComparedLeaf, ComparedRow, RowToShip, ShippedRow } from './session-ports.ts'
 import type { SessionWorker } from './session-worker.ts'
@@ -47,8 +47,8 @@ interface DescribedRow extends RowHeader {
 }
 
 const recentRowsMax = 8192
-/** A response takes no further leaf once it has this many dots. Rows with many siblings could otherwise exceed a message. */
-const dotsMax = 65_536
+/** The most dots in a response, unless a single row has more. Each takes up to 25 bytes with its share of its row. */
+const dotsMax = 16_384
 /** The most leaves, or wanted rows, in one request. An initiator sends far fewer. */
 const leavesMax = 4096
 
@@ -74,7 +74,7 @@ export class LeafDescriptions {
   /** Returns the fields of the LeavesResponse. Errors: DecodeError. */
   async compare(request: LeavesRequest, trees: SnapshotTrees) {
     const { leafDeltas, rowCounts, entryDigests, wide, elapsedMs } = request
-    const { worker, facts } = this.#session
+    const { worker, facts, salt } = this.#session
     const width = wide ? digestLengths.wideEntry : digestLengths.entry
     checkMessage(!leafDeltas.includes(0, 1), 'a leaf is repeated')
     checkMessage(rowCounts.length === leafDeltas.length, 'the number of row counts is wrong')
@@ -85,7 +85,8 @@ export class LeafDescriptions {
     const headers: DescribedRow[][] = []
     let position = 0
     let dots = 0
-    for (const [i, listing] of (await worker.list(decodeLeaves(leafDeltas, trees))).entries()) {
+    for (const [i, whole] of (await worker.list(decodeLeaves(leafDeltas, trees))).entries()) {
+      const listing = inShare(whole, request, salt)
       const { rows, collectable } = facts.contentOf(listing, elapsedMs)
       const ours = new Map(rows.map((row) => [nameOf(row.entryDigest), row]))
       // A row also matches as it is stored, because the two clocks may disagree about what has expired.
@@ -95,14 +96,18 @@ export class LeafDescriptions {
         const name = nameOf(entryDigests, position)
         if (!ours.delete(name) && !stored.has(name)) unmatched.push(position)
       }
+      for (const { versions } of ours.values())
+        dots += sumOf(versions, (one) => 1 + one.causalContext.size)
+      if (dots > dotsMax && (i > 0 || ours.size > 1)) {
+        unmatched.length = unmatchedBefore
+        break
+      }
       if (unmatched.length > unmatchedBefore) {
         for (const row of collectable) this.#collectable.set(row.key.id, row)
       }
-      const described = this.#describe(listing, [...ours.values()])
-      headers.push(described)
-      for (const { versions } of described)
-        dots += sumOf(versions, (one) => 1 + one.causalContext.size)
-      if (dots >= dotsMax) break
+      headers.push(this.#describe(listing, [...ours.values()]))
+      // A fetch may want a row of any share, and so lists the leaf again.
+      if (listing !== whole) this.#described.delete(numberOf(whole))
       await worker.giveWay()
     }
     return { unmatchedDeltas: encodeDeltas(unmatched), ...encodeHeaders(headers) }
@@ -142,7 +147,7 @@ export class LeafDescriptions {
     })
   }
 
-  #describe({ partition, leaf }: ComparedLeaf, rows: readonly ComparedRow[]): DescribedRow[] {
+  #describe(listing: ComparedLeaf, rows: readonly ComparedRow[]): DescribedRow[] {
     const { salt, clock } = this.#session
     const described = rows.map(({ key, versions }) => ({
       key,
@@ -158,12 +163,13 @@ export class LeafDescriptions {
         }
       })
     }))
-    const number = partition * leavesPerPartition + leaf
-    if (described.length === 0) this.#described.delete(number)
-    else this.#described.set(number, described)
+    if (described.length === 0) this.#described.delete(numberOf(listing))
+    else this.#described.set(numberOf(listing), described)
     return described
   }
 }
+
+const numberOf = ({ partition, leaf }: ComparedLeaf) => partition * leavesPerPartition + leaf
 
 /** Errors: DecodeError. */
 export function decodeFetches(request: RowsRequest, trees: SnapshotTrees): RowFetch[] {

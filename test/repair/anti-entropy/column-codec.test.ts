@@ -22,7 +22,6 @@ import type {
 import { encodeMessage } from '../../../server/peers/message-stream.ts'
 import { sessionMethod } from '../../../server/peers/requests.ts'
 import { dotLists, leafHeaders, partitionSets, rowLists } from './arbitraries.ts'
-import { version } from './memory-replica.ts'
 
 const { input, output } = sessionMethod
 const times = <T>(count: number, value: T) => new Array<T>(count).fill(value)
@@ -89,15 +88,5 @@ describe('the limits on messages admit', () => {
     const childDigests = Buffer.alloc(80 * partitionsMax)
     const rowCounts = times(16 * partitionsMax, 1_000_000)
     viaResponse({ step: { case: 'roots', value: { offers, statuses, childDigests, rowCounts } } })
-  })
-
-  test('a leaf with 100,000 rows that all differ', () => {
-    const versions = [version('n1', [version('n2')])]
-    const entryDigests = Buffer.alloc(16 * 100_000)
-    viaRequest({ step: { case: 'leaves', value: { entryDigests } } })
-    const headers = encodeHeaders([times(100_000, { keyDigest: 1, youngMs: 0, versions })])
-    viaResponse({
-      step: { case: 'leaves', value: { ...headers, unmatchedDeltas: times(100_000, 1) } }
-    })
   })
 })
