@@ -1,7 +1,14 @@
 import { assert } from '../core/assert.ts'
 import { ByteWriter, noBytes } from '../core/bytes.ts'
 import { AnnealError, checkInput, DecodeError } from '../core/errors.ts'
-import { chunkedBytesMax, leavesPerPartition, mebi, sliceRowsMax } from '../core/limits.ts'
+import {
+  batchBytesMax,
+  chunkedBytesMax,
+  leavesPerPartition,
+  mebi,
+  sliceRowsMax
+} from '../core/limits.ts'
+import { batches } from '../core/lists.ts'
 import type { Clock, Timers } from '../core/ports.ts'
 import type { HintStore } from '../storage/hints/hint-store.ts'
 import { leafRangesOf } from '../storage/merkle/leaf-ranges.ts'
@@ -96,7 +103,10 @@ export class LeafSource {
     const { from: first, to } = partitionRange(partition, trees.partitions)
     const range = { from: Buffer.compare(from, first) > 0 ? Buffer.from(from) : first, to }
     const { keys, next } = await hints.scanKeys(target, range, sliceRowsMax)
-    return { kind: 'hintsListed', keys: keys.map(({ row }) => row), next: next ?? noBytes }
+    const rows = keys.map(({ row }) => row)
+    // Long names could exceed a message.
+    const [fitting = []] = batches(rows, batchBytesMax, ({ length }) => length)
+    return { kind: 'hintsListed', keys: fitting, next: rows[fitting.length] ?? next ?? noBytes }
   }
 
   #waitForBudget(peer: string): Promise<void> {

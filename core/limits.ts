@@ -31,7 +31,7 @@ export const batchBytesMax = 256 * kibi
 export const messageBytesMax = {
   handshake: 16 * kibi,
   batch: 256 * kibi,
-  call: 8 * mebi
+  call: mebi
 } as const
 
 /** The most requests or responses in one batch. */

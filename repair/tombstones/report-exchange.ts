@@ -34,6 +34,8 @@ export const aboutMax = 256
 const wantedMax = 512
 /** The most bytes of watermarks, or of archives, in one message. */
 const contentBytesMax = 256 * 1024
+/** A node with more bytes of hint counters says that it cannot tell, until it has delivered some of its hints. */
+const hintedBytesMax = 512 * 1024
 const nameBytes = 8
 /** On the wire, this name stands for a partition without a watermark. */
 const noName = '00'.repeat(nameBytes)
@@ -258,7 +260,7 @@ export function encodeHintedDots(dots: HintedDots | null): Uint8Array {
     writer.varint(partition).varint(counters.size)
     for (const [id, counter] of counters) writer.latin1(id).varint(counter)
   }
-  return writer.finish()
+  return writer.length > hintedBytesMax ? noBytes : writer.finish()
 }
 
 /** Returns null if the peer did not tell which hints it holds. Errors: DecodeError. */

@@ -44,15 +44,8 @@ const fieldOverheadBytes = 12
 
 export function createEntry(id: number, body: Request | Response, epoch = '', traceparent = '') {
   const fields = toMessage(body)
-  const isFailure = body.kind === 'failure'
-  return {
-    id,
-    isFailure,
-    fields,
-    bytes: estimateBytes(fields),
-    epoch,
-    traceparent
-  } satisfies BatchEntry
+  const [isFailure, bytes] = [body.kind === 'failure', estimateBytes(fields)]
+  return { id, isFailure, fields, bytes, epoch, traceparent } satisfies BatchEntry
 }
 
 function estimateBytes(value: unknown): number {

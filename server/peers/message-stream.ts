@@ -8,7 +8,7 @@ import {
 } from '@bufbuild/protobuf'
 import { asBuffer, ByteWriter, noBytes, varintRoom } from '../../core/bytes.ts'
 import { CallError, checkInput, DecodeError, messageOf } from '../../core/errors.ts'
-import { chunkedBytesMax, mebi } from '../../core/limits.ts'
+import { chunkedBytesMax, kibi, messageBytesMax } from '../../core/limits.ts'
 import type { ByteStream } from '../../core/ports.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
 import { CompressedSchema } from '../../proto/gen/anneal/peer/v1/common_pb.ts'
@@ -26,8 +26,8 @@ export interface PeerRoute {
 interface MessageStreamOptions<In, Out> {
   readonly incoming: In
   readonly outgoing: Out
-  /** The largest message that is received. */
-  readonly bytesMax: number
+  /** The largest message that is received. Default: `messageBytesMax.call`. */
+  readonly bytesMax?: number
   readonly route: PeerRoute
   /** Gets the bytes of both directions, if all messages have the same cause. */
   readonly counts?: RequestCounts
@@ -78,7 +78,9 @@ export class MessageStream<In extends DescMessage, Out extends DescMessage> {
 
   /** Sends data that an earlier message has announced. It encodes one chunk at a time, so it never holds a copy of the whole. */
   sendData(data: readonly Uint8Array[]): Promise<void> {
-    const chunkBytes = Math.min(this.#options.bytesMax / 2, mebi)
+    const { bytesMax = messageBytesMax.call } = this.#options
+    // A page of a fill fits into one chunk, which its receiver need not copy.
+    const chunkBytes = bytesMax === messageBytesMax.call ? bytesMax - kibi : bytesMax / 2
     this.#sent = this.#sent.then(async () => {
       for (const part of data) {
         for (let start = 0; start < part.length && this.#maySend; start += chunkBytes) {
@@ -163,7 +165,7 @@ export function pack(message: Uint8Array, route: PeerRoute): Uint8Array {
 }
 
 /** Reverses `pack` for a message that has arrived. Errors: DecodeError if it is or inflates to more than `bytesMax`. */
-export function unpack(packed: Uint8Array, route: PeerRoute, bytesMax: number): Uint8Array {
+export function unpack(packed: Uint8Array, route: PeerRoute, bytesMax = messageBytesMax.call) {
   route.onHeard()
   if (packed.length > bytesMax)
     throw new DecodeError(`a message of ${packed.length} bytes exceeds the limit of ${bytesMax}`)

@@ -1,13 +1,7 @@
 import type { DescMethod } from '@bufbuild/protobuf'
 import { noBytes } from '../../core/bytes.ts'
 import { CallError, checkInput, DecodeError } from '../../core/errors.ts'
-import {
-  batchBytesMax,
-  chunkedBytesMax,
-  linkRequestsInFlightMax,
-  mebi,
-  messageBytesMax
-} from '../../core/limits.ts'
+import { batchBytesMax, chunkedBytesMax, linkRequestsInFlightMax, mebi } from '../../core/limits.ts'
 import type {
   CallOptions,
   Channel,
@@ -151,13 +145,9 @@ export class PeerClient {
     const { route, epoch } = this.#options
     const options = { epoch: epoch(), traceparent: '', timeoutMs: Infinity }
     const call = this.#connection.open(sessionMethod, options)
-    const messages = new MessageStream(call, {
-      incoming: sessionMethod.output,
-      outgoing: sessionMethod.input,
-      bytesMax: messageBytesMax.call,
-      route,
-      counts: route.traffic.countRequest('anti_entropy')
-    })
+    const { input: outgoing, output: incoming } = sessionMethod
+    const counts = route.traffic.countRequest('anti_entropy')
+    const messages = new MessageStream(call, { incoming, outgoing, route, counts })
     this.#ownCalls++
     void call.ended.then(() => this.#ownCalls--)
     return { messages, finish: () => call.finish(), cancel: () => call.cancel() }
@@ -183,7 +173,7 @@ export class PeerClient {
     const request = encodeMessage(method.input, toMessage(body))
     counts.requestBytes += request.length
     const packed = await this.#connection.call(method, pack(request, route), options)
-    const response = unpack(packed, route, messageBytesMax.call)
+    const response = unpack(packed, route)
     counts.responseBytes += response.length
     const message = decodeMessage(method.output, response)
     return fromMessage<Response>(responseKindOf(method.output), message)
@@ -194,8 +184,7 @@ export class PeerClient {
     const { input: outgoing, output: incoming } = methods.readLeaves
     const { route } = this.#options
     const call = this.#connection.open(methods.readLeaves, options)
-    const bytesMax = messageBytesMax.call
-    const messages = new MessageStream(call, { incoming, outgoing, bytesMax, route, counts })
+    const messages = new MessageStream(call, { incoming, outgoing, route, counts })
     try {
       await messages.send({ partition: body.partition, leaves: [...body.leaves] })
       call.finish()

@@ -66,7 +66,7 @@ const inFlightMax = 2 * linkRequestsInFlightMax
 /** A stream takes no further request while more than this waits for the peer to read it. */
 const unsentBytesMax = 16 * mebi
 /** The size of the parts in which the rows of a backup are sent. */
-const framePartBytes = mebi
+const framePartBytes = messageBytesMax.call / 2
 
 const tooManyRequests = overloaded('too many requests of this peer are in flight')
 const noMemory = overloaded('no memory is free for this request')
@@ -88,7 +88,7 @@ export class PeerServer implements CallHandler {
   async answer(method: DescMethod, packed: Uint8Array, metadata: CallMetadata) {
     const { route } = this.#options
     try {
-      const message = decodeMessage(method.input, unpack(packed, route, messageBytesMax.call))
+      const message = decodeMessage(method.input, unpack(packed, route))
       const memory = this.#emptyHold(method)
       const response = await this.#execute(fromMessage(method.localName, message), metadata, memory)
       return pack(encodeMessage(method.output, toMessage(response)), route)
@@ -127,16 +127,14 @@ export class PeerServer implements CallHandler {
   #serveSession(stream: ByteStream, { epoch }: CallMetadata): Promise<void> {
     const { route, peer, serveSession } = this.#options
     const { input: incoming, output: outgoing } = sessionMethod
-    const bytesMax = messageBytesMax.call
-    const messages = new MessageStream(stream, { incoming, outgoing, bytesMax, route })
+    const messages = new MessageStream(stream, { incoming, outgoing, route })
     return serveSession(messages, { nodeId: peer, epoch })
   }
 
   async #serveLeaves(stream: ByteStream, metadata: CallMetadata): Promise<void> {
     const { input: incoming, output: outgoing } = methods.readLeaves
     const { route } = this.#options
-    const bytesMax = messageBytesMax.call
-    const messages = new MessageStream(stream, { incoming, outgoing, bytesMax, route })
+    const messages = new MessageStream(stream, { incoming, outgoing, route })
     const request = await messages.receive()
     checkInput(request !== null, 'the request is missing')
     const memory = this.#emptyHold(methods.readLeaves)

@@ -15,7 +15,6 @@ interface Ban {
   readonly pattern: RegExp
   /** Code that the pattern must find. */
   readonly examples: readonly string[]
-  readonly exceptIn?: string
 }
 
 /** Each of these ties the program to details that a release of Node.js or of a library may change without notice. */
@@ -51,9 +50,7 @@ const bans: readonly Ban[] = [
   {
     construct: 'a protobuf codec that is written by hand',
     pattern: /@bufbuild\/protobuf\/wire|\bBinary(Reader|Writer)\b|\bFieldReader\b|writeMessageHead/,
-    examples: ["import { BinaryWriter } from '@bufbuild/protobuf/wire'"],
-    // It only counts the fields of a hostile message, before the generated code decodes it.
-    exceptIn: 'core/protobuf.ts'
+    examples: ["import { BinaryWriter } from '@bufbuild/protobuf/wire'"]
   },
   {
     construct: 'a route that bypasses Fastify',
@@ -85,12 +82,12 @@ const bans: readonly Ban[] = [
   }
 ]
 
-for (const { construct, pattern, examples, exceptIn } of bans) {
+for (const { construct, pattern, examples } of bans) {
   test(`the program does not contain ${construct}`, () => {
     for (const example of examples) assert.match(example, pattern)
     const found = sources.flatMap(({ file, text }) => {
       const match = pattern.exec(text)
-      return match === null || file === exceptIn ? [] : [`${file}: ${match[0]}`]
+      return match === null ? [] : [`${file}: ${match[0]}`]
     })
     assert.deepEqual(found, [])
   })

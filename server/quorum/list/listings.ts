@@ -1,6 +1,6 @@
 import { asBuffer, equalBytes, latin1Of } from '../../../core/bytes.ts'
 import { AnnealError, notReady } from '../../../core/errors.ts'
-import { listLimitMax } from '../../../core/limits.ts'
+import { listLimitMax, mebi } from '../../../core/limits.ts'
 import { getOrCreate } from '../../../core/maps.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
@@ -14,7 +14,10 @@ import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import type { ListingOptions, ListingRoundRequest, PageRequest } from './listing-round.ts'
 import { ListingRound, type ListingRoundResult } from './listing-round.ts'
-import { headersOf, isInRange, listBytesMax, orderOf } from './local-scan.ts'
+import { headersOf, isInRange, orderOf } from './local-scan.ts'
+
+/** A page ends once its keys have this many bytes. */
+const pageBytesMax = 4 * mebi
 
 export interface PageEntry {
   readonly key: Buffer
@@ -86,12 +89,12 @@ export class Listings {
           for (const { key } of some) bytes += key.length
           next += some.length
           last = some.at(-1)?.key ?? last
-          const isFull = entries.length === request.limit || bytes >= listBytesMax
+          const isFull = entries.length === request.limit || bytes >= pageBytesMax
           if (next < candidates.length && (isFull || isLate())) return { entries, last }
         }
         if (bound === null) return { entries, last: null }
         last = bound
-      } while (entries.length < request.limit && bytes < listBytesMax && !isLate())
+      } while (entries.length < request.limit && bytes < pageBytesMax && !isLate())
     } catch (thrown) {
       if (last === null || AnnealError.from(thrown).code !== 'timeout') throw thrown
     }

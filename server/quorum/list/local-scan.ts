@@ -1,5 +1,5 @@
 import { compareBytes, equalBytes, noBytes } from '../../../core/bytes.ts'
-import { listLimitMax, mebi, sliceRowsMax } from '../../../core/limits.ts'
+import { listLimitMax, messageBytesMax, sliceRowsMax } from '../../../core/limits.ts'
 import { allPartitions } from '../../../ring/ring.ts'
 import { unlessDamaged } from '../../../storage/rows/damage.ts'
 import { type KeyRange, scanIndex } from '../../../storage/rows/key-index.ts'
@@ -11,8 +11,10 @@ import { liveVersions, type Versions } from '../../../storage/versions/version.t
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/requests.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
-/** A page, or a node's answer, ends once its keys and headers have this many bytes. */
-export const listBytesMax = 4 * mebi
+/** An answer ends once its entries have this many bytes. The rest of its message is room for the last entry. */
+const answerBytesMax = (3 / 4) * messageBytesMax.call
+/** The most bytes that an entry of an answer has besides its name and its headers. */
+const entryOverheadBytes = 48
 /** Marks a partition in `KeysListed.served` in which the node may lack writes that it has acknowledged. */
 export const servedAfterLoss = 2
 /** An answer ends after this many entries that do not count towards its limit, such as tombstones. */
@@ -83,7 +85,7 @@ async function listRows(
     )
     const rows = await Promise.all(slice.keys.map(async (name) => load(name)))
     for (const [i, name] of slice.keys.entries()) {
-      if (counted === limit || uncounted === uncountedMax || bytes >= listBytesMax)
+      if (counted === limit || uncounted === uncountedMax || bytes >= answerBytesMax)
         return { keys, last }
       const row = rows[i]
       last = name
@@ -91,7 +93,7 @@ async function listRows(
       else uncounted++
       if (!row) continue
       keys.push(row)
-      bytes += name.length + row.headers.length
+      bytes += entryOverheadBytes + name.length + row.headers.length
     }
     rest = slice.rest
   }
@@ -163,7 +165,7 @@ async function listHints(
 export function fitInListing<T>(items: readonly T[], nameOf: (item: T) => Uint8Array): T[] {
   let bytes = 0
   return items.filter((item) => {
-    bytes += nameOf(item).length
-    return bytes <= listBytesMax
+    bytes += entryOverheadBytes + nameOf(item).length
+    return bytes <= answerBytesMax
   })
 }

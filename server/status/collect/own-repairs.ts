@@ -47,9 +47,9 @@ export class OwnRepairs {
       peer,
       partitions: group.map(({ entry }) => entry.partition),
       equalMs: group.map(({ entry }) => entry.lastEqualMs ?? 0),
-      differsMs: group.map(({ entry }) =>
-        entry.last === 'differs' ? (entry.lastDiffersMs ?? 0) : 0
-      ),
+      differsMs: group
+        .slice(0, group.findLastIndex(({ entry }) => entry.last === 'differs') + 1)
+        .map(({ entry }) => (entry.last === 'differs' ? (entry.lastDiffersMs ?? 0) : 0)),
       reason: group.find(({ entry }) => entry.last === 'differs')?.entry.reason ?? ''
     }))
   }

@@ -377,7 +377,7 @@ export type NodeLedger_Peer = Message<"anneal.peer.v1.NodeLedger.Peer"> & {
   equalMs: number[];
 
   /**
-   * When the last session left a difference; 0 if it did not.
+   * When the last session left a difference; 0 if it did not. Trailing zeros are omitted.
    *
    * @generated from field: repeated double differs_ms = 4;
    */
