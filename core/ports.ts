@@ -44,16 +44,21 @@ export interface Log {
 /** `small` carries latency-sensitive requests, `bulk` the transfers that would delay them. Each has its own connection. */
 export type Channel = 'small' | 'bulk'
 
-/** What a dial waits for, in the order of its steps. */
-export type DialStep = 'the name server' | 'the TCP connection' | 'TLS' | 'the handshake'
+/** What a dial waits for. `the connection` covers TCP, TLS and HTTP/2, which only the dials after a failed one tell apart. */
+export type DialStep =
+  | 'the name server'
+  | 'the connection'
+  | 'the TCP connection'
+  | 'TLS'
+  | 'the handshake'
 
 /** The progress of a dial. No event is reported before `dial` has returned. */
 export interface DialEvents {
   onStep(step: DialStep): void
   /** The name server is late or has failed. The dial may still succeed. */
   onStalled(step: DialStep, reason: string): void
-  /** The dialed node was reached, but TLS failed because one side is misconfigured. The connection then closes. */
-  onRefused(detail: string): void
+  /** The dialed node was reached, but its TLS or its release does not fit. The connection then closes. */
+  onRefused(code: 'tls' | 'protocol', detail: string): void
 }
 
 /** A connection between two nodes. It carries the messages of their handshake first, and calls afterwards. */
@@ -62,7 +67,7 @@ export interface Connection {
   readonly remote: string
   /** Resolves with the reason when the connection has closed, even if it never opened. */
   readonly closed: Promise<string>
-  /** Sends a message of the handshake. Resolves when it has left, or the connection has closed. */
+  /** Sends a message of the handshake, in which the two sides take turns. Resolves when it is queued, or the connection has closed. */
   send(message: Uint8Array): Promise<void>
   /** Resolves with the next message of the handshake, or with null if the connection has closed. */
   receive(): Promise<Uint8Array | null>
@@ -71,8 +76,6 @@ export interface Connection {
 }
 
 export interface OutgoingConnection extends Connection {
-  /** Ends the handshake. Only then may calls begin. */
-  startCalls(): void
   /** Makes a unary call, and resolves with its response. Errors: CallError. */
   call(method: DescMethod, request: Uint8Array, options: CallOptions): Promise<Uint8Array>
   /** Begins a call of a streaming method. */

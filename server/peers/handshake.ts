@@ -3,6 +3,7 @@ import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/p
 import { ByteWriter, equalBytes, ownBytes } from '../../core/bytes.ts'
 import { checkInput, DecodeError, tryDecode } from '../../core/errors.ts'
 import { featureLevelProblem, latestFeatureLevel } from '../../core/feature-level.ts'
+import { messageBytesMax } from '../../core/limits.ts'
 import type { Channel, Clock, Connection, RandomSource } from '../../core/ports.ts'
 import {
   acceptedKeys,
@@ -29,9 +30,11 @@ import { checkClock } from './request-codec.ts'
  * What this program speaks. Nodes with different protocol versions refuse each other, so an addition to the protocol gets a
  * new feature level instead. See docs/internals/peer-protocol.md.
  */
-export const spokenVersions = { protocolVersion: 15, featureLevelMax: latestFeatureLevel }
+export const spokenVersions = { protocolVersion: 16, featureLevelMax: latestFeatureLevel }
 
 export const handshakeTimeoutMs = 5000
+export const unknownProtocol =
+  'the peer does not speak this protocol: it is no Anneal node, or runs release 0.3.0 or earlier'
 const nonceBytes = 16
 const seedsMax = 16
 const detailCharsMax = 500
@@ -302,10 +305,7 @@ function sameId(id: string): HandshakeOutcome {
 }
 
 function unexpected(step: HandshakeStep | null): HandshakeOutcome {
-  if (step === null) {
-    const problem = 'the peer does not speak this protocol'
-    return refuse('malformed', `${problem}: it is no Anneal node, or runs release 0.3.0 or earlier`)
-  }
+  if (step === null) return refuse('malformed', unknownProtocol)
   if (step.case !== 'refused') return refuse('malformed', `handshake: ${step.case} is out of order`)
   const code = refusalCodes.find((known) => known === step.value.code) ?? 'malformed'
   return { kind: 'refused', code, detail: step.value.detail.slice(0, detailCharsMax), send: null }
@@ -353,6 +353,7 @@ export function encodeHandshake(
 
 /** Decodes a message with its unknown fields, because the proofs cover them. Errors: DecodeError. */
 export function decodeHandshake(bytes: Uint8Array): HandshakeStep {
+  checkInput(bytes.length <= messageBytesMax.handshake, 'a step of the handshake is too long')
   let step: HandshakeStep
   try {
     // A copy, so that a long-lived greeting does not pin the socket's buffer.

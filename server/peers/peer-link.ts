@@ -88,9 +88,10 @@ export class PeerLink {
     if (this.#state.kind === 'new') this.#dial()
   }
 
-  /** Dials at once. It gives up a dial that waits for its TCP connection, because the peer may have left that IP address. */
+  /** Dials at once. It gives up a dial that waits for its connection, because the peer may have left that IP address. */
   skipBackoff(): void {
-    if (this.#state.kind === 'handshaking' && this.#step === 'the TCP connection') {
+    const isConnecting = this.#step === 'the connection' || this.#step === 'the TCP connection'
+    if (this.#state.kind === 'handshaking' && isConnecting) {
       this.#disconnect('the link is dialed again', { kind: 'new' })
       this.#dial()
     } else if (this.#state.kind === 'backoff') this.#dial()
@@ -139,22 +140,29 @@ export class PeerLink {
   }
 
   #dial(): void {
-    const { transport, address, channel, timers, events } = this.#options
+    const { transport, address, channel, events } = this.#options
     this.#step = null
     const connection = transport.dial(address, channel, {
       onStep: (step) => {
         this.#step = step
+        if (this.#state.kind === 'handshaking' && this.#uses(connection))
+          this.#awaitStep(connection)
       },
       onStalled: (step, reason) => events.onStalled?.(step, reason),
-      onRefused: (detail) => this.#refuse('tls', detail, true)
+      onRefused: (code, detail) => this.#refuse(code, detail, true)
     })
-    const timer = timers.set(() => this.#timeOut(), handshakeTimeoutMs)
-    this.#enter({ kind: 'handshaking', connection, timer })
+    this.#awaitStep(connection)
     void this.#shakeHands(connection)
       .then(() => connection.closed)
       .then((reason) => {
         if (this.#uses(connection)) this.reconnect(reason)
       })
+  }
+
+  /** Each step has its own time limit, because a dial after a failed one takes up to eight round trips. */
+  #awaitStep(connection: OutgoingConnection): void {
+    const timer = this.#options.timers.set(() => this.#timeOut(), handshakeTimeoutMs)
+    this.#enter({ kind: 'handshaking', connection, timer })
   }
 
   #timeOut(): void {
@@ -180,7 +188,6 @@ export class PeerLink {
       })
       const client = new PeerClient(connection, { channel, route, clock, timers, epoch })
       this.#enter({ kind: 'ready', connection, peer: outcome.peer, client })
-      connection.startCalls()
       this.#failures = 0
       this.silentBeats = 0
       this.refusal = null

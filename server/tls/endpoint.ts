@@ -1,6 +1,6 @@
 import { constants, X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
-import { connect as connectTcp, isIP, type Socket } from 'node:net'
+import { isIP, type Socket } from 'node:net'
 import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
 import { codeOf } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
@@ -95,14 +95,17 @@ export class TlsEndpoint {
   }
 
   /**
-   * Secures a connection to a peer and checks that its certificate names `host`. With `allowPlain`, a peer that does
-   * not speak TLS is dialed again without TLS. A refused certificate never causes that fallback. `onSocket` gets each new
+   * Secures a connection to a peer and checks that its certificate names `host`. With `allowPlain`, it resolves with null
+   * if the peer does not speak TLS. A refused certificate never causes that fallback. `onSocket` gets the new
    * socket, so that the caller can destroy it.
    *
    * Errors: TlsRefusal, or the error of the socket.
    */
-  async dial(socket: Socket, host: string, onSocket: (opened: Socket) => void): Promise<Socket> {
-    const address = { host: socket.remoteAddress ?? host, port: socket.remotePort ?? 0 }
+  async dial(
+    socket: Socket,
+    host: string,
+    onSocket: (opened: Socket) => void
+  ): Promise<Socket | null> {
     const secureContext = this.options.files.current.context
     // Server Name Indication must not name an IP address, and Node.js omits it for the empty string.
     const servername = isIP(host) === 0 ? host : ''
@@ -136,9 +139,7 @@ export class TlsEndpoint {
       const advice = 'give it a certificate, or set tls.allowPlain here until it has one'
       throw new TlsRefusal(`the peer does not speak TLS: ${advice}`)
     }
-    const plain = connectTcp({ ...address, noDelay: true })
-    onSocket(plain)
-    return untilEvent(plain, 'connect')
+    return null
   }
 
   /**
@@ -215,7 +216,7 @@ function keyOf({ remoteAddress, remotePort, localAddress }: Socket): string {
 }
 
 /** Waits for an event of a socket. Rejects on an error, and if the socket is destroyed without one. */
-async function untilEvent(socket: Socket, event: string): Promise<Socket> {
+export async function untilEvent(socket: Socket, event: string): Promise<Socket> {
   const closed = new AbortController()
   socket.on('error', () => {}).once('close', () => closed.abort())
   await once(socket, event, { signal: closed.signal })

@@ -6,6 +6,11 @@ import { asBuffer } from '../../../core/bytes.ts'
 import { CallError, parseFailureCode } from '../../../core/errors.ts'
 import { mebi } from '../../../core/limits.ts'
 import type { ByteStream, CallMetadata } from '../../../core/ports.ts'
+import { Authentication } from '../../../proto/gen/anneal/peer/v1/handshake_pb.ts'
+
+/** The only method that a stranger may call, and the metadata that has its step. */
+export const handshakeMethod = Authentication.method.shake
+export const handshakeKey = 'anneal-handshake-bin'
 
 /** The serializer and deserializer of every method. The layer above encodes the messages, so that the simulator runs that too. */
 export const passThrough = asBuffer
@@ -129,5 +134,23 @@ export class GrpcStream implements ByteStream {
     this.#room?.resolve()
     this.#ended.resolve()
     this.#wake()
+  }
+}
+
+/** The part of a connection that is the same on both sides. */
+export class ClosableConnection {
+  readonly remote: string
+  readonly closed: Promise<string>
+  readonly #closed = Promise.withResolvers<string>()
+  isClosed = false
+
+  constructor(remote: string) {
+    this.remote = remote
+    this.closed = this.#closed.promise
+  }
+
+  close(reason: string): void {
+    this.isClosed = true
+    this.#closed.resolve(reason)
   }
 }

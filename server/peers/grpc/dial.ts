@@ -1,17 +1,18 @@
 import { isIP, type Socket } from 'node:net'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { checkServerIdentity } from 'node:tls'
 import type { DescMethod } from '@bufbuild/protobuf'
 import {
-  CallCredentials,
-  ChannelCredentials,
   type ChannelOptions,
   Client,
   connectivityState,
-  type experimental,
+  credentials,
+  Metadata,
   type StatusObject,
   status
 } from '@grpc/grpc-js'
+import type { LRUCache } from 'lru-cache'
 import { assert } from '../../../core/assert.ts'
+import { asBuffer } from '../../../core/bytes.ts'
 import { CallError, messageOf } from '../../../core/errors.ts'
 import { messageBytesMax } from '../../../core/limits.ts'
 import type {
@@ -24,34 +25,30 @@ import type {
 } from '../../../core/ports.ts'
 import { formatAddress, parseAddress } from '../../config/address.ts'
 import { type TlsEndpoint, TlsRefusal } from '../../tls/endpoint.ts'
+import { unknownProtocol } from '../handshake.ts'
 import {
+  ClosableConnection,
   encodeMetadata,
   errorOf,
   GrpcStream,
+  handshakeKey,
+  handshakeMethod,
   keepaliveTimeoutMs,
   passThrough,
   pathOf,
   receiveWindowBytes
 } from './calls.ts'
+import { examinePeer, type Route } from './examine-peer.ts'
 import type { NameTable } from './name-table.ts'
-import { SocketConnection } from './socket-connection.ts'
 
 interface DialOptions {
   readonly channel: Channel
   readonly events: DialEvents
   readonly names: NameTable
   readonly tls: TlsEndpoint | null
+  /** The links whose latest dial has not connected, by channel and address. All dials share it. */
+  readonly failing: LRUCache<string, true>
 }
-
-/** A gRPC channel whose TCP connection is up. It waits for `release` before it speaks HTTP/2. */
-interface Connected {
-  readonly client: Client
-  readonly socket: Socket
-  readonly release: (socket: Socket) => void
-}
-
-/** The head start of each IP address of a name over the next one (RFC 8305). */
-const attemptDelayMs = 250
 
 const channelOptions: ChannelOptions = {
   'grpc.max_receive_message_length': messageBytesMax.call,
@@ -82,17 +79,23 @@ const closedStream: OutgoingStream = {
 }
 
 /** One attempt to connect to a peer, and the gRPC channel that ends with that connection. */
-export class GrpcClientConnection extends SocketConnection implements OutgoingConnection {
+export class GrpcClientConnection extends ClosableConnection implements OutgoingConnection {
   readonly #options: DialOptions
-  #connected: Connected | null = null
+  /** Resolves when the dial has connected or failed. */
+  readonly #dialed: Promise<void>
+  /** Null until the channel is connected. */
+  #connected: Client | null = null
+  /** The acceptor's answer to the latest step of the handshake. */
+  #answer: Promise<Uint8Array | null> = Promise.resolve(null)
   /** Ends each call in progress. */
   readonly #calls = new Set<(error: CallError) => void>()
 
   constructor(address: string, options: DialOptions) {
     super(address)
     this.#options = options
-    this.#connect().catch((thrown) => {
-      if (thrown instanceof TlsRefusal && !this.isClosed) options.events.onRefused(thrown.message)
+    this.#dialed = this.#connect().catch((thrown) => {
+      if (thrown instanceof TlsRefusal && !this.isClosed)
+        options.events.onRefused('tls', thrown.message)
       this.close(messageOf(thrown))
     })
     void this.closed.then((reason) => {
@@ -100,9 +103,32 @@ export class GrpcClientConnection extends SocketConnection implements OutgoingCo
     })
   }
 
-  startCalls(): void {
-    const socket = this.detach()
-    if (socket !== null) this.#connected?.release(socket)
+  async send(step: Uint8Array): Promise<void> {
+    await Promise.race([this.#dialed, this.closed])
+    if (this.isClosed) return
+    const metadata = new Metadata()
+    metadata.set(handshakeKey, asBuffer(step))
+    const { promise, resolve } = Promise.withResolvers<Uint8Array | null>()
+    this.#answer = promise
+    const path = pathOf(handshakeMethod)
+    const call = this.#client.makeClientStreamRequest(
+      path,
+      passThrough,
+      passThrough,
+      metadata,
+      (error, answer) => {
+        if (error?.code === status.UNIMPLEMENTED && !this.isClosed)
+          this.#options.events.onRefused('protocol', unknownProtocol)
+        if (answer === undefined) this.close('the peer has ended the handshake')
+        resolve(answer ?? null)
+      }
+    )
+    call.end()
+    void this.closed.then(() => call.cancel())
+  }
+
+  receive(): Promise<Uint8Array | null> {
+    return this.isClosed ? Promise.resolve(null) : this.#answer
   }
 
   call(method: DescMethod, request: Uint8Array, options: CallOptions): Promise<Uint8Array> {
@@ -160,11 +186,11 @@ export class GrpcClientConnection extends SocketConnection implements OutgoingCo
 
   get #client(): Client {
     assert(this.#connected !== null, 'calls begin after the handshake')
-    return this.#connected.client
+    return this.#connected
   }
 
   async #connect(): Promise<void> {
-    const { names, tls, events } = this.#options
+    const { names, tls, events, channel, failing } = this.#options
     // The caller gets this connection before it gets an event.
     await Promise.resolve()
     const { host, port } = parseAddress(this.remote)
@@ -173,20 +199,22 @@ export class GrpcClientConnection extends SocketConnection implements OutgoingCo
     }
     this.#begin('the name server')
     const ips = isIP(host) === 0 ? await names.resolve(host, onProblem) : [host]
-    this.#begin('the TCP connection')
-    let { socket } = await this.#connectToAny(ips.map((ip) => formatAddress({ host: ip, port })))
-    if (tls !== null) {
-      this.#begin('TLS')
-      const opened = [socket]
-      try {
-        const secured = tls.dial(socket, host, (one) => opened.push(one))
-        socket = await Promise.race([secured, this.closed.then((why) => Promise.reject(why))])
-      } catch (thrown) {
-        for (const one of opened.reverse()) one.destroy()
-        throw thrown
-      }
+    const link = `${channel} ${this.remote}`
+    const [ip = host] = ips
+    if (ips.length === 1 && !failing.has(link)) {
+      failing.set(link, true)
+      this.#begin('the connection')
+      this.#connected = await this.#openChannel(host, { ip, port, usesTls: tls !== null })
     }
-    this.attach(socket)
+    if (this.#connected === null) {
+      const onStep = (step: DialStep) => this.#begin(step)
+      const onSocket = (socket: Socket) => void this.closed.then(() => socket.destroy())
+      const route = await examinePeer({ host, port, ips, tls, onStep, onSocket })
+      this.#begin('the handshake')
+      this.#connected = await this.#openChannel(host, route)
+    }
+    if (this.#connected === null) throw new Error(`${this.remote} has closed the connection`)
+    failing.delete(link)
     this.#begin('the handshake')
   }
 
@@ -196,83 +224,36 @@ export class GrpcClientConnection extends SocketConnection implements OutgoingCo
     this.#options.events.onStep(step)
   }
 
-  /** Resolves with the first of the addresses that accepts a TCP connection. Errors: none does. */
-  async #connectToAny(addresses: readonly string[]): Promise<Connected> {
-    const attempts: Promise<Connected>[] = []
-    for (const address of addresses) {
-      if (this.#connected !== null || this.isClosed) break
-      const attempt = this.#connectTo(address)
-      attempts.push(attempt)
-      await Promise.race([attempt.catch(() => {}), sleep(attemptDelayMs, null, { ref: false })])
-    }
-    return Promise.any(attempts).catch(({ errors }: AggregateError) => Promise.reject(errors[0]))
-  }
-
-  /** Lets a new gRPC channel connect, and takes the socket from it. The channel never gets a second connection. */
-  #connectTo(address: string): Promise<Connected> {
-    const { promise, resolve, reject } = Promise.withResolvers<Connected>()
-    const credentials = new HandshakeCredentials((socket) => {
-      socket.on('error', () => {})
-      if (this.#connected !== null || this.isClosed) {
-        socket.destroy()
-        return Promise.reject(new Error('the connection is no longer needed'))
-      }
-      const released = Promise.withResolvers<Socket>()
-      this.#connected = { client, socket, release: released.resolve }
-      resolve(this.#connected)
-      return released.promise
+  /** Resolves with a connected channel, or with null if it cannot connect. It never gets a second connection, which no handshake would cover. */
+  async #openChannel(host: string, { ip, port, usesTls }: Route): Promise<Client | null> {
+    const { channel, tls } = this.#options
+    const security =
+      tls !== null && usesTls
+        ? credentials.createFromSecureContext(tls.options.files.current.context, {
+            checkServerIdentity: (_name, certificate) => checkServerIdentity(host, certificate)
+          })
+        : credentials.createInsecure()
+    const client = new Client(`dns:${formatAddress({ host: ip, port })}`, security, {
+      ...(channel === 'bulk' ? bulkOptions : channelOptions),
+      // Server Name Indication must not name an IP address.
+      'grpc.ssl_target_name_override': isIP(host) === 0 ? host : 'anneal.invalid'
     })
-    const options = this.#options.channel === 'bulk' ? bulkOptions : channelOptions
-    const client = new Client(`dns:${address}`, credentials, options)
     void this.closed.then(() => client.close())
-    void untilDisconnected(client).then(() => {
-      if (this.#connected?.client === client) this.close('the connection was lost')
-      reject(new Error(`${address} is unreachable, or has refused the TCP connection`))
+    let state = client.getChannel().getConnectivityState(true)
+    state = await nextState(client, state)
+    while (state === connectivityState.CONNECTING) state = await nextState(client, state)
+    if (state !== connectivityState.READY) {
       client.close()
-    })
-    return promise
-  }
-}
-
-/** Starts to connect a channel. Resolves when that has failed, or when the connection has ended. */
-async function untilDisconnected(client: Client): Promise<void> {
-  const channel = client.getChannel()
-  let state = channel.getConnectivityState(true)
-  const { CONNECTING, READY } = connectivityState
-  do {
-    const known = state
-    await new Promise((changed) => channel.watchConnectivityState(known, Infinity, changed))
-    state = channel.getConnectivityState(false)
-  } while (state === CONNECTING || state === READY)
-}
-
-/**
- * Transport credentials that run TLS and the handshake of two nodes on a new socket, before gRPC speaks HTTP/2 on it. These three
- * abstract methods are how grpc-js lets a program add a kind of credentials (docs/decisions/0109-grpc-services.md).
- */
-class HandshakeCredentials extends ChannelCredentials {
-  readonly #authenticate: (socket: Socket) => Promise<Socket>
-
-  constructor(authenticate: (socket: Socket) => Promise<Socket>) {
-    super()
-    this.#authenticate = authenticate
-  }
-
-  _isSecure(): boolean {
-    return false
-  }
-
-  _equals(other: ChannelCredentials): boolean {
-    return other === this
-  }
-
-  _createSecureConnector(): experimental.SecureConnector {
-    const callCredentials = CallCredentials.createEmpty()
-    return {
-      connect: async (socket) => ({ socket: await this.#authenticate(socket), secure: false }),
-      waitForReady: () => Promise.resolve(),
-      getCallCredentials: () => callCredentials,
-      destroy() {}
+      return null
     }
+    void nextState(client, state).then(() => this.close('the connection was lost'))
+    return client
   }
+}
+
+async function nextState(client: Client, known: connectivityState): Promise<connectivityState> {
+  const channel = client.getChannel()
+  if (channel.getConnectivityState(false) === known)
+    await new Promise((changed) => channel.watchConnectivityState(known, Infinity, changed))
+  return channel.getConnectivityState(false)
 }

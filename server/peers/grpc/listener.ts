@@ -1,11 +1,7 @@
 import { createServer, type Server as NetServer, type Socket } from 'node:net'
 import type { DescMethod } from '@bufbuild/protobuf'
-import {
-  type handleBidiStreamingCall,
-  type handleUnaryCall,
-  Server,
-  ServerCredentials
-} from '@grpc/grpc-js'
+import { Server, ServerCredentials, type ServerDuplexStream } from '@grpc/grpc-js'
+import { noBytes } from '../../../core/bytes.ts'
 import { CallError } from '../../../core/errors.ts'
 import { linkRequestsInFlightMax, messageBytesMax } from '../../../core/limits.ts'
 import type { CallHandler, IncomingConnection, Listener } from '../../../core/ports.ts'
@@ -16,15 +12,17 @@ import { systemClock, systemTimers } from '../../process/system-ports.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
 import { methods, sessionMethod } from '../requests.ts'
 import {
+  ClosableConnection,
   decodeMetadata,
   GrpcStream,
+  handshakeKey,
+  handshakeMethod,
   keepaliveTimeoutMs,
   passThrough,
   pathOf,
   statusOf
 } from './calls.ts'
 import { widenReceiveWindows } from './receive-window.ts'
-import { SocketConnection } from './socket-connection.ts'
 
 export interface ListenerOptions {
   /** Null accepts plain text. */
@@ -37,32 +35,70 @@ const openFilesShare = 0.2
 const connectionsMaxDefault = 4096
 /** NAT gateways and load balancers drop a connection after four idle minutes or more. */
 const keepaliveMs = 180_000
+/** The time that the last responses have to leave a socket before it is destroyed. */
+const closeGraceMs = 1000
 
-class AcceptedConnection extends SocketConnection implements IncomingConnection {
+type ServerCall = ServerDuplexStream<Buffer, Uint8Array>
+
+class AcceptedConnection extends ClosableConnection implements IncomingConnection {
   /** Null until the peer is authenticated. */
   handler: CallHandler | null = null
-  readonly #onAuthenticated: (socket: Socket) => void
+  /** The TCP socket, or the TLS socket once there is one. */
+  socket: Socket
+  readonly #onAuthenticated: () => void
+  /** Takes the dialer's next step. Null unless it is the dialer's turn. */
+  #onStep: ((step: Uint8Array) => void) | null = null
+  /** The call that has brought the latest step. */
+  #unanswered: ServerCall | null = null
 
-  constructor(remote: string, onAuthenticated: (socket: Socket) => void) {
-    super(remote)
+  constructor(socket: Socket, onAuthenticated: () => void) {
+    super(remoteOf(socket))
+    this.socket = socket
     this.#onAuthenticated = onAuthenticated
   }
 
-  open(socket: Socket): void {
-    this.attach(socket)
+  receive(): Promise<Uint8Array | null> {
+    return new Promise((resolve) => {
+      this.#onStep = resolve
+      void this.closed.then(() => resolve(null))
+    })
+  }
+
+  async send(message: Uint8Array): Promise<void> {
+    this.#unanswered?.write(message)
+    this.#unanswered?.end()
+    this.#unanswered = null
   }
 
   serve(handler: CallHandler): void {
-    const socket = this.detach()
-    if (socket === null) return
     this.handler = handler
-    this.#onAuthenticated(socket)
+    this.#onAuthenticated()
+  }
+
+  /** Passes a call of the handshake to `receive`. Returns false if it is not the dialer's turn. */
+  takeStep(call: ServerCall): boolean {
+    if (this.#onStep === null) return false
+    const [step] = call.metadata.get(handshakeKey)
+    this.#unanswered = call
+    this.#onStep(step instanceof Uint8Array ? step : noBytes)
+    this.#onStep = null
+    return true
+  }
+
+  override close(reason: string): void {
+    super.close(reason)
+    const { socket } = this
+    if (this.handler === null || socket.destroyed) return void socket.destroy()
+    // HTTP/2 writes the frames of this tick when it ends.
+    setImmediate(() => socket.destroySoon())
+    const timer = setTimeout(() => socket.destroy(), closeGraceMs).unref()
+    socket.once('close', () => clearTimeout(timer))
   }
 }
 
 /**
- * A gRPC server with the methods of all services. It accepts the sockets itself, and injects a socket into the server only
- * after the handshake. A stranger therefore never reaches HTTP/2.
+ * A gRPC server with the methods of all services. It accepts the sockets itself and injects them into the server, so that it can
+ * limit and close those of strangers.
  */
 export class GrpcListener implements Listener {
   address = ''
@@ -86,12 +122,18 @@ export class GrpcListener implements Listener {
   #stopWidening = () => {}
 
   constructor(accept: (connection: IncomingConnection) => void, options: ListenerOptions) {
-    for (const method of [...Object.values(methods), sessionMethod]) this.#register(method)
+    for (const method of [handshakeMethod, ...Object.values(methods), sessionMethod]) {
+      // grpc-js reads the request of a unary method before it calls the handler, but reads a stream only on demand.
+      const admit = (call: ServerCall) => this.#admit(method, call)
+      this.#server.register(pathOf(method), admit, passThrough, passThrough, 'bidi')
+    }
     this.#netServer = createServer({ noDelay: true }, (socket) => {
       const connection = this.#track(socket)
       const open = (ready: Socket) => {
-        connection.open(ready)
+        if (ready.destroyed) return
+        connection.socket = ready.on('error', () => {})
         accept(connection)
+        this.#injector.injectConnection(ready)
       }
       if (options.tls === null) open(socket)
       else options.tls.accept(socket, open)
@@ -108,7 +150,9 @@ export class GrpcListener implements Listener {
     // A later error is a failed accept, such as EMFILE. It costs only that connection, and is ignored.
     this.#netServer.on('error', () => {})
     this.address = await listenOn(this.#netServer, address, 'peers')
-    this.#stopWidening = widenReceiveWindows((socket) => this.#connections.has(remoteOf(socket)))
+    this.#stopWidening = widenReceiveWindows((socket) =>
+      Boolean(this.#connections.get(remoteOf(socket))?.handler)
+    )
   }
 
   async close(): Promise<void> {
@@ -120,12 +164,9 @@ export class GrpcListener implements Listener {
   }
 
   #track(socket: Socket): AcceptedConnection {
-    const remote = remoteOf(socket)
     const place = this.#strangers.hold({ group: strangers, address: socket.remoteAddress ?? '' })
-    const connection = new AcceptedConnection(remote, (authenticated) => {
-      place.release()
-      this.#injector.injectConnection(authenticated)
-    })
+    const connection = new AcceptedConnection(socket, () => place.release())
+    const { remote } = connection
     // Calls are matched with their connection by this name. A host with several addresses can get it twice.
     const isNew = !this.#connections.has(remote)
     if (isNew) this.#connections.set(remote, connection)
@@ -136,45 +177,42 @@ export class GrpcListener implements Listener {
       place.release()
       connection.close('the peer has closed the connection')
     })
-    void connection.closed.then(() => {
-      if (connection.handler === null) socket.destroy()
-    })
     return connection
   }
 
-  #register(method: DescMethod): void {
-    const answer: handleUnaryCall<Buffer, Uint8Array> = (call, respond) => {
-      this.#handlerOf(call.getPeer())
-        .then((handler) => handler.answer(method, call.request, decodeMetadata(call.metadata)))
-        .then(
-          (response) => respond(null, response),
-          (thrown) => respond(statusOf(thrown))
-        )
-    }
-    const serve: handleBidiStreamingCall<Buffer, Uint8Array> = (call) => {
-      const stream = new GrpcStream(call, 'server')
-      // grpc-js emits this event when a call has ended in any way.
-      call.once('cancelled', () => stream.end(new CallError('lost', 'the call has ended')))
-      this.#handlerOf(call.getPeer())
-        .then((handler) => handler.serve(method, stream, decodeMetadata(call.metadata)))
-        .then(
-          () => call.end(),
-          // grpc-js turns an emitted error into the status of the call.
-          (thrown) => call.emit('error', statusOf(thrown))
-        )
-        .finally(() => stream.end(new CallError('lost', 'the call has ended')))
-    }
-    const path = pathOf(method)
-    if (method.methodKind === 'unary')
-      this.#server.register(path, answer, passThrough, passThrough, 'unary')
-    else this.#server.register(path, serve, passThrough, passThrough, 'bidi')
+  /**
+   * Every call begins here. A stranger may only take its turn in the handshake. None of its messages is read, so flow control
+   * stops it after 64 KiB.
+   */
+  #admit(method: DescMethod, call: ServerCall): void {
+    const connection = this.#connections.get(call.getPeer())
+    if (connection === undefined || connection.isClosed)
+      call.emit('error', statusOf(new CallError('lost', 'the connection is closed')))
+    else if (method === handshakeMethod) {
+      if (!connection.takeStep(call)) connection.close('a step of the handshake is out of turn')
+    } else if (connection.handler === null) connection.close('a stranger has called a method')
+    else void serveCall(connection.handler, method, call)
   }
+}
 
-  async #handlerOf(remote: string): Promise<CallHandler> {
-    const connection = this.#connections.get(remote)
-    if (connection?.handler && !connection.isClosed) return connection.handler
-    throw new CallError('lost', 'the connection is closed')
+async function serveCall(handler: CallHandler, method: DescMethod, call: ServerCall) {
+  const stream = new GrpcStream(call, 'server')
+  const metadata = decodeMetadata(call.metadata)
+  const end = () => stream.end(new CallError('lost', 'the call has ended'))
+  // grpc-js emits this event when a call has ended in any way.
+  call.once('cancelled', end)
+  try {
+    if (method.methodKind === 'unary') {
+      const request = await stream.receive()
+      if (request === null) throw new CallError('bad_request', 'the request is missing')
+      void stream.send(await handler.answer(method, request, metadata))
+    } else await handler.serve(method, stream, metadata)
+    call.end()
+  } catch (thrown) {
+    // grpc-js turns an emitted error into the status of the call.
+    call.emit('error', statusOf(thrown))
   }
+  end()
 }
 
 function remoteOf({ remoteAddress, remotePort }: Socket): string {

@@ -1,6 +1,8 @@
 import { ADDRCONFIG } from 'node:dns'
 import { lookup } from 'node:dns/promises'
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js'
+import { LRUCache } from 'lru-cache'
+import { metadataMembersMax } from '../../../core/limits.ts'
 import type { Transport } from '../../../core/ports.ts'
 import { systemClock, systemTimers } from '../../process/system-ports.ts'
 import { GrpcClientConnection } from './dial.ts'
@@ -17,6 +19,10 @@ export function createGrpcTransport(options: GrpcTransportOptions): Transport {
   // Otherwise grpc-js copies the input of peers to stderr without limit.
   setLogVerbosity(logVerbosity.NONE)
   const names = new NameTable(options.lookUp ?? lookUpInSystem, systemClock, systemTimers)
+  const failing = new LRUCache<string, true>({
+    maxSize: metadataMembersMax,
+    sizeCalculation: () => 1
+  })
   return {
     listen: async (address, accept) => {
       const listener = new GrpcListener(accept, options)
@@ -24,7 +30,7 @@ export function createGrpcTransport(options: GrpcTransportOptions): Transport {
       return listener
     },
     dial: (address, channel, events) =>
-      new GrpcClientConnection(address, { channel, events, names, tls: options.tls }),
+      new GrpcClientConnection(address, { channel, events, names, failing, tls: options.tls }),
     noteOrigin: (address, { remote }) => names.noteOrigin(hostOf(address), hostOf(remote))
   }
 }

@@ -24,7 +24,6 @@ function startLink() {
         send: () => never,
         receive: () => never,
         close() {},
-        startCalls: unused,
         call: unused,
         open: unused
       }

@@ -1,11 +1,15 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
-import { once } from 'node:events'
-import { connect } from 'node:net'
+import { connect } from 'node:http2'
 import { after, before, test } from 'node:test'
-import { Client, compressionAlgorithms, credentials, status } from '@grpc/grpc-js'
-import { parseAddress } from '../../../server/config/address.ts'
-import { passThrough, pathOf } from '../../../server/peers/grpc/calls.ts'
+import { Client, compressionAlgorithms, credentials, Metadata } from '@grpc/grpc-js'
+import { messageBytesMax } from '../../../core/limits.ts'
+import {
+  handshakeKey,
+  handshakeMethod,
+  passThrough,
+  pathOf
+} from '../../../server/peers/grpc/calls.ts'
 import { decodeHandshake, encodeHandshake } from '../../../server/peers/handshake.ts'
 import { methods, sessionMethod } from '../../../server/peers/requests.ts'
 import { ClusterProcess, membersOf } from '../../processes/harness/cluster-process.ts'
@@ -46,30 +50,38 @@ async function assertHealthy(): Promise<void> {
   assert.ok(node.log.length < linesPerMinuteMax, `${node.log.length} log lines`)
 }
 
-/** Sends a message of the handshake, and resolves with the reply. That is empty if the node has only closed the connection. */
-async function exchange(message: Uint8Array): Promise<Buffer> {
-  const socket = connect(parseAddress(node.settings.peer)).on('error', () => {})
-  const length = Buffer.alloc(4)
-  length.writeUInt32BE(message.length)
-  socket.write(Buffer.concat([length, message]))
-  const reply = await new Promise<Buffer>((resolve) => {
-    socket.once('data', resolve).once('close', () => resolve(Buffer.alloc(0)))
-  })
-  socket.destroy()
-  return reply.subarray(length.length)
-}
-
-/** Calls a method as an ordinary gRPC client, and resolves with the status. */
-async function callAsStranger(path: string, message: Buffer): Promise<status> {
+/** Calls a method as an ordinary gRPC client. Resolves with the response, or with null if the call fails. */
+function callAsStranger(
+  path: string,
+  message: Buffer,
+  metadata = new Metadata()
+): Promise<Buffer | null> {
   const client = new Client(node.settings.peer, credentials.createInsecure(), {
     'grpc.use_local_subchannel_pool': 1,
     'grpc.default_compression_algorithm': compressionAlgorithms.gzip
   })
-  const stream = client.makeBidiStreamRequest(path, passThrough, passThrough)
-  stream.end(message)
-  const [{ code }] = await once(stream.resume(), 'error')
-  client.close()
-  return code
+  return new Promise((resolve) => {
+    client.makeUnaryRequest(
+      path,
+      passThrough,
+      passThrough,
+      message,
+      metadata,
+      (_error, response) => {
+        client.close()
+        resolve(response ?? null)
+      }
+    )
+  })
+}
+
+/** Sends a step of the handshake, and resolves with the reply. That is empty if the node has only closed the connection. */
+async function exchange(step: Uint8Array): Promise<Buffer> {
+  const metadata = new Metadata()
+  metadata.set(handshakeKey, Buffer.from(step))
+  return (
+    (await callAsStranger(pathOf(handshakeMethod), Buffer.alloc(0), metadata)) ?? Buffer.alloc(0)
+  )
 }
 
 test('a connection that speaks another protocol is closed', async () => {
@@ -87,13 +99,13 @@ test('a connection that speaks another protocol is closed', async () => {
 
 test('a stranger can call no method', async () => {
   const paths = [...Object.values(methods), sessionMethod].map(pathOf)
-  const codes = await Promise.all(paths.map((path) => callAsStranger(path, Buffer.alloc(0))))
-  assert.deepEqual(new Set(codes), new Set([status.UNAVAILABLE]))
+  const responses = await Promise.all(paths.map((path) => callAsStranger(path, Buffer.alloc(0))))
+  assert.deepEqual(new Set(responses), new Set([null]))
   await assertHealthy()
 })
 
 test('messages that are not a handshake are refused', async () => {
-  for (const message of [Buffer.alloc(0), Buffer.alloc(500, 0xff), Buffer.alloc(100_000, 0xff)]) {
+  for (const message of [Buffer.alloc(0), Buffer.alloc(500, 0xff), Buffer.alloc(20_000, 0xff)]) {
     assert.match((await exchange(message)).toString('latin1'), /does not speak this protocol/)
   }
   const outOfOrder = encodeHandshake({ case: 'proof', value: { proof: randomBytes(32) } })
@@ -109,10 +121,34 @@ test('a peer that sends nothing is disconnected', async () => {
 test('an unauthenticated peer cannot fill the memory with large or compressed messages', async () => {
   const large = Buffer.alloc(100 * 1024 * 1024)
   const flood = Array.from({ length: 4 }, () => [
-    exchange(large),
+    callAsStranger(pathOf(handshakeMethod), large),
+    callAsStranger(pathOf(methods.askLoad), large),
     callAsStranger(pathOf(methods.replicate), large)
   ])
   await Promise.all(flood.flat())
+  const { peak } = await residentMib(node.pid)
+  assert.ok(peak < residentMibMax, `${Math.round(peak)} MiB were in use`)
+  await assertHealthy()
+})
+
+test('strangers who send without end on many connections cannot fill the memory', async () => {
+  const paths = [pathOf(handshakeMethod), pathOf(methods.askLoad), '/no.such/Method']
+  // A gRPC message of the largest size, without its last byte.
+  const unfinished = Buffer.alloc(4 + messageBytesMax.call)
+  unfinished.writeUInt32BE(messageBytesMax.call, 1)
+  const flood = (path: string) => {
+    const session = connect(`http://${node.settings.peer}`).on('error', () => {})
+    for (let i = 0; i < (path === paths[0] ? 1 : 20); i++) {
+      const headers = { ':method': 'POST', ':path': path, 'content-type': 'application/grpc' }
+      session
+        .request(headers)
+        .on('error', () => {})
+        .resume()
+        .write(unfinished)
+    }
+    return new Promise((closed) => session.once('close', closed))
+  }
+  await Promise.all(paths.flatMap((path) => Array.from({ length: 300 }, () => flood(path))))
   const { peak } = await residentMib(node.pid)
   assert.ok(peak < residentMibMax, `${Math.round(peak)} MiB were in use`)
   await assertHealthy()

@@ -85,8 +85,6 @@ export class SimEndpoint implements IncomingConnection, OutgoingConnection {
     return this.#handshake.next()
   }
 
-  startCalls(): void {}
-
   serve(handler: CallHandler): void {
     this.#handler = handler
   }

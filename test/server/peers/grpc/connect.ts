@@ -39,6 +39,5 @@ export async function connect(
   const connection = transport.dial(address, channel, noDialEvents)
   await connection.send(Buffer.from('hello'))
   if ((await connection.receive()) === null) throw new Error(await connection.closed)
-  connection.startCalls()
   return connection
 }

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { type TestContext, test } from 'node:test'
 import { messageOf } from '../../../../core/errors.ts'
-import type { Transport } from '../../../../core/ports.ts'
+import type { DialStep, Transport } from '../../../../core/ports.ts'
 import type { LookUp } from '../../../../server/peers/grpc/name-table.ts'
 import { createGrpcTransport } from '../../../../server/peers/grpc/transport.ts'
 import { peerEndpoint } from '../../tls/certificates.ts'
@@ -21,37 +21,61 @@ function outcomeOf(transport: Transport, address: string): Promise<string> {
 
 /** Returns a port that accepts connections and never answers. */
 async function silentPort(context: TestContext): Promise<number> {
-  const server = createServer((socket) => socket.on('error', () => {}).resume())
+  const server = createServer((socket) => {
+    socket.on('error', () => {}).resume()
+    context.after(() => socket.destroy())
+  })
   await once(server.listen(0, '127.0.0.1'), 'listening')
   context.after(() => server.close())
   return (server.address() as AddressInfo).port
 }
 
-test('a dial reports the step that it waits for', async (context) => {
-  const address = `n1.test:${await silentPort(context)}`
-  const cases = [
-    ['the name server', { tls: null, lookUp: () => new Promise<never>(() => {}) }],
-    ['TLS', { tls: await peerEndpoint(), lookUp: loopback }],
-    ['the handshake', { tls: null, lookUp: loopback }]
-  ] as const
-  for (const [last, options] of cases) {
-    const reached = Promise.withResolvers<void>()
-    const steps: string[] = []
-    const onStep = (step: string) => {
-      steps.push(step)
-      if (step === last) reached.resolve()
-    }
-    const connection = createGrpcTransport(options).dial(address, 'small', {
-      ...noDialEvents,
-      onStep
-    })
-    await reached.promise
-    connection.close('enough')
-    assert.deepEqual(
-      [await connection.closed, steps[0], steps.at(-1)],
-      ['enough', 'the name server', last]
-    )
+/** Dials until the dial has reached a step, gives it up, and returns its steps. */
+async function stepsUntil(transport: Transport, address: string, last: DialStep) {
+  const reached = Promise.withResolvers<void>()
+  const steps: DialStep[] = []
+  const onStep = (step: DialStep) => {
+    steps.push(step)
+    if (step === last) reached.resolve()
   }
+  const connection = transport.dial(address, 'small', { ...noDialEvents, onStep })
+  await reached.promise
+  connection.close('enough')
+  assert.equal(await connection.closed, 'enough')
+  return steps
+}
+
+test('a dial reports the step that it waits for, and in detail after a failure', async (context) => {
+  const address = `n1.test:${await silentPort(context)}`
+  const lost = createGrpcTransport({ tls: null, lookUp: () => new Promise<never>(() => {}) })
+  assert.deepEqual(await stepsUntil(lost, address, 'the name server'), ['the name server'])
+  for (const [last, tls] of [
+    ['TLS', await peerEndpoint()],
+    ['the handshake', null]
+  ] as const) {
+    const transport = createGrpcTransport({ tls, lookUp: loopback })
+    assert.deepEqual(await stepsUntil(transport, address, 'the connection'), [
+      'the name server',
+      'the connection'
+    ])
+    assert.deepEqual(await stepsUntil(transport, address, last), [
+      'the name server',
+      'the TCP connection',
+      last
+    ])
+  }
+})
+
+test('a link to a healthy peer takes one connection', async (context) => {
+  const transport = createGrpcTransport({ tls: await peerEndpoint() })
+  let accepted = 0
+  const listener = await transport.listen('127.0.0.1:0', (one) => {
+    accepted++
+    void admit(one, echo)
+  })
+  context.after(() => listener.close())
+  for (let i = 0; i < 3; i++) assert.equal(await outcomeOf(transport, listener.address), 'open')
+  assert.equal(accepted, 3)
 })
 
 test('a dial takes the address of a name that answers', async (context) => {

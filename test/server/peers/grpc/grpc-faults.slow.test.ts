@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { readdirSync } from 'node:fs'
 import { type AddressInfo, connect as connectTcp, createServer, type Socket } from 'node:net'
 import { createInterface } from 'node:readline'
 import { type TestContext, test } from 'node:test'
@@ -21,8 +22,9 @@ import { admit, connect, echo, noDeadline, noDialEvents } from './connect.ts'
 const limit = { timeout: 60_000 }
 const transport = createGrpcTransport({ tls: null })
 
+/** Counts file descriptors, because gRPC's sockets do not count as active resources. */
 function openSockets(): number {
-  return process.getActiveResourcesInfo().filter((type) => type === 'TCPSocketWrap').length
+  return readdirSync('/dev/fd').length
 }
 
 /** Waits for sockets to close. A leaked socket makes the test time out. */
@@ -64,19 +66,34 @@ test('a connection to a killed peer closes at once, and fails its calls', limit,
   await connection.closed
 })
 
-test('a close frees the socket although the peer is frozen, at any step', limit, async (t) => {
-  const { child, address } = await startPeer(t)
-  const sockets = openSockets()
-  const linked = await connect(transport, address)
-  const stream = linked.open(methods.read, noDeadline)
-  await linked.call(methods.askLoad, Buffer.of(1), noDeadline)
-  child.kill('SIGSTOP')
-  for (let i = 0; i < 20; i++) void stream.send(Buffer.alloc(mebi))
-  const greeting = transport.dial(address, 'small', noDialEvents)
-  await greeting.send(Buffer.of(1))
-  for (const connection of [linked, greeting]) connection.close('enough')
-  await untilSockets(sockets)
-})
+test(
+  'the dials to a frozen peer do not add up, and its return frees all sockets',
+  limit,
+  async (t) => {
+    const { child, address } = await startPeer(t)
+    const sockets = openSockets()
+    const linked = await connect(transport, address)
+    const stream = linked.open(methods.read, noDeadline)
+    await linked.call(methods.askLoad, Buffer.of(1), noDeadline)
+    child.kill('SIGSTOP')
+    for (let i = 0; i < 20; i++) void stream.send(Buffer.alloc(mebi))
+    linked.close('enough')
+    for (let i = 0; i < 20; i++) {
+      const waiting = Promise.withResolvers<void>()
+      const onStep = (step: string) => {
+        if (step === 'the connection' || step === 'the handshake') waiting.resolve()
+      }
+      const dial = transport.dial(address, 'small', { ...noDialEvents, onStep })
+      await waiting.promise
+      for (let turn = 0; turn < 10; turn++) await setImmediate()
+      dial.close('enough')
+    }
+    // gRPC keeps the socket of the link, and that of the first dial.
+    await untilSockets(sockets + 2)
+    child.kill('SIGCONT')
+    await untilSockets(sockets)
+  }
+)
 
 test('closing on either side leaves no sockets behind', limit, async (t) => {
   const { listener, accepted } = await listen(t)

@@ -1,13 +1,15 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
+import { connect as connectHttp2 } from 'node:http2'
 import { connect as connectTcp } from 'node:net'
 import { type TestContext, test } from 'node:test'
-import { Client, credentials, status } from '@grpc/grpc-js'
+import { promisify } from 'node:util'
+import { Client, credentials, Server, ServerCredentials } from '@grpc/grpc-js'
 import type { IncomingConnection } from '../../../../core/ports.ts'
-import { passThrough, pathOf } from '../../../../server/peers/grpc/calls.ts'
+import { handshakeMethod, passThrough, pathOf } from '../../../../server/peers/grpc/calls.ts'
 import { createGrpcTransport } from '../../../../server/peers/grpc/transport.ts'
 import { methods, sessionMethod } from '../../../../server/peers/requests.ts'
-import { admit, connect, echo, noDeadline } from './connect.ts'
+import { admit, connect, echo, noDeadline, noDialEvents } from './connect.ts'
 
 async function listen(
   t: TestContext,
@@ -20,33 +22,70 @@ async function listen(
   return { transport, listener, port: Number(listener.address.split(':').at(-1)) }
 }
 
-test('a gRPC client that skips the handshake can call no method', async (t) => {
-  const firstMessages: (number | undefined)[] = []
-  const { listener } = await listen(t, (connection) => {
-    void connection.receive().then((message) => {
-      firstMessages.push(message?.length)
-      connection.close('not a handshake')
-    })
-  })
-  const client = new Client(listener.address, credentials.createInsecure())
+/** A gRPC client with a connection of its own. */
+function strangerAt(t: TestContext, address: string): Client {
+  const options = { 'grpc.use_local_subchannel_pool': 1 }
+  const client = new Client(address, credentials.createInsecure(), options)
   t.after(() => client.close())
+  return client
+}
+
+test('a gRPC client that skips the handshake can call no method, and loses its connection', async (t) => {
+  const closed: Promise<string>[] = []
+  const { listener } = await listen(t, (connection) => {
+    closed.push(connection.closed)
+    void admit(connection, echo)
+  })
   for (const method of [...Object.values(methods), sessionMethod]) {
+    const client = strangerAt(t, listener.address)
     const stream = client.makeBidiStreamRequest(pathOf(method), passThrough, passThrough)
     stream.end(Buffer.alloc(0))
-    const [{ code }] = await once(stream.resume(), 'error')
-    assert.equal(code, status.UNAVAILABLE, method.name)
+    await once(stream.on('data', assert.fail), 'error')
+    assert.equal(await closed.at(-1), 'a stranger has called a method', method.name)
   }
-  assert.deepEqual(new Set(firstMessages), new Set([0]))
 })
 
-test('a message of the handshake may arrive byte by byte', async (t) => {
+test('a stranger has one call at a time, and its messages are not read', async (t) => {
+  const accepted = Promise.withResolvers<IncomingConnection>()
   const received = Promise.withResolvers<Uint8Array | null>()
-  const { port } = await listen(t, (connection) => received.resolve(connection.receive()))
-  const socket = connectTcp({ port, host: '127.0.0.1', noDelay: true })
-  t.after(() => socket.destroy())
-  for (const byte of [0, 0, 0, 2, 7, 8])
-    await new Promise((sent) => socket.write(Buffer.of(byte), sent))
-  assert.deepEqual(await received.promise, Buffer.of(7, 8))
+  const { listener } = await listen(t, (connection) => {
+    accepted.resolve(connection)
+    received.resolve(connection.receive())
+  })
+  const session = connectHttp2(`http://${listener.address}`).on('error', () => {})
+  t.after(() => session.destroy())
+  const headers = { ':method': 'POST', 'content-type': 'application/grpc' }
+  const call = (path: string) =>
+    session.request({ ...headers, ':path': path }).on('error', () => {})
+  const message = Buffer.alloc(200_005)
+  message.writeUInt32BE(200_000, 1)
+  let isWritten = false
+  call(pathOf(handshakeMethod)).write(message, () => {
+    isWritten = true
+  })
+  await received.promise
+  for (let i = 0; i < 20; i++) await once(call('/no.such/Method'), 'response')
+  assert.equal(isWritten, false)
+  call(pathOf(handshakeMethod))
+  assert.match(await (await accepted.promise).closed, /out of turn/)
+})
+
+test('a gRPC server of another protocol is named as such', async (t) => {
+  const server = new Server()
+  t.after(() => server.forceShutdown())
+  const port = await promisify(server.bindAsync.bind(server))(
+    '127.0.0.1:0',
+    ServerCredentials.createInsecure()
+  )
+  const refusal = Promise.withResolvers<string>()
+  const events = {
+    ...noDialEvents,
+    onRefused: (_code: string, detail: string) => refusal.resolve(detail)
+  }
+  const connection = createGrpcTransport({ tls: null }).dial(`127.0.0.1:${port}`, 'small', events)
+  await connection.send(Buffer.of(1))
+  assert.equal(await connection.receive(), null)
+  assert.match(await refusal.promise, /release 0.3.0 or earlier/)
 })
 
 test('connections without the secret neither keep a peer out nor displace one', async (t) => {

@@ -2,21 +2,18 @@
 // @generated from file anneal/peer/v1/handshake.proto (package anneal.peer.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
-import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
+import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file anneal/peer/v1/handshake.proto.
  */
 export const file_anneal_peer_v1_handshake: GenFile = /*@__PURE__*/
-  fileDesc("Ch5hbm5lYWwvcGVlci92MS9oYW5kc2hha2UucHJvdG8SDmFubmVhbC5wZWVyLnYxIukBCglIYW5kc2hha2USJgoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsb0gAEioKB3dlbGNvbWUYAiABKAsyFy5hbm5lYWwucGVlci52MS5XZWxjb21lSAASJgoFcHJvb2YYAyABKAsyFS5hbm5lYWwucGVlci52MS5Qcm9vZkgAEiwKCGFjY2VwdGVkGAQgASgLMhguYW5uZWFsLnBlZXIudjEuQWNjZXB0ZWRIABIqCgdyZWZ1c2VkGAUgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVmdXNlZEgAQgYKBHN0ZXAiswIKBUhlbGxvEhgKEHByb3RvY29sX3ZlcnNpb24YASABKA0SFAoMY2x1c3Rlcl9uYW1lGAIgASgJEhIKCnBhcnRpdGlvbnMYAyABKA0SDwoHbm9kZV9pZBgEIAEoCRIPCgdyZWxlYXNlGAUgASgJEg0KBW5vbmNlGAYgASgMEg8KB3Byb2Nlc3MYByABKAwSEAoIcmVwbGljYXMYCCABKAkSEgoKY2x1c3Rlcl9pZBgLIAEoCRIUCgxwZWVyX2FkZHJlc3MYDSABKAkSDQoFc2VlZHMYDiADKAkSFQoNZmVhdHVyZV9sZXZlbBgPIAEoDRIZChFmZWF0dXJlX2xldmVsX21heBgQIAEoDRIPCgdpc19idWxrGBEgASgIEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJYgZwcm90bzM");
+  fileDesc("Ch5hbm5lYWwvcGVlci92MS9oYW5kc2hha2UucHJvdG8SDmFubmVhbC5wZWVyLnYxIukBCglIYW5kc2hha2USJgoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsb0gAEioKB3dlbGNvbWUYAiABKAsyFy5hbm5lYWwucGVlci52MS5XZWxjb21lSAASJgoFcHJvb2YYAyABKAsyFS5hbm5lYWwucGVlci52MS5Qcm9vZkgAEiwKCGFjY2VwdGVkGAQgASgLMhguYW5uZWFsLnBlZXIudjEuQWNjZXB0ZWRIABIqCgdyZWZ1c2VkGAUgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVmdXNlZEgAQgYKBHN0ZXAiswIKBUhlbGxvEhgKEHByb3RvY29sX3ZlcnNpb24YASABKA0SFAoMY2x1c3Rlcl9uYW1lGAIgASgJEhIKCnBhcnRpdGlvbnMYAyABKA0SDwoHbm9kZV9pZBgEIAEoCRIPCgdyZWxlYXNlGAUgASgJEg0KBW5vbmNlGAYgASgMEg8KB3Byb2Nlc3MYByABKAwSEAoIcmVwbGljYXMYCCABKAkSEgoKY2x1c3Rlcl9pZBgLIAEoCRIUCgxwZWVyX2FkZHJlc3MYDSABKAkSDQoFc2VlZHMYDiADKAkSFQoNZmVhdHVyZV9sZXZlbBgPIAEoDRIZChFmZWF0dXJlX2xldmVsX21heBgQIAEoDRIPCgdpc19idWxrGBEgASgIEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJMlEKDkF1dGhlbnRpY2F0aW9uEj8KBVNoYWtlEhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlGhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlKAFiBnByb3RvMw");
 
 /**
- * Two nodes authenticate each other once for each connection, after TLS and before the first byte of HTTP/2. Each message of
- * this handshake has its length before it, in 4 bytes, big-endian, and has at most 16 KiB.
- *
- * The steps are Hello, Welcome, Proof, Accepted; or Refused at any step, from either side.
+ * The steps are Hello, Welcome, Proof, Accepted; or Refused at any step, from either side. Each has at most 16 KiB.
  *
  * @generated from message anneal.peer.v1.Handshake
  */
@@ -262,4 +259,24 @@ export type Refused = Message<"anneal.peer.v1.Refused"> & {
  */
 export const RefusedSchema: GenMessage<Refused> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_handshake, 5);
+
+/**
+ * Two nodes authenticate each other once for each connection. A call of any other method before that closes the connection.
+ *
+ * @generated from service anneal.peer.v1.Authentication
+ */
+export const Authentication: GenService<{
+  /**
+   * The dialer's step is a Handshake in the metadata `anneal-handshake-bin`, and the response is the acceptor's next step.
+   * The dialer sends no message, because a node reads none from a stranger.
+   *
+   * @generated from rpc anneal.peer.v1.Authentication.Shake
+   */
+  shake: {
+    methodKind: "client_streaming";
+    input: typeof HandshakeSchema;
+    output: typeof HandshakeSchema;
+  },
+}> = /*@__PURE__*/
+  serviceDesc(file_anneal_peer_v1_handshake, 0);
 
