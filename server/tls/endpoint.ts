@@ -81,6 +81,16 @@ export class TlsEndpoint {
       socket.unshift(first)
       if (first[0] === handshakeRecord) {
         void takeTurn().then(() => this.#pace(socket, (secure) => ready('tls', secure)))
+      } else if (
+        this.options.listener === 'peer' &&
+        this.options.allowPlain &&
+        hasEarlyFrames(socket)
+      ) {
+        this.#noteRefusal(
+          socket.remoteAddress,
+          'the connection does not wait for the settings of HTTP/2'
+        )
+        socket.destroy()
       } else if (this.options.allowPlain) {
         this.openPlain++
         socket.once('close', () => this.openPlain--)
@@ -209,6 +219,18 @@ export class TlsEndpoint {
     this.#quietUntilMs = nowMs + quietMs
     log.warn({ listener, remote, reason, total }, 'TLS connection refused')
   }
+}
+
+/**
+ * Whether a socket has read more than the preface of HTTP/2 and one frame, which is all that a peer sends before it has an answer.
+ * HTTP/2 parses such bytes in one go, and grpc-js throws if it then finds a call that has been reset already.
+ */
+function hasEarlyFrames(socket: Socket): boolean {
+  const [prefaceBytes, frameHeaderBytes] = [24, 9]
+  const early: Buffer = socket.read()
+  socket.unshift(early)
+  const rest = early.length - prefaceBytes - frameHeaderBytes
+  return rest > 0 && rest > early.readUIntBE(prefaceBytes, 3)
 }
 
 function keyOf({ remoteAddress, remotePort, localAddress }: Socket): string {

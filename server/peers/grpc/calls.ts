@@ -78,9 +78,9 @@ export function errorOf({ code, details, metadata }: StatusObject): CallError {
 
 /** Either side of a streaming call. The stream of grpc-js is read only on demand, so flow control slows a sender down. */
 export class GrpcStream implements ByteStream {
-  readonly ended: Promise<void>
   readonly #duplex: Readable & Writable
   readonly #ended = Promise.withResolvers<void>()
+  readonly ended = this.#ended.promise
   /** Resolves when a full window has room again. */
   #room: PromiseWithResolvers<void> | null = null
   #queuedBytes = 0
@@ -93,7 +93,6 @@ export class GrpcStream implements ByteStream {
   constructor(duplex: Readable & Writable, side: 'client' | 'server') {
     this.#duplex = duplex
     this.#side = side
-    this.ended = this.#ended.promise
     duplex.on('readable', () => this.#wake())
     duplex.on('end', () => this.#wake())
     // The status of the call follows every error, but an error without a listener would end the process.
@@ -140,13 +139,12 @@ export class GrpcStream implements ByteStream {
 /** The part of a connection that is the same on both sides. */
 export class ClosableConnection {
   readonly remote: string
-  readonly closed: Promise<string>
   readonly #closed = Promise.withResolvers<string>()
+  readonly closed = this.#closed.promise
   isClosed = false
 
   constructor(remote: string) {
     this.remote = remote
-    this.closed = this.#closed.promise
   }
 
   close(reason: string): void {

@@ -172,9 +172,7 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
       call.cancel()
     }
     this.#calls.add(end)
-    call.once('status', (result: StatusObject) =>
-      end(result.code === status.OK ? null : errorOf(result))
-    )
+    call.once('status', (last: StatusObject) => end(last.code === status.OK ? null : errorOf(last)))
     return {
       ended: stream.ended,
       send: (message) => stream.send(message),

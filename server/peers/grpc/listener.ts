@@ -3,7 +3,7 @@ import type { DescMethod } from '@bufbuild/protobuf'
 import { Server, ServerCredentials, type ServerDuplexStream } from '@grpc/grpc-js'
 import { noBytes } from '../../../core/bytes.ts'
 import { CallError } from '../../../core/errors.ts'
-import { linkRequestsInFlightMax, messageBytesMax } from '../../../core/limits.ts'
+import { messageBytesMax } from '../../../core/limits.ts'
 import type { CallHandler, IncomingConnection, Listener } from '../../../core/ports.ts'
 import { FairShare, strangers } from '../../process/fair-share.ts'
 import { listenOn } from '../../process/listen.ts'
@@ -22,7 +22,7 @@ import {
   pathOf,
   statusOf
 } from './calls.ts'
-import { widenReceiveWindows } from './receive-window.ts'
+import { widenLimits } from './widen-limits.ts'
 
 export interface ListenerOptions {
   /** Null accepts plain text. */
@@ -37,6 +37,9 @@ const connectionsMaxDefault = 4096
 const keepaliveMs = 180_000
 /** The time that the last responses have to leave a socket before it is destroyed. */
 const closeGraceMs = 1000
+/** HTTP/2 keeps a whole read buffer for one unread byte, so flow control alone does not bound a stranger's memory. */
+const strangerBytesMax = 4 * messageBytesMax.handshake
+const strangerWatchMs = 50
 
 type ServerCall = ServerDuplexStream<Buffer, Uint8Array>
 
@@ -104,7 +107,8 @@ export class GrpcListener implements Listener {
   address = ''
   readonly #server = new Server({
     'grpc.max_receive_message_length': messageBytesMax.call,
-    'grpc.max_concurrent_streams': 2 * linkRequestsInFlightMax,
+    // `widenLimits` raises this for a peer.
+    'grpc.max_concurrent_streams': 2,
     'grpc.keepalive_time_ms': keepaliveMs,
     'grpc.keepalive_timeout_ms': keepaliveTimeoutMs,
     'grpc.enable_channelz': 0
@@ -150,7 +154,7 @@ export class GrpcListener implements Listener {
     // A later error is a failed accept, such as EMFILE. It costs only that connection, and is ignored.
     this.#netServer.on('error', () => {})
     this.address = await listenOn(this.#netServer, address, 'peers')
-    this.#stopWidening = widenReceiveWindows((socket) =>
+    this.#stopWidening = widenLimits((socket) =>
       Boolean(this.#connections.get(remoteOf(socket))?.handler)
     )
   }
@@ -165,7 +169,14 @@ export class GrpcListener implements Listener {
 
   #track(socket: Socket): AcceptedConnection {
     const place = this.#strangers.hold({ group: strangers, address: socket.remoteAddress ?? '' })
-    const connection = new AcceptedConnection(socket, () => place.release())
+    const watch = setInterval(() => {
+      if (connection.socket.bytesRead > strangerBytesMax) socket.destroy()
+    }, strangerWatchMs)
+    const endStranger = () => {
+      clearInterval(watch)
+      place.release()
+    }
+    const connection = new AcceptedConnection(socket, endStranger)
     const { remote } = connection
     // Calls are matched with their connection by this name. A host with several addresses can get it twice.
     const isNew = !this.#connections.has(remote)
@@ -174,16 +185,13 @@ export class GrpcListener implements Listener {
     else socket.destroy()
     socket.once('close', () => {
       if (isNew) this.#connections.delete(remote)
-      place.release()
+      endStranger()
       connection.close('the peer has closed the connection')
     })
     return connection
   }
 
-  /**
-   * Every call begins here. A stranger may only take its turn in the handshake. None of its messages is read, so flow control
-   * stops it after 64 KiB.
-   */
+  /** Every call begins here. A stranger may only take its turn in the handshake, and none of its messages is read. */
   #admit(method: DescMethod, call: ServerCall): void {
     const connection = this.#connections.get(call.getPeer())
     if (connection === undefined || connection.isClosed)

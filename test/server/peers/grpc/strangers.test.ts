@@ -6,9 +6,12 @@ import { type TestContext, test } from 'node:test'
 import { promisify } from 'node:util'
 import { Client, credentials, Server, ServerCredentials } from '@grpc/grpc-js'
 import type { IncomingConnection } from '../../../../core/ports.ts'
+import { parseAddress } from '../../../../server/config/address.ts'
 import { handshakeMethod, passThrough, pathOf } from '../../../../server/peers/grpc/calls.ts'
 import { createGrpcTransport } from '../../../../server/peers/grpc/transport.ts'
 import { methods, sessionMethod } from '../../../../server/peers/requests.ts'
+import { TlsEndpoint } from '../../../../server/tls/endpoint.ts'
+import { peerEndpoint } from '../../tls/certificates.ts'
 import { admit, connect, echo, noDeadline, noDialEvents } from './connect.ts'
 
 async function listen(
@@ -45,7 +48,7 @@ test('a gRPC client that skips the handshake can call no method, and loses its c
   }
 })
 
-test('a stranger has one call at a time, and its messages are not read', async (t) => {
+test('a stranger has one step of the handshake at a time', async (t) => {
   const accepted = Promise.withResolvers<IncomingConnection>()
   const received = Promise.withResolvers<Uint8Array | null>()
   const { listener } = await listen(t, (connection) => {
@@ -57,17 +60,62 @@ test('a stranger has one call at a time, and its messages are not read', async (
   const headers = { ':method': 'POST', 'content-type': 'application/grpc' }
   const call = (path: string) =>
     session.request({ ...headers, ':path': path }).on('error', () => {})
-  const message = Buffer.alloc(200_005)
-  message.writeUInt32BE(200_000, 1)
-  let isWritten = false
-  call(pathOf(handshakeMethod)).write(message, () => {
-    isWritten = true
-  })
+  call(pathOf(handshakeMethod))
   await received.promise
-  for (let i = 0; i < 20; i++) await once(call('/no.such/Method'), 'response')
-  assert.equal(isWritten, false)
   call(pathOf(handshakeMethod))
   assert.match(await (await accepted.promise).closed, /out of turn/)
+})
+
+const preface = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n')
+
+function frame(type: number, flags: number, stream: number, payload = Buffer.alloc(0)): Buffer {
+  const header = Buffer.of(0, 0, 0, type, flags, 0, 0, 0, stream)
+  header.writeUIntBE(payload.length, 0, 3)
+  return Buffer.concat([header, payload])
+}
+
+test('a stranger that sends more than a handshake needs loses its connection', async (t) => {
+  const { port } = await listen(t, () => {})
+  const socket = connectTcp(port, '127.0.0.1').on('error', () => {})
+  const ignored = frame(0xfa, 0, 0, Buffer.alloc(16_000))
+  socket.resume().write(Buffer.concat([preface, frame(4, 0, 0), ...Array(5).fill(ignored)]))
+  await new Promise((closed) => socket.once('close', closed))
+})
+
+test('a stranger may have two calls at once, and a peer thousands', async (t) => {
+  const waiting: (() => void)[] = []
+  const answer = async (_method: unknown, request: Uint8Array) => {
+    await new Promise<void>((resolve) => {
+      if (waiting.push(resolve) === 1000) for (const each of waiting) each()
+    })
+    return request
+  }
+  const { transport, listener } = await listen(t, (one) => void admit(one, { ...echo, answer }))
+  const session = connectHttp2(`http://${listener.address}`).on('error', () => {})
+  t.after(() => session.destroy())
+  assert.equal((await once(session, 'remoteSettings'))[0].maxConcurrentStreams, 2)
+  const peer = await connect(transport, listener.address)
+  t.after(() => peer.close('done'))
+  await Promise.all(
+    Array.from({ length: 1000 }, () => peer.call(methods.askLoad, Buffer.of(1), noDeadline))
+  )
+})
+
+test('a call that is reset in the first packet does not crash a listener that allows plain text', async (t) => {
+  const tls = new TlsEndpoint({ ...(await peerEndpoint()).options, allowPlain: true })
+  const listener = await createGrpcTransport({ tls }).listen(
+    '127.0.0.1:0',
+    (one) => void admit(one, echo)
+  )
+  t.after(() => listener.close())
+  const socket = connectTcp(parseAddress(listener.address)).on('error', () => {})
+  // POST http://a/, as HPACK encodes it.
+  const headers = frame(1, 4, 1, Buffer.of(0x83, 0x86, 0x84, 1, 1, 0x61))
+  const reset = frame(3, 0, 1, Buffer.of(0, 0, 0, 8))
+  socket.resume().end(Buffer.concat([preface, frame(4, 0, 0), headers, reset]))
+  await new Promise((closed) => socket.once('close', closed))
+  const peer = await connect(createGrpcTransport({ tls: null }), listener.address)
+  peer.close('done')
 })
 
 test('a gRPC server of another protocol is named as such', async (t) => {
