@@ -3,6 +3,8 @@ import { LRUCache } from 'lru-cache'
 import { ownBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import { checkInput, notReady } from '../../core/errors.ts'
+import { batchBytesMax } from '../../core/limits.ts'
+import { batches } from '../../core/lists.ts'
 import { getOrCreate } from '../../core/maps.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
 import { RelayedProofsSchema } from '../../proto/gen/anneal/peer/v1/tombstones_pb.ts'
@@ -377,15 +379,15 @@ export class WatermarkFacts {
   }
 }
 
-/** Encodes proofs for a peer. Proofs with the same table share one copy of it. */
+/** Encodes as many proofs for a peer as fit into a message. Proofs with the same table share one copy of it. */
 function encodeRelayedProofs(known: readonly Omit<PairProof, 'partitions'>[]): Buffer {
-  const tables = new Map(known.map(({ table }) => [nameOfTable(table), packTable(table)]))
+  const all = new Map(known.map(({ table }) => [nameOfTable(table), packTable(table)]))
+  const [fitting] = batches(all, batchBytesMax, ([, packed]) => packed.length)
+  const tables = new Map(fitting)
   const names = [...tables.keys()]
-  const proofs = known.map(({ pair: { a, b }, table }) => ({
-    a,
-    b,
-    tableIndex: names.indexOf(nameOfTable(table))
-  }))
+  const proofs = known
+    .map(({ pair: { a, b }, table }) => ({ a, b, tableIndex: names.indexOf(nameOfTable(table)) }))
+    .filter(({ tableIndex }) => tableIndex >= 0)
   const message = create(RelayedProofsSchema, { tables: [...tables.values()], proofs })
   return ownBytes(toBinary(RelayedProofsSchema, message))
 }

@@ -74,7 +74,7 @@ export async function answerAction(
 ): Promise<Body<'acted'>> {
   checkInput(Object.hasOwn(actions, request.action), 'the action is unknown')
   const result = await actions[request.action as MemberAction['name']](targets, request)
-  return { kind: 'acted', json: JSON.stringify(result ?? null) }
+  return { kind: 'acted', json: Buffer.from(JSON.stringify(result ?? null)) }
 }
 
 interface MemberActionsParts {
@@ -131,7 +131,7 @@ export class MemberActions implements MemberActionsApi {
         ? answerAction(targets, request)
         : peers.ask(member, 'bulk', request, timeoutMs))
       if (reply.kind === 'acted') {
-        const result: unknown = JSON.parse(reply.json)
+        const result: unknown = JSON.parse(Buffer.from(reply.json).toString())
         return { node: member, result, error: null }
       }
       if (reply.kind === 'failure') return failed(reply.code, reply.message)

@@ -11,7 +11,7 @@ import { liveVersions, type Versions } from '../../../storage/versions/version.t
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/requests.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
-/** An answer ends once its entries have this many bytes. The rest of its message is room for the last entry. */
+/** The most bytes in the entries of an answer, unless it has only one. */
 const answerBytesMax = (3 / 4) * messageBytesMax.call
 /** The most bytes that an entry of an answer has besides its name and its headers. */
 const entryOverheadBytes = 48
@@ -85,15 +85,14 @@ async function listRows(
     )
     const rows = await Promise.all(slice.keys.map(async (name) => load(name)))
     for (const [i, name] of slice.keys.entries()) {
-      if (counted === limit || uncounted === uncountedMax || bytes >= answerBytesMax)
-        return { keys, last }
       const row = rows[i]
+      if (row) bytes += entryOverheadBytes + name.length + row.headers.length
+      const isFull = bytes > answerBytesMax && keys.length > 0
+      if (counted === limit || uncounted === uncountedMax || isFull) return { keys, last }
       last = name
       if (row?.live || (row && request.withDead)) counted++
       else uncounted++
-      if (!row) continue
-      keys.push(row)
-      bytes += entryOverheadBytes + name.length + row.headers.length
+      if (row) keys.push(row)
     }
     rest = slice.rest
   }
