@@ -1,19 +1,27 @@
-import type { BatchResult } from '../../client/index.ts'
+import type { AnnealClient, BatchResult } from '../../client/index.ts'
 import { latin1Of } from '../../core/bytes.ts'
 import { keyText } from '../../core/key-text.ts'
 import { increaseCount } from '../../core/maps.ts'
 import { bucketOf, databaseCount, storedKeyOf } from '../../server/redis/databases.ts'
 import type { Invocation } from '../common/command.ts'
-import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
+import { CliExit, exitFor, failedExit, hasCode, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
 import { notify, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
-import { RedisSource, tooLarge } from './redis-source.ts'
+import { RedisShards } from './redis-shards.ts'
+import { tooLarge } from './redis-source.ts'
 import { setTypeIfUnused } from './set-type-if-unused.ts'
+import { type CarriedKey, compareKeys, findSurplusKeys } from './verify-redis.ts'
 
-type RedisImport = Invocation<{ readonly into?: string; readonly ifAbsent?: boolean }>
+type RedisImport = Invocation<{
+  readonly into?: string
+  readonly ifAbsent?: boolean
+  readonly partial?: boolean
+  readonly dryRun?: boolean
+  readonly verify?: boolean
+}>
 
-/** The import names this many skipped keys for each reason. */
+/** The import names this many keys for each reason. A dry run names all. */
 const namedMax = 10
 
 /** Copies the database that the URL names, or all of them, into the buckets that Redis clients see. */
@@ -24,10 +32,11 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
     throw usageExit('the source is not of the form redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]')
   }
   url.password ||= encodeURIComponent(terminal.env['REDISCLI_AUTH'] ?? '')
-  const source = new RedisSource(url)
-  const report = new RedisImportReport(terminal)
+  const source = new RedisShards(url)
+  const report = new RedisImportReport(terminal, options)
   try {
     await source.connect()
+    if (source.count > 1) notify(terminal, `reading the ${source.count} shards of a Redis Cluster`)
     const databases =
       url.pathname.length > 1 ? [Number(url.pathname.slice(1))] : await source.databases()
     if (options.into !== undefined && databases.length > 1) {
@@ -35,7 +44,12 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
         `--into takes one database, and the server has ${databases.join(', ')}: end the URL with one, such as /0`
       )
     }
-    for (const database of databases) await copyDatabase(invocation, source, database, report)
+    const limits = await limitsOf(invocation.client)
+    const copies = databases.map(
+      (database) => new DatabaseCopy(invocation, { source, database, limits, report })
+    )
+    for (const copy of copies) await (options.dryRun ? copy.rehearse() : copy.write())
+    if (options.verify) for (const copy of copies) await copy.verify()
   } catch (thrown) {
     if (report.counts.keys === 0) throw thrown
     const { exitCode, message } = exitFor(thrown)
@@ -46,75 +60,151 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
   } finally {
     source.close()
   }
+  const { counts, skipped, changed, differing } = report
+  const [skips, changes, differences] = [skipped, changed, differing].map((map) =>
+    Object.fromEntries(map)
+  )
   await print(
-    { ...report.counts, skipped: Object.fromEntries(report.skipped) },
+    { ...counts, skipped: skips, changed: changes, differing: differences },
     () => `${report.summary}\n`
   )
+  if (differing.size > 0)
+    throw failedExit('the two sides differ: stop the writers of Redis, and import again')
+  if (skipped.size + changed.size > 0 && !options.partial)
+    throw failedExit(
+      'some keys cannot be carried over as they are: move them in another way, or accept that with --partial'
+    )
 }
 
-async function copyDatabase(
-  invocation: RedisImport,
-  source: RedisSource,
-  database: number,
-  report: RedisImportReport
-): Promise<void> {
-  const { client, options, terminal } = invocation
-  const { into, ifAbsent } = options
-  const bucket = into ?? bucketOf(database)
-  const type = await setTypeIfUnused(invocation, bucket, 'consistent')
-  if (into === undefined && database >= databaseCount) {
-    notify(
-      terminal,
-      `Redis clients can select only the databases 0 to ${databaseCount - 1}, so only HTTP serves ${bucket}`
-    )
+type Limits = Awaited<ReturnType<typeof limitsOf>>
+
+/** Asks a node for its limits. Without the right to read the settings, only the writes find a key that is too large. */
+async function limitsOf(client: AnnealClient) {
+  const { settings } = await client.config().catch((thrown: unknown) => {
+    if (hasCode(thrown, 'forbidden')) return { settings: [] }
+    throw thrown
+  })
+  const limit = (wanted: string) =>
+    Number(settings.find(({ name }) => name === wanted)?.value ?? Infinity)
+  return { keyBytes: limit('limits.maxKeyBytes'), valueBytes: limit('limits.maxValueBytes') }
+}
+
+interface CopyParts {
+  readonly source: RedisShards
+  readonly database: number
+  readonly limits: Limits
+  readonly report: RedisImportReport
+}
+
+/** The way of one database into its bucket. */
+class DatabaseCopy {
+  readonly #invocation: RedisImport
+  readonly #parts: CopyParts
+  readonly #bucket: string
+
+  constructor(invocation: RedisImport, parts: CopyParts) {
+    this.#invocation = invocation
+    this.#parts = parts
+    this.#bucket = invocation.options.into ?? bucketOf(parts.database)
   }
-  const writer = new KeyWriter(client, { ifAbsent, report })
-  for await (const found of source.keysOf(database)) {
-    const place = {
-      number: ++report.counts.keys,
-      bucket,
-      type,
-      key: keyText(storedKeyOf(latin1Of(found.key)))
+
+  async rehearse(): Promise<void> {
+    const { report } = this.#parts
+    for await (const _ of this.#carriedKeys(report)) report.counts.carried++
+  }
+
+  async write(): Promise<void> {
+    const { client, options, terminal } = this.#invocation
+    const { database, report } = this.#parts
+    const bucket = this.#bucket
+    const type = await setTypeIfUnused(this.#invocation, bucket, 'consistent')
+    if (options.into === undefined && database >= databaseCount) {
+      notify(
+        terminal,
+        `Redis clients can select only the databases 0 to ${databaseCount - 1}, so only HTTP serves ${bucket}`
+      )
     }
-    if ('skipped' in found) report.noteSkipped(place, found.skipped)
-    else await writer.add({ ...place, siblings: [found.sibling] })
+    const writer = new KeyWriter(client, { ifAbsent: options.ifAbsent, report })
+    for await (const { key, sibling } of this.#carriedKeys(report)) {
+      await writer.add({ number: ++report.counts.carried, bucket, type, key, siblings: [sibling] })
+    }
+    await writer.finish()
   }
-  await writer.finish()
+
+  /** Reads the source again, so it also finds what has changed there since the copy. */
+  async verify(): Promise<void> {
+    const { source, report } = this.#parts
+    const bucket = this.#bucket
+    const onDifference = (key: string, what: string) =>
+      report.note('differing', { bucket, key }, what)
+    const comparison = { client: this.#invocation.client, bucket, onDifference }
+    report.counts.compared += await compareKeys(this.#carriedKeys(null), comparison)
+    await findSurplusKeys(source, comparison)
+  }
+
+  /** Yields the keys that Anneal can hold, and reports the others. */
+  async *#carriedKeys(report: RedisImportReport | null): AsyncGenerator<CarriedKey> {
+    const { source, database, limits } = this.#parts
+    for await (const found of source.keysOf(database)) {
+      const stored = storedKeyOf(latin1Of(found.key))
+      const place = { bucket: this.#bucket, key: keyText(stored) }
+      if (report !== null) report.counts.keys++
+      if ('skipped' in found) report?.note('skipped', place, found.skipped)
+      else if (stored.length > limits.keyBytes || found.sibling.value.length > limits.valueBytes)
+        report?.note('skipped', place, tooLarge)
+      else {
+        if (found.isExpiryCut) report?.note('changed', place, 'expiry too far away')
+        yield { key: place.key, sibling: found.sibling }
+      }
+    }
+  }
 }
 
 class RedisImportReport {
-  readonly counts = { keys: 0, written: 0, kept: 0, expired: 0 }
-  /** The number of skipped keys for each reason. */
+  readonly counts = { keys: 0, carried: 0, written: 0, kept: 0, expired: 0, compared: 0 }
+  /** Each of these has the number of keys for each reason. */
   readonly skipped = new Map<string, number>()
+  readonly changed = new Map<string, number>()
+  readonly differing = new Map<string, number>()
   readonly #terminal: Terminal
+  readonly #options: RedisImport['options']
 
-  constructor(terminal: Terminal) {
+  constructor(terminal: Terminal, options: RedisImport['options']) {
     this.#terminal = terminal
+    this.#options = options
   }
 
   noteResult(line: KeyLine, result: BatchResult): void {
     const { outcome, status, detail } = result
     if (outcome !== undefined) this.counts[outcome]++
-    else if (status === 413 || 'maxKeyBytes' in result) this.noteSkipped(line, tooLarge, detail)
+    else if (status === 413 || 'maxKeyBytes' in result) this.note('skipped', line, tooLarge)
     else throw failedExit(printable(`cannot write ${line.bucket}/${line.key}: ${detail}`))
   }
 
-  noteSkipped(
+  note(
+    fate: 'skipped' | 'changed' | 'differing',
     { bucket, key }: Pick<KeyLine, 'bucket' | 'key'>,
-    reason: string,
-    detail = reason
+    reason: string
   ): void {
-    if (increaseCount(this.skipped, reason) <= namedMax)
-      notify(this.#terminal, `skipped ${bucket}/${key.slice(0, 200)}: ${detail}`)
+    if (increaseCount(this[fate], reason) <= namedMax || this.#options.dryRun)
+      notify(this.#terminal, `${fate} ${bucket}/${key.slice(0, 200)}: ${reason}`)
   }
 
   get summary(): string {
-    const { written, kept, expired } = this.counts
+    const { carried, written, kept, expired, compared } = this.counts
+    const { dryRun, verify } = this.#options
+    const listed = (verb: string, reasons: ReadonlyMap<string, number>) =>
+      [...reasons].map(([reason, keys]) => `${verb} ${keys} (${printable(reason)})`)
     const parts = [
-      `imported ${showCount(written, 'key')}`,
+      dryRun
+        ? `would import ${showCount(carried, 'key')}`
+        : `imported ${showCount(written, 'key')}`,
       kept > 0 && `skipped ${kept} that had a value`,
       expired > 0 && `skipped ${expired} that expired meanwhile`,
-      ...[...this.skipped].map(([reason, keys]) => `skipped ${keys} (${printable(reason)})`)
+      ...listed(dryRun ? 'skip' : 'skipped', this.skipped),
+      ...listed(dryRun ? 'change' : 'changed', this.changed),
+      verify && `compared ${compared}`,
+      ...listed('found differences in', this.differing)
     ]
     return parts.filter(Boolean).join(', ')
   }

@@ -19,6 +19,8 @@ type ImportCommand = Invocation<{
   readonly into?: string
   readonly ifAbsent?: boolean
   readonly partial?: boolean
+  readonly dryRun?: boolean
+  readonly verify?: boolean
   /** The time to live for expired values, in seconds; 0 for never. */
   readonly revive?: number
   readonly w?: Quorum
@@ -44,6 +46,9 @@ const badLinesKeptMax = 100
 const linesPerProgress = 2000
 /** The first two bytes of a gzip file. */
 const gzipMagic = [0x1f, 0x8b]
+const rdbMagic = /^(REDIS\d{4}|VALKEY\d{3})/
+const rdbAdvice =
+  'it is an RDB file, which only Redis or Valkey can read: run `valkey-server --port 6390 --dir DIRECTORY --dbfilename FILE`, and then `anneal import redis://127.0.0.1:6390`'
 
 export function registerImport(program: CliCommand): void {
   addCommand(program, 'import', {
@@ -51,11 +56,12 @@ export function registerImport(program: CliCommand): void {
     details:
       'Each line replaces the values of its key, so an import may be run again. A line is {"bucket":"b","key":"k","value":"BASE64"} at the least.\n\n' +
       'The command skips bad lines and names them. The exit code is 1 if there are any, or if an export was cut short.\n\n' +
-      'From a Redis server, it copies database n into the bucket redis-n, and skips and counts the keys that Anneal cannot hold.',
+      'From a Redis server, or from all shards of a Redis Cluster, it copies database n into the bucket redis-n. The exit code is 1 if it has skipped or changed a key.',
     examples: [
       'import users.ndjson',
       'import --into people --if-absent < users.ndjson',
-      'import redis://127.0.0.1:6379'
+      'import redis://127.0.0.1:6379 --dry-run',
+      'import redis://127.0.0.1:6379 --verify'
     ]
   })
     .argument(
@@ -65,7 +71,15 @@ export function registerImport(program: CliCommand): void {
     .option('--into <bucket>', 'write to this bucket instead of the one in each line')
     .option('--if-absent', 'skip the keys that have a value')
     .addOption(reviveOption())
-    .option('--partial', 'accept an empty input, or an export without its last line')
+    .option(
+      '--partial',
+      'accept an empty input, an export without its last line, or Redis keys that are skipped or changed'
+    )
+    .option('--dry-run', 'from Redis: write nothing, and list the keys that cannot be carried over')
+    .option(
+      '--verify',
+      'from Redis: afterwards compare the types, values and expiries of both sides'
+    )
     .addOption(quorumOption('w'))
     .clusterAction(importKeys)
 }
@@ -149,6 +163,8 @@ async function importKeys(invocation: ImportCommand, file?: string): Promise<voi
     const { importRedis } = await import('./import-redis.ts')
     return importRedis(invocation, file)
   }
+  if (options.dryRun || options.verify)
+    throw usageExit('--dry-run and --verify need a redis:// or rediss:// URL')
   const report = new ImportReport(terminal)
   try {
     await importLines(invocation, file ?? '-', report)
@@ -248,6 +264,8 @@ async function* chunksOf(file: string, terminal: Terminal): AsyncGenerator<Uint8
     for await (const chunk of file === '-' ? terminal.stdin() : createReadStream(file)) {
       if (isFirst && gzipMagic.every((byte, i) => chunk[i] === byte))
         throw new Error('it is compressed; pipe it through gunzip')
+      if (isFirst && rdbMagic.test(Buffer.from(chunk).toString('latin1', 0, 9)))
+        throw new Error(rdbAdvice)
       isFirst = false
       yield chunk
     }

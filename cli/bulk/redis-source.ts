@@ -2,6 +2,7 @@ import { createClient, ErrorReply, RESP_TYPES } from '@redis/client'
 import { latin1Of } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
 import { mebi, valueBytesCeiling } from '../../core/limits.ts'
+import { sumOf } from '../../core/lists.ts'
 import { isoTime } from '../../core/wording.ts'
 import { Collection } from '../../server/redis/commands/collection.ts'
 import { parseAnyDouble } from '../../server/redis/commands/floats.ts'
@@ -13,7 +14,7 @@ import type { LineSibling } from './line-format.ts'
 
 /** A key with its value, or with the reason why it is skipped. The reason is usually its type. */
 export type SourceKey = { readonly key: Buffer } & (
-  | { readonly sibling: LineSibling }
+  | { readonly sibling: LineSibling; readonly isExpiryCut: boolean }
   | { readonly skipped: string }
 )
 
@@ -37,6 +38,7 @@ const readCommands = new Map([
 const memoryBytesMax = 2 * valueBytesCeiling
 /** The reply to PTTL for a key that does not exist. For a key that never expires, it is -1. */
 const missingKeyTtl = -2
+const slotCount = 16_384
 const keysPerScan = 500
 const bytesAtOnce = 16 * mebi
 /** The assumed size of a key, if the server does not permit MEMORY USAGE. */
@@ -47,9 +49,11 @@ const commandOptions = { typeMapping: { [RESP_TYPES.BLOB_STRING]: Buffer }, time
 export class RedisSource {
   readonly #client
   readonly #host: string
+  readonly #url: URL
 
   constructor(url: URL) {
     this.#host = url.host
+    this.#url = url
     this.#client = createClient({
       url: url.href,
       RESP: 2,
@@ -66,6 +70,38 @@ export class RedisSource {
 
   close(): void {
     if (this.#client.isOpen) this.#client.destroy()
+  }
+
+  /** Returns the primaries of the server's Redis Cluster, each with its first slot in every range. Null if it is in no cluster. */
+  async shards(): Promise<{ readonly url: URL; readonly slot: number }[] | null> {
+    const info = await this.#send<Buffer | null>(['INFO', 'cluster'], null)
+    if (info !== null && !/^cluster_enabled:1/m.test(String(info))) return null
+    type Range = [first: number, last: number, primary: [host: Buffer | null, port: number]]
+    const ranges = await this.#send<Range[] | null>(
+      ['CLUSTER', 'SLOTS'],
+      info === null ? null : undefined
+    )
+    if (ranges === null) return null
+    const covered = sumOf(ranges, ([first, last]) => last - first + 1)
+    if (covered < slotCount)
+      this.#fail(
+        new Error(`only ${covered} of the ${slotCount} slots of its cluster have a primary`)
+      )
+    return ranges
+      .sort(([a], [b]) => a - b)
+      .map(([slot, , [announced, port]]) => {
+        const url = new URL(this.#url)
+        const host = String(announced ?? '')
+        // A primary that announces no host has that of the server which was asked.
+        if (host !== '' && host !== '?') url.hostname = host.includes(':') ? `[${host}]` : host
+        url.port = String(port)
+        return { url, slot }
+      })
+  }
+
+  /** Whether the selected database has the key. A shard has no key of another shard's slot. */
+  async has(key: Buffer): Promise<boolean> {
+    return (await this.#send<number>(['EXISTS', key], 0)) > 0
   }
 
   /** Returns the numbers of the databases that have keys. */
@@ -125,7 +161,8 @@ export class RedisSource {
       return { key, skipped: 'hash with expiring fields' }
     }
     const expires = leftMs < 0 ? null : isoTime(Math.min(askedMs + leftMs, storedExpiryMsMax))
-    return { key, sibling: { ...storedValue(type, content), meta: new Map(), expires } }
+    const sibling = { ...storedValue(type, content), meta: new Map(), expires }
+    return { key, sibling, isExpiryCut: askedMs + leftMs > storedExpiryMsMax }
   }
 
   /** Whether any field of a hash has an expiry, which Anneal cannot store. An older server has no such fields, and refuses HPTTL. */

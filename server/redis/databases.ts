@@ -33,7 +33,7 @@ export function storedKeyOf(key: string): Buffer {
   return latin1Bytes(escapedKey.test(key) ? `${key}\xff` : key)
 }
 
-function keyOfStored(stored: Buffer): string {
+export function keyOfStored(stored: Buffer): string {
   const key = latin1Of(stored)
   return escapedKey.test(key) ? key.slice(1) : key
 }

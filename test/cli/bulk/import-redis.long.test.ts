@@ -75,7 +75,7 @@ test('the keys of a Valkey survive an import, an export and a backup', {
   assert.doesNotMatch(refused.stderr, /mistaken/)
 
   const { written, skipped } = JSON.parse(
-    await anneal(['import', `redis://127.0.0.1:${port}`, '--json'])
+    await anneal(['import', `redis://127.0.0.1:${port}`, '--json', '--partial', '--verify'])
   )
   assert.deepEqual(skipped, { list: 1, stream: 1, 'hash with expiring fields': 1, 'too large': 2 })
   assert.equal(written, keys.length + many.length + 5)
