@@ -24,6 +24,17 @@ export const isFencingQuorum: TableQuorum = (ring, passes) =>
   isDecidingQuorum(ring, passes) &&
   ring.inForce.every((layout) => !overlapsIn(ring, layout, passes).includes(false))
 
+/**
+ * The nodes that know every generation, or its proposal: a majority of some partition's replicas in one region, which overlaps
+ * every fencing quorum. A region that is cut off has them.
+ */
+export const isLearningQuorum: TableQuorum = (ring, passes) =>
+  ring.inForce.every((layout) =>
+    layout.replicas.some((_, partition) =>
+      regionalMajorities(layout, partition).some((group) => isMetBy([group], passes))
+    )
+  )
+
 /** Whether the members that pass the filter are a majority of the living hosts of a layout. */
 export function isHostMajority(ring: Ring, layout: Placement, passes: ReplicaFilter): boolean {
   const living = idsOf(layout.members).filter((id) => !ring.dead.has(id))

@@ -1,6 +1,6 @@
 import { AnnealError, notReady, withDetails } from '../../core/errors.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
-import { isFencingQuorum, type TableQuorum } from '../../ring/table-quorums.ts'
+import { isFencingQuorum, isLearningQuorum, type TableQuorum } from '../../ring/table-quorums.ts'
 import { checkBucketLimits } from '../cluster/buckets/bucket-limits.ts'
 import {
   type BucketProperties,
@@ -37,7 +37,7 @@ interface BucketCoordinator {
   readonly disk: DiskWatch
 }
 
-/** The nodes that a step needs. A change of settings needs a majority, and a new generation needs `isFencingQuorum`. */
+/** The nodes that a step needs: a majority for settings, `isFencingQuorum` for a new generation, and `isLearningQuorum` for no change. */
 type Needed = 'majority' | TableQuorum
 
 /** How long a new generation also waits for the nodes that it does not need, so that a read with `r=1` on them finds no old key. */
@@ -119,7 +119,8 @@ class BucketCall {
     const { cluster, selfId } = this.#node
     const { type, ...settings } = change
     const hasWantedType = () => type === undefined || type === this.#record.properties.type
-    const neededNow = (): Needed => (hasWantedType() ? 'majority' : isFencingQuorum)
+    const withoutTransition = Object.keys(settings).length > 0 ? 'majority' : isLearningQuorum
+    const neededNow = (): Needed => (hasWantedType() ? withoutTransition : isFencingQuorum)
     await this.#catchUp(neededNow())
     // Catching up may have shown that the bucket has another type than this node thought.
     const needed = neededNow()
@@ -135,11 +136,18 @@ class BucketCall {
       (record) => changedRecord(record, change, selfId),
       checkEmpty
     )
-    this.#checkMayWrite()
     // The settings are stored in any case, because another call may have given the bucket this type with other settings.
-    cluster.setBucket(this.#bucket, settings)
-    this.mayHaveEffect = true
-    await this.#publish(needed)
+    for (let isStored = false; !isStored; ) {
+      this.#checkMayWrite()
+      const { generation } = this.#record
+      cluster.setBucket(this.#bucket, settings)
+      this.mayHaveEffect = true
+      await this.#publish(needed)
+      if (Object.keys(settings).length === 0) return
+      // A flush or a new type that was under way may have copied the settings from before this call into the next generation.
+      await this.#node.requests.transitions.passFence(this.#bucket, 'newWrites', this.#leftMs)
+      isStored = this.#record.generation === generation || !hasWantedType()
+    }
   }
 
   async drop(): Promise<void> {
@@ -270,9 +278,11 @@ class BucketCall {
     if (cluster.ring !== ring) return this.#exchange(records, until, stragglersMs)
     const { asked, needed, answered, unreached, mayBeEnough } = reach
     const need =
-      until === 'majority'
-        ? `a change of a bucket needs ${needed}`
-        : "a drop or a new type needs a majority of the nodes and of each partition's replicas"
+      until === isFencingQuorum
+        ? "a drop or a new type needs a majority of the nodes and of each partition's replicas"
+        : until === 'majority'
+          ? `a change of a bucket needs ${needed}`
+          : "confirming a type needs a majority of some partition's replicas in one region"
     const message = `${answered} of ${asked} nodes answered (missing: ${unreached.join(', ')}), and ${need}: ${this.#outcome}`
     const code = mayBeEnough || peers.wasPaused ? 'overloaded' : 'quorum_unavailable'
     throw new AnnealError(code, message, { needed, answered, asked })
