@@ -1,5 +1,5 @@
 import { aheadMsMax } from '../../backup/schedule.ts'
-import { idsOf } from '../../core/lists.ts'
+import { distinct, idsOf, mapById } from '../../core/lists.ts'
 import { names, roughDuration } from '../../core/wording.ts'
 import { includesMember, type Placement } from '../../ring/layout.ts'
 import { hostCountOf } from '../../ring/member.ts'
@@ -39,6 +39,7 @@ export function setupDangers(
   if (setup.cluster.id === null) return []
   return [
     ...singleCopy(layout),
+    ...indispensablePlaces(layout),
     ...quorums(setup, replicaCount(layout.replication)),
     ...fewerProcesses(setup, layout, processesOf),
     ...missingBackup(setup)
@@ -55,6 +56,50 @@ function* singleCopy({ members, replicas, replication }: Placement): Iterable<Se
       ? 'raise the number with `anneal node replicas 3`, which needs three hosts'
       : 'add hosts with `anneal node join`. The keys then get their other copies'
   yield { severity: 'warning', kind: 'copies', text, advice }
+}
+
+/** Names the zones and regions without which some key has no majority. A cluster in one place has chosen to depend on it. */
+function* indispensablePlaces({ members, replicas }: Placement): Iterable<SetupDanger> {
+  const byId = mapById(members)
+  const holders = replicas.map((ids) => ids.flatMap((id) => byId.get(id) ?? []))
+  const regions = Map.groupBy(members, ({ region }) => region)
+  for (const [region, local] of regions) {
+    const lost = regions.size > 1 ? countLost(holders, (one) => one.region === region) : 0
+    if (lost > 0) {
+      const text = `the cluster cannot lose the region ${region}: without it, ${lost} of ${replicas.length} partitions have no majority for consistent keys and for the quorum \`quorum\``
+      yield {
+        severity: 'info',
+        kind: 'copies',
+        text,
+        advice: 'add a third region, unless local quorums are enough'
+      }
+    }
+    const localHolders = holders.map((all) => all.filter((one) => one.region === region))
+    const zones = distinct(local.map(({ zone }) => zone))
+    for (const zone of zones.length > 1 ? zones : []) {
+      const lost = countLost(localHolders, (one) => one.zone === zone)
+      if (lost === 0) continue
+      const name = `${zone === '' ? 'the members without a zone' : `the zone ${zone}`}${region === '' ? '' : ` of the region ${region}`}`
+      const text = `the cluster cannot lose ${name}: that would leave ${lost} of ${replicas.length} partitions without a majority`
+      yield {
+        severity: 'warning',
+        kind: 'copies',
+        text,
+        advice:
+          'spread at least three replicas over three zones, with `anneal node set NODE --zone ZONE`'
+      }
+    }
+  }
+}
+
+/** Counts the partitions that have no majority without some of their replicas. */
+function countLost<T>(
+  partitions: readonly (readonly T[])[],
+  isGone: (replica: T) => boolean
+): number {
+  return partitions.filter(
+    (all) => all.some(isGone) && all.length - all.filter(isGone).length < majority(all.length)
+  ).length
 }
 
 /** Checks `r` and `w` of the settings and of the buckets. Buckets with the same quorums share a finding. */

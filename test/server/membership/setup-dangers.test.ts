@@ -124,3 +124,27 @@ test('a host that has lost a process is named for a day, even if the others neve
   assert.match(dangersAfter(23)[0]?.text ?? '', /^host n1 has returned with fewer processes: 1 /)
   assert.deepEqual(dangersAfter(25), [])
 })
+
+test('the status names a zone or a region that the cluster cannot lose', async () => {
+  const foundWith = async (setting: string, places: string, settings: string[] = []) => {
+    const entries = [...places].map((place, i) => [`n${i + 1}`, [`node.${setting}=${place}`]])
+    const options = {
+      initialMembers: places.length,
+      keys: 0,
+      settings,
+      settingsOf: Object.fromEntries(entries)
+    }
+    return found(await OperatedCluster.start(options), 'copies')
+  }
+  assert.match(
+    await foundWith('zone', 'aab'),
+    /^warning: the cluster cannot lose the zone a: [^\n]*$/
+  )
+  assert.equal(await foundWith('zone', 'abc'), '')
+  assert.equal(await foundWith('zone', 'aaa'), '')
+  const twoRegions = ['replication.regions=a=2,b=1']
+  assert.match(
+    await foundWith('region', 'aab', twoRegions),
+    /^info: the cluster cannot lose the region a: [^\n]*$/
+  )
+})
