@@ -35,14 +35,13 @@ export function checkOrigin(
 }
 
 /**
- * Returns the check of the `Host` header for a node without access tokens. A web site can resolve its own name to the
+ * Returns the check of the `Host` header for the requests that need no access token. A web site can resolve its own name to the
  * address of a node (DNS rebinding). The browser then takes the node for that site, and lets the page read and write.
  */
 export function hostCheck(
   config: Config,
   memberAddresses: () => readonly string[]
 ): (host: string) => void {
-  if (config.http.auth.rootTokenFile !== null) return () => {}
   const { http, advertiseHttp } = config.node
   const patterns = [hostname(), http, advertiseHttp ?? http, ...config.http.allowedHosts].map(
     nameOf
@@ -56,15 +55,21 @@ export function hostCheck(
     if (host !== '' && !isKnown(nameOf(host))) {
       throw new AnnealError(
         'forbidden',
-        `this node has no access tokens and does not answer to the name ${shown(host)}, which a web site could own: use its IP address, add the name to http.allowedHosts, or set http.auth.rootTokenFile`
+        `without an access token, this node does not answer to the name ${shown(host)}, which a web site could own: use its IP address, add the name to http.allowedHosts, or set http.auth.rootTokenFile and http.auth.metrics`
       )
     }
   }
 }
 
-/** Whether a request needs no `hostCheck`. Probes and scrapers use names of their own, and their routes show no data. */
-export function isServedUnderAnyName({ url = '' }: Pick<IncomingMessage, 'url'>): boolean {
-  return /^\/(livez|readyz|metrics)(\?|$)/.test(url)
+/** Whether a request needs no `hostCheck`, because it needs a token or is a probe. The metrics name buckets and tokens. */
+export function isServedUnderAnyName(
+  { url = '' }: Pick<IncomingMessage, 'url'>,
+  auth: Pick<Config['http']['auth'], 'rootTokenFile' | 'metrics'>
+): boolean {
+  if (/^\/(livez|readyz)(\?|$)/.test(url)) return true
+  // The router also takes a path with escapes, and an absolute URL.
+  const mayBeMetrics = !/^\/(kv|buckets|admin)\//.test(url) && /metrics|%/.test(url)
+  return auth.rootTokenFile !== null && (auth.metrics || !mayBeMetrics)
 }
 
 /** The host of `host:port`, in lower case and without brackets or a final dot. */

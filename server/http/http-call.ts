@@ -86,7 +86,8 @@ export class HttpCall implements Caller, WatchClient {
   /** Refuses a request whose `Host` header a web site could own. Errors: `forbidden`. */
   checkHost(): void {
     const { host = '' } = this.request.headers
-    if (host === this.#connection.checkedHost || isServedUnderAnyName(this.request)) return
+    if (host === this.#connection.checkedHost) return
+    if (isServedUnderAnyName(this.request, this.http.environment.config.http.auth)) return
     this.http.checkHost(host)
     this.#connection.checkedHost = host
   }

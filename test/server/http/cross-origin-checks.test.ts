@@ -10,30 +10,29 @@ import {
 
 const refused = { code: 'forbidden', message: /http\.allowedHosts/ }
 
-function checkWith(rootTokenFile: string | null): (host: string) => void {
-  const http = { auth: { rootTokenFile }, allowedHosts: ['db.example.com:8443', '*.shop.example'] }
+function createCheck(): (host: string) => void {
+  const http = { allowedHosts: ['db.example.com:8443', '*.shop.example'] }
   const config = { http, node: { http: '0.0.0.0:8801', advertiseHttp: 'n1.example.org:8801' } }
   return hostCheck(config as unknown as Config, () => ['n2.example.org:8801'])
 }
 
 test('a node without tokens answers to no name that a web site can own', () => {
-  const check = checkWith(null)
+  const check = createCheck()
   const known =
     '127.0.0.1:1 [::1]:8801 localhost n1:8801 anneal.a.svc anneal.a.svc.cluster.local. N1.example.org n2.example.org db.example.com a.shop.example'
   for (const host of known.split(' ')) check(host)
   const foreign =
     'evil.example:8801 127.0.0.1.evil.example localhost.evil.example evilshop.example xdb.example.com evil.example.'
-  for (const host of foreign.split(' ')) {
-    assert.throws(() => check(host), refused, host)
-    checkWith('root-token')(host)
-  }
+  for (const host of foreign.split(' ')) assert.throws(() => check(host), refused, host)
 })
 
-test('probes and scrapers may use any name', () => {
-  for (const url of ['/livez', '/readyz?verbose', '/metrics'])
-    assert.ok(isServedUnderAnyName({ url }))
-  for (const url of ['/kv/b/k', '/metrics/x', '/kv/livez'])
-    assert.ok(!isServedUnderAnyName({ url }))
+test('only probes, and requests that need a token, may use any name', () => {
+  const urls = ['/livez', '/readyz?verbose', '/kv/b/metrics%20', '/metrics', '/%6detrics?x']
+  const exempt = (rootTokenFile: string | null, metrics: boolean) =>
+    urls.filter((url) => isServedUnderAnyName({ url }, { rootTokenFile, metrics }))
+  assert.deepEqual(exempt(null, false), urls.slice(0, 2))
+  assert.deepEqual(exempt('root-token', false), urls.slice(0, 3))
+  assert.deepEqual(exempt('root-token', true), urls)
 })
 
 test('only a page of the node itself changes something', () => {
