@@ -56,6 +56,6 @@ function verdict(replicas: readonly Replica[]): string {
     return `${missed === 0 ? 'all' : reached.length} replicas are equal${others}`
   }
   return reached.some(({ versions }) => versions?.some(({ tombstone }) => !tombstone))
-    ? `the replicas differ; a read or a repair will make them equal${others}`
+    ? `the replicas differ; the next repair makes them equal, and a read may do so sooner${others}`
     : `the key is deleted, and the replicas differ only in tombstones${others}`
 }

@@ -47,7 +47,9 @@ export function showRepairBar(
 
 export function showRepairSummary(run: RepairRunStatus): string {
   const seconds = secondsSince(run.startedAt, run.finishedAt ?? run.startedAt)
-  const compared = `${run.partitions.done} of ${run.partitions.total} partitions compared`
+  const { done, total } = run.partitions
+  // A run compares each partition with each of its other replicas.
+  const compared = `${done} of ${showCount(total, 'pair')} of replicas compared`
   const found = showCount(run.differences, 'difference')
   const shipped = `${run.rowsSent} rows sent, ${run.rowsReceived} received`
   const outcome = run.state === 'done' && run.skipped.length > 0 ? 'incomplete' : run.state

@@ -116,7 +116,7 @@ test('repair shows a bar on a terminal, with rate and time left, and a summary a
   const { exitCode, stdout } = await run(['repair', '--node', node.url], { isInteractive: true })
   assert.equal(exitCode, 0)
   assert.match(stdout, /\[#{8}\.{8}\] {2}50 % {2}1m 30s left {2}0 rows\/s {2}12 diff/)
-  assert.match(stdout, /repair done: 16 of 16 partitions compared, 12 differences/)
+  assert.match(stdout, /repair done: 16 of 16 pairs of replicas compared, 12 differences/)
   assert.match(
     stdout,
     /5 rows sent, 7 received, 2\.0 KiB of rows, 2\.9 KiB of index, 6 round trips, 2\.5 s/
