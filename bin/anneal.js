@@ -19,6 +19,9 @@ if (process.pid === 1) {
   }
 }
 
+// SIGHUP asks a node to reload. It must not end one that has yet to install its handler.
+if (process.argv[2] === 'start') process.on('SIGHUP', () => {})
+
 /** Loads the bundle, which is the only form in which the program runs. A checkout first rebuilds it if a source has changed. */
 async function load() {
   const { existsSync } = await import('node:fs')

@@ -15,6 +15,7 @@ interface AdmissionParts {
   readonly timers: Timers
   /** Returns why the node does not serve data, or null if it does. */
   readonly unreadiness: () => string | null
+  readonly started: Promise<unknown>
 }
 
 /** Answers the questions of the gateway from the state of the cluster and of the peer links. */
@@ -28,6 +29,10 @@ export class NodeAdmission implements AdmissionApi {
 
   unreadiness(): string | null {
     return this.#parts.unreadiness()
+  }
+
+  untilStarted(): Promise<unknown> | null {
+    return this.#parts.cluster.id === null ? this.#parts.started : null
   }
 
   findToken(id: string): TokenRecord | undefined {

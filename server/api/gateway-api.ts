@@ -29,6 +29,8 @@ export type TokenDoubt = 'former-member' | 'isolated' | 'not-caught-up'
 export interface AdmissionApi {
   /** Returns why the node does not serve data, or null if it does. */
   unreadiness(): string | null
+  /** Resolves when a node without a cluster has started, and so may have founded one. Null if it has a cluster. */
+  untilStarted(): Promise<unknown> | null
   /** Returns this node's record of an access token, which may have expired or been revoked. */
   findToken(id: string): TokenRecord | undefined
   /** Returns null if the result of `findToken` can be trusted. */

@@ -43,7 +43,10 @@ export interface Caller extends AuditedCaller {
 interface TicketChecks {
   readonly authenticator: Pick<Authenticator, 'identify'>
   readonly rates: Pick<TokenRates, 'take'>
-  readonly admission: Pick<AdmissionApi, 'unreadiness' | 'wasPaused' | 'stalledMsSince'>
+  readonly admission: Pick<
+    AdmissionApi,
+    'unreadiness' | 'untilStarted' | 'wasPaused' | 'stalledMsSince'
+  >
   readonly resumeGate: Pick<ResumeGate, 'opened'>
   readonly memory: Pick<FairShare, 'hold'>
   readonly dataRequests: Pick<FairShare, 'hold' | 'used'>
@@ -179,6 +182,13 @@ export class Ticket implements Trace, RequestRecord {
     if (refusal === null) return
     statistics.countTokenRefusals(grant.name, count)
     throw refusal
+  }
+
+  /** A new node founds its cluster within seconds, so its first requests wait instead of failing. Null if there is no need to wait. */
+  untilStarted(): Promise<unknown> | null {
+    return requestTreatments[this.#operation].needsReadyNode
+      ? this.#gateway.admission.untilStarted()
+      : null
   }
 
   /** Refuses a request that needs a ready node while this node is not ready. Errors: `not_ready`. */

@@ -78,7 +78,8 @@ export function gatewayApiOf(node: Node): GatewayApi {
       health: node.health,
       clock: node.clock,
       timers,
-      unreadiness
+      unreadiness,
+      started: lifecycle.started.promise
     }),
     statistics: statisticsOf(node)
   }

@@ -202,6 +202,8 @@ export class Session implements Caller {
     const ticket = this.ticket(operation)
     ticket.noteBucket(bucketOf(this.database))
     try {
+      const starting = ticket.untilStarted()
+      if (starting !== null) await starting
       ticket.checkReady()
       await ticket.start(0)
       return await work(ticket)

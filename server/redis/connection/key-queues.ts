@@ -205,6 +205,8 @@ export class KeyQueues {
     this.#runningScriptLists += scriptLists
     this.#runningBytes += bytes
     try {
+      const starting = ticket.untilStarted()
+      if (starting !== null) await starting
       ticket.checkReady()
       // After the client has disconnected, its pipeline could otherwise read gigabytes or run scripts for minutes in vain.
       if ((isReadOnly || scriptLists > 0) && session.socket.destroyed)
