@@ -48,7 +48,7 @@ const linesPerProgress = 2000
 const gzipMagic = [0x1f, 0x8b]
 const rdbMagic = /^(REDIS\d{4}|VALKEY\d{3})/
 const rdbAdvice =
-  'it is an RDB file, which only Redis or Valkey can read: run `valkey-server --port 6390 --dir DIRECTORY --dbfilename FILE`, and then `anneal import redis://127.0.0.1:6390`'
+  'it is an RDB file, which only Redis or Valkey can read: copy it to dump.rdb in an empty directory, start `valkey-server` there, and then run `anneal import redis://127.0.0.1:6379`'
 
 export function registerImport(program: CliCommand): void {
   addCommand(program, 'import', {
