@@ -55,6 +55,7 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   copies: ['copies', () => 'no key depends on a single disk'],
   quorums: ['quorums', () => 'reads overlap writes in every bucket'],
   processes: ['processes', () => 'no host has lost any'],
+  transactions: ['transactions', () => 'no Redis transaction has used several keys'],
   backups: ['backups', () => 'none is overdue']
 }
 

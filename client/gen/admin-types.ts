@@ -175,6 +175,7 @@ export interface ClusterStatus {
             | 'copies'
             | 'quorums'
             | 'processes'
+            | 'transactions'
             | 'backups'
           readonly text: string
           /**

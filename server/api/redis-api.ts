@@ -97,6 +97,8 @@ export interface NodeFactsApi {
   servesData(): boolean
   uptimeMs(): number
   otherMemberCount(): number
+  /** Counts a transaction with several keys, for the status. */
+  noteTransactionAcrossKeys(): void
   /** Returns a keyed hash of a position in a listing. All nodes get the same result, and a client cannot predict it. */
   hashPosition(position: Buffer): Uint8Array
 }

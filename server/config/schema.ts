@@ -354,6 +354,11 @@ export const configSchema = {
     advertise: optional(
       address,
       'The address that `SENTINEL` gives to clients. Set it behind a port mapping, or if the certificate has only a name. Default: the address at which the client has reached the node.'
+    ),
+    multiAcrossKeys: setting(
+      oneOf('allow', 'refuse'),
+      'allow',
+      'What happens to a `MULTI` that uses several keys, and so is not atomic. Some libraries for sessions need `allow`.'
     )
   },
   storage: {

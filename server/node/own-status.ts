@@ -136,7 +136,13 @@ export class OwnStatus {
   }
 
   /** Returns the part of the status that changes all the time. */
-  #figures({ cpu, requestsPerSecond, hotKeys, p99Ms }: NodeLoad): NodeStatus['figures'] {
+  #figures({
+    cpu,
+    requestsPerSecond,
+    hotKeys,
+    p99Ms,
+    transactionsAcrossKeys
+  }: NodeLoad): NodeStatus['figures'] {
     const { storage, network, repair, hints } = this.#sources
     const { disk } = storage
     const { selfId, clock, health } = network
@@ -146,6 +152,7 @@ export class OwnStatus {
       cpu,
       requestsPerSecond,
       hotKeys,
+      ...(transactionsAcrossKeys ? { transactionsAcrossKeys } : {}),
       speed: { syncMs, linkMs, p99Ms, slowNodes: slowNodesSeenBy(selfId, health) },
       ...storageReport(storage),
       ...clock.report,

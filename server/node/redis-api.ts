@@ -19,6 +19,7 @@ export function redisApiOf(node: Node): RedisApi {
       servesData: () => lifecycle.servesData,
       uptimeMs: () => lifecycle.uptimeMs,
       otherMemberCount: () => cluster.others.length,
+      noteTransactionAcrossKeys: () => void node.overview.transactionsAcrossKeys++,
       hashPosition: (position) => node.keys.cursor(cursorScope, position)
     },
     tls: tls.http

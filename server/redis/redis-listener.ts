@@ -37,7 +37,7 @@ export class RedisListener {
   constructor({ buckets, sharedTables, node, tls }: RedisApi, gateway: Gateway) {
     const { environment, statistics, memory, connections } = gateway
     const { config, log } = environment
-    const counters = { connections: 0, commands: 0 }
+    const counters = { connections: 0, commands: 0, transactionsAcrossKeys: 0 }
     this.#gateway = gateway
     this.#tls = tls
     this.#services = {
@@ -58,7 +58,11 @@ export class RedisListener {
     if (address !== null) sharedTables.publishAddress(advertisedAddress(config, address))
     statistics.exposeGauges(() => ({
       anneal_redis_connections: ['Open connections of Redis clients', this.#sockets.size],
-      anneal_redis_commands_total: ['Commands of Redis clients', counters.commands]
+      anneal_redis_commands_total: ['Commands of Redis clients', counters.commands],
+      anneal_redis_transactions_across_keys_total: [
+        'Redis transactions that used several keys, and so were not atomic',
+        counters.transactionsAcrossKeys
+      ]
     }))
   }
 

@@ -9,7 +9,10 @@ import type { Overview } from './schemas.ts'
 export type NodeFacts = Plain<schema.NodeFacts>
 export type NodeFigures = Plain<schema.NodeFigures>
 type NodeSpeed = Plain<schema.NodeSpeed>
-export type NodeLoad = Pick<NodeFigures, 'cpu' | 'requestsPerSecond' | 'hotKeys'> &
+export type NodeLoad = Pick<
+  NodeFigures,
+  'cpu' | 'requestsPerSecond' | 'hotKeys' | 'transactionsAcrossKeys'
+> &
   Pick<NodeSpeed, 'p99Ms'>
 export type PeerLedger = Plain<schema.NodeLedger_Peer>
 export type RunningRepair = Plain<schema.RunningRepair>

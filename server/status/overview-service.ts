@@ -47,6 +47,8 @@ const keepMsPerNode = 20
 export class OverviewService {
   readonly load = new LoadRecorder()
   readonly hotKeys: HotKeys
+  /** The Redis transactions with several keys that this node has run since its start. */
+  transactionsAcrossKeys = 0
   readonly slowRequests = new SlowRequests()
   /** Describes the cluster by asking all members. */
   readonly collect: () => Promise<ClusterDescription>
@@ -120,7 +122,12 @@ export class OverviewService {
   }
 
   get #ownStatus(): NodeStatus {
-    return this.#sources.status({ ...this.load.current, hotKeys: this.hotKeys.top() })
+    const { transactionsAcrossKeys } = this
+    return this.#sources.status({
+      ...this.load.current,
+      hotKeys: this.hotKeys.top(),
+      transactionsAcrossKeys
+    })
   }
 
   async #collect(): Promise<ClusterDescription> {

@@ -45,6 +45,7 @@ export const findingKinds = [
   'copies',
   'quorums',
   'processes',
+  'transactions',
   'backups'
 ] as const
 

@@ -46,6 +46,10 @@ const define = handlersOf('transactions')
 const commandOverheadBytes = 256
 /** EXEC runs the commands without a key in one tick, and some of them have long replies. */
 const keylessCommandsMax = 100
+const refusedAfterWatch =
+  'after WATCH, a transaction may use only the watched key, because Anneal is atomic on one key'
+const refusedBySetting =
+  'this transaction uses several keys, so it would not be atomic, and redis.multiAcrossKeys is refuse'
 
 /** `find` looks up the queued commands. It is a parameter because its table contains these handlers. */
 export function transactionHandlers(find: FindHandler): Handler[] {
@@ -140,32 +144,32 @@ function isSameKey(a: KeyInDatabase, b: KeyInDatabase): boolean {
 
 /** Runs EXEC. It replies with a null array if the watched key has changed. */
 async function execute(call: CommandCall, find: FindHandler): Promise<HandlerReply> {
-  const { session, pipeline } = call
+  const { session, pipeline, services } = call
   const { transaction, watched, database, protocol } = session
   if (transaction === null) fail('EXEC without MULTI')
   session.endTransaction()
   if (transaction.isBroken || watched === 'failed')
     throw new ReplyError('EXECABORT Transaction discarded because of previous errors.')
   pipeline.keep(transaction.bytes)
-  if (watched === null) {
-    const { replies, held } = startCommands(call, transaction, find)
-    await runByKey(call, held)
-    return EncodedReply.array(await Promise.all(replies), protocol)
-  }
-
-  // SELECT and CLIENT SETNAME change the session before the watched key is compared, and are undone if it has changed.
+  const mayUseSeveralKeys =
+    watched === null && services.environment.config.redis.multiAcrossKeys === 'allow'
+  // SELECT and CLIENT SETNAME change the session before the keys are known, and are undone if the transaction does not run.
   // Later commands must not see the session in between.
-  await pipeline.alone()
+  if (!mayUseSeveralKeys) await pipeline.alone()
   const labels = { ...session.labels }
   const { replies, held } = startCommands(call, transaction, find)
-  let hasRun = false
+  const only = watched ?? held[0]?.work
+  const usesOtherKey = only !== undefined && !held.every(({ work }) => isSameKey(only, work))
+  let hasRun = watched === null && (mayUseSeveralKeys || !usesOtherKey)
   try {
-    if (!held.every(({ work }) => isSameKey(watched, work)))
-      refuseCommand(
-        'exec',
-        'after WATCH, a transaction may use only the watched key, because Anneal is atomic on one key'
-      )
-    hasRun = await runOnKey(call, watched, held, watched.revision)
+    if (usesOtherKey && !mayUseSeveralKeys)
+      refuseCommand('exec', watched === null ? refusedBySetting : refusedAfterWatch)
+    if (usesOtherKey) {
+      services.counters.transactionsAcrossKeys++
+      services.node.noteTransactionAcrossKeys()
+    }
+    if (watched === null) await runByKey(call, held)
+    else hasRun = await runOnKey(call, watched, held, watched.revision)
   } finally {
     if (!hasRun) {
       session.database = database

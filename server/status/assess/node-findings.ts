@@ -78,7 +78,7 @@ function* reachabilityFindings(
  * Lists the problems that a node reports about itself. A node that waits to join holds no data, so its problems do not
  * degrade the cluster.
  */
-function ownProblems({ waiting, state, facts }: AnsweredMember, id: string): Finding[] {
+function ownProblems({ waiting, state, facts, figures }: AnsweredMember, id: string): Finding[] {
   const severity = waiting ? 'warning' : 'problem'
   const found = facts.refusals.map((text) => finding(severity, 'reachability', text, lookAtLogs))
   const unreadiness = reportedUnreadiness(facts)
@@ -91,6 +91,12 @@ function ownProblems({ waiting, state, facts }: AnsweredMember, id: string): Fin
     const advice =
       'no data was mixed. Remove the addresses of the other cluster from `seeds` and from the DNS; see docs/how-to/operate.md'
     found.push(finding('warning', 'identity', text, advice))
+  }
+  if (figures.transactionsAcrossKeys) {
+    const text = `${id} has run ${amount(figures.transactionsAcrossKeys, 'Redis transaction')} with several keys since its start, and those are not atomic`
+    const advice =
+      'check that the application can bear that, or set `redis.multiAcrossKeys` to `refuse`'
+    found.push(finding('info', 'transactions', text, advice))
   }
   if (facts.lacksSeeds) {
     const text = `the seeds of ${id} name no other member`

@@ -72,6 +72,7 @@ test('every setting can be given by every one of its variables', () => {
     ['backup.keep', '7d'],
     ['backup.key', 'k'.repeat(44)],
     ['durability', 'os'],
+    ['redis.multiAcrossKeys', 'refuse'],
     ['readRepair.mode', 'sync'],
     ['log.level', 'debug'],
     ['tracing.endpoint', 'http://127.0.0.1:4318'],
