@@ -39,7 +39,6 @@ export function setupDangers(
   if (setup.cluster.id === null) return []
   return [
     ...singleCopy(layout),
-    ...indispensablePlaces(layout),
     ...quorums(setup, replicaCount(layout.replication)),
     ...fewerProcesses(setup, layout, processesOf),
     ...missingBackup(setup)
@@ -58,8 +57,11 @@ function* singleCopy({ members, replicas, replication }: Placement): Iterable<Se
   yield { severity: 'warning', kind: 'copies', text, advice }
 }
 
-/** Names the zones and regions without which some key has no majority. A cluster in one place has chosen to depend on it. */
-function* indispensablePlaces({ members, replicas }: Placement): Iterable<SetupDanger> {
+/**
+ * Names the zones and regions without which some key has no majority. A cluster in one place has chosen to depend on it.
+ * Only the status lists them: a plan that adds a second zone or region is no worse than before, and must not need force.
+ */
+export function* indispensablePlaces({ members, replicas }: Placement): Iterable<SetupDanger> {
   const byId = mapById(members)
   const holders = replicas.map((ids) => ids.flatMap((id) => byId.get(id) ?? []))
   const regions = Map.groupBy(members, ({ region }) => region)

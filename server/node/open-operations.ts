@@ -8,7 +8,7 @@ import { QuarantineAdmin } from '../admin/quarantine-admin.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import type { Requests } from '../data/open-requests.ts'
 import { Founding } from '../membership/founding.ts'
-import { setupDangers } from '../membership/setup-dangers.ts'
+import { indispensablePlaces, setupDangers } from '../membership/setup-dangers.ts'
 import { spread } from '../peers/spread-records.ts'
 import { History } from '../status/history/history.ts'
 import { OverviewService, type OverviewSources } from '../status/overview-service.ts'
@@ -225,7 +225,10 @@ function viewOf({
       })),
     quorumOf: requests.defaultQuorum,
     hasFallbacks: config.replication.sloppy && config.hints.enabled,
-    dangers: setupDangers(setup, targetOf(cluster.ring), (id) => answers.get(id)?.facts.processes),
+    dangers: [
+      ...setupDangers(setup, targetOf(cluster.ring), (id) => answers.get(id)?.facts.processes),
+      ...indispensablePlaces(targetOf(cluster.ring))
+    ],
     shortage: requests.shortage(),
     pastChanges: pastChangesOf(cluster.metadata.layouts)
   })

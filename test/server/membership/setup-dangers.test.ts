@@ -148,3 +148,9 @@ test('the status names a zone or a region that the cluster cannot lose', async (
     /^info: the cluster cannot lose the region a: [^\n]*$/
   )
 })
+
+test('a change that adds a second zone needs no force', async () => {
+  const cluster = await OperatedCluster.start({ keys: 0, settingsOf: { n4: ['node.zone=b'] } })
+  await cluster.startNodes('n4')
+  assert.deepEqual((await cluster.plan({ join: ['n4'] })).warnings, [])
+})
