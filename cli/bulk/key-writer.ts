@@ -11,7 +11,7 @@ import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import type { LineSibling } from './line-format.ts'
-import { batchErrorOf, withRetries } from './retry.ts'
+import { batchErrorOf, getWithRetries, withRetries } from './retry.ts'
 
 /** One key of an import, with its values. */
 export interface KeyLine {
@@ -42,8 +42,6 @@ const jsonCharacterBytesMax = 6
 const batchesInFlightMax = 3
 /** The statuses that refuse only one line. The import continues after them. */
 const lineStatuses = [400, 409, 413]
-/** The statuses of a successful read: one value, siblings, and no value. */
-const readStatuses = [200, 300, 404]
 
 /** Sends the keys of an import to the cluster, in a few concurrent batches. */
 export class KeyWriter {
@@ -165,13 +163,8 @@ export class KeyWriter {
    * siblings and no other value.
    */
   async #hasOtherValue({ bucket, key, siblings }: KeyLine): Promise<boolean> {
-    return withRetries(async () => {
-      const read = resultAt(await this.#client.batch([{ op: 'get', bucket, key }]), 0)
-      if (!readStatuses.includes(read.status)) throw batchErrorOf(read, this.#client)
-      return valuesOf(read).some(
-        (value) => !siblings.some((given) => equalBytes(value, given.value))
-      )
-    })
+    const read = resultAt(await getWithRetries(this.#client, bucket, [key]), 0)
+    return valuesOf(read).some((value) => !siblings.some((given) => equalBytes(value, given.value)))
   }
 
   /** Repeats the operations that fail for a transient reason. Returns a success or a refusal for each. */

@@ -12,6 +12,8 @@ import { isTransientError } from '../common/exit.ts'
 const retryForMs = 30_000
 const firstPauseMs = 200
 const longestPauseMs = 2000
+/** The statuses of a successful read: one value, siblings, and no value. */
+const readStatuses = [200, 300, 404]
 
 /**
  * Repeats a call that is safe to repeat, while it fails with a transient error. The retries have no limit while the
@@ -45,6 +47,20 @@ export function firstCall<T>(call: () => Promise<T>): Promise<T> {
 /** Converts the failure of one operation of a batch. */
 export function batchErrorOf(result: BatchResult, client: AnnealClient): AnnealClientError {
   return AnnealClientError.fromAnswer(client.nodes[0] ?? '', result.status, JSON.stringify(result))
+}
+
+/** Reads keys in one batch, and repeats that batch while any of the reads fails with a transient error. */
+export function getWithRetries(
+  client: AnnealClient,
+  bucket: string,
+  keys: readonly string[]
+): Promise<readonly BatchResult[]> {
+  return withRetries(async () => {
+    const results = await client.batch(keys.map((key) => ({ op: 'get', bucket, key })))
+    const failed = results.find(({ status }) => !readStatuses.includes(status))
+    if (failed !== undefined) throw batchErrorOf(failed, client)
+    return results
+  })
 }
 
 /** Yields the keys of a bucket, a page at a time. Errors: `cursor_expired` if the bucket is dropped meanwhile. */

@@ -5,7 +5,7 @@ import { mebi } from '../../core/limits.ts'
 import { keyOfStored } from '../../server/redis/databases.ts'
 import type { LineSibling } from './line-format.ts'
 import type { RedisShards } from './redis-shards.ts'
-import { batchErrorOf, pagesOfKeys, withRetries } from './retry.ts'
+import { getWithRetries, pagesOfKeys } from './retry.ts'
 
 /** A key of the source, under its name in the bucket. */
 export interface CarriedKey {
@@ -51,7 +51,7 @@ export async function findSurplusKeys(
 ): Promise<void> {
   const check = async (key: string) => {
     if (await source.has(latin1Bytes(keyOfStored(keyBytes(key))))) return
-    const [result] = await read(client, bucket, [key])
+    const [result] = await getWithRetries(client, bucket, [key])
     if (result?.status !== 404 && !isAboutToExpire(result?.expires))
       onDifference(key, 'only in Anneal')
   }
@@ -62,7 +62,7 @@ async function compareBatch(
   batch: readonly CarriedKey[],
   { client, bucket, onDifference }: Comparison
 ) {
-  const results = await read(
+  const results = await getWithRetries(
     client,
     bucket,
     batch.map(({ key }) => key)
@@ -71,15 +71,6 @@ async function compareBatch(
     const difference = differenceOf(sibling, results[i])
     if (difference !== null) onDifference(key, difference)
   }
-}
-
-function read(client: AnnealClient, bucket: string, keys: readonly string[]) {
-  return withRetries(async () => {
-    const results = await client.batch(keys.map((key) => ({ op: 'get', bucket, key })))
-    const failed = results.find(({ status }) => ![200, 300, 404].includes(status))
-    if (failed !== undefined) throw batchErrorOf(failed, client)
-    return results
-  })
 }
 
 function differenceOf(source: LineSibling, copy: BatchResult | undefined): string | null {
