@@ -49,7 +49,7 @@ test('key shows the replicas side by side, and exits with 3 if one is unreachabl
   assert.match(two.stdout, /^b\/k: partition 7, leaf 9\n/)
   assert.match(two.stdout, /\nstate +ok +missing\n/)
   assert.match(two.stdout, /\n"e1" +5 bytes, then +-\n/)
-  assert.match(two.stdout, /the replicas differ/)
+  assert.match(two.stdout, /the replicas differ; the next repair makes them equal, and a read may/)
   const three = await run(['key', 'b', 'all', '--node', node.url])
   assert.equal(three.exitCode, 3)
   assert.match(three.stdout, /1 could not be reached/)

@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
+import { parseOperations } from '../../../storage/documents/patch.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 
 /** Cuts one replica and the two other nodes off, puts a key there, deletes it at the other two replicas, and heals the network. */
-async function putThenDelete(type: 'siblings' | 'consistent', sloppy?: false) {
+async function putThenDelete(type: 'siblings' | 'crdt' | 'consistent', sloppy?: false) {
   const cluster = new SimCluster({ seed: 1, nodes: 5, partitions: 8 })
   assert.equal(await cluster.start(), true)
   const nodes = cluster.nodes.map((_, i) => cluster.nodeAt(i))
@@ -20,12 +21,12 @@ async function putThenDelete(type: 'siblings' | 'consistent', sloppy?: false) {
   await pass(20_000)
 
   const options = sloppy === undefined ? {} : { sloppy }
-  const put = writer.data.put('b', 'k', {
-    value: Buffer.from('v'),
-    contentType: 'text/plain',
-    meta: [],
-    ...options
-  })
+  const value = { value: Buffer.from('v'), contentType: 'text/plain', meta: [] }
+  const operations = parseOperations([{ op: 'set', path: '/field', value: 1 }])
+  const put =
+    type === 'crdt'
+      ? writer.data.patch('b', 'k', { operations, ...options })
+      : writer.data.put('b', 'k', { ...value, ...options })
   const isAcknowledged = await cluster.settle(
     put.then(
       () => true,
@@ -40,11 +41,13 @@ async function putThenDelete(type: 'siblings' | 'consistent', sloppy?: false) {
 }
 
 test('a put that fallbacks took outlives a later delete on the other side of a partition', async () => {
-  assert.deepEqual(await putThenDelete('siblings'), { isAcknowledged: true, isFound: true })
+  for (const type of ['siblings', 'crdt'] as const)
+    assert.deepEqual(await putThenDelete(type), { isAcknowledged: true, isFound: true }, type)
 })
 
 test('with sloppy=false, or in a consistent bucket, that put is refused and no value appears', async () => {
   const refused = { isAcknowledged: false, isFound: false }
   assert.deepEqual(await putThenDelete('siblings', false), refused)
+  assert.deepEqual(await putThenDelete('crdt', false), refused)
   assert.deepEqual(await putThenDelete('consistent'), refused)
 })
