@@ -322,7 +322,9 @@ export class TombstoneCollector {
     }
     const staying = withoutCollectable(held, (version) => collectable.has(version))
     const versions = withoutExpiredValues(staying, nowMs)
-    if (versions === held) return null
+    // The states of an expired document stay while a replica is down, and must not fill a quota meanwhile.
+    const hasExpired = documentDueMs('expiry', versions) + documentRetryMs.min <= nowMs
+    if (versions === held && (!hasExpired || row.hasExpired)) return null
     this.counters.expired += countValues(held) - countValues(versions)
     for (const version of collectable) {
       assert(!isLive(version, nowMs), 'only a dead version is collected')
@@ -330,7 +332,7 @@ export class TombstoneCollector {
       this.#options.onCollect(key, partition, version)
     }
     // After a collection, the next write needs a new actor, or its interval would cover the collected dots.
-    return { versions, localActor: staying === held ? row.localActor : null }
+    return { versions, localActor: staying === held ? row.localActor : null, hasExpired }
   }
 
   /** Queues a document that is due to be ended, and sets the time of the next visit in case that fails. */

@@ -163,9 +163,9 @@ export class BucketCounts implements RowFollower {
   }
 }
 
-/** Returns the count of one row. A value counts until the node has removed it after its expiry, so the time plays no part. */
+/** Returns the count of one row. A value counts until the node has removed or flagged it after its expiry, so the time plays no part. */
 function countOf(row: Row | null): Readonly<Count> {
-  if (row === null) return noCount
+  if (row === null || row.hasExpired) return noCount
   const beforeAnyExpiryMs = 0
   const live = liveVersions(row.versions, beforeAnyExpiryMs)
   const expiring = live.every(({ expiresAtMs }) => expiresAtMs > 0) ? 1 : 0

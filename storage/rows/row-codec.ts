@@ -18,6 +18,11 @@ export interface Row {
    * another node. Neither replicated nor hashed.
    */
   readonly localActor: Actor | null
+  /**
+   * This node has seen the row's document expire. It keeps the states until all replicas agree, but counts them no longer.
+   * Any change of the row clears the flag. Neither replicated nor hashed.
+   */
+  readonly hasExpired?: boolean | undefined
   /** `hashObject(versions)`. */
   readonly objectHash: Uint8Array
   /** `encodeObject(versions, 'row')`. */
@@ -31,6 +36,7 @@ export function lacksValues(row: Row | null): boolean {
 
 const format = 1
 const localActorFlag = 1
+const expiredFlag = 2
 /** The checksum, format, flags, local actor and hash of a row. */
 export const rowHeadBytes = 40
 
@@ -46,7 +52,8 @@ export function encodeRow(rowKey: Uint8Array, row: RowContent): Buffer {
     rowHeadBytes + (objectBytes?.length ?? roomForObject(row.versions, 'row'))
   )
   writer.uint32(0).uint32(0)
-  writer.uint8(format).uint8(row.localActor === null ? 0 : localActorFlag)
+  const flags = (row.localActor === null ? 0 : localActorFlag) | (row.hasExpired ? expiredFlag : 0)
+  writer.uint8(format).uint8(flags)
   if (row.localActor !== null) writer.latin1(row.localActor)
   writer.bytes(row.objectHash)
   if (objectBytes) writer.bytes(objectBytes)
@@ -58,7 +65,7 @@ export function encodeRow(rowKey: Uint8Array, row: RowContent): Buffer {
 
 /** Returns the object in the result of `encodeRow`, without a copy. */
 export function objectBytesIn(bytes: Buffer): Buffer {
-  const hasLocalActor = bytes[checksumBytes + 1] === localActorFlag
+  const hasLocalActor = (bytes.readUInt8(checksumBytes + 1) & localActorFlag) !== 0
   return bytes.subarray(hasLocalActor ? rowHeadBytes : rowHeadBytes - actorLength)
 }
 
@@ -71,8 +78,8 @@ export function objectBytesIn(bytes: Buffer): Buffer {
 export function decodeRow(rowKey: Uint8Array, bytes: Buffer): Row {
   const row = new LazyRow(new ByteReader(decodeSealed(rowKey, bytes)))
   if (isPlainObject(row.objectBytes)) return row
-  const { versions, localActor, objectHash, objectBytes } = row
-  return { versions, localActor, objectHash, objectBytes }
+  const { versions, localActor, hasExpired, objectHash, objectBytes } = row
+  return { versions, localActor, hasExpired, objectHash, objectBytes }
 }
 
 /** Like `decodeRow`, for bytes that this node has encoded or verified and has kept in memory since. */
@@ -82,6 +89,7 @@ export function decodeCheckedRow(bytes: Buffer): Row {
 
 class LazyRow implements Row {
   readonly localActor: Actor | null
+  readonly hasExpired: boolean
   readonly objectHash: Buffer
   readonly objectBytes: Buffer
   #versions: Versions | null = null
@@ -89,8 +97,9 @@ class LazyRow implements Row {
   constructor(reader: ByteReader) {
     reader.expectFormat('row', format)
     const flags = reader.uint8()
-    if (flags > localActorFlag) throw new DecodeError(`unknown row flags ${flags}`)
+    if (flags > (localActorFlag | expiredFlag)) throw new DecodeError(`unknown row flags ${flags}`)
     this.localActor = flags & localActorFlag ? decodeActor(reader) : null
+    this.hasExpired = (flags & expiredFlag) !== 0
     this.objectHash = reader.bytes(digestBytes)
     this.objectBytes = reader.bytes(reader.remaining)
   }

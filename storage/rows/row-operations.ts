@@ -13,6 +13,8 @@ import { encodeRow, encodeSealed, objectBytesIn, type Row } from './row-codec.ts
 export interface NewRow {
   readonly versions: Versions
   readonly localActor: Actor | null
+  /** See `Row`. */
+  readonly hasExpired?: boolean | undefined
   /** `encodeObject(versions, 'row')`, if the caller has it. */
   readonly objectBytes?: Buffer | null
 }
@@ -41,7 +43,7 @@ interface EncodedRow extends Row {
 
 /** Hashes and encodes the result of a mutation. Returns null if the row is deleted. */
 export function makeRow(key: ObjectKey, next: NewRow): EncodedRow | null {
-  const { versions, localActor } = next
+  const { versions, localActor, hasExpired = false } = next
   if (versions.length === 0) return null
   // Any other order would change the object's hash, and the row could not be decoded again.
   assert(isOrderedByDot(versions), 'the versions of a row are ordered by dot')
@@ -49,10 +51,11 @@ export function makeRow(key: ObjectKey, next: NewRow): EncodedRow | null {
   const bytes = encodeRow(key.row, {
     versions,
     localActor,
+    hasExpired,
     objectHash,
     objectBytes: next.objectBytes
   })
-  return { versions, localActor, objectHash, objectBytes: objectBytesIn(bytes), bytes }
+  return { versions, localActor, hasExpired, objectHash, objectBytes: objectBytesIn(bytes), bytes }
 }
 
 /** Adds the operations that write the row and its new large values, and that delete the superseded ones. */
