@@ -1,7 +1,13 @@
 import { idsOf } from '../core/lists.ts'
 import { countHosts } from './hosts.ts'
 import type { Placement } from './layout.ts'
-import { isMetBy, majority, type ReplicaFilter, regionalMajorities } from './quorum.ts'
+import {
+  isMetBy,
+  layoutMajority,
+  majority,
+  type ReplicaFilter,
+  regionalMajorities
+} from './quorum.ts'
 import type { Ring } from './ring.ts'
 
 /** Tells whether the nodes that pass a filter are enough for some step on the gossiped table. */
@@ -25,8 +31,20 @@ export const isFencingQuorum: TableQuorum = (ring, passes) =>
   ring.inForce.every((layout) => !overlapsIn(ring, layout, passes).includes(false))
 
 /**
- * The nodes that know every generation, or its proposal: a majority of some partition's replicas in one region, which overlaps
- * every fencing quorum. A region that is cut off has them.
+ * A deciding quorum that overlaps every majority of all replicas of every partition. It fences a bucket that no region
+ * serves alone, and so may lack a whole region. Without regions, it equals the fencing quorum.
+ */
+export const isGlobalFencingQuorum: TableQuorum = (ring, passes) =>
+  isDecidingQuorum(ring, passes) &&
+  ring.inForce.every((layout) =>
+    layout.replicas.every(
+      (_, partition) => !isMetBy(layoutMajority(layout, partition), isOutsideOf(ring, passes))
+    )
+  )
+
+/**
+ * The nodes that know the result of every fencing quorum, or its proposal: a majority of some partition's replicas in one
+ * region. A region that is cut off has them.
  */
 export const isLearningQuorum: TableQuorum = (ring, passes) =>
   ring.inForce.every((layout) =>
@@ -44,8 +62,13 @@ export function isHostMajority(ring: Ring, layout: Placement, passes: ReplicaFil
 
 /** Tells for each partition and region whether every majority of its replicas includes a node that passes the filter. */
 function overlapsIn(ring: Ring, layout: Placement, passes: ReplicaFilter): boolean[] {
-  const isOutside = (id: string) => !passes(id) && !ring.dead.has(id)
+  const isOutside = isOutsideOf(ring, passes)
   return layout.replicas
     .flatMap((_, partition) => regionalMajorities(layout, partition))
     .map((group) => !isMetBy([group], isOutside))
+}
+
+/** Returns the filter of the living nodes that do not pass. */
+function isOutsideOf(ring: Ring, passes: ReplicaFilter): ReplicaFilter {
+  return (id) => !passes(id) && !ring.dead.has(id)
 }
