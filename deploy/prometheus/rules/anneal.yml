@@ -158,6 +158,16 @@ groups:
           description: '{{ $value | humanize }} copies of rows go missing per second.'
           runbook: docs/how-to/alerts.md#annealentropygrowing
 
+      - alert: AnnealBucketNearlyFull
+        expr: max by (job, bucket) (anneal_bucket_quota_used_ratio) >= 0.9
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'bucket {{ $labels.bucket }} is close to its quota, or has reached it'
+          description: 'It uses {{ $value | humanizePercentage }} of its quota. At 100%, writes that add are refused.'
+          runbook: docs/how-to/alerts.md#annealbucketnearlyfull
+
       - alert: AnnealDivergenceGrowing
         # Differences are found faster than rows are shipped.
         expr: >-

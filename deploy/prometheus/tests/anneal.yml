@@ -140,6 +140,24 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'anneal_bucket_quota_used_ratio{job="anneal", instance="a", bucket="carts"}'
+        values: '0.95x10'
+      - series: 'anneal_bucket_quota_used_ratio{job="anneal", instance="b", bucket="carts"}'
+        values: '0.94x10'
+      - series: 'anneal_bucket_quota_used_ratio{job="anneal", instance="a", bucket="users"}'
+        values: '0.5x10'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: AnnealBucketNearlyFull
+        exp_alerts:
+          - exp_labels: { severity: warning, job: anneal, bucket: carts }
+            exp_annotations:
+              summary: 'bucket carts is close to its quota, or has reached it'
+              description: 'It uses 95% of its quota. At 100%, writes that add are refused.'
+              runbook: docs/how-to/alerts.md#annealbucketnearlyfull
+
+  - interval: 1m
+    input_series:
       - series: 'anneal_repair_differences_total{job="anneal", instance="a", peer="b"}'
         values: '0+600x60'
       - series: 'anneal_repair_rows_sent_total{job="anneal", instance="a", peer="b"}'
