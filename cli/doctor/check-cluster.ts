@@ -54,6 +54,7 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   hints: ['hints', () => 'none are overdue'],
   copies: ['copies', () => 'no key depends on a single disk'],
   quorums: ['quorums', () => 'reads overlap writes in every bucket'],
+  quotas: ['quotas', () => 'no bucket is nearly full'],
   processes: ['processes', () => 'no host has lost any'],
   transactions: ['transactions', () => 'no Redis transaction has used several keys'],
   backups: ['backups', () => 'none is overdue']

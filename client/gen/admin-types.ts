@@ -174,6 +174,7 @@ export interface ClusterStatus {
             | 'hints'
             | 'copies'
             | 'quorums'
+            | 'quotas'
             | 'processes'
             | 'transactions'
             | 'backups'

@@ -87,7 +87,8 @@ export class QuarantineAdmin implements QuarantineApi {
     if (typeOf(entry.key) === 'consistent') await this.#restoreConsistent(entry, request)
     else if (entry.version.lifetime) await this.#restoreDocument(entry)
     else if ((await this.#checkRestorable(entry, request)) === 'missing') {
-      await writes.write(entry.key, change, { w, sloppy: false, returnObject: false }, request)
+      const terms = { w, sloppy: false, returnObject: false, addsNoSibling: false }
+      await writes.write(entry.key, change, terms, request)
     }
     await this.#drop(id)
   }

@@ -2,6 +2,7 @@ import type { Trace } from '../../core/trace.ts'
 import type { Count } from '../../storage/counts/count-table.ts'
 import type { NameRange } from '../../storage/counts/stored-counts.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
+import type { Grant } from '../cluster/access/permissions.ts'
 import type { QuotaName } from '../cluster/buckets/bucket-record.ts'
 import type { Command, CommandReply } from '../paxos/command.ts'
 import type { RequestRecord } from '../process/request-record.ts'
@@ -43,7 +44,7 @@ export interface ConsistentBucketsApi {
   typeOf(bucket: string): BucketType
   /** Gives a bucket the type `consistent`. Errors: those of `changeBucket`. */
   makeConsistent(bucket: string): Promise<unknown>
-  /** Deletes all keys of those buckets that are consistent. Errors: those of `emptyBuckets`. */
+  /** Deletes all keys of those buckets that are consistent. Errors: those of `flushBuckets`. */
   empty(buckets: readonly string[]): Promise<void>
   /**
    * Runs `attempt`, and repeats it if a new generation of the bucket has overtaken it. Call `run`, `listKeys` and `hasKeys`
@@ -63,8 +64,10 @@ export interface ConsistentBucketsApi {
   hasKeys(bucket: string): Promise<boolean>
   /** Returns the counts of the buckets in the range that have keys. It needs no majority. */
   sizes(names: NameRange, replicas: CountingReplicas): Promise<ReadonlyMap<string, Count>>
-  /** Returns null if the bucket has no quota. Otherwise it resolves with the quota that is reached, if any. */
-  reachedQuota(bucket: string, request: RequestRecord): Promise<QuotaName | undefined> | null
+  /** Notes a write to a bucket, and returns the quota that the bucket has reached, or null. */
+  noteWrite(bucket: string): QuotaName | null
+  /** Refuses a bucket that a tenant may not start. Errors: those of `Tenants.checkNotNew`. */
+  checkNotNew(grant: Grant, bucket: string): Promise<void> | null
   /** Records the use of a key, for the list of hot keys. It calls `toBytes` only for the few keys that it samples. */
   observeKey(
     access: 'read' | 'write',
@@ -97,8 +100,9 @@ export interface NodeFactsApi {
   servesData(): boolean
   uptimeMs(): number
   otherMemberCount(): number
-  /** Counts a transaction with several keys, for the status. */
+  /** Counts a transaction with several keys, for the status and the metrics. */
   noteTransactionAcrossKeys(): void
+  transactionsAcrossKeys(): number
   /** Returns a keyed hash of a position in a listing. All nodes get the same result, and a client cannot predict it. */
   hashPosition(position: Buffer): Uint8Array
 }

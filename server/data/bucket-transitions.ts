@@ -2,7 +2,7 @@ import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { TimerHandle } from '../../core/ports.ts'
-import { isDecidingQuorum, isFencingQuorum, type TableQuorum } from '../../ring/table-quorums.ts'
+import { isDecidingQuorum, type TableQuorum } from '../../ring/table-quorums.ts'
 import { abortedRecord, type BucketRecord } from '../cluster/buckets/bucket-record.ts'
 import {
   type Fence,
@@ -20,6 +20,8 @@ type TransitionContext = Pick<
 
 /** The change that a transition should bring about. */
 export interface TransitionIntent {
+  /** The nodes that must be fenced before a next generation may be proposed. */
+  readonly fence: TableQuorum
   /** How long the fence waits for the nodes that it does not need. */
   readonly stragglersMs: number
   /** Returns the record of the next generation. It runs while the bucket is fenced on all nodes but `unfenced`. */
@@ -101,18 +103,19 @@ export class BucketTransitions {
    */
   async attempt(bucket: string, intent: TransitionIntent): Promise<void> {
     assert(this.#transitionOf(bucket) === undefined, 'a bucket has one transition at a time')
+    const { fence, stragglersMs } = intent
     await this.#withBallot(announcementRound, async (announcement) => {
-      const announced = await this.#store(bucket, { promise: announcement }, isFencingQuorum)
+      const announced = await this.#store(bucket, { promise: announcement }, fence)
       if (announced === null) return
       const promise = { ...announcement, round: firstPromiseRound }
       if (!this.#leads(bucket, promise)) return
-      const fenced = await this.#store(bucket, { promise }, isFencingQuorum, intent.stragglersMs)
+      const fenced = await this.#store(bucket, { promise }, fence, stragglersMs)
       if (fenced === null) return
       const outcome = await intent.next(fenced.unreached).catch(async (thrown: unknown) => {
-        await this.#propose(bucket, promise, null)
+        await this.#propose(bucket, promise, null, isDecidingQuorum)
         throw thrown
       })
-      await this.#propose(bucket, promise, outcome)
+      await this.#propose(bucket, promise, outcome, fence)
     })
   }
 
@@ -126,7 +129,7 @@ export class BucketTransitions {
     if (this.#transitionOf(bucket)?.promise !== abandoned) return
     await this.#withBallot(abandoned.round + 1, async (promise) => {
       const promised = await this.#store(bucket, { promise }, isDecidingQuorum)
-      if (promised !== null) await this.#propose(bucket, promise, null)
+      if (promised !== null) await this.#propose(bucket, promise, null, isDecidingQuorum)
     })
   }
 
@@ -137,14 +140,14 @@ export class BucketTransitions {
   async #propose(
     bucket: string,
     ballot: TransitionBallot,
-    wanted: BucketRecord | null
+    wanted: BucketRecord | null,
+    quorum: TableQuorum
   ): Promise<void> {
     const { cluster } = this.#context
     if (!this.#leads(bucket, ballot)) return
     const record = cluster.bucketRecord(bucket)
     const outcome = record.transition?.proposal?.outcome ?? wanted ?? abortedRecord(record)
     const transition = { promise: ballot, proposal: { ballot, outcome } }
-    const quorum = wanted === null ? isDecidingQuorum : isFencingQuorum
     const accepted = await this.#store(bucket, transition, quorum)
     if (accepted === null) return
     cluster.buckets.put(bucket, outcome)

@@ -1,6 +1,14 @@
 import { AnnealError, notReady, withDetails } from '../../core/errors.ts'
+import { distinct } from '../../core/lists.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
-import { isFencingQuorum, isLearningQuorum, type TableQuorum } from '../../ring/table-quorums.ts'
+import { names } from '../../core/wording.ts'
+import {
+  isDecidingQuorum,
+  isFencingQuorum,
+  isGlobalFencingQuorum,
+  isLearningQuorum,
+  type TableQuorum
+} from '../../ring/table-quorums.ts'
 import { checkBucketLimits } from '../cluster/buckets/bucket-limits.ts'
 import {
   type BucketProperties,
@@ -8,17 +16,21 @@ import {
   changedRecord,
   droppedRecord,
   emptiedRecord,
+  hasQuota,
   isDefault,
-  withHorizon
+  withHorizon,
+  withQuotasOf
 } from '../cluster/buckets/bucket-record.ts'
+import { isUnusedDatabase } from '../cluster/buckets/database-buckets.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { EncodedRecord } from '../cluster/table/records.ts'
 import type { Peers } from '../peers/peers.ts'
-import { spread } from '../peers/spread-records.ts'
+import { type Reach, spread } from '../peers/spread-records.ts'
 import type { DiskWatch } from '../process/disk-watch.ts'
 import type { Listings } from '../quorum/list/listings.ts'
 import type { BucketTransitions } from './bucket-transitions.ts'
 import type { DataService } from './data-service.ts'
+import type { Quotas } from './quotas.ts'
 
 /** What a node needs to coordinate the change of a bucket. */
 interface BucketCoordinator {
@@ -32,12 +44,13 @@ interface BucketCoordinator {
     readonly data: Pick<DataService, 'listInCurrentGeneration'>
     readonly listings: Pick<Listings, 'hasLiveKey'>
     readonly transitions: Pick<BucketTransitions, 'passFence' | 'attempt'>
+    readonly quotas: Pick<Quotas, 'measure'>
   }
   readonly lifecycle: { readonly servesData: boolean }
   readonly disk: DiskWatch
 }
 
-/** The nodes that a step needs: a majority for settings, `isFencingQuorum` for a new generation, and `isLearningQuorum` for no change. */
+/** The nodes that a step needs: a majority for settings, a fence for a new generation, and `BucketCall.#learners` for no change. */
 type Needed = 'majority' | TableQuorum
 
 /** How long a new generation also waits for the nodes that it does not need, so that a read with `r=1` on them finds no old key. */
@@ -68,18 +81,23 @@ export function changeBucket(
  */
 export function dropBucket(node: BucketCoordinator, bucket: string): Promise<BucketRecord> {
   const call = new BucketCall(node, bucket)
-  return call.run(() => call.drop())
+  return call.run(() => call.drop(droppedRecord))
 }
 
-/** Drops the keys of those buckets that have this type, and keeps their properties. Errors: as `dropBucket`. */
-export async function emptyBuckets(
+/** Like `dropBucket`, but the next generation has the same quotas. */
+export function dropAllButQuotas(node: BucketCoordinator, bucket: string): Promise<BucketRecord> {
+  const call = new BucketCall(node, bucket)
+  return call.run(() => call.drop((record) => withQuotasOf(record, droppedRecord(record))))
+}
+
+/** Drops the keys of those buckets that are consistent, and keeps their properties. Errors: as `dropBucket`. */
+export async function flushBuckets(
   node: BucketCoordinator,
-  buckets: readonly string[],
-  type: BucketProperties['type']
+  buckets: readonly string[]
 ): Promise<void> {
   const calls = buckets.map((bucket) => new BucketCall(node, bucket))
   // No call may go on after the client has its error.
-  const results = await Promise.allSettled(calls.map((call) => call.run(() => call.empty(type))))
+  const results = await Promise.allSettled(calls.map((call) => call.run(() => call.flush())))
   const failure = results.find((result) => result.status === 'rejected')
   if (failure !== undefined) throw withOutcome(failure.reason, calls)
 }
@@ -101,7 +119,7 @@ class BucketCall {
     this.#deadlineMs = this.#startedMs + timeoutsPerCall * node.config.http.defaultTimeoutMs
   }
 
-  /** Runs one of `change`, `drop` and `empty`, and resolves with the bucket's record afterwards. */
+  /** Runs one of `change`, `drop` and `flush`, and resolves with the bucket's record afterwards. */
   async run(work: () => Promise<void>): Promise<BucketRecord> {
     try {
       if (!this.#node.lifecycle.servesData) throw notReady('the node is not ready; retry')
@@ -119,8 +137,11 @@ class BucketCall {
     const { cluster, selfId } = this.#node
     const { type, ...settings } = change
     const hasWantedType = () => type === undefined || type === this.#record.properties.type
-    const withoutTransition = Object.keys(settings).length > 0 ? 'majority' : isLearningQuorum
-    const neededNow = (): Needed => (hasWantedType() ? withoutTransition : isFencingQuorum)
+    const hasSettings = Object.keys(settings).length > 0
+    const neededNow = (): Needed => {
+      if (!hasWantedType()) return this.#fenceOfType
+      return hasSettings ? 'majority' : this.#learners
+    }
     await this.#catchUp(neededNow())
     // Catching up may have shown that the bucket has another type than this node thought.
     const needed = neededNow()
@@ -133,6 +154,7 @@ class BucketCall {
     await this.#node.requests.data.listInCurrentGeneration(this.#bucket, () => checkEmpty([]))
     await this.#endGenerations(
       hasWantedType,
+      () => this.#fenceOfType,
       (record) => changedRecord(record, change, selfId),
       checkEmpty
     )
@@ -143,31 +165,50 @@ class BucketCall {
       cluster.setBucket(this.#bucket, settings)
       this.mayHaveEffect = true
       await this.#publish(needed)
-      if (Object.keys(settings).length === 0) return
+      if (!hasSettings) return
       // A flush or a new type that was under way may have copied the settings from before this call into the next generation.
       await this.#node.requests.transitions.passFence(this.#bucket, 'newWrites', this.#leftMs)
       isStored = this.#record.generation === generation || !hasWantedType()
     }
+    // A new quota holds for the caller's next write.
+    if (hasQuota(this.#record.properties)) await this.#node.requests.quotas.measure()
   }
 
-  async drop(): Promise<void> {
-    await this.#catchUp(isFencingQuorum)
+  async drop(successorOf: (record: BucketRecord) => BucketRecord): Promise<void> {
+    await this.#catchUp(this.#fenceOfType)
     const { generation } = this.#record
+    const needed = this.#fenceOfType
     // Any later generation with the default properties will do, even that of a concurrent drop. Once this call has
     // proposed, any later generation will do: its proposal may have been chosen, and a second drop would delete newer keys.
     const isDone = () =>
       this.#record.generation > generation &&
       (this.mayHaveEffect || isDefault(this.#record.properties))
-    await this.#endGenerations(isDone, droppedRecord)
-    await this.#publish(isFencingQuorum)
+    await this.#endGenerations(isDone, () => this.#fenceOfType, successorOf)
+    await this.#publish(needed)
   }
 
-  async empty(type: BucketProperties['type']): Promise<void> {
-    await this.#catchUp(isFencingQuorum)
+  /** A consistent key needs a majority of all its replicas, and the type stays. So a region that is out of reach needs no fence. */
+  async flush(): Promise<void> {
+    await this.#catchUp(isGlobalFencingQuorum)
     const { generation, properties } = this.#record
-    if (properties.type !== type) return
-    await this.#endGenerations(() => this.#record.generation > generation, emptiedRecord)
-    await this.#publish(isFencingQuorum)
+    if (properties.type !== 'consistent') return
+    const isDone = () => this.#record.generation > generation
+    await this.#endGenerations(isDone, () => isGlobalFencingQuorum, emptiedRecord)
+    await this.#publish(isGlobalFencingQuorum)
+  }
+
+  /** The nodes that a drop or a new type must fence. A region that is cut off confirms the type that it knows, and may take writes. */
+  get #fenceOfType(): TableQuorum {
+    return this.#isUnusedDatabase ? isGlobalFencingQuorum : isFencingQuorum
+  }
+
+  /** The nodes that overlap `#fenceOfType`, and so know the type. */
+  get #learners(): TableQuorum {
+    return this.#isUnusedDatabase ? isDecidingQuorum : isLearningQuorum
+  }
+
+  get #isUnusedDatabase(): boolean {
+    return isUnusedDatabase(this.#bucket, this.#record.properties.type)
   }
 
   get #record(): BucketRecord {
@@ -190,6 +231,7 @@ class BucketCall {
   /** Starts transitions until the record is the wanted one. `check` runs behind the fence, and throws to keep the generation. */
   async #endGenerations(
     isDone: () => boolean,
+    fenceNow: () => TableQuorum,
     successorOf: (record: BucketRecord) => BucketRecord,
     check?: (unfenced: readonly string[]) => Promise<void>
   ): Promise<void> {
@@ -202,14 +244,15 @@ class BucketCall {
       return withHorizon(successorOf(this.#record), this.#record, Math.ceil(clock.now()))
     }
     // A check can only count on fenced nodes, so it is worth waiting for all of them.
-    const intent = { next, stragglersMs: check === undefined ? 0 : stragglerWaitMs }
+    const stragglersMs = check === undefined ? 0 : stragglerWaitMs
     while (!isDone()) {
       this.#checkMayWrite()
       checkBucketLimits(cluster.buckets, this.#bucket, successorOf(this.#record))
       const otherTransition = transitions.passFence(this.#bucket, 'newWrites', this.#leftMs)
+      const intent = { fence: fenceNow(), stragglersMs, next }
       if (otherTransition !== null) await otherTransition
       else await disk.unlessFull(transitions.attempt(this.#bucket, intent))
-      if (!isDone()) await this.#catchUp(isFencingQuorum)
+      if (!isDone()) await this.#catchUp(fenceNow())
     }
   }
 
@@ -227,7 +270,7 @@ class BucketCall {
 
   /**
    * Whether the bucket has a key. It asks all replicas first, because a key that was written with `w=1` may be on only one
-   * of them, and falls back to a majority in each region. The nodes in `without` do not count: they are not fenced, so they
+   * of them, and falls back to the majorities that may have taken a write. The nodes in `without` do not count: they are not fenced, so they
    * may still complete the majority of a write.
    */
   #hasKeys(without: readonly string[]): Promise<boolean> {
@@ -243,7 +286,7 @@ class BucketCall {
       })
       .catch(() =>
         requests.listings.hasLiveKey(stored, {
-          r: 'each_quorum',
+          r: this.#isUnusedDatabase ? 'quorum' : 'each_quorum',
           sloppy: false,
           timeoutMs,
           without
@@ -277,15 +320,23 @@ class BucketCall {
     if (reach.isEnough) return
     if (cluster.ring !== ring) return this.#exchange(records, until, stragglersMs)
     const { asked, needed, answered, unreached, mayBeEnough } = reach
-    const need =
-      until === isFencingQuorum
-        ? "a drop or a new type needs a majority of the nodes and of each partition's replicas"
-        : until === 'majority'
-          ? `a change of a bucket needs ${needed}`
-          : "confirming a type needs a majority of some partition's replicas in one region"
+    const need = this.#describeNeed(until, reach)
     const message = `${answered} of ${asked} nodes answered (missing: ${unreached.join(', ')}), and ${need}: ${this.#outcome}`
     const code = mayBeEnough || peers.wasPaused ? 'overloaded' : 'quorum_unavailable'
     throw new AnnealError(code, message, { needed, answered, asked })
+  }
+
+  /** Says which nodes a step needs, as part of an error message. */
+  #describeNeed(until: Needed, { needed, unreached }: Reach): string {
+    const { cluster } = this.#node
+    if (until === 'majority') return `a change of a bucket needs ${needed}`
+    if (until === isDecidingQuorum) return `confirming the type of this bucket needs ${needed}`
+    if (until === isLearningQuorum)
+      return "confirming a type needs a majority of some partition's replicas in one region"
+    if (!isGlobalFencingQuorum(cluster.ring, (id) => !unreached.includes(id)))
+      return "a drop or a new type needs a majority of the nodes and of each partition's replicas"
+    const regions = names(distinct(unreached.map((id) => cluster.regionOf(id))))
+    return `a drop or a new type needs every region, because the nodes in ${regions} may be taking local writes to this bucket, or confirming its type to applications`
   }
 
   /** The end of an error message, which tells the client whether the call may have had an effect. */

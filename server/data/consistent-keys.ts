@@ -15,6 +15,7 @@ import type { RequestRecord } from '../process/request-record.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { SetReply } from '../quorum/write/set-siblings.ts'
 import {
+  type DeleteEffect,
   type IncrementReply,
   type IncrementRequest,
   type KeyService,
@@ -94,6 +95,18 @@ export class ConsistentKeys implements KeyService {
     return writeReplyOf(reply)
   }
 
+  async effectOfDelete(
+    _bucket: string,
+    key: ObjectKey,
+    request: Started<WriteRequest>
+  ): Promise<DeleteEffect> {
+    const found = await this.#commands.run(key, smallRead, request)
+    if (found.revision !== 0n) return { kind: 'sameRow' }
+    // A repeat must leave a receipt, because its first attempt may still arrive.
+    if (request.idempotencyKey?.isFirstAttempt === false) return { kind: 'newRow' }
+    return { kind: 'nothing', reply: writeReplyOf(found) }
+  }
+
   async increment(
     bucket: string,
     key: ObjectKey,
@@ -110,7 +123,10 @@ export class ConsistentKeys implements KeyService {
     // A forgotten parameter must not make a lock or a session permanent.
     const refusal = ttlMs === 0 && request.ttlSeconds === undefined ? missingTtl() : undefined
     const command = touchCommand(ttlMs, request.conditions)
-    const reply = await this.#write(key, command, { ...request, refusal })
+    const reply = await this.#write(key, command, {
+      ...request,
+      refusal: refusal ?? request.refusal
+    })
     checkApplied(reply)
     return writeReplyOf(reply)
   }

@@ -7,6 +7,7 @@ import type { PatchOperation } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import type { Meta, Version, Versions } from '../../storage/versions/version.ts'
+import type { Grant } from '../cluster/access/permissions.ts'
 import type { CommandIdentity } from '../paxos/command.ts'
 import type { RequestDeadline, RequestRecord } from '../process/request-record.ts'
 import type { ReplicaCounts } from '../quorum/quorum.ts'
@@ -18,6 +19,8 @@ import type { Conditions } from './conditions.ts'
 export interface RequestOptions extends Omit<RequestRecord, 'deadline'> {
   /** The entrance sets it for the requests of clients. */
   readonly deadline?: RequestDeadline | undefined
+  /** What the client may do. A caller within this node has none. */
+  readonly grant?: Grant | undefined
   /** For a caller within this node, which has no deadline yet. */
   readonly timeoutMs?: number | undefined
   readonly r?: QuorumSpec | undefined
@@ -51,6 +54,8 @@ export interface WriteRequest extends RequestOptions {
   /** Observes that quorum read, before the check. The simulator judges it like any other read. */
   readonly onConditionRead?: ((view: KeyView) => void) | undefined
   readonly returnObject?: boolean | undefined
+  /** See `WriteTerms`. */
+  readonly addsNoSibling?: boolean | undefined
 }
 
 export interface PutRequest extends TouchRequest {
@@ -128,12 +133,29 @@ export interface IncrementReply extends WriteReply {
   readonly value: bigint
 }
 
+/**
+ * What a delete would do.
+ *
+ * - `nothing`: the key is absent, and the delete needs no write. It has its `reply`.
+ * - `newRow`: the key seems absent, but only a tombstone keeps an earlier write from taking effect later.
+ * - `sameRow`: the key has a row, which the tombstone replaces.
+ */
+export type DeleteEffect =
+  | { readonly kind: 'nothing'; readonly reply: WriteReply }
+  | { readonly kind: 'newRow' | 'sameRow' }
+
 /** Serves the keys of one type of bucket. `DataService` has checked the names and the limits. */
 export interface KeyService {
   get(bucket: string, key: ObjectKey, request: Started<RequestOptions>): Promise<KeyView>
   getStable(key: ObjectKey, request: Started<StableReadOptions>): Promise<StableView>
   put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReply>
   delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReply>
+  /** Reads the key to tell what its delete would do. Errors: those of `get`. */
+  effectOfDelete(
+    bucket: string,
+    key: ObjectKey,
+    request: Started<WriteRequest>
+  ): Promise<DeleteEffect>
   /** The request has at least one sibling, and only those that `survivorsOf` has kept. */
   set(bucket: string, key: ObjectKey, request: Started<SetRequest>): Promise<SetReply>
 }

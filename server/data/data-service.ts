@@ -17,7 +17,11 @@ import {
   storedBucket,
   typeOf
 } from '../../storage/rows/stored-bucket.ts'
-import { type BucketRecord, generationIn } from '../cluster/buckets/bucket-record.ts'
+import {
+  type BucketRecord,
+  generationIn,
+  type QuotaName
+} from '../cluster/buckets/bucket-record.ts'
 import { idExpired, notApplied, timeOfId } from '../paxos/command.ts'
 import { spread } from '../peers/spread-records.ts'
 import { transferMs } from '../process/request-memory.ts'
@@ -28,6 +32,7 @@ import { type SetReply, survivorsOf } from '../quorum/write/set-siblings.ts'
 import { checkContentType, checkSiblings, checkValueSize } from '../quorum/write/value-limits.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
 import type { BucketTransitions } from './bucket-transitions.ts'
+import { unmetCondition } from './conditions.ts'
 import type { ConsistentKeys } from './consistent-keys.ts'
 import type {
   IncrementReply,
@@ -47,6 +52,7 @@ import type {
 } from './data-request.ts'
 import type { DocumentKeys } from './document-keys.ts'
 import { type Quotas, quotaExceeded } from './quotas.ts'
+import type { Tenants } from './tenants.ts'
 
 /** The requests that only one type of bucket serves, as an error names them. */
 const specialties = { crdt: 'documents', consistent: 'increment and touch' }
@@ -57,6 +63,7 @@ const generationsPerRequestMax = 4
 type Grows = (view: KeyView) => boolean
 
 const alwaysGrows: Grows = () => true
+const neverGrows: Grows = () => false
 
 /** The service for each type of bucket. */
 interface KeyServices extends Record<BucketType, KeyService> {
@@ -69,6 +76,7 @@ export class DataService {
   readonly #context: CoordinatorContext
   readonly #transitions: BucketTransitions
   readonly #quotas: Quotas
+  readonly #tenants: Tenants
   readonly #services: KeyServices
   /** The stored bucket of each record. Every change of a bucket replaces its record. */
   readonly #storedBuckets = new WeakMap<BucketRecord, Buffer>()
@@ -77,12 +85,14 @@ export class DataService {
     context: CoordinatorContext,
     services: KeyServices,
     transitions: BucketTransitions,
-    quotas: Quotas
+    quotas: Quotas,
+    tenants: Tenants
   ) {
     this.#context = context
     this.#services = services
     this.#transitions = transitions
     this.#quotas = quotas
+    this.#tenants = tenants
   }
 
   /** Reads a key. Errors: `bad_key`, `bad_context`, and the errors of `ReadCoordinator.read` or `CommandRouter.run`. */
@@ -122,7 +132,9 @@ export class DataService {
   delete(bucket: string, name: string, options: WriteRequest): Promise<WriteReply> {
     const request = this.timed(options)
     return this.#write('any', bucket, name, request, (key) =>
-      this.#serviceOf(key).delete(bucket, key, request)
+      this.#quotas.has(bucket)
+        ? this.#deleteWithinQuota(bucket, key, request)
+        : this.#serviceOf(key).delete(bucket, key, request)
     )
   }
 
@@ -155,9 +167,13 @@ export class DataService {
   /** Sets the expiry of a consistent key, which gives it a new revision. Errors: `not_found`, `wrong_type`, and those of `put`. */
   touch(bucket: string, name: string, options: TouchRequest): Promise<WriteReply> {
     const request = this.timed(options)
-    return this.#write('consistent', bucket, name, request, (key) =>
-      this.#services.consistent.touch(bucket, key, request)
-    )
+    return this.#write('consistent', bucket, name, request, (key) => {
+      const touch = (checked: typeof request) =>
+        this.#services.consistent.touch(bucket, key, checked)
+      // A repeat leaves a receipt, which would give an absent key a row.
+      if (request.idempotencyKey?.isFirstAttempt !== false) return touch(request)
+      return this.#withinQuota(bucket, key, request, neverGrows, touch)
+    })
   }
 
   /**
@@ -183,6 +199,7 @@ export class DataService {
         throw new AnnealError('precondition_failed', message)
       }
       const key = this.checkKey(bucket, name)
+      await this.#checkNotNew(bucket, request)
       const siblings = survivorsOf(request.siblings, modeOf(key), clock.now())
       if (siblings.length === 0) return { outcome: 'expired', written: 0, generation }
       checkSiblings(siblings, config.limits)
@@ -304,10 +321,7 @@ export class DataService {
     return this.#services[typeOf(key)]
   }
 
-  /**
-   * Runs a write, unless it adds to a bucket that has reached a quota. Only in such a bucket is the key read first. A repeat
-   * goes on with its refusal, because its first attempt may be the write that has filled the bucket.
-   */
+  /** Runs a write, unless it adds to a bucket that has reached a quota. */
   #withinQuota<Request extends Started<WriteRequest>, T>(
     bucket: string,
     key: ObjectKey,
@@ -315,23 +329,53 @@ export class DataService {
     grows: Grows,
     write: (checked: Request) => Promise<T>
   ): Promise<T> {
-    const reached = this.#quotas.reached(bucket, request)
-    if (reached === null) return write(request)
-    return reached.then(async (quota) => {
-      if (quota === undefined) return write(request)
-      const view = await this.#readWithoutContext(bucket, key, request).catch((thrown: unknown) => {
-        throw notStored(notApplied(thrown))
+    const quota = this.#quotas.noteWrite(bucket)
+    if (quota === null) return write(request)
+    const writeUnlessAdding = (view: KeyView) => {
+      if (view.state !== 'found' || (quota === 'maxBytes' && grows(view)))
+        return write(refused(request, bucket, quota))
+      if (quota === 'maxKeys' || typeOf(key) !== 'siblings') return write(request)
+      // Concurrent puts have all read the same value, so only their coordinator can tell which of them adds a sibling.
+      return write({ ...request, addsNoSibling: true }).catch((thrown: unknown) => {
+        const addsSibling = AnnealError.from(thrown).code === 'too_many_siblings'
+        throw addsSibling ? bucketIsFull(bucket, quota) : thrown
       })
-      if (view.state === 'found' && !(quota === 'maxBytes' && grows(view))) return write(request)
-      const refusal = quotaExceeded(`bucket ${JSON.stringify(bucket)}`, quota)
-      if (request.idempotencyKey?.isFirstAttempt !== false) throw refusal
-      return write({ ...request, refusal })
+    }
+    return this.#readWithoutContext(bucket, key, request).then(writeUnlessAdding, (thrown) => {
+      throw notStored(notApplied(thrown))
     })
+  }
+
+  /** Deletes a key of a bucket with a quota. A tombstone counts against no quota, so an absent key gets none if that can be avoided. */
+  async #deleteWithinQuota(
+    bucket: string,
+    key: ObjectKey,
+    request: Started<WriteRequest>
+  ): Promise<WriteReply> {
+    const service = this.#serviceOf(key)
+    const quota = this.#quotas.noteWrite(bucket)
+    const effect = await service.effectOfDelete(bucket, key, request).catch((thrown: unknown) => {
+      // The delete itself may need fewer replicas than the read.
+      if (AnnealError.from(thrown).code === 'quorum_unavailable') return null
+      throw notStored(notApplied(thrown))
+    })
+    if (effect?.kind === 'nothing') {
+      const unmet = unmetCondition(request.conditions ?? {}, null)
+      if (unmet === null) return effect.reply
+    }
+    const addsToFull = effect?.kind === 'newRow' && quota !== null
+    return service.delete(bucket, key, addsToFull ? refused(request, bucket, quota) : request)
+  }
+
+  /** Errors: those of `Tenants.checkNotNew`. */
+  #checkNotNew(bucket: string, { grant, deadline }: Started<RequestOptions>): Promise<void> | null {
+    return grant === undefined ? null : this.#tenants.checkNotNew(grant, bucket, deadline.leftMs)
   }
 
   /**
    * Runs a write in the current generation of its bucket. Errors: `wrong_type` if the write needs another type of bucket;
-   * `idempotency_unsupported` and `idempotency_key_expired` if its `Idempotency-Key` cannot be honoured.
+   * `idempotency_unsupported` and `idempotency_key_expired` if its `Idempotency-Key` cannot be honoured; those of
+   * `Tenants.checkNotNew`.
    */
   #write<T>(
     neededType: keyof typeof specialties | 'any',
@@ -362,7 +406,7 @@ export class DataService {
       const horizonMs = this.#context.cluster.buckets.get(bucket)?.horizonMs ?? 0
       if (idempotencyKey !== undefined && timeOfId(idempotencyKey.id) <= horizonMs)
         return this.#refuseOldKey(bucket, horizonMs)
-      return run(key)
+      return this.#checkNotNew(bucket, request)?.then(() => run(key)) ?? run(key)
     })
   }
 
@@ -408,6 +452,24 @@ function hasDeadline<Request extends RequestOptions>(
   request: Request
 ): request is Started<Request> {
   return request.deadline !== undefined
+}
+
+function bucketIsFull(bucket: string, quota: QuotaName): AnnealError {
+  return quotaExceeded(`bucket ${JSON.stringify(bucket)}`, quota)
+}
+
+/**
+ * Refuses a write to a full bucket. A repeat is returned with its refusal instead, because its first attempt may be the
+ * write that has filled the bucket. Errors: `quota_exceeded`.
+ */
+function refused<Request extends WriteRequest>(
+  request: Request,
+  bucket: string,
+  quota: QuotaName
+): Request {
+  const refusal = bucketIsFull(bucket, quota)
+  if (request.idempotencyKey?.isFirstAttempt !== false) throw refusal
+  return { ...request, refusal }
 }
 
 /** Whether a put adds bytes to a key: it has a longer value than any before, or it may add a sibling. */

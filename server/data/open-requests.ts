@@ -30,6 +30,7 @@ import { DocumentKeys } from './document-keys.ts'
 import { PlainKeys } from './plain-keys.ts'
 import { Quotas } from './quotas.ts'
 import { SharedTables } from './shared-tables.ts'
+import { Tenants } from './tenants.ts'
 
 /** The parts of a node that coordinate the requests of clients. */
 export interface Requests {
@@ -42,6 +43,7 @@ export interface Requests {
   readonly consistentKeys: ConsistentKeys
   readonly listings: Listings
   readonly quotas: Quotas
+  readonly tenants: Tenants
   /** Fences a bucket while it is dropped or gets another type. */
   readonly transitions: BucketTransitions
   readonly sharedTables: SharedTables
@@ -75,15 +77,18 @@ export function openRequests(context: PaxosContext): Requests {
   const documents = new DocumentKeys(context, reads, writes)
   const services = { siblings: plain, lww: plain, crdt: documents, consistent: consistentKeys }
   const quotas = new Quotas(context)
+  const listings = new Listings(context, reads)
+  const tenants = new Tenants(context, quotas, listings)
   return {
     quotas,
+    tenants,
     transitions,
     reads,
     writes,
     commands,
     consistentKeys,
-    data: new DataService(context, services, transitions, quotas),
-    listings: new Listings(context, reads),
+    data: new DataService(context, services, transitions, quotas, tenants),
+    listings,
     sharedTables: new SharedTables(context),
     bucketSizes: (names, isLacking) => sumBucketSizes(context, names, isLacking),
     localBucketSizes: () => localBucketSizes(context),

@@ -1,5 +1,4 @@
 import { AnnealError } from '../../core/errors.ts'
-import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import { contextOfShown } from '../../storage/versions/shortened-context.ts'
@@ -26,7 +25,6 @@ import {
   type KeyView,
   keyStateOf,
   type PutRequest,
-  type RequestOptions,
   type SetRequest,
   type Started,
   type WriteReply,
@@ -38,8 +36,7 @@ import {
   deleteWriteOf,
   etagOfAll,
   putWriteOf,
-  QuorumKeys,
-  quorumSpecFor
+  QuorumKeys
 } from './quorum-keys.ts'
 
 /** Serves the keys of `siblings` and `lww` buckets. */
@@ -130,7 +127,7 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     key: ObjectKey,
     request: Started<WriteRequest>
   ): Promise<Versions> {
-    const r = this.#deleteReadQuorum(bucket, request)
+    const r = this.deleteReadQuorum(bucket, request)
     const found = await this.readBeforeWrite(bucket, key, { ...request, r })
     const { versions, isSloppy, answered, hinted, asked } = found
     if (versions.length > 0 || !isSloppy || modeOf(key) === 'lww') return versions
@@ -138,19 +135,6 @@ export class PlainKeys extends QuorumKeys implements KeyService {
       'the reachable nodes do not know this key, but the replicas that are down may: nothing was deleted; retry when they are back'
     const details = { answered: answered - hinted, asked, stored: false }
     throw new AnnealError('quorum_unavailable', message, details)
-  }
-
-  /**
-   * Returns the quorum of the read before a delete. It uses `w` instead of an `r` of one replica: the coordinator could
-   * answer such a read alone, and the write needs `w` replicas anyway.
-   */
-  #deleteReadQuorum(bucket: string, request: RequestOptions): QuorumSpec {
-    const r = quorumSpecFor(this.context, 'r', bucket, request)
-    if (r !== 1 && r !== 'one') return r
-    const w = quorumSpecFor(this.context, 'w', bucket, request)
-    const replicas = replicaCount(this.context.cluster.ring.replication)
-    // An invalid `w` is left to the write, so that the error names the right parameter.
-    return typeof w === 'number' && (w < 1 || w > replicas) ? r : w
   }
 
   /**

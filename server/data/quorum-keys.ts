@@ -1,10 +1,17 @@
 import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
-import type { QuorumSpec } from '../../ring/replication.ts'
+import { majority } from '../../ring/quorum.ts'
+import { type QuorumSpec, type Replication, replicaCount } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
-import { latestTimeOf, type Version, type Versions } from '../../storage/versions/version.ts'
+import {
+  latestTimeOf,
+  liveVersions,
+  type Version,
+  type Versions
+} from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
 import type {
   Content,
@@ -14,15 +21,18 @@ import type {
   Write,
   WriteContext
 } from '../../storage/versions/write.ts'
+import { isUnusedDatabase } from '../cluster/buckets/database-buckets.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
-import { type ClientContext, decodeContext } from '../quorum/signed-context.ts'
+import { type ClientContext, decodeContext, encodeContext } from '../quorum/signed-context.ts'
+import { canReadAllCopies } from '../quorum/write/confirm-document.ts'
 import type { WriteResult } from '../quorum/write/key-write.ts'
 import type { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
 import { unmetCondition } from './conditions.ts'
 import {
+  type DeleteEffect,
   etagOf,
   type KeyView,
   type RequestOptions,
@@ -57,6 +67,43 @@ export abstract class QuorumKeys {
   async getStable(key: ObjectKey, request: Started<StableReadOptions>): Promise<StableView> {
     const result = await this.readStable(key, request)
     return { ...result, view: await this.viewOf(key, result, {}) }
+  }
+
+  async effectOfDelete(
+    bucket: string,
+    key: ObjectKey,
+    request: Started<WriteRequest>
+  ): Promise<DeleteEffect> {
+    const { cluster, clock, replicasOf, keys, selfId } = this.context
+    const seen = this.decodeContext(key, request)
+    if (seen !== null && seen.context.size > 0) return { kind: 'sameRow' }
+    const type = typeOf(key)
+    const read = (r: QuorumSpec) => this.readBeforeWrite(bucket, key, { ...request, r })
+    // A deleted or expired document would get a further state.
+    const hasRow = ({ versions }: KeyReadResult) =>
+      (type === 'crdt' ? liveVersions(versions, clock.agreedMs()) : versions).length > 0
+    let found = await read(this.deleteReadQuorum(bucket, request))
+    if (type === 'lww' && !hasRow(found)) {
+      // With `lww`, a tombstone also removes a value that it has not seen, so every copy must be known to be empty.
+      const isNear = !replicasOf(key).some((id) => cluster.isFar(id))
+      if (!isNear || !canReadAllCopies(this.context, key)) return { kind: 'newRow' }
+      found = await read('all')
+    }
+    if (hasRow(found)) return { kind: 'sameRow' }
+    if (found.isSloppy) return { kind: 'newRow' }
+    const { answered, asked, hinted } = found
+    const context = encodeContext(keys, key, { context: emptyVector, headsOnly: false, timeMs: 0 })
+    const reply = {
+      context,
+      etag: '',
+      expiresAtMs: 0,
+      coordinator: selfId,
+      answered,
+      asked,
+      hinted,
+      view: null
+    }
+    return { kind: 'nothing', reply }
   }
 
   protected abstract viewOf(
@@ -101,6 +148,19 @@ export abstract class QuorumKeys {
     })
   }
 
+  /**
+   * Returns the quorum of the read before a delete. It uses `w` instead of an `r` of one replica: the coordinator could
+   * answer such a read alone, and the write needs `w` replicas anyway.
+   */
+  protected deleteReadQuorum(bucket: string, request: RequestOptions): QuorumSpec {
+    const r = quorumSpecFor(this.context, 'r', bucket, request)
+    if (r !== 1 && r !== 'one') return r
+    const w = quorumSpecFor(this.context, 'w', bucket, request)
+    const replicas = replicaCount(this.context.cluster.ring.replication)
+    // An invalid `w` is left to the write, so that the error names the right parameter.
+    return typeof w === 'number' && (w < 1 || w > replicas) ? r : w
+  }
+
   /** Returns the versions that a `set` finds. */
   protected async readBeforeSet(
     bucket: string,
@@ -120,20 +180,34 @@ export abstract class QuorumKeys {
     const terms = {
       w: quorumSpecFor(this.context, 'w', bucket, request),
       sloppy: request.sloppy ?? this.context.config.replication.sloppy,
-      returnObject: change.kind === 'patch' || request.returnObject === true
+      returnObject: change.kind === 'patch' || request.returnObject === true,
+      addsNoSibling: request.addsNoSibling === true
     }
     return this.#writes.write(key, change, terms, request)
   }
 }
 
-/** Returns `r` or `w`: that of the request, or else that of the bucket, or else that of the node. */
+/**
+ * Returns `r` or `w`: that of the request, or else that of the bucket, or else that of the node. With several regions, it is at
+ * least a majority for a bucket that `isUnusedDatabase`.
+ */
 export function quorumSpecFor(
   { cluster, config }: Pick<CoordinatorContext, 'cluster' | 'config'>,
   name: 'r' | 'w',
   bucket: string,
   request: RequestOptions
 ): QuorumSpec {
-  return request[name] ?? cluster.propertiesOf(bucket)[name] ?? config.replication[name]
+  const properties = cluster.propertiesOf(bucket)
+  const spec = request[name] ?? properties[name] ?? config.replication[name]
+  if (!isUnusedDatabase(bucket, properties.type)) return spec
+  return mayStayInRegion(spec, cluster.ring.replication) ? 'quorum' : spec
+}
+
+/** Whether one of several regions might meet a quorum without a majority of all replicas. */
+function mayStayInRegion(spec: QuorumSpec, replication: Replication): boolean {
+  if (replication.size === 1) return false
+  if (typeof spec === 'number') return spec >= 1 && spec < majority(replicaCount(replication))
+  return spec === 'one' || spec === 'local_quorum'
 }
 
 /** Checks the conditions of a write against a read. Errors: `precondition_failed`. */

@@ -1,77 +1,144 @@
+import { compareBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { tooLate, withTimeLimit } from '../../core/waiting.ts'
+import type { TimerHandle } from '../../core/ports.ts'
 import { type Count, noCount } from '../../storage/counts/count-table.ts'
-import { rowAfter } from '../../storage/rows/keys.ts'
-import type { QuotaName } from '../cluster/buckets/bucket-record.ts'
-import type { RequestRecord } from '../process/request-record.ts'
+import { hasQuota, type QuotaName } from '../cluster/buckets/bucket-record.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import { sumBucketSizes } from '../quorum/list/bucket-sizes.ts'
+import { listedNamesMax, sumBucketSizes } from '../quorum/list/bucket-sizes.ts'
+import { fitInListing } from '../quorum/list/local-scan.ts'
 
-interface Measurement {
-  readonly startedMs: number
-  /** The previous size until the new one has arrived. */
-  size: Count | Promise<Count>
+/** How much of one quota a bucket uses. */
+export interface QuotaUse {
+  readonly bucket: string
+  readonly quota: QuotaName
+  /** Keys or bytes, like `limit`. */
+  readonly used: number
+  readonly limit: number
+}
+
+/** What this node last knew of a bucket with a quota. */
+interface KnownSize {
+  readonly generation: number
+  size: Readonly<Count>
+  /** The bucket is new, or this node has taken a write for it since its last measurement. */
+  isUrgent: boolean
 }
 
 const intervalMsMin = 1000
-/** A measurement asks every member. With many members and buckets, the interval grows to keep this pace. */
-const msPerPeerRequest = 2
+/** A measurement asks each member once. The interval grows with that work, so a node does no more of it in a large cluster. */
+const msPerMember = 20
+const msPerMemberAndBucket = 1
 
 /**
- * Tells whether a bucket has reached a quota (decision 0103). Only a write to a bucket with a quota starts a measurement,
- * so other buckets and an idle cluster pay nothing.
+ * Keeps the last known size of each bucket that has a quota (decision 0103). It measures in the background, so no write
+ * waits for it. A cluster without quotas pays nothing.
  */
 export class Quotas {
   readonly #context: CoordinatorContext
-  /** By generation and name, the oldest first. */
-  readonly #measurements = new Map<string, Measurement>()
+  /** By name. The bucket whose measurement is the oldest comes first. */
+  readonly #known = new Map<string, KnownSize>()
+  /** The measurement that runs or has run last. It never rejects. */
+  #latest = Promise.resolve()
+  /** Whether `#latest` has yet to begin. */
+  #isQueued = false
+  #timer: TimerHandle | null = null
+  #isRunning = false
 
   constructor(context: CoordinatorContext) {
     this.#context = context
+    context.cluster.buckets.onChange((buckets) => this.#follow(buckets))
   }
 
-  /** Returns null if the bucket has no quota. Otherwise it resolves with the quota that is reached, if any. Errors: `timeout`. */
-  reached(bucket: string, { deadline }: RequestRecord): Promise<QuotaName | undefined> | null {
-    const { cluster, deadlines } = this.#context
-    const { maxKeys, maxBytes } = cluster.propertiesOf(bucket)
-    if (!maxKeys && !maxBytes) return null
-    const measured = Promise.resolve(this.#sizeOf(bucket))
-    return withTimeLimit(deadlines, deadline.leftMs, measured).then((size) => {
-      if (size === tooLate) {
-        const message = `the nodes did not report the size of bucket ${JSON.stringify(bucket)} for its quota within ${deadline.timeoutMs} ms: nothing was written; retry`
-        throw new AnnealError('timeout', message, { stored: false, applied: false })
+  start(): void {
+    this.#isRunning = true
+    this.#follow(this.#context.cluster.buckets.keys())
+    void this.measure()
+  }
+
+  stop(): void {
+    this.#isRunning = false
+    this.#context.timers.clear(this.#timer)
+  }
+
+  /** The buckets that have a quota. */
+  get buckets(): MapIterator<string> {
+    return this.#known.keys()
+  }
+
+  has(bucket: string): boolean {
+    return this.#known.has(bucket)
+  }
+
+  /** Notes a write to a bucket, and returns the quota that the bucket has reached, or null. */
+  noteWrite(bucket: string): QuotaName | null {
+    const known = this.#known.get(bucket)
+    if (known === undefined) return null
+    known.isUrgent = true
+    const reached = this.#usesOf(bucket, known).find(({ used, limit }) => used >= limit)
+    return reached?.quota ?? null
+  }
+
+  /** Lists all quotas, the fullest first. */
+  get uses(): QuotaUse[] {
+    return [...this.#known]
+      .flatMap(([bucket, known]) => this.#usesOf(bucket, known))
+      .sort((a, b) => b.used / b.limit - a.used / a.limit)
+  }
+
+  /** Starts a measurement after the one that is running, and resolves when it has ended. */
+  measure(): Promise<void> {
+    if (!this.#isQueued) this.#latest = this.#latest.then(() => this.#measureSome())
+    this.#isQueued = true
+    return this.#latest
+  }
+
+  /** `maxBytes` comes first, because it refuses all that `maxKeys` refuses. */
+  #usesOf(bucket: string, { size }: KnownSize): QuotaUse[] {
+    const { maxKeys, maxBytes } = this.#context.cluster.propertiesOf(bucket)
+    const uses: QuotaUse[] = []
+    if (maxBytes) uses.push({ bucket, quota: 'maxBytes', used: size.bytes, limit: maxBytes })
+    if (maxKeys) uses.push({ bucket, quota: 'maxKeys', used: size.keys, limit: maxKeys })
+    return uses
+  }
+
+  /** Follows the records of these buckets. A new quota or a new generation starts with the size 0, and is measured at once. */
+  #follow(buckets: Iterable<string>): void {
+    const { cluster } = this.#context
+    for (const bucket of buckets) {
+      const { generation, properties } = cluster.bucketRecord(bucket)
+      if (!hasQuota(properties)) this.#known.delete(bucket)
+      else if (this.#known.get(bucket)?.generation !== generation) {
+        this.#known.set(bucket, { generation, size: noCount, isUrgent: true })
+        void this.measure()
       }
-      const { keys, bytes } = size
-      if (maxBytes && bytes >= maxBytes) return 'maxBytes'
-      return maxKeys && keys >= maxKeys ? 'maxKeys' : undefined
-    })
-  }
-
-  /** A write waits for the measurement only if the bucket has no recent one. */
-  #sizeOf(bucket: string): Measurement['size'] {
-    const { clock, cluster } = this.#context
-    const all = this.#measurements
-    const nowMs = clock.monotonic()
-    const peerRequests = all.size * cluster.ring.memberIds.length
-    const intervalMs = Math.max(intervalMsMin, peerRequests * msPerPeerRequest)
-    for (const [id, { startedMs }] of all) {
-      if (nowMs - startedMs < 2 * intervalMs) break
-      all.delete(id)
     }
-    const id = `${cluster.generationOf(bucket).number} ${bucket}`
-    const last = all.get(id)
-    if (last && nowMs - last.startedMs < intervalMs) return last.size
-    const from = Buffer.from(bucket)
-    const measured = sumBucketSizes(this.#context, { from, to: rowAfter(from) }, () => false).then(
-      ({ sizes }): Count => {
-        next.size = sizes.get(bucket) ?? noCount
-        return next.size
-      }
-    )
-    const next: Measurement = { startedMs: nowMs, size: last?.size ?? measured }
-    all.delete(id)
-    all.set(id, next)
-    return next.size
+  }
+
+  /** Measures as many buckets as one request can name: the urgent ones, and then those that have waited longest. */
+  async #measureSome(): Promise<void> {
+    const { cluster, timers } = this.#context
+    this.#isQueued = false
+    timers.clear(this.#timer)
+    if (!this.#isRunning || this.#known.size === 0) return
+    const first = [...this.#known]
+      .sort(([, a], [, b]) => Number(b.isUrgent) - Number(a.isUrgent))
+      .slice(0, listedNamesMax)
+      .map(([bucket, known]) => ({ bucket, known, name: Buffer.from(bucket) }))
+    const chosen = fitInListing(first, ({ name }) => name)
+    for (const { known } of chosen) known.isUrgent = false
+    const list = chosen.map(({ name }) => name)
+    const { sizes, next } = await sumBucketSizes(this.#context, { list }, () => false)
+    for (const { bucket, known, name } of chosen) {
+      const isCounted = next === null || compareBytes(name, next) < 0
+      if (!isCounted || this.#known.get(bucket) !== known) continue
+      known.size = sizes.get(bucket) ?? noCount
+      this.#known.delete(bucket)
+      this.#known.set(bucket, known)
+    }
+    const workMs =
+      cluster.ring.memberIds.length * (msPerMember + chosen.length * msPerMemberAndBucket)
+    if (this.#isRunning)
+      this.#timer = timers.set(() => void this.measure(), Math.max(intervalMsMin, workMs))
   }
 }
 

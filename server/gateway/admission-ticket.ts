@@ -42,7 +42,7 @@ export interface Caller extends AuditedCaller {
 /** The checks that a request must pass, and the limits that it counts against. */
 interface TicketChecks {
   readonly authenticator: Pick<Authenticator, 'identify'>
-  readonly rates: Pick<TokenRates, 'take'>
+  readonly rates: Pick<TokenRates, 'take' | 'owe' | 'isInDebt'>
   readonly admission: Pick<
     AdmissionApi,
     'unreadiness' | 'untilStarted' | 'wasPaused' | 'stalledMsSince'
@@ -182,6 +182,16 @@ export class Ticket implements Trace, RequestRecord {
     if (refusal === null) return
     statistics.countTokenRefusals(grant.name, count)
     throw refusal
+  }
+
+  /** Counts work that cannot be refused any more as `count` requests. The later requests of the access token pay for it. */
+  addCost(count: number): void {
+    if (count > 0 && !isRejection(this.#identity)) this.#gateway.rates.owe(this.#identity, count)
+  }
+
+  /** Whether the access token has yet to pay for earlier work. */
+  get isInDebt(): boolean {
+    return !isRejection(this.#identity) && this.#gateway.rates.isInDebt(this.#identity)
   }
 
   /** A new node founds its cluster within seconds, so its first requests wait instead of failing. Null if there is no need to wait. */

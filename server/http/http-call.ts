@@ -1,12 +1,13 @@
 import { timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http'
-import { ownBytes } from '../../core/bytes.ts'
+import { ownBytes, totalLength } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { redact, redacted } from '../../core/redaction.ts'
 import { type Caller, overloaded, Ticket } from '../gateway/admission-ticket.ts'
 import { type Credential, credentialOf } from '../gateway/credential.ts'
 import type { GatewayOperation } from '../gateway/request-treatments.ts'
 import { SlicedWriter } from '../gateway/sliced-writer.ts'
+import { costOfBytes } from '../gateway/token-rates.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { WatchClient } from '../watch/watch-client.ts'
 import { connectionOf, type HttpConnection } from './connections/http-connection.ts'
@@ -95,6 +96,7 @@ export class HttpCall implements Caller, WatchClient {
   /** Admits the request as `Ticket.start` does, and protects its connection from being displaced. */
   start(bodyBytes: number, parts: number | null = null): Promise<void> {
     this.#connection.slot.waitForNode()
+    this.ticket.addCost(costOfBytes(bodyBytes))
     return this.ticket.start(bodyBytes, parts)
   }
 
@@ -177,6 +179,7 @@ export class HttpCall implements Caller, WatchClient {
   /** Sends the body after `writeHead`. The response keeps its memory as long as the client makes progress. */
   writeBody(parts: readonly Buffer[]): void {
     const { request, response } = this
+    this.ticket.addCost(costOfBytes(totalLength(parts)))
     if (request.method === 'HEAD') {
       response.end()
       return

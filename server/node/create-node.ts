@@ -28,6 +28,7 @@ import {
   watermarkMetrics
 } from './metrics/repair-metrics.ts'
 import { backupMetrics, damageMetrics, storageMetrics } from './metrics/storage-metrics.ts'
+import { quotaMetrics } from './metrics/usage-metrics.ts'
 import type { Node } from './node.ts'
 import { watermarkReportOf } from './node-api.ts'
 import type { NodePorts } from './node-ports.ts'
@@ -274,6 +275,7 @@ function exposeMetrics(node: Node, { isSalvaged }: NodePorts): void {
     () => watermarkMetrics(watermarkReportOf(node)),
     () => membershipMetrics(cluster, repair.service, repair.handover),
     () => watchMetrics(node.watches),
+    () => quotaMetrics(requests.quotas.uses),
     clusterMetrics(node.overview, clock),
     entropyMetrics(repair.entropy, cluster)
   ]

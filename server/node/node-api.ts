@@ -35,8 +35,9 @@ import type { NodeApi } from '../api/node-api.ts'
 import type { RepairApi, StorageApi, WatermarkReport } from '../api/repair-api.ts'
 import type { LocalStatus, StatusApi } from '../api/status-api.ts'
 import type { TokensApi } from '../api/tokens-api.ts'
+import { hasAllBuckets } from '../cluster/access/permissions.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
-import { changeBucket, dropBucket } from '../data/change-bucket.ts'
+import { changeBucket, dropAllButQuotas, dropBucket } from '../data/change-bucket.ts'
 import { listKeys } from '../data/list-keys.ts'
 import { describeSlowness } from '../health/slowness.ts'
 import { spread } from '../peers/spread-records.ts'
@@ -148,9 +149,13 @@ function bucketsOf(node: Node): BucketsApi {
     checkName: (bucket) => data.checkName('bucket', bucket),
     describe: (bucket) => catalog.describe(bucket),
     list: (grant, limit, cursor) => catalog.list(grant, limit, cursor),
-    change: async (bucket, change) => (await changeBucket(coordinator, bucket, change)).properties,
-    drop: async (bucket) => {
-      await dropBucket(coordinator, bucket)
+    async change(grant, bucket, change) {
+      const allowed = await requests.tenants.allowedChange(grant, bucket, change)
+      return (await changeBucket(coordinator, bucket, allowed)).properties
+    },
+    async drop(grant, bucket) {
+      const drop = hasAllBuckets(grant) ? dropBucket : dropAllButQuotas
+      await drop(coordinator, bucket)
     }
   }
 }

@@ -10,6 +10,7 @@ import type { Requests } from '../data/open-requests.ts'
 import { Founding } from '../membership/founding.ts'
 import { indispensablePlaces, setupDangers } from '../membership/setup-dangers.ts'
 import { spread } from '../peers/spread-records.ts'
+import { quotaFindings } from '../status/assess/quota-findings.ts'
 import { History } from '../status/history/history.ts'
 import { OverviewService, type OverviewSources } from '../status/overview-service.ts'
 import { Lifecycle } from './lifecycle.ts'
@@ -227,7 +228,8 @@ function viewOf({
     hasFallbacks: config.replication.sloppy && config.hints.enabled,
     dangers: [
       ...setupDangers(setup, targetOf(cluster.ring), (id) => answers.get(id)?.facts.processes),
-      ...indispensablePlaces(targetOf(cluster.ring))
+      ...indispensablePlaces(targetOf(cluster.ring)),
+      ...quotaFindings(requests.quotas.uses)
     ],
     shortage: requests.shortage(),
     pastChanges: pastChangesOf(cluster.metadata.layouts)

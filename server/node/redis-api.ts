@@ -3,7 +3,7 @@
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import type { ConsistentBucketsApi, RedisApi } from '../api/redis-api.ts'
-import { changeBucket, emptyBuckets } from '../data/change-bucket.ts'
+import { changeBucket, flushBuckets } from '../data/change-bucket.ts'
 import { lackingIn } from '../status/assess/replicas.ts'
 import type { Node } from './node.ts'
 
@@ -20,6 +20,7 @@ export function redisApiOf(node: Node): RedisApi {
       uptimeMs: () => lifecycle.uptimeMs,
       otherMemberCount: () => cluster.others.length,
       noteTransactionAcrossKeys: () => void node.overview.transactionsAcrossKeys++,
+      transactionsAcrossKeys: () => node.overview.transactionsAcrossKeys,
       hashPosition: (position) => node.keys.cursor(cursorScope, position)
     },
     tls: tls.http
@@ -28,12 +29,12 @@ export function redisApiOf(node: Node): RedisApi {
 
 function consistentBucketsOf(node: Node): ConsistentBucketsApi {
   const { cluster, config, data, overview, requests } = node
-  const { commands, listings, quotas } = requests
+  const { commands, listings, quotas, tenants } = requests
   const listingMs = config.http.defaultTimeoutMs
   return {
     typeOf: (bucket) => cluster.propertiesOf(bucket).type,
     makeConsistent: (bucket) => changeBucket(node, bucket, { type: 'consistent' }),
-    empty: (buckets) => emptyBuckets(node, buckets, 'consistent'),
+    empty: (buckets) => flushBuckets(node, buckets),
     acrossGenerations: (bucket, access, request, attempt) =>
       data.acrossGenerations(bucket, access, request, attempt),
     run: (bucket, key, command, request) =>
@@ -63,7 +64,8 @@ function consistentBucketsOf(node: Node): ConsistentBucketsApi {
         replicas === 'complete' ? lackingIn((await overview.collect()).map) : () => false
       return (await requests.bucketSizes(names, isLacking)).sizes
     },
-    reachedQuota: (bucket, request) => quotas.reached(bucket, request),
+    noteWrite: (bucket) => quotas.noteWrite(bucket),
+    checkNotNew: (grant, bucket) => tenants.checkNotNew(grant, bucket, listingMs),
     observeKey: (access, bucket, key, toBytes) =>
       overview.hotKeys.observe(bucket, key, access === 'read', toBytes)
   }

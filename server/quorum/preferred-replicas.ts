@@ -7,12 +7,18 @@ import type { CoordinatorContext } from './coordinator-context.ts'
  * Among equal nodes, the requests of one tick go to the same member of a copyset, so that they share one message. The first
  * request keeps the given order, and the owners of the partitions are spread evenly.
  */
-export function preferredFirst(
-  { cluster, peers, health }: CoordinatorContext,
-  nodes: readonly string[]
-): string[] {
-  // Each term outweighs all later ones together.
+export function preferredFirst(context: CoordinatorContext, nodes: readonly string[]): string[] {
   const costOf = (id: string) =>
-    4 * health.rankOf(id) + 2 * Number(cluster.isFar(id)) + Number(!peers.hasOpenBatch(id))
+    2 * distanceTo(context, id) + Number(!context.peers.hasOpenBatch(id))
   return nodes.toSorted((a, b) => costOf(a) - costOf(b))
+}
+
+/** Like `preferredFirst`, but equal nodes keep the given order, so all nodes of a region choose the same one. */
+export function nearestFirst(context: CoordinatorContext, nodes: readonly string[]): string[] {
+  return nodes.toSorted((a, b) => distanceTo(context, a) - distanceTo(context, b))
+}
+
+/** The health of a node outweighs its region. */
+function distanceTo({ cluster, health }: CoordinatorContext, id: string): number {
+  return 2 * health.rankOf(id) + Number(cluster.isFar(id))
 }

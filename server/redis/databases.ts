@@ -6,21 +6,14 @@ import type { Count } from '../../storage/counts/count-table.ts'
 import { type BucketType, bucketDropped } from '../../storage/rows/stored-bucket.ts'
 import type { NodeEnvironment } from '../api/environment.ts'
 import type { ConsistentBucketsApi, CountingReplicas } from '../api/redis-api.ts'
+import { type Grant, hasRole } from '../cluster/access/permissions.ts'
 import type { QuotaName } from '../cluster/buckets/bucket-record.ts'
+import { bucketOf, databaseBuckets } from '../cluster/buckets/database-buckets.ts'
 import { type Command, type CommandReply, notApplied } from '../paxos/command.ts'
 import { ownRequest, type RequestRecord } from '../process/request-record.ts'
 
-export const databaseCount = 16
-export const databaseBuckets: readonly string[] = Array.from(
-  { length: databaseCount },
-  (_, database) => bucketOf(database)
-)
 /** A range of names that includes all those buckets. A colon follows the digits in ASCII. */
 const databaseNames = { from: Buffer.from('redis-0'), to: Buffer.from('redis-:') }
-
-export function bucketOf(database: number): string {
-  return `redis-${database}`
-}
 
 /**
  * Matches the keys that are stored with an additional byte 0xff. Redis allows the empty key, and a stored key is never
@@ -40,7 +33,8 @@ export function keyOfStored(stored: Buffer): string {
 
 /** The sender of a command. Only a client that may write creates a database. */
 interface Client {
-  readonly mayWrite: boolean
+  /** What the token of the client's latest authorised command allows; null before the first. */
+  readonly latestGrant: Grant | null
 }
 
 export interface KeysPage {
@@ -121,15 +115,15 @@ export class Databases {
     return new Map(sizes.entries().filter(([bucket]) => this.#exists(bucket)))
   }
 
-  /** Deletes all keys of one database, or of all that exist. Errors: `wrong_type`, and those of `emptyBuckets`. */
-  async flush(database: number | 'all'): Promise<void> {
-    if (database !== 'all') await this.#create(bucketOf(database))
+  /** Deletes all keys of one database, or of all that exist. Errors: `wrong_type`, and those of `flushBuckets`. */
+  async flush(grant: Grant, database: number | 'all'): Promise<void> {
+    if (database !== 'all') await this.#create(grant, bucketOf(database))
     await this.#buckets.empty(database === 'all' ? databaseBuckets : [bucketOf(database)])
   }
 
-  /** Returns null if the database has no quota. Otherwise it resolves with the quota that is reached, if any. */
-  reachedQuota(database: number, request: RequestRecord): Promise<QuotaName | undefined> | null {
-    return this.#buckets.reachedQuota(bucketOf(database), request)
+  /** Notes a write to a database, and returns the quota that the database has reached, or null. */
+  noteWrite(database: number): QuotaName | null {
+    return this.#buckets.noteWrite(bucketOf(database))
   }
 
   /** Records the use of a key, for the list of hot keys. */
@@ -151,7 +145,8 @@ export class Databases {
     for (;;) {
       try {
         if (!this.#exists(bucket) || this.#creations.has(bucket)) {
-          if (client.mayWrite) await this.#create(bucket)
+          const grant = client.latestGrant
+          if (grant !== null && hasRole(grant, 'write')) await this.#create(grant, bucket)
           else if (await this.#isMissing(bucket, request)) return await work.runIfMissing()
         }
         return await this.#buckets.acrossGenerations(bucket, work.access, request, () => {
@@ -207,9 +202,10 @@ export class Databases {
 
   /**
    * Creates a bucket unless it exists, and waits for a creation that is under way. Nodes that create a bucket at the same
-   * time start the same generation. Errors: `wrong_type`, and those of `changeBucket`.
+   * time start the same generation. Errors: `wrong_type`, and those of `changeBucket` and `Tenants.checkNotNew`.
    */
-  async #create(bucket: string): Promise<void> {
+  async #create(grant: Grant, bucket: string): Promise<void> {
+    await this.#buckets.checkNotNew(grant, bucket)
     const type = this.#buckets.typeOf(bucket)
     if (type !== 'siblings' && type !== 'consistent') throw wrongType(bucket, type)
     if (type === 'siblings' && !this.#creations.has(bucket)) {

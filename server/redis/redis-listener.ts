@@ -37,7 +37,7 @@ export class RedisListener {
   constructor({ buckets, sharedTables, node, tls }: RedisApi, gateway: Gateway) {
     const { environment, statistics, memory, connections } = gateway
     const { config, log } = environment
-    const counters = { connections: 0, commands: 0, transactionsAcrossKeys: 0 }
+    const counters = { connections: 0, commands: 0 }
     this.#gateway = gateway
     this.#tls = tls
     this.#services = {
@@ -61,7 +61,7 @@ export class RedisListener {
       anneal_redis_commands_total: ['Commands of Redis clients', counters.commands],
       anneal_redis_transactions_across_keys_total: [
         'Redis transactions that used several keys, and so were not atomic',
-        counters.transactionsAcrossKeys
+        node.transactionsAcrossKeys()
       ]
     }))
   }

@@ -16,7 +16,7 @@ export interface CommandServices {
   /** The open connections of this node. */
   readonly sessions: ReadonlySet<Session>
   /** The totals since the node started. */
-  readonly counters: { connections: number; commands: number; transactionsAcrossKeys: number }
+  readonly counters: { connections: number; commands: number }
   /** Counts and logs the failure of a command, and returns its error reply. */
   readonly reportFailure: (thrown: unknown) => Reply
 }

@@ -1,14 +1,14 @@
 import type { Socket } from 'node:net'
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
-import { type Grant, hasRole, type Role } from '../cluster/access/permissions.ts'
+import type { Grant, Role } from '../cluster/access/permissions.ts'
+import { bucketOf } from '../cluster/buckets/database-buckets.ts'
 import { type Caller, overloaded, type Scope, Ticket } from '../gateway/admission-ticket.ts'
 import { isRejection } from '../gateway/authenticator.ts'
 import { type Credential, credentialOf } from '../gateway/credential.ts'
 import type { Gateway } from '../gateway/gateway.ts'
 import type { GatewayOperation } from '../gateway/request-treatments.ts'
 import type { Hold } from '../process/fair-share.ts'
-import { bucketOf } from './databases.ts'
 import { asByteString } from './error-replies.ts'
 import { type Protocol, ReplyError } from './reply.ts'
 import type { ScriptSender } from './scripts/script-job.ts'
@@ -57,8 +57,8 @@ export class Session implements Caller {
   command: string | null = null
   /** The connection starts no further commands, and closes after its last reply. */
   isClosing = false
-  /** Whether the token of the latest authorised command may write. */
-  mayWrite = false
+  /** What the token of the latest authorised command allows. Unlike `grant`, it stays after a revocation. */
+  latestGrant: Grant | null = null
   readonly #gateway: Gateway
   readonly #nodeId: string
   readonly #clock: Clock
@@ -159,7 +159,7 @@ export class Session implements Caller {
   authorize(role: Role, scope: Scope): void {
     const refusal = this.#access.reauthenticate() ?? this.#access.authorize(role, scope)
     if (refusal === null) {
-      this.mayWrite = hasRole(this.grant, 'write')
+      this.latestGrant = this.grant
       return
     }
     const why = asByteString(refusal.message)
@@ -187,6 +187,16 @@ export class Session implements Caller {
   charge(count: number): void {
     this.#access.charge(count)
     this.#gateway.countBucket(bucketOf(this.database), count)
+  }
+
+  /** Counts a command that uses no database. Call it after `authorize`. Errors: `rate_limited`. */
+  chargeWithoutDatabase(): void {
+    this.#access.charge(1)
+  }
+
+  /** See `Ticket.addCost`. */
+  addCost(count: number): void {
+    this.#access.addCost(count)
   }
 
   /** Returns a ticket for one request of this client. The caller must start and finish it. */

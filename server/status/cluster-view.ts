@@ -59,7 +59,7 @@ export interface ClusterView {
   readonly hasFallbacks: boolean
   /** Why the cluster has too few members for its quorums. */
   readonly shortage: string | null
-  /** The result of `setupDangers` and `indispensablePlaces`. */
+  /** The result of `setupDangers`, `indispensablePlaces` and `quotaFindings`. */
   readonly dangers: Overview['findings']
   readonly change: Overview['change']
   readonly pastChanges: readonly PastChange[]

@@ -249,7 +249,7 @@ function secondsBetween(fromMs: number, toMs: number): number {
 
 /**
  * Filters each part of the overview for a client that is limited to some buckets. It hides the amounts of data, which
- * cover all buckets, and the backups and the findings about quorums, which may name any bucket.
+ * cover all buckets, and the backups and the findings about quorums and quotas, which may name any bucket.
  */
 export const limitedView = {
   replicas: (replicas: Overview['replicas']): Overview['replicas'] => ({ ...replicas, keys: null }),
@@ -262,7 +262,7 @@ export const limitedView = {
       diskFreeBytes: null
     })),
   findings: (findings: Overview['findings']): Overview['findings'] =>
-    findings.filter(({ kind }) => kind !== 'quorums'),
+    findings.filter(({ kind }) => kind !== 'quorums' && kind !== 'quotas'),
   history: (history: Overview['history']): Overview['history'] =>
     history.filter(({ kind }) => kind !== 'backup')
 }

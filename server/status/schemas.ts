@@ -44,6 +44,7 @@ export const findingKinds = [
   'hints',
   'copies',
   'quorums',
+  'quotas',
   'processes',
   'transactions',
   'backups'

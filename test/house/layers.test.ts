@@ -102,6 +102,7 @@ const valueFiles = new Set([
   'server/cluster/access/permissions.ts',
   'server/cluster/access/token-record.ts',
   'server/cluster/buckets/bucket-record.ts',
+  'server/cluster/buckets/database-buckets.ts',
   'server/data/conditions.ts',
   'server/data/data-request.ts',
   'server/data/key-changes.ts',

@@ -114,6 +114,8 @@ export interface LifeParameters {
   readonly commandsPerMinute: number
   /** The rate at which two further buckets are dropped. Their types change about as often. */
   readonly dropsPerMinute: number
+  /** The rate of writes and deletes in a further bucket, which has a small quota. */
+  readonly quotaRequestsPerMinute: number
   /** The number of clients that list the bucket repeatedly. */
   readonly listers: number
   /** The number of clients that watch the bucket, and resume on random nodes. */
@@ -194,6 +196,7 @@ export function drawParameters(seed: number): LifeParameters {
     commandsPerMinute: new SeededRandom(seed).fork('commands').pick([0, 0, 0, 100, 400, 800]),
     bucketChangesPerMinute: new SeededRandom(seed).fork('buckets').pick([0, 0, 0, 6, 30]),
     dropsPerMinute: new SeededRandom(seed).fork('drops').pick([0, 0, 0, 0, 4, 12]),
+    quotaRequestsPerMinute: new SeededRandom(seed).fork('quotas').pick([0, 0, 0, 60, 240]),
     listers: new SeededRandom(seed).fork('listers').pick([0, 0, 1, 2]),
     watchers: new SeededRandom(seed).fork('watchers').pick([0, 0, 1, 3]),
     conditional: new SeededRandom(seed).fork('conditional').pick([0, 0, 0.1, 0.5]),

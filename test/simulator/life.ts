@@ -1,7 +1,7 @@
 import type { Log } from '../../core/ports.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
+import { bucketOf } from '../../server/cluster/buckets/database-buckets.ts'
 import type { Node } from '../../server/node/node.ts'
-import { bucketOf } from '../../server/redis/databases.ts'
 import { parseHintRowKey } from '../../storage/hints/hint-row.ts'
 import { parseObjectKey } from '../../storage/rows/keys.ts'
 import { bucketNameOf, typeOf } from '../../storage/rows/stored-bucket.ts'
@@ -46,6 +46,7 @@ import { BucketDrops, tenantPrefix } from './workload/bucket-drops.ts'
 import { Documents } from './workload/documents.ts'
 import { MemberChanges } from './workload/member-changes.ts'
 import { Operators } from './workload/operators.ts'
+import { QuotaClients } from './workload/quota-clients.ts'
 import { RedisClients } from './workload/redis-clients.ts'
 import { ReplicaPlacement } from './workload/replica-placement.ts'
 import { faultlessMs, Workload } from './workload/workload.ts'
@@ -119,6 +120,7 @@ class Life {
   readonly #documents: Documents
   readonly #consistent: ConsistentClients
   readonly #drops: BucketDrops
+  readonly #quotas: QuotaClients
   readonly #redis: RedisClients
   readonly #members: MemberChanges
   readonly #layouts: LayoutHistory
@@ -171,6 +173,7 @@ class Life {
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
     this.#drops = this.#createDrops()
+    this.#quotas = this.#createQuotaClients()
     this.#redis = new RedisClients(this.#cluster, parameters, (...what) => this.#violate(...what))
     const Other = parameters.meets === 'copies' ? DirectoryCopies : OtherCluster
     this.#other =
@@ -228,6 +231,16 @@ class Life {
     })
   }
 
+  #createQuotaClients(): QuotaClients {
+    return new QuotaClients({
+      cluster: this.#cluster,
+      perMinute: this.#parameters.quotaRequestsPerMinute,
+      hasConsistent: this.#parameters.commandsPerMinute > 0,
+      hasLostCopy: () => this.#copiesGone > 0,
+      violation: (invariant, detail) => this.#violate(invariant, detail)
+    })
+  }
+
   #watchNodes(): void {
     for (const history of this.#workload.histories.values()) {
       const isOneDisk = () => this.#copiesLost === 1 && this.#members.dead === null
@@ -280,6 +293,7 @@ class Life {
     const unready = (await this.#members.prepare(readyLimitMs)) ?? (await this.#other?.start())
     if (unready) return this.#violate('liveness', unready)
     await this.#documents.start()
+    await this.#quotas.start()
     this.#consistent.start()
     await this.#workload.start()
     this.#watchers.start()
@@ -298,6 +312,7 @@ class Life {
     this.#documents.stop()
     this.#consistent.stop()
     this.#drops.stop()
+    this.#quotas.stop()
     this.#redis.stop()
     this.#members.stop()
     this.#faults.heal()
@@ -365,6 +380,7 @@ class Life {
     if (lost !== null) this.#violate('durability', lost)
     this.#checkWatermarks()
     if (this.#violations.length === 0) await this.#operate()
+    if (this.#violations.length === 0) await this.#quotas.check()
     const refused = await this.#cluster.settle(probeWithOldEpoch(this.#cluster))
     if (!refused) this.#violate('epoch', 'a node accepted a request despite a ring epoch mismatch')
     const keptTo = await this.#cluster.settle(probeWithOldSnapshots(this.#cluster))

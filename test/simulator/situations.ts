@@ -15,6 +15,7 @@ const longAndBusy = {
   changedSettings: 0,
   changesPerMinute: 0,
   commandsPerMinute: 0,
+  quotaRequestsPerMinute: 0,
   watchers: 0
 }
 
@@ -511,6 +512,13 @@ export const droppedBuckets: Situation = ({ faults }) => ({
   durability: 'fsync',
   victimDies: false,
   faults: { ...faults, crash: 4, cut: 6, lossy: 0 }
+})
+
+/** A bucket keeps reaching its quota while nodes are down or cut off. */
+export const fullBucket: Situation = (drawn) => ({
+  ...droppedBuckets(drawn),
+  dropsPerMinute: 0,
+  quotaRequestsPerMinute: 240
 })
 
 /** Three nodes do little but drop buckets and change their types, and crash inside those calls. */

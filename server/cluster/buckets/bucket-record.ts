@@ -24,7 +24,7 @@ export interface BucketProperties {
   readonly maxBytes?: number | null
 }
 
-const quotaNames = ['maxKeys', 'maxBytes'] as const
+export const quotaNames = ['maxKeys', 'maxBytes'] as const
 
 export type QuotaName = (typeof quotaNames)[number]
 
@@ -73,6 +73,10 @@ export function isDefault(properties: BucketProperties): boolean {
   return properties.type === 'siblings' && settingNames.every(isUnset)
 }
 
+export function hasQuota({ maxKeys, maxBytes }: BucketProperties): boolean {
+  return Boolean(maxKeys || maxBytes)
+}
+
 /** Leaves out the quotas that are not set, so that equal properties have one form. */
 export function normalizedProperties(properties: BucketProperties): BucketProperties {
   const normalized = { ...properties }
@@ -115,6 +119,19 @@ export function emptiedRecord({ generation, properties, lastChanges }: BucketRec
 /** Returns the record of the next generation, with the default properties. */
 export function droppedRecord({ generation }: BucketRecord): BucketRecord {
   return recordOf({ number: nextVersion(generation), type: 'siblings' })
+}
+
+/** Gives the record of the next generation the quotas of the one that ends. */
+export function withQuotasOf(ended: BucketRecord, next: BucketRecord): BucketRecord {
+  const properties = { ...next.properties }
+  const lastChanges = { ...next.lastChanges }
+  for (const name of quotaNames) {
+    const change = ended.lastChanges[name]
+    if (change === undefined) continue
+    properties[name] = ended.properties[name] ?? null
+    lastChanges[name] = change
+  }
+  return { ...next, properties: normalizedProperties(properties), lastChanges }
 }
 
 /** Gives the record of the next generation its horizon. The generation `ended` takes no more writes at `nowMs`, the cluster's time. */

@@ -24,6 +24,7 @@ export function optionsOf(call: HttpCall, query: DataQuery): Started<RequestOpti
     r: quorumSpecOf(r),
     w: quorumSpecOf(w),
     deadline: ticket.deadline,
+    grant: ticket.grant,
     sloppy,
     context,
     isStrict: request.headers['prefer']?.includes('handling=strict'),

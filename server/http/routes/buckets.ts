@@ -9,6 +9,7 @@ import {
   text
 } from '../../../core/schema-parts.ts'
 import type { BucketsApi, SizedBucket } from '../../api/data-api.ts'
+import { hasAllBuckets } from '../../cluster/access/permissions.ts'
 import type { BucketProperties } from '../../cluster/buckets/bucket-record.ts'
 import type { App } from '../http-context.ts'
 import { quorumSpecOf } from '../kv/request-options.ts'
@@ -37,7 +38,9 @@ const pageQuery = optionalFields({
 const errors = ['not_ready', 'overloaded', 'quorum_unavailable', 'timeout', 'disk_full'] as const
 const putErrors = [...errors, 'bucket_not_empty'] as const
 
-const unset = { ttl: null, r: null, w: null, maxKeys: null, maxBytes: null }
+/** What a `PUT` resets unless it names it. A token that is limited to some buckets resets no quota. */
+const unsetByTenant = { ttl: null, r: null, w: null }
+const unsetByOperator = { ...unsetByTenant, maxKeys: null, maxBytes: null }
 
 const list = operation('buckets', 'List the buckets that have keys or properties', all)
 const get = operation('buckets', 'Read the properties and the size of a bucket', withSize)
@@ -81,12 +84,13 @@ export function registerBucketRoutes(app: App, buckets: BucketsApi): void {
     const named = namedIn(given)
     request.audited = { subject: named }
     await request.call.ticket.stillWanted()
-    return describe(bucket, await buckets.change(bucket, named))
+    return describe(bucket, await buckets.change(request.grant, bucket, named))
   }
 
-  app.put('/buckets/:bucket', { schema: { ...put, params, body } }, (request) =>
-    change(request, request.params.bucket, { ...unset, ...request.body })
-  )
+  app.put('/buckets/:bucket', { schema: { ...put, params, body } }, (request) => {
+    const unset = hasAllBuckets(request.grant) ? unsetByOperator : unsetByTenant
+    return change(request, request.params.bucket, { ...unset, ...request.body })
+  })
 
   app.patch('/buckets/:bucket', { schema: { ...patch, params, body } }, (request) =>
     change(request, request.params.bucket, request.body)
@@ -96,7 +100,7 @@ export function registerBucketRoutes(app: App, buckets: BucketsApi): void {
     const { bucket } = request.params
     buckets.checkName(bucket)
     await request.call.ticket.stillWanted()
-    await buckets.drop(bucket)
+    await buckets.drop(request.grant, bucket)
     return reply.code(204).send()
   })
 }

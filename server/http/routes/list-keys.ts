@@ -8,6 +8,7 @@ import type { KeysApi } from '../../api/data-api.ts'
 import type { RequestOptions, Started } from '../../data/data-request.ts'
 import type { ListedPage } from '../../data/list-keys.ts'
 import { joinBatch } from '../../gateway/tick-batching.ts'
+import { costOfKeys } from '../../gateway/token-rates.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { App } from '../http-context.ts'
@@ -72,6 +73,8 @@ async function sendPage(
   const { shown, cursor } = await api.list<ShownPage>(request, (page) =>
     query.values ? readValues(api, call, bucket, page, options) : withoutValues(page)
   )
+  // Each value is a read of its own.
+  call.ticket.addCost(shown.items?.length ?? costOfKeys(shown.keys.length))
   if (shown.items === null) call.holdResponse(totalLength(shown.keys))
   if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)
   const { keys, items } = shown

@@ -1,4 +1,6 @@
+import { setTimeout } from 'node:timers/promises'
 import type { FastifyReply } from 'fastify'
+import { totalLength } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { getOrCreate } from '../../../core/maps.ts'
 import type { Log } from '../../../core/ports.ts'
@@ -9,6 +11,7 @@ import type { HealthApi } from '../../api/health-api.ts'
 import type { KeyView } from '../../data/data-request.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
 import { SlicedWriter } from '../../gateway/sliced-writer.ts'
+import { costOfBytes } from '../../gateway/token-rates.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { StreamClient, WatchEvent } from '../../watch/stream-request.ts'
 import type { HttpCall } from '../http-call.ts'
@@ -156,13 +159,22 @@ class EventStream implements StreamClient {
       return this.#writer.write([Buffer.from(`: progress\nid: ${event.cursor}\n\n`)])
     }
     const head = Buffer.from(`id: ${event.cursor}\nevent: ${event.type}\ndata: `)
-    this.#writer.write([head, ...this.#dataOf(event), Buffer.from('\n\n')])
+    const data = this.#dataOf(event)
+    if ('key' in event) this.#call.ticket.addCost(1 + costOfBytes(totalLength(data)))
+    this.#writer.write([head, ...data, Buffer.from('\n\n')])
   }
 
-  /** Waits for the client if many bytes are pending, and disconnects it if it stalls. Errors: `overloaded`. */
+  /**
+   * Waits until the access token has paid for the events so far. It also waits for the client if many bytes are pending, and
+   * disconnects it if it stalls. Errors: `overloaded`, and those of `checkAccess`.
+   */
   async drained(): Promise<void> {
-    const { response, request } = this.#call
+    const { response, request, ticket } = this.#call
     const { socket } = request
+    while (ticket.isInDebt && !socket.destroyed && !this.#health.isStopping()) {
+      await setTimeout(readerCheckMs)
+      this.checkAccess()
+    }
     const { pendingBytes } = this.#writer
     // After a disconnect, no event would end the wait.
     if (pendingBytes < pendingBytesMax || socket.destroyed) return

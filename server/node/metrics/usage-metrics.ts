@@ -1,5 +1,6 @@
 import { increaseCount } from '../../../core/maps.ts'
 import type { Count } from '../../../storage/counts/count-table.ts'
+import type { QuotaUse } from '../../data/quotas.ts'
 
 const namesMax = 100
 const nameCharactersMax = 128
@@ -39,4 +40,20 @@ export class UsageMetrics {
       anneal_token_rate_limited_total: ['Refusals for the rate', this.tokenRefusals, 'token']
     } as const
   }
+}
+
+/** Shows how full the fullest buckets with quotas are. `uses` has the fullest quota first. */
+export function quotaMetrics(uses: readonly QuotaUse[]) {
+  const shares = new Map<string, number>()
+  for (const { bucket, used, limit } of uses) {
+    const isShown = shares.size < namesMax && bucket.length <= nameCharactersMax
+    if (isShown && !shares.has(bucket)) shares.set(bucket, used / limit)
+  }
+  return {
+    anneal_bucket_quota_used_ratio: [
+      'The used share of the fuller quota of a bucket',
+      shares,
+      'bucket'
+    ]
+  } as const
 }

@@ -1,10 +1,12 @@
 import { asBuffer, compareBytes, equalBytes, noBytes } from '../../../core/bytes.ts'
-import { logIfBug } from '../../../core/errors.ts'
+import { checkInput, logIfBug } from '../../../core/errors.ts'
 import { listLimitMax } from '../../../core/limits.ts'
 import { distinct } from '../../../core/lists.ts'
 import { allPartitions } from '../../../ring/ring.ts'
+import type { CountSlice } from '../../../storage/counts/bucket-counts.ts'
 import { addCount, type Count, noCount } from '../../../storage/counts/count-table.ts'
 import type { NameRange } from '../../../storage/counts/stored-counts.ts'
+import { rowAfter } from '../../../storage/rows/keys.ts'
 import { bucketNameOf, nameBytesOf } from '../../../storage/rows/stored-bucket.ts'
 import type { BucketsCounted, CountBucketsRequest } from '../../peers/requests.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -12,6 +14,9 @@ import { fitInListing } from './local-scan.ts'
 
 /** Whether a copy is known to lack rows. */
 export type IsLacking = (node: string, partition: number) => boolean
+
+/** The buckets to count: the first names of a range, or a list of names. */
+export type CountedNames = NameRange | { readonly list: readonly Uint8Array[] }
 
 export interface BucketSizes {
   /** By name, for the current generations that have keys. */
@@ -24,23 +29,29 @@ export interface BucketSizes {
 
 /** The most names that one node reads for one request. */
 const namesPerRequest = 2000
+/** The most names in a list. Each costs a read of its own. */
+export const listedNamesMax = 100
 /** How long a replica may take, beside its round trip, before the next one counts its partitions. */
 const patienceMs = 1000
 
-/** Adds up the counters of one replica of each partition, for the first names of a range. It does not throw. */
+/** Adds up the counters of one replica of each partition, preferably a near one. It does not throw. */
 export async function sumBucketSizes(
   context: CoordinatorContext,
-  names: NameRange,
+  names: CountedNames,
   isLacking: IsLacking
 ): Promise<BucketSizes> {
-  const { cluster, isRunning, health } = context
+  const { cluster, isRunning, health, selfId } = context
   const { ring } = cluster
   const failed = new Set<string>()
   /** For each partition that is not counted yet, the replicas that were not asked. */
   const spares = new Map<number, string[]>()
   for (const partition of allPartitions(ring)) {
+    // Each term outweighs all later ones together.
     const costOf = (id: string) =>
-      2 * Number(!health.isWithinReach(id)) + Number(isLacking(id, partition))
+      8 * Number(!health.isWithinReach(id)) +
+      4 * Number(isLacking(id, partition)) +
+      2 * Number(cluster.isFar(id)) +
+      Number(id !== selfId)
     const running = ring.replicas(partition).filter(isRunning)
     spares.set(
       partition,
@@ -79,19 +90,16 @@ export async function localBucketSizes(context: CoordinatorContext): Promise<Buc
 /** Answers a request from this node's counters. It omits the partitions that this node may not serve. */
 export async function countBuckets(
   { counts, cluster, standings }: CoordinatorContext,
-  { from, to, limit, partitions: wanted }: CountBucketsRequest,
+  request: CountBucketsRequest,
   peer: string | null
 ): Promise<BucketsCounted> {
-  const known = distinct(wanted).filter((partition) => partition < cluster.ring.partitions)
+  const known = distinct(request.partitions).filter(
+    (partition) => partition < cluster.ring.partitions
+  )
   await Promise.all(known.flatMap((partition) => standings.startupWait(partition, peer) ?? []))
   const partitions = known.filter((partition) => standings.may('serve', partition, peer))
-  const names = { from, to: to.length === 0 ? null : to }
   const isEstimate = partitions.some((partition) => counts.doubted.has(partition))
-  const slice = await counts.read(
-    names,
-    Math.max(1, Math.min(limit, listLimitMax)),
-    new Set(partitions)
-  )
+  const slice = await readCounts(counts, request, new Set(partitions))
   // The names can be so long that they exceed a message.
   const named = slice.counts.map((count) => ({ count, name: nameBytesOf(count.bucket) }))
   named.sort((a, b) => compareBytes(a.name, b.name))
@@ -105,18 +113,36 @@ export async function countBuckets(
   }
 }
 
+async function readCounts(
+  counts: CoordinatorContext['counts'],
+  { from, to, limit, names }: CountBucketsRequest,
+  partitions: ReadonlySet<number>
+): Promise<CountSlice> {
+  if (names.length === 0) {
+    const range = { from, to: to.length === 0 ? null : to }
+    return counts.read(range, Math.max(1, Math.min(limit, listLimitMax)), partitions)
+  }
+  checkInput(names.length <= listedNamesMax, 'a request to count too many buckets')
+  const slices = await Promise.all(
+    names.map((name) => counts.read({ from: name, to: rowAfter(name) }, 1, partitions))
+  )
+  return { counts: slices.flatMap((slice) => slice.counts), next: null }
+}
+
 /** Resolves with null if the node gives no valid answer in time. */
 async function askNode(
   context: CoordinatorContext,
   id: string,
-  { from, to }: NameRange,
+  names: CountedNames,
   partitions: readonly number[]
 ): Promise<BucketsCounted | null> {
   const { selfId, peers } = context
+  const { from, to } = 'list' in names ? { from: noBytes, to: null } : names
   const request = {
     kind: 'countBuckets',
     from,
     to: to ?? noBytes,
+    names: 'list' in names ? names.list : [],
     limit: namesPerRequest,
     partitions
   } as const

@@ -8,6 +8,7 @@ import type { Confirmation } from '../../../storage/documents/apply-patches.ts'
 import { dueRound } from '../../../storage/documents/retirement.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { rowOnly } from '../../../storage/rows/row-loader.ts'
+import { typeOf } from '../../../storage/rows/stored-bucket.ts'
 import { expiredStates } from '../../../storage/versions/lifetime.ts'
 import { contextOf, hasDot, type Versions } from '../../../storage/versions/version.ts'
 import { isOfIncarnation } from '../../../storage/versions/version-vector.ts'
@@ -29,7 +30,7 @@ const uncrowdedMax = 32
 export function canReadAllCopies(context: CoordinatorContext, key: ObjectKey): boolean {
   const { cluster, replicasOf, partitionOf, health } = context
   if (cluster.ring.phase !== 'settled' || !replicasOf(key).every(health.isWithinReach)) return false
-  return !mayHaveHints(context, partitionOf(key), 'crdt')
+  return !mayHaveHints(context, partitionOf(key), typeOf(key))
 }
 
 /**

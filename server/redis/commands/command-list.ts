@@ -35,7 +35,7 @@ export interface CommandListOptions {
   /** The lists of one connection share a limit of work in each tick. A list without a sender never waits for the event loop. */
   readonly sender?: ScriptSender | null
   /** The quota that the bucket has reached. A command that adds to it fails alone, but a transaction fails as a whole. */
-  readonly reachedQuota?: QuotaName | undefined
+  readonly reachedQuota?: QuotaName | null
 }
 
 /** The options as the proposer has decoded them. */

@@ -2,7 +2,9 @@ import { assert } from '../../../core/assert.ts'
 import { AnnealError, notReady } from '../../../core/errors.ts'
 import { sumOf } from '../../../core/lists.ts'
 import { getOrCreate } from '../../../core/maps.ts'
+import { bucketOf } from '../../cluster/buckets/database-buckets.ts'
 import type { Ticket } from '../../gateway/admission-ticket.ts'
+import { costOfBytes, slowScriptCost } from '../../gateway/token-rates.ts'
 import { notApplied } from '../../paxos/command.ts'
 import type { FairShare } from '../../process/fair-share.ts'
 import {
@@ -12,7 +14,7 @@ import {
   repliesOf
 } from '../commands/command-list.ts'
 import { isScript } from '../commands/table.ts'
-import { bucketOf, type Databases } from '../databases.ts'
+import type { Databases } from '../databases.ts'
 import { replyTooLarge } from '../error-replies.ts'
 import type { RedisLimits } from '../limits.ts'
 import { EncodedReply, type Protocol } from '../reply.ts'
@@ -240,7 +242,6 @@ export class KeyQueues {
     try {
       if (Math.max(list.bytes, slot.replyBytes + list.replyBytesMax) > limits.replyBytesMax)
         throw replyTooLarge(limits.replyBytesMax)
-      const quotaCheck = isReadOnlyList(list) ? null : databases.reachedQuota(work.database, ticket)
       const commands = list.jobs.flatMap((job) => job.work.commands)
       const command = listCommand(commands, {
         protocol,
@@ -249,10 +250,11 @@ export class KeyQueues {
         sender: list.sender ?? session.scriptSender,
         isTransaction: work.transaction !== null,
         watchedRevision: work.transaction?.watchedRevision,
-        reachedQuota: quotaCheck === null ? undefined : await quotaCheck
+        reachedQuota: isReadOnlyList(list) ? null : databases.noteWrite(work.database)
       })
       const { result } = await databases.run(session, work.database, work.key, command, ticket)
       if (list.sender !== null) this.#adaptScriptWindow(result)
+      ticket.addCost(costOfBytes(result.length) + (hadSlowScripts(result) ? slowScriptCost : 0))
       const neededBytes = neededReplyBytes(result)
       if (neededBytes === null) this.#answer(list, repliesOf(result))
       else this.#repeatWithRoom(list, neededBytes)

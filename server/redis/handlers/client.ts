@@ -1,5 +1,6 @@
 /** The commands that concern the connection. */
 import { hasAllBuckets, hasRole } from '../../cluster/access/permissions.ts'
+import { databaseCount } from '../../cluster/buckets/database-buckets.ts'
 import { formatAddress } from '../../config/address.ts'
 import {
   beforeZeroByte,
@@ -9,7 +10,6 @@ import {
   integerOf,
   optionOf
 } from '../commands/key-command.ts'
-import { databaseCount } from '../databases.ts'
 import { refuseCommand } from '../error-replies.ts'
 import { map, ok, type Reply, ReplyError, status, verbatim } from '../reply.ts'
 import type { Session } from '../session.ts'

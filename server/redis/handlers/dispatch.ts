@@ -1,6 +1,7 @@
-import { noBytes } from '../../../core/bytes.ts'
+import { noBytes, totalLength } from '../../../core/bytes.ts'
 import { messageOf } from '../../../core/errors.ts'
 import { noBucket } from '../../gateway/admission-ticket.ts'
+import { costOfBytes } from '../../gateway/token-rates.ts'
 import { fail } from '../commands/key-command.ts'
 import type { ParsedCommand } from '../connection/request-parser.ts'
 import { type RedisLimits, redisKeysMax, redisWordsMax } from '../limits.ts'
@@ -22,19 +23,10 @@ import { enqueue } from './transactions.ts'
 const noReply = new EncodedReply(noBytes)
 const neverQueued = new Set(['multi', 'exec', 'discard', 'watch', 'quit', 'reset'])
 /**
- * These count against the token's rate, like the commands with keys. The commands that set the state of the connection
- * must not: after a refused MULTI or SELECT, the rest of a pipeline would run outside its transaction or database.
+ * The commands that set the state of the connection. They count against the token's rate, but are never refused for it:
+ * after a refused MULTI or SELECT, the rest of a pipeline would run outside its transaction or database.
  */
-const scanningCommands = new Set([
-  'scan',
-  'keys',
-  'randomkey',
-  'dbsize',
-  'info',
-  'flushdb',
-  'flushall',
-  'script|load'
-])
+const setsConnection = /^(select|multi|discard|unwatch|p?(un)?subscribe|client\|set\w+)$/
 const whileSubscribed = /^(p?(un)?subscribe|ping|quit|reset)$/
 
 /** Checks a command, and runs it or adds it to the open transaction. Errors: ReplyError, AnnealError. */
@@ -50,7 +42,10 @@ export function dispatch(
   const queuedIn = neverQueued.has(handler.name) ? null : session.transaction
   const run = () =>
     queuedIn === null ? handler.run(call, args) : enqueue(queuedIn, command, services.limits)
-  const preparation = handler.preparation?.(call, args) ?? reserveKeys(call, command)
+  const ownPreparation = handler.preparation?.(call, args) ?? null
+  // A queued command counts at EXEC, which may never come. Its preparation runs now.
+  if (queuedIn !== null && ownPreparation !== null) chargePreparation(session, handler.name)
+  const preparation = ownPreparation ?? reserveKeys(call, command)
   const runsAlone = queuedIn === null && handler.runsAlone === true
   if (preparation === null && !runsAlone) return run()
   return pipeline
@@ -93,6 +88,7 @@ function check({ session, services }: CommandCall, words: ParsedCommand): Checke
     checkAccess(session, handler)
     const keyCount = keys ? checkKeys(limits, keys, words) : 0
     charge(session, handler, keyCount)
+    session.addCost(costOfBytes(totalLength(words)))
     if (session.protocol === 2 && session.subscriptionCount > 0 && !whileSubscribed.test(name))
       fail(
         `Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`
@@ -104,13 +100,24 @@ function check({ session, services }: CommandCall, words: ParsedCommand): Checke
 }
 
 /** Counts a command against the rate of the access token. Errors: `rate_limited`. */
-function charge(session: Session, { name, keys }: Handler, keyCount: number): void {
+function charge(session: Session, { name, role, keys }: Handler, keyCount: number): void {
   const { transaction } = session
-  if (transaction === null) {
-    if (keys || scanningCommands.has(name)) session.charge(Math.max(1, keyCount))
+  if (role === 'none' || setsConnection.test(name)) session.addCost(1)
+  else if (transaction === null) {
+    if (keys) session.charge(Math.max(1, keyCount))
+    else session.chargeWithoutDatabase()
   } else if (name === 'exec') {
     // Like a batch, a transaction is admitted as a whole. Otherwise one that is larger than the rate could never run.
     session.charge(transaction.keys + transaction.keyless)
+  }
+}
+
+/** Errors: `rate_limited`. */
+function chargePreparation(session: Session, name: string): void {
+  try {
+    session.chargeWithoutDatabase()
+  } catch (thrown) {
+    refuse(session, [name], thrown)
   }
 }
 

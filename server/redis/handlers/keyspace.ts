@@ -4,10 +4,12 @@ import { setImmediate } from 'node:timers/promises'
 import { asBuffer, latin1Bytes, latin1Of } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Trace } from '../../../core/trace.ts'
+import { bucketOf, databaseBuckets } from '../../cluster/buckets/database-buckets.ts'
+import { costOfKeys } from '../../gateway/token-rates.ts'
 import { matchesGlob } from '../commands/glob.ts'
 import { fail, failSyntax, integerOf, optionOf } from '../commands/key-command.ts'
 import { bytesOfWords } from '../connection/request-parser.ts'
-import { bucketOf, databaseBuckets, type KeysPage } from '../databases.ts'
+import type { KeysPage } from '../databases.ts'
 import { replyTooLarge } from '../error-replies.ts'
 import { ok, type Reply } from '../reply.ts'
 import { type CommandCall, type Handler, handlersOf } from './handler.ts'
@@ -51,6 +53,7 @@ async function matchingPage(
     fail('the pattern is much longer than any key: use a shorter one')
   const [prefix = ''] = pattern.slice(0, limits.keyBytesMax).split(/[*?[\\]/, 1)
   const page = await databases.list(session, session.database, { prefix, after, limit, trace })
+  session.addCost(costOfKeys(page.keys.length))
   if (pattern === `${prefix}*`)
     return { keys: page.keys.filter((key) => key.startsWith(prefix)), last: page.last }
   const keys: string[] = []
@@ -101,6 +104,7 @@ async function scan(call: CommandCall, [given = '', ...args]: readonly string[])
     return { keys, cursor }
   })
   if (type === null) return [String(cursor), keys]
+  session.addCost(keys.length)
   const types = await Promise.all(keys.map((key) => call.onKey(key, ['type', key])))
   return [String(cursor), keys.filter((_, i) => types[i]?.line === type)]
 }
@@ -158,7 +162,9 @@ function flush(
   if (database === 'all') for (const bucket of databaseBuckets) session.authorize('write', bucket)
   return session.admit('other', async (ticket) => {
     await ticket.stillWanted()
-    const failure = await services.databases.flush(database).then(() => null, AnnealError.from)
+    const failure = await services.databases
+      .flush(ticket.grant, database)
+      .then(() => null, AnnealError.from)
     session.auditAction(failure?.status ?? 200)
     if (failure !== null) throw failure
     return ok

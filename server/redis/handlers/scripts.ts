@@ -112,6 +112,7 @@ function fetchMissing(call: CommandCall, shas: readonly string[]): Preparation |
   const missing = shas.filter((sha) => /^[\da-f]{40}$/i.test(sha) && sourceOf(call, sha) === null)
   if (missing.length === 0 || shas.length > shasMax) return null
   return async () => {
+    session.addCost(missing.length)
     for (const sha of missing) {
       if (session.isConnected)
         await session.admit('other', () =>

@@ -2,9 +2,9 @@
 
 import { hash } from 'node:crypto'
 import { hasBucket } from '../../cluster/access/permissions.ts'
+import { databaseBuckets, databaseCount } from '../../cluster/buckets/database-buckets.ts'
 import { matchesGlob } from '../commands/glob.ts'
 import { fail, optionOf } from '../commands/key-command.ts'
-import { databaseBuckets, databaseCount } from '../databases.ts'
 import { map, type Reply, verbatim } from '../reply.ts'
 import { type CommandCall, type Handler, handlersOf } from './handler.ts'
 

@@ -164,10 +164,7 @@ async function execute(call: CommandCall, find: FindHandler): Promise<HandlerRep
   try {
     if (usesOtherKey && !mayUseSeveralKeys)
       refuseCommand('exec', watched === null ? refusedBySetting : refusedAfterWatch)
-    if (usesOtherKey) {
-      services.counters.transactionsAcrossKeys++
-      services.node.noteTransactionAcrossKeys()
-    }
+    if (usesOtherKey) services.node.noteTransactionAcrossKeys()
     if (watched === null) await runByKey(call, held)
     else hasRun = await runOnKey(call, watched, held, watched.revision)
   } finally {

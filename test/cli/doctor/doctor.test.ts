@@ -50,7 +50,7 @@ test('doctor checks the machine and the cluster, and leaves no file behind', asy
       ],
       ...['quarantine', 'certificates', 'transitions'],
       ...['replicas', 'repair age', 'repair', 'hints'],
-      ...['copies', 'quorums', 'processes', 'transactions', 'backups']
+      ...['copies', 'quorums', 'quotas', 'processes', 'transactions', 'backups']
     ]
   )
   for (const check of checks.values()) {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { changeBucket, emptyBuckets } from '../../../server/data/change-bucket.ts'
+import { changeBucket, flushBuckets } from '../../../server/data/change-bucket.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 import { OperatedCluster } from '../membership/operated-cluster.ts'
 
@@ -13,7 +13,7 @@ test('a quota that is set during a flush stays', async () => {
     const maxKeys = 1000 + delayMs
     const later = new Promise<void>((resolve) => second.timers.set(resolve, delayMs / 2))
     const set = later.then(() => changeBucket(second, 'b', { maxKeys }))
-    await cluster.settle(Promise.all([emptyBuckets(first, ['b'], 'consistent'), set]))
+    await cluster.settle(Promise.all([flushBuckets(first, ['b']), set]))
     const { properties } = await cluster.settle(changeBucket(first, 'b', {}))
     assert.equal(properties.maxKeys, maxKeys, `after ${delayMs / 2} ms`)
   }

@@ -113,18 +113,16 @@ export const batchScripts = {
     }
   },
 
-  'the wait for a quota counts against the deadline': {
+  'no write waits for the size of its bucket': {
     async play(stage) {
       const { sim } = stage.cluster
       const node = stage.node('A')
       await sim.settle(changeBucket(node, 'one', { maxKeys: 100 }))
       stage.hold((from, _to, kind) => from === 'A' && kind === 'countBuckets')
-      const startedMs = sim.time.nowMs
-      const put = node.data.put('one', 'key', { ...putOf('value'), timeoutMs: 50 })
-      await sim.settle(assert.rejects(put, { code: 'timeout', message: /for its quota/ }))
-      assert.ok(sim.time.nowMs - startedMs < 100)
+      await sim.time.advance(5000)
+      await sim.settle(node.data.put('one', 'key', { ...putOf('value'), timeoutMs: 50 }))
       stage.release()
-      assert.equal((await sim.settle(node.data.get('one', 'key', { r: 'all' }))).state, 'none')
+      assert.equal((await sim.settle(node.data.get('one', 'key', { r: 'all' }))).state, 'found')
     }
   },
 

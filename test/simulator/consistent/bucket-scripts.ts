@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { AnnealError } from '../../../core/errors.ts'
-import { changeBucket, dropBucket, emptyBuckets } from '../../../server/data/change-bucket.ts'
+import { changeBucket, dropBucket, flushBuckets } from '../../../server/data/change-bucket.ts'
 import type { PutRequest } from '../../../server/data/data-request.ts'
 import type { Script, Stage } from './stage.ts'
 
@@ -197,7 +197,7 @@ export const bucketScripts = {
       const { sim } = s.cluster
       s.connect('ABCDE')
       const flushes = [...'ABCD'].map(async (name) => {
-        for (let i = 0; i < 3; i++) await emptyBuckets(s.node(name), ['consistent'], 'consistent')
+        for (let i = 0; i < 3; i++) await flushBuckets(s.node(name), ['consistent'])
       })
       let latest = 0n
       for (let i = 0; i < 20; i++) {

@@ -1,8 +1,34 @@
-import { interruptedDrops } from '../situations.ts'
+import { fullBucket, interruptedDrops } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
-/** Mutants of the rules about generations. */
+/** Mutants of the rules about quotas and generations. */
 export const bucketMutants: readonly Mutant[] = [
+  {
+    name: 'size-is-measured-once',
+    rule: 'Every node keeps measuring the buckets with quotas.',
+    caughtBy: ['quotas'],
+    situation: fullBucket,
+    edits: [
+      {
+        file: 'server/data/quotas.ts',
+        find: 'known.size = sizes.get(bucket) ?? noCount',
+        replace: 'if (known.size.keys === 0) known.size = sizes.get(bucket) ?? noCount'
+      }
+    ]
+  },
+  {
+    name: 'delete-under-a-quota-is-skipped',
+    rule: 'A delete writes nothing only if its key is absent.',
+    caughtBy: ['quotas'],
+    situation: fullBucket,
+    edits: [
+      {
+        file: 'server/data/quorum-keys.ts',
+        find: "if (hasRow(found)) return { kind: 'sameRow' }",
+        replace: ''
+      }
+    ]
+  },
   {
     name: 'drop-does-not-wait',
     rule: 'A drop returns only when every majority of replicas includes a node that knows it.',
@@ -11,7 +37,7 @@ export const bucketMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/data/change-bucket.ts',
-        find: 'return call.run(() => call.drop())',
+        find: 'return call.run(() => call.drop(droppedRecord))',
         replace:
           'return call.run(async () => void node.cluster.buckets.put(bucket, droppedRecord(node.cluster.bucketRecord(bucket))))'
       }

@@ -131,6 +131,7 @@ const proposals: readonly Propose[] = [
   to('patchesPerMinute', 0),
   to('commandsPerMinute', 0),
   to('dropsPerMinute', 0),
+  to('quotaRequestsPerMinute', 0),
   to('listers', 0),
   to('watchers', 0),
   to('conditional', 0),

@@ -1,4 +1,4 @@
-import { changeBucket, dropBucket, emptyBuckets } from '../../../server/data/change-bucket.ts'
+import { changeBucket, dropBucket, flushBuckets } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import type { BucketType } from '../../../storage/rows/stored-bucket.ts'
@@ -121,8 +121,7 @@ export class BucketDrops {
     this.#options.faults.interrupt(host)
     // A flush skips a bucket of another type, so its success promises nothing here.
     const isFlush = this.#random.chance(0.2)
-    const { type } = node.cluster.propertiesOf(bucket)
-    const call = isFlush ? emptyBuckets(node, [bucket], type) : dropBucket(node, bucket)
+    const call = isFlush ? flushBuckets(node, [bucket]) : dropBucket(node, bucket)
     await call.finally(() => this.#end(drop))
     drop.isAcknowledged = !isFlush
     if (this.#random.chance(0.5)) await this.#changeType(host, node, tenant)

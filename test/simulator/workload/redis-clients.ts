@@ -24,6 +24,7 @@ const commandsByKey = {
 type Key = keyof typeof commandsByKey
 const keys = Object.keys(commandsByKey) as Key[]
 
+const grant = { name: null, role: 'write', buckets: ['*'], expiresAtMs: 0 } as const
 const flushProbability = 0.04
 const transaction = { protocol: 2, valueBytesMax: 1_000_000, isTransaction: true } as const
 
@@ -97,7 +98,7 @@ export class RedisClients {
       )
     const flush = this.#newCall()
     this.#flushes.push(flush)
-    return this.#run(node, flush, 'FLUSHDB', (databases) => databases.flush(0))
+    return this.#run(node, flush, 'FLUSHDB', (databases) => databases.flush(grant, 0))
   }
 
   /** On the string, a `swap` is WATCH, GET, and a transaction that sets the longer value. */
@@ -112,7 +113,7 @@ export class RedisClients {
         const command = listCommand(words, { ...transaction, watchedRevision })
         const request = ownRequest(node.clock, node.config.http.defaultTimeoutMs)
         const { result, revision } = await databases.run(
-          { mayWrite: true },
+          { latestGrant: grant },
           0,
           key,
           command,

@@ -123,6 +123,7 @@ describe('a listing in a simulated cluster', () => {
     assert.equal(names[hints.keys.length - 1]?.equals(hints.last), true)
     const sizes = await ask({
       kind: 'countBuckets',
+      names: [],
       partitions: [0],
       from: noBytes,
       to: noBytes,
