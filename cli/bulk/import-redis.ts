@@ -2,7 +2,11 @@ import type { AnnealClient, BatchResult } from '../../client/index.ts'
 import { latin1Of } from '../../core/bytes.ts'
 import { keyText } from '../../core/key-text.ts'
 import { increaseCount } from '../../core/maps.ts'
-import { bucketOf, databaseCount } from '../../server/cluster/buckets/database-buckets.ts'
+import {
+  bucketOf,
+  databaseBuckets,
+  databaseCount
+} from '../../server/cluster/buckets/database-buckets.ts'
 import { storedKeyOf } from '../../server/redis/databases.ts'
 import type { Invocation } from '../common/command.ts'
 import { CliExit, exitFor, failedExit, hasCode, usageExit } from '../common/exit.ts'
@@ -50,7 +54,11 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
       (database) => new DatabaseCopy(invocation, { source, database, limits, report })
     )
     for (const copy of copies) await (options.dryRun ? copy.rehearse() : copy.write())
-    if (options.verify) for (const copy of copies) await copy.verify()
+    if (options.verify) {
+      for (const copy of copies) await copy.verify()
+      const isWholeServer = url.pathname.length <= 1 && options.into === undefined
+      if (isWholeServer) await verifyEmptyDatabases(invocation.client, databases, report)
+    }
   } catch (thrown) {
     if (report.counts.keys === 0) throw thrown
     const { exitCode, message } = exitFor(thrown)
@@ -75,6 +83,22 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
     throw failedExit(
       'some keys cannot be carried over as they are: move them in another way, or accept that with --partial'
     )
+}
+
+/** Reports the keys that Anneal has in the databases other than `filled`, which are empty at the source. */
+async function verifyEmptyDatabases(
+  client: AnnealClient,
+  filled: readonly number[],
+  report: RedisImportReport
+): Promise<void> {
+  const empty = new Set(databaseBuckets).difference(new Set(filled.map(bucketOf)))
+  const source = { has: async () => false }
+  for (const { bucket } of await client.buckets()) {
+    if (!empty.has(bucket)) continue
+    const onDifference = (key: string, what: string) =>
+      report.note('differing', { bucket, key }, what)
+    await findSurplusKeys(source, { client, bucket, onDifference })
+  }
 }
 
 type Limits = Awaited<ReturnType<typeof limitsOf>>

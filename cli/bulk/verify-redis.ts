@@ -46,7 +46,7 @@ export async function compareKeys(
 
 /** Reports the keys of a bucket that the source lacks, such as those which were deleted there after they were copied. */
 export async function findSurplusKeys(
-  source: RedisShards,
+  source: Pick<RedisShards, 'has'>,
   { client, bucket, onDifference }: Comparison
 ): Promise<void> {
   const check = async (key: string) => {

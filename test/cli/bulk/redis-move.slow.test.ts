@@ -115,6 +115,24 @@ test(
   }
 )
 
+test(
+  'a verification finds the keys of a database that is empty at the source',
+  withValkey,
+  async (t) => {
+    const port = await startValkey(t)
+    const send = await openPipeline(t, port)
+    const importAll = () => anneal('import', `redis://127.0.0.1:${port}`, '--verify', '--json')
+    await send([
+      ['SELECT', '3'],
+      ['SET', 'key', 'v']
+    ])
+    assert.equal((await importAll()).exitCode, 0)
+    await send([['DEL', 'key']])
+    const { exitCode, stdout } = await importAll()
+    assert.deepEqual([exitCode, JSON.parse(stdout).differing], [1, { 'only in Anneal': 1 }])
+  }
+)
+
 test('an RDB file gets one error, which says how to go on', async () => {
   for (const magic of ['REDIS0011', 'VALKEY080']) {
     const stdin = `${magic}\xfa\n\n\x00binary\n`
