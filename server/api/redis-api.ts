@@ -30,6 +30,8 @@ interface KeyListing {
   readonly keys: readonly Buffer[]
   /** Null after the last page. */
   readonly last: Buffer | null
+  /** The keys that were read for this page, including the deleted ones. */
+  readonly examined: number
 }
 
 /**

@@ -36,6 +36,8 @@ export interface KeyListRequest {
 export interface ListedPage {
   /** The live keys, each with the bytes of its values. */
   readonly entries: readonly { readonly key: Buffer; readonly bytes: number }[]
+  /** See `KeyPage`. */
+  readonly examined: number
   /** The key after which the next page begins; null on the last page. */
   readonly last: Buffer | null
 }

@@ -37,7 +37,12 @@ import type { LocalStatus, StatusApi } from '../api/status-api.ts'
 import type { TokensApi } from '../api/tokens-api.ts'
 import { hasAllBuckets } from '../cluster/access/permissions.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
-import { changeBucket, dropAllButQuotas, dropBucket } from '../data/change-bucket.ts'
+import {
+  changeBucket,
+  dropAllButQuotas,
+  dropBucket,
+  replaceProperties
+} from '../data/change-bucket.ts'
 import { listKeys } from '../data/list-keys.ts'
 import { describeSlowness } from '../health/slowness.ts'
 import { spread } from '../peers/spread-records.ts'
@@ -153,7 +158,13 @@ function bucketsOf(node: Node): BucketsApi {
       const allowed = await requests.tenants.allowedChange(grant, bucket, change)
       return (await changeBucket(coordinator, bucket, allowed)).properties
     },
+    async replace(grant, bucket, named) {
+      const allowed = await requests.tenants.allowedChange(grant, bucket, named)
+      return (await replaceProperties(coordinator, bucket, allowed)).properties
+    },
     async drop(grant, bucket) {
+      // Even the drop of a bucket that never existed leaves a record.
+      await requests.tenants.checkNotNew(grant, bucket, config.http.defaultTimeoutMs)
       const drop = hasAllBuckets(grant) ? dropBucket : dropAllButQuotas
       await drop(coordinator, bucket)
     }

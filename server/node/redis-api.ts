@@ -42,7 +42,7 @@ function consistentBucketsOf(node: Node): ConsistentBucketsApi {
     async listKeys(bucket, { prefix, after, limit, trace }) {
       const whole = keysWithPrefix(data.checkBucket(bucket), prefix)
       const isFirstPage = after === null || after.compare(whole.start) < 0
-      const { entries, last } = await listings.page({
+      const { entries, last, examined } = await listings.page({
         range: isFirstPage ? whole : keysAfter(whole, after),
         limit,
         trace,
@@ -51,7 +51,7 @@ function consistentBucketsOf(node: Node): ConsistentBucketsApi {
         sloppy: false,
         timeoutMs: listingMs
       })
-      return { keys: entries.map(({ key }) => key), last }
+      return { keys: entries.map(({ key }) => key), last, examined }
     },
     hasKeys: (bucket) =>
       listings.hasLiveKey(data.checkBucket(bucket), {

@@ -96,17 +96,21 @@ export class Databases {
   }
 
   /** Lists keys in the order of their bytes. Errors: `wrong_type`, and those of `changeBucket` and `Listings.page`. */
-  async list(client: Client, database: number, request: KeysPageRequest): Promise<KeysPage> {
+  async list(
+    client: Client,
+    database: number,
+    request: KeysPageRequest
+  ): Promise<KeysPage & { examined: number }> {
     const { prefix, after, limit, trace } = request
     const bucket = bucketOf(database)
     const record = ownRequest(this.#environment.clock, this.#timeoutMs)
-    const { keys, last } = await this.#inBucket(client, bucket, record, {
+    const { keys, last, examined } = await this.#inBucket(client, bucket, record, {
       access: 'read',
       run: () =>
         this.#buckets.listKeys(bucket, { prefix: latin1Bytes(prefix), after, limit, trace }),
-      runIfMissing: async () => ({ keys: [], last: null })
+      runIfMissing: async () => ({ keys: [], last: null, examined: 0 })
     })
-    return { keys: keys.map(keyOfStored), last }
+    return { keys: keys.map(keyOfStored), last, examined }
   }
 
   /** Returns the counts of the databases that have keys, by their buckets. It needs no majority. */

@@ -9,7 +9,6 @@ import {
   text
 } from '../../../core/schema-parts.ts'
 import type { BucketsApi, SizedBucket } from '../../api/data-api.ts'
-import { hasAllBuckets } from '../../cluster/access/permissions.ts'
 import type { BucketProperties } from '../../cluster/buckets/bucket-record.ts'
 import type { App } from '../http-context.ts'
 import { quorumSpecOf } from '../kv/request-options.ts'
@@ -38,15 +37,11 @@ const pageQuery = optionalFields({
 const errors = ['not_ready', 'overloaded', 'quorum_unavailable', 'timeout', 'disk_full'] as const
 const putErrors = [...errors, 'bucket_not_empty'] as const
 
-/** What a `PUT` resets unless it names it. A token that is limited to some buckets resets no quota. */
-const unsetByTenant = { ttl: null, r: null, w: null }
-const unsetByOperator = { ...unsetByTenant, maxKeys: null, maxBytes: null }
-
 const list = operation('buckets', 'List the buckets that have keys or properties', all)
 const get = operation('buckets', 'Read the properties and the size of a bucket', withSize)
 const put = operation(
   'buckets',
-  'Set all properties of a bucket; without `type` it keeps its type',
+  'Set the properties of a bucket; it keeps its type and its quotas unless they are named',
   one,
   ...putErrors
 )
@@ -79,21 +74,25 @@ export function registerBucketRoutes(app: App, buckets: BucketsApi): void {
     return describeWithSize(await buckets.describe(bucket))
   })
 
-  const change = async (request: FastifyRequest, bucket: string, given: GivenProperties) => {
+  const change = async (
+    how: 'replace' | 'change',
+    request: FastifyRequest,
+    bucket: string,
+    given: GivenProperties
+  ) => {
     buckets.checkName(bucket)
     const named = namedIn(given)
     request.audited = { subject: named }
     await request.call.ticket.stillWanted()
-    return describe(bucket, await buckets.change(request.grant, bucket, named))
+    return describe(bucket, await buckets[how](request.grant, bucket, named))
   }
 
-  app.put('/buckets/:bucket', { schema: { ...put, params, body } }, (request) => {
-    const unset = hasAllBuckets(request.grant) ? unsetByOperator : unsetByTenant
-    return change(request, request.params.bucket, { ...unset, ...request.body })
-  })
+  app.put('/buckets/:bucket', { schema: { ...put, params, body } }, (request) =>
+    change('replace', request, request.params.bucket, request.body)
+  )
 
   app.patch('/buckets/:bucket', { schema: { ...patch, params, body } }, (request) =>
-    change(request, request.params.bucket, request.body)
+    change('change', request, request.params.bucket, request.body)
   )
 
   app.delete('/buckets/:bucket', { schema: { ...drop, params } }, async (request, reply) => {

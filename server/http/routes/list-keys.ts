@@ -70,11 +70,12 @@ async function sendPage(
     // A page that runs out of time still returns its keys, so it must leave time for their values.
     options: query.values ? { ...options, deadline: options.deadline.halved() } : options
   }
-  const { shown, cursor } = await api.list<ShownPage>(request, (page) =>
-    query.values ? readValues(api, call, bucket, page, options) : withoutValues(page)
-  )
+  const { shown, cursor } = await api.list<ShownPage>(request, (page) => {
+    call.ticket.addCost(costOfKeys(page.examined))
+    return query.values ? readValues(api, call, bucket, page, options) : withoutValues(page)
+  })
   // Each value is a read of its own.
-  call.ticket.addCost(shown.items?.length ?? costOfKeys(shown.keys.length))
+  call.ticket.addCost(shown.items?.length ?? 0)
   if (shown.items === null) call.holdResponse(totalLength(shown.keys))
   if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)
   const { keys, items } = shown

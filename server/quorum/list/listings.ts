@@ -33,6 +33,8 @@ export interface KeyPage {
   readonly entries: readonly PageEntry[]
   /** The next page lists `keysAfter(range, last)`. Null after the last page. */
   readonly last: Buffer | null
+  /** The keys that the replicas have listed for this page, including the deleted ones. */
+  readonly examined: number
 }
 
 /** A key of a round. `agreed` is its row if all replicas of the quorum have the same one, and there is no hint. */
@@ -68,7 +70,8 @@ export class Listings {
   async page(request: PageRequest): Promise<KeyPage> {
     const { clock, peers } = this.#context
     const { start, end } = request.range
-    if (end !== null && Buffer.compare(start, end) >= 0) return { entries: [], last: null }
+    if (end !== null && Buffer.compare(start, end) >= 0)
+      return { entries: [], last: null, examined: 0 }
     peers.noteClient()
     const { deadline } = ownRequest(clock, request.timeoutMs)
     // Once half of its time is used up, the page starts no new work.
@@ -77,11 +80,13 @@ export class Listings {
     const entries: PageEntry[] = []
     let last: Buffer | null = null
     let bytes = 0
+    let examined = 0
     try {
       do {
         const range: KeyRange = last === null ? request.range : keysAfter(request.range, last)
         const round = await this.#round({ ...paging, range, limit: request.limit - entries.length })
-        const { candidates, bound } = this.#merge(range, round, request.withDead)
+        const { candidates, bound, listed } = this.#merge(range, round, request.withDead)
+        examined += listed
         for (let next = 0; next < candidates.length; ) {
           const some = nextCandidates(candidates, next, request.limit - entries.length)
           const found = await Promise.all(some.map((one) => this.#decide(paging, one)))
@@ -90,15 +95,15 @@ export class Listings {
           next += some.length
           last = some.at(-1)?.key ?? last
           const isFull = entries.length === request.limit || bytes >= pageBytesMax
-          if (next < candidates.length && (isFull || isLate())) return { entries, last }
+          if (next < candidates.length && (isFull || isLate())) return { entries, last, examined }
         }
-        if (bound === null) return { entries, last: null }
+        if (bound === null) return { entries, last: null, examined }
         last = bound
       } while (entries.length < request.limit && bytes < pageBytesMax && !isLate())
     } catch (thrown) {
       if (last === null || AnnealError.from(thrown).code !== 'timeout') throw thrown
     }
-    return { entries, last }
+    return { entries, last, examined }
   }
 
   /** Whether a stored bucket has a key with a value. Errors: as `page`. */
@@ -174,7 +179,7 @@ export class Listings {
       else if (first !== undefined && (first.live || withDead))
         candidates.push({ key, agreed: first })
     }
-    return { candidates: candidates.sort((a, b) => order(a.key, b.key)), bound }
+    return { candidates: candidates.sort((a, b) => order(a.key, b.key)), bound, listed: byKey.size }
   }
 
   /** Returns the entry of a key, or null if the page omits it. */

@@ -266,7 +266,9 @@ class RunningList {
     if (isTransaction && reachedQuota !== null && adds(this.#initialValue, next, reachedQuota))
       throw quotaExceeded('this database', reachedQuota)
     if (this.#scriptMs > pipelineCostMax.scriptMs) result[0] = resultKind.repliesOfSlowScripts
-    return next === undefined ? { result } : { next, result }
+    // A key that was absent and stays so would get a tombstone, for which a full database has no room.
+    const addsTombstone = reachedQuota !== null && this.#initialValue === null && next === null
+    return next === undefined || addsTombstone ? { result } : { next, result }
   }
 
   /** Returns the key for the next command. In a full database a command outside a transaction gets a copy, which can be discarded. */

@@ -53,7 +53,7 @@ async function matchingPage(
     fail('the pattern is much longer than any key: use a shorter one')
   const [prefix = ''] = pattern.slice(0, limits.keyBytesMax).split(/[*?[\\]/, 1)
   const page = await databases.list(session, session.database, { prefix, after, limit, trace })
-  session.addCost(costOfKeys(page.keys.length))
+  session.addCost(costOfKeys(page.examined))
   if (pattern === `${prefix}*`)
     return { keys: page.keys.filter((key) => key.startsWith(prefix)), last: page.last }
   const keys: string[] = []

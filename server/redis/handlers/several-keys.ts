@@ -4,6 +4,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { sumOf } from '../../../core/lists.ts'
 import { decodeObject } from '../../../storage/versions/object-codec.ts'
 import { checkApplied, deleteCommand, isApplied, putCommand } from '../../data/key-changes.ts'
+import { quotaExceeded } from '../../data/quotas.ts'
 import { type Command, type CommandReply, readVersion } from '../../paxos/command.ts'
 import { transferMs } from '../../process/request-memory.ts'
 import type { RequestRecord } from '../../process/request-record.ts'
@@ -140,6 +141,9 @@ async function tryRename(
   const target = stateOf(await run(to, readVersion))
   const source = stateOf(await run(from, readVersion))
   if (source.value === null) fail('no such key')
+  // The copy stays if the rename is interrupted.
+  const quota = services.databases.noteWrite(session.database)
+  if (quota !== null) throw quotaExceeded('this database', quota)
   const copy = await run(to, putCommand(source.value, 0, target.unchanged))
   if (!isApplied(copy.result)) return false
   try {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { changeBucket, flushBuckets } from '../../../server/data/change-bucket.ts'
+import { nodeApiOf } from '../../../server/node/node-api.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 import { OperatedCluster } from '../membership/operated-cluster.ts'
 
@@ -34,6 +35,13 @@ test('a region that is cut off confirms the type that a bucket has, and changes 
     type: 'lww',
     maxKeys: 5
   })
+  // A PUT also resets the properties that it omits, unless they have their defaults already.
+  const operator = { name: null, role: 'admin', buckets: ['*'], expiresAtMs: 0 } as const
+  const { buckets } = nodeApiOf(cluster.node('n1'))
+  assert.equal(
+    (await cluster.sim.settle(buckets.replace(operator, 'carts', { type: 'lww' }))).type,
+    'lww'
+  )
   for (const other of [{ type: 'crdt' }, { type: 'lww', maxKeys: 6 }] as const)
     await assert.rejects(change(other), { code: 'quorum_unavailable' })
 })

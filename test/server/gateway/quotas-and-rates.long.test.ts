@@ -38,7 +38,7 @@ test('a bucket at maxKeys refuses new keys, and accepts them again after a delet
     [507, 507, 204, 404, 204]
   )
   await n2.until('accepts a new key', async () => (await statusOf('PUT /kv/few/c', 1)) === 204)
-  assert.equal(jsonOf(await call('PUT /buckets/few', {}))['maxKeys'], undefined)
+  assert.equal(jsonOf(await call('PUT /buckets/few', { maxKeys: null }))['maxKeys'], undefined)
   const metrics = await (await fetch(`${n2.url}/metrics`)).text()
   assert.match(metrics, /^anneal_bucket_keys\{bucket="few"\} [12]$/m)
   assert.match(metrics, /^anneal_bucket_requests_total\{bucket="few"\} \d+$/m)

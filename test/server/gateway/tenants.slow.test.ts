@@ -29,6 +29,12 @@ test('a tenant cannot lift its quota by a change, a reset or a drop', async () =
   assert.equal(await quotaOf('shop'), undefined)
 })
 
+test('a PUT of the properties keeps a quota that it does not name', async () => {
+  await ask(node, rootToken, 'PUT /buckets/kept', { maxKeys: 5, ttl: 60 })
+  const properties = jsonOf(await ask(node, rootToken, 'PUT /buckets/kept', { type: 'lww' }))
+  assert.partialDeepStrictEqual(properties, { type: 'lww', ttl: null, maxKeys: 5 })
+})
+
 test('a tenant with a quota starts no new bucket, and keeps those that it has', async (t) => {
   const buckets = ['team-*', 'redis-*', 'named']
   const tenant = await createToken(node, 'team', { role: 'admin', buckets })
@@ -39,6 +45,7 @@ test('a tenant with a quota starts no new bucket, and keeps those that it has', 
 
   assert.equal(await statusOf(tenant, 'PUT /kv/team-new/a', 1), 403)
   assert.equal(await statusOf(tenant, 'DELETE /kv/team-new/a'), 403)
+  assert.equal(await statusOf(tenant, 'DELETE /buckets/team-new'), 403)
   assert.equal(await statusOf(tenant, 'PUT /buckets/team-new', { type: 'lww' }), 403)
   const ops = [{ op: 'set', bucket: 'team-new', key: 'a', siblings: [{ value: '' }] }]
   const batch = await ask(node, tenant, 'POST /kv/batch', { ops })
@@ -66,6 +73,19 @@ test('the metrics show how full a bucket is, and the status hides that from othe
   assert.doesNotMatch(await statusFor(other), /secret.*is full/)
 })
 
+test('a full database takes no copy by RENAME, and no tombstone of a new key', async (t) => {
+  const send = await redisClient(t, node, rootToken)
+  await send('SELECT 5', 'SET old v')
+  await ask(node, rootToken, 'PATCH /buckets/redis-5', { maxKeys: 1 })
+  assert.match((await send('RENAME old new')).join(), /^-OOM/)
+  const script = "redis.call('SET', KEYS[1], 'v') return redis.call('DEL', KEYS[1])"
+  await send('SET a v PXAT 1', 'MULTI', 'SET b v', 'DEL b', 'EXEC', ['EVAL', script, '1', 'c'])
+  for (const key of ['new', 'a', 'b', 'c']) {
+    const found = await ask(node, rootToken, `GET /admin/keys/redis-5/${key}`)
+    assert.partialDeepStrictEqual(jsonOf(found), { replicas: [{ state: 'missing' }] }, key)
+  }
+})
+
 let tokens = 0
 /** Creates a token that earns one request in a second. */
 const slowToken = () =>
@@ -85,10 +105,13 @@ test('large values, listings and the events of a watch count against a rate', as
     value: ''
   }))
   await ask(node, rootToken, 'POST /kv/batch', { ops })
+  const deletes = ops.map(({ key }) => ({ op: 'delete', bucket: 'deleted', key }))
+  await ask(node, rootToken, 'POST /kv/batch', { ops: deletes })
   const large = 'x'.repeat(1_000_000)
   for (const [line, body, seconds] of [
     ['PUT /kv/large/k', large, 10],
     ['GET /kv/large/k', undefined, 10],
+    ['GET /kv/deleted', undefined, 2],
     ['GET /kv/work?values=true', undefined, 400]
   ] as const) {
     const token = await slowToken()
