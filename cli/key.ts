@@ -1,4 +1,5 @@
 import type { KeyStatus } from '../client/index.ts'
+import { sortedByKey } from '../core/order.ts'
 import { addCommand, type CliCommand } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { printable, showCount, table } from './common/format.ts'
@@ -35,7 +36,24 @@ function formatKey(name: string, { partition, leaf, replicas }: KeyStatus, paint
   ]
   const head = ['', ...replicas.map(({ node }) => printable(node))]
   const heading = `${printable(name)}: partition ${partition}, leaf ${leaf}`
-  return `${heading}\n\n${table(head, rows)}\n${verdict(replicas)}\n`
+  return `${heading}\n\n${table(head, rows)}\n${showVectors(replicas)}${verdict(replicas)}\n`
+}
+
+/** Shows the dot and the version vector of each version. Ballots order the versions of a consistent key instead. */
+function showVectors(replicas: readonly Replica[]): string {
+  const all = replicas.flatMap(({ versions }) => versions ?? [])
+  const byEtag = new Map(
+    all.filter(({ ballot }) => ballot === undefined).map((one) => [one.etag, one])
+  )
+  const rows = sortedByKey(byEtag).map(([etag, { write, supersedes }]) => {
+    const intervals = supersedes.map(({ node, first, last }) =>
+      first === last ? `${node} #${last}` : `${node} #${first} to #${last}`
+    )
+    return [etag, `${write.node} #${write.counter}`, intervals.join(', ') || 'nothing'].map(
+      printable
+    )
+  })
+  return rows.length === 0 ? '' : `${table(['version', 'is the write', 'and replaces'], rows)}\n`
 }
 
 function cell({ versions }: Replica, etag: string): string {

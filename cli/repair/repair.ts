@@ -6,11 +6,13 @@ import { wholeNumber } from '../common/options.ts'
 import { clearLine } from '../common/terminal.ts'
 import { askDataHolders, isDegraded, showFailures } from '../connection/data-holders.ts'
 import { registerRepairCommands } from './commands.ts'
+import { showExplanation } from './explanation.ts'
 import { followRepair, showRepairBar, showRepairProgress, showRepairSummary } from './progress.ts'
 
 type RepairCommand = Invocation<{
   readonly full?: boolean
   readonly dryRun?: boolean
+  readonly explain?: boolean
   readonly partition?: readonly number[]
   readonly watch?: boolean
   readonly all?: boolean
@@ -26,10 +28,17 @@ export function registerRepair(program: CliCommand): void {
     details:
       'One node compares its partitions with the other replicas and repairs both sides. The repair continues after Ctrl-C.\n\n' +
       'The exit code is 1 if the repair fails, and 3 if members are down.',
-    examples: ['repair', 'repair --full --partition 17', 'repair pause', 'repair status --json']
+    examples: [
+      'repair',
+      'repair --explain',
+      'repair --full --partition 17',
+      'repair pause',
+      'repair status --json'
+    ]
   })
     .option('--full', 'recompute the trees from the rows first, on both sides')
     .option('--dry-run', 'count differences without repairing them')
+    .option('--explain', 'show the hashes that were compared on each level, and the keys found')
     .option('--partition <number>', 'repair only this partition; may be repeated', append)
     .option('--all', 'run on every reachable member, one at a time')
     .option('--watch', 'show progress on stderr if stdout is not a terminal')
@@ -49,7 +58,9 @@ async function repair(invocation: RepairCommand): Promise<void> {
   await print(options.all ? { runs } : runs[0], (paint) => {
     const summaries = runs.map((run) => {
       const text = paint(outcomeOf(run) === 'ok' ? 'good' : 'bad', showRepairSummary(run))
-      return run.node === undefined ? `${text}\n` : `${printable(run.node)}: ${text}\n`
+      const summary = run.node === undefined ? `${text}\n` : `${printable(run.node)}: ${text}\n`
+      if (run.explanation === undefined) return summary
+      return `${summary}\n${showExplanation(run, run.explanation)}`
     })
     return summaries.join('') + showFailures(replies, paint)
   })
@@ -74,6 +85,7 @@ async function repairNode(
   const id = await entry.startRepair({
     mode: options.full ? 'full' : 'incremental',
     dryRun: options.dryRun === true,
+    ...(options.explain && { explain: true }),
     partitions: options.partition
   })
   // Only the node that runs the repair knows its id.

@@ -360,6 +360,24 @@ export interface ClusterStatus {
             readonly count: number
             readonly bytes: number
           } | null
+          readonly healing: {
+            /**
+             * The replicas that its reads have repaired since its start
+             */
+            readonly readRepairs: number
+            /**
+             * Its tombstones that wait for the proof that every replica has them
+             */
+            readonly tombstonesUnproven: number
+            /**
+             * Its tombstones that wait for the end of `tombstones.graceMs`
+             */
+            readonly tombstonesInGrace: number
+            /**
+             * The tombstones that it has collected since its start
+             */
+            readonly tombstonesCollected: number
+          } | null
           readonly repair: {
             /**
              * The state of background repair
@@ -594,6 +612,27 @@ export interface ReplicaVersion {
   readonly etag: string
   readonly dot: string
   /**
+   * The dot in words. A node counts its writes of all keys together
+   */
+  readonly write: {
+    /**
+     * The member that has coordinated the write, or its incarnation if the member is not known
+     */
+    readonly node: string
+    readonly counter: number
+  }
+  /**
+   * The version vector: the writes of this key that the version replaces
+   */
+  readonly supersedes: readonly {
+    /**
+     * The member that has coordinated the write, or its incarnation if the member is not known
+     */
+    readonly node: string
+    readonly first: number
+    readonly last: number
+  }[]
+  /**
    * In a consistent bucket: the term that wrote this version
    */
   readonly ballot?: number | undefined
@@ -672,6 +711,10 @@ export interface RepairOptions {
    * Count the differences, but transfer no rows
    */
   readonly dryRun?: boolean | undefined
+  /**
+   * Record how the repair descends the Merkle trees, in `explanation`
+   */
+  readonly explain?: boolean | undefined
   /**
    * Default: all
    *
@@ -775,6 +818,73 @@ export interface RepairRunStatus {
    * null while there is no progress
    */
   readonly etaSeconds: number | null
+  /**
+   * Only with `explain`
+   */
+  readonly explanation?:
+    | {
+        /**
+         * From the top down. Only the children of differing hashes are compared
+         */
+        readonly levels: readonly {
+          readonly level: 'roots' | 'subtrees' | 'branches' | 'leaves' | 'rows'
+          /**
+           * The hashes that were compared
+           */
+          readonly compared: number
+          /**
+           * Those that differed. For `rows`, the keys that differed or that one side lacked
+           */
+          readonly different: number
+        }[]
+        /**
+         * The first 32 trees that differed
+         */
+        readonly trees: readonly {
+          readonly partition: number
+          readonly peer: string
+          /**
+           * The differing ones of the 16 subtrees
+           */
+          readonly subtrees: readonly number[]
+          /**
+           * The differing ones of the 256 branches
+           */
+          readonly branches: readonly number[]
+          /**
+           * The differing ones of the 1,024 leaves
+           */
+          readonly leaves: readonly number[]
+        }[]
+        /**
+         * The first 100 keys that differed, without those of buckets that the token may not read
+         */
+        readonly keys: readonly {
+          readonly bucket: string | null
+          /**
+           * null, like `bucket`, if a dry run has found the key only on the peer
+           */
+          readonly key: string | null
+          readonly partition: number
+          readonly leaf: number
+          /**
+           * The node that had the version
+           */
+          readonly from: string
+          /**
+           * The node that lacked it
+           */
+          readonly to: string
+        }[]
+        /**
+         * An estimate of what it would take to send all compared rows instead
+         */
+        readonly everything: {
+          readonly bytes: number
+          readonly roundTrips: number
+        }
+      }
+    | undefined
 }
 export interface RepairStatus {
   readonly background: BackgroundRepair

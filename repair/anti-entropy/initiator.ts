@@ -2,7 +2,7 @@ import { assert } from '../../core/assert.ts'
 import { equalBytes, noBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import { AnnealError, CallError, messageOf } from '../../core/errors.ts'
-import { leavesPerPartition, treeFanOut } from '../../core/limits.ts'
+import { leavesPerNode, leavesPerPartition, treeFanOut } from '../../core/limits.ts'
 import { batches, distinct, sum, sumOf } from '../../core/lists.ts'
 import { ascending } from '../../core/order.ts'
 import type { RandomSource } from '../../core/ports.ts'
@@ -67,6 +67,7 @@ import {
   type FactName,
   type InitiatorStream,
   type PartitionSnapshot,
+  type SessionObserver,
   type SessionScope,
   type ShippedRow
 } from './session-ports.ts'
@@ -104,6 +105,7 @@ export interface SessionSpec {
   readonly lowBounds?: ReadonlyMap<number, number>
   /** Partitions whose trees both sides first recompute from the rows. */
   readonly recompute?: readonly number[]
+  readonly observer?: SessionObserver | undefined
   /** Receives the partitions that are finished and unlocked while the session continues. */
   readonly onReleased?: (outcomes: ReadonlyMap<number, PartitionOutcome>) => void
 }
@@ -161,6 +163,8 @@ const perRequest = { roots: 4096, nodes: 682, leaves: 256, rows: 1024, quarantin
 const rowsWithRootsMax = 64
 /** The most rows that a request lists. It has more than `perRequest.rows` only if a leaf is unusually large. */
 const listedRowsMax = 16_384
+/** In a request for rows, this many dots take as much room as is planned for one row. */
+const dotsPerFetchedRow = 32
 const wholeLeaf: LeafShare = { share: 0, shareBits: 0 }
 const saltBytes = 8
 
@@ -298,6 +302,9 @@ export class InitiatorSession {
 
     const parents = { trees: differing, level: 0, nodes: [...differing.keys()] } as const
     const nodes = await differingChildren(parents, response.childDigests, this.#worker)
+    const equal = response.statuses.filter((status) => status === RootStatus.EQUAL)
+    this.#spec.observer?.compared('roots', equal.length + differing.size, parents.nodes)
+    this.#spec.observer?.compared('subtrees', differing.size * treeFanOut, nodes)
     const counts = split(response.rowCounts, Array(differing.size).fill(treeFanOut))
     const theirRows = new Map(parents.nodes.map((partition, i) => [partition, counts[i] ?? []]))
     const trees = new Map(differing.entries().filter(([partition]) => locked.has(partition)))
@@ -420,6 +427,8 @@ export class InitiatorSession {
       checkMessage(!response.nodeDeltas.includes(0, 1), 'a tree node is repeated')
       checkMessage([...parents].join() === nodes.join(), 'the response is about other tree nodes')
       const differing = await differingChildren(below, response.childDigests, worker)
+      this.#spec.observer?.compared('branches', nodes.length * treeFanOut, below.nodes)
+      this.#spec.observer?.compared('leaves', below.nodes.length * leavesPerNode, differing)
       const current = await worker.snapshots(distinct(differing.map(partitionOfLeaf)))
       const settled = settledLeaves(below, response.childDigests, current)
       leaves.push(differing.filter((leaf) => !settled.has(leaf)))
@@ -496,8 +505,15 @@ export class InitiatorSession {
       } else if (round === 'first') revisits.matching.push(leaf)
       await this.#worker.giveWay()
     }
-    if (!this.#spec.dryRun) await this.#transferRows(transfers.flat())
+    if (this.#spec.dryRun) this.#reportUnrepaired(transfers.flat())
+    else await this.#transferRows(transfers.flat())
     if (round === 'first') for (const leaf of leaves) this.#progressOfLeaf(leaf).countLeaf()
+  }
+
+  /** Tells the observer of a dry run which keys differ. Any other session names the rows as it transfers them. */
+  #reportUnrepaired(transfers: readonly RowTransfer[]): void {
+    for (const { leaf, key, ship } of transfers)
+      this.#spec.observer?.found(key ?? { leaf }, ship === null ? 'self' : 'peer')
   }
 
   /** Sends a digest of each row, and resolves with the rows of either side that have no identical row on the other. */
@@ -525,6 +541,9 @@ export class InitiatorSession {
     }
     const response = await this.#peer.ask({ case: 'leaves', value })
     const headers = decodeHeaders(response)
+    this.#spec.observer?.comparedRows(
+      sumOf(sent.slice(0, headers.length), ({ rows }) => rows.length)
+    )
     const unmatched = new Set(decodeDeltas(response.unmatchedDeltas).map((i) => entries[i]?.key))
     checkMessage(!unmatched.has(undefined), 'an unmatched entry does not exist')
     // The peer may have collected further versions while the request was on its way.
@@ -615,9 +634,8 @@ export class InitiatorSession {
     const ships = transfers.filter(({ ship }) => ship !== null)
     const fetches = transfers.filter(({ fetch }) => fetch.length > 0)
     const shipBatches = [...batches(ships, rowsBytesMax, ({ shipBytes }) => shipBytes)]
-    const fetchBatches = [
-      ...batches(fetches, perRequest.rows, ({ fetch }) => 1 + (fetch.length >> 5))
-    ]
+    const weightOf = ({ fetch }: RowTransfer) => 1 + Math.floor(fetch.length / dotsPerFetchedRow)
+    const fetchBatches = [...batches(fetches, perRequest.rows, weightOf)]
     const requests = Math.max(shipBatches.length, fetchBatches.length)
     const isSmall = ships.length + fetches.length <= rowsWithRootsMax
     const partitions = distinct(transfers.map(({ leaf }) => partitionOfLeaf(leaf)))
@@ -724,6 +742,7 @@ export class InitiatorSession {
       const progress = this.#progressOf(this.#partitionOf(row))
       const outcome = outcomes[i]
       progress.countReceived(rowBytes(row))
+      this.#spec.observer?.found(row.key, 'self')
       if (outcome?.kind === 'refused') progress.countRefused(outcome.reason)
       if (outcome?.kind !== 'quarantined') continue
       progress.countQuarantined(outcome.dots.length)
@@ -740,6 +759,7 @@ export class InitiatorSession {
       const reason = refused.get(i)
       const dots = quarantined[i] ?? []
       progress.countSent(rowBytes(row))
+      this.#spec.observer?.found(row.key, 'peer')
       if (reason !== undefined) progress.countRefused(reason)
       if (dots.length > 0) progress.countQuarantined(dots.length)
     }

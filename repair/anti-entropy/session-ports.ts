@@ -47,7 +47,7 @@ export interface InitiatorStream {
 
 /**
  * The keys that a session sees. A catch-up for votes sees only the consistent keys, so a replica votes again long before it has
- * the rows of its other buckets (docs/decisions/0097-votes-first.md).
+ * the rows of its other buckets (docs/internals/consistent.md#rules).
  */
 export type SessionScope = 'allKeys' | 'consistentKeys'
 
@@ -157,4 +157,18 @@ export async function exceptUnsettled<Proof extends PreparedProof>(
   return [...groups]
     .flatMap(([isOneWay, partitions]) => record({ ...proof, partitions, isOneWay }))
     .sort(ascending)
+}
+
+/** The levels of a Merkle tree from the top, and the rows below them. */
+export const descentLevels = ['roots', 'subtrees', 'branches', 'leaves', 'rows'] as const
+
+export type DescentLevel = (typeof descentLevels)[number]
+
+/** Is told what a session finds, in order to explain it. Tree nodes are numbered across partitions, as in descent.ts. */
+export interface SessionObserver {
+  /** The session has compared `count` hashes of a level, and those of the nodes `differing` were not equal. */
+  compared(level: Exclude<DescentLevel, 'rows'>, count: number, differing: readonly number[]): void
+  comparedRows(count: number): void
+  /** The peer or this node lacked a version of a key. A dry run does not learn the name of a key that only the peer has. */
+  found(key: ObjectKey | { readonly leaf: number }, lacking: 'peer' | 'self'): void
 }

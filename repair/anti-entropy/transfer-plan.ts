@@ -1,3 +1,4 @@
+import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import { isLater } from '../../storage/versions/merge.ts'
 import type { ConflictMode, Version, Versions } from '../../storage/versions/version.ts'
@@ -28,6 +29,8 @@ interface PlanRules {
 export interface RowTransfer {
   readonly leaf: number
   readonly keyDigest: number
+  /** Null if only the peer has a row. */
+  readonly key: ObjectKey | null
   readonly ship: RowToShip | null
   readonly shipBytes: number
   readonly fetch: readonly Dot[]
@@ -87,6 +90,7 @@ function planRow(
   const writtenMs = nowMs - replicationMs + leftMs
   const youngMs = writtenMs < connectedSinceMs ? 0 : leftMs
   return {
+    key: stored?.key ?? null,
     ship: stored && ship.length > 0 ? { key: stored.key, dots: ship } : null,
     shipBytes: stored ? estimateBytes(stored.key, shipped) : 0,
     fetch,

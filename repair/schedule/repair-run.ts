@@ -10,7 +10,9 @@ import {
   type SessionOutcome,
   type SessionProgress
 } from '../anti-entropy/session-outcome.ts'
+import type { SessionObserver } from '../anti-entropy/session-ports.ts'
 import { costs, type RepairWork, RunEstimate, totalCounters } from './repair-work.ts'
+import type { RunExplanation } from './run-explanation.ts'
 
 export interface RepairRunOptions {
   readonly id: string
@@ -18,6 +20,8 @@ export interface RepairRunOptions {
   readonly mode: 'incremental' | 'full'
   /** Counts the differences but ships nothing. */
   readonly dryRun: boolean
+  /** Records what the sessions find; null if the operator has not asked for that. */
+  readonly explanation: RunExplanation | null
   readonly peers: readonly { readonly id: string; readonly partitions: readonly number[] }[]
   /** Replicas that were unreachable when the run started. */
   readonly skipped: readonly string[]
@@ -44,6 +48,7 @@ export interface RunStatus {
   /** The number of partitions that sessions are working on. */
   readonly underWay: number
   readonly counters: SessionCounters
+  readonly explanation: RunExplanation | null
   readonly peers: string[]
   readonly skipped: string[]
   /** Wall-clock times. */
@@ -60,6 +65,7 @@ interface RunSession {
   /** The partitions whose trees both sides recompute first. */
   readonly recompute: readonly number[]
   readonly dryRun: boolean
+  readonly observer: SessionObserver | undefined
   readonly onReleased: (outcomes: SessionOutcome['partitions']) => void
 }
 
@@ -134,6 +140,7 @@ export class RepairRun {
       progress: this.#state === 'done' ? 1 : progress,
       underWay: inSessions - handled,
       counters: totalCounters(this.#work),
+      explanation: this.#options.explanation,
       peers: idsOf(peers),
       skipped: [...skipped],
       startedAtMs: this.#startedAtMs,
@@ -257,7 +264,8 @@ export class PeerWork {
         this.#attempts = 0
       }
     }
-    return { peer: this.peer, partitions, recompute, dryRun, onReleased }
+    const observer = this.#options.explanation?.observerOf(this.peer)
+    return { peer: this.peer, partitions, recompute, dryRun, observer, onReleased }
   }
 
   /** Records the end of the session. It schedules the next one, or gives up after too many attempts. */

@@ -4,6 +4,7 @@ import { findById, idsOf } from '../../core/lists.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import type { OutgoingSessions } from './outgoing-sessions.ts'
 import { RepairRun, type RepairRunOptions, type RunStatus } from './repair-run.ts'
+import { RunExplanation } from './run-explanation.ts'
 import type { RepairPeer } from './scheduler.ts'
 import { type QueueEntry, waitingForSession } from './session-queue.ts'
 
@@ -20,6 +21,8 @@ interface RepairRunsOptions extends RunPorts {
   readonly clock: Clock
   readonly random: RandomSource
   readonly outgoing: OutgoingSessions
+  /** The number of partitions of the ring. */
+  readonly partitionCount: () => number
   readonly peers: () => readonly RepairPeer[]
   /** Requests a call of `queued`. */
   readonly wake: () => void
@@ -28,6 +31,8 @@ interface RepairRunsOptions extends RunPorts {
 export interface RunRequest extends Pick<RepairRunOptions, 'mode' | 'dryRun'> {
   /** Null selects all partitions. */
   readonly partitions: readonly number[] | null
+  /** Whether the run records how it descends the trees. */
+  readonly explain?: boolean
 }
 
 const keptMax = 100
@@ -63,6 +68,7 @@ export class RepairRuns {
       id: id ?? toHex(random.bytes(idBytes)),
       mode: request.mode,
       dryRun: request.dryRun,
+      explanation: request.explain ? new RunExplanation(this.#options.partitionCount()) : null,
       clock,
       random,
       keysIn,

@@ -136,6 +136,7 @@ export class RepairService {
       keysOf,
       onRun,
       outgoing,
+      partitionCount: () => ring().partitions,
       peers: () => this.peers,
       wake: this.wake
     })

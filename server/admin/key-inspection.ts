@@ -1,14 +1,21 @@
-import { toHex } from '../../core/bytes.ts'
+import { latin1Bytes, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
 import { isoTime, optionalIsoTime } from '../../core/wording.ts'
+import type { KnownReports } from '../../repair/tombstones/known-reports.ts'
 import { leafOf, partitionOf } from '../../ring/ring-position.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { decodeObject } from '../../storage/versions/object-codec.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import { hashObject, type Version } from '../../storage/versions/version.ts'
-import { formatDot } from '../../storage/versions/version-vector.ts'
+import {
+  type Actor,
+  condensed,
+  epochOf,
+  formatDot,
+  incarnationOf
+} from '../../storage/versions/version-vector.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { etagOf } from '../data/data-request.ts'
 import type { Peers } from '../peers/peers.ts'
@@ -18,10 +25,16 @@ import type { LocalReplica } from '../replica/local-replica.ts'
 interface InspectedNode {
   readonly selfId: string
   readonly cluster: Pick<ClusterState, 'ring'>
-  readonly replica: { readonly local: Pick<LocalReplica, 'inspect'> }
+  readonly replica: {
+    readonly local: Pick<LocalReplica, 'inspect'>
+    readonly watermarks: { readonly reports: Pick<KnownReports, 'table'> }
+  }
   readonly peers: Pick<Peers, 'ask'>
   readonly clock: Clock
 }
+
+/** Names the member that has written with an actor. */
+type WriterOf = (actor: Actor) => string
 
 const timeoutMs = 2000
 
@@ -32,11 +45,17 @@ export async function inspectKey(
   asked: 'all' | 'local'
 ) {
   const request = { kind: 'inspect', bucket: key.bucket, key: key.key } as const
+  const writerOf: WriterOf = (actor) => {
+    const incarnation = incarnationOf(actor)
+    return (
+      replica.watermarks.reports.table.get(incarnation)?.member ?? toHex(latin1Bytes(incarnation))
+    )
+  }
   const inspect = async (node: string) => {
     const outcome = await (node === selfId
       ? replica.local.inspect(key)
       : peers.ask(node, 'small', request, timeoutMs))
-    return { node, digest: null, versions: [], ...describeRow(outcome, clock.now()) }
+    return { node, digest: null, versions: [], ...describeRow(outcome, clock.now(), writerOf) }
   }
   const { ring } = cluster
   const partition = partitionOf(key.ringPosition, ring.partitions)
@@ -49,7 +68,7 @@ export async function inspectKey(
   }
 }
 
-function describeRow(outcome: Outcome, nowMs: number) {
+function describeRow(outcome: Outcome, nowMs: number, writerOf: WriterOf) {
   if (outcome.kind !== 'inspected') return { state: 'unreachable' } as const
   if (outcome.state === 'missing') return { state: 'missing' } as const
   if (outcome.state !== 'ok') return { state: 'damaged' } as const
@@ -59,7 +78,7 @@ function describeRow(outcome: Outcome, nowMs: number) {
     return {
       state: 'ok',
       digest,
-      versions: versions.map((one) => describeVersion(one, nowMs))
+      versions: versions.map((one) => describeVersion(one, nowMs, writerOf))
     } as const
   } catch (thrown) {
     if (thrown instanceof DecodeError) return { state: 'damaged' } as const
@@ -67,11 +86,17 @@ function describeRow(outcome: Outcome, nowMs: number) {
   }
 }
 
-function describeVersion(version: Version, nowMs: number) {
-  const { tombstone, timeMs, expiresAtMs, size, dot, acceptance } = version
+function describeVersion(version: Version, nowMs: number, writerOf: WriterOf) {
+  const { tombstone, timeMs, expiresAtMs, size, dot, causalContext, acceptance } = version
   return {
     etag: etagOf(version),
     dot: formatDot(dot),
+    write: { node: writerOf(dot.actor), counter: dot.counter },
+    supersedes: [...condensed(causalContext)].map(([actor, last]) => ({
+      node: writerOf(actor),
+      first: epochOf(actor),
+      last
+    })),
     tombstone,
     lastModified: isoTime(lastModifiedMs(timeMs, nowMs)),
     expires: optionalIsoTime(expiresAtMs),

@@ -1,6 +1,7 @@
 import type { Clock } from '../../core/ports.ts'
 import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
 import type { Governor } from '../../repair/pacing/governor.ts'
+import type { RunStatus } from '../../repair/schedule/repair-run.ts'
 import type { RunRequest } from '../../repair/schedule/repair-runs.ts'
 import type { RepairService } from '../../repair/schedule/repair-service.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
@@ -12,15 +13,19 @@ import type {
   RunReport,
   WatermarkReport
 } from '../api/repair-api.ts'
+import { explanationReport } from './explanation-report.ts'
 import { backgroundReport, repairReport, runReport } from './repair-report.ts'
 
 interface RepairAdminParts {
+  readonly selfId: string
   readonly clock: Clock
   readonly service: RepairService
   readonly governor: Governor
   readonly hintStore: HintStore
   readonly hintDelivery: { flush(): Promise<unknown> }
   readonly watermarkReport: () => WatermarkReport
+  /** The mean size of this node's rows, with their values. */
+  readonly meanRowBytes: () => number
 }
 
 /** Lets an operator see and steer the repair of this node. */
@@ -57,13 +62,19 @@ export class RepairAdmin implements RepairApi {
   }
 
   describeRun(id: string): RunReport {
-    const { service, governor } = this.#parts
-    return runReport(service.runs.status(id), governor.pace)
+    return this.#reportOf(this.#parts.service.runs.status(id))
   }
 
   cancelRun(id: string): RunReport {
-    const { service, governor } = this.#parts
-    return runReport(service.runs.cancel(id), governor.pace)
+    return this.#reportOf(this.#parts.service.runs.cancel(id))
+  }
+
+  #reportOf(status: RunStatus): RunReport {
+    const { selfId, governor, meanRowBytes } = this.#parts
+    const report = runReport(status, governor.pace)
+    if (status.explanation === null) return report
+    const node = { selfId, meanRowBytes: meanRowBytes() }
+    return { ...report, explanation: explanationReport(status.explanation, status.counters, node) }
   }
 
   hints(): HintsReport {

@@ -15,6 +15,7 @@ export type NodeRepairReport = ReportOf<typeof repairSchema>
 export type BackgroundReport = ReportOf<typeof backgroundSchema>
 export type WatermarkReport = NodeRepairReport['watermarks']
 export type RunReport = ReportOf<typeof runSchema>
+export type ExplanationReport = NonNullable<RunReport['explanation']>
 export type HintsReport = ReportOf<typeof hintsSchema>
 type KeyReplicas = ReportOf<typeof inspectionSchema>
 export type QuarantineEntry = ReportOf<typeof quarantinedSchema>

@@ -39,6 +39,7 @@ export function repairOptionsSchema(partitions: number) {
       description: 'With full, both sides first recompute their trees from the rows'
     }),
     dryRun: yesOrNo('Count the differences, but transfer no rows'),
+    explain: yesOrNo('Record how the repair descends the Merkle trees, in `explanation`'),
     partitions: Type.Array(Type.Integer({ minimum: 0, maximum: partitions - 1 }), {
       maxItems: partitions,
       description: 'Default: all'
@@ -54,6 +55,54 @@ const runSummary = Type.Object({
   finishedAt: time
 })
 
+const treeNodes = (description: string) => Type.Array(anyInteger, { description })
+
+const explanation = Type.Object(
+  {
+    levels: Type.Array(
+      Type.Object({
+        level: Type.Enum(['roots', 'subtrees', 'branches', 'leaves', 'rows']),
+        compared: count('The hashes that were compared'),
+        different: count(
+          'Those that differed. For `rows`, the keys that differed or that one side lacked'
+        )
+      }),
+      { description: 'From the top down. Only the children of differing hashes are compared' }
+    ),
+    trees: Type.Array(
+      Type.Object({
+        partition: anyInteger,
+        peer: anyText,
+        subtrees: treeNodes('The differing ones of the 16 subtrees'),
+        branches: treeNodes('The differing ones of the 256 branches'),
+        leaves: treeNodes('The differing ones of the 1,024 leaves')
+      }),
+      { description: 'The first 32 trees that differed' }
+    ),
+    keys: Type.Array(
+      Type.Object({
+        bucket: nullable(anyText),
+        key: nullable(anyText, {
+          description: 'null, like `bucket`, if a dry run has found the key only on the peer'
+        }),
+        partition: anyInteger,
+        leaf: anyInteger,
+        from: text('The node that had the version'),
+        to: text('The node that lacked it')
+      }),
+      {
+        description:
+          'The first 100 keys that differed, without those of buckets that the token may not read'
+      }
+    ),
+    everything: Type.Object(
+      { bytes: anyInteger, roundTrips: anyInteger },
+      { description: 'An estimate of what it would take to send all compared rows instead' }
+    )
+  },
+  { description: 'Only with `explain`' }
+)
+
 export const runSchema = Type.Object({
   ...runSummary.properties,
   dryRun: anyBoolean,
@@ -63,7 +112,8 @@ export const runSchema = Type.Object({
   underWay: count('Pairs that are being compared now'),
   skipped: Type.Array(text('An unreachable member')),
   ...repairCountFields,
-  etaSeconds: nullable(anyNumber, { description: 'null while there is no progress' })
+  etaSeconds: nullable(anyNumber, { description: 'null while there is no progress' }),
+  explanation: Type.Optional(explanation)
 })
 
 const pair = Type.Object({

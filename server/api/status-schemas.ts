@@ -82,9 +82,20 @@ const partition = Type.Object({
 
 export const ringSchema = Type.Object({ epoch: anyText, partitions: Type.Array(partition) })
 
+const writer = text(
+  'The member that has coordinated the write, or its incarnation if the member is not known'
+)
+
 const version = Type.Object({
   etag: anyText,
   dot: anyText,
+  write: Type.Object(
+    { node: writer, counter: anyInteger },
+    { description: 'The dot in words. A node counts its writes of all keys together' }
+  ),
+  supersedes: Type.Array(Type.Object({ node: writer, first: anyInteger, last: anyInteger }), {
+    description: 'The version vector: the writes of this key that the version replaces'
+  }),
   ballot: Type.Optional(count('In a consistent bucket: the term that wrote this version')),
   revision: Type.Optional(text('In a consistent bucket: as X-Revision')),
   tombstone: anyBoolean,

@@ -2,7 +2,7 @@
 
 import { distinct, sum, sumOf } from '../../core/lists.ts'
 import { maxBy } from '../../core/order.ts'
-import type { CompactionReport, RunReport } from '../api/repair-api.ts'
+import type { CompactionReport, ExplanationReport, RunReport } from '../api/repair-api.ts'
 
 type Several<Report> = readonly [Report, ...Report[]]
 
@@ -31,8 +31,10 @@ export function combineRuns(
     .flatMap(({ startedAt, finishedAt }) => [startedAt, finishedAt ?? startedAt])
     .sort()
   const etas = parts.flatMap(({ etaSeconds }) => etaSeconds ?? [])
+  const [explanation, ...others] = parts.flatMap((part) => part.explanation ?? [])
   return {
     ...totals(first, parts),
+    ...(explanation && { explanation: combineExplanations([explanation, ...others]) }),
     id,
     partitions: totals(
       first.partitions,
@@ -43,6 +45,24 @@ export function combineRuns(
     startedAt: times[0] ?? first.startedAt,
     finishedAt: first.finishedAt === null ? null : (times.at(-1) ?? null),
     etaSeconds: first.etaSeconds === null ? null : Math.max(...etas)
+  }
+}
+
+function combineExplanations(parts: Several<ExplanationReport>): ExplanationReport {
+  const [{ levels, everything }] = parts
+  return {
+    levels: levels.map((level, i) =>
+      totals(
+        level,
+        parts.flatMap((part) => part.levels[i] ?? [])
+      )
+    ),
+    trees: parts.flatMap(({ trees }) => trees),
+    keys: parts.flatMap(({ keys }) => keys),
+    everything: totals(
+      everything,
+      parts.map((part) => part.everything)
+    )
   }
 }
 

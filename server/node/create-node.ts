@@ -124,6 +124,7 @@ async function openParts({
   const watches = openWatches(context, requests, () => repair.tombstoneCollector.expiredBeforeMs)
   const operations = openOperations({
     ports,
+    metrics,
     storage,
     network,
     marks,

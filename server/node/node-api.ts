@@ -1,11 +1,12 @@
 /** Builds the interfaces of `server/api` from the parts of a node. The front ends see nothing else of it. */
 
+import { sumOf } from '../../core/lists.ts'
 import { deadlinesOf, withTimeLimit } from '../../core/waiting.ts'
 import { summarizeHints } from '../../repair/hinted-handoff/hints-report.ts'
 import { includesMember } from '../../ring/layout.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { replicaCount } from '../../ring/replication.ts'
-import { targetOf } from '../../ring/ring.ts'
+import { allPartitions, targetOf } from '../../ring/ring.ts'
 import { treesReport } from '../../storage/merkle/trees-report.ts'
 import { BackupAdmin } from '../admin/backup-admin.ts'
 import { BucketCatalog } from '../admin/bucket-catalog.ts'
@@ -289,7 +290,10 @@ export function actionTargetsOf(node: Node): ActionTargets {
 
 function repairOf(node: Node): RepairApi {
   const { clock, repair, handoff } = node
+  const rowCount = () => sumOf(allPartitions(node), (partition) => node.trees.keysIn(partition))
   return new RepairAdmin({
+    selfId: node.id,
+    meanRowBytes: () => node.space.liveBytes / Math.max(1, rowCount()),
     clock,
     service: repair.service,
     governor: repair.governor,

@@ -14,6 +14,7 @@ import { quotaFindings } from '../status/assess/quota-findings.ts'
 import { History } from '../status/history/history.ts'
 import { OverviewService, type OverviewSources } from '../status/overview-service.ts'
 import { Lifecycle } from './lifecycle.ts'
+import type { NodeMetrics } from './metrics/node-metrics.ts'
 import type { NodePorts } from './node-ports.ts'
 import { openNodeBackup } from './open-backup.ts'
 import type { HintedHandoff } from './open-hints.ts'
@@ -54,6 +55,7 @@ interface OperationsNeeds {
   readonly replica: Replica
   readonly handoff: HintedHandoff
   readonly requests: Requests
+  readonly metrics: Pick<NodeMetrics, 'replicasReadRepaired'>
   readonly history: History
   readonly repair: NodeRepair
 }
@@ -157,12 +159,13 @@ function openQuarantineAdmin({
 }
 
 function openOwnStatus(
-  { ports, storage, network, marks, replica, handoff, repair }: OperationsNeeds,
+  { ports, metrics, storage, network, marks, replica, handoff, repair }: OperationsNeeds,
   founding: Founding,
   lifecycle: Lifecycle
 ): OwnStatus {
   return new OwnStatus({
     ports,
+    metrics,
     storage,
     network,
     marks,

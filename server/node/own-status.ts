@@ -32,7 +32,11 @@ interface StatusSources {
   readonly marks: Pick<PriorityMarks, 'hasFoundDamage'>
   readonly replica: Pick<Replica, 'standings' | 'quarantine' | 'watermarks'>
   readonly hints: HintStore
-  readonly repair: Pick<NodeRepair, 'service' | 'governor' | 'entropy' | 'ballots' | 'scrub'>
+  readonly repair: Pick<
+    NodeRepair,
+    'service' | 'governor' | 'entropy' | 'ballots' | 'scrub' | 'tombstoneCollector'
+  >
+  readonly metrics: { readonly replicasReadRepaired: number }
   readonly founding: Pick<Founding, 'lacksSeeds'>
   readonly lifecycle: Lifecycle
 }
@@ -143,7 +147,8 @@ export class OwnStatus {
     p99Ms,
     transactionsAcrossKeys
   }: NodeLoad): NodeStatus['figures'] {
-    const { storage, network, repair, hints } = this.#sources
+    const { storage, network, repair, hints, metrics } = this.#sources
+    const tombstones = repair.tombstoneCollector.counts
     const { disk } = storage
     const { selfId, clock, health } = network
     const { syncMs, linkMs } = health.speed
@@ -162,7 +167,13 @@ export class OwnStatus {
       entropy: repair.entropy
         .accounts()
         .filter((each) => each.backlog + each.divergingPerSecond + each.convergingPerSecond > 0),
-      hints: hintsReport(hints)
+      hints: hintsReport(hints),
+      healing: {
+        readRepairs: metrics.replicasReadRepaired,
+        tombstonesUnproven: tombstones.notProven,
+        tombstonesInGrace: tombstones.waitingForGrace,
+        tombstonesCollected: tombstones.collected
+      }
     }
   }
 

@@ -60,7 +60,7 @@ export interface CoordinatorContext {
   readonly metrics: {
     readonly speculations: { inc(): void }
     readonly staleReplicas: { inc(count: number): void }
-    readonly readRepairs: { inc(labels: { outcome: string }): void }
+    countReadRepair(outcome: string): void
   }
   /** Null while this node's disk has room for values. */
   readonly fullDisk: () => FullDisk | null

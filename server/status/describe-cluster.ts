@@ -192,6 +192,7 @@ function describeNode(
     roundTripMs: figures?.speed?.linkMs ?? null,
     p99Ms: ifMeasured(figures?.speed?.p99Ms),
     hints: figures ? hintsOf(figures) : null,
+    healing: figures?.healing ?? null,
     repair: answer ? backgroundRepairOf(answer, verifiedAt, nowMs) : null
   }
 }

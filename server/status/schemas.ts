@@ -227,6 +227,16 @@ const node = Type.Object({
       bytes: anyInteger
     })
   ),
+  healing: nullable(
+    Type.Object({
+      readRepairs: count('The replicas that its reads have repaired since its start'),
+      tombstonesUnproven: count(
+        'Its tombstones that wait for the proof that every replica has them'
+      ),
+      tombstonesInGrace: count('Its tombstones that wait for the end of `tombstones.graceMs`'),
+      tombstonesCollected: count('The tombstones that it has collected since its start')
+    })
+  ),
   repair: nullable(
     Type.Object({
       state: Type.Enum(backgroundRepairStates, { description: 'The state of background repair' }),

@@ -33,7 +33,19 @@ test('ring lists partitions and sums up the balance', async (t) => {
 })
 
 test('key shows the replicas side by side, and exits with 3 if one is unreachable', async (t) => {
-  const version = { etag: '"e1"', tombstone: false, lastModified: 'then', bytes: 5 }
+  const write = { node: 'n1', counter: 9 }
+  const supersedes = [
+    { node: 'n1', first: 2, last: 8 },
+    { node: 'n2', first: 4, last: 4 }
+  ]
+  const version = {
+    etag: '"e1"',
+    write,
+    supersedes,
+    tombstone: false,
+    lastModified: 'then',
+    bytes: 5
+  }
   const replicas = [
     { node: 'n1', state: 'ok', digest: 'aa', versions: [version] },
     { node: 'n2', state: 'missing', digest: null, versions: [] }
@@ -49,6 +61,7 @@ test('key shows the replicas side by side, and exits with 3 if one is unreachabl
   assert.match(two.stdout, /^b\/k: partition 7, leaf 9\n/)
   assert.match(two.stdout, /\nstate +ok +missing\n/)
   assert.match(two.stdout, /\n"e1" +5 bytes, then +-\n/)
+  assert.match(two.stdout, /\n"e1" +n1 #9 +n1 #2 to #8, n2 #4\n/)
   assert.match(two.stdout, /the replicas differ; the next repair makes them equal, and a read may/)
   const three = await run(['key', 'b', 'all', '--node', node.url])
   assert.equal(three.exitCode, 3)

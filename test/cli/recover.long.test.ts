@@ -3,7 +3,7 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { AnnealClient } from '../../client/index.ts'
-import { followFlags, setFlag, setUp } from '../../examples/feature-flags.ts'
+import { followFlags, setFlag } from '../../examples/feature-flags.ts'
 import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { runAnneal } from '../processes/harness/run-anneal.ts'
 
@@ -29,7 +29,6 @@ test('an application goes on after `anneal recover`, and after a restore into a 
     while ([...((await flags.next()).value?.keys() ?? [])].sort().join() !== names);
   }
   const target = join(cluster.directory, 'backups')
-  await setUp(client)
   await client.setBucket('locks', { type: 'consistent' })
   await setFlag(client, 'kept', true)
   const { etag } = await client.put('locks', 'cached', 'first')

@@ -9,6 +9,7 @@ import {
   repairSchema,
   runSchema
 } from '../../api/repair-schemas.ts'
+import { type Grant, hasAllBuckets, hasBucket } from '../../cluster/access/permissions.ts'
 import { type HostResults, ofAllProcesses } from '../host-processes.ts'
 import { combineRuns } from '../host-reports.ts'
 import type { App, HttpContext } from '../http-context.ts'
@@ -96,18 +97,31 @@ function registerRequestedRepairs(app: App, http: HttpContext, repair: RepairApi
     body: repairOptionsSchema(config.cluster.partitions)
   })
   app.post('/admin/repair', { ...start, preValidation: allowNoBody }, async (request, reply) => {
-    const { mode = 'incremental', dryRun = false, partitions = null } = request.body
-    const run = { mode, dryRun, partitions }
+    const {
+      mode = 'incremental',
+      dryRun = false,
+      explain = false,
+      partitions = null
+    } = request.body
+    const run = { mode, dryRun, explain, partitions }
     reply.code(202)
     if (!host.isShared(request.raw)) return { id: repair.startRun(run) }
     const id = toHex(random.bytes(idBytes))
     await startParts(request.raw, { run, id })
     return { id }
   })
-  app.get('/admin/repair/:id', progress, async ({ raw, params: { id } }) =>
-    reportOf(id, await describeParts(raw, id))
+  app.get('/admin/repair/:id', progress, async ({ raw, grant, params: { id } }) =>
+    visibleTo(grant, reportOf(id, await describeParts(raw, id)))
   )
   app.delete('/admin/repair/:id', cancel, async ({ raw, params: { id } }) =>
     reportOf(id, await cancelParts(raw, id))
   )
+}
+
+/** Leaves out the keys of the buckets that an access token may not read. */
+function visibleTo(grant: Grant, report: RunReport): RunReport {
+  const { explanation } = report
+  if (explanation === undefined || hasAllBuckets(grant)) return report
+  const keys = explanation.keys.filter(({ bucket }) => bucket !== null && hasBucket(grant, bucket))
+  return { ...report, explanation: { ...explanation, keys } }
 }

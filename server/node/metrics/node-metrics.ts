@@ -24,6 +24,8 @@ const memberLabels = new Set(['peer', 'target', 'member'])
 export class NodeMetrics {
   readonly registry = new Registry()
   readonly usage = new UsageMetrics()
+  /** The replicas that reads have repaired, for the status. prom-client shows its counters only asynchronously. */
+  replicasReadRepaired = 0
 
   readonly batches = this.#counter('anneal_storage_batches_total', 'Batches written')
   readonly batchOperations = this.#counter('anneal_storage_batch_operations_total', 'Rows written')
@@ -71,6 +73,11 @@ export class NodeMetrics {
   countProblem(code: ErrorCode): void {
     this.#problems.inc({ code })
     if (code === 'overloaded') this.#overloaded.inc()
+  }
+
+  countReadRepair(outcome: string): void {
+    this.readRepairs.inc({ outcome })
+    if (outcome === 'repaired') this.replicasReadRepaired++
   }
 
   countResponse(operation: string, status: number): void {

@@ -255,7 +255,7 @@ export function missedInCheck({ timeoutMs }: RequestDeadline, numbers: QuorumNum
 export function openReadRepair(context: CoordinatorContext, policy: ReadRepairPolicy): ReadRepair {
   return new ReadRepair(policy, {
     push: (key, merged, replicas) => pushObject(context, key, merged, replicas),
-    onOutcome: (outcome) => context.metrics.readRepairs.inc({ outcome })
+    onOutcome: (outcome) => context.metrics.countReadRepair(outcome)
   })
 }
 

@@ -24,6 +24,7 @@ for (const shell of ['bash', 'zsh', 'fish'] as const) {
     assert.deepEqual(long('anneal repair --'), [
       '--all',
       '--dry-run',
+      '--explain',
       '--full',
       '--help',
       '--json',

@@ -11,6 +11,7 @@ function setUp(partitions: Record<string, number[]>, options: Partial<RepairRunO
     id: 'r1',
     mode: 'incremental',
     dryRun: false,
+    explanation: null,
     peers: Object.entries(partitions).map(([id, partitions]) => ({ id, partitions })),
     skipped: [],
     keysIn: () => 0,

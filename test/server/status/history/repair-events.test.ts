@@ -21,6 +21,7 @@ test('a repair that has not reached every replica is recorded as incomplete', ()
   const options = {
     mode: 'full',
     dryRun: false,
+    explanation: null,
     peers: [],
     keysIn: () => 0,
     clock,

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/admin.proto.
  */
 export const file_anneal_peer_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("Chphbm5lYWwvcGVlci92MS9hZG1pbi5wcm90bxIOYW5uZWFsLnBlZXIudjEiIQoQQXNrU3RhdHVzUmVxdWVzdBINCgVrbm93bhgBIAMoCSL5AQoKTm9kZVN0YXR1cxIPCgdkaWdlc3RzGAEgAygJEigKBWZhY3RzGAIgASgLMhkuYW5uZWFsLnBlZXIudjEuTm9kZUZhY3RzEioKBmxlZGdlchgDIAEoCzIaLmFubmVhbC5wZWVyLnYxLk5vZGVMZWRnZXISJgoEa2V5cxgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLk5vZGVLZXlzEiwKB2ZpZ3VyZXMYBSABKAsyGy5hbm5lYWwucGVlci52MS5Ob2RlRmlndXJlcxIuCgdyZXBhaXJzGAYgAygLMh0uYW5uZWFsLnBlZXIudjEuUnVubmluZ1JlcGFpciLmBAoJTm9kZUZhY3RzEg8KB3JlbGVhc2UYASABKAkSDQoFc3RhdGUYAiABKAkSEwoLdW5yZWFkaW5lc3MYAyABKAkSEgoKc3RhcnRlZF9tcxgEIAEoARINCgVlcG9jaBgFIAEoCRIMCgRkb3duGAYgAygJEhQKDGRpc2tfcmVmdXNhbBgHIAEoCRIQCghyZWZ1c2FscxgIIAMoCRIRCglzdHJhbmdlcnMYCSADKAkSDgoGYmVoaW5kGAogAygNEhAKCHVuZmlsbGVkGAsgAygNEhMKC3F1YXJhbnRpbmVkGAwgASgBEhIKCmlzX2RhbWFnZWQYDSABKAgSEgoKdW5yZXBhaXJlZBgTIAEoDRIUCgxyZXBhaXJfc3RhdGUYDiABKAkSFQoNcmVwYWlyX3JlYXNvbhgPIAEoCRIdChVpc19wYXVzZWRfYnlfb3BlcmF0b3IYECABKAgSGgoScmVwYWlyX2ludGVydmFsX21zGBEgASgBEhIKCnVucmVwb3J0ZWQYEiADKAkSLwoIc2V0dGluZ3MYMiADKAsyHS5hbm5lYWwucGVlci52MS5TaGFyZWRTZXR0aW5nEigKA3Rscxg8IAMoCzIbLmFubmVhbC5wZWVyLnYxLkxpc3RlbmVyVGxzEhoKEmlzX2NoYW5naW5nX3NlY3JldBg9IAEoCBIUCgxuZWVkc190b2tlbnMYRiABKAgSEwoLbGFja3Nfc2VlZHMYRyABKAgSEQoJcHJvY2Vzc2VzGEsgASgNEigKBXZvdGVzGFAgASgLMhkuYW5uZWFsLnBlZXIudjEuTm9kZVZvdGVzIkQKCU5vZGVWb3RlcxITCgthYnN0ZW50aW9ucxgBIAMoDRIPCgd1bnNvdW5kGAIgAygNEhEKCXVuc2V0dGxlZBgDIAEoDSKQAQoLTGlzdGVuZXJUbHMSEgoKZXhwaXJlc19tcxgBIAEoARIVCg1jYV9leHBpcmVzX21zGAIgASgBEhMKC2FsbG93X3BsYWluGAMgASgIEhYKDnJlbG9hZF9mYWlsdXJlGAQgASgJEhgKEGNlcnRpZmljYXRlX25hbWUYBSABKAkSDwoHY2FfbmFtZRgGIAEoCSKcAQoKTm9kZUxlZGdlchIuCgVwZWVycxgBIAMoCzIfLmFubmVhbC5wZWVyLnYxLk5vZGVMZWRnZXIuUGVlchpeCgRQZWVyEgwKBHBlZXIYASABKAkSEgoKcGFydGl0aW9ucxgCIAMoDRIQCghlcXVhbF9tcxgDIAMoARISCgpkaWZmZXJzX21zGAQgAygBEg4KBnJlYXNvbhgFIAEoCSIoCghOb2RlS2V5cxIOCgZjb3VudHMYASADKA0SDAoEbGl2ZRgCIAMoDSKWBwoLTm9kZUZpZ3VyZXMSDgoGbm93X21zGAEgASgBEg8KB3dhbGxfbXMYECABKAESEQoJYWdyZWVkX21zGBEgASgBEhIKCmRhdGFfYnl0ZXMYAiABKAESFwoPZGlza19mcmVlX2J5dGVzGAMgASgBEhIKCmRpc2tfYnl0ZXMYBCABKAESFAoMbWVtb3J5X2J5dGVzGAUgASgBEhIKCm9wZW5fZmlsZXMYBiABKAESFgoOb3Blbl9maWxlc19tYXgYByABKAESCwoDY3B1GAggASgBEhsKE3JlcXVlc3RzX3Blcl9zZWNvbmQYCSABKAESMAoFaGludHMYCiADKAsyIS5hbm5lYWwucGVlci52MS5Ob2RlRmlndXJlcy5IaW50cxI0CgdlbnRyb3B5GAsgAygLMiMuYW5uZWFsLnBlZXIudjEuTm9kZUZpZ3VyZXMuRW50cm9weRISCgpsaXZlX2J5dGVzGAwgASgBEhIKCmRlYWRfYnl0ZXMYDSABKAESHQoVY29tcGFjdGlvbl9kZWJ0X2J5dGVzGA4gASgBEhsKE3dyaXRlX2FtcGxpZmljYXRpb24YDyABKAESNAoIaG90X2tleXMYHiADKAsyIi5hbm5lYWwucGVlci52MS5Ob2RlRmlndXJlcy5Ib3RLZXkSKAoFc3BlZWQYHyABKAsyGS5hbm5lYWwucGVlci52MS5Ob2RlU3BlZWQSJQoYdHJhbnNhY3Rpb25zX2Fjcm9zc19rZXlzGCAgASgBSACIAQEaTQoFSGludHMSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgBEg0KBWJ5dGVzGAMgASgBEhYKDm9sZGVzdF9zZWNvbmRzGAQgASgBGooBCgdFbnRyb3B5Eg4KBnJlZ2lvbhgBIAEoCRIPCgdiYWNrbG9nGAIgASgBEhwKFGRpdmVyZ2luZ19wZXJfc2Vjb25kGAMgASgBEh0KFWNvbnZlcmdpbmdfcGVyX3NlY29uZBgEIAEoARIMCgRub2RlGAUgASgJEhMKC2xhY2tzX2hpbnRzGAYgASgIGloKBkhvdEtleRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhgKEHJlYWRzX3Blcl9zZWNvbmQYAyABKAESGQoRd3JpdGVzX3Blcl9zZWNvbmQYBCABKAFCGwoZX3RyYW5zYWN0aW9uc19hY3Jvc3Nfa2V5cyKqAQoJTm9kZVNwZWVkEg8KB3N5bmNfbXMYASABKAESDwoHbGlua19tcxgCIAEoARIOCgZwOTlfbXMYAyABKAESNgoKc2xvd19ub2RlcxgEIAMoCzIiLmFubmVhbC5wZWVyLnYxLk5vZGVTcGVlZC5TbG93Tm9kZRozCghTbG93Tm9kZRIKCgJpZBgBIAEoCRIPCgdzeW1wdG9tGAIgASgJEgoKAm1zGAMgASgBIu8CCg1SdW5uaW5nUmVwYWlyEgoKAmlkGAEgASgJEgwKBGtpbmQYAiABKAkSDQoFcGVlcnMYAyADKAkSEgoKc3RhcnRlZF9tcxgEIAEoARIXCg9wYXJ0aXRpb25zX2RvbmUYBSABKAESGAoQcGFydGl0aW9uc190b3RhbBgGIAEoARIQCghwcm9ncmVzcxgHIAEoARITCgtldGFfc2Vjb25kcxgIIAEoARITCgtkaWZmZXJlbmNlcxgJIAEoARIMCgRyb3dzGAogASgBEg0KBWJ5dGVzGAsgASgBEg4KBnJlYXNvbhgMIAEoCRI3CghzZXNzaW9ucxgNIAMoCzIlLmFubmVhbC5wZWVyLnYxLlJ1bm5pbmdSZXBhaXIuU2Vzc2lvbhpMCgdTZXNzaW9uEgwKBHBlZXIYASABKAkSEQoJZGlmZmVyaW5nGAIgAygNEg4KBmNvcGllZBgDIAMoDRIQCghyZWNlaXZlchgEIAEoCSKRAQoMSGlzdG9yeUVudHJ5EgoKAmlkGAEgASgJEgwKBGtpbmQYAiABKAkSDAoEbm9kZRgDIAEoCRIPCgdzdWJqZWN0GAQgASgJEg8KB291dGNvbWUYBSABKAkSDgoGZGV0YWlsGAYgASgJEhIKCnN0YXJ0ZWRfbXMYByABKAESEwoLZmluaXNoZWRfbXMYCCABKAEiNwoOQXNrTG9hZFJlcXVlc3QSDwoHZnJvbV9tcxgBIAEoARIUCgxzdGVwX3NlY29uZHMYAiABKA0iMwoETG9hZBIrCgdzYW1wbGVzGAEgAygLMhouYW5uZWFsLnBlZXIudjEuTG9hZFNhbXBsZSK1AQoKTG9hZFNhbXBsZRIQCghzdGFydF9tcxgBIAEoARINCgVyZWFkcxgCIAEoARIOCgZ3cml0ZXMYAyABKAESDgoGZXJyb3JzGAQgASgBEhUKDXJvd3NfcmVwYWlyZWQYBSABKAESFAoMaGludF9zZWNvbmRzGAYgASgBEhEKCWxhdGVuY2llcxgHIAMoDRITCgtjcHVfc2Vjb25kcxgIIAEoARIRCglkaXNrX3VzZWQYCSABKAEiVwoDQWN0Eg4KBmFjdGlvbhgBIAEoCRIKCgJpZBgCIAEoCRIPCgdpc19mdWxsGAMgASgIEhIKCmlzX2RyeV9ydW4YBCABKAgSDwoHYnVja2V0cxgFIAMoCSIVCgVBY3RlZBIMCgRqc29uGAEgASgMIiwKDVNoYXJlZFNldHRpbmcSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSJsCghBY3RCYXRjaBIrCgZoZWFkZXIYASABKAsyGy5hbm5lYWwucGVlci52MS5CYXRjaEhlYWRlchIkCgdlbnRyaWVzGAIgAygLMhMuYW5uZWFsLnBlZXIudjEuQWN0Eg0KBWNodW5rGA8gASgMInAKCkFjdGVkQmF0Y2gSKwoGaGVhZGVyGAEgASgLMhsuYW5uZWFsLnBlZXIudjEuQmF0Y2hIZWFkZXISJgoHZW50cmllcxgCIAMoCzIVLmFubmVhbC5wZWVyLnYxLkFjdGVkEg0KBWNodW5rGA8gASgMMtQBCgVBZG1pbhJJCglBc2tTdGF0dXMSIC5hbm5lYWwucGVlci52MS5Bc2tTdGF0dXNSZXF1ZXN0GhouYW5uZWFsLnBlZXIudjEuTm9kZVN0YXR1cxI/CgdBc2tMb2FkEh4uYW5uZWFsLnBlZXIudjEuQXNrTG9hZFJlcXVlc3QaFC5hbm5lYWwucGVlci52MS5Mb2FkEj8KA0FjdBIYLmFubmVhbC5wZWVyLnYxLkFjdEJhdGNoGhouYW5uZWFsLnBlZXIudjEuQWN0ZWRCYXRjaCgBMAFiBnByb3RvMw", [file_anneal_peer_v1_common]);
+  fileDesc("Chphbm5lYWwvcGVlci92MS9hZG1pbi5wcm90bxIOYW5uZWFsLnBlZXIudjEiIQoQQXNrU3RhdHVzUmVxdWVzdBINCgVrbm93bhgBIAMoCSL5AQoKTm9kZVN0YXR1cxIPCgdkaWdlc3RzGAEgAygJEigKBWZhY3RzGAIgASgLMhkuYW5uZWFsLnBlZXIudjEuTm9kZUZhY3RzEioKBmxlZGdlchgDIAEoCzIaLmFubmVhbC5wZWVyLnYxLk5vZGVMZWRnZXISJgoEa2V5cxgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLk5vZGVLZXlzEiwKB2ZpZ3VyZXMYBSABKAsyGy5hbm5lYWwucGVlci52MS5Ob2RlRmlndXJlcxIuCgdyZXBhaXJzGAYgAygLMh0uYW5uZWFsLnBlZXIudjEuUnVubmluZ1JlcGFpciLmBAoJTm9kZUZhY3RzEg8KB3JlbGVhc2UYASABKAkSDQoFc3RhdGUYAiABKAkSEwoLdW5yZWFkaW5lc3MYAyABKAkSEgoKc3RhcnRlZF9tcxgEIAEoARINCgVlcG9jaBgFIAEoCRIMCgRkb3duGAYgAygJEhQKDGRpc2tfcmVmdXNhbBgHIAEoCRIQCghyZWZ1c2FscxgIIAMoCRIRCglzdHJhbmdlcnMYCSADKAkSDgoGYmVoaW5kGAogAygNEhAKCHVuZmlsbGVkGAsgAygNEhMKC3F1YXJhbnRpbmVkGAwgASgBEhIKCmlzX2RhbWFnZWQYDSABKAgSEgoKdW5yZXBhaXJlZBgTIAEoDRIUCgxyZXBhaXJfc3RhdGUYDiABKAkSFQoNcmVwYWlyX3JlYXNvbhgPIAEoCRIdChVpc19wYXVzZWRfYnlfb3BlcmF0b3IYECABKAgSGgoScmVwYWlyX2ludGVydmFsX21zGBEgASgBEhIKCnVucmVwb3J0ZWQYEiADKAkSLwoIc2V0dGluZ3MYMiADKAsyHS5hbm5lYWwucGVlci52MS5TaGFyZWRTZXR0aW5nEigKA3Rscxg8IAMoCzIbLmFubmVhbC5wZWVyLnYxLkxpc3RlbmVyVGxzEhoKEmlzX2NoYW5naW5nX3NlY3JldBg9IAEoCBIUCgxuZWVkc190b2tlbnMYRiABKAgSEwoLbGFja3Nfc2VlZHMYRyABKAgSEQoJcHJvY2Vzc2VzGEsgASgNEigKBXZvdGVzGFAgASgLMhkuYW5uZWFsLnBlZXIudjEuTm9kZVZvdGVzIkQKCU5vZGVWb3RlcxITCgthYnN0ZW50aW9ucxgBIAMoDRIPCgd1bnNvdW5kGAIgAygNEhEKCXVuc2V0dGxlZBgDIAEoDSKQAQoLTGlzdGVuZXJUbHMSEgoKZXhwaXJlc19tcxgBIAEoARIVCg1jYV9leHBpcmVzX21zGAIgASgBEhMKC2FsbG93X3BsYWluGAMgASgIEhYKDnJlbG9hZF9mYWlsdXJlGAQgASgJEhgKEGNlcnRpZmljYXRlX25hbWUYBSABKAkSDwoHY2FfbmFtZRgGIAEoCSKcAQoKTm9kZUxlZGdlchIuCgVwZWVycxgBIAMoCzIfLmFubmVhbC5wZWVyLnYxLk5vZGVMZWRnZXIuUGVlchpeCgRQZWVyEgwKBHBlZXIYASABKAkSEgoKcGFydGl0aW9ucxgCIAMoDRIQCghlcXVhbF9tcxgDIAMoARISCgpkaWZmZXJzX21zGAQgAygBEg4KBnJlYXNvbhgFIAEoCSIoCghOb2RlS2V5cxIOCgZjb3VudHMYASADKA0SDAoEbGl2ZRgCIAMoDSLEBwoLTm9kZUZpZ3VyZXMSDgoGbm93X21zGAEgASgBEg8KB3dhbGxfbXMYECABKAESEQoJYWdyZWVkX21zGBEgASgBEhIKCmRhdGFfYnl0ZXMYAiABKAESFwoPZGlza19mcmVlX2J5dGVzGAMgASgBEhIKCmRpc2tfYnl0ZXMYBCABKAESFAoMbWVtb3J5X2J5dGVzGAUgASgBEhIKCm9wZW5fZmlsZXMYBiABKAESFgoOb3Blbl9maWxlc19tYXgYByABKAESCwoDY3B1GAggASgBEhsKE3JlcXVlc3RzX3Blcl9zZWNvbmQYCSABKAESMAoFaGludHMYCiADKAsyIS5hbm5lYWwucGVlci52MS5Ob2RlRmlndXJlcy5IaW50cxI0CgdlbnRyb3B5GAsgAygLMiMuYW5uZWFsLnBlZXIudjEuTm9kZUZpZ3VyZXMuRW50cm9weRISCgpsaXZlX2J5dGVzGAwgASgBEhIKCmRlYWRfYnl0ZXMYDSABKAESHQoVY29tcGFjdGlvbl9kZWJ0X2J5dGVzGA4gASgBEhsKE3dyaXRlX2FtcGxpZmljYXRpb24YDyABKAESNAoIaG90X2tleXMYHiADKAsyIi5hbm5lYWwucGVlci52MS5Ob2RlRmlndXJlcy5Ib3RLZXkSKAoFc3BlZWQYHyABKAsyGS5hbm5lYWwucGVlci52MS5Ob2RlU3BlZWQSJQoYdHJhbnNhY3Rpb25zX2Fjcm9zc19rZXlzGCAgASgBSACIAQESLAoHaGVhbGluZxghIAEoCzIbLmFubmVhbC5wZWVyLnYxLk5vZGVIZWFsaW5nGk0KBUhpbnRzEg4KBnRhcmdldBgBIAEoCRINCgVjb3VudBgCIAEoARINCgVieXRlcxgDIAEoARIWCg5vbGRlc3Rfc2Vjb25kcxgEIAEoARqKAQoHRW50cm9weRIOCgZyZWdpb24YASABKAkSDwoHYmFja2xvZxgCIAEoARIcChRkaXZlcmdpbmdfcGVyX3NlY29uZBgDIAEoARIdChVjb252ZXJnaW5nX3Blcl9zZWNvbmQYBCABKAESDAoEbm9kZRgFIAEoCRITCgtsYWNrc19oaW50cxgGIAEoCBpaCgZIb3RLZXkSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIYChByZWFkc19wZXJfc2Vjb25kGAMgASgBEhkKEXdyaXRlc19wZXJfc2Vjb25kGAQgASgBQhsKGV90cmFuc2FjdGlvbnNfYWNyb3NzX2tleXMiewoLTm9kZUhlYWxpbmcSFAoMcmVhZF9yZXBhaXJzGAEgASgBEhsKE3RvbWJzdG9uZXNfdW5wcm92ZW4YAiABKAESGwoTdG9tYnN0b25lc19pbl9ncmFjZRgDIAEoARIcChR0b21ic3RvbmVzX2NvbGxlY3RlZBgEIAEoASKqAQoJTm9kZVNwZWVkEg8KB3N5bmNfbXMYASABKAESDwoHbGlua19tcxgCIAEoARIOCgZwOTlfbXMYAyABKAESNgoKc2xvd19ub2RlcxgEIAMoCzIiLmFubmVhbC5wZWVyLnYxLk5vZGVTcGVlZC5TbG93Tm9kZRozCghTbG93Tm9kZRIKCgJpZBgBIAEoCRIPCgdzeW1wdG9tGAIgASgJEgoKAm1zGAMgASgBIu8CCg1SdW5uaW5nUmVwYWlyEgoKAmlkGAEgASgJEgwKBGtpbmQYAiABKAkSDQoFcGVlcnMYAyADKAkSEgoKc3RhcnRlZF9tcxgEIAEoARIXCg9wYXJ0aXRpb25zX2RvbmUYBSABKAESGAoQcGFydGl0aW9uc190b3RhbBgGIAEoARIQCghwcm9ncmVzcxgHIAEoARITCgtldGFfc2Vjb25kcxgIIAEoARITCgtkaWZmZXJlbmNlcxgJIAEoARIMCgRyb3dzGAogASgBEg0KBWJ5dGVzGAsgASgBEg4KBnJlYXNvbhgMIAEoCRI3CghzZXNzaW9ucxgNIAMoCzIlLmFubmVhbC5wZWVyLnYxLlJ1bm5pbmdSZXBhaXIuU2Vzc2lvbhpMCgdTZXNzaW9uEgwKBHBlZXIYASABKAkSEQoJZGlmZmVyaW5nGAIgAygNEg4KBmNvcGllZBgDIAMoDRIQCghyZWNlaXZlchgEIAEoCSKRAQoMSGlzdG9yeUVudHJ5EgoKAmlkGAEgASgJEgwKBGtpbmQYAiABKAkSDAoEbm9kZRgDIAEoCRIPCgdzdWJqZWN0GAQgASgJEg8KB291dGNvbWUYBSABKAkSDgoGZGV0YWlsGAYgASgJEhIKCnN0YXJ0ZWRfbXMYByABKAESEwoLZmluaXNoZWRfbXMYCCABKAEiNwoOQXNrTG9hZFJlcXVlc3QSDwoHZnJvbV9tcxgBIAEoARIUCgxzdGVwX3NlY29uZHMYAiABKA0iMwoETG9hZBIrCgdzYW1wbGVzGAEgAygLMhouYW5uZWFsLnBlZXIudjEuTG9hZFNhbXBsZSK1AQoKTG9hZFNhbXBsZRIQCghzdGFydF9tcxgBIAEoARINCgVyZWFkcxgCIAEoARIOCgZ3cml0ZXMYAyABKAESDgoGZXJyb3JzGAQgASgBEhUKDXJvd3NfcmVwYWlyZWQYBSABKAESFAoMaGludF9zZWNvbmRzGAYgASgBEhEKCWxhdGVuY2llcxgHIAMoDRITCgtjcHVfc2Vjb25kcxgIIAEoARIRCglkaXNrX3VzZWQYCSABKAEiVwoDQWN0Eg4KBmFjdGlvbhgBIAEoCRIKCgJpZBgCIAEoCRIPCgdpc19mdWxsGAMgASgIEhIKCmlzX2RyeV9ydW4YBCABKAgSDwoHYnVja2V0cxgFIAMoCSIVCgVBY3RlZBIMCgRqc29uGAEgASgMIiwKDVNoYXJlZFNldHRpbmcSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSJsCghBY3RCYXRjaBIrCgZoZWFkZXIYASABKAsyGy5hbm5lYWwucGVlci52MS5CYXRjaEhlYWRlchIkCgdlbnRyaWVzGAIgAygLMhMuYW5uZWFsLnBlZXIudjEuQWN0Eg0KBWNodW5rGA8gASgMInAKCkFjdGVkQmF0Y2gSKwoGaGVhZGVyGAEgASgLMhsuYW5uZWFsLnBlZXIudjEuQmF0Y2hIZWFkZXISJgoHZW50cmllcxgCIAMoCzIVLmFubmVhbC5wZWVyLnYxLkFjdGVkEg0KBWNodW5rGA8gASgMMtQBCgVBZG1pbhJJCglBc2tTdGF0dXMSIC5hbm5lYWwucGVlci52MS5Bc2tTdGF0dXNSZXF1ZXN0GhouYW5uZWFsLnBlZXIudjEuTm9kZVN0YXR1cxI/CgdBc2tMb2FkEh4uYW5uZWFsLnBlZXIudjEuQXNrTG9hZFJlcXVlc3QaFC5hbm5lYWwucGVlci52MS5Mb2FkEj8KA0FjdBIYLmFubmVhbC5wZWVyLnYxLkFjdEJhdGNoGhouYW5uZWFsLnBlZXIudjEuQWN0ZWRCYXRjaCgBMAFiBnByb3RvMw", [file_anneal_peer_v1_common]);
 
 /**
  * @generated from message anneal.peer.v1.AskStatusRequest
@@ -541,6 +541,11 @@ export type NodeFigures = Message<"anneal.peer.v1.NodeFigures"> & {
    * @generated from field: optional double transactions_across_keys = 32;
    */
   transactionsAcrossKeys?: number | undefined;
+
+  /**
+   * @generated from field: anneal.peer.v1.NodeHealing healing = 33;
+   */
+  healing?: NodeHealing | undefined;
 };
 
 /**
@@ -665,6 +670,44 @@ export const NodeFigures_HotKeySchema: GenMessage<NodeFigures_HotKey> = /*@__PUR
   messageDesc(file_anneal_peer_v1_admin, 7, 2);
 
 /**
+ * @generated from message anneal.peer.v1.NodeHealing
+ */
+export type NodeHealing = Message<"anneal.peer.v1.NodeHealing"> & {
+  /**
+   * The replicas that its reads have repaired since its start.
+   *
+   * @generated from field: double read_repairs = 1;
+   */
+  readRepairs: number;
+
+  /**
+   * Its rows with a tombstone that waits for a proof, or only for the end of the grace period.
+   *
+   * @generated from field: double tombstones_unproven = 2;
+   */
+  tombstonesUnproven: number;
+
+  /**
+   * @generated from field: double tombstones_in_grace = 3;
+   */
+  tombstonesInGrace: number;
+
+  /**
+   * Since its start.
+   *
+   * @generated from field: double tombstones_collected = 4;
+   */
+  tombstonesCollected: number;
+};
+
+/**
+ * Describes the message anneal.peer.v1.NodeHealing.
+ * Use `create(NodeHealingSchema)` to create a new message.
+ */
+export const NodeHealingSchema: GenMessage<NodeHealing> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_admin, 8);
+
+/**
  * @generated from message anneal.peer.v1.NodeSpeed
  */
 export type NodeSpeed = Message<"anneal.peer.v1.NodeSpeed"> & {
@@ -700,7 +743,7 @@ export type NodeSpeed = Message<"anneal.peer.v1.NodeSpeed"> & {
  * Use `create(NodeSpeedSchema)` to create a new message.
  */
 export const NodeSpeedSchema: GenMessage<NodeSpeed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_admin, 8);
+  messageDesc(file_anneal_peer_v1_admin, 9);
 
 /**
  * @generated from message anneal.peer.v1.NodeSpeed.SlowNode
@@ -731,7 +774,7 @@ export type NodeSpeed_SlowNode = Message<"anneal.peer.v1.NodeSpeed.SlowNode"> & 
  * Use `create(NodeSpeed_SlowNodeSchema)` to create a new message.
  */
 export const NodeSpeed_SlowNodeSchema: GenMessage<NodeSpeed_SlowNode> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_admin, 8, 0);
+  messageDesc(file_anneal_peer_v1_admin, 9, 0);
 
 /**
  * A requested repair with all its sessions, or one other session that the node has initiated.
@@ -820,7 +863,7 @@ export type RunningRepair = Message<"anneal.peer.v1.RunningRepair"> & {
  * Use `create(RunningRepairSchema)` to create a new message.
  */
 export const RunningRepairSchema: GenMessage<RunningRepair> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_admin, 9);
+  messageDesc(file_anneal_peer_v1_admin, 10);
 
 /**
  * @generated from message anneal.peer.v1.RunningRepair.Session
@@ -858,7 +901,7 @@ export type RunningRepair_Session = Message<"anneal.peer.v1.RunningRepair.Sessio
  * Use `create(RunningRepair_SessionSchema)` to create a new message.
  */
 export const RunningRepair_SessionSchema: GenMessage<RunningRepair_Session> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_admin, 9, 0);
+  messageDesc(file_anneal_peer_v1_admin, 10, 0);
 
 /**
  * The value of a record of the kind "history". Its key is the id.
@@ -918,7 +961,7 @@ export type HistoryEntry = Message<"anneal.peer.v1.HistoryEntry"> & {
  * Use `create(HistoryEntrySchema)` to create a new message.
  */
 export const HistoryEntrySchema: GenMessage<HistoryEntry> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_admin, 10);
+  messageDesc(file_anneal_peer_v1_admin, 11);
 
 /**
  * Asks for the load of a node since some time, for the charts.
@@ -942,7 +985,7 @@ export type AskLoadRequest = Message<"anneal.peer.v1.AskLoadRequest"> & {
  * Use `create(AskLoadRequestSchema)` to create a new message.
  */
 export const AskLoadRequestSchema: GenMessage<AskLoadRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_admin, 11);
+  messageDesc(file_anneal_peer_v1_admin, 12);
 
 /**
  * @generated from message anneal.peer.v1.Load
@@ -961,7 +1004,7 @@ export type Load = Message<"anneal.peer.v1.Load"> & {
  * Use `create(LoadSchema)` to create a new message.
  */
 export const LoadSchema: GenMessage<Load> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_admin, 12);
+  messageDesc(file_anneal_peer_v1_admin, 13);
 
 /**
  * Sums over one step.
@@ -1030,7 +1073,7 @@ export type LoadSample = Message<"anneal.peer.v1.LoadSample"> & {
  * Use `create(LoadSampleSchema)` to create a new message.
  */
 export const LoadSampleSchema: GenMessage<LoadSample> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_admin, 13);
+  messageDesc(file_anneal_peer_v1_admin, 14);
 
 /**
  * Passes an operator's call on to the receiver. server/admin/member-actions.ts lists the actions.
@@ -1075,7 +1118,7 @@ export type Act = Message<"anneal.peer.v1.Act"> & {
  * Use `create(ActSchema)` to create a new message.
  */
 export const ActSchema: GenMessage<Act> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_admin, 14);
+  messageDesc(file_anneal_peer_v1_admin, 15);
 
 /**
  * @generated from message anneal.peer.v1.Acted
@@ -1094,7 +1137,7 @@ export type Acted = Message<"anneal.peer.v1.Acted"> & {
  * Use `create(ActedSchema)` to create a new message.
  */
 export const ActedSchema: GenMessage<Acted> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_admin, 15);
+  messageDesc(file_anneal_peer_v1_admin, 16);
 
 /**
  * @generated from message anneal.peer.v1.SharedSetting
@@ -1118,7 +1161,7 @@ export type SharedSetting = Message<"anneal.peer.v1.SharedSetting"> & {
  * Use `create(SharedSettingSchema)` to create a new message.
  */
 export const SharedSettingSchema: GenMessage<SharedSetting> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_admin, 16);
+  messageDesc(file_anneal_peer_v1_admin, 17);
 
 /**
  * @generated from message anneal.peer.v1.ActBatch
@@ -1145,7 +1188,7 @@ export type ActBatch = Message<"anneal.peer.v1.ActBatch"> & {
  * Use `create(ActBatchSchema)` to create a new message.
  */
 export const ActBatchSchema: GenMessage<ActBatch> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_admin, 17);
+  messageDesc(file_anneal_peer_v1_admin, 18);
 
 /**
  * @generated from message anneal.peer.v1.ActedBatch
@@ -1172,7 +1215,7 @@ export type ActedBatch = Message<"anneal.peer.v1.ActedBatch"> & {
  * Use `create(ActedBatchSchema)` to create a new message.
  */
 export const ActedBatchSchema: GenMessage<ActedBatch> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_admin, 18);
+  messageDesc(file_anneal_peer_v1_admin, 19);
 
 /**
  * What the members tell each other for operators. No data depends on it. Most of it works across ring epochs. Times are
