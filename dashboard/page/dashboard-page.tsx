@@ -14,6 +14,7 @@ import { MembersView } from './members/members-view.tsx'
 import { NodeView } from './members/node-view.tsx'
 import { OverviewView } from './overview/overview-view.tsx'
 import { QuarantineView } from './quarantine-view.tsx'
+import { RepairView } from './repair/repair-view.tsx'
 import { SignIn } from './sign-in.tsx'
 
 const pollSecondsMin = 5
@@ -79,6 +80,7 @@ function Views({
     overview: snapshot && (
       <OverviewView snapshot={snapshot} view={route.view} polling={polling('overview')} />
     ),
+    repair: snapshot && <RepairView snapshot={snapshot} />,
     members: snapshot && <MembersView snapshot={snapshot} />,
     node: snapshot && route.view === 'node' && (
       <NodeView snapshot={snapshot} name={route.parameters.get('name') ?? ''} />

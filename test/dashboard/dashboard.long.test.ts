@@ -347,7 +347,15 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
       colorScheme: 'dark',
       reducedMotion: 'reduce'
     })
-    for (const view of ['members', 'buckets', 'data', 'backups', 'quarantine', 'overview']) {
+    for (const view of [
+      'repair',
+      'members',
+      'buckets',
+      'data',
+      'backups',
+      'quarantine',
+      'overview'
+    ]) {
       await page.click(`#${view}-tab`)
       await page.locator(`#${view}-view`).waitFor()
       const width = await page.evaluate('document.documentElement.scrollWidth')
