@@ -10,10 +10,17 @@ import { wholeNumber } from '../common/options.ts'
 import { showJson } from '../common/terminal.ts'
 import { controlPath, sendCommand } from './control-socket.ts'
 import type { DemoCommand } from './demo-actions.ts'
-import { divergedKeys } from './keyboard.ts'
+import { divergedKeys, slowRoundTripMs } from './keyboard.ts'
 import { defaultHttpPort } from './plan.ts'
 
-/** Adds `anneal demo kill`, `revive`, `diverge` and `repair`, which control a running demo. */
+interface Options {
+  readonly httpPort: number
+  readonly keys: number
+  readonly ms: number
+  readonly json?: true
+}
+
+/** Adds the subcommands of `anneal demo`, which control a running demo. */
 export function registerDemoCommands(demo: CliCommand): void {
   const { terminal } = demo
   const port = wholeNumber(1, portMax)
@@ -22,8 +29,13 @@ export function registerDemoCommands(demo: CliCommand): void {
       .option('--http-port <port>', 'the first HTTP port of the demo', port, defaultHttpPort)
       .jsonOption()
     return command.action(async () => {
-      const options = optionsWithParent<{ httpPort: number; keys: number; json?: true }>(command)
-      const request = { kind, node: command.args[0] ?? null, keys: options.keys }
+      const options = optionsWithParent<Options>(command)
+      const request = {
+        kind,
+        node: command.args[0] ?? null,
+        keys: options.keys,
+        roundTripMs: options.ms
+      }
       const result = await sendCommand(controlPath(options.httpPort), request, (line) => {
         if (!options.json) void terminal.out(`${printable(line)}\n`)
       })
@@ -38,6 +50,23 @@ export function registerDemoCommands(demo: CliCommand): void {
     summary: 'restart a stopped node with its data',
     examples: ['demo revive n2']
   }).argument('[node]', 'the node id (default: all stopped nodes)')
+  add('cut', {
+    summary: 'cut a node off from the others, but not from its clients',
+    details:
+      'The demo passes the traffic between its nodes through a proxy. The nodes themselves have no such switch.',
+    examples: ['demo cut n3']
+  }).argument('[node]', 'the node id (default: the last running node)')
+  add('slow', {
+    summary: 'slow the links between a node and the others',
+    examples: ['demo slow n3', 'demo slow n3 --ms 1000']
+  })
+    .argument('[node]', 'the node id (default: the last running node)')
+    .option('--ms <count>', 'the added round trip', wholeNumber(1, 60_000), slowRoundTripMs)
+  add('heal', { summary: 'end all cuts and delays', examples: ['demo heal'] })
+  add('fill', {
+    summary: 'write keys to the bucket demo',
+    examples: ['demo fill --keys 20000']
+  }).option('--keys <count>', 'the number of keys', wholeNumber(1, 1_000_000), 20_000)
   add('diverge', {
     summary: 'make the replicas differ',
     details:

@@ -6,13 +6,17 @@ import { followRepair, showRepairProgress, showRepairSummary } from '../repair/p
 import { type DemoCluster, type Say, showNodeIds } from './demo-cluster.ts'
 import { differingPartitions, readTrees } from './differing-partitions.ts'
 import { diverge } from './diverge.ts'
+import { fill } from './fill.ts'
+import { cut, heal, requireNoCut, slow } from './network-faults.ts'
 import type { NodeProcess } from './node-process.ts'
 
 /** A command to a running demo. If `node` is null, the demo chooses. */
 export type DemoCommand =
-  | { readonly kind: 'kill' | 'revive'; readonly node: string | null }
+  | { readonly kind: 'kill' | 'revive' | 'cut'; readonly node: string | null }
+  | { readonly kind: 'slow'; readonly node: string | null; readonly roundTripMs: number }
   | { readonly kind: 'diverge'; readonly node: string | null; readonly keys: number }
-  | { readonly kind: 'repair' }
+  | { readonly kind: 'fill'; readonly keys: number }
+  | { readonly kind: 'repair' | 'heal' }
 
 export type RunCommand = (command: DemoCommand, say: Say) => Promise<object>
 
@@ -28,18 +32,42 @@ export function demoActions(cluster: DemoCluster): RunCommand {
     if (busyWith !== null) throw failedExit(`the demo is still busy with ${busyWith}; try later`)
     busyWith = command.kind
     try {
-      if (command.kind === 'repair') return await repairDemo(cluster, diverged, say)
-      if (command.kind === 'diverge') {
-        const node = nodeToDiverge(cluster, command.node)
-        const result = await diverge(cluster, node, command.keys, say)
-        diverged.add(node)
-        return result
-      }
-      if (command.kind === 'kill') return await kill(cluster, command.node, say)
-      return await revive(cluster, command.node, diverged, say)
+      return await run(command, cluster, diverged, say)
     } finally {
       busyWith = null
     }
+  }
+}
+
+async function run(
+  command: DemoCommand,
+  cluster: DemoCluster,
+  diverged: Set<NodeProcess>,
+  say: Say
+): Promise<object> {
+  if (['revive', 'diverge', 'fill', 'repair'].includes(command.kind)) requireNoCut(cluster)
+  switch (command.kind) {
+    case 'kill':
+      return kill(cluster, command.node, say)
+    case 'revive':
+      return revive(cluster, command.node, diverged, say)
+    case 'cut':
+      return cut(cluster, runningNode(cluster, command.node), say)
+    case 'slow':
+      return slow(cluster, runningNode(cluster, command.node), command.roundTripMs, say)
+    case 'heal':
+      return heal(cluster, say)
+    case 'fill':
+      requireAllRunning(cluster)
+      return fill(runningNode(cluster, null), command.keys, say)
+    case 'diverge': {
+      const node = nodeToDiverge(cluster, command.node)
+      const result = await diverge(cluster, node, command.keys, say)
+      diverged.add(node)
+      return result
+    }
+    case 'repair':
+      return repairDemo(cluster, diverged, say)
   }
 }
 
@@ -69,10 +97,13 @@ async function revive(
   return { revived: idsOf(nodes) }
 }
 
-function nodeToDiverge(cluster: DemoCluster, id: string | null): NodeProcess {
-  const [down] = cluster.down
+function requireAllRunning({ down: [down] }: DemoCluster): void {
   if (down)
     throw failedExit(`all nodes must run for this; first: ${commandName} demo revive ${down.id}`)
+}
+
+function nodeToDiverge(cluster: DemoCluster, id: string | null): NodeProcess {
+  requireAllRunning(cluster)
   if (cluster.nodes.length === 1) throw failedExit('this needs at least two nodes')
   return runningNode(cluster, id)
 }

@@ -4,11 +4,24 @@ import { removeOpeningMark } from '../../storage/leveldb/run-with-database.ts'
 import { usageExit } from '../common/exit.ts'
 import { notify, type Terminal } from '../common/terminal.ts'
 import { waitFor, waitForMembers } from '../common/wait-for.ts'
+import type { DemoNetwork } from './demo-network.ts'
 import { annealProgram, NodeProcess } from './node-process.ts'
 import { type DemoOptions, demoEnvironment, planDemo, portOption } from './plan.ts'
 
 /** Prints a line of progress. */
 export type Say = (line: string) => void
+
+interface DemoParts {
+  readonly options: DemoOptions
+  readonly directory: string
+  /** It must be open. */
+  readonly network: DemoNetwork
+  readonly terminal: Terminal
+  readonly signal: AbortSignal
+}
+
+/** The variable that holds the peer address of a node. The node itself listens behind the demo's network. */
+const advertisedPeer = 'ANNEAL_NODE__ADVERTISE_PEER'
 
 /** The node processes of a demo. */
 export class DemoCluster {
@@ -17,8 +30,10 @@ export class DemoCluster {
   readonly signal: AbortSignal
   /** Resolves when the demo stops or its last running node crashes. */
   readonly ended: Promise<void>
+  readonly network: DemoNetwork
 
-  constructor(options: DemoOptions, directory: string, terminal: Terminal, signal: AbortSignal) {
+  constructor({ options, directory, network, terminal, signal }: DemoParts) {
+    this.network = network
     const { promise, resolve } = Promise.withResolvers<void>()
     signal.addEventListener('abort', () => resolve())
     this.signal = signal
@@ -33,7 +48,13 @@ export class DemoCluster {
         if (this.running.length === 0) resolve()
         else terminal.err(`        start it again with: ${revive}\n`)
       }
-      return new NodeProcess({ program: annealProgram, flags, env, onLine, onCrash })
+      return new NodeProcess({
+        program: annealProgram,
+        flags: { ...flags, peer: network.innerAddressOf(flags.peer) },
+        env: { ...env, [advertisedPeer]: flags.peer },
+        onLine,
+        onCrash
+      })
     })
   }
 
@@ -52,7 +73,7 @@ export class DemoCluster {
     throw usageExit(`${problem}; it has ${showNodeIds(this.nodes)}`)
   }
 
-  /** Starts nodes and waits until all running nodes see each other. */
+  /** Starts nodes and waits until all running nodes see each other. It needs a network without faults. */
   async start(nodes: readonly NodeProcess[]): Promise<void> {
     await Promise.all(nodes.flatMap((node) => [node.start(this.signal), this.#followPorts(node)]))
     await waitForMembers(this.running, this.signal)
@@ -61,7 +82,7 @@ export class DemoCluster {
   /** If the data directory was last used with other peer ports, all nodes have moved, and each must be told so. */
   async #followPorts(node: NodeProcess): Promise<void> {
     const { id, client } = node
-    const { peer } = node.options.flags
+    const peer = peerAddressOf(node)
     await waitFor(`${id} to answer`, this.signal, async () => {
       const status = await client.status({ local: true }).catch(() => null)
       const record = status?.cluster.members.find((member) => member.id === id)
@@ -81,6 +102,11 @@ export class DemoCluster {
   async stop(): Promise<void> {
     await Promise.all(this.nodes.map((node) => node.stop()))
   }
+}
+
+/** Returns the address at which the other nodes reach a node of the demo. */
+export function peerAddressOf({ options }: NodeProcess): string {
+  return options.env[advertisedPeer] ?? options.flags.peer
 }
 
 export function showNodeIds(nodes: readonly NodeProcess[]): string {

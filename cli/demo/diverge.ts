@@ -40,10 +40,11 @@ export async function diverge(
     await cp(data, copy, { recursive: true })
   })
   say(`copied the data of ${id}; writing ${showCount(keys, 'key')} to all replicas`)
-  const prefix = Date.now().toString(36)
-  const keyName = (number: number) => `${prefix}-${String(number).padStart(6, '0')}`
+  // Each call writes other keys, so that the old copy has none of them.
+  const prefix = await unusedPrefix(first)
+  const keyName = (number: number) => `${prefix}-${number + 1}`
   await forEachAtOnce(Array(keys).keys(), writers, async (number) => {
-    await first.client.put(bucket, keyName(number), `value ${number}`, { w: 'all' })
+    await first.client.put(bucket, keyName(number), `value ${number + 1}`, { w: 'all' })
   })
   for (const { client } of cluster.running) {
     const isDrained = async () => (await client.hints()).every((backlog) => backlog.count === 0)
@@ -64,4 +65,13 @@ export async function diverge(
   const nodeOption = first.url === defaultNode ? '' : ` --node ${first.url}`
   say(`  one of them: ${commandName} key ${bucket} ${keyName(0)}${nodeOption}`)
   return { diverged: id, keysMissing, partitionsDiffering }
+}
+
+/** Returns `lost` the first time, and then `lost2`, `lost3` and so on. */
+async function unusedPrefix({ client }: NodeProcess): Promise<string> {
+  for (let number = 1; ; number++) {
+    const prefix = number === 1 ? 'lost' : `lost${number}`
+    const { keys } = await client.list(bucket, { prefix: `${prefix}-`, limit: 1 })
+    if (keys.length === 0) return prefix
+  }
 }

@@ -8,12 +8,17 @@ type KeyCommand = DemoCommand | { readonly kind: 'help' } | { readonly kind: 'st
 
 export const divergedKeys = 1000
 
-export const keysHelp = `k kill a node, r revive it, d diverge ${divergedKeys} keys, p repair, q stop`
+export const slowRoundTripMs = 300
+
+export const keysHelp = `k kill a node, r revive it, c cut one off, s slow one, e heal, d diverge ${divergedKeys} keys, p repair, q stop`
 
 const bindings = new Map<string, KeyCommand>([
   ['k', { kind: 'kill', node: null }],
   ['r', { kind: 'revive', node: null }],
   ['d', { kind: 'diverge', node: null, keys: divergedKeys }],
+  ['c', { kind: 'cut', node: null }],
+  ['s', { kind: 'slow', node: null, roundTripMs: slowRoundTripMs }],
+  ['e', { kind: 'heal' }],
   ['p', { kind: 'repair' }],
   ['?', { kind: 'help' }],
   ['h', { kind: 'help' }],

@@ -11,7 +11,8 @@ import { notify, onStopSignal, type Terminal } from '../common/terminal.ts'
 import { ClusterConnection } from '../connection/cluster-connection.ts'
 import { controlPath, listenForCommands } from './control-socket.ts'
 import { demoActions, type RunCommand } from './demo-actions.ts'
-import { DemoCluster } from './demo-cluster.ts'
+import { DemoCluster, peerAddressOf } from './demo-cluster.ts'
+import { DemoNetwork } from './demo-network.ts'
 import { divergedKeys, hasKeyboard, keysHelp, readKeys } from './keyboard.ts'
 import { type DemoOptions, planDemo, portOption } from './plan.ts'
 
@@ -28,7 +29,10 @@ export async function runDemo(options: DemoOptions, terminal: Terminal): Promise
     const directory = resolve(options.data ?? (await mkdtemp(join(tmpdir(), 'anneal-demo-'))))
     if (options.data !== undefined) await requireDirectory(directory)
     else cleanups.push(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }))
-    const cluster = new DemoCluster(options, directory, terminal, signal)
+    const network = new DemoNetwork()
+    cleanups.push(() => network.close())
+    await network.open(planDemo(options, directory).map(({ peer }) => peer))
+    const cluster = new DemoCluster({ options, directory, network, terminal, signal })
     cleanups.push(() => cluster.stop())
     await cluster.start(cluster.nodes)
     // This writes the cache of members, so that the user's first command finds the other nodes even if the first one is killed.
@@ -114,12 +118,7 @@ function welcome(
 ): string {
   const { directory, data, seconds, httpPort, hasKeys } = demo
   const [first, second = first] = nodes
-  const rows = nodes.map((node) => [
-    `  ${node.id}`,
-    node.url,
-    node.options.flags.peer,
-    `${node.pid}`
-  ])
+  const rows = nodes.map((node) => [`  ${node.id}`, node.url, peerAddressOf(node), `${node.pid}`])
   const redisUrls = planDemo(demo, '').flatMap(({ redis }) => (redis ? `redis://${redis}` : []))
   const path = 'kv/demo/greeting'
   const port = portOption(httpPort)
@@ -132,6 +131,8 @@ function welcome(
     '\nMake the replicas differ, and see them heal (from another terminal):\n',
     `  ${commandName} demo diverge --keys ${divergedKeys}${port}`,
     `  ${commandName} demo repair${port}`,
+    '\nCut a node off or slow it down, and end that again:\n',
+    ...['cut', 'slow', 'heal'].map((fault) => `  ${commandName} demo ${fault}${port}`),
     `\nDashboard: ${first?.url}/`,
     `Redis:     ${redisUrls.join(' ') || 'off (turn it on with --redis-port)'}`,
     `Data:      ${directory}${data === undefined ? ' (removed on exit)' : ''}`,

@@ -1,0 +1,38 @@
+import { batches } from '../../core/lists.ts'
+import { forEachAtOnce } from '../../core/waiting.ts'
+import { batchErrorOf } from '../bulk/retry.ts'
+import { showCount } from '../common/format.ts'
+import type { Say } from './demo-cluster.ts'
+import type { NodeProcess } from './node-process.ts'
+
+const bucket = 'demo'
+const keysPerBatch = 250
+const batchesAtOnce = 4
+const valueBytes = 100
+
+/** Writes keys to all replicas through one node. A second call replaces the same keys. */
+export async function fill(
+  { client }: NodeProcess,
+  keys: number,
+  say: Say
+): Promise<{ keysWritten: number }> {
+  const operationOf = (number: number) => ({
+    op: 'set' as const,
+    bucket,
+    key: `key-${String(number).padStart(6, '0')}`,
+    siblings: [{ value: `value ${number} `.padEnd(valueBytes, '.'), contentType: 'text/plain' }]
+  })
+  await forEachAtOnce(
+    batches([...Array(keys).keys()], keysPerBatch),
+    batchesAtOnce,
+    async (numbers) => {
+      const results = await client.batch(numbers.map(operationOf), { w: 'all', timeoutMs: 60_000 })
+      const failed = results.find(({ status }) => status !== 200)
+      if (failed !== undefined) throw batchErrorOf(failed, client)
+    }
+  )
+  say(
+    `wrote ${showCount(keys, 'key')} of ${valueBytes} bytes to the bucket ${bucket}, on all replicas`
+  )
+  return { keysWritten: keys }
+}

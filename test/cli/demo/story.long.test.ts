@@ -1,0 +1,87 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { after, test } from 'node:test'
+import { waitFor } from '../../../cli/common/wait-for.ts'
+import { AnnealClient, type RepairRunStatus } from '../../../client/index.ts'
+import { noBrowser, openBrowser, untilText } from '../../dashboard/browser.ts'
+import { portsInARow } from '../../processes/harness/free-ports.ts'
+import { runAnneal, spawnAnneal } from '../../processes/harness/run-anneal.ts'
+import { printed } from './demo-process.ts'
+
+const http = await portsInARow(6)
+const child = spawnAnneal(['demo', '--http-port', `${http}`, '--peer-port', `${http + 3}`])
+const ended = once(child, 'close')
+after(async () => {
+  child.kill('SIGINT')
+  await ended
+})
+await printed(child, /Ctrl-C/)
+
+const urlOf = (node: number) => `http://127.0.0.1:${http + node - 1}`
+const clientOf = (node: number) => new AnnealClient({ nodes: [urlOf(node)], ringAware: false })
+const [n1, n3] = [clientOf(1), clientOf(3)]
+
+async function anneal(...args: string[]): Promise<string> {
+  const where = args[0] === 'demo' ? ['--http-port', `${http}`] : ['--node', urlOf(1)]
+  const { exitCode, stdout, stderr } = await runAnneal([...args, ...where])
+  assert.equal(exitCode, 0, stderr)
+  return stdout.toString()
+}
+
+test('a cut makes siblings, which the hints deliver after the heal', async () => {
+  await anneal('demo', 'cut', 'n3')
+  await n1.put('books', 'next', 'one')
+  await assert.rejects(n3.put('books', 'next', 'refused'), { code: 'quorum_unavailable' })
+  await n3.put('books', 'next', 'two', { w: 1 })
+  const revive = await runAnneal(['demo', 'revive', '--http-port', `${http}`])
+  assert.match(revive.stderr, /n3 is cut off; first: .*demo heal/)
+  await anneal('demo', 'heal')
+  await waitFor('the siblings on all replicas', null, async () => {
+    const { replicas } = await n1.key('books', 'next')
+    return replicas.every(({ versions }) => versions.length === 2)
+  })
+  assert.match(await anneal('key', 'books', 'next'), /\n\w+ +n[13] #\d+ +nothing\n/)
+})
+
+test('a repair explains how it has found three keys among many', async (t) => {
+  await anneal('demo', 'fill', '--keys', '2000')
+  await anneal('demo', 'diverge', 'n3', '--keys', '3')
+
+  await t.test('the dashboard draws the path to a key', { skip: noBrowser }, async (t) => {
+    const browser = await openBrowser()
+    t.after(() => browser.close())
+    const page = await browser.newPage()
+    await page.goto(`${urlOf(1)}/#repair`)
+    await page.click('#descent-compare')
+    await untilText(page, '#descent-summary', /Found 3 differences/, 120_000)
+    assert.equal(await page.locator('.merkle-tree circle').count(), 4)
+    await untilText(page, '#descent', /demo\/lost-\d/, 120_000)
+  })
+
+  const run: RepairRunStatus = JSON.parse(await anneal('repair', '--explain', '--json'))
+  const { levels = [], keys = [], trees = [], everything } = run.explanation ?? {}
+  assert.deepEqual(
+    levels.map(({ level, different }) => `${level} ${different}`),
+    ['roots 3', 'subtrees 3', 'branches 3', 'leaves 3', 'rows 3']
+  )
+  assert.deepEqual(keys.map(({ key, to }) => `${key} ${to}`).sort(), [
+    'lost-1 n3',
+    'lost-2 n3',
+    'lost-3 n3'
+  ])
+  for (const { key, partition, leaf } of keys) {
+    assert.partialDeepStrictEqual(await n1.key('demo', key ?? ''), { partition, leaf })
+    assert.deepEqual(trees.find((tree) => tree.partition === partition)?.leaves, [leaf])
+  }
+  assert.ok(everything && everything.bytes > 20 * (run.indexBytes + run.dataBytes))
+  assert.match(await anneal('repair', '--explain'), /\nroots +512 +0 /)
+  await anneal('repair', 'resume', '--all')
+})
+
+test('a slow node is named until the heal', async () => {
+  const slowness = async () => (await n1.status()).overview?.nodes.at(-1)?.slowness ?? ''
+  await anneal('demo', 'slow', 'n3', '--ms', '400')
+  await waitFor('the slow link to be named', null, async () => /link/.test(await slowness()))
+  await anneal('demo', 'heal')
+  await waitFor('the node to be well', null, async () => (await slowness()) === '')
+})
