@@ -1,4 +1,15 @@
+import {
+  type BucketOptions,
+  ConsistentBucket,
+  CrdtBucket,
+  type HandleParts,
+  LwwBucket,
+  SiblingsBucket,
+  type SiblingsBucketOptions,
+  wrongType
+} from './buckets.ts'
 import type { Call } from './call.ts'
+import { AnnealClientError } from './client-error.ts'
 import { callOptions } from './data-calls.ts'
 import { DataClient } from './data-client.ts'
 import type {
@@ -61,10 +72,64 @@ const listBackupsMs = 120_000
 export class AnnealClient extends DataClient {
   /** The latest update of each key. Updates of one key run in order, so that they do not become each other's siblings. */
   readonly #updates = new Map<string, Promise<unknown>>()
+  /** By bucket, the type that a handle has set or is setting. */
+  readonly #types = new Map<string, { type: BucketProperties['type']; done: Promise<void> }>()
+
+  /** Returns a handle of a bucket in which the writes of a key happen one after the other. It behaves like a single server. */
+  consistentBucket<T>(name: string, options: BucketOptions<T> = {}): ConsistentBucket<T> {
+    checkOptions(options, 'schema', 'ttlSeconds')
+    return new ConsistentBucket(this.#handleParts(name), options)
+  }
+
+  /** Returns a handle of a bucket in which the last write wins. */
+  lwwBucket<T>(name: string, options: BucketOptions<T> = {}): LwwBucket<T> {
+    checkOptions(options, 'schema', 'ttlSeconds')
+    return new LwwBucket(this.#handleParts(name), options)
+  }
+
+  /** Returns a handle of a bucket of documents, whose concurrent changes merge. */
+  crdtBucket<T>(name: string, options: BucketOptions<T> = {}): CrdtBucket<T> {
+    checkOptions(options, 'schema', 'ttlSeconds')
+    return new CrdtBucket(this.#handleParts(name), options)
+  }
+
+  /** Returns a handle of a bucket that keeps all concurrent writes, and merges them with `options.resolve`. */
+  siblingsBucket<T>(name: string, options: SiblingsBucketOptions<T>): SiblingsBucket<T> {
+    checkOptions(options, 'schema', 'ttlSeconds', 'resolve')
+    return new SiblingsBucket(this.#handleParts(name), options)
+  }
+
+  #handleParts(name: string): HandleParts {
+    const ensureType = (type: BucketProperties['type']) => {
+      const known = this.#types.get(name)
+      if (known?.type === type) return known.done
+      const done = this.#setType(name, type)
+      this.#types.set(name, { type, done })
+      // After a failure, the next call tries again.
+      done.catch(() => this.#types.delete(name))
+      return done
+    }
+    return { client: this, name, ensureType }
+  }
+
+  /** A token without the role `admin` can only check the type. */
+  async #setType(bucket: string, type: BucketProperties['type']): Promise<void> {
+    try {
+      await this.setBucket(bucket, { type })
+    } catch (thrown) {
+      if (!(thrown instanceof AnnealClientError) || thrown.code !== 'forbidden') throw thrown
+      const present = (await this.bucket(bucket)).type
+      if (present === type) return
+      throw wrongType(
+        `bucket ${JSON.stringify(bucket)} has the type ${present}, and this token may not change that: run \`anneal bucket ${bucket} --type ${type}\` with an admin token`
+      )
+    }
+  }
 
   /**
    * Reads a key, passes its values to `merge`, and writes the result in their place. It retries transient errors, and
-   * never applies a change twice. Updates of one key by this client run in order.
+   * never applies a change twice. Updates of one key by this client run in order. The key keeps its content type and its
+   * expiry, unless the options name others.
    *
    * In a consistent bucket it is a compare-and-set, and starts again if another client was first. If the outcome of its write
    * stays unknown, it throws AnnealClientError with `mayBeApplied`.
@@ -75,7 +140,16 @@ export class AnnealClient extends DataClient {
     merge: Merge,
     options: UpdateOptions = {}
   ): Promise<UpdateResult> {
-    const known = ['r', 'w', 'context', 'contentType', 'meta', 'ttlSeconds', 'retryForMs'] as const
+    const known = [
+      'r',
+      'w',
+      'context',
+      'contentType',
+      'meta',
+      'ttlSeconds',
+      'ttlSecondsIfNew',
+      'retryForMs'
+    ] as const
     checkOptions(options, ...known, ...callOptions)
     const deadlineMs = performance.now() + (options.retryForMs ?? retryForMsDefault)
     const id = JSON.stringify([bucket, key])
@@ -136,6 +210,7 @@ export class AnnealClient extends DataClient {
 
   /** Deletes all keys and properties of a bucket, in a time that does not depend on its size. Needs the role `admin`. */
   async dropBucket(bucket: string, options: Pick<CallOptions, 'signal'> = {}): Promise<void> {
+    this.#types.delete(bucket)
     checkOptions(options, 'signal')
     await this.caller.call({
       ...call('DELETE', bucketPath(bucket)),

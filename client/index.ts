@@ -1,3 +1,18 @@
+export type {
+  BucketOptions,
+  Change,
+  ConsistentBucket,
+  CrdtBucket,
+  Entry,
+  LwwBucket,
+  ResolvedEntry,
+  RevisedEntry,
+  SiblingsBucket,
+  SiblingsBucketOptions,
+  StandardSchema,
+  Updater,
+  WriteOptions
+} from './buckets.ts'
 export { AnnealClient } from './client.ts'
 export { AnnealClientError, type Problem } from './client-error.ts'
 export type * from './gen/admin-types.ts'

@@ -105,6 +105,8 @@ export interface PutOptions extends DeleteOptions {
   readonly meta?: ReadonlyMap<string, string> | Readonly<Record<string, string>> | undefined
   /** Seconds until the value expires; 0 means never. Default: the bucket's `ttl`. */
   readonly ttlSeconds?: number | undefined
+  /** If the key has a value, the new one keeps its expiry, and `ttlSeconds` does not apply. */
+  readonly keepTtl?: boolean | undefined
 }
 
 export interface TouchOptions extends CallOptions, Conditions, Pick<PutOptions, 'ttlSeconds'> {}

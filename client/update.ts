@@ -19,8 +19,12 @@ export type Merged =
  */
 export type Merge = (values: readonly Sibling[]) => Merged | Promise<Merged>
 
-/** The options of `update`. `context` applies to its read. */
-export interface UpdateOptions extends ReadOptions, Omit<PutOptions, 'ifMatch' | 'ifNoneMatch'> {
+/** The options of `update`. `context` applies to its read. Without `contentType` or `ttlSeconds`, the key keeps what it has. */
+export interface UpdateOptions
+  extends ReadOptions,
+    Omit<PutOptions, 'ifMatch' | 'ifNoneMatch' | 'keepTtl'> {
+  /** The time to live if the key has no value, and `ttlSeconds` is not given. Default: the bucket's `ttl`. */
+  readonly ttlSecondsIfNew?: number | undefined
   /** No further attempt starts after this time. Default: 10 seconds. */
   readonly retryForMs?: number | undefined
 }
@@ -47,7 +51,17 @@ export async function runUpdate(
   options: UpdateOptions,
   deadlineMs: number
 ): Promise<UpdateResult> {
-  const { r, context, retryForMs: _, w, contentType, meta, ttlSeconds, ...shared } = options
+  const {
+    r,
+    context,
+    retryForMs: _,
+    w,
+    contentType,
+    meta,
+    ttlSeconds,
+    ttlSecondsIfNew,
+    ...shared
+  } = options
   let failures = 0
   /** Pauses and returns the next step, or rethrows an error that ends the update. */
   const pauseAfter = async (thrown: unknown): Promise<'read' | 'repeat'> => {
@@ -62,8 +76,16 @@ export async function runUpdate(
   for (;;) {
     const read = await keys.get(bucket, key, { ...shared, r, context }).catch(pauseAfter)
     if (read === 'read' || read === 'repeat') continue
-    const defaults = { ...shared, w, contentType, meta, ttlSeconds, ...basisOf(read) }
-    const { value, ...write } = writeOf(await merge(valuesOf(read)), defaults)
+    const values = valuesOf(read)
+    const defaults = {
+      ...shared,
+      w,
+      contentType: contentType ?? values[0]?.contentType,
+      meta,
+      ...(ttlSeconds === undefined ? keptExpiryOf(values, ttlSecondsIfNew) : { ttlSeconds }),
+      ...basisOf(read)
+    }
+    const { value, ...write } = writeOf(await merge(values), defaults)
     const put = () => keys.put(bucket, key, value, write).catch(pauseAfter)
     let written = await put()
     while (written === 'repeat') written = await put()
@@ -75,6 +97,12 @@ export async function runUpdate(
 function basisOf(read: GetResult): PutOptions {
   if (read.kind === 'siblings' || read.revision === undefined) return { context: read.context }
   return read.kind === 'value' ? { ifMatch: read.etag } : { ifNoneMatch: '*' }
+}
+
+/** Returns the options with which a write keeps the expiry of these values. Only the cluster's clock knows how much time is left. */
+function keptExpiryOf(values: readonly Sibling[], ifNew: number | undefined): PutOptions {
+  if (values.some(({ expires }) => expires === null)) return { ttlSeconds: 0 }
+  return { ttlSeconds: ifNew, keepTtl: values.length > 0 || undefined }
 }
 
 function valuesOf(read: GetResult): readonly Sibling[] {

@@ -1,18 +1,22 @@
-/** Reading and writing, and a lock. */
+/** Reading and writing, a merge of your own, and a lock. */
 import { connect } from './anneal.ts'
 
 const client = connect()
 
-await client.setBucket('users', { type: 'lww' })
-await client.put('users', 'ada', JSON.stringify({ name: 'Ada' }), {
-  contentType: 'application/json',
-  ttlSeconds: 3600
-})
-const read = await client.get('users', 'ada')
-if (read.kind === 'value') console.log(read.json<{ name: string }>().name)
+const users = client.consistentBucket<{ name: string; visits: number }>('users')
+await users.put('ada', { name: 'Ada', visits: 0 }, { ttlSeconds: 3600 })
+await users.update('ada', (user) => ({ name: 'Ada', visits: (user?.visits ?? 0) + 1 }))
+const entry = await users.get('ada')
+console.log(entry?.value.name)
 
-await client.setBucket('locks', { type: 'consistent' })
-const lock = await client.lock('locks', 'invoices', { ttlSeconds: 30, waitSeconds: 10 })
+const tags = client.siblingsBucket<string[]>('tags', {
+  resolve: (values) => [...new Set(values.flat())].sort()
+})
+await Promise.all([tags.put('tea', ['green']), tags.put('tea', ['hot'])])
+console.log((await tags.get('tea'))?.value)
+
+const locks = client.consistentBucket('locks')
+const lock = await locks.lock('invoices', { ttlSeconds: 30, waitSeconds: 10 })
 if (lock === null) throw new Error('another process holds the lock')
 try {
   console.log(`writing the invoices with the fencing token ${lock.token}`)

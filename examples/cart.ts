@@ -4,21 +4,19 @@ import { type AnnealClient, connect, retry } from './anneal.ts'
 type Line = { readonly id: string; readonly item: string; readonly quantity: number }
 type Cart = { readonly added?: readonly Line[]; readonly removed?: readonly string[] }
 
-export async function setUp(client: AnnealClient): Promise<void> {
-  await retry(() => client.setBucket('carts', { type: 'crdt' }))
-}
+const cartsOf = (client: AnnealClient) => client.crdtBucket<Cart>('carts')
 
 export async function add(client: AnnealClient, cart: string, item: string, quantity: number) {
   // A set holds this line once, however often the patch is applied.
   const line: Line = { id: crypto.randomUUID(), item, quantity }
-  await retry(() => client.patch('carts', cart, [{ op: 'add', path: '/added', value: line }]))
+  await retry(() => cartsOf(client).patch(cart, [{ op: 'add', path: '/added', value: line }]))
 }
 
 /** Removes the lines of an item that this device can see. A line that is added meanwhile stays. */
 export async function remove(client: AnnealClient, cart: string, item: string) {
   const lines = (await linesOf(client, cart)).filter((line) => line.item === item)
   const ops = lines.map(({ id }) => ({ op: 'add', path: '/removed', value: id }) as const)
-  if (ops.length > 0) await retry(() => client.patch('carts', cart, ops))
+  if (ops.length > 0) await retry(() => cartsOf(client).patch(cart, ops))
 }
 
 export async function quantities(client: AnnealClient, cart: string) {
@@ -30,14 +28,13 @@ export async function quantities(client: AnnealClient, cart: string) {
 }
 
 async function linesOf(client: AnnealClient, cart: string): Promise<Line[]> {
-  const read = await retry(() => client.get('carts', cart))
-  const { added = [], removed = [] } = read.kind === 'value' ? read.json<Cart>() : {}
+  const entry = await retry(() => cartsOf(client).get(cart))
+  const { added = [], removed = [] } = entry?.value ?? {}
   return added.filter(({ id }) => !removed.includes(id))
 }
 
 if (import.meta.main) {
   const [phone, laptop] = [connect(), connect()]
-  await setUp(phone)
   const cart = crypto.randomUUID()
   await Promise.all([add(phone, cart, 'milk', 1), add(laptop, cart, 'tea', 1)])
   await Promise.all([remove(phone, cart, 'milk'), add(laptop, cart, 'tea', 2)])

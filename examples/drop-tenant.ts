@@ -1,16 +1,15 @@
 /** Keeps each tenant in a bucket of its own, and deletes all its data with one call. */
 import { type AnnealClient, connect, hasCode, retry } from './anneal.ts'
 
-export async function setUp(client: AnnealClient): Promise<void> {
-  await retry(() => client.setBucket('tenants', { type: 'consistent' }))
-}
+const tenantsOf = (client: AnnealClient) => client.consistentBucket<'open' | 'closed'>('tenants')
+const dataOf = (client: AnnealClient, id: string) => client.consistentBucket<string>(`tenant-${id}`)
 
 /** Returns the id of a new tenant. No id is used twice, so a late drop cannot hit another tenant. */
 export function createTenant(client: AnnealClient): Promise<string> {
   return retry(async () => {
     const id = crypto.randomUUID()
-    await client.setBucket(`tenant-${id}`, { type: 'consistent' })
-    await client.put('tenants', id, 'open')
+    await dataOf(client, id).ready()
+    await tenantsOf(client).put(id, 'open')
     return id
   })
 }
@@ -24,15 +23,15 @@ export async function save(client: AnnealClient, id: string, key: string, value:
   }
   try {
     // Unlike a plain put, a failed update that arrives late cannot overwrite a newer value.
-    await retry(() => client.update(`tenant-${id}`, key, ifOpen))
+    await retry(() => dataOf(client, id).update(key, ifOpen))
   } catch (error) {
-    // The bucket loses its type if it is dropped between the read and the write.
-    throw hasCode(error, 'wrong_type') ? closed : error
+    // The bucket loses its type if it is dropped meanwhile, and a late write may then give it a key.
+    throw hasCode(error, 'wrong_type') || hasCode(error, 'bucket_not_empty') ? closed : error
   }
 }
 
 export async function dropTenant(client: AnnealClient, id: string): Promise<void> {
-  await retry(() => client.put('tenants', id, 'closed'))
+  await retry(() => tenantsOf(client).put(id, 'closed'))
   await retry(() => client.dropBucket(`tenant-${id}`))
 }
 
@@ -46,13 +45,11 @@ export async function sweep(client: AnnealClient): Promise<void> {
 }
 
 async function stateOf(client: AnnealClient, id: string): Promise<string | null> {
-  const read = await client.get('tenants', id)
-  return read.kind === 'value' ? read.text() : null
+  return (await tenantsOf(client).get(id))?.value ?? null
 }
 
 if (import.meta.main) {
   const client = connect()
-  await setUp(client)
   const id = await createTenant(client)
   const count = async () => (await client.list(`tenant-${id}`)).keys.length
   await Promise.all(Array.from({ length: 50 }, (_, n) => save(client, id, `note-${n}`, 'text')))

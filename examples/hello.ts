@@ -3,11 +3,11 @@ import { AnnealClient } from './anneal.ts'
 
 const client = new AnnealClient({ nodes: ['http://127.0.0.1:8801', 'http://127.0.0.1:8802'] })
 
-await client.setBucket('counters', { type: 'consistent' }) // one write after the other
-const { value } = await client.increment('counters', 'tickets')
+const users = client.consistentBucket<{ name: string }>('users') // one write after the other
+await users.put('ada', { name: 'Ada' })
 
-await client.setBucket('profiles', { type: 'crdt' }) // concurrent writes merge
-await client.patch('profiles', 'ada', [{ op: 'add', path: '/likes', value: 'tea' }])
+const profiles = client.crdtBucket<{ likes: string[] }>('profiles') // concurrent writes merge
+await profiles.patch('ada', [{ op: 'add', path: '/likes', value: 'tea' }])
 
-const ada = await client.get('profiles', 'ada')
-if (ada.kind === 'value') console.log(value, ada.json()) // 1n { likes: [ 'tea' ] }
+const [user, profile] = [await users.get('ada'), await profiles.get('ada')]
+console.log(user?.value.name, profile?.value.likes) // Ada [ 'tea' ]

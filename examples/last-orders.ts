@@ -8,9 +8,7 @@ export interface Order {
   readonly item: string
 }
 
-export async function setUp(client: AnnealClient): Promise<void> {
-  await retry(() => client.setBucket('orders', { type: 'lww' }))
-}
+const ordersOf = (client: AnnealClient) => client.lwwBucket<Order>('orders')
 
 // The encoding keeps the orders of the user `ada/b` out of the prefix of the user `ada`.
 const prefixOf = (user: string) => `${encodeURIComponent(user)}/`
@@ -18,7 +16,7 @@ const keyOf = (user: string, order: Order) => `${prefixOf(user)}${order.placedAt
 
 export async function place(client: AnnealClient, user: string, order: Order): Promise<void> {
   // Every attempt writes the same value to the same key, so the order is stored once.
-  await retry(() => client.put('orders', keyOf(user, order), JSON.stringify(order)))
+  await retry(() => ordersOf(client).put(keyOf(user, order), order))
 }
 
 /** Returns the latest orders, the newest first. For the next page, pass the last one as `before`. */
@@ -31,14 +29,13 @@ export function lastOrders(client: AnnealClient, user: string, limit: number, be
       reverse: true,
       limit
     }
-    for await (const { siblings } of client.items('orders', range)) orders.push(siblings[0].json())
+    for await (const { value } of ordersOf(client).list(range)) orders.push(value)
     return orders
   })
 }
 
 if (import.meta.main) {
   const client = connect()
-  await setUp(client)
   for (const [day, item] of ['milk', 'tea', 'bread', 'jam'].entries()) {
     const placedAt = new Date(Date.UTC(2030, 0, day + 1)).toISOString()
     await place(client, 'ada', { id: `order-${day}`, placedAt, item })

@@ -4,11 +4,11 @@ import type { Lock } from '../client/index.ts'
 import { connect } from './anneal.ts'
 
 const client = connect()
-await client.setBucket('locks', { type: 'consistent' })
+const locks = client.consistentBucket('locks')
 
 async function lead(holder: string, work: (lock: Lock) => Promise<void>): Promise<void> {
   const options = { holder, ttlSeconds: 10, waitSeconds: Infinity, autoRenew: true }
-  const lock = await client.lock('locks', 'leader', options)
+  const lock = await locks.lock('leader', options)
   if (lock !== null) await work(lock).finally(() => lock.release())
 }
 

@@ -1,9 +1,7 @@
 /** A limit on the requests of a user that holds across all instances of an application. */
 import { type AnnealClient, connect, retry } from './anneal.ts'
 
-export async function setUp(client: AnnealClient): Promise<void> {
-  await retry(() => client.setBucket('limits', { type: 'consistent' }))
-}
+const limitsOf = (client: AnnealClient) => client.consistentBucket<number>('limits')
 
 /** Allows at most `limit` requests in a window, which starts with the user's first request. */
 export async function allow(
@@ -13,13 +11,12 @@ export async function allow(
   windowSeconds: number
 ): Promise<boolean> {
   // A second call after an outage may count twice. That never allows a request too many.
-  const count = await retry(() => client.increment('limits', user, { ttlSeconds: windowSeconds }))
-  return count.value <= limit
+  const count = await retry(() => limitsOf(client).increment(user, { ttlSeconds: windowSeconds }))
+  return count <= limit
 }
 
 if (import.meta.main) {
   const client = connect()
-  await setUp(client)
   const user = crypto.randomUUID()
   const results = await Promise.all(Array.from({ length: 30 }, () => allow(client, user, 10, 60)))
   console.log(`${results.filter(Boolean).length} of 30 requests were allowed`)

@@ -6,15 +6,14 @@ export interface Session {
   readonly theme?: string
 }
 
-export async function setUp(client: AnnealClient): Promise<void> {
-  await retry(() => client.setBucket('sessions', { type: 'consistent', ttl: 1800 }))
-}
+const sessionsOf = (client: AnnealClient) =>
+  client.consistentBucket<Session>('sessions', { ttlSeconds: 1800 })
 
 export function logIn(client: AnnealClient, user: string): Promise<string> {
   return retry(async () => {
     // Each attempt has its own id, so a failed put that arrives late cannot undo a logout.
     const id = crypto.randomUUID()
-    await client.put('sessions', id, JSON.stringify({ user }))
+    await sessionsOf(client).put(id, { user })
     return id
   })
 }
@@ -22,29 +21,28 @@ export function logIn(client: AnnealClient, user: string): Promise<string> {
 /** Extends a session and returns it. Returns null if it has ended. */
 export function refresh(client: AnnealClient, id: string): Promise<Session | null> {
   return retry(async () => {
-    if ((await client.touch('sessions', id)) === null) return null
-    const read = await client.get('sessions', id)
-    return read.kind === 'value' ? read.json<Session>() : null
+    const sessions = sessionsOf(client)
+    if (!(await sessions.touch(id))) return null
+    return (await sessions.get(id))?.value ?? null
   })
 }
 
 /** Changes a session. Throws if it has ended. */
 export async function setTheme(client: AnnealClient, id: string, theme: string): Promise<void> {
   await retry(() =>
-    client.update('sessions', id, ([session]) => {
+    sessionsOf(client).update(id, (session) => {
       if (session === undefined) throw new Error('the session has ended')
-      return JSON.stringify({ ...session.json<Session>(), theme })
+      return { ...session, theme }
     })
   )
 }
 
 export async function logOut(client: AnnealClient, id: string): Promise<void> {
-  await retry(() => client.delete('sessions', id))
+  await retry(() => sessionsOf(client).delete(id))
 }
 
 if (import.meta.main) {
   const client = connect()
-  await setUp(client)
   const id = await logIn(client, 'ada')
   await setTheme(client, id, 'dark')
   console.log('after the login:', await refresh(client, id))

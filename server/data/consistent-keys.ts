@@ -37,6 +37,7 @@ import {
   isApplied,
   keyChanges,
   putCommand,
+  replaceCommand,
   textOfResult,
   touchCommand
 } from './key-changes.ts'
@@ -75,7 +76,8 @@ export class ConsistentKeys implements KeyService {
   async put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReply> {
     const { value: bytes, contentType, meta, conditions } = request
     const value = { bytes, contentType, meta, expiresAtMs: 0 }
-    const command = putCommand(value, this.#ttlMs(bucket, request), conditions)
+    const commandOf = request.keepsExpiry ? replaceCommand : putCommand
+    const command = commandOf(value, this.#ttlMs(bucket, request), conditions)
     const reply = await this.#write(key, command, request)
     checkApplied(reply)
     if (!request.returnObject) return writeReplyOf(reply)

@@ -62,6 +62,8 @@ export interface PutRequest extends TouchRequest {
   readonly value: Uint8Array
   readonly contentType: string
   readonly meta: Meta
+  /** If the key has a value, the new one takes over its expiry, and `ttlSeconds` does not apply. */
+  readonly keepsExpiry?: boolean | undefined
 }
 
 export interface PatchRequest extends WriteRequest {

@@ -23,16 +23,15 @@ const verdicts = [
 ] as const
 const integerCharactersMax = 20
 
-const put = conditional('put', (_, reader, nowMs) => {
-  const [ttlMs, atMs, contentType] = [reader.varint(), reader.varint(), reader.string()]
-  const meta = reader.list(() => [reader.string(), reader.string()] as const)
-  const next = {
-    bytes: reader.bytes(reader.remaining),
-    contentType,
-    meta,
-    expiresAtMs: atMs || expiryOf(ttlMs, nowMs)
-  }
-  return { next, result: resultOf('applied', String(nowMs)) }
+const put = conditional('put', (_, reader, nowMs) => ({
+  next: readValue(reader, nowMs),
+  result: resultOf('applied', String(nowMs))
+}))
+
+const replace = conditional('replace', (current, reader, nowMs) => {
+  const value = readValue(reader, nowMs)
+  const { expiresAtMs } = current ?? value
+  return { next: { ...value, expiresAtMs }, result: resultOf('applied', String(nowMs)) }
 })
 
 const remove = conditional('delete', () => ({ next: null, result: resultOf('applied') }))
@@ -73,7 +72,7 @@ const touch = conditional('touch', (current, reader, nowMs) => {
   }
 })
 
-export const keyChanges: readonly ChangeFunction[] = [put, remove, increment, touch]
+export const keyChanges: readonly ChangeFunction[] = [put, replace, remove, increment, touch]
 
 /** Writes a value. `ttlMs` applies if the value names no expiry, and 0 means never. The result is the time of the write. */
 export function putCommand(value: Value, ttlMs: number, conditions?: Conditions): Command {
@@ -85,6 +84,19 @@ export function putCommand(value: Value, ttlMs: number, conditions?: Conditions)
     .varint(meta.length)
   for (const [name, text] of meta) writer.string(name).string(text)
   return { change: put, argument: Buffer.concat([writer.finish(), bytes]) }
+}
+
+/** Like `putCommand`, but a key that has a value keeps its expiry. */
+export function replaceCommand(value: Value, ttlMs: number, conditions?: Conditions): Command {
+  return { change: replace, argument: putCommand(value, ttlMs, conditions).argument }
+}
+
+/** Reads the value that `putCommand` has written. */
+function readValue(reader: ByteReader, nowMs: number): Value {
+  const [ttlMs, atMs, contentType] = [reader.varint(), reader.varint(), reader.string()]
+  const meta = reader.list(() => [reader.string(), reader.string()] as const)
+  const bytes = reader.bytes(reader.remaining)
+  return { bytes, contentType, meta, expiresAtMs: atMs || expiryOf(ttlMs, nowMs) }
 }
 
 export function deleteCommand(conditions?: Conditions): Command {

@@ -1,6 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { modeOf } from '../../storage/rows/stored-bucket.ts'
+import { expiryOf } from '../../storage/versions/lifetime.ts'
 import { contextOfShown } from '../../storage/versions/shortened-context.ts'
 import {
   isLive,
@@ -12,6 +13,7 @@ import {
   expiryAfter,
   expiryAt,
   type PlainWrite,
+  type PutWrite,
   superseding
 } from '../../storage/versions/write.ts'
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
@@ -46,7 +48,23 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     const ttlSeconds =
       request.ttlSeconds ?? this.context.cluster.propertiesOf(bucket).ttlSeconds ?? 0
     const write = putWriteOf(request, expiryAfter(ttlSeconds * 1000), seen)
+    if (request.keepsExpiry) return this.#putKeepingExpiry(bucket, key, write, request)
     return this.#write(bucket, key, write, request)
+  }
+
+  /** Reads the key, and gives the new value the expiry of the sibling that lives longest. */
+  async #putKeepingExpiry(
+    bucket: string,
+    key: ObjectKey,
+    write: PutWrite,
+    request: Started<PutRequest>
+  ): Promise<WriteReply> {
+    const { versions } = await this.readBeforeWrite(bucket, key, request)
+    const live = liveVersions(versions, this.context.clock.now())
+    if (live.length === 0) return this.#write(bucket, key, write, request)
+    const latestMs = Math.max(...live.map(expiryOf))
+    const expiry = expiryAt(latestMs === Infinity ? 0 : latestMs)
+    return this.#write(bucket, key, { ...write, expiry }, request)
   }
 
   delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReply> {

@@ -77,7 +77,7 @@ const jobs: Record<string, (application: Application) => Promise<void>> = {
       assert.ok(owner.kind === 'value')
       assert.deepEqual(
         won.flatMap((hasWon, user) => (hasWon ? [`${user}`] : [])),
-        [owner.text()]
+        [owner.json()]
       )
     })
   },
@@ -104,7 +104,7 @@ const jobs: Record<string, (application: Application) => Promise<void>> = {
     round
   }) {
     const account = { id: `halfway-${round}`, email: `halfway-${round}@example.com`, name: 'Ada' }
-    await retry(() => checker.put('emails', account.email, JSON.stringify(account)))
+    await retry(() => checker.consistentBucket('emails').put(account.email, account))
     const found = await times(4, (index) => accounts.findByEmail(either(index), account.email))
     assert.deepEqual(found, [account, account, account, account])
     assert.equal((await retry(() => checker.get('accounts', account.id))).kind, 'value')
@@ -172,7 +172,7 @@ const jobs: Record<string, (application: Application) => Promise<void>> = {
     for (const text of ['old', 'new']) await tenants.save(a, id, 'note', text)
     await deliverLateWrites()
     const read = await retry(() => checker.get(`tenant-${id}`, 'note'))
-    assert.equal(read.kind === 'value' && read.text(), 'new')
+    assert.equal(read.kind === 'value' && read.json(), 'new')
   },
 
   async 'a dropped tenant leaves nothing, and its neighbour loses nothing'(application) {
@@ -210,16 +210,13 @@ test('each example runs as a program', async () => {
 test('the example of the README prints what it says', async () => {
   const source = readFileSync(join(examples, 'hello.ts'), 'utf8')
   const script = source.replace(/\['http.*'\]/, JSON.stringify(cluster.urls))
-  const args = ['--input-type=module', '--eval', script]
+  const args = ['--input-type=module-typescript', '--eval', script]
   const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: examples, env: {} })
   assert.equal(stdout, source.slice(source.lastIndexOf('// ') + 3))
 })
 
 test('the jobs hold with unknown outcomes, before, while and after a node is killed', async (t) => {
   const { checker } = application(0)
-  for (const job of [sessions, names, accounts, booking, limits, cart, orders, flags, tenants]) {
-    await job.setUp(checker)
-  }
   const follower = follow(new AnnealClient({ nodes: cluster.urls }), t.signal)
   await follower.until(() => true)
   for (const round of [1, 2, 3]) {
@@ -240,7 +237,6 @@ test('the jobs hold with unknown outcomes, before, while and after a node is kil
 
   // A drop expires the cursor of the watch.
   await retry(() => checker.dropBucket('flags'))
-  await flags.setUp(checker)
   await flags.setFlag(checker, 'fresh', true)
   await follower.until((all) => all.size === 1 && all.get('fresh') === true)
 })

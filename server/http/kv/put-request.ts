@@ -22,6 +22,7 @@ export function putRequestOf(call: HttpCall, query: DataQuery, value: Uint8Array
     value,
     contentType: headers['content-type'] || defaultContentType,
     meta: metaOf(headers),
+    keepsExpiry: query.keepTtl === true,
     returnObject: query.return === 'body'
   })
 }

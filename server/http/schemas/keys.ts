@@ -163,7 +163,14 @@ export const putSchema = {
     'wrong_type'
   ),
   params: keyParams,
-  querystring: optionalFields({ ...dataQuery, ttl: ttlSchema, return: returnBody }),
+  querystring: optionalFields({
+    ...dataQuery,
+    ttl: ttlSchema,
+    keepTtl: Type.Boolean({
+      description: 'true: if the key has a value, the new one keeps its expiry'
+    }),
+    return: returnBody
+  }),
   headers: optionalFields({ ...writeConditions, 'X-Meta-*': text('Stored with the value') }),
   consumes: ['*/*'],
   body: bytes

@@ -7,32 +7,33 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import datetime, timezone
 
-from anneal_client import AnnealError, Client, OutcomeUnknownError
+from anneal_client import AnnealError, Client, ConsistentBucket, CrdtBucket, LwwBucket, OutcomeUnknownError
 
 readme = types.ModuleType("readme")
 exec(sys.stdin.read(), vars(readme))
 checker = Client(readme.client.nodes)
+turns = itertools.count()
+late_writes = []
 
 
-class UnluckyClient:
-    """Of every five writes, one is applied but loses its answer, and one fails and is applied later."""
+class Unlucky:
+    """Wraps a client or a handle. Of every five writes, one loses its answer, and one is applied later."""
 
-    def __init__(self):
-        self._turns = itertools.count()
-        self._late = []
+    def __init__(self, wrapped):
+        self._wrapped = wrapped
 
     def __getattr__(self, name):
-        method = getattr(checker, name)
+        method = getattr(self._wrapped, name)
         if name not in ("put", "create", "update", "patch", "increment", "touch", "delete", "drop_bucket"):
             return method
 
         def write(*args, **kwargs):
-            turn = next(self._turns) % 5
+            turn = next(turns) % 5
             if turn == 0:
                 method(*args, **kwargs)
             # A late update would read again, which a late request does not.
             elif turn == 2 and name != "update":
-                self._late.append(lambda: method(*args, **kwargs))
+                late_writes.append(lambda: method(*args, **kwargs))
             else:
                 return method(*args, **kwargs)
             raise OutcomeUnknownError("unreachable", "the answer was lost")
@@ -40,12 +41,18 @@ class UnluckyClient:
         return write
 
     def deliver_late_writes(self):
-        while self._late:
+        while late_writes:
             with suppress(AnnealError):
-                self._late.pop()()
+                late_writes.pop()()
 
 
-readme.client = UnluckyClient()
+for name, value in list(vars(readme).items()):
+    if isinstance(value, ConsistentBucket | CrdtBucket | LwwBucket):
+        # The client of the README is closed by now.
+        handle = type(value)(checker, value.name, parse=value._typed.parse, ttl=value._typed.ttl)
+        setattr(readme, name, Unlucky(handle))
+readme.client = Unlucky(checker)
+readme.data_of = lambda tenant: Unlucky(ConsistentBucket(checker, f"tenant-{tenant}"))
 
 
 def race(*actions):
@@ -66,7 +73,7 @@ for session in race(*[(readme.log_in, "ada")] * 5):
     assert readme.refresh(session) is None
 
 won = race(*[(readme.claim, "raced", str(user)) for user in range(6)])
-assert [str(user) for user in range(6) if won[user]] == [checker.get("names", "raced").text()]
+assert [str(user) for user in range(6) if won[user]] == [checker.get("names", "raced").json()]
 
 assert sum(race(*[(readme.allow, "raced", 5)] * 10)) <= 5
 

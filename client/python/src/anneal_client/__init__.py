@@ -19,10 +19,21 @@ from ._errors import (
     UnavailableError,
     WrongTypeError,
 )
+from ._handles import (
+    AsyncConsistentBucket,
+    AsyncCrdtBucket,
+    AsyncLwwBucket,
+    AsyncSiblingsBucket,
+    ConsistentBucket,
+    CrdtBucket,
+    LwwBucket,
+    SiblingsBucket,
+)
 from ._listing import Page
 from ._requests import Quorum
 from ._results import Counted, Head, Missing, Part, Patched, Read, Siblings, Value, Version, Written
 from ._retry import repeatable
+from ._typed import Entry
 from ._update import Content, Updated
 from ._watch import DeleteEvent, Event, PutEvent, SyncedEvent
 
@@ -30,22 +41,30 @@ __all__ = [
     "AccessDeniedError",
     "AnnealError",
     "AsyncClient",
+    "AsyncConsistentBucket",
+    "AsyncCrdtBucket",
     "AsyncLock",
+    "AsyncLwwBucket",
+    "AsyncSiblingsBucket",
     "BatchError",
     "Bucket",
     "BucketProperties",
     "BucketType",
     "Client",
+    "ConsistentBucket",
     "Content",
     "Counted",
+    "CrdtBucket",
     "CursorExpiredError",
     "DeleteEvent",
+    "Entry",
     "Event",
     "Head",
     "InvalidRequestError",
     "Lock",
     "LockHeldError",
     "LockLostError",
+    "LwwBucket",
     "Missing",
     "OutcomeUnknownError",
     "Page",
@@ -56,6 +75,7 @@ __all__ = [
     "Quorum",
     "Read",
     "Siblings",
+    "SiblingsBucket",
     "SiblingsError",
     "SyncedEvent",
     "TooManySiblingsError",

@@ -52,11 +52,8 @@ def _iterator(
 ) -> Callable[Concatenate["AsyncClient", P], AsyncGenerator[T, None]]:
     """Turns an operation that emits items into a method that yields them."""
 
-    async def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[T, None]:
-        stream = operation(self._caller, *args, **kwargs)
-        async with aclosing(_Driver(self)) as driver:
-            while emitted := await driver.advance(stream):
-                yield emitted.item
+    def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[T, None]:
+        return self._iterate(operation(self._caller, *args, **kwargs))
 
     functools.update_wrapper(method, operation)
     return method
@@ -157,6 +154,11 @@ class AsyncClient(BaseClient):
     def _is_at_home(self) -> bool:
         """Whether this is the process and the event loop of the first call, which own the connections."""
         return self._home == (os.getpid(), asyncio.get_running_loop())
+
+    async def _iterate(self, stream: Stream[T]) -> AsyncGenerator[T, None]:
+        async with aclosing(_Driver(self)) as driver:
+            while emitted := await driver.advance(stream):
+                yield emitted.item
 
     async def _run(self, steps: Steps[T]) -> T:
         async with aclosing(_Driver(self)) as driver:

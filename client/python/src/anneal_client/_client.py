@@ -53,10 +53,7 @@ def _iterator(
     """Turns an operation that emits items into a method that yields them."""
 
     def method(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
-        stream = operation(self._caller, *args, **kwargs)
-        with closing(_Driver(self)) as driver:
-            while emitted := driver.advance(stream):
-                yield emitted.item
+        yield from self._iterate(operation(self._caller, *args, **kwargs))
 
     functools.update_wrapper(method, operation)
     return method
@@ -157,6 +154,11 @@ class Client(BaseClient):
     def _run(self, steps: Steps[T]) -> T:
         with closing(_Driver(self)) as driver:
             return cast(T, driver.advance(steps))
+
+    def _iterate(self, stream: Stream[T]) -> Generator[T, None, None]:
+        with closing(_Driver(self)) as driver:
+            while emitted := driver.advance(stream):
+                yield emitted.item
 
 
 class Lock(_lease.Lease):

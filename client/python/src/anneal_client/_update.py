@@ -41,6 +41,7 @@ def update(
     merge: Merge,
     *,
     ttl: Ttl | None = None,
+    ttl_if_new: Ttl | None = None,
     content_type: str | None = None,
     meta: Mapping[str, str] | None = None,
     retry_for: float = 10,
@@ -57,7 +58,8 @@ def update(
     In a consistent bucket this is a compare-and-set, which starts again if another client was first.
     Transient errors are retried for `retry_for` seconds, but an unknown outcome is not. Updates of one key by
     one client run one after the other, so `merge` must not update its own key.
-    The earlier expiry and metadata are not carried over.
+    The key keeps its expiry and its content type unless others are given, but not its metadata.
+    `ttl_if_new` applies only to a key without a value.
     """
     yield TakeTurn(key_path(bucket, key))
     retries = Retries(retry_for)
@@ -68,7 +70,10 @@ def update(
         except AnnealError as error:
             yield Sleep(retries.pause_after(error, may_retry=error.is_transient))
             continue
-        merged = merge(_versions_of(read))
+        versions = _versions_of(read)
+        expiry = _kept_expiry_of(versions, ttl_if_new) if ttl is None else {"ttl": ttl}
+        kept_type = versions[0].content_type if versions else None
+        merged = merge(versions)
         content = merged if isinstance(merged, Content) else Content(merged)
         value = bytes_of(content.value)
         # The write is retried only while nothing can have been stored. After an unknown outcome, a second
@@ -82,11 +87,10 @@ def update(
                     bucket,
                     key,
                     value,
-                    ttl=ttl,
                     w=w,
-                    content_type=content.content_type or content_type,
+                    content_type=content.content_type or content_type or kept_type,
                     meta=meta if content.meta is None else content.meta,
-                    **{**_basis_of(read), **limits},
+                    **{**_basis_of(read), **expiry, **limits},
                 )
                 return Updated(**vars(written), value=value)
             except AnnealError as error:
@@ -99,6 +103,13 @@ def _versions_of(read: Read) -> list[Version]:
     if isinstance(read, Missing):
         return []
     return list(read.siblings) if isinstance(read, Siblings) else [read]
+
+
+def _kept_expiry_of(versions: list[Version], if_new: Ttl | None) -> Mapping[str, Any]:
+    """Returns the arguments with which a write keeps the expiry. Only the cluster knows the time left."""
+    if any(version.expires is None for version in versions):
+        return {"ttl": 0}
+    return {"ttl": if_new, "keep_ttl": bool(versions)}
 
 
 def _basis_of(read: Read) -> Mapping[str, str | None]:

@@ -1,6 +1,7 @@
 """The operations that write one key with one request."""
 
 from collections.abc import Iterable, Mapping
+from typing import Any
 
 from ._caller import Caller
 from ._effects import Steps
@@ -28,6 +29,7 @@ def put(
     *,
     context: str | None = None,
     ttl: Ttl | None = None,
+    keep_ttl: bool = False,
     content_type: str | None = None,
     meta: Mapping[str, str] | None = None,
     if_match: str | None = None,
@@ -41,14 +43,14 @@ def put(
     In a bucket of the default type, the value replaces only the versions that `context` covers. Without a
     context it becomes a sibling of the present value. Conditions exclude other writers only in a
     consistent bucket, and any other refuses `if_none_match` with WrongTypeError.
-    Without `ttl`, the value gets the default of its bucket.
+    Without `ttl`, the value gets the default of its bucket. With `keep_ttl`, a key that has a value keeps its
+    expiry instead.
     """
     described = {f"x-meta-{name}": text for name, text in (meta or {}).items()}
     described["content-type"] = content_type or "application/octet-stream"
     headers = conditions(context, if_match, if_none_match) | headers_of(described)
-    call = key_call(
-        "PUT", bucket, key, headers, server_timeout, bytes_of(value), w=w, sloppy=sloppy, ttl=seconds_of(ttl)
-    )
+    query: dict[str, Any] = {"w": w, "sloppy": sloppy, "ttl": seconds_of(ttl), "keepTtl": keep_ttl or None}
+    call = key_call("PUT", bucket, key, headers, server_timeout, bytes_of(value), **query)
     return written_of_answer((yield from caller.call(call)))
 
 

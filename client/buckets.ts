@@ -1,0 +1,385 @@
+/** Typed handles of buckets. Each has the methods that suit its type of bucket, and stores its values as JSON. */
+
+import { AnnealClientError } from './client-error.ts'
+import type { DataClient } from './data-client.ts'
+import type { Lock, LockOptions } from './lock.ts'
+import type {
+  BucketProperties,
+  CallOptions,
+  PatchOperation,
+  RangeOfKeys,
+  Sibling
+} from './types.ts'
+import type { Merge, UpdateOptions, UpdateResult } from './update.ts'
+import type { WatchOptions } from './watch.ts'
+
+/** The part of [Standard Schema](https://standardschema.dev) that a handle uses. Zod, Valibot and ArkType implement it. */
+export interface StandardSchema<T> {
+  readonly '~standard': {
+    readonly validate: (value: unknown) => Validation<T> | Promise<Validation<T>>
+  }
+}
+
+type Validation<T> =
+  | { readonly value: T; readonly issues?: undefined }
+  | { readonly issues: readonly { readonly message: string }[] }
+
+export interface BucketOptions<T> {
+  /** Checks each value that is read or written. A value that fails it is an error with the code `invalid_value`. */
+  readonly schema?: StandardSchema<T> | undefined
+  /** Seconds until a new value expires, unless its write names another time. Default: the bucket's `ttl`. */
+  readonly ttlSeconds?: number | undefined
+}
+
+export interface SiblingsBucketOptions<T> extends BucketOptions<T> {
+  /**
+   * Merges the values of concurrent writes, which come with the oldest first. It may get one value twice, or a value
+   * beside the result of an earlier merge that includes it. So a union is a correct merge, and a sum is not.
+   */
+  readonly resolve: (values: readonly T[]) => T
+}
+
+/** A key with its value. */
+export interface Entry<T> {
+  readonly key: string
+  readonly value: T
+  /** The time of expiry in ISO 8601, or null if the value never expires. */
+  readonly expires: string | null
+}
+
+/** An entry of a consistent bucket. */
+export interface RevisedEntry<T> extends Entry<T> {
+  /** Changes with each write. Pass it as `ifMatch`. */
+  readonly etag: string
+}
+
+/** An entry of a `siblings` bucket. */
+export interface ResolvedEntry<T> extends Entry<T> {
+  /** The causal context of the values that were merged into this one. */
+  readonly context: string
+}
+
+/** `synced` says that the watch has caught up. */
+export type Change<T> =
+  | { readonly type: 'put'; readonly key: string; readonly value: T; readonly cursor: string }
+  | { readonly type: 'delete'; readonly key: string; readonly cursor: string }
+  | { readonly type: 'synced'; readonly cursor: string }
+
+export interface WriteOptions extends CallOptions {
+  /** Seconds until the value expires; 0 means never. */
+  readonly ttlSeconds?: number | undefined
+}
+
+/** Computes the new value of a key from its present one. It may run again if another client was first. If it throws, nothing is written. */
+export type Updater<T> = (current: T | undefined) => T | Promise<T>
+
+/** The values of a key, of which there are several after concurrent writes. */
+interface Found {
+  readonly key: string
+  readonly context: string
+  readonly siblings: readonly [Sibling, ...Sibling[]]
+}
+
+/** The part of `AnnealClient` that the handles call. */
+interface KeyCalls extends DataClient {
+  update(bucket: string, key: string, merge: Merge, options: UpdateOptions): Promise<UpdateResult>
+  lock(bucket: string, key: string, options: LockOptions): Promise<Lock | null>
+}
+
+/** What a client gives to each of its handles. */
+export interface HandleParts {
+  readonly client: KeyCalls
+  readonly name: string
+  /** Resolves once the bucket has the type of the handle. */
+  readonly ensureType: (type: BucketProperties['type']) => Promise<void>
+}
+
+const contentType = 'application/json'
+
+/** The methods that all types of bucket have. The first call of any method gives the bucket its type. */
+abstract class Bucket<T, E extends Entry<T>> {
+  abstract readonly type: BucketProperties['type']
+  readonly name: string
+  protected readonly client: KeyCalls
+  protected readonly ttlSeconds: number | undefined
+  readonly #ensureType: HandleParts['ensureType']
+  readonly #schema: StandardSchema<T> | undefined
+
+  constructor({ client, name, ensureType }: HandleParts, { schema, ttlSeconds }: BucketOptions<T>) {
+    this.name = name
+    this.client = client
+    this.ttlSeconds = ttlSeconds
+    this.#ensureType = ensureType
+    this.#schema = schema
+  }
+
+  /**
+   * Gives the bucket its type, unless it has it. Await this at the start of an application in order to fail early.
+   * Errors: `bucket_not_empty` if the bucket has keys of another type; `wrong_type` if the token may not set the type.
+   */
+  ready(): Promise<void> {
+    return this.#ensureType(this.type)
+  }
+
+  /** Reads a key. Resolves with null if it has no value. */
+  async get(key: string, options: CallOptions = {}): Promise<E | null> {
+    await this.ready()
+    const read = await this.client.get(this.name, key, options)
+    if (read.kind === 'missing') return null
+    const [first, ...others] = read.kind === 'value' ? [read] : read.siblings
+    return first ? this.entryOf({ key, context: read.context, siblings: [first, ...others] }) : null
+  }
+
+  async delete(key: string, options: CallOptions = {}): Promise<void> {
+    await this.ready()
+    await this.client.delete(this.name, key, options)
+  }
+
+  /** Yields the entries of a range, in the order of their keys. */
+  async *list(range: RangeOfKeys = {}): AsyncGenerator<E, void> {
+    await this.ready()
+    for await (const item of this.client.items(this.name, range)) yield this.entryOf(item)
+  }
+
+  /** Yields the present keys, then `synced`, and then each change. `AnnealClient.watch` has the rules. */
+  async *watch(options: Omit<WatchOptions, 'values'> = {}): AsyncGenerator<Change<T>, void> {
+    await this.ready()
+    for await (const event of this.client.watch(this.name, { ...options, values: true })) {
+      if (event.type !== 'put') yield event
+      else {
+        const { type, key, siblings, cursor } = event
+        yield { type, key, value: await this.oneValueOf(key, siblings), cursor }
+      }
+    }
+  }
+
+  protected abstract entryOf(found: Found): Promise<E>
+
+  /** Returns the one value of a key. Errors: `wrong_type` for siblings, which show that the bucket was dropped. */
+  protected oneValueOf(key: string, [only, ...others]: readonly Sibling[]): Promise<T> {
+    if (only !== undefined && others.length === 0) return this.decode(key, only.text())
+    throw wrongType(
+      `key ${JSON.stringify(key)} has siblings, so bucket ${JSON.stringify(this.name)} is no longer of the type ${this.type}`
+    )
+  }
+
+  protected async plainEntryOf({ key, siblings }: Found): Promise<Entry<T>> {
+    return { key, value: await this.oneValueOf(key, siblings), expires: siblings[0].expires }
+  }
+
+  /** Errors: `invalid_value`. */
+  protected async decode(key: string, text: string): Promise<T> {
+    let parsed: unknown
+    try {
+      parsed = JSON.parse(text)
+    } catch {
+      throw this.#invalid(key, 'is not JSON')
+    }
+    if (this.#schema === undefined) return parsed as T
+    const result = await this.#schema['~standard'].validate(parsed)
+    if (result.issues === undefined) return result.value
+    throw this.#invalid(
+      key,
+      `fails the schema: ${result.issues.map(({ message }) => message).join('; ')}`
+    )
+  }
+
+  /** Checks the JSON and not the given value, because that is what a reader will get. Errors: `invalid_value`. */
+  protected async encode(key: string, value: T): Promise<string> {
+    let text: string | undefined
+    try {
+      text = JSON.stringify(value)
+    } catch {
+      // A bigint or a cycle has no JSON, like undefined.
+    }
+    if (text === undefined) throw this.#invalid(key, 'cannot be written as JSON')
+    if (this.#schema !== undefined) await this.decode(key, text)
+    return text
+  }
+
+  /** Runs `AnnealClient.update` on typed values. An existing key keeps its expiry unless the options name another. */
+  protected async change(
+    key: string,
+    next: (values: readonly Sibling[]) => Promise<T>,
+    options: WriteOptions
+  ): Promise<T> {
+    await this.ready()
+    const merge = async (values: readonly Sibling[]) => ({
+      value: await this.encode(key, await next(values)),
+      contentType: values[0]?.contentType ?? contentType
+    })
+    const all = { ...options, ttlSecondsIfNew: this.ttlSeconds }
+    const { value } = await this.client.update(this.name, key, merge, all)
+    return this.decode(key, new TextDecoder().decode(value))
+  }
+
+  protected updateWith(key: string, updater: Updater<T>, options: WriteOptions): Promise<T> {
+    const next = async (values: readonly Sibling[]) =>
+      updater(values.length === 0 ? undefined : await this.oneValueOf(key, values))
+    return this.change(key, next, options)
+  }
+
+  /** Stores a value, with the handle's time to live unless the options name another. */
+  protected async store(
+    key: string,
+    value: T,
+    options: WriteOptions & { ifMatch?: string | undefined; ifNoneMatch?: string; context?: string }
+  ): Promise<void> {
+    const text = await this.encode(key, value)
+    await this.ready()
+    await this.client.put(this.name, key, text, { ...this.withTtl(options), contentType })
+  }
+
+  protected withTtl<Options extends WriteOptions>(options: Options): Options {
+    return { ...options, ttlSeconds: options.ttlSeconds ?? this.ttlSeconds }
+  }
+
+  #invalid(key: string, problem: string): AnnealClientError {
+    const detail = `the value of key ${JSON.stringify(key)} in bucket ${JSON.stringify(this.name)} ${problem}`
+    return AnnealClientError.misused(detail, { code: 'invalid_value', title: 'Invalid value' })
+  }
+}
+
+/** A bucket in which the writes of a key happen one after the other. */
+export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
+  readonly type = 'consistent'
+
+  /** Stores a value. With `ifMatch`, it fails with `precondition_failed` unless the key has that ETag. */
+  put(
+    key: string,
+    value: T,
+    options: WriteOptions & { readonly ifMatch?: string | undefined } = {}
+  ): Promise<void> {
+    return this.store(key, value, options)
+  }
+
+  /** Stores a value unless the key has one, and resolves with whether it has done so. Of concurrent calls, exactly one does. */
+  async create(key: string, value: T, options: WriteOptions = {}): Promise<boolean> {
+    try {
+      await this.store(key, value, { ...options, ifNoneMatch: '*' })
+      return true
+    } catch (thrown) {
+      if (thrown instanceof AnnealClientError && thrown.code === 'precondition_failed') return false
+      throw thrown
+    }
+  }
+
+  /** Changes a value by compare-and-set, and resolves with the new one. The key keeps its expiry unless the options name another. */
+  update(key: string, updater: Updater<T>, options: WriteOptions = {}): Promise<T> {
+    return this.updateWith(key, updater, options)
+  }
+
+  /** Adds to a number, and resolves with the sum. The time to live applies only to a new key. A sum beyond 2⁵³ is rounded. */
+  async increment(
+    this: ConsistentBucket<number>,
+    key: string,
+    options: WriteOptions & { readonly by?: number | undefined } = {}
+  ): Promise<number> {
+    await this.ready()
+    return Number((await this.client.increment(this.name, key, this.withTtl(options))).value)
+  }
+
+  /** Starts the time to live of a key again. Resolves with false if the key has no value. */
+  async touch(key: string, options: WriteOptions = {}): Promise<boolean> {
+    await this.ready()
+    return (await this.client.touch(this.name, key, this.withTtl(options))) !== null
+  }
+
+  /** Takes a lock, as `AnnealClient.lock` does. Its value is not JSON, so keep locks in a bucket of their own. */
+  async lock(key: string, options: LockOptions): Promise<Lock | null> {
+    await this.ready()
+    return this.client.lock(this.name, key, options)
+  }
+
+  protected async entryOf(found: Found): Promise<RevisedEntry<T>> {
+    return { ...(await this.plainEntryOf(found)), etag: found.siblings[0].etag }
+  }
+}
+
+/** A bucket in which the last write wins. It has no `update`, because that would lose concurrent changes. */
+export class LwwBucket<T> extends Bucket<T, Entry<T>> {
+  readonly type = 'lww'
+
+  put(key: string, value: T, options: WriteOptions = {}): Promise<void> {
+    return this.store(key, value, options)
+  }
+
+  protected entryOf(found: Found): Promise<Entry<T>> {
+    return this.plainEntryOf(found)
+  }
+}
+
+/** A bucket of documents whose concurrent changes merge. Its schema checks only what is read. */
+export class CrdtBucket<T> extends Bucket<T, Entry<T>> {
+  readonly type = 'crdt'
+
+  /** Applies operations to a document, all or none. The handle's time to live starts again with each patch. */
+  async patch(
+    key: string,
+    ops: readonly PatchOperation[],
+    options: WriteOptions = {}
+  ): Promise<void> {
+    await this.ready()
+    await this.client.patch(this.name, key, ops, this.withTtl(options))
+  }
+
+  protected entryOf(found: Found): Promise<Entry<T>> {
+    return this.plainEntryOf(found)
+  }
+}
+
+/** A bucket that keeps all concurrent writes. The handle merges them with its resolver, so no key piles up siblings. */
+export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
+  readonly type = 'siblings'
+  readonly #resolve: SiblingsBucketOptions<T>['resolve']
+
+  constructor(parts: HandleParts, options: SiblingsBucketOptions<T>) {
+    super(parts, options)
+    if (typeof options.resolve !== 'function')
+      throw AnnealClientError.misused(
+        'a siblings bucket needs the option resolve, which merges concurrent values'
+      )
+    this.#resolve = options.resolve
+  }
+
+  /**
+   * Stores a value in place of the entry `replacing`, which an earlier read has returned. Without that entry, the write has
+   * seen no value, so the resolver merges it with the present ones.
+   */
+  async put(
+    key: string,
+    value: T,
+    options: WriteOptions & { readonly replacing?: ResolvedEntry<T> | null | undefined } = {}
+  ): Promise<void> {
+    const { replacing, ...rest } = options
+    if (replacing) return this.store(key, value, { ...rest, context: replacing.context })
+    const merged = async (values: readonly Sibling[]) =>
+      values.length === 0 ? value : this.#resolve([...(await this.#decodeAll(key, values)), value])
+    await this.change(key, merged, this.withTtl(rest))
+  }
+
+  /** Replaces the values that a read finds, and resolves with the new one. The key keeps its expiry unless the options name another. */
+  update(key: string, updater: Updater<T>, options: WriteOptions = {}): Promise<T> {
+    return this.updateWith(key, updater, options)
+  }
+
+  protected override async oneValueOf(key: string, siblings: readonly Sibling[]): Promise<T> {
+    if (siblings.length === 1) return super.oneValueOf(key, siblings)
+    return this.#resolve(await this.#decodeAll(key, siblings))
+  }
+
+  protected async entryOf(found: Found): Promise<ResolvedEntry<T>> {
+    return { ...(await this.plainEntryOf(found)), context: found.context }
+  }
+
+  #decodeAll(key: string, siblings: readonly Sibling[]): Promise<T[]> {
+    const oldestFirst = [...siblings].sort(
+      (a, b) => Date.parse(a.lastModified) - Date.parse(b.lastModified)
+    )
+    return Promise.all(oldestFirst.map((sibling) => this.decode(key, sibling.text())))
+  }
+}
+
+export function wrongType(detail: string): AnnealClientError {
+  return AnnealClientError.misused(detail, { code: 'wrong_type', title: 'Wrong type' })
+}

@@ -1,0 +1,189 @@
+"""Typed handles of buckets, for `Client` and for `AsyncClient`. `_typed.py` has their operations."""
+
+import functools
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+from typing import Any, Concatenate, Generic, ParamSpec
+
+from . import _typed
+from ._async_client import AsyncClient
+from ._buckets import BucketType
+from ._client import Client
+from ._effects import Steps, Stream, T
+from ._requests import Ttl
+from ._typed import Parse, Resolve, Typed, V
+
+P = ParamSpec("P")
+
+
+def _method(
+    operation: Callable[Concatenate[Typed[V], P], Steps[T]],
+) -> Callable[Concatenate["_Handle[V]", P], T]:
+    def method(self: "_Handle[V]", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return self._client._run(operation(self._typed, *args, **kwargs))
+
+    functools.update_wrapper(method, operation)
+    return method
+
+
+def _iterator(
+    operation: Callable[Concatenate[Typed[V], P], Stream[T]],
+) -> Callable[Concatenate["_Handle[V]", P], Generator[T, None, None]]:
+    def method(self: "_Handle[V]", /, *args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
+        yield from self._client._iterate(operation(self._typed, *args, **kwargs))
+
+    functools.update_wrapper(method, operation)
+    return method
+
+
+class _Handle(Generic[V]):
+    """The methods that all types of bucket have."""
+
+    _type: BucketType
+
+    def __init__(
+        self, client: Client, name: str, *, parse: Parse[V] | None = None, ttl: Ttl | None = None
+    ) -> None:
+        """`parse` checks each value that is read or written. `ttl` applies unless a write names another."""
+        self.name = name
+        self._client = client
+        self._typed = Typed(caller=client._caller, name=name, type=self._type, parse=parse, ttl=ttl)
+
+    ready = _method(_typed.ready)
+    get = _method(_typed.get)
+    delete = _method(_typed.delete)
+    entries = _iterator(_typed.entries)
+    mirror = _iterator(_typed.mirror)
+
+
+class ConsistentBucket(_Handle[V]):
+    """A bucket in which the writes of a key happen one after the other."""
+
+    _type = "consistent"
+    put = _method(_typed.put)
+    create = _method(_typed.create)
+    update = _method(_typed.update)
+    increment = _method(_typed.increment)
+    touch = _method(_typed.touch)
+
+
+class LwwBucket(_Handle[V]):
+    """A bucket in which the last write wins. It has no `update`, which would lose concurrent changes."""
+
+    _type = "lww"
+    put = _method(_typed.put)
+
+
+class CrdtBucket(_Handle[V]):
+    """A bucket of documents whose concurrent changes merge."""
+
+    _type = "crdt"
+    patch = _method(_typed.patch)
+
+
+class SiblingsBucket(_Handle[V]):
+    """A bucket that keeps all concurrent writes. The handle merges them, so no key piles up siblings."""
+
+    _type = "siblings"
+
+    def __init__(
+        self,
+        client: Client,
+        name: str,
+        *,
+        resolve: Resolve[V],
+        parse: Parse[V] | None = None,
+        ttl: Ttl | None = None,
+    ) -> None:
+        """`resolve` gets the values with the oldest first, and may get one twice: a union is correct."""
+        super().__init__(client, name, parse=parse, ttl=ttl)
+        self._typed.resolve = resolve
+
+    put = _method(_typed.put_merging)
+    update = _method(_typed.update)
+
+
+def _async_method(
+    operation: Callable[Concatenate[Typed[V], P], Steps[T]],
+) -> Callable[Concatenate["_AsyncHandle[V]", P], Coroutine[Any, Any, T]]:
+    async def method(self: "_AsyncHandle[V]", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return await self._client._run(operation(self._typed, *args, **kwargs))
+
+    functools.update_wrapper(method, operation)
+    return method
+
+
+def _async_iterator(
+    operation: Callable[Concatenate[Typed[V], P], Stream[T]],
+) -> Callable[Concatenate["_AsyncHandle[V]", P], AsyncGenerator[T, None]]:
+    def method(self: "_AsyncHandle[V]", /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[T, None]:
+        return self._client._iterate(operation(self._typed, *args, **kwargs))
+
+    functools.update_wrapper(method, operation)
+    return method
+
+
+class _AsyncHandle(Generic[V]):
+    """The methods that all types of bucket have."""
+
+    _type: BucketType
+
+    def __init__(
+        self, client: AsyncClient, name: str, *, parse: Parse[V] | None = None, ttl: Ttl | None = None
+    ) -> None:
+        """`parse` checks each value that is read or written. `ttl` applies unless a write names another."""
+        self.name = name
+        self._client = client
+        self._typed = Typed(caller=client._caller, name=name, type=self._type, parse=parse, ttl=ttl)
+
+    ready = _async_method(_typed.ready)
+    get = _async_method(_typed.get)
+    delete = _async_method(_typed.delete)
+    entries = _async_iterator(_typed.entries)
+    mirror = _async_iterator(_typed.mirror)
+
+
+class AsyncConsistentBucket(_AsyncHandle[V]):
+    """A bucket in which the writes of a key happen one after the other."""
+
+    _type = "consistent"
+    put = _async_method(_typed.put)
+    create = _async_method(_typed.create)
+    update = _async_method(_typed.update)
+    increment = _async_method(_typed.increment)
+    touch = _async_method(_typed.touch)
+
+
+class AsyncLwwBucket(_AsyncHandle[V]):
+    """A bucket in which the last write wins. It has no `update`, which would lose concurrent changes."""
+
+    _type = "lww"
+    put = _async_method(_typed.put)
+
+
+class AsyncCrdtBucket(_AsyncHandle[V]):
+    """A bucket of documents whose concurrent changes merge."""
+
+    _type = "crdt"
+    patch = _async_method(_typed.patch)
+
+
+class AsyncSiblingsBucket(_AsyncHandle[V]):
+    """A bucket that keeps all concurrent writes. The handle merges them, so no key piles up siblings."""
+
+    _type = "siblings"
+
+    def __init__(
+        self,
+        client: AsyncClient,
+        name: str,
+        *,
+        resolve: Resolve[V],
+        parse: Parse[V] | None = None,
+        ttl: Ttl | None = None,
+    ) -> None:
+        """`resolve` gets the values with the oldest first, and may get one twice: a union is correct."""
+        super().__init__(client, name, parse=parse, ttl=ttl)
+        self._typed.resolve = resolve
+
+    put = _async_method(_typed.put_merging)
+    update = _async_method(_typed.update)

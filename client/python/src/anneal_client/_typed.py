@@ -1,0 +1,245 @@
+"""The operations of typed handles, which store their values as JSON. `_handles.py` makes methods of them."""
+
+import dataclasses
+import json
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Generic, TypeAlias, TypeVar
+
+from . import _buckets, _listing, _reads, _update, _watch, _writes
+from ._buckets import BucketType
+from ._caller import Caller
+from ._effects import Emit, Steps, Stream, T
+from ._errors import AccessDeniedError, WrongTypeError, invalid
+from ._requests import Ttl
+from ._results import Missing, Siblings, Value, Version
+from .ops import Op
+
+V = TypeVar("V")
+Parse: TypeAlias = Callable[[Any], V]
+"""Checks parsed JSON and returns the application's value, as `Model.model_validate` of pydantic does."""
+Resolve: TypeAlias = Callable[[list[V]], V]
+_JSON = "application/json"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Entry(Generic[V]):
+    """A key with its value."""
+
+    key: str
+    value: V
+    expires: datetime | None
+    context: str | None
+    """The causal context of the values that were read. It is None in a consistent bucket."""
+
+
+@dataclass(kw_only=True)
+class Typed(Generic[V]):
+    """One bucket with the type of its values."""
+
+    caller: Caller
+    name: str
+    type: BucketType
+    parse: Parse[V] | None
+    ttl: Ttl | None
+    resolve: Resolve[V] | None = None
+    has_type: bool = False
+
+    def decode(self, key: str, data: bytes) -> V:
+        try:
+            parsed = json.loads(data)
+            value: V = parsed if self.parse is None else self.parse(parsed)
+        except (ValueError, TypeError, KeyError) as error:
+            raise self._invalid(key, error) from error
+        return value
+
+    def encode(self, key: str, value: V) -> bytes:
+        """Checks the JSON and not the given value, because that is what a reader will get."""
+        try:
+            data = json.dumps(value, default=_plain, allow_nan=False).encode()
+        except (ValueError, TypeError) as error:
+            raise self._invalid(key, error) from error
+        self.decode(key, data)
+        return data
+
+    def values_of(self, key: str, versions: Sequence[Version]) -> list[V]:
+        """Returns the values with the oldest first."""
+        ordered = sorted(versions, key=lambda one: one.last_modified.timestamp() if one.last_modified else 0)
+        return [self.decode(key, version.value) for version in ordered]
+
+    def merged(self, key: str, values: list[V]) -> V:
+        if len(values) == 1:
+            return values[0]
+        if self.resolve is None:
+            detail = f"key {key!r} has siblings, so bucket {self.name!r} is no longer of the type {self.type}"
+            raise WrongTypeError("wrong_type", detail)
+        return self.resolve(values)
+
+    def entry_of(self, read: Value | Siblings) -> Entry[V]:
+        versions = read.siblings if isinstance(read, Siblings) else (read,)
+        value = self.merged(read.key, self.values_of(read.key, versions))
+        return Entry(key=read.key, value=value, expires=versions[0].expires, context=read.context)
+
+    def ttl_or(self, given: Ttl | None) -> Ttl | None:
+        return self.ttl if given is None else given
+
+    def _invalid(self, key: str, error: Exception) -> Exception:
+        detail = f"the value of key {key!r} in bucket {self.name!r} is invalid: {error}"
+        return invalid(detail, "invalid_value")
+
+
+def _plain(value: object) -> object:
+    """Turns a dataclass or a model of pydantic into plain data."""
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return dataclasses.asdict(value)
+    if (dump := getattr(value, "model_dump", None)) is not None:
+        return dump(mode="json")
+    raise TypeError(f"{type(value).__name__} cannot be written as JSON")
+
+
+def ready(bucket: Typed[V]) -> Steps[None]:
+    """Gives the bucket its type, unless it has it. The first call of any other method does so too.
+
+    A token without the role `admin` can only check the type, and gets WrongTypeError for another.
+    """
+    if bucket.has_type:
+        return
+    try:
+        yield from _buckets.set_bucket(bucket.caller, bucket.name, type=bucket.type)
+    except AccessDeniedError as error:
+        present = (yield from _buckets.get_bucket(bucket.caller, bucket.name)).type
+        if present != bucket.type:
+            advice = f"run `anneal bucket {bucket.name} --type {bucket.type}` with an admin token"
+            detail = f"bucket {bucket.name!r} has the type {present}, and this token may not change that"
+            raise WrongTypeError("wrong_type", f"{detail}: {advice}") from error
+    bucket.has_type = True
+
+
+def get(bucket: Typed[V], key: str) -> Steps[Entry[V] | None]:
+    """Reads a key. Returns None if it has no value."""
+    yield from ready(bucket)
+    read = yield from _reads.get(bucket.caller, bucket.name, key)
+    return None if isinstance(read, Missing) else bucket.entry_of(read)
+
+
+def delete(bucket: Typed[V], key: str) -> Steps[None]:
+    """Deletes a key, which may be missing."""
+    yield from ready(bucket)
+    yield from _writes.delete(bucket.caller, bucket.name, key)
+
+
+def entries(
+    bucket: Typed[V],
+    *,
+    prefix: str | None = None,
+    start: str | None = None,
+    end: str | None = None,
+    reverse: bool = False,
+    limit: int | None = None,
+) -> Stream[Entry[V]]:
+    """Yields the entries of a range, in the order of their keys."""
+    yield from ready(bucket)
+    items = _listing.items(
+        bucket.caller, bucket.name, prefix=prefix, start=start, end=end, reverse=reverse, limit=limit
+    )
+    yield from _mapped(items, bucket.entry_of)
+
+
+def mirror(bucket: Typed[V], *, prefix: str | None = None) -> Stream[dict[str, V]]:
+    """Yields all values by their keys once it has loaded them, and again after each change."""
+    yield from ready(bucket)
+    states = _watch.mirror(bucket.caller, bucket.name, prefix=prefix)
+    yield from _mapped(states, lambda state: {key: bucket.entry_of(state[key]).value for key in state})
+
+
+def _mapped(stream: Stream[T], convert: Callable[[T], V]) -> Stream[V]:
+    """Passes the effects of a stream on, and converts its items."""
+    outcome = None
+    while True:
+        try:
+            effect = stream.send(outcome)
+        except StopIteration:
+            return
+        outcome = yield Emit(convert(effect.item)) if isinstance(effect, Emit) else effect
+
+
+def put(bucket: Typed[V], key: str, value: V, *, ttl: Ttl | None = None) -> Steps[None]:
+    """Stores a value."""
+    yield from _store(bucket, key, value, ttl, None)
+
+
+def put_merging(
+    bucket: Typed[V], key: str, value: V, *, replacing: Entry[V] | None = None, ttl: Ttl | None = None
+) -> Steps[None]:
+    """Stores a value in place of the entry `replacing`, which an earlier read has returned.
+
+    Without that entry, the write has seen no value, so the resolver merges it with the present ones.
+    """
+    if replacing is not None:
+        yield from _store(bucket, key, value, ttl, replacing.context)
+    else:
+        yield from _change(bucket, key, lambda held: bucket.merged(key, [*held, value]), bucket.ttl_or(ttl))
+
+
+def _store(bucket: Typed[V], key: str, value: V, ttl: Ttl | None, context: str | None) -> Steps[None]:
+    data = bucket.encode(key, value)
+    yield from ready(bucket)
+    yield from _writes.put(
+        bucket.caller, bucket.name, key, data, context=context, ttl=bucket.ttl_or(ttl), content_type=_JSON
+    )
+
+
+def create(bucket: Typed[V], key: str, value: V, *, ttl: Ttl | None = None) -> Steps[bool]:
+    """Stores a value unless the key has one. Of concurrent calls, exactly one returns True."""
+    data = bucket.encode(key, value)
+    yield from ready(bucket)
+    written = yield from _update.create(
+        bucket.caller, bucket.name, key, data, ttl=bucket.ttl_or(ttl), content_type=_JSON
+    )
+    return written is not None
+
+
+def update(
+    bucket: Typed[V], key: str, updater: Callable[[V | None], V], *, ttl: Ttl | None = None
+) -> Steps[V]:
+    """Passes the value of a key, or None, to `updater`, and stores and returns the result.
+
+    `updater` runs again if another client was first. If it raises, nothing is written. The key keeps its
+    expiry unless `ttl` is given.
+    """
+
+    def compute(held: list[V]) -> V:
+        return updater(bucket.merged(key, held) if held else None)
+
+    return (yield from _change(bucket, key, compute, ttl))
+
+
+def _change(bucket: Typed[V], key: str, compute: Callable[[list[V]], V], ttl: Ttl | None) -> Steps[V]:
+    def merge(versions: list[Version]) -> _update.Content:
+        data = bucket.encode(key, compute(bucket.values_of(key, versions)))
+        return _update.Content(data, content_type=None if versions else _JSON)
+
+    yield from ready(bucket)
+    updated = yield from _update.update(
+        bucket.caller, bucket.name, key, merge, ttl=ttl, ttl_if_new=bucket.ttl
+    )
+    return bucket.decode(key, updated.value)
+
+
+def increment(bucket: Typed[V], key: str, by: int = 1, *, ttl: Ttl | None = None) -> Steps[int]:
+    """Adds to a number, and returns the sum. The time to live applies only to a new key."""
+    yield from ready(bucket)
+    return (yield from _writes.increment(bucket.caller, bucket.name, key, by, ttl=bucket.ttl_or(ttl))).value
+
+
+def touch(bucket: Typed[V], key: str, *, ttl: Ttl | None = None) -> Steps[bool]:
+    """Starts the time to live of a key again. Returns False if the key has no value."""
+    yield from ready(bucket)
+    return (yield from _writes.touch(bucket.caller, bucket.name, key, ttl=bucket.ttl_or(ttl))) is not None
+
+
+def patch(bucket: Typed[V], key: str, ops: Iterable[Op], *, ttl: Ttl | None = None) -> Steps[None]:
+    """Applies operations from the module `ops` to a document, all or none."""
+    yield from ready(bucket)
+    yield from _writes.patch(bucket.caller, bucket.name, key, ops, ttl=bucket.ttl_or(ttl))
