@@ -1,4 +1,4 @@
-/** Sends the calls of one event-loop tick as batches (decision 0082). */
+/** Sends the calls of one event-loop tick as batches. */
 import { Answer } from './answer.ts'
 import { operationOf, responseOf } from './batch-translation.ts'
 import type { CallAttempt } from './call.ts'

@@ -1,7 +1,7 @@
 /**
  * The highest feature level that this program follows. A release raises it when it adds a record, row or message that the
  * last release does not know, and writes these only once `ClusterState.featureLevel` has reached the new level. See
- * docs/decisions/0104-feature-level.md.
+ * docs/internals/membership.md#feature-levels.
  */
 export const latestFeatureLevel = 1
 

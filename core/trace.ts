@@ -1,4 +1,4 @@
-/** The interfaces for tracing a request through the cluster (docs/decisions/0087-tracing.md). */
+/** The interfaces for tracing a request through the cluster. */
 
 export type SpanAttributes = Readonly<Record<string, string | number>>
 

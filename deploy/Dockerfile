@@ -16,7 +16,7 @@ RUN node deploy/release/installed-tree.ts /image/app \
     && bash deploy/release/image-root.sh /image \
     && install -d -o 1000 -g 1000 -m 0700 /data
 
-# The image has the content of the Linux archive and a shell, but no package manager (decision 0083).
+# The image has the content of the Linux archive and a shell, but no package manager.
 FROM scratch
 LABEL org.opencontainers.image.title="anneal" \
       org.opencontainers.image.description="A replicated key-value server whose repair is exact, proven, polite and visible." \
@@ -26,8 +26,8 @@ COPY --from=build /image /
 # A new volume inherits the owner of its mount point.
 COPY --from=build --chown=1000:1000 /data /var/lib/anneal
 
-# The glibc settings return freed memory to the system sooner, and put large blocks into huge pages (decision 0019).
-# More threads let a node keep more disk reads in flight (decision 0056).
+# The glibc settings return freed memory to the system sooner, and put large blocks into huge pages.
+# More threads let a node keep more disk reads in flight.
 ENV NODE_ENV=production \
     UV_THREADPOOL_SIZE=16 \
     MALLOC_ARENA_MAX=2 \

@@ -22,7 +22,7 @@ const requireShim = [
   'const require = requireFrom(import.meta.url)'
 ].join('\n')
 
-/** Bundles the server's programs with their libraries into `dist/server` of a package (decision 0011). */
+/** Bundles the server's programs with their libraries into `dist/server` of a package. */
 export async function bundleServer(packageFolder: string, plugins: Plugin[] = []): Promise<void> {
   const server = join(packageFolder, 'dist', 'server')
   await bundlePage(join(server, 'page'))

@@ -1,7 +1,7 @@
 import { rotateBy } from './ring.ts'
 
 /**
- * Chooses the node that does some work for a region (docs/internals/regions.md). It counts `salt` places through the region's
+ * Chooses the node that does some work for a region (docs/internals/repair.md#regions). It counts `salt` places through the region's
  * nodes, in the order of their ids, and takes the first from there that is up. Two nodes with the same view therefore
  * choose alike without an election, and a failure moves only the work of the node that has failed.
  *

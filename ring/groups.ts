@@ -22,6 +22,6 @@ export function partitionShortages({ members, replication, replicas }: Placement
       Math.floor((replicas.length * copies) / copiesPerMemberMin)
     )
     if (length <= most) return []
-    return `${replicas.length} partitions are too few for ${length} members${region && ` in region ${region}`}: above ${most} members, the load becomes uneven. See docs/how-to/get-more-partitions.md`
+    return `${replicas.length} partitions are too few for ${length} members${region && ` in region ${region}`}: above ${most} members, the load becomes uneven. See docs/how-to/size-a-cluster.md#get-more-partitions`
   })
 }

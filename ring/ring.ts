@@ -39,7 +39,7 @@ export interface Ring {
   pending(partition: number): readonly string[]
   /** Whether the node is a replica or a pending one. */
   holds(partition: number, id: string): boolean
-  /** Whether the cluster is too large for every member to work with every other. See docs/decisions/0100-circles.md. */
+  /** Whether the cluster is too large for every member to work with every other. */
   readonly isLarge: boolean
   /**
    * The replicas, then the fallbacks on other hosts, then the fallbacks that share a host with a replica. Every member of

@@ -15,7 +15,7 @@ export type EmptyLeafTest = (key: BackedUpKey, type: BucketType) => Promise<bool
 
 /**
  * Finds the leaves in which no replica and no hint held a row when a restore first came to their partition. A key in
- * such a leaf has no earlier version to supersede, so the restore need not read it (decision 0060).
+ * such a leaf has no earlier version to supersede, so the restore need not read it.
  */
 export function findEmptyLeaves(source: ClusterSource, job: Job): EmptyLeafTest {
   const found = new Map<number, Promise<Uint8Array>>()

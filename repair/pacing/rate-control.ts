@@ -183,7 +183,7 @@ interface LatencySample {
 
 /**
  * Measures latency while repair pauses, and limits those pauses. If the target is missed even without repair, the limit
- * becomes a multiple of that baseline, because yielding further would not help the clients (see decision 0016 in docs/decisions).
+ * becomes a multiple of that baseline, because yielding further would not help the clients (see docs/internals/repair.md#pacing).
  */
 class LatencyBaseline {
   /** The latency above which the node counts as overloaded. */

@@ -45,7 +45,7 @@ const returnMs = 5000
 const healingIntervalsMax = 1440
 
 /**
- * Chooses the partitions of a background round (docs/decisions/0033-repair-between-regions.md).
+ * Chooses the partitions of a background round (docs/internals/repair.md#regions).
  *
  * - A partition is compared if it has changed, if its watermark waits for a proof, or in the full round.
  * - Between two regions, only the two *delegates* of a partition compare it.

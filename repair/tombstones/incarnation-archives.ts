@@ -16,7 +16,7 @@ export const archiveLevelMax = 8
 /**
  * Immutable lists of settled incarnations, identified by their hash like Git's trees. In a report
  * table or a watermark, the id of an archive replaces all the entries that it lists, so neither
- * grows with restarts. See docs/decisions/0022-restarts.md.
+ * grows with restarts. See docs/internals/repair.md#watermarks.
  */
 export class IncarnationArchives {
   readonly #byId = new Map<Incarnation, Archive>()

@@ -47,7 +47,7 @@ type Heard = Record<'gathered' | 'complete' | 'floors', Map<string, WatermarkVec
  *
  * The chain has three links. A replica compares itself with the delegate of its region, the delegates of two regions compare
  * themselves, and the second delegate compares itself with the other replicas of its region. When a session finds two
- * replicas equal, each has every write that the other had gathered before it. See docs/internals/watermarks.md#regions.
+ * replicas equal, each has every write that the other had gathered before it. See docs/internals/repair.md#regions.
  */
 export class RegionChain {
   readonly #options: RegionChainOptions

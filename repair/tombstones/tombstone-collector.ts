@@ -86,7 +86,7 @@ const documentRetryMs = { min: 1000, max: 600_000 }
 
 /**
  * Turns expired values into tombstones, and deletes the tombstones that are past their grace period and covered by the
- * watermark. It reads only the index entries that are due (docs/decisions/0057-collection-by-due-time.md).
+ * watermark. It reads only the index entries that are due.
  */
 export class TombstoneCollector {
   /** The totals since the node started. `added` counts the index entries of writes, and `visited` the rows that were read. */

@@ -27,7 +27,7 @@ import type { PartitionLists, WatermarksOptions } from './watermarks-options.ts'
  * watermark of a partition is the minimum of what all pairs of its replicas have proven.
  *
  * A peer's word alone never raises it: a node with an old disk would take the writes it lost for
- * deleted ones. See docs/internals/watermarks.md.
+ * deleted ones. See docs/internals/repair.md#watermarks.
  */
 export class Watermarks {
   readonly reports: KnownReports

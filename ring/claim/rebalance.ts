@@ -12,7 +12,7 @@ const ungroupedMax = 5
 
 /**
  * Returns the replicas of each partition after a change, the owner first. Moves as few copies as copysets, balance,
- * zones and hosts allow. `replacements` maps an old id to the id that takes over its copies. See docs/decisions/0001-ring-claim.md.
+ * zones and hosts allow. `replacements` maps an old id to the id that takes over its copies. See docs/internals/membership.md#layouts.
  *
  * `former` are the members of `previous`. If they all stay as they are, their copies are not evened out:
  * otherwise a replacement or a join would move more than its share.

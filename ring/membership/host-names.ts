@@ -7,7 +7,7 @@ export interface Hosted {
 }
 
 /**
- * Translates between node ids and the names that operators use. See docs/decisions/0081-names-of-hosts.md.
+ * Translates between node ids and the names that operators use.
  *
  * The name of a host means all its nodes. The first process of the host `n1` has the id `n1` too, so it is called `n1.1`
  * when it is meant alone. A node that is alone on its host is called by its id.

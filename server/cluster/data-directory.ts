@@ -7,7 +7,7 @@ export const restoredNotice =
   'the data directory was copied or restored: this node uses its peers once one has dialed it. If none does, check that node.advertisePeer leads to this node'
 
 /**
- * Tells a restored data directory from a restart. The node's address is the same in both cases. See docs/decisions/0050-member-addresses.md.
+ * Tells a restored data directory from a restart. The node's address is the same in both cases.
  *
  * The directory records its mark, a value that stays the same when the directory is moved or mounted elsewhere and
  * changes when its files are copied.

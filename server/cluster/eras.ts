@@ -23,7 +23,7 @@ const eraKind: RecordKind<number> = {
 
 /**
  * A new era begins when the cluster knows that its data has gone back. That ends the terms of the proposers, and expires
- * the cursors of watches. An era is named by its first ballot. See docs/internals/restores.md.
+ * the cursors of watches. An era is named by its first ballot. See docs/internals/consistent.md#restores.
  */
 export class Eras {
   readonly #records: Records<number>

@@ -1,4 +1,4 @@
-/** Derives the settings of each process of a host from the settings that the operator gave (decision 0080). */
+/** Derives the settings of each process of a host from the settings that the operator gave. */
 
 import { availableParallelism, hostname } from 'node:os'
 import { join } from 'node:path'

@@ -51,7 +51,7 @@ type AttemptOutcome = CommandOutcome | 'passed' | 'lost'
 
 /** The second hop reaches a proposer that only the first node cannot reach. Without it, two replicas would compete. */
 const hopsMax = 2
-/** A command that has lost this many proposers may be the cause, so it goes to no further one (decision 0042). */
+/** A command that has lost this many proposers may be the cause, so it goes to no further one. */
 const lostProposersMax = 2
 const timeoutMsMax = 3_600_000
 /** The wait before a command is tried again. */

@@ -60,7 +60,7 @@ export interface Command {
   readonly identity?: CommandIdentity | undefined
 }
 
-/** What all attempts of a command share. See docs/internals/receipts.md. */
+/** What all attempts of a command share. See docs/internals/consistent.md#receipts. */
 export interface CommandIdentity {
   /** Unique bytes that begin with the cluster's time at the first attempt, as a UUID of version 7 does. */
   readonly id: Uint8Array

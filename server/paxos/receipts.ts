@@ -1,6 +1,6 @@
 /**
  * The receipts of a consistent key, which make a command safe to repeat. They are part of the key's version, so Paxos decides
- * them together with its value. The rules are numbered as in docs/internals/receipts.md.
+ * them together with its value. The rules are numbered as in docs/internals/consistent.md#receipts.
  *
  *   horizon | receipt*        a receipt: id | length | fingerprint | revision | expiry | result
  */

@@ -28,7 +28,7 @@ import { checkClock } from './request-codec.ts'
 
 /**
  * What this program speaks. Nodes with different protocol versions refuse each other, so an addition to the protocol gets a
- * new feature level instead. See docs/internals/peer-protocol.md.
+ * new feature level instead. See docs/internals/membership.md#the-peer-protocol.
  */
 export const spokenVersions = { protocolVersion: 17, featureLevelMax: latestFeatureLevel }
 

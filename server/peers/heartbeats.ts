@@ -37,10 +37,10 @@ const alertDelayMs = 20
 /**
  * Pings the linked peers and records the replies. A link is pinged at each beat while it is in use, and otherwise every
  * 30 s. Each node also watches its successor, and sends an alert if it notices any change. An alert puts the links of the
- * circle in use, so an idle cluster notices a silent node within seconds (docs/decisions/0032-idle-cluster.md).
+ * circle in use, so an idle cluster notices a silent node within seconds (docs/internals/membership.md#heartbeats-and-health).
  *
  * A peer outside the circle is pinged when it leaves a request unanswered, or when an alert names it
- * (docs/decisions/0100-circles.md).
+ * (docs/internals/membership.md#heartbeats-and-health).
  */
 export class Heartbeats {
   readonly pauses = new PauseDetector()

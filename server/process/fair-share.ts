@@ -59,7 +59,7 @@ interface Rank {
  *
  * Among the requests that can wait, one at a time may overdraw the limit. Otherwise four uploads that have each
  * received a part of their body would wait for each other, and an object larger than the limit could never be read
- * (docs/decisions/0059-memory-of-requests.md).
+ * (docs/internals/storage.md#the-memory-budget).
  */
 export class FairShare {
   readonly rules: ShareRules

@@ -28,7 +28,7 @@ export interface NodeStart {
 
 /**
  * Runs `anneal start` again in a worker thread, and resolves with its exit code. A worker is the only documented way for
- * a program to size its own heap (decision 0019). The main thread only forwards signals, which `signals.ts` receives,
+ * a program to size its own heap. The main thread only forwards signals, which `signals.ts` receives,
  * and the messages of a supervisor. A node that runs alone gets its settings from `reload` on each SIGHUP.
  */
 export async function runNodeThread(

@@ -9,7 +9,7 @@ export type Batch<Item> = readonly [Item, ...Item[]]
 
 /**
  * Gathers the reads or writes of one event-loop tick, and runs them in batches at its end. A lone request waits for no other,
- * because its messages would not leave before the end of the tick anyway. See docs/decisions/0105-batches.md.
+ * because its messages would not leave before the end of the tick anyway.
  */
 export class TickBatches<Item> {
   readonly #timers: Pick<Timers, 'atEndOfTick'>

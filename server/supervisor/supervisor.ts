@@ -15,7 +15,6 @@ import { claimSharedPort } from './port-claim.ts'
 
 /**
  * Runs the processes of a host until SIGTERM or SIGINT, and resolves with the exit code.
- * See docs/decisions/0080-processes.md.
  *
  * Errors: AnnealError if another server has claimed a shared port.
  */

@@ -15,7 +15,8 @@ const metRunsMax = 4096
 
 /**
  * Issues and recognises the bookmarks of cursors. They reveal that all disks have gone back, which no node can tell from a restart.
- * A bookmark holds if its node's disk still has it, or if a process that has met its run is still alive. See docs/internals/restores.md.
+ * A bookmark holds if its node's disk still has it, or if a process that has met its run is still alive.
+ * See docs/internals/consistent.md#restores.
  */
 export class Bookmarks {
   readonly run: number

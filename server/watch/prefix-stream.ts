@@ -65,7 +65,7 @@ const progressMs = 15_000
 
 /**
  * One client's stream of the changes under a prefix. A single loop scans, reads and sends, so the reads of a key never
- * overlap. Keys are latin1 strings here. See docs/internals/watch.md.
+ * overlap. Keys are latin1 strings here. See docs/internals/documents.md#watches.
  */
 export class PrefixStream implements Watcher {
   readonly topic: Topic

@@ -74,7 +74,7 @@ const cutOffChecksMax = 10
 /**
  * The watching node's side of a watch. It subscribes to the topics of its watchers on every node, passes the notices on,
  * and detects the gaps between them. In a *round*, it renews all its subscriptions and moves the watchers' checkpoint.
- * See docs/internals/watch.md.
+ * See docs/internals/documents.md#watches.
  */
 export class Subscriptions {
   readonly notifier: Notifier

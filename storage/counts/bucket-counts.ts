@@ -33,7 +33,7 @@ interface Recount {
 const allNames: NameRange = { from: noBytes, to: null }
 
 /**
- * Counts the live keys of each bucket and their bytes, by partition (docs/decisions/0067-bucket-counts.md). It follows
+ * Counts the live keys of each bucket and their bytes, by partition. It follows
  * every change of a row. If rows may have changed without a write, the partition is *in doubt* until a scan has counted it
  * again.
  */

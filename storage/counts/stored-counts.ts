@@ -32,7 +32,7 @@ const pendingMax = { buckets: 2048, cells: 65_536, records: 8192 }
 const afterAllNames = Buffer.of(0xff)
 
 /**
- * Keeps the counts of the buckets on the disk (docs/decisions/0067-bucket-counts.md). A write must not read a counter, so
+ * Keeps the counts of the buckets on the disk. A write must not read a counter, so
  * each batch appends a record of its changes. A *fold* later adds the records to one row for each bucket name.
  *
  *   e | name       ->   a CountTable with the generations of that name

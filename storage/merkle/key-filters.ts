@@ -113,7 +113,7 @@ export interface FilterBuild {
 }
 
 /**
- * Knows which keys are certainly not on disk, so that a new key needs no lookup (docs/decisions/0064-key-filters.md).
+ * Knows which keys are certainly not on disk, so that a new key needs no lookup.
  *
  * A filter must contain every key of its partition, or a write would replace a row without merging it. A partition
  * therefore has a filter only from an undisturbed scan of all its rows, or from a saved one that carries the hash of its tree.

@@ -26,7 +26,7 @@ const deletionsPerBatch = 1024
 
 /**
  * Records the leaves that each batch changes, in a row of that batch. A start applies the records to the checkpoints, so
- * it reads no objects (docs/decisions/0058-tree-journal.md). Records are numbered, and a gap reveals a lost batch.
+ * it reads no objects (docs/internals/storage.md#merkle-trees). Records are numbered, and a gap reveals a lost batch.
  *
  *   j              ->   the number of the first record 6
  *   j | number 6   ->   (partition 2 | leaf 2 | the leaf's count and sums 20)*

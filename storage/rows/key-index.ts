@@ -1,6 +1,6 @@
 /**
  * The key index orders a node's objects by bucket and key. An object has an entry exactly while it has a row, even if
- * the row holds only tombstones (decision 0066).
+ * the row holds only tombstones.
  *
  *   i | bucket length 2 | bucket | key   ->   no content
  */

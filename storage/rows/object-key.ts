@@ -15,7 +15,7 @@ const consistentLength = arcLength / 4
  * Hashes a stored bucket and a key to their position on the ring. The partition does not depend on the generation.
  *
  * Consistent keys get leaves of their own, so that a replica can catch up on them without reading the rows of any other
- * bucket (docs/decisions/0097-votes-first.md).
+ * bucket (docs/internals/consistent.md#rules).
  */
 export function keyOf(bucket: Uint8Array, key: Uint8Array): ObjectKey {
   const position = ringPositionOf(nameBytesOf(bucket), key)

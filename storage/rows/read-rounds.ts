@@ -18,7 +18,7 @@ export interface ReadRound {
 }
 
 /**
- * Keeps the requests of a tick together when some of their rows are not cached (decision 0088). It learns from each
+ * Keeps the requests of a tick together when some of their rows are not cached. It learns from each
  * round whether the reads come from the page cache or from a slower disk.
  */
 export class ReadRounds {

@@ -95,7 +95,7 @@ interface Fetch {
 const operationBytes = 1024
 
 /**
- * Brings rows into memory, so that the store can read and change them without waiting (docs/decisions/0056-rows-are-loaded-first.md).
+ * Brings rows into memory, so that the store can read and change them without waiting.
  *
  * A fetch starts only while its row is not staged, and staging a write discards the fetch. A fetched row is therefore
  * always the current one. Otherwise a write could land after the fetch, and a later one would start from the old row and

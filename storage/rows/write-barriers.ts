@@ -3,7 +3,7 @@ import type { DatabaseOperation } from './database.ts'
 import type { Row } from './row-codec.ts'
 
 // With `durability: os` a power cut may keep any subset of the unsynced batches. A batch that depends on earlier ones is
-// therefore a write barrier: they are synced first, then the batch itself. See docs/decisions/0024-write-order.md.
+// therefore a write barrier: they are synced first, then the batch itself. See docs/internals/storage.md#write-barriers.
 
 /** Whether the operation records a fact about other rows, or one that later rows rely on. `keys.ts` lists the prefixes. */
 export function needsBarrier({ key }: DatabaseOperation): boolean {

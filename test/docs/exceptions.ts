@@ -12,7 +12,8 @@ const kubernetes = 'needs a Kubernetes cluster'
 const long = 'takes minutes'
 const packs = 'builds and packs the project'
 const application = "needs the reader's application"
-const rotate = 'docs/how-to/rotate-certificates-and-secrets.md'
+const secure = 'docs/how-to/secure-a-cluster.md'
+const regions = 'docs/how-to/run-in-several-regions.md'
 
 export const notRun: readonly NotRun[] = [
   { page: 'README.md', command: 'npm ci && npm start', why: started },
@@ -22,10 +23,8 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/tutorial/first-cluster.md', command: 'npm start', why: started },
   { page: 'docs/how-to/benchmark.md', command: 'npm start', why: started },
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench', why: long },
-  { page: 'docs/how-to/benchmark.md', command: 'npm run bench', why: long },
   { page: 'docs/how-to/back-up.md', command: 'export AWS_', why: 'needs an S3 store' },
   { page: 'docs/how-to/back-up.md', command: 'anneal backup create s3:', why: 'needs an S3 store' },
-  { page: 'docs/how-to/benchmark.md', command: 'ANNEAL_', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'wrk', why: 'needs wrk' },
   { page: 'docs/how-to/start-a-cluster.md', command: 'npx anneal start', why: started },
   { page: 'docs/how-to/write-an-application.md', command: 'npm pack', why: packs },
@@ -33,8 +32,8 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/write-an-application.md', command: 'npm install', why: application },
   { page: 'docs/how-to/write-an-application.md', command: 'npm pkg', why: application },
   { page: 'docs/how-to/install.md', command: '', why: '`npm run suite -- release` follows it' },
-  { page: rotate, command: 'anneal cert', why: 'needs the package' },
-  { page: rotate, command: 'cat', why: 'needs the package' },
+  { page: secure, command: 'anneal cert', why: 'needs the package' },
+  { page: secure, command: 'cat', why: 'needs the package' },
   { page: 'docs/how-to/operate.md', command: 'anneal node set', why: 'needs a copy of a node' },
   { page: 'docs/how-to/export-and-import.md', command: 'python3', why: 'needs Riak KV' },
   {
@@ -45,9 +44,9 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'docker', why: container },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'helm', why: kubernetes },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'kubectl', why: kubernetes },
-  { page: 'docs/how-to/run-in-several-regions.md', command: 'docker', why: container },
-  { page: 'docs/how-to/run-in-several-regions.md', command: 'curl', why: container },
-  { page: 'docs/how-to/add-or-retire-a-region.md', command: '', why: 'needs a second region' },
+  { page: regions, command: 'docker', why: container },
+  { page: regions, command: 'curl', why: container },
+  { page: regions, command: 'anneal node', why: 'needs a second region' },
   { page: 'docs/how-to/run-with-compose.md', command: 'chmod', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'docker', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'curl', why: container }
@@ -62,13 +61,6 @@ export function whyNot(page: string, command: string): string | null {
 /** Commands that are meant to fail, with their exit codes. */
 export const failing: readonly { page: string; command: string; nth: number; exitCode: number }[] =
   [
-    // A node is down, and status says so.
-    { page: 'docs/tutorial/first-cluster.md', command: 'npx anneal status', nth: 2, exitCode: 3 },
-    // Two of three replicas are down, so the default quorum is unavailable.
-    {
-      page: 'docs/tutorial/first-cluster.md',
-      command: 'npx anneal get books dune',
-      nth: 2,
-      exitCode: 3
-    }
+    // A node is slow, and status says so.
+    { page: 'docs/tutorial/first-cluster.md', command: 'npx anneal status', nth: 1, exitCode: 3 }
   ]

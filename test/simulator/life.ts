@@ -396,7 +396,7 @@ class Life {
     for (const node of this.#nodes) await this.#listAll(node)
     const disks = this.#cluster.nodes
     for (const detail of dotsWithTwoPayloads(disks)) this.#violate('dots', detail)
-    // A power cut that reorders batches may lose the deletion of a large value: see decision 0024.
+    // A power cut that reorders batches may lose the deletion of a large value: see docs/internals/storage.md#write-barriers.
     const ordered = disks.filter(({ disk }) => !disk.hasReordered)
     if (this.#faults.tampered === 0)
       for (const detail of orphanedValues(ordered)) this.#violate('leak', detail)

@@ -51,7 +51,7 @@ export const metadataId = idOf(metadataKindName, soleKey)
  * times of backups. Each record is a state-based CRDT with the merge of its kind.
  *
  * The records fall into groups by a hash of their ids. Nodes compare one digest, then the digests of the groups, and
- * send only the groups that differ. See docs/decisions/0049-gossiped-table.md.
+ * send only the groups that differ. See docs/internals/membership.md#gossip.
  */
 export class GossipedTable {
   readonly #storage: TableStorage

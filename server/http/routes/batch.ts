@@ -69,7 +69,7 @@ export function registerBatchRoute(app: App, route: BatchRouteParts): void {
 /**
  * Returns the number of operations if the batch only combines single requests, and otherwise null. That is so if it is
  * small, names each key once, and has no `set`. Each operation then counts as a request of its own in the limits and
- * the metrics. Clients combine their calls into such batches (decision 0082). The body has not been validated yet.
+ * the metrics. Clients combine their calls into such batches. The body has not been validated yet.
  */
 function countParts(body: unknown, partsMax: number): number | null {
   const { ops } = Object(body)

@@ -23,7 +23,7 @@ interface Lookup {
 }
 
 /**
- * Finds the IP addresses of peers, also while the name server is slow or dead (decision 0108). Every dial asks the name
+ * Finds the IP addresses of peers, also while the name server is slow or dead. Every dial asks the name
  * server first, so a remembered address is used for one dial at a time.
  */
 export class NameTable {

@@ -77,7 +77,7 @@ const ringChanged: Outcome = {
 /**
  * Sends objects to replicas and fallbacks. An object crosses to each other region once, to a *relay*, which passes it
  * on and reports which receivers have stored it. The caller gets the same outcomes as from
- * separate requests (docs/decisions/0034-relays.md).
+ * separate requests (docs/internals/repair.md#regions).
  */
 export class Relays {
   readonly #options: RelaysOptions

@@ -49,7 +49,7 @@ interface Candidate {
 const readsAtOnce = 32
 
 /**
- * Lists keys in the order of their bytes (decision 0066). A round merges the index ranges of the nodes. A key on which
+ * Lists keys in the order of their bytes. A round merges the index ranges of the nodes. A key on which
  * they differ is read like any other, so the rules for siblings and resurrected versions exist only once.
  */
 export class Listings {

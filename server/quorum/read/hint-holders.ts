@@ -11,7 +11,7 @@ export const noHintHolders: HintHolders = new Map()
 
 /**
  * Maps each replica of a partition to the nodes that may hold hints for it. Reads and
- * listings ask these nodes first (docs/decisions/0023-hints-are-read.md).
+ * listings ask these nodes first (docs/internals/repair.md#hinted-handoff).
  *
  * Another replica counts as a holder if it has reported hints. Otherwise this could happen: A and a fallback confirm a
  * write, the fallback dies, and B and C return and answer "not found". Without fallbacks, a write quorum of replicas

@@ -440,7 +440,7 @@ type HintProgress = 'awaited' | 'read' | 'timeout' | 'failed'
 
 /**
  * The part of a read that asks the holders of hints. If a holder is late or fails, all replicas and all other holders are
- * asked instead. A write that has a second copy is on one of them (docs/decisions/0042-silent-nodes.md).
+ * asked instead. A write that has a second copy is on one of them (docs/internals/repair.md#hinted-handoff).
  */
 class HintReads {
   readonly #setup: ReadSetup

@@ -160,7 +160,7 @@ function chooseReplica(context: CoordinatorContext, key: ObjectKey): string | nu
 
 /**
  * Lets a replica coordinate a read. Resolves with null if it fails or is slow, whatever the cause, and if it needed fallbacks:
- * it may be cut off from replicas that this node can reach. See docs/decisions/0099-forwarding.md.
+ * it may be cut off from replicas that this node can reach. See docs/internals/architecture.md#forwarding.
  */
 async function forwardRead(
   { peers, health, forwardingTimes, clock, deadlines }: CoordinatorContext,

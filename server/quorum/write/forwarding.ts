@@ -38,7 +38,7 @@ interface LocalSteps {
 }
 
 /**
- * Forwards a write so that it takes effect once, however many coordinators get it (docs/decisions/0099-forwarding.md).
+ * Forwards a write so that it takes effect once, however many coordinators get it (docs/internals/architecture.md#forwarding).
  *
  * 1. It asks for a stamp, which fixes the version. That stores nothing, so it goes on with the next node if one is silent.
  * 2. It sends the write to the node that has answered. With a stamp, every attempt stores the same version, so this step
@@ -118,7 +118,7 @@ const localErrors: ReadonlySet<string> = new Set(['overloaded', 'quorum_unavaila
 
 /**
  * Offers one step of a forwarded write to one coordinator after another. It moves on if a coordinator refuses. A step that
- * is safe to repeat also moves on if the coordinator is silent for longer than usual (docs/decisions/0042-silent-nodes.md).
+ * is safe to repeat also moves on if the coordinator is silent for longer than usual (docs/internals/architecture.md#forwarding).
  */
 class Offers<T> {
   readonly #context: CoordinatorContext

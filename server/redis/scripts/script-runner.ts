@@ -18,7 +18,7 @@ interface WaitingJob extends PromiseWithResolvers<ScriptResult> {
 }
 
 /**
- * Runs scripts one at a time in a worker thread (decision 0077). Lua cannot be interrupted, so a script that misses its
+ * Runs scripts one at a time in a worker thread. Lua cannot be interrupted, so a script that misses its
  * deadline ends the thread, and the next script starts a new one. An idle thread does not keep the process alive.
  */
 export class ScriptRunner {

@@ -12,7 +12,7 @@ const renewals = {
   certificate: 'renew the certificate. The node loads it without a restart',
   CA: 'give the nodes and the clients a renewed copy of this CA, or rotate to a new CA'
 }
-const howToRotate = 'See docs/how-to/rotate-certificates-and-secrets.md'
+const howToRotate = 'See docs/how-to/secure-a-cluster.md#rotate-certificates-and-secrets'
 
 /** Reports certificates that expire soon or could not be reloaded, and unfinished migrations to TLS, access tokens or a new secret. */
 export function securityFindings(liveness: Liveness, nowMs: number): Finding[] {

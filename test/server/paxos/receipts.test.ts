@@ -1,5 +1,5 @@
 /**
- * The model of docs/internals/receipts.md, on the real `Receipts`. The key is a linearizable register. Attempts and answers are
+ * The model of docs/internals/consistent.md#receipts, on the real `Receipts`. The key is a linearizable register. Attempts and answers are
  * lost or delayed, the senders' clocks are wrong, tombstones are collected, and the bucket is dropped.
  */
 import assert from 'node:assert/strict'

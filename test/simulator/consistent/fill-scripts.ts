@@ -43,7 +43,7 @@ async function collectAndWipe(s: Stage) {
   return deleted
 }
 
-/** Schedules in which a replica votes before it has the rows of its other buckets (docs/decisions/0097-votes-first.md). */
+/** Schedules in which a replica votes before it has the rows of its other buckets (docs/internals/consistent.md#rules). */
 export const fillScripts = {
   'a wiped replica votes while its other rows are on their way': {
     settings: slowRepair,

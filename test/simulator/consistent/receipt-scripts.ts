@@ -73,7 +73,7 @@ async function loseProposer(s: Stage, meanwhile = async () => {}): Promise<Annea
   return s.cluster.sim.settle(answer)
 }
 
-/** Scripts for the rules of docs/internals/receipts.md. */
+/** Scripts for the rules of docs/internals/consistent.md#receipts. */
 export const receiptScripts = {
   'a forwarded write takes effect once although its proposer crashes': {
     async play(s) {

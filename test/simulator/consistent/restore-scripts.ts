@@ -145,7 +145,7 @@ const lostMajority = (disaster: (s: Stage, old: Map<string, DiskImage>) => Promi
     assert.equal(await get(s, 'C'), 'refused')
   })
 
-/** Schedules for docs/internals/restores.md. */
+/** Schedules for docs/internals/consistent.md#restores. */
 export const restoreScripts = {
   'one node serves from its copy': copiesInTurn('A'),
   'three nodes serve from copies of different times': copiesInTurn('ABC'),

@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 
-/** Each mutant drops a rule of docs/decisions/0097-votes-first.md. */
+/** Each mutant drops a rule of the catch-up for votes (docs/internals/consistent.md#rules). */
 export const fillMutants: readonly Mutant[] = [
   {
     name: 'vote-waits-for-all-buckets',

@@ -3,7 +3,7 @@ import type { Mutant } from './mutant.ts'
 const receipts = 'server/paxos/receipts.ts'
 const router = 'server/paxos/command-router.ts'
 
-/** Each mutant drops a rule of docs/internals/receipts.md. */
+/** Each mutant drops a rule of docs/internals/consistent.md#receipts. */
 export const receiptMutants: readonly Mutant[] = [
   {
     name: 'receipt-not-found',

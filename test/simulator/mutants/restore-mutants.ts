@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 
-/** Each mutant drops a rule of docs/internals/restores.md. */
+/** Each mutant drops a rule of docs/internals/consistent.md#restores. */
 export const restoreMutants: readonly Mutant[] = [
   {
     name: 'copies-wait-for-ever',

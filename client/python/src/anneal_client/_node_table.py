@@ -1,4 +1,4 @@
-"""Chooses the nodes for every call (decision 0082). No call ever waits for anything in this file."""
+"""Chooses the nodes for every call. No call ever waits for anything in this file."""
 
 import json
 import re

@@ -197,7 +197,7 @@ export const NotifyBatchSchema: GenMessage<NotifyBatch> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_watch, 5);
 
 /**
- * Tells the nodes that serve watchers which keys have changed. docs/internals/watch.md explains the design.
+ * Tells the nodes that serve watchers which keys have changed. docs/internals/documents.md#watches explains the design.
  *
  * @generated from service anneal.peer.v1.Watch
  */
