@@ -41,7 +41,7 @@ before(async () => {
   // The nodes must find no credentials of this machine.
   const env = { AWS_EC2_METADATA_DISABLED: 'true', AWS_PROFILE: 'missing' }
   cluster = await ClusterProcess.start({ env })
-  client = new AnnealClient({ nodes: [cluster.node(1).url], timeoutMs: 60_000 })
+  client = new AnnealClient({ nodes: [cluster.node(1).url], ringAware: false, timeoutMs: 60_000 })
   await applyToAll((key) => ({ op: 'put', bucket: 'carts', key, value: randomBytes(1024) }))
 })
 
