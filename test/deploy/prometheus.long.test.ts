@@ -4,6 +4,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { AnnealClient } from '../../client/index.ts'
 import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { newAuthority, nodeTexts, pathsIn, writeTexts } from '../server/tls/certificates.ts'
 import { PrometheusProcess } from './prometheus/prometheus-process.ts'
@@ -104,6 +105,8 @@ describe('a real Prometheus that watches a real cluster', { skip }, () => {
     cluster = await ClusterProcess.start({
       set: ['repair.intervalMs=1000', ...tls]
     })
+    // Only a bucket with a quota has the series of its used share.
+    await new AnnealClient({ nodes: cluster.urls }).setBucket('limited', { maxKeys: 100 })
     const targets = cluster.nodes.map(({ settings }) => settings.http)
     prometheus = await PrometheusProcess.start(targets, hurriedRules())
   })
