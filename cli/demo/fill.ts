@@ -1,6 +1,6 @@
 import { batches } from '../../core/lists.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
-import { batchErrorOf } from '../bulk/retry.ts'
+import { batchErrorOf, withRetries } from '../bulk/retry.ts'
 import { showCount } from '../common/format.ts'
 import type { Say } from './demo-cluster.ts'
 import type { NodeProcess } from './node-process.ts'
@@ -22,14 +22,13 @@ export async function fill(
     key: `key-${String(number).padStart(6, '0')}`,
     siblings: [{ value: `value ${number} `.padEnd(valueBytes, '.'), contentType: 'text/plain' }]
   })
-  await forEachAtOnce(
-    batches([...Array(keys).keys()], keysPerBatch),
-    batchesAtOnce,
-    async (numbers) => {
-      const results = await client.batch(numbers.map(operationOf), { w: 'all', timeoutMs: 60_000 })
-      const failed = results.find(({ status }) => status !== 200)
-      if (failed !== undefined) throw batchErrorOf(failed, client)
-    }
+  const write = async (numbers: readonly number[]) => {
+    const results = await client.batch(numbers.map(operationOf), { w: 'all', timeoutMs: 60_000 })
+    const failed = results.find(({ status }) => status !== 200)
+    if (failed !== undefined) throw batchErrorOf(failed, client)
+  }
+  await forEachAtOnce(batches([...Array(keys).keys()], keysPerBatch), batchesAtOnce, (numbers) =>
+    withRetries(() => write(numbers))
   )
   say(
     `wrote ${showCount(keys, 'key')} of ${valueBytes} bytes to the bucket ${bucket}, on all replicas`
