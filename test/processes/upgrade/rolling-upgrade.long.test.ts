@@ -174,3 +174,19 @@ test('a cluster of the last release is stopped and upgraded, and loses nothing',
   for (const node of cluster.nodes) await assertRepairs(node)
   await assertNothingLost(cluster, writers)
 })
+
+test('a node that is upgraded alone says why it refuses the nodes of 0.3.0, which serve without it', {
+  skip
+}, async (t) => {
+  const cluster = await startWithBuckets(t, await buildLastRelease(temporaryTarget(t)))
+  const [old, upgraded] = [cluster.node(1), cluster.node(3)]
+  const put = (node: ServerProcess, key: string) =>
+    new AnnealClient({ nodes: [node.url], ringAware: false }).put('consistent', key, key)
+  assert.equal(await upgraded.end('SIGTERM'), 0, upgraded.lastLines())
+  upgraded.program = program
+  upgraded.spawn()
+  const refusal = await upgraded.logged(/peer refused/)
+  assert.match(JSON.stringify(refusal), /runs release 0\.3\.0 or earlier/)
+  await put(old, 'majority')
+  await assert.rejects(put(upgraded, 'minority'), { isTransient: true })
+})
