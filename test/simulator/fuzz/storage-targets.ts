@@ -78,8 +78,11 @@ export function rowTarget(seed: string): FuzzTarget {
 
 /** Decodes the versions too, which `decodeRow` may put off. */
 function decodeWholly(bytes: Buffer) {
-  const { versions, localActor, objectHash, objectBytes } = decodeRow(objectKey.row, bytes)
-  return { versions, localActor, objectHash, objectBytes }
+  const { versions, localActor, hasExpired, objectHash, objectBytes } = decodeRow(
+    objectKey.row,
+    bytes
+  )
+  return { versions, localActor, hasExpired, objectHash, objectBytes }
 }
 
 /** Row contents with a valid checksum, as a buggy writer or a later release could store them. */
