@@ -12,6 +12,7 @@ import { describeSlowness, type OwnSymptom, type Slowness, slownessIn } from './
 /**
  * The states of a node, from the best choice for a request to the worst.
  *
+ * - `warming`: it has restarted and votes, but it still compiles its code and compares its trees. It is awaited, but not chosen.
  * - `full`: its disk has no room for values.
  * - `starting`: it has restarted, and catches up before it votes. It also compiles its code, and so answers slowly.
  * - `stopping`: it drains, and may close its links before it has answered.
@@ -19,7 +20,16 @@ import { describeSlowness, type OwnSymptom, type Slowness, slownessIn } from './
  * - `silent`: it has not answered a ping, and has sent nothing else. It is probably frozen or cut off.
  * - `down`: its links are closed, or it has been silent for several heartbeats.
  */
-const states = ['healthy', 'full', 'starting', 'stopping', 'slow', 'silent', 'down'] as const
+const states = [
+  'healthy',
+  'warming',
+  'full',
+  'starting',
+  'stopping',
+  'slow',
+  'silent',
+  'down'
+] as const
 
 export type HealthState = (typeof states)[number]
 
@@ -56,7 +66,7 @@ const idleCheckMs = 1000
 const silentAfterMs = 400
 /** A request of a client may still be waiting for this long after it was sent. */
 const awaitedForMs = 2000
-/** A slow node stays slow for this long after the last evidence, so that a node that flaps stays passed over. */
+/** A node stays passed over for this long after its slowness or its restart, so that one that flaps gets no partitions back. */
 const forgiveAfterMs = 10_000
 /** A process that has just started compiles its code and loads its trees, so its stalls are no symptom. */
 const warmUpMs = 8000
@@ -81,6 +91,8 @@ export class Health {
   readonly #waiters = new Map<string, Set<() => void>>()
   /** Null once the node is no longer `starting`. */
   #isReady: (() => boolean) | null = () => false
+  /** Null unless the node is or will be `warming`. It is infinite while the node is `starting`. */
+  #warmAtMs: number | null = null
   #isStopping = false
   #startedMs = 0
   #timer: TimerHandle | null = null
@@ -96,9 +108,13 @@ export class Health {
     this.#diagnosis = new SelfDiagnosis(parts.disk)
   }
 
-  /** Begins the checks. The node is `starting` until `isReady` is true, which must be no later than for `/readyz`. */
-  start(isReady: () => boolean): void {
+  /**
+   * Begins the checks. The node is `starting` until `isReady` is true, which must be no later than for `/readyz`. After a
+   * restart it is then `warming`.
+   */
+  start(isReady: () => boolean, isRestart: boolean): void {
     this.#isReady = isReady
+    this.#warmAtMs = isRestart ? Infinity : null
     this.#startedMs = this.#parts.clock.monotonic()
     this.#check()
   }
@@ -126,7 +142,8 @@ export class Health {
     if (this.slownessOf(id) !== null) return 'slow'
     if (isSelf ? this.#isStopping : remote?.pong?.stopping) return 'stopping'
     if (isSelf ? this.#isReady !== null : (remote?.speed?.starting ?? true)) return 'starting'
-    return this.accepts(id, 'value') ? 'healthy' : 'full'
+    if (!this.accepts(id, 'value')) return 'full'
+    return (isSelf ? this.#warmAtMs !== null : remote?.speed?.warming) ? 'warming' : 'healthy'
   }
 
   /** Orders nodes by their state. A healthy node has the rank 0, and a worse one a higher rank. */
@@ -171,7 +188,8 @@ export class Health {
       symptom: slowness?.symptom ?? '',
       symptomMs: wholeMs(slowness?.ms ?? 0),
       suspicion: this.#suspicion?.symptom ?? '',
-      starting: this.#isReady !== null
+      starting: this.#isReady !== null,
+      warming: this.#warmAtMs !== null
     }
   }
 
@@ -232,7 +250,7 @@ export class Health {
     this.#diagnosis.addDelay(delayMs, nowMs)
     if (this.#dueMs === null || delayMs > checkMs) this.#listeningSinceMs = nowMs
     const compared = this.#comparedPeers()
-    this.#endStart()
+    this.#followStart(nowMs)
     this.#judgeSelf(compared, nowMs)
     this.#judgePeers(compared, nowMs)
     this.#reportChanges()
@@ -241,9 +259,16 @@ export class Health {
     this.#timer = peers.polls.set(() => this.#check(), isBusy ? checkMs : idleCheckMs)
   }
 
-  #endStart(): void {
-    if (this.#isReady === null || !this.#isReady()) return
-    this.#isReady = null
+  /** Ends the states `starting` and `warming` when they are over. */
+  #followStart(nowMs: number): void {
+    if (this.#isReady?.()) {
+      this.#isReady = null
+      this.#warmAtMs &&= nowMs + forgiveAfterMs
+    } else if (nowMs >= (this.#warmAtMs ?? Infinity)) {
+      this.#warmAtMs = null
+    } else {
+      return
+    }
     this.#parts.peers.alertAll()
   }
 

@@ -63,8 +63,9 @@ export class LeafSums {
   }
 
   set(leaf: number, other: LeafSums, otherLeaf: number): void {
-    const from = otherLeaf * lanes
-    this.#lanes.set(other.#lanes.subarray(from, from + lanes), leaf * lanes)
+    for (let i = 0; i < lanes; i++) {
+      this.#lanes[leaf * lanes + i] = other.#lanes[otherLeaf * lanes + i] ?? 0
+    }
   }
 
   /** Encodes the leaves [first, end), big-endian. */

@@ -22,7 +22,7 @@ export interface PartitionCatchUpOptions {
   readonly standings: Pick<Standings, 'may'>
   /** Whether the node is this one, or a peer that is up and not stopping. */
   readonly isAvailable: (id: string) => boolean
-  /** Whether the node is `starting`. Its own catch-ups come before the ballots are settled. */
+  /** Whether the node is `starting` or `warming`. The ballots are settled only after it has taken its partitions back. */
   readonly isStarting: (id: string) => boolean
   /** See `Health.isWithinReach`. A slow replica is still a source, but this one does not wait for it. */
   readonly isWithinReach: (id: string) => boolean

@@ -232,6 +232,7 @@ const heartbeat = {
       symptom: text,
       suspicion: text,
       starting: bool,
+      warming: bool,
       symptomMs: uint32
     },
     plain

@@ -107,9 +107,26 @@ export const sickNodeScripts = {
       s.release()
       await s.cluster.until('C votes', () => s.votes('C'))
       await s.wait(300)
-      assert.equal(stateOfC(), 'healthy')
+      assert.equal(stateOfC(), 'warming')
       s.hold((_from, to, kind) => to === 'C' && kind === 'readAccepted')
       assert.notEqual(await appendPromptly(), null)
+    }
+  },
+
+  'a node that has restarted gets its partitions back ten seconds after it votes': {
+    async play(s) {
+      s.connect('ABC')
+      await s.run('B', 'put')
+      const proposesA = () => s.node('A').requests.commands.proposer.proposes(s.k.partition)
+      assert.equal(proposesA(), true)
+      await s.restart('A')
+      await s.cluster.until('A votes', () => s.votes('A'))
+      await s.wait(8000)
+      await s.run('B', 'append')
+      assert.equal(proposesA(), false)
+      await s.wait(4000)
+      await s.run('B', 'append')
+      assert.equal(proposesA(), true)
     }
   },
 
