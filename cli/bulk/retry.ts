@@ -12,8 +12,8 @@ import { isTransientError } from '../common/exit.ts'
 const retryForMs = 30_000
 const firstPauseMs = 200
 const longestPauseMs = 2000
-/** The statuses of a successful read: one value, siblings, and no value. */
-const readStatuses = [200, 300, 404]
+/** A successful read may find one value, siblings, or no value. */
+const successStatuses = [200, 300, 404]
 
 /**
  * Repeats a call that is safe to repeat, while it fails with a transient error. The retries have no limit while the
@@ -49,18 +49,29 @@ export function batchErrorOf(result: BatchResult, client: AnnealClient): AnnealC
   return AnnealClientError.fromAnswer(client.nodes[0] ?? '', result.status, JSON.stringify(result))
 }
 
-/** Reads keys in one batch, and repeats that batch while any of the reads fails with a transient error. */
+/** Sends a batch that is safe to repeat, and repeats it while any of its operations fails with a transient error. */
+export function batchWithRetries(
+  client: AnnealClient,
+  ...batch: Parameters<AnnealClient['batch']>
+): Promise<readonly BatchResult[]> {
+  return withRetries(async () => {
+    const results = await client.batch(...batch)
+    const failed = results.find(({ status }) => !successStatuses.includes(status))
+    if (failed !== undefined) throw batchErrorOf(failed, client)
+    return results
+  })
+}
+
+/** Reads keys with `batchWithRetries`. */
 export function getWithRetries(
   client: AnnealClient,
   bucket: string,
   keys: readonly string[]
 ): Promise<readonly BatchResult[]> {
-  return withRetries(async () => {
-    const results = await client.batch(keys.map((key) => ({ op: 'get', bucket, key })))
-    const failed = results.find(({ status }) => !readStatuses.includes(status))
-    if (failed !== undefined) throw batchErrorOf(failed, client)
-    return results
-  })
+  return batchWithRetries(
+    client,
+    keys.map((key) => ({ op: 'get', bucket, key }))
+  )
 }
 
 /** Yields the keys of a bucket, a page at a time. Errors: `cursor_expired` if the bucket is dropped meanwhile. */

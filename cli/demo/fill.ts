@@ -1,6 +1,6 @@
 import { batches } from '../../core/lists.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
-import { batchErrorOf, withRetries } from '../bulk/retry.ts'
+import { batchWithRetries } from '../bulk/retry.ts'
 import { showCount } from '../common/format.ts'
 import type { Say } from './demo-cluster.ts'
 import type { NodeProcess } from './node-process.ts'
@@ -23,13 +23,9 @@ export async function fill(
     siblings: [{ value: `value ${number} `.padEnd(valueBytes, '.'), contentType: 'text/plain' }]
   })
   const write = async (numbers: readonly number[]) => {
-    const results = await client.batch(numbers.map(operationOf), { w: 'all', timeoutMs: 60_000 })
-    const failed = results.find(({ status }) => status !== 200)
-    if (failed !== undefined) throw batchErrorOf(failed, client)
+    await batchWithRetries(client, numbers.map(operationOf), { w: 'all', timeoutMs: 60_000 })
   }
-  await forEachAtOnce(batches([...Array(keys).keys()], keysPerBatch), batchesAtOnce, (numbers) =>
-    withRetries(() => write(numbers))
-  )
+  await forEachAtOnce(batches([...Array(keys).keys()], keysPerBatch), batchesAtOnce, write)
   say(
     `wrote ${showCount(keys, 'key')} of ${valueBytes} bytes to the bucket ${bucket}, on all replicas`
   )
