@@ -1,9 +1,12 @@
 /** `npm run bench -- NAME`: the benchmarks that start their own clusters. docs/how-to/benchmark.md describes them. */
 import { Command } from 'commander'
 import { registerBackgroundBench } from './background.ts'
+import { registerCassandraBench } from './cassandra/command.ts'
+import { registerChart } from './chart.ts'
 import { registerCompareBench } from './compare/command.ts'
 import { registerFillBench } from './fill/command.ts'
 import { registerIllnessBench } from './illness/command.ts'
+import { registerMemberBench } from './member.ts'
 import { registerRegionsBench } from './regions/command.ts'
 import { registerRepairBench } from './repair/command.ts'
 import { registerScaleBench } from './scale.ts'
@@ -11,9 +14,12 @@ import { registerScaleBench } from './scale.ts'
 const bench = new Command('npm run bench --')
 registerCompareBench(bench)
 registerIllnessBench(bench)
+registerMemberBench(bench)
 registerScaleBench(bench)
 registerBackgroundBench(bench)
 registerRepairBench(bench)
+registerCassandraBench(bench)
 registerFillBench(bench)
 registerRegionsBench(bench)
+registerChart(bench)
 await bench.parseAsync()

@@ -1,16 +1,12 @@
-import { randomBytes } from 'node:crypto'
 import { prepareBucket } from '../../../cli/bench/fill-bucket.ts'
-import { keyName } from '../../../cli/bench/keys.ts'
-import { waitFor } from '../../../cli/common/wait-for.ts'
-import { type AnnealClient, AnnealClientError } from '../../../client/index.ts'
 import { withAnyPorts } from '../../../server/process/any-port.ts'
+import { fillInBatches } from '../batch-fill.ts'
 import { type Cluster, type Watcher, withCluster } from '../cluster.ts'
 import type { GoGenerator, GoPlan } from './go-generator.ts'
 import {
   type ComparedWorkload,
   type CompareOptions,
   keysOf,
-  keysPerBatch,
   loadShapeOf,
   type Store
 } from './store.ts'
@@ -20,7 +16,6 @@ const consistent = { bucket: 'bench-consistent', type: 'consistent' } as const
 const counters = { bucket: 'bench-counter', type: 'consistent' } as const
 /** The key that go-generator/main.go increments. */
 const counterKey = 'counter'
-const batchesInFlight = 4
 
 /** Where the keys of each workload are: in a bucket, or in the first Redis database. */
 const places = {
@@ -121,39 +116,9 @@ class AnnealStore implements Store {
     return { ...plan, store: 'anneal', addresses, bucket: place.bucket }
   }
 
-  async #fill(bucket: string, count: number): Promise<void> {
-    let next = 0
-    const sendBatches = async () => {
-      while (next < count) {
-        this.#signal.throwIfAborted()
-        const length = Math.min(keysPerBatch(this.#options), count - next)
-        const keys = Array.from({ length }, () => keyName(next++))
-        await putAll(this.#nodes[0].client, bucket, keys, this.#options.valueBytes, this.#signal)
-      }
-    }
-    await Promise.all(Array.from({ length: batchesInFlight }, sendBatches))
+  #fill(bucket: string, keys: number): Promise<void> {
+    const { valueBytes } = this.#options
+    const fill = { bucket, keys, valueBytes, signal: this.#signal }
+    return fillInBatches(this.#nodes[0].client, fill)
   }
-}
-
-/** Writes random values in one batch. It repeats the puts that an overloaded node refuses or does not finish in time. */
-async function putAll(
-  client: AnnealClient,
-  bucket: string,
-  keys: readonly string[],
-  valueBytes: number,
-  signal: AbortSignal
-): Promise<void> {
-  let left = keys
-  await waitFor(`Anneal to accept a batch for bucket ${bucket}`, signal, async () => {
-    const results = await client
-      .batch(left.map((key) => ({ op: 'put', bucket, key, value: randomBytes(valueBytes) })))
-      .catch((error) => {
-        if (error instanceof AnnealClientError && error.isTransient) return []
-        throw error
-      })
-    const failed = results.find(({ status }) => status >= 300 && ![429, 503, 504].includes(status))
-    if (failed) throw new Error(`keys could not be written to bucket ${bucket}: ${failed.detail}`)
-    left = left.filter((_, index) => (results[index]?.status ?? 500) >= 300)
-    return left.length === 0
-  })
 }

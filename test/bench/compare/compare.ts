@@ -1,12 +1,11 @@
 import { rmSync } from 'node:fs'
 import { mkdir, mkdtemp } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { sum } from '../../../core/lists.ts'
 import type { Watcher } from '../cluster.ts'
 import { spread } from '../figures.ts'
 import { addErrors, type RunReport, summarizeRuns } from '../measure-run.ts'
-import { readCpuMicros, readPeakBytes } from '../process-cpu.ts'
+import { readPeakBytes, waitUntilIdle } from '../process-cpu.ts'
 import { withAnnealStore } from './anneal-store.ts'
 import { GoGenerator } from './go-generator.ts'
 import { withOtherStores } from './other-stores.ts'
@@ -15,8 +14,8 @@ import { type ComparedWorkload, type CompareOptions, keysOf, type Store } from '
 export type CompareReport = Awaited<ReturnType<typeof runCompareBenchmark>>
 export type Comparison = Awaited<ReturnType<typeof takeTurns>>
 
-/** A store has settled once it uses less than `coreShareMax` for one poll. */
-const settling = { pollMs: 200, coreShareMax: 0.25, afterTurnMs: 2000, afterPreloadMs: 20_000 }
+/** The longest waits for the background work of a store. */
+const settling = { afterTurnMs: 2000, afterPreloadMs: 20_000 }
 
 /**
  * Measures Anneal, etcd and Valkey. All run at once and get the load in turns, so that a change in the speed of the
@@ -68,7 +67,8 @@ async function compareStores(
     watcher.progress(`writing ${options.keys} keys to ${store.name}`)
     await store.preload()
   }
-  for (const store of stores) await settle(store, settling.afterPreloadMs, watcher.signal)
+  for (const store of stores)
+    await waitUntilIdle(store.pids, settling.afterPreloadMs, watcher.signal)
   const reports: Comparison[] = []
   for (const workload of options.workloads) {
     reports.push(await takeTurns(workload, stores, options, watcher))
@@ -91,7 +91,7 @@ export async function takeTurns(
     const first = turn % sides.length
     for (const { store, runs } of [...sides.slice(first), ...sides.slice(0, first)]) {
       runs.push(await store.run({ workload, keys, turn, durationMs }))
-      await settle(store, settling.afterTurnMs, signal)
+      await waitUntilIdle(store.pids, settling.afterTurnMs, signal)
     }
   }
   if (workload === 'increment') for (const { store, runs } of sides) await checkCounter(store, runs)
@@ -115,16 +115,4 @@ async function checkCounter(store: Store, runs: readonly RunReport[]): Promise<v
   const counter = await store.readCounter()
   if (counter >= confirmed && counter <= confirmed + failed) return
   throw new Error(`${store.name} confirmed ${confirmed} increments, but its counter is ${counter}`)
-}
-
-/** Waits for a store's background work, such as compactions, which would slow down the turn of the next store. */
-async function settle({ pids }: Store, waitMsMax: number, signal: AbortSignal): Promise<void> {
-  const { pollMs, coreShareMax } = settling
-  let before = await readCpuMicros(pids)
-  for (let waitedMs = 0; before !== null && waitedMs < waitMsMax; waitedMs += pollMs) {
-    await sleep(pollMs, undefined, { signal })
-    const after = await readCpuMicros(pids)
-    if (after === null || after - before < coreShareMax * pollMs * 1000) return
-    before = after
-  }
 }

@@ -4,9 +4,10 @@ import { join } from 'node:path'
 import { waitFor } from '../../../cli/common/wait-for.ts'
 import { withAnyPorts } from '../../../server/process/any-port.ts'
 import { runCommand } from '../../support/run-command.ts'
+import { keysPerBatch } from '../batch-fill.ts'
 import type { Watcher } from '../cluster.ts'
 import type { GoGenerator } from './go-generator.ts'
-import { type CompareOptions, keysPerBatch, loadShapeOf, type Store } from './store.ts'
+import { type CompareOptions, loadShapeOf, type Store } from './store.ts'
 
 /** The addresses of one server. Valkey needs no `peer`. */
 type Addresses = { readonly client: string; readonly peer: string }
@@ -146,7 +147,7 @@ async function connect(
 
 const outputCharsMax = 2000
 
-/** A process of etcd or Valkey. */
+/** A process of another store. */
 export class Server {
   readonly address: string
   readonly #child: ChildProcess

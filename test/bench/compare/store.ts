@@ -72,8 +72,3 @@ export function loadShapeOf(
   if (!/^(batch|pipeline)-/.test(workload)) return { inFlight: connections, keysPerBatch: 1 }
   return { inFlight: Math.ceil(connections / connectionsPerBatch), keysPerBatch: batchKeys }
 }
-
-/** Returns the size of a batch of the preload. An etcd transaction takes at most 128 operations and 1.5 MiB. */
-export function keysPerBatch({ valueBytes }: CompareOptions): number {
-  return Math.min(128, Math.ceil((256 * 1024) / (valueBytes + 1)))
-}

@@ -62,7 +62,7 @@ interface Row extends Figures {
   readonly store: string
 }
 
-interface IllnessReport {
+export interface IllnessReport {
   /** The first line of `--version`, by the name of the store. */
   readonly versions: Record<string, string>
   /** The reason why a store or an illness is not measured, by its name. */

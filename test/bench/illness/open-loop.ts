@@ -76,8 +76,6 @@ function requestAt(index: number): KeyRequest {
 }
 
 export function figuresOf(samples: readonly Sample[]): Figures {
-  const sortedLatencies = (some: readonly Sample[]) =>
-    some.map(({ latencyMs }) => latencyMs ?? requestLimitMs).sort((a, b) => a - b)
   const onset = sortedLatencies(samples.filter(({ dueMs }) => dueMs < onsetMs))
   const afterwards = sortedLatencies(samples.filter(({ dueMs }) => dueMs >= onsetMs))
   return {
@@ -87,6 +85,15 @@ export function figuresOf(samples: readonly Sample[]): Figures {
     failed: samples.filter(({ latencyMs }) => latencyMs === null).length,
     requests: samples.length
   }
+}
+
+/** A failed request counts as `requestLimitMs`. */
+export function p99MsOf(samples: readonly Sample[]): number {
+  return percentile(sortedLatencies(samples), 99)
+}
+
+function sortedLatencies(samples: readonly Sample[]): number[] {
+  return samples.map(({ latencyMs }) => latencyMs ?? requestLimitMs).sort((a, b) => a - b)
 }
 
 function percentile(sorted: readonly number[], percent: number): number {

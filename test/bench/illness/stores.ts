@@ -77,7 +77,7 @@ export async function planAnneal(
   }
 }
 
-function annealSender(urls: readonly string[], bucket: string): Send {
+export function annealSender(urls: readonly string[], bucket: string): Send {
   return ({ operation, key, node }, signal) => {
     const url = `${urls[node]}/kv/${bucket}/${keyName(key)}`
     if (operation === 'get') return fetchText(url, { signal })

@@ -35,7 +35,7 @@ export interface RepairOptions extends ClusterOptions {
 }
 
 /** Only the measured repair may heal the replicas. */
-const environment = {
+export const withoutHealing = {
   ANNEAL_HINTS__ENABLED: 'false',
   ANNEAL_READ_REPAIR__MODE: 'off',
   ANNEAL_REPAIR__ENABLED: 'false'
@@ -60,7 +60,7 @@ export function runRepairBenchmark(
   options: RepairOptions,
   watcher: Watcher
 ): Promise<RepairReport> {
-  return withCluster({ ...options, environment }, watcher, (cluster) =>
+  return withCluster({ ...options, environment: withoutHealing }, watcher, (cluster) =>
     runScenarios({ ...options, ...watcher, cluster, staleKeys: [] })
   )
 }
@@ -119,12 +119,20 @@ async function makeStale(bench: Bench, { stale }: RepairScenario, run: number): 
   return stale === 'all' ? sum((await readTrees([first], signal)).map((tree) => tree.keys)) : stale
 }
 
-/** Runs and measures one repair on the third node. */
-async function repair({ cluster, signal }: Bench) {
+function repair({ cluster, signal }: Bench) {
+  return repairThirdNode(cluster, { mode: 'incremental' }, signal)
+}
+
+/** Runs and measures one repair. Rejects unless it has reached all peers and is done. */
+export async function repairThirdNode(
+  cluster: Cluster,
+  options: { readonly mode: 'incremental' | 'full' },
+  signal: AbortSignal
+) {
   const { client } = cluster[2]
   const pids = cluster.map(({ pid }) => pid)
   const before = await readCpuMicros(pids)
-  let run = await client.repairRun(await client.startRepair())
+  let run = await client.repairRun(await client.startRepair(options))
   // Polling backs off to leave the node alone. The node reports the exact duration itself.
   for (let pollMs = 20; run.state === 'running'; pollMs = Math.min(pollMs * 1.5, 500)) {
     await sleep(pollMs, undefined, { signal })
