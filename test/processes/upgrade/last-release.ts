@@ -7,14 +7,17 @@ import { readManifest, root } from '../../../deploy/release/manifest.ts'
 /** The commit of the last release. The present code must be able to take over its cluster. */
 export const releaseCommit = '4960b06dce4a44b59690a0414228385fdbd09f99'
 
-export function hasReleaseCommit(): boolean {
-  return spawnSync('git', ['cat-file', '-e', releaseCommit], { cwd: root }).status === 0
+/** The commit of release 0.3.0, which speaks another peer protocol than all later ones. */
+export const firstReleaseCommit = '4960b06dce4a44b59690a0414228385fdbd09f99'
+
+export function hasCommit(commit: string): boolean {
+  return spawnSync('git', ['cat-file', '-e', commit], { cwd: root }).status === 0
 }
 
-/** Builds the last release from the Git history in an empty folder, and returns the path of its program. */
-export async function buildLastRelease(folder: string): Promise<string> {
+/** Builds a release from the Git history in an empty folder, and returns the path of its program. */
+export async function buildRelease(commit: string, folder: string): Promise<string> {
   const run = (program: string, ...args: string[]) => execFileSync(program, args, { cwd: folder })
-  run('git', '-C', root, 'archive', '--output', join(folder, 'source.tar'), releaseCommit)
+  run('git', '-C', root, 'archive', '--output', join(folder, 'source.tar'), commit)
   run('tar', '-xf', 'source.tar')
   if (isDeepStrictEqual(readManifest(folder).dependencies, readManifest(root).dependencies)) {
     await symlink(join(root, 'node_modules'), join(folder, 'node_modules'))

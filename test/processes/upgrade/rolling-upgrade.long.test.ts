@@ -7,7 +7,7 @@ import { ended, read, startRepair } from '../../support/repair-calls.ts'
 import { ClusterProcess } from '../harness/cluster-process.ts'
 import { program } from '../harness/program.ts'
 import type { ServerProcess } from '../harness/server-process.ts'
-import { buildLastRelease, hasReleaseCommit, releaseCommit } from './last-release.ts'
+import { buildRelease, firstReleaseCommit, hasCommit, releaseCommit } from './last-release.ts'
 import { buildNextRelease } from './next-release.ts'
 
 /** Each bucket is named after its type. */
@@ -138,28 +138,37 @@ async function assertNothingLost(cluster: ClusterProcess, writers: readonly Writ
   for (const node of cluster.nodes) assert.deepEqual(await read(node, '/admin/quarantine'), [])
 }
 
-test('a cluster is upgraded to the next release under load, and loses nothing', async (t) => {
-  const nextProgram = await buildNextRelease(temporaryTarget(t))
-  const cluster = await startWithBuckets(t, program)
+async function assertUpgradesUnderLoad(t: TestContext, oldProgram: string, newProgram: string) {
+  const cluster = await startWithBuckets(t, oldProgram)
   const writers = cluster.nodes.map((node) => new Writer(node))
   for (const node of cluster.nodes) {
-    await underLoad(writers, upgrade(cluster, node, writers, nextProgram))
+    await underLoad(writers, upgrade(cluster, node, writers, newProgram))
     // Repair must work between the two releases too.
     await assertRepairs(node)
   }
   await assertNothingLost(cluster, writers)
+}
+
+test('a cluster is upgraded to the next release under load, and loses nothing', async (t) => {
+  await assertUpgradesUnderLoad(t, program, await buildNextRelease(temporaryTarget(t)))
 })
 
 const skip =
-  !hasReleaseCommit() &&
-  `UPGRADE NOT TESTED: this clone lacks commit ${releaseCommit}; run \`git fetch --unshallow\``
+  ![firstReleaseCommit, releaseCommit].every(hasCommit) &&
+  'UPGRADE NOT TESTED: this clone lacks the commits of the releases; run `git fetch --unshallow`'
 if (skip) console.error(skip)
 
-// 0.3.0 speaks another peer protocol, so its cluster stops for the upgrade.
-test('a cluster of the last release is stopped and upgraded, and loses nothing', {
+test('a cluster of the last release is upgraded under load, and loses nothing', {
   skip
 }, async (t) => {
-  const cluster = await startWithBuckets(t, await buildLastRelease(temporaryTarget(t)))
+  await assertUpgradesUnderLoad(t, await buildRelease(releaseCommit, temporaryTarget(t)), program)
+})
+
+test('a cluster of 0.3.0 is stopped and upgraded, and loses nothing', { skip }, async (t) => {
+  const cluster = await startWithBuckets(
+    t,
+    await buildRelease(firstReleaseCommit, temporaryTarget(t))
+  )
   const writers = cluster.nodes.map((node) => new Writer(node))
   const writeSomeRounds = () =>
     underLoad(writers, Promise.all(writers.map((writer) => writer.progressed())))
@@ -178,7 +187,10 @@ test('a cluster of the last release is stopped and upgraded, and loses nothing',
 test('a node that is upgraded alone says why it refuses the nodes of 0.3.0, which serve without it', {
   skip
 }, async (t) => {
-  const cluster = await startWithBuckets(t, await buildLastRelease(temporaryTarget(t)))
+  const cluster = await startWithBuckets(
+    t,
+    await buildRelease(firstReleaseCommit, temporaryTarget(t))
+  )
   const [old, upgraded] = [cluster.node(1), cluster.node(3)]
   const put = (node: ServerProcess, key: string) =>
     new AnnealClient({ nodes: [node.url], ringAware: false }).put('consistent', key, key)
