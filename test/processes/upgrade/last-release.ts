@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../../deploy/release/manifest.ts'
 
 /** The commit of the last release. The present code must be able to take over its cluster. */
-export const releaseCommit = '4960b06dce4a44b59690a0414228385fdbd09f99'
+export const releaseCommit = 'fc217ce179e41e81cf1cfab32ef26eb1e413bf74'
 
 /** The commit of release 0.3.0, which speaks another peer protocol than all later ones. */
 export const firstReleaseCommit = '4960b06dce4a44b59690a0414228385fdbd09f99'
