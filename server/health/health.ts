@@ -263,7 +263,7 @@ export class Health {
   #followStart(nowMs: number): void {
     if (this.#isReady?.()) {
       this.#isReady = null
-      this.#warmAtMs &&= nowMs + forgiveAfterMs
+      if (this.#warmAtMs !== null) this.#warmAtMs = nowMs + forgiveAfterMs
     } else if (nowMs >= (this.#warmAtMs ?? Infinity)) {
       this.#warmAtMs = null
     } else {
