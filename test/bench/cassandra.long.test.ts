@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { runBench } from '../run-bench.ts'
-import type { RepairTurn } from './command.ts'
+import type { RepairTurn } from './cassandra/command.ts'
+import { runBench } from './run-bench.ts'
 
 test('without the jar files of Cassandra, the repairs of Anneal are measured alone', async () => {
   const size = '--keys 300 --differences 5 --turns 1 --load-rate 20 --load-seconds 1'.split(' ')
