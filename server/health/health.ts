@@ -53,6 +53,19 @@ interface HealthParts {
   readonly probeDisk: () => Promise<void>
 }
 
+interface Start {
+  /** Whether the node has stopped `starting`. It must be true no later than for `/readyz`. */
+  readonly isReady: () => boolean
+  /** Whether the node has been a member before. Only then is it `warming`, because only then does it take work over from others. */
+  readonly isRestart: boolean
+}
+
+/** How far this node is with its start. `untilMs` is a monotonic time. */
+type Phase =
+  | ({ readonly name: 'starting' } & Start)
+  | { readonly name: 'warming'; readonly untilMs: number }
+  | { readonly name: 'warm' }
+
 /** A slowness, and the monotonic time of its latest evidence. */
 interface Finding {
   readonly slowness: Slowness
@@ -89,10 +102,7 @@ export class Health {
   #slow: ReadonlySet<string> = new Set()
   /** By peer: the functions that end a `whileWithinReach`. */
   readonly #waiters = new Map<string, Set<() => void>>()
-  /** Null once the node is no longer `starting`. */
-  #isReady: (() => boolean) | null = () => false
-  /** Null unless the node is or will be `warming`. It is infinite while the node is `starting`. */
-  #warmAtMs: number | null = null
+  #phase: Phase = { name: 'starting', isReady: () => false, isRestart: false }
   #isStopping = false
   #startedMs = 0
   #timer: TimerHandle | null = null
@@ -108,13 +118,9 @@ export class Health {
     this.#diagnosis = new SelfDiagnosis(parts.disk)
   }
 
-  /**
-   * Begins the checks. The node is `starting` until `isReady` is true, which must be no later than for `/readyz`. After a
-   * restart it is then `warming`.
-   */
-  start(isReady: () => boolean, isRestart: boolean): void {
-    this.#isReady = isReady
-    this.#warmAtMs = isRestart ? Infinity : null
+  /** Begins the checks. */
+  start(start: Start): void {
+    this.#phase = { name: 'starting', ...start }
     this.#startedMs = this.#parts.clock.monotonic()
     this.#check()
   }
@@ -141,9 +147,12 @@ export class Health {
     if (this.#silent.has(id)) return 'silent'
     if (this.slownessOf(id) !== null) return 'slow'
     if (isSelf ? this.#isStopping : remote?.pong?.stopping) return 'stopping'
-    if (isSelf ? this.#isReady !== null : (remote?.speed?.starting ?? true)) return 'starting'
+    if (isSelf ? this.#phase.name === 'starting' : (remote?.speed?.starting ?? true))
+      return 'starting'
     if (!this.accepts(id, 'value')) return 'full'
-    return (isSelf ? this.#warmAtMs !== null : remote?.speed?.warming) ? 'warming' : 'healthy'
+    return (isSelf ? this.#phase.name === 'warming' : remote?.speed?.warming)
+      ? 'warming'
+      : 'healthy'
   }
 
   /** Orders nodes by their state. A healthy node has the rank 0, and a worse one a higher rank. */
@@ -188,8 +197,8 @@ export class Health {
       symptom: slowness?.symptom ?? '',
       symptomMs: wholeMs(slowness?.ms ?? 0),
       suspicion: this.#suspicion?.symptom ?? '',
-      starting: this.#isReady !== null,
-      warming: this.#warmAtMs !== null
+      starting: this.#phase.name === 'starting',
+      warming: this.#phase.name === 'warming'
     }
   }
 
@@ -254,21 +263,16 @@ export class Health {
     this.#judgeSelf(compared, nowMs)
     this.#judgePeers(compared, nowMs)
     this.#reportChanges()
-    const isBusy = this.#isReady !== null || this.#suspicion !== null || !peers.isIdle
+    const isBusy = this.#phase.name === 'starting' || this.#suspicion !== null || !peers.isIdle
     this.#dueMs = isBusy ? nowMs + checkMs : null
     this.#timer = peers.polls.set(() => this.#check(), isBusy ? checkMs : idleCheckMs)
   }
 
   /** Ends the states `starting` and `warming` when they are over. */
   #followStart(nowMs: number): void {
-    if (this.#isReady?.()) {
-      this.#isReady = null
-      if (this.#warmAtMs !== null) this.#warmAtMs = nowMs + forgiveAfterMs
-    } else if (nowMs >= (this.#warmAtMs ?? Infinity)) {
-      this.#warmAtMs = null
-    } else {
-      return
-    }
+    const next = phaseAfter(this.#phase, nowMs)
+    if (next === this.#phase) return
+    this.#phase = next
     this.#parts.peers.alertAll()
   }
 
@@ -374,6 +378,13 @@ export class Health {
     const near = all.filter(({ id }) => !cluster.isFar(id))
     return near.length >= 2 ? near : all
   }
+}
+
+/** Returns the next phase if this one is over, and otherwise the same one. */
+function phaseAfter(phase: Phase, nowMs: number): Phase {
+  if (phase.name === 'starting' && phase.isReady())
+    return phase.isRestart ? { name: 'warming', untilMs: nowMs + forgiveAfterMs } : { name: 'warm' }
+  return phase.name === 'warming' && nowMs >= phase.untilMs ? { name: 'warm' } : phase
 }
 
 /** Whether a request of a client may be waiting for the peer, and the peer has sent nothing for a whole check. */

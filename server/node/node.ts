@@ -124,7 +124,7 @@ export async function startNode(node: Node): Promise<void> {
   cluster.announceSelf()
   // The clock notices a leap by the gap between two readings.
   peers.start(() => node.clock.now())
-  node.health.start(() => node.lifecycle.hasVotes, cluster.id !== null)
+  node.health.start({ isReady: () => node.lifecycle.hasVotes, isRestart: cluster.id !== null })
   cluster.onChange(startRepair)
   startRepair()
   node.requests.transitions.start()

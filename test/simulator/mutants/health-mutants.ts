@@ -44,14 +44,14 @@ export const healthMutants: readonly Mutant[] = [
     rule: 'Rule 2: a replica is no longer starting once it is ready.',
     caughtBy: ['script'],
     script: 'a replica that is starting delays no command, and is awaited again once it is ready',
-    edits: [{ file: health, find: 'this.#isReady?.()', replace: 'false' }]
+    edits: [{ file: health, find: 'phase.isReady()', replace: 'false' }]
   },
   {
     name: 'restarted-node-chosen-at-once',
     rule: 'A node that has just restarted is not chosen as a proposer.',
     caughtBy: ['script'],
     script: 'a node that has restarted gets its partitions back ten seconds after it votes',
-    edits: [{ file: health, find: 'isRestart ? Infinity : null', replace: 'null' }]
+    edits: [{ file: health, find: 'phase.isRestart', replace: 'false' }]
   },
   {
     name: 'lost-command-not-repeated',
