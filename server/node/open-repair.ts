@@ -240,7 +240,7 @@ function openBallotRepair(
     terms: proposer,
     standings: replica.forVotes.standings,
     isAvailable: (id) => id === selfId || !['stopping', 'down'].includes(health.stateOf(id)),
-    isStarting: (id) => ['starting', 'warming'].includes(health.stateOf(id)),
+    hasJustStarted: (id) => ['starting', 'warming'].includes(health.stateOf(id)),
     isWithinReach: health.isWithinReach,
     declaredDead: () => new Set([...cluster.ring.dead, ...(cluster.newestLayout?.dead ?? [])]),
     onLoss: (promise) => eras.noteLoss(promise)

@@ -23,7 +23,7 @@ export interface PartitionCatchUpOptions {
   /** Whether the node is this one, or a peer that is up and not stopping. */
   readonly isAvailable: (id: string) => boolean
   /** Whether the node is `starting` or `warming`. The ballots are settled only after it has taken its partitions back. */
-  readonly isStarting: (id: string) => boolean
+  readonly hasJustStarted: (id: string) => boolean
   /** See `Health.isWithinReach`. A slow replica is still a source, but this one does not wait for it. */
   readonly isWithinReach: (id: string) => boolean
   readonly declaredDead: () => ReadonlySet<string>
@@ -185,14 +185,14 @@ export class PartitionCatchUp {
 
   /** Null if no catch-up would help now. */
   get #goal(): BallotGoal | null {
-    const { ballots, terms, isAvailable, isStarting } = this.#options
+    const { ballots, terms, isAvailable, hasJustStarted } = this.#options
     const { partition } = this
     const votes = ballots.votes(partition)
     // Without a consistent bucket, a membership change does not depend on votes.
     if (this.#awaitsCompletion && (votes || !ballots.isInUse)) return 'complete'
     if (!votes) return 'vote'
     if (!ballots.isInUse || ballots.isSettled(partition)) return null
-    const isFit = (id: string) => isAvailable(id) && !isStarting(id)
+    const isFit = (id: string) => isAvailable(id) && !hasJustStarted(id)
     if (this.#ring.phase !== 'settled' || !this.#ring.replicas(partition).every(isFit)) return null
     if (terms.activeIn(partition) !== null) return 'term'
     // An exchange would bring the new ballot to the peers before its `prepare`, which they would then refuse.
