@@ -13,7 +13,7 @@ const retryForMs = 30_000
 const firstPauseMs = 200
 const longestPauseMs = 2000
 /** A successful read may find one value, siblings, or no value. */
-const successStatuses = [200, 300, 404]
+const readStatuses = [200, 300, 404]
 
 /**
  * Repeats a call that is safe to repeat, while it fails with a transient error. The retries have no limit while the
@@ -49,9 +49,13 @@ export function batchErrorOf(result: BatchResult, client: AnnealClient): AnnealC
   return AnnealClientError.fromAnswer(client.nodes[0] ?? '', result.status, JSON.stringify(result))
 }
 
-/** Sends a batch that is safe to repeat, and repeats it while any of its operations fails with a transient error. */
+/**
+ * Sends a batch that is safe to repeat, and repeats it while any of its operations fails with a transient error. An operation has
+ * failed unless its status is one of `successStatuses`.
+ */
 export function batchWithRetries(
   client: AnnealClient,
+  successStatuses: readonly number[],
   ...batch: Parameters<AnnealClient['batch']>
 ): Promise<readonly BatchResult[]> {
   return withRetries(async () => {
@@ -70,6 +74,7 @@ export function getWithRetries(
 ): Promise<readonly BatchResult[]> {
   return batchWithRetries(
     client,
+    readStatuses,
     keys.map((key) => ({ op: 'get', bucket, key }))
   )
 }

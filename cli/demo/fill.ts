@@ -23,7 +23,7 @@ export async function fill(
     siblings: [{ value: `value ${number} `.padEnd(valueBytes, '.'), contentType: 'text/plain' }]
   })
   const write = async (numbers: readonly number[]) => {
-    await batchWithRetries(client, numbers.map(operationOf), { w: 'all', timeoutMs: 60_000 })
+    await batchWithRetries(client, [200], numbers.map(operationOf), { w: 'all', timeoutMs: 60_000 })
   }
   await forEachAtOnce(batches([...Array(keys).keys()], keysPerBatch), batchesAtOnce, write)
   say(
