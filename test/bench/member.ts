@@ -1,13 +1,11 @@
-import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
-import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import { secondsFrom, wholeNumber } from '../../cli/common/options.ts'
 import { markdownTable } from '../support/markdown-table.ts'
 import { runCommand } from '../support/run-command.ts'
 import type { Watcher } from './cluster.ts'
 import { withAnnealStore } from './compare/anneal-store.ts'
-import { GoGenerator } from './compare/go-generator.ts'
+import { withGenerator } from './compare/go-generator.ts'
 import { type CompareOptions, keysOf, type Store } from './compare/store.ts'
 import { showNumber, spread } from './figures.ts'
 import { addErrors, measureRun } from './measure-run.ts'
@@ -36,13 +34,9 @@ export function registerMemberBench(bench: Command): void {
 }
 
 /** All requests go to the first member, which has core 0. The other members and the load generator share the remaining cores. */
-async function measureMember(options: CompareOptions, watcher: Watcher): Promise<MemberReport[]> {
-  await mkdir(options.directory, { recursive: true })
-  const folder = await mkdtemp(resolve(options.directory, 'anneal-bench-'))
-  try {
-    const generator = new GoGenerator(folder, watcher.signal)
-    await generator.build()
-    return await withAnnealStore('Anneal', options, generator, watcher, async (store) => {
+function measureMember(options: CompareOptions, watcher: Watcher): Promise<MemberReport[]> {
+  return withGenerator(options.directory, watcher, (generator) =>
+    withAnnealStore('Anneal', options, generator, watcher, async (store) => {
       watcher.progress(`writing ${options.keys} keys`)
       await store.preload()
       const [first = 0, ...others] = store.pids
@@ -56,9 +50,7 @@ async function measureMember(options: CompareOptions, watcher: Watcher): Promise
       }
       return reports
     })
-  } finally {
-    await rm(folder, { recursive: true, force: true })
-  }
+  )
 }
 
 /** Confines all threads of a process, and its later children, to a list of cores. */

@@ -6,7 +6,10 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Client, policies, types } from 'cassandra-driver'
 import { keyName } from '../../../cli/bench/keys.ts'
 import { waitFor } from '../../../cli/common/wait-for.ts'
+import { batches } from '../../../core/lists.ts'
+import { forEachAtOnce } from '../../../core/waiting.ts'
 import { withAnyPorts } from '../../../server/process/any-port.ts'
+import { keyNumbers } from '../batch-fill.ts'
 import type { Watcher } from '../cluster.ts'
 import { keyCount, requestLimitMs, type Send } from '../illness/open-loop.ts'
 import { CassandraProcess } from './cassandra-process.ts'
@@ -190,20 +193,17 @@ class CassandraStore implements RepairedStore {
 
   /** Writes each key once, in batches through the first two nodes. A batch that times out is repeated. */
   async #write(keyspace: Keyspace, { firstKey, keys }: KeyRange): Promise<void> {
-    const end = firstKey + keys
     const keysInBatch = Math.ceil(batchBytes / (this.#options.valueBytes + rowBytes))
     const options = { prepare: true, logged: false, consistency: quorum }
-    let next = firstKey
-    const drive = async (_: unknown, index: number): Promise<void> => {
-      while (next < end) {
-        this.#signal.throwIfAborted()
-        const length = Math.min(keysInBatch, end - next)
-        const inserts = Array.from({ length }, () => this.#insertOf(keyspace, next++))
-        const send = () => this.#client(index % 2).batch(inserts, options)
-        await send().catch(send).catch(send)
-      }
+    let sent = 0
+    const write = async (numbers: readonly number[]): Promise<void> => {
+      this.#signal.throwIfAborted()
+      const client = this.#client(sent++ % 2)
+      const inserts = numbers.map((key) => this.#insertOf(keyspace, key))
+      const send = () => client.batch(inserts, options)
+      await send().catch(send).catch(send)
     }
-    await Promise.all(Array.from({ length: batchesInFlight }, drive))
+    await forEachAtOnce(batches(keyNumbers(firstKey, keys), keysInBatch), batchesInFlight, write)
   }
 
   #put(node: number, keyspace: Keyspace, key: number): Promise<unknown> {

@@ -1,5 +1,3 @@
-import { rmSync } from 'node:fs'
-import { mkdir, mkdtemp } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { sum } from '../../../core/lists.ts'
 import type { Watcher } from '../cluster.ts'
@@ -7,7 +5,7 @@ import { spread } from '../figures.ts'
 import { addErrors, type RunReport, summarizeRuns } from '../measure-run.ts'
 import { readPeakBytes, waitUntilIdle } from '../process-cpu.ts'
 import { withAnnealStore } from './anneal-store.ts'
-import { GoGenerator } from './go-generator.ts'
+import { type GoGenerator, withGenerator } from './go-generator.ts'
 import { withOtherStores } from './other-stores.ts'
 import { type ComparedWorkload, type CompareOptions, keysOf, type Store } from './store.ts'
 
@@ -21,25 +19,15 @@ const settling = { afterTurnMs: 2000, afterPreloadMs: 20_000 }
  * Measures Anneal, etcd and Valkey. All run at once and get the load in turns, so that a change in the speed of the
  * machine affects all alike. Rejects if the setup fails or a counter is wrong; errors under load go into the report.
  */
-export async function runCompareBenchmark(options: CompareOptions, watcher: Watcher) {
-  await mkdir(options.directory, { recursive: true })
-  const folder = await mkdtemp(resolve(options.directory, 'anneal-bench-'))
-  const removeFolder = () => rmSync(folder, { recursive: true, force: true })
-  process.on('exit', removeFolder)
-  try {
-    watcher.progress('building the load generator, which takes minutes the first time')
-    const generator = new GoGenerator(folder, watcher.signal)
-    await generator.build()
-    return await withAnnealStores(options, generator, watcher, (ours) =>
+export function runCompareBenchmark(options: CompareOptions, watcher: Watcher) {
+  return withGenerator(options.directory, watcher, (generator, folder) =>
+    withAnnealStores(options, generator, watcher, (ours) =>
       withOtherStores(options, folder, generator, watcher, async (others) => {
         const reports = await compareStores([...ours, ...others.stores], options, watcher)
         return { versions: others.versions, skipped: others.skipped, reports }
       })
     )
-  } finally {
-    removeFolder()
-    process.off('exit', removeFolder)
-  }
+  )
 }
 
 /** Runs `work` on a cluster of this checkout, and on one of the baseline if there is one. */

@@ -1,9 +1,12 @@
 import { execFile } from 'node:child_process'
-import { join } from 'node:path'
+import { rmSync } from 'node:fs'
+import { mkdir, mkdtemp } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { build as buildHistogram } from 'hdr-histogram-js'
 import { type ErrorCounts, loadResultOf } from '../../../cli/bench/run-load.ts'
 import { messageOf } from '../../../core/errors.ts'
+import type { Watcher } from '../cluster.ts'
 import { measureRun, type RunReport } from '../measure-run.ts'
 import type { ComparedWorkload } from './store.ts'
 
@@ -32,6 +35,27 @@ interface GoResult {
 }
 
 const execute = promisify(execFile)
+
+/** Builds the generator in a new folder below `directory`, and runs `work`. The folder is removed even if the process exits meanwhile. */
+export async function withGenerator<T>(
+  directory: string,
+  watcher: Watcher,
+  work: (generator: GoGenerator, folder: string) => Promise<T>
+): Promise<T> {
+  await mkdir(directory, { recursive: true })
+  const folder = await mkdtemp(resolve(directory, 'anneal-bench-'))
+  const removeFolder = () => rmSync(folder, { recursive: true, force: true })
+  process.on('exit', removeFolder)
+  try {
+    watcher.progress('building the load generator, which takes minutes the first time')
+    const generator = new GoGenerator(folder, watcher.signal)
+    await generator.build()
+    return await work(generator, folder)
+  } finally {
+    removeFolder()
+    process.off('exit', removeFolder)
+  }
+}
 
 /** The load generator for all stores. It is a Go program, so that it needs little CPU time and can use etcd's own client. */
 export class GoGenerator {
