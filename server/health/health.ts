@@ -147,12 +147,10 @@ export class Health {
     if (this.#silent.has(id)) return 'silent'
     if (this.slownessOf(id) !== null) return 'slow'
     if (isSelf ? this.#isStopping : remote?.pong?.stopping) return 'stopping'
-    if (isSelf ? this.#phase.name === 'starting' : (remote?.speed?.starting ?? true))
-      return 'starting'
+    const phase = isSelf ? this.#phase.name : phaseIn(remote?.speed ?? null)
+    if (phase === 'starting') return 'starting'
     if (!this.accepts(id, 'value')) return 'full'
-    return (isSelf ? this.#phase.name === 'warming' : remote?.speed?.warming)
-      ? 'warming'
-      : 'healthy'
+    return phase === 'warming' ? 'warming' : 'healthy'
   }
 
   /** Orders nodes by their state. A healthy node has the rank 0, and a worse one a higher rank. */
@@ -385,6 +383,12 @@ function phaseAfter(phase: Phase, nowMs: number): Phase {
   if (phase.name === 'starting' && phase.isReady())
     return phase.isRestart ? { name: 'warming', untilMs: nowMs + forgiveAfterMs } : { name: 'warm' }
   return phase.name === 'warming' && nowMs >= phase.untilMs ? { name: 'warm' } : phase
+}
+
+/** Returns the phase that a peer has announced. A peer that has announced nothing yet counts as starting. */
+function phaseIn(speed: Speed | null): Phase['name'] {
+  if (speed === null || speed.starting) return 'starting'
+  return speed.warming ? 'warming' : 'warm'
 }
 
 /** Whether a request of a client may be waiting for the peer, and the peer has sent nothing for a whole check. */
