@@ -5,7 +5,7 @@ import { wholeNumber } from '../../../cli/common/options.ts'
 import { markdownTable } from '../../support/markdown-table.ts'
 import type { Watcher } from '../cluster.ts'
 import { showNumber, spread } from '../figures.ts'
-import { p99MsOf, runOpenLoop } from '../illness/open-loop.ts'
+import { latencyMsAt, runOpenLoop } from '../illness/open-loop.ts'
 import { waitUntilIdle } from '../process-cpu.ts'
 import { addBenchOptions, benchOptions, runBenchmark } from '../run-benchmark.ts'
 import { withAnneal } from './anneal-nodes.ts'
@@ -167,8 +167,8 @@ async function repairUnderLoad(
     store.repair(mode).finally(() => repaired.abort())
   ])
   return {
-    p99BeforeMs: p99MsOf(before),
-    p99DuringMs: p99MsOf(during),
+    p99BeforeMs: latencyMsAt(before, 99),
+    p99DuringMs: latencyMsAt(during, 99),
     requestsDuring: during.length
   }
 }

@@ -76,26 +76,19 @@ function requestAt(index: number): KeyRequest {
 }
 
 export function figuresOf(samples: readonly Sample[]): Figures {
-  const onset = sortedLatencies(samples.filter(({ dueMs }) => dueMs < onsetMs))
-  const afterwards = sortedLatencies(samples.filter(({ dueMs }) => dueMs >= onsetMs))
+  const onset = samples.filter(({ dueMs }) => dueMs < onsetMs)
+  const afterwards = samples.filter(({ dueMs }) => dueMs >= onsetMs)
   return {
-    onsetMaxMs: percentile(onset, 100),
-    p50Ms: percentile(afterwards, 50),
-    p99Ms: percentile(afterwards, 99),
+    onsetMaxMs: latencyMsAt(onset, 100),
+    p50Ms: latencyMsAt(afterwards, 50),
+    p99Ms: latencyMsAt(afterwards, 99),
     failed: samples.filter(({ latencyMs }) => latencyMs === null).length,
     requests: samples.length
   }
 }
 
-/** A failed request counts as `requestLimitMs`. */
-export function p99MsOf(samples: readonly Sample[]): number {
-  return percentile(sortedLatencies(samples), 99)
-}
-
-function sortedLatencies(samples: readonly Sample[]): number[] {
-  return samples.map(({ latencyMs }) => latencyMs ?? requestLimitMs).sort((a, b) => a - b)
-}
-
-function percentile(sorted: readonly number[], percent: number): number {
+/** Returns a percentile of the latencies, or NaN for no samples. A failed request counts as `requestLimitMs`. */
+export function latencyMsAt(samples: readonly Sample[], percent: number): number {
+  const sorted = samples.map(({ latencyMs }) => latencyMs ?? requestLimitMs).sort((a, b) => a - b)
   return sorted[Math.ceil((sorted.length * percent) / 100) - 1] ?? Number.NaN
 }
