@@ -41,6 +41,11 @@ export function sumOf<Item>(items: readonly Item[], amountOf: (item: Item) => nu
   return items.reduce((total, item) => total + amountOf(item), 0)
 }
 
+/** Yields `count` consecutive integers without holding them in memory. */
+export function* consecutive(first: number, count: number): Generator<number> {
+  for (let number = first; number < first + count; number++) yield number
+}
+
 /** Ends a batch as soon as the weights of its items add up to `size`. */
 export function* batches<Item>(
   items: Iterable<Item>,

@@ -1,4 +1,4 @@
-import { batches } from '../../core/lists.ts'
+import { batches, consecutive } from '../../core/lists.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
 import { batchWithRetries } from '../bulk/retry.ts'
 import { showCount } from '../common/format.ts'
@@ -25,7 +25,7 @@ export async function fill(
   const write = async (numbers: readonly number[]) => {
     await batchWithRetries(client, [200], numbers.map(operationOf), { w: 'all', timeoutMs: 60_000 })
   }
-  await forEachAtOnce(batches([...Array(keys).keys()], keysPerBatch), batchesAtOnce, write)
+  await forEachAtOnce(batches(consecutive(0, keys), keysPerBatch), batchesAtOnce, write)
   say(
     `wrote ${showCount(keys, 'key')} of ${valueBytes} bytes to the bucket ${bucket}, on all replicas`
   )

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { keyName } from '../../cli/bench/keys.ts'
 import { waitFor } from '../../cli/common/wait-for.ts'
 import { type AnnealClient, AnnealClientError } from '../../client/index.ts'
-import { batches } from '../../core/lists.ts'
+import { batches, consecutive } from '../../core/lists.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
 
 interface BatchFill {
@@ -19,18 +19,13 @@ export function keysPerBatch({ valueBytes }: Pick<BatchFill, 'valueBytes'>): num
   return Math.min(128, Math.ceil((256 * 1024) / (valueBytes + 1)))
 }
 
-/** Yields the numbers of consecutive keys. A fill may have too many of them for an array. */
-export function* keyNumbers(firstKey: number, keys: number): Generator<number> {
-  for (let key = firstKey; key < firstKey + keys; key++) yield key
-}
-
 /** Gives each key a random value. This is about one and a half times as fast as single puts. */
 export function fillInBatches(client: AnnealClient, fill: BatchFill): Promise<void> {
   const write = async (numbers: readonly number[]) => {
     fill.signal.throwIfAborted()
     await putAll(client, numbers.map(keyName), fill)
   }
-  const all = batches(keyNumbers(0, fill.keys), keysPerBatch(fill))
+  const all = batches(consecutive(0, fill.keys), keysPerBatch(fill))
   return forEachAtOnce(all, batchesInFlight, write)
 }
 

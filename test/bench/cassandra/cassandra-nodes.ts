@@ -6,10 +6,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Client, policies, types } from 'cassandra-driver'
 import { keyName } from '../../../cli/bench/keys.ts'
 import { waitFor } from '../../../cli/common/wait-for.ts'
-import { batches } from '../../../core/lists.ts'
+import { batches, consecutive } from '../../../core/lists.ts'
 import { forEachAtOnce } from '../../../core/waiting.ts'
 import { withAnyPorts } from '../../../server/process/any-port.ts'
-import { keyNumbers } from '../batch-fill.ts'
 import type { Watcher } from '../cluster.ts'
 import { keyCount, requestLimitMs, type Send } from '../illness/open-loop.ts'
 import { CassandraProcess } from './cassandra-process.ts'
@@ -203,7 +202,7 @@ class CassandraStore implements RepairedStore {
       const send = () => client.batch(inserts, options)
       await send().catch(send).catch(send)
     }
-    await forEachAtOnce(batches(keyNumbers(firstKey, keys), keysInBatch), batchesInFlight, write)
+    await forEachAtOnce(batches(consecutive(firstKey, keys), keysInBatch), batchesInFlight, write)
   }
 
   #put(node: number, keyspace: Keyspace, key: number): Promise<unknown> {
