@@ -33,6 +33,8 @@ export interface RequestOptions extends Omit<RequestRecord, 'deadline'> {
   readonly asState?: boolean | undefined
   /** A write with `ifNoneMatch` is refused unless its bucket is consistent. */
   readonly isStrict?: boolean | undefined
+  /** A write is refused unless its bucket has this type. */
+  readonly bucketType?: BucketType | undefined
 }
 
 /** A request that has its deadline. From `DataService` on, every step gets this same record. */

@@ -387,6 +387,10 @@ export class DataService {
     return this.acrossGenerations(bucket, 'write', request, () => {
       const key = this.checkKey(bucket, name)
       const type = typeOf(key)
+      if (request.bucketType !== undefined && request.bucketType !== type) {
+        const reason = `and the write is meant for the type ${request.bucketType}: the bucket may have been dropped, so give it its type again`
+        return this.#refuseType('wrong_type', bucket, key, request, reason)
+      }
       const claimsKey = request.isStrict && request.conditions?.ifNoneMatch
       if (claimsKey && type !== 'consistent') {
         const reason =
@@ -434,8 +438,9 @@ export class DataService {
     reason: string
   ): Promise<never> {
     await this.#readWithoutContext(bucket, key, request).catch(() => {})
-    const message = `bucket ${JSON.stringify(bucket)} has the type ${typeOf(key)}, ${reason}`
-    throw new AnnealError(code, message)
+    const bucketType = typeOf(key)
+    const message = `bucket ${JSON.stringify(bucket)} has the type ${bucketType}, ${reason}`
+    throw new AnnealError(code, message, { bucketType })
   }
 
   /** Reads the key of a write with the options of that write, but without waiting for the versions in its context. */

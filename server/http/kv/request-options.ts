@@ -17,7 +17,7 @@ export type DataQuery = Readonly<
 /** Reads the options that all data requests share. An empty `Causal-Context` means none. */
 export function optionsOf(call: HttpCall, query: DataQuery): Started<RequestOptions> {
   const { request, ticket } = call
-  const { r, w, timeout, sloppy } = query
+  const { r, w, timeout, sloppy, bucketType } = query
   if (timeout !== undefined) extendSocketTimeout(request, timeout)
   const context = request.headers['causal-context']?.toString() || undefined
   return {
@@ -26,6 +26,7 @@ export function optionsOf(call: HttpCall, query: DataQuery): Started<RequestOpti
     deadline: ticket.deadline,
     grant: ticket.grant,
     sloppy,
+    bucketType,
     context,
     isStrict: request.headers['prefer']?.includes('handling=strict'),
     memory: ticket.memory,

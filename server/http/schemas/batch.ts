@@ -13,11 +13,11 @@ import {
 import { bucketTypes } from '../../../storage/rows/stored-bucket.ts'
 import {
   dataErrors,
-  dataQuery,
   idempotencyKeySchema,
   int64Amount,
   smallAmount,
-  ttlSchema
+  ttlSchema,
+  writeQuery
 } from './data.ts'
 
 const givenSibling = Type.Object(
@@ -92,6 +92,6 @@ export const batchSchema = {
     'value_too_large',
     ...dataErrors
   ),
-  querystring: optionalFields(dataQuery),
+  querystring: optionalFields(writeQuery),
   body: Type.Object({ ops }, { additionalProperties: false })
 }

@@ -1,6 +1,7 @@
 import { Type } from 'typebox'
 import { text, yesOrNo } from '../../../core/schema-parts.ts'
 import { quorumNames } from '../../../ring/replication.ts'
+import { bucketTypes } from '../../../storage/rows/stored-bucket.ts'
 import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
 
 export const bucketParams = Type.Object({ bucket: text('Percent-encoded UTF-8') })
@@ -34,6 +35,13 @@ export const dataQuery = {
   w: Type.String({ ...quorumMark, description: `The write quorum: ${quorumMark['x-takes']}` }),
   sloppy: yesOrNo('false: fallbacks do not count towards the quorum'),
   timeout: Type.Integer({ minimum: 1, maximum: 600_000, description: 'Milliseconds' })
+}
+
+export const writeQuery = {
+  ...dataQuery,
+  bucketType: Type.Enum(bucketTypes, {
+    description: 'A write gets 409 if its bucket has another type'
+  })
 }
 
 export const ttlSchema = Type.Integer({

@@ -19,7 +19,8 @@ import {
   keyParams,
   quorumErrors,
   smallAmount,
-  ttlSchema
+  ttlSchema,
+  writeQuery
 } from './data.ts'
 
 export const keyPath = '/kv/:bucket/:key'
@@ -100,7 +101,8 @@ const writeErrors = [
   ...idempotencyErrors,
   'too_many_siblings',
   'disk_full',
-  'quota_exceeded'
+  'quota_exceeded',
+  'wrong_type'
 ] as const
 
 const getResponses = {
@@ -142,7 +144,7 @@ export const getSchema = {
 /** The parts of the request that the writes share. */
 const writeParts = {
   params: keyParams,
-  querystring: optionalFields({ ...dataQuery, ttl: ttlSchema }),
+  querystring: optionalFields({ ...writeQuery, ttl: ttlSchema }),
   headers: optionalFields(writeConditions)
 }
 
@@ -154,17 +156,10 @@ const putResponses = {
 const returnBody = Type.Literal('body', { description: 'Respond as to a GET, with 200 or 300' })
 
 export const putSchema = {
-  ...operation(
-    'data',
-    'Write a key',
-    putResponses,
-    ...writeErrors,
-    'value_too_large',
-    'wrong_type'
-  ),
+  ...operation('data', 'Write a key', putResponses, ...writeErrors, 'value_too_large'),
   params: keyParams,
   querystring: optionalFields({
-    ...dataQuery,
+    ...writeQuery,
     ttl: ttlSchema,
     keepTtl: Type.Boolean({
       description: 'true: if the key has a value, the new one keeps its expiry'
@@ -206,8 +201,7 @@ export const patchSchema = {
     ...writeErrors,
     'stale',
     'bad_body',
-    'value_too_large',
-    'wrong_type'
+    'value_too_large'
   ),
   ...writeParts,
   body: Type.Object({
@@ -221,7 +215,7 @@ const deleted = empty('Deleted, or the key had no value', keyHeaders)
 export const deleteSchema = {
   ...operation('data', 'Delete a key', { 204: deleted }, ...writeErrors),
   ...writeParts,
-  querystring: optionalFields(dataQuery)
+  querystring: optionalFields(writeQuery)
 }
 
 const newNumber = {
@@ -247,7 +241,7 @@ export const incrementSchema = {
     ...commandErrors
   ),
   ...writeParts,
-  querystring: optionalFields({ ...dataQuery, by: int64Amount, ttl: ttlSchema })
+  querystring: optionalFields({ ...writeQuery, by: int64Amount, ttl: ttlSchema })
 }
 
 const touched = empty('The key has the new expiry, and a new revision', valueHeaders)
