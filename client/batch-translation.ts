@@ -16,7 +16,7 @@ export interface EncodedOperation {
 const bodyBytesMax = 6 * 1024
 /** A full batch stays below the 1 MiB that every node accepts, even with three bytes for each character. */
 const jsonCharactersMax = 10 * 1024
-const sharedParameters = new Set(['r', 'w', 'sloppy', 'timeout'])
+const sharedParameters = new Set(['r', 'w', 'sloppy', 'timeout', 'bucketType'])
 const fieldByHeader = new Map([
   ['causal-context', 'context'],
   ['if-match', 'ifMatch'],

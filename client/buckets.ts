@@ -6,6 +6,8 @@ import type { Lock, LockOptions } from './lock.ts'
 import type {
   BucketProperties,
   CallOptions,
+  Conditions,
+  DeleteOptions,
   PatchOperation,
   RangeOfKeys,
   Sibling
@@ -25,7 +27,10 @@ type Validation<T> =
   | { readonly issues: readonly { readonly message: string }[] }
 
 export interface BucketOptions<T> {
-  /** Checks each value that is read or written. A value that fails it is an error with the code `invalid_value`. */
+  /**
+   * Checks each value that is read or written, except for what `increment` and `patch` write. A value that fails it is an error with the
+   * code `invalid_value`. An update writes the schema's output back, so a schema that strips unknown fields removes them.
+   */
   readonly schema?: StandardSchema<T> | undefined
   /** Seconds until a new value expires, unless its write names another time. Default: the bucket's `ttl`. */
   readonly ttlSeconds?: number | undefined
@@ -73,6 +78,14 @@ export interface WriteOptions extends CallOptions {
 /** Computes the new value of a key from its present one. It may run again if another client was first. If it throws, nothing is written. */
 export type Updater<T> = (current: T | undefined) => T | Promise<T>
 
+/** Names the entry that a write replaces. An earlier read has returned it. */
+interface Replacing<T> {
+  readonly replacing?: ResolvedEntry<T> | null | undefined
+}
+
+/** The key must have this ETag, or the write fails with `precondition_failed`. */
+type IfMatch = Pick<Conditions, 'ifMatch'>
+
 /** The values of a key, of which there are several after concurrent writes. */
 interface Found {
   readonly key: string
@@ -90,8 +103,8 @@ interface KeyCalls extends DataClient {
 export interface HandleParts {
   readonly client: KeyCalls
   readonly name: string
-  /** Resolves once the bucket has the type of the handle. */
-  readonly ensureType: (type: BucketProperties['type']) => Promise<void>
+  /** Resolves once the bucket has the type of the handle. It returns the same promise again, unless that is named as `outdated`. */
+  readonly ensureType: (type: BucketProperties['type'], outdated?: Promise<void>) => Promise<void>
 }
 
 const contentType = 'application/json'
@@ -130,9 +143,8 @@ abstract class Bucket<T, E extends Entry<T>> {
     return first ? this.entryOf({ key, context: read.context, siblings: [first, ...others] }) : null
   }
 
-  async delete(key: string, options: CallOptions = {}): Promise<void> {
-    await this.ready()
-    await this.client.delete(this.name, key, options)
+  delete(key: string, options: CallOptions = {}): Promise<void> {
+    return this.remove(key, options)
   }
 
   /** Yields the entries of a range, in the order of their keys. */
@@ -154,6 +166,19 @@ abstract class Bucket<T, E extends Entry<T>> {
   }
 
   protected abstract entryOf(found: Found): Promise<E>
+
+  /** Runs a write that the cluster refuses in a bucket of another type. After a drop, it gives the bucket its type again, and writes once more. */
+  protected async write<Result>(attempt: () => Promise<Result>): Promise<Result> {
+    const ready = this.ready()
+    await ready
+    try {
+      return await attempt()
+    } catch (thrown) {
+      if (!hasCode(thrown, 'wrong_type') || !('bucketType' in thrown.problem)) throw thrown
+      await this.#ensureType(this.type, ready)
+      return attempt()
+    }
+  }
 
   /** Returns the one value of a key. Errors: `wrong_type` for siblings, which show that the bucket was dropped. */
   protected oneValueOf(key: string, [only, ...others]: readonly Sibling[]): Promise<T> {
@@ -188,13 +213,19 @@ abstract class Bucket<T, E extends Entry<T>> {
   protected async encode(key: string, value: T): Promise<string> {
     let text: string | undefined
     try {
-      text = JSON.stringify(value)
+      text = JSON.stringify(value, refuseLossy)
     } catch {
-      // A bigint or a cycle has no JSON, like undefined.
+      // A bigint, a cycle or a lossy value has no JSON, like undefined.
     }
     if (text === undefined) throw this.#invalid(key, 'cannot be written as JSON')
-    if (this.#schema !== undefined) await this.decode(key, text)
-    return text
+    if (this.#schema === undefined) return text
+    // Each update passes the value through the schema again.
+    const once = JSON.stringify(await this.decode(key, text))
+    if (once === text || once === JSON.stringify(await this.decode(key, once))) return text
+    throw this.#invalid(
+      key,
+      'would change at each update: the schema must leave its own output as it is'
+    )
   }
 
   /** Runs `AnnealClient.update` on typed values. An existing key keeps its expiry unless the options name another. */
@@ -203,13 +234,12 @@ abstract class Bucket<T, E extends Entry<T>> {
     next: (values: readonly Sibling[]) => Promise<T>,
     options: WriteOptions
   ): Promise<T> {
-    await this.ready()
     const merge = async (values: readonly Sibling[]) => ({
       value: await this.encode(key, await next(values)),
       contentType: values[0]?.contentType ?? contentType
     })
-    const all = { ...options, ttlSecondsIfNew: this.ttlSeconds }
-    const { value } = await this.client.update(this.name, key, merge, all)
+    const all = { ...options, ttlSecondsIfNew: this.ttlSeconds, bucketType: this.type }
+    const { value } = await this.write(() => this.client.update(this.name, key, merge, all))
     return this.decode(key, new TextDecoder().decode(value))
   }
 
@@ -223,11 +253,17 @@ abstract class Bucket<T, E extends Entry<T>> {
   protected async store(
     key: string,
     value: T,
-    options: WriteOptions & { ifMatch?: string | undefined; ifNoneMatch?: string; context?: string }
+    options: WriteOptions & DeleteOptions
   ): Promise<void> {
     const text = await this.encode(key, value)
-    await this.ready()
-    await this.client.put(this.name, key, text, { ...this.withTtl(options), contentType })
+    const all = { ...this.withTtl(options), contentType, bucketType: this.type }
+    await this.write(() => this.client.put(this.name, key, text, all))
+  }
+
+  protected async remove(key: string, options: DeleteOptions): Promise<void> {
+    await this.write(() =>
+      this.client.delete(this.name, key, { ...options, bucketType: this.type })
+    )
   }
 
   protected withTtl<Options extends WriteOptions>(options: Options): Options {
@@ -244,13 +280,12 @@ abstract class Bucket<T, E extends Entry<T>> {
 export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
   readonly type = 'consistent'
 
-  /** Stores a value. With `ifMatch`, it fails with `precondition_failed` unless the key has that ETag. */
-  put(
-    key: string,
-    value: T,
-    options: WriteOptions & { readonly ifMatch?: string | undefined } = {}
-  ): Promise<void> {
+  put(key: string, value: T, options: WriteOptions & IfMatch = {}): Promise<void> {
     return this.store(key, value, options)
+  }
+
+  override delete(key: string, options: CallOptions & IfMatch = {}): Promise<void> {
+    return this.remove(key, options)
   }
 
   /** Stores a value unless the key has one, and resolves with whether it has done so. Of concurrent calls, exactly one does. */
@@ -259,7 +294,7 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
       await this.store(key, value, { ...options, ifNoneMatch: '*' })
       return true
     } catch (thrown) {
-      if (thrown instanceof AnnealClientError && thrown.code === 'precondition_failed') return false
+      if (hasCode(thrown, 'precondition_failed')) return false
       throw thrown
     }
   }
@@ -275,20 +310,19 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
     key: string,
     options: WriteOptions & { readonly by?: number | undefined } = {}
   ): Promise<number> {
-    await this.ready()
-    return Number((await this.client.increment(this.name, key, this.withTtl(options))).value)
+    const all = this.withTtl(options)
+    return Number((await this.write(() => this.client.increment(this.name, key, all))).value)
   }
 
   /** Starts the time to live of a key again. Resolves with false if the key has no value. */
   async touch(key: string, options: WriteOptions = {}): Promise<boolean> {
-    await this.ready()
-    return (await this.client.touch(this.name, key, this.withTtl(options))) !== null
+    const all = this.withTtl(options)
+    return (await this.write(() => this.client.touch(this.name, key, all))) !== null
   }
 
   /** Takes a lock, as `AnnealClient.lock` does. Its value is not JSON, so keep locks in a bucket of their own. */
-  async lock(key: string, options: LockOptions): Promise<Lock | null> {
-    await this.ready()
-    return this.client.lock(this.name, key, options)
+  lock(key: string, options: LockOptions): Promise<Lock | null> {
+    return this.write(() => this.client.lock(this.name, key, options))
   }
 
   protected async entryOf(found: Found): Promise<RevisedEntry<T>> {
@@ -319,8 +353,7 @@ export class CrdtBucket<T> extends Bucket<T, Entry<T>> {
     ops: readonly PatchOperation[],
     options: WriteOptions = {}
   ): Promise<void> {
-    await this.ready()
-    await this.client.patch(this.name, key, ops, this.withTtl(options))
+    await this.write(() => this.client.patch(this.name, key, ops, this.withTtl(options)))
   }
 
   protected entryOf(found: Found): Promise<Entry<T>> {
@@ -346,16 +379,23 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
    * Stores a value in place of the entry `replacing`, which an earlier read has returned. Without that entry, the write has
    * seen no value, so the resolver merges it with the present ones.
    */
-  async put(
-    key: string,
-    value: T,
-    options: WriteOptions & { readonly replacing?: ResolvedEntry<T> | null | undefined } = {}
-  ): Promise<void> {
+  async put(key: string, value: T, options: WriteOptions & Replacing<T> = {}): Promise<void> {
     const { replacing, ...rest } = options
-    if (replacing) return this.store(key, value, { ...rest, context: replacing.context })
+    try {
+      if (replacing) return await this.store(key, value, { ...rest, context: replacing.context })
+    } catch (thrown) {
+      // Many puts have replaced the same entry, so this one merges what they have left.
+      if (!hasCode(thrown, 'too_many_siblings')) throw thrown
+    }
     const merged = async (values: readonly Sibling[]) =>
       values.length === 0 ? value : this.#resolve([...(await this.#decodeAll(key, values)), value])
     await this.change(key, merged, this.withTtl(rest))
+  }
+
+  /** Deletes the entry `replacing`, and spares the writes that it has not seen. Without that entry, it deletes all present values. */
+  override delete(key: string, options: CallOptions & Replacing<T> = {}): Promise<void> {
+    const { replacing, ...rest } = options
+    return this.remove(key, { ...rest, context: replacing?.context })
   }
 
   /** Replaces the values that a read finds, and resolves with the new one. The key keeps its expiry unless the options name another. */
@@ -378,6 +418,17 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
     )
     return Promise.all(oldestFirst.map((sibling) => this.decode(key, sibling.text())))
   }
+}
+
+/** A replacer for `JSON.stringify`, which would silently write a set or a map as `{}`, and NaN or an infinity as null. */
+function refuseLossy(_field: string, value: unknown): unknown {
+  const isLossyNumber = typeof value === 'number' && !Number.isFinite(value)
+  if (isLossyNumber || value instanceof Set || value instanceof Map) throw new TypeError('no JSON')
+  return value
+}
+
+function hasCode(thrown: unknown, code: string): thrown is AnnealClientError {
+  return thrown instanceof AnnealClientError && thrown.code === code
 }
 
 export function wrongType(detail: string): AnnealClientError {

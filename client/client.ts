@@ -100,9 +100,9 @@ export class AnnealClient extends DataClient {
   }
 
   #handleParts(name: string): HandleParts {
-    const ensureType = (type: BucketProperties['type']) => {
+    const ensureType: HandleParts['ensureType'] = (type, outdated) => {
       const known = this.#types.get(name)
-      if (known?.type === type) return known.done
+      if (known?.type === type && known.done !== outdated) return known.done
       const done = this.#setType(name, type)
       this.#types.set(name, { type, done })
       // After a failure, the next call tries again.
@@ -115,7 +115,8 @@ export class AnnealClient extends DataClient {
   /** A token without the role `admin` can only check the type. */
   async #setType(bucket: string, type: BucketProperties['type']): Promise<void> {
     try {
-      await this.setBucket(bucket, { type })
+      const request = call('PATCH', bucketPath(bucket), { type })
+      await this.#bucketProperties({ ...request, isSafeToRetry: true })
     } catch (thrown) {
       if (!(thrown instanceof AnnealClientError) || thrown.code !== 'forbidden') throw thrown
       const present = (await this.bucket(bucket)).type
@@ -143,6 +144,7 @@ export class AnnealClient extends DataClient {
     const known = [
       'r',
       'w',
+      'bucketType',
       'context',
       'contentType',
       'meta',

@@ -33,7 +33,7 @@ interface KeyCall extends Call {
 
 /** The names of the options that every call accepts. The lists below add those of each kind of call. */
 export const callOptions = ['sloppy', 'timeoutMs', 'signal'] as const
-export const writeOptions = ['w', 'context', 'ifMatch', 'ifNoneMatch'] as const
+export const writeOptions = ['w', 'context', 'ifMatch', 'ifNoneMatch', 'bucketType'] as const
 export const touchOptions = ['ifMatch', 'ifNoneMatch', 'ttlSeconds'] as const
 const putOptions = [...writeOptions, 'contentType', 'meta', 'ttlSeconds', 'keepTtl'] as const
 export const rangeOptions = ['prefix', 'start', 'end', 'reverse', 'limit', 'r'] as const
@@ -51,8 +51,8 @@ export function keyCall(
   action?: 'increment' | 'touch'
 ): KeyCall {
   const shared = callQuery(options, ...own)
-  const { r, w, sibling, by, ttlSeconds: ttl, keepTtl, wait } = options
-  const query = { ...shared, r, w, sibling, by: by?.toString(), ttl, keepTtl, wait }
+  const { r, w, sibling, by, ttlSeconds: ttl, keepTtl, bucketType, wait } = options
+  const query = { ...shared, r, w, sibling, by: by?.toString(), ttl, keepTtl, bucketType, wait }
   const headers = dataHeaders(options)
   const keyPath = `/kv/${segment('bucket', bucket)}/${segment('key', key)}`
   const path = withQuery(action === undefined ? keyPath : `${keyPath}/${action}`, query)

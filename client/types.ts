@@ -97,6 +97,8 @@ export interface DeleteOptions extends CallOptions, Conditions {
   readonly w?: Quorum | undefined
   /** The context of the preceding read. A put without one is blind and creates a sibling. */
   readonly context?: string | null | undefined
+  /** The write is refused with `wrong_type` if the bucket has another type. */
+  readonly bucketType?: BucketProperties['type'] | undefined
 }
 
 export interface PutOptions extends DeleteOptions {

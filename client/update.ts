@@ -56,6 +56,7 @@ export async function runUpdate(
     context,
     retryForMs: _,
     w,
+    bucketType,
     contentType,
     meta,
     ttlSeconds,
@@ -80,6 +81,7 @@ export async function runUpdate(
     const defaults = {
       ...shared,
       w,
+      bucketType,
       contentType: contentType ?? values[0]?.contentType,
       meta,
       ...(ttlSeconds === undefined ? keptExpiryOf(values, ttlSecondsIfNew) : { ttlSeconds }),
@@ -101,8 +103,15 @@ function basisOf(read: GetResult): PutOptions {
 
 /** Returns the options with which a write keeps the expiry of these values. Only the cluster's clock knows how much time is left. */
 function keptExpiryOf(values: readonly Sibling[], ifNew: number | undefined): PutOptions {
+  if (values.length === 0) return { ttlSeconds: ifNew }
   if (values.some(({ expires }) => expires === null)) return { ttlSeconds: 0 }
-  return { ttlSeconds: ifNew, keepTtl: values.length > 0 || undefined }
+  // The time to live applies only if the values expire or are deleted before the write arrives.
+  return { keepTtl: true, ttlSeconds: Math.max(1, ...values.map(lifetimeSecondsOf)) }
+}
+
+/** Returns the whole seconds from the write of a value to its expiry, or 0 if either is unknown. */
+function lifetimeSecondsOf({ lastModified, expires }: Sibling): number {
+  return Math.floor((Date.parse(expires ?? '') - Date.parse(lastModified)) / 1000) || 0
 }
 
 function valuesOf(read: GetResult): readonly Sibling[] {

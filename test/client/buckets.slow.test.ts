@@ -4,6 +4,7 @@ import { AnnealClient, type StandardSchema } from '../../client/index.ts'
 import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { rootToken } from '../processes/harness/root-token.ts'
 import { createToken } from '../server/http/auth/secured-cluster.ts'
+import { LossyProxy } from './lossy-proxy.ts'
 
 const cluster = await ClusterProcess.start({ nodes: 1, needsTokens: true })
 after(() => cluster.stop())
@@ -108,4 +109,94 @@ test('a token without the role admin uses a bucket of the right type, and is tol
   })
   await client.setBucket('orders', { type: 'lww' })
   await orders.put('k', 1)
+})
+
+test('a handle gives its bucket the type again after another client has dropped it', async () => {
+  const consistent = client.consistentBucket<number>('dropped-consistent')
+  const lww = client.lwwBucket<number>('dropped-lww')
+  const crdt = client.crdtBucket('dropped-crdt')
+  const writes = [
+    [consistent, () => consistent.put('k', 1)],
+    [consistent, () => consistent.create('k', 1)],
+    [consistent, () => consistent.update('k', () => 1)],
+    [consistent, () => consistent.increment('k')],
+    [consistent, () => consistent.delete('k')],
+    [lww, () => lww.put('k', 1)],
+    // The calls of one tick travel in a batch.
+    [lww, () => Promise.all([lww.put('a', 1), lww.put('b', 1)])],
+    [crdt, () => crdt.patch('k', [{ op: 'increment', path: '/n' }])]
+  ] as const
+  for (const [handle, write] of writes) {
+    await handle.ready()
+    await connect().dropBucket(handle.name)
+    await write()
+    assert.equal((await client.bucket(handle.name)).type, handle.type, String(write))
+  }
+})
+
+test('a handle writes nothing to a bucket that has got keys of another type', async () => {
+  const stock = client.consistentBucket<number>('retyped')
+  await stock.ready()
+  await connect().lwwBucket('retyped').put('tea', 5)
+  const takeOne = () => stock.update('tea', (left = 0) => left - 1)
+  await assert.rejects(takeOne, { code: 'bucket_not_empty' })
+  assert.equal((await connect().lwwBucket('retyped').get('tea'))?.value, 5)
+})
+
+test('the first call of a handle survives the loss of its node', async (t) => {
+  const proxy = await LossyProxy.start(cluster.node(1).url)
+  t.after(() => proxy.close())
+  proxy.next['PATCH'] = 'lose'
+  const nodes = [proxy.url, ...cluster.urls]
+  const behindProxy = new AnnealClient({ nodes, token: rootToken, ringAware: false })
+  assert.equal(await behindProxy.consistentBucket<number>('first-call').increment('k'), 1)
+})
+
+test('an update keeps an expiry although the key is deleted between its read and its write', async () => {
+  const tags = client.siblingsBucket<string[]>('vanishing', { resolve: union })
+  await tags.put('tea', ['green'], { ttlSeconds: 5000 })
+  await tags.update('tea', async (held = []) => {
+    await tags.delete('tea')
+    return [...held, 'hot']
+  })
+  assert.match(String((await tags.get('tea'))?.expires), /^\d{4}-/)
+})
+
+test('a delete that names an entry spares a later write', async () => {
+  const tags = client.siblingsBucket<string[]>('spared-siblings', { resolve: union })
+  await tags.put('tea', ['green'])
+  const seen = await tags.get('tea')
+  await tags.put('tea', ['hot'], { replacing: seen })
+  await tags.delete('tea', { replacing: seen })
+  assert.deepEqual((await tags.get('tea'))?.value, ['hot'])
+
+  const numbers = client.consistentBucket<number>('spared-consistent')
+  await numbers.put('n', 1)
+  const ifMatch = (await numbers.get('n'))?.etag
+  await numbers.put('n', 2)
+  await assert.rejects(numbers.delete('n', { ifMatch }), { code: 'precondition_failed' })
+})
+
+test('a key takes any number of puts that replace the same entry, and loses none', async () => {
+  const tags = client.siblingsBucket<string[]>('same-entry', { resolve: union })
+  await tags.put('tea', ['replaced'])
+  const replacing = await tags.get('tea')
+  const written = Array.from({ length: 70 }, (_, number) => `tag ${number}`)
+  for (const tag of written) await tags.put('tea', [tag], { replacing })
+  assert.deepEqual((await tags.get('tea'))?.value, written.sort())
+})
+
+test('a handle refuses a value that would not be read back as it was written', async () => {
+  const anything = client.lwwBucket('not-read-back')
+  for (const value of [new Set([1]), { inner: new Map([[1, 2]]) }, [Number.NaN], Infinity])
+    await assert.rejects(anything.put('k', value), { code: 'invalid_value' })
+
+  const handleWith = (transform: (value: number) => number) =>
+    client.lwwBucket<number>('not-read-back', {
+      schema: { '~standard': { validate: (value) => ({ value: transform(Number(value)) }) } }
+    })
+  await assert.rejects(handleWith((cents) => cents / 100).put('k', 5), { code: 'invalid_value' })
+  assert.equal(await anything.get('k'), null)
+  await handleWith(Math.round).put('k', 1.5)
+  assert.equal((await handleWith(Math.round).get('k'))?.value, 2)
 })
