@@ -96,6 +96,12 @@ test('the code of the Python README runs as written, and in races', { skip }, ()
   )
 })
 
+test('the typed handles of the Python client keep the type, the expiry and later writes', {
+  skip
+}, () => {
+  runPython([join(import.meta.dirname, 'python/handles.py'), cluster.node(1).url])
+})
+
 test('the idioms of the Python client hold: siblings, forks, mirrors and repeats', { skip }, () => {
   runPython([join(import.meta.dirname, 'python/idioms.py'), cluster.node(1).url])
 })

@@ -230,6 +230,7 @@ class _Driver:
         if isinstance(effect, Sleep):
             await asyncio.sleep(effect.seconds)
         else:
+            await self._turn.aclose()
             turn = self._client._turns.setdefault(effect.name, asyncio.Lock())
             await self._turn.enter_async_context(turn)
         return None

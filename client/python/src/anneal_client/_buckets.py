@@ -63,6 +63,12 @@ def set_bucket(
     return BucketProperties(**_properties_of(found))
 
 
+def set_type(caller: Caller, bucket: str, type: BucketType) -> Steps[None]:
+    """Gives a bucket a type. Unlike `set_bucket`, it goes on at another node after an unknown outcome."""
+    body = json_body({"type": type})
+    yield from caller.call(Call("PATCH", _path(bucket), JSON_HEADERS, body, is_safe_to_retry=True))
+
+
 def get_bucket(caller: Caller, bucket: str) -> Steps[Bucket]:
     """Returns the properties and the size of a bucket. A bucket that was never used has the defaults."""
     answer = yield from caller.call(Call("GET", _path(bucket)))

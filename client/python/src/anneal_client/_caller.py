@@ -97,8 +97,8 @@ class Call:
     body: bytes | None = None
     server_timeout: float | None = None
     """How many seconds the server may take."""
-    only_reads: bool = False
-    """Whether the call changes nothing, although its method is neither GET nor HEAD."""
+    is_safe_to_retry: bool = False
+    """Whether the call is treated like a read, because it does no harm if a node gets it twice."""
     is_stream: bool = False
     """Whether the body is left open for `Receive`."""
     accepts: Callable[[Answer], bool] | None = None
@@ -112,7 +112,7 @@ class Call:
 
     @property
     def is_write(self) -> bool:
-        return not self.only_reads and self.method not in ("GET", "HEAD")
+        return not self.is_safe_to_retry and self.method not in ("GET", "HEAD")
 
     @property
     def supports_receipt(self) -> bool:

@@ -247,6 +247,7 @@ class _Driver:
 
     def _take_turn(self, name: str) -> None:
         """Waits for the other operations with this name, and excludes later ones until `close`."""
+        self._turn.close()
         with self._client._turns_guard:
             turn = self._client._turns.setdefault(name, threading.Lock())
         self._turn.enter_context(turn)

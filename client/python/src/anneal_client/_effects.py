@@ -41,7 +41,10 @@ class Sleep:
 
 @dataclass(frozen=True)
 class TakeTurn:
-    """Waits for the other operations of this client that have the same name, and excludes later ones."""
+    """Waits for the other operations of this client that have the same name, and excludes later ones.
+
+    An operation has one turn at a time, so this ends its previous one.
+    """
 
     name: str
 

@@ -1,14 +1,16 @@
 """Typed handles of buckets, for `Client` and for `AsyncClient`. `_typed.py` has their operations."""
 
 import functools
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterator
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from typing import Any, Concatenate, Generic, ParamSpec
 
 from . import _typed
-from ._async_client import AsyncClient
+from ._async_client import AsyncClient, AsyncLock
 from ._buckets import BucketType
-from ._client import Client
+from ._client import Client, Lock
 from ._effects import Steps, Stream, T
+from ._errors import WrongTypeError
 from ._requests import Ttl
 from ._typed import Parse, Resolve, Typed, V
 
@@ -59,11 +61,26 @@ class ConsistentBucket(_Handle[V]):
     """A bucket in which the writes of a key happen one after the other."""
 
     _type = "consistent"
-    put = _method(_typed.put)
+    put = _method(_typed.put_if)
+    delete = _method(_typed.delete_if)
     create = _method(_typed.create)
     update = _method(_typed.update)
     increment = _method(_typed.increment)
     touch = _method(_typed.touch)
+
+    @contextmanager
+    def lock(
+        self, key: str, *, ttl: Ttl, wait: float = 0, holder: str | None = None, auto_renew: bool = False
+    ) -> Iterator[Lock]:
+        """Holds a lock, as `Client.lock` does. Its value is not JSON, so give locks a bucket of their own."""
+        options: dict[str, Any] = {"ttl": ttl, "wait": wait, "holder": holder, "auto_renew": auto_renew}
+        with ExitStack() as stack:
+            try:
+                lock = stack.enter_context(self._client.lock(self.name, key, **options))
+            except WrongTypeError:
+                self._client._run(_typed.ready_again(self._typed))
+                lock = stack.enter_context(self._client.lock(self.name, key, **options))
+            yield lock
 
 
 class LwwBucket(_Handle[V]):
@@ -99,6 +116,7 @@ class SiblingsBucket(_Handle[V]):
         self._typed.resolve = resolve
 
     put = _method(_typed.put_merging)
+    delete = _method(_typed.delete_seen)
     update = _method(_typed.update)
 
 
@@ -146,11 +164,26 @@ class AsyncConsistentBucket(_AsyncHandle[V]):
     """A bucket in which the writes of a key happen one after the other."""
 
     _type = "consistent"
-    put = _async_method(_typed.put)
+    put = _async_method(_typed.put_if)
+    delete = _async_method(_typed.delete_if)
     create = _async_method(_typed.create)
     update = _async_method(_typed.update)
     increment = _async_method(_typed.increment)
     touch = _async_method(_typed.touch)
+
+    @asynccontextmanager
+    async def lock(
+        self, key: str, *, ttl: Ttl, wait: float = 0, holder: str | None = None, auto_renew: bool = False
+    ) -> AsyncIterator[AsyncLock]:
+        """Holds a lock during an `async with` block. See `ConsistentBucket.lock`."""
+        options: dict[str, Any] = {"ttl": ttl, "wait": wait, "holder": holder, "auto_renew": auto_renew}
+        async with AsyncExitStack() as stack:
+            try:
+                lock = await stack.enter_async_context(self._client.lock(self.name, key, **options))
+            except WrongTypeError:
+                await self._client._run(_typed.ready_again(self._typed))
+                lock = await stack.enter_async_context(self._client.lock(self.name, key, **options))
+            yield lock
 
 
 class AsyncLwwBucket(_AsyncHandle[V]):
@@ -186,4 +219,5 @@ class AsyncSiblingsBucket(_AsyncHandle[V]):
         self._typed.resolve = resolve
 
     put = _async_method(_typed.put_merging)
+    delete = _async_method(_typed.delete_seen)
     update = _async_method(_typed.update)

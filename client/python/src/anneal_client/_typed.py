@@ -3,19 +3,21 @@
 import dataclasses
 import json
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, Concatenate, Generic, ParamSpec, TypeAlias, TypeVar
 
 from . import _buckets, _listing, _reads, _update, _watch, _writes
 from ._buckets import BucketType
 from ._caller import Caller
 from ._effects import Emit, Steps, Stream, T
-from ._errors import AccessDeniedError, WrongTypeError, invalid
+from ._errors import AccessDeniedError, TooManySiblingsError, WrongTypeError, invalid
 from ._requests import Ttl
 from ._results import Missing, Siblings, Value, Version
 from .ops import Op
 
+P = ParamSpec("P")
 V = TypeVar("V")
 Parse: TypeAlias = Callable[[Any], V]
 """Checks parsed JSON and returns the application's value, as `Model.model_validate` of pydantic does."""
@@ -32,6 +34,8 @@ class Entry(Generic[V]):
     expires: datetime | None
     context: str | None
     """The causal context of the values that were read. It is None in a consistent bucket."""
+    etag: str
+    """In a consistent bucket, it changes with each write. Pass it as `if_match`."""
 
 
 @dataclass(kw_only=True)
@@ -56,12 +60,20 @@ class Typed(Generic[V]):
 
     def encode(self, key: str, value: V) -> bytes:
         """Checks the JSON and not the given value, because that is what a reader will get."""
+        data = self._dump(key, value)
+        if self.parse is None:
+            return data
+        # Each update passes the value through `parse` again.
+        once = self._dump(key, self.decode(key, data))
+        if once == data or once == self._dump(key, self.decode(key, once)):
+            return data
+        raise self._invalid(key, "it would change at each update, because `parse` changes its own output")
+
+    def _dump(self, key: str, value: V) -> bytes:
         try:
-            data = json.dumps(value, default=_plain, allow_nan=False).encode()
+            return json.dumps(value, default=_plain, allow_nan=False).encode()
         except (ValueError, TypeError) as error:
             raise self._invalid(key, error) from error
-        self.decode(key, data)
-        return data
 
     def values_of(self, key: str, versions: Sequence[Version]) -> list[V]:
         """Returns the values with the oldest first."""
@@ -79,12 +91,13 @@ class Typed(Generic[V]):
     def entry_of(self, read: Value | Siblings) -> Entry[V]:
         versions = read.siblings if isinstance(read, Siblings) else (read,)
         value = self.merged(read.key, self.values_of(read.key, versions))
-        return Entry(key=read.key, value=value, expires=versions[0].expires, context=read.context)
+        first = versions[0]
+        return Entry(key=read.key, value=value, expires=first.expires, context=read.context, etag=first.etag)
 
     def ttl_or(self, given: Ttl | None) -> Ttl | None:
         return self.ttl if given is None else given
 
-    def _invalid(self, key: str, error: Exception) -> Exception:
+    def _invalid(self, key: str, error: Exception | str) -> Exception:
         detail = f"the value of key {key!r} in bucket {self.name!r} is invalid: {error}"
         return invalid(detail, "invalid_value")
 
@@ -94,7 +107,7 @@ def _plain(value: object) -> object:
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return dataclasses.asdict(value)
     if (dump := getattr(value, "model_dump", None)) is not None:
-        return dump(mode="json")
+        return dump(mode="json", by_alias=True)
     raise TypeError(f"{type(value).__name__} cannot be written as JSON")
 
 
@@ -106,7 +119,7 @@ def ready(bucket: Typed[V]) -> Steps[None]:
     if bucket.has_type:
         return
     try:
-        yield from _buckets.set_bucket(bucket.caller, bucket.name, type=bucket.type)
+        yield from _buckets.set_type(bucket.caller, bucket.name, bucket.type)
     except AccessDeniedError as error:
         present = (yield from _buckets.get_bucket(bucket.caller, bucket.name)).type
         if present != bucket.type:
@@ -114,6 +127,32 @@ def ready(bucket: Typed[V]) -> Steps[None]:
             detail = f"bucket {bucket.name!r} has the type {present}, and this token may not change that"
             raise WrongTypeError("wrong_type", f"{detail}: {advice}") from error
     bucket.has_type = True
+
+
+def ready_again(bucket: Typed[V]) -> Steps[None]:
+    """Like `ready`, but it asks the cluster even if the handle has done so before."""
+    bucket.has_type = False
+    yield from ready(bucket)
+
+
+def _write(
+    bucket: Typed[V],
+    operation: Callable[Concatenate[Caller, str, P], Steps[T]],
+    *args: P.args,
+    **kwargs: P.kwargs,
+) -> Steps[T]:
+    """Runs a write that the cluster refuses in a bucket of another type.
+
+    After a drop, it gives the bucket its type again, and writes once more.
+    """
+    yield from ready(bucket)
+    try:
+        return (yield from operation(bucket.caller, bucket.name, *args, **kwargs))
+    except WrongTypeError as error:
+        if "bucketType" not in error.problem:
+            raise
+    yield from ready_again(bucket)
+    return (yield from operation(bucket.caller, bucket.name, *args, **kwargs))
 
 
 def get(bucket: Typed[V], key: str) -> Steps[Entry[V] | None]:
@@ -125,8 +164,18 @@ def get(bucket: Typed[V], key: str) -> Steps[Entry[V] | None]:
 
 def delete(bucket: Typed[V], key: str) -> Steps[None]:
     """Deletes a key, which may be missing."""
-    yield from ready(bucket)
-    yield from _writes.delete(bucket.caller, bucket.name, key)
+    yield from _write(bucket, _writes.delete, key, bucket_type=bucket.type)
+
+
+def delete_if(bucket: Typed[V], key: str, *, if_match: str | None = None) -> Steps[None]:
+    """Deletes a key. With `if_match`, it raises PreconditionFailedError unless the key has that ETag."""
+    yield from _write(bucket, _writes.delete, key, if_match=if_match, bucket_type=bucket.type)
+
+
+def delete_seen(bucket: Typed[V], key: str, *, replacing: Entry[V] | None = None) -> Steps[None]:
+    """Deletes the entry `replacing` and spares later writes, or without that entry all present values."""
+    context = None if replacing is None else replacing.context
+    yield from _write(bucket, _writes.delete, key, context=context, bucket_type=bucket.type)
 
 
 def entries(
@@ -166,7 +215,14 @@ def _mapped(stream: Stream[T], convert: Callable[[T], V]) -> Stream[V]:
 
 def put(bucket: Typed[V], key: str, value: V, *, ttl: Ttl | None = None) -> Steps[None]:
     """Stores a value."""
-    yield from _store(bucket, key, value, ttl, None)
+    yield from _store(bucket, key, value, ttl)
+
+
+def put_if(
+    bucket: Typed[V], key: str, value: V, *, if_match: str | None = None, ttl: Ttl | None = None
+) -> Steps[None]:
+    """Stores a value. With `if_match`, it raises PreconditionFailedError unless the key has that ETag."""
+    yield from _store(bucket, key, value, ttl, if_match=if_match)
 
 
 def put_merging(
@@ -177,26 +233,24 @@ def put_merging(
     Without that entry, the write has seen no value, so the resolver merges it with the present ones.
     """
     if replacing is not None:
-        yield from _store(bucket, key, value, ttl, replacing.context)
-    else:
-        yield from _change(bucket, key, lambda held: bucket.merged(key, [*held, value]), bucket.ttl_or(ttl))
+        # If many puts have replaced the same entry, this one merges what they have left.
+        with suppress(TooManySiblingsError):
+            return (yield from _store(bucket, key, value, ttl, context=replacing.context))
+    yield from _change(bucket, key, lambda held: bucket.merged(key, [*held, value]), bucket.ttl_or(ttl))
 
 
-def _store(bucket: Typed[V], key: str, value: V, ttl: Ttl | None, context: str | None) -> Steps[None]:
+def _store(bucket: Typed[V], key: str, value: V, ttl: Ttl | None, **basis: Any) -> Steps[None]:
     data = bucket.encode(key, value)
-    yield from ready(bucket)
-    yield from _writes.put(
-        bucket.caller, bucket.name, key, data, context=context, ttl=bucket.ttl_or(ttl), content_type=_JSON
+    ttl = bucket.ttl_or(ttl)
+    yield from _write(
+        bucket, _writes.put, key, data, ttl=ttl, content_type=_JSON, bucket_type=bucket.type, **basis
     )
 
 
 def create(bucket: Typed[V], key: str, value: V, *, ttl: Ttl | None = None) -> Steps[bool]:
     """Stores a value unless the key has one. Of concurrent calls, exactly one returns True."""
     data = bucket.encode(key, value)
-    yield from ready(bucket)
-    written = yield from _update.create(
-        bucket.caller, bucket.name, key, data, ttl=bucket.ttl_or(ttl), content_type=_JSON
-    )
+    written = yield from _write(bucket, _update.create, key, data, ttl=bucket.ttl_or(ttl), content_type=_JSON)
     return written is not None
 
 
@@ -220,26 +274,22 @@ def _change(bucket: Typed[V], key: str, compute: Callable[[list[V]], V], ttl: Tt
         data = bucket.encode(key, compute(bucket.values_of(key, versions)))
         return _update.Content(data, content_type=None if versions else _JSON)
 
-    yield from ready(bucket)
-    updated = yield from _update.update(
-        bucket.caller, bucket.name, key, merge, ttl=ttl, ttl_if_new=bucket.ttl
+    updated = yield from _write(
+        bucket, _update.update, key, merge, ttl=ttl, ttl_if_new=bucket.ttl, bucket_type=bucket.type
     )
     return bucket.decode(key, updated.value)
 
 
 def increment(bucket: Typed[V], key: str, by: int = 1, *, ttl: Ttl | None = None) -> Steps[int]:
     """Adds to a number, and returns the sum. The time to live applies only to a new key."""
-    yield from ready(bucket)
-    return (yield from _writes.increment(bucket.caller, bucket.name, key, by, ttl=bucket.ttl_or(ttl))).value
+    return (yield from _write(bucket, _writes.increment, key, by, ttl=bucket.ttl_or(ttl))).value
 
 
 def touch(bucket: Typed[V], key: str, *, ttl: Ttl | None = None) -> Steps[bool]:
     """Starts the time to live of a key again. Returns False if the key has no value."""
-    yield from ready(bucket)
-    return (yield from _writes.touch(bucket.caller, bucket.name, key, ttl=bucket.ttl_or(ttl))) is not None
+    return (yield from _write(bucket, _writes.touch, key, ttl=bucket.ttl_or(ttl))) is not None
 
 
 def patch(bucket: Typed[V], key: str, ops: Iterable[Op], *, ttl: Ttl | None = None) -> Steps[None]:
     """Applies operations from the module `ops` to a document, all or none."""
-    yield from ready(bucket)
-    yield from _writes.patch(bucket.caller, bucket.name, key, ops, ttl=bucket.ttl_or(ttl))
+    yield from _write(bucket, _writes.patch, key, list(ops), ttl=bucket.ttl_or(ttl))

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass
 from typing import Any, TypeAlias
 
+from ._buckets import BucketType
 from ._caller import Caller
 from ._effects import Sleep, Steps, TakeTurn
 from ._errors import AnnealError, PreconditionFailedError
@@ -44,6 +45,7 @@ def update(
     ttl_if_new: Ttl | None = None,
     content_type: str | None = None,
     meta: Mapping[str, str] | None = None,
+    bucket_type: BucketType | None = None,
     retry_for: float = 10,
     r: Quorum | None = None,
     w: Quorum | None = None,
@@ -88,6 +90,7 @@ def update(
                     key,
                     value,
                     w=w,
+                    bucket_type=bucket_type,
                     content_type=content.content_type or content_type or kept_type,
                     meta=meta if content.meta is None else content.meta,
                     **{**_basis_of(read), **expiry, **limits},
@@ -107,9 +110,19 @@ def _versions_of(read: Read) -> list[Version]:
 
 def _kept_expiry_of(versions: list[Version], if_new: Ttl | None) -> Mapping[str, Any]:
     """Returns the arguments with which a write keeps the expiry. Only the cluster knows the time left."""
+    if not versions:
+        return {"ttl": if_new}
     if any(version.expires is None for version in versions):
         return {"ttl": 0}
-    return {"ttl": if_new, "keep_ttl": bool(versions)}
+    # The time to live applies only if the values expire or are deleted before the write arrives.
+    return {"keep_ttl": True, "ttl": max(1, *map(_lifetime_seconds_of, versions))}
+
+
+def _lifetime_seconds_of(version: Version) -> int:
+    """Returns the whole seconds from the write of a value to its expiry, or 0 if either is unknown."""
+    if version.expires is None or version.last_modified is None:
+        return 0
+    return int((version.expires - version.last_modified).total_seconds())
 
 
 def _basis_of(read: Read) -> Mapping[str, str | None]:

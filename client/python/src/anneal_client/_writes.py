@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from ._buckets import BucketType
 from ._caller import Caller
 from ._effects import Steps
 from ._requests import (
@@ -34,6 +35,7 @@ def put(
     meta: Mapping[str, str] | None = None,
     if_match: str | None = None,
     if_none_match: str | None = None,
+    bucket_type: BucketType | None = None,
     w: Quorum | None = None,
     sloppy: bool | None = None,
     server_timeout: float | None = None,
@@ -44,13 +46,15 @@ def put(
     context it becomes a sibling of the present value. Conditions exclude other writers only in a
     consistent bucket, and any other refuses `if_none_match` with WrongTypeError.
     Without `ttl`, the value gets the default of its bucket. With `keep_ttl`, a key that has a value keeps its
-    expiry instead.
+    expiry instead. With `bucket_type`, a bucket of another type refuses the write with WrongTypeError.
     """
     described = {f"x-meta-{name}": text for name, text in (meta or {}).items()}
     described["content-type"] = content_type or "application/octet-stream"
     headers = conditions(context, if_match, if_none_match) | headers_of(described)
     query: dict[str, Any] = {"w": w, "sloppy": sloppy, "ttl": seconds_of(ttl), "keepTtl": keep_ttl or None}
-    call = key_call("PUT", bucket, key, headers, server_timeout, bytes_of(value), **query)
+    call = key_call(
+        "PUT", bucket, key, headers, server_timeout, bytes_of(value), bucketType=bucket_type, **query
+    )
     return written_of_answer((yield from caller.call(call)))
 
 
@@ -62,13 +66,16 @@ def delete(
     context: str | None = None,
     if_match: str | None = None,
     if_none_match: str | None = None,
+    bucket_type: BucketType | None = None,
     w: Quorum | None = None,
     sloppy: bool | None = None,
     server_timeout: float | None = None,
 ) -> Steps[Written]:
     """Deletes the versions that `context` covers, or else all that a read finds. The key may be missing."""
     headers = conditions(context, if_match, if_none_match)
-    call = key_call("DELETE", bucket, key, headers, server_timeout, w=w, sloppy=sloppy)
+    call = key_call(
+        "DELETE", bucket, key, headers, server_timeout, w=w, sloppy=sloppy, bucketType=bucket_type
+    )
     return written_of_answer((yield from caller.call(call)))
 
 

@@ -1,0 +1,124 @@
+"""Checks the typed handles of the Python client. The argument is the URL of a node."""
+
+import asyncio
+import sys
+
+import pytest
+
+from anneal_client import (
+    AsyncClient,
+    AsyncConsistentBucket,
+    Client,
+    ConsistentBucket,
+    CrdtBucket,
+    InvalidRequestError,
+    LwwBucket,
+    PreconditionFailedError,
+    SiblingsBucket,
+    WrongTypeError,
+    ops,
+)
+
+client = Client(sys.argv[1], timeout=60)
+
+
+def union(values):
+    return sorted(set().union(*values))
+
+
+# A handle gives its bucket the type again after a drop.
+consistent = ConsistentBucket(client, "dropped-consistent")
+lww = LwwBucket(client, "dropped-lww")
+crdt = CrdtBucket(client, "dropped-crdt")
+
+
+def take_lock():
+    with consistent.lock("k", ttl=3600):
+        pass
+
+
+async def take_lock_async():
+    anneal = AsyncClient(client.nodes, timeout=60)
+    async with anneal, AsyncConsistentBucket(anneal, consistent.name).lock("k", ttl=3600):
+        pass
+
+
+async def update_async_after_drop():
+    async with AsyncClient(client.nodes, timeout=60) as anneal:
+        handle = AsyncConsistentBucket(anneal, consistent.name)
+        await handle.ready()
+        await anneal.drop_bucket(handle.name)
+        await handle.update("k", lambda _: 1)
+
+
+for handle, bucket_type, write in [
+    (consistent, "consistent", lambda: consistent.put("k", 1)),
+    (consistent, "consistent", lambda: consistent.create("k", 1)),
+    (consistent, "consistent", lambda: consistent.update("k", lambda _: 1)),
+    (consistent, "consistent", lambda: consistent.increment("k")),
+    (consistent, "consistent", lambda: consistent.delete("k")),
+    (consistent, "consistent", take_lock),
+    (consistent, "consistent", lambda: asyncio.run(take_lock_async())),
+    (consistent, "consistent", lambda: asyncio.run(update_async_after_drop())),
+    (lww, "lww", lambda: lww.put("k", 1)),
+    (crdt, "crdt", lambda: crdt.patch("k", iter([ops.increment("n")]))),
+]:
+    handle.ready()
+    client.drop_bucket(handle.name)
+    write()
+    assert client.get_bucket(handle.name).type == bucket_type
+
+# It writes nothing to a bucket that has got keys of another type.
+stock = ConsistentBucket(client, "retyped")
+stock.ready()
+LwwBucket(client, "retyped").put("tea", 5)
+with pytest.raises(WrongTypeError):
+    stock.update("tea", lambda left: left - 1)
+assert client.get("retyped", "tea").json() == 5
+
+# An update keeps an expiry although the key is deleted between its read and its write.
+tags = SiblingsBucket(client, "handle-tags", resolve=union)
+tags.put("vanishing", ["green"], ttl=5000)
+tags.update("vanishing", lambda held: tags.delete("vanishing") or held)
+assert tags.get("vanishing").expires is not None
+
+# A write that names an entry spares a later one.
+tags.put("spared", ["green"])
+seen = tags.get("spared")
+tags.put("spared", ["hot"], replacing=seen)
+tags.delete("spared", replacing=seen)
+assert tags.get("spared").value == ["hot"]
+
+consistent.put("n", 1)
+etag = consistent.get("n").etag
+consistent.put("n", 2, if_match=etag)
+with pytest.raises(PreconditionFailedError):
+    consistent.put("n", 3, if_match=etag)
+with pytest.raises(PreconditionFailedError):
+    consistent.delete("n", if_match=etag)
+
+# A key takes any number of puts that replace the same entry, and loses none.
+tags.put("same-entry", ["replaced"])
+seen = tags.get("same-entry")
+written = [f"tag {number}" for number in range(70)]
+for tag in written:
+    tags.put("same-entry", [tag], replacing=seen)
+assert tags.get("same-entry").value == sorted(written)
+
+# A handle refuses a `parse` that would change a value at each update.
+with pytest.raises(InvalidRequestError):
+    LwwBucket(client, "dropped-lww", parse=lambda cents: cents / 100).put("k", 5)
+rounded = LwwBucket(client, "dropped-lww", parse=round)
+rounded.put("k", 1.5)
+assert rounded.get("k").value == 2
+
+
+# A model is written under the names by which pydantic reads it.
+class Aliased:
+    def model_dump(self, *, mode, by_alias=False):
+        return {"visitCount" if by_alias else "visits": 5}
+
+
+lww.put("k", Aliased())
+assert lww.get("k").value == {"visitCount": 5}
+client.close()
