@@ -7,13 +7,13 @@ import { AnnealClient } from '../../../client/index.ts'
 import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
 import { runAnneal } from '../../processes/harness/run-anneal.ts'
 import { expectProblem } from '../../support/expect-problem.ts'
-import { jsonOf, send, sendJson } from '../../support/http-request.ts'
+import { jsonOf, send } from '../../support/http-request.ts'
 
 const cluster = await ClusterProcess.start({ partitions: 32 })
 after(() => cluster.stop())
 const [url = ''] = cluster.urls
-await sendJson(url, 'PUT', '/buckets/c', { type: 'consistent' })
 const client = new AnnealClient({ nodes: cluster.urls })
+await client.consistentBucket('c').ready()
 
 type Answer = Awaited<ReturnType<typeof send>>
 
