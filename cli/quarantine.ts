@@ -1,9 +1,10 @@
+import { hasCode } from '../client/client-error.ts'
 import type { AnnealClient, QuarantineEntry } from '../client/index.ts'
 import { idsOf } from '../core/lists.ts'
 import { getOrCreate } from '../core/maps.ts'
 import { showSize } from '../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
-import { CliExit, exitCodes, failedExit, hasCode, usageExit } from './common/exit.ts'
+import { CliExit, exitCodes, failedExit, usageExit } from './common/exit.ts'
 import { printable } from './common/format.ts'
 import {
   askDataHolders,

@@ -1,6 +1,6 @@
 /** Typed handles of buckets. Each has the methods that suit its type of bucket, and stores its values as JSON. */
 
-import { AnnealClientError } from './client-error.ts'
+import { AnnealClientError, hasCode } from './client-error.ts'
 import type { DataClient } from './data-client.ts'
 import type { Lock, LockOptions } from './lock.ts'
 import type {
@@ -425,10 +425,6 @@ function refuseLossy(_field: string, value: unknown): unknown {
   const isLossyNumber = typeof value === 'number' && !Number.isFinite(value)
   if (isLossyNumber || value instanceof Set || value instanceof Map) throw new TypeError('no JSON')
   return value
-}
-
-function hasCode(thrown: unknown, code: string): thrown is AnnealClientError {
-  return thrown instanceof AnnealClientError && thrown.code === code
 }
 
 export function wrongType(detail: string): AnnealClientError {

@@ -161,3 +161,8 @@ export function parseObject(body: string): Readonly<Record<string, unknown>> | n
     return null
   }
 }
+
+/** Whether a call of the client has failed with one of these codes. */
+export function hasCode(thrown: unknown, ...codes: readonly string[]): thrown is AnnealClientError {
+  return thrown instanceof AnnealClientError && codes.includes(thrown.code)
+}

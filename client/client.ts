@@ -9,7 +9,7 @@ import {
   wrongType
 } from './buckets.ts'
 import type { Call } from './call.ts'
-import { AnnealClientError } from './client-error.ts'
+import { hasCode } from './client-error.ts'
 import { callOptions } from './data-calls.ts'
 import { DataClient } from './data-client.ts'
 import type {
@@ -118,7 +118,7 @@ export class AnnealClient extends DataClient {
       const request = call('PATCH', bucketPath(bucket), { type })
       await this.#bucketProperties({ ...request, isSafeToRetry: true })
     } catch (thrown) {
-      if (!(thrown instanceof AnnealClientError) || thrown.code !== 'forbidden') throw thrown
+      if (!hasCode(thrown, 'forbidden')) throw thrown
       const present = (await this.bucket(bucket)).type
       if (present === type) return
       throw wrongType(

@@ -1,6 +1,6 @@
 /** A lock with a lease and a fencing token, in one key of a consistent bucket. */
 
-import { AnnealClientError } from './client-error.ts'
+import { AnnealClientError, hasCode } from './client-error.ts'
 import { waitSecondsMax } from './data-calls.ts'
 import type { DataClient } from './data-client.ts'
 import { checkOptions } from './requests.ts'
@@ -246,7 +246,7 @@ async function retrying<T>(action: () => Promise<T>, deadlineMs = performance.no
 /** Resolves with null if the condition of the write does not hold. */
 function unlessOvertaken<T>(writing: Promise<T>): Promise<T | null> {
   return writing.catch((thrown: unknown) => {
-    if (thrown instanceof AnnealClientError && thrown.code === 'precondition_failed') return null
+    if (hasCode(thrown, 'precondition_failed')) return null
     throw thrown
   })
 }

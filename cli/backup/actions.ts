@@ -6,12 +6,13 @@ import {
   s3AccessOf,
   withCaBundle
 } from '../../backup/target/s3-access.ts'
+import { hasCode } from '../../client/client-error.ts'
 import type { BackupAccess, BackupListing, BackupRequests } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
 import { idsOf } from '../../core/lists.ts'
 import { readSmallFile } from '../../server/config/small-file.ts'
 import type { Invocation } from '../common/command.ts'
-import { failedExit, hasCode, usageExit } from '../common/exit.ts'
+import { failedExit, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
 import { followBackupJob, type RunningBackupJob, startJobOnNode } from './backup-job.ts'
 import { showListing } from './wording.ts'

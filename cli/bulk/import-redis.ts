@@ -1,3 +1,4 @@
+import { hasCode } from '../../client/client-error.ts'
 import type { AnnealClient, BatchResult } from '../../client/index.ts'
 import { latin1Of } from '../../core/bytes.ts'
 import { keyText } from '../../core/key-text.ts'
@@ -9,7 +10,7 @@ import {
 } from '../../server/cluster/buckets/database-buckets.ts'
 import { storedKeyOf } from '../../server/redis/databases.ts'
 import type { Invocation } from '../common/command.ts'
-import { CliExit, exitFor, failedExit, hasCode, usageExit } from '../common/exit.ts'
+import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
 import { notify, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'

@@ -1,6 +1,7 @@
+import { hasCode } from '../../client/client-error.ts'
 import { type BucketType, canHold } from '../../storage/rows/stored-bucket.ts'
 import type { Invocation } from '../common/command.ts'
-import { failedExit, hasCode } from '../common/exit.ts'
+import { failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { notify } from '../common/terminal.ts'
 import { withRetries } from './retry.ts'

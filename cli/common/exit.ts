@@ -28,11 +28,6 @@ export function failedExit(message = ''): CliExit {
   return new CliExit(exitCodes.failed, message)
 }
 
-/** Whether a call of the client has failed with one of these codes. */
-export function hasCode(thrown: unknown, ...codes: readonly string[]): thrown is AnnealClientError {
-  return thrown instanceof AnnealClientError && codes.includes(thrown.code)
-}
-
 /** Whether a call may succeed if it is repeated. */
 export function isTransientError(thrown: unknown): thrown is AnnealClientError {
   return thrown instanceof AnnealClientError && thrown.isTransient

@@ -1,6 +1,6 @@
+import { hasCode } from '../../client/client-error.ts'
 import { AnnealClientError, type ChangePlan } from '../../client/index.ts'
 import { addCommand, type CliCommand } from '../common/command.ts'
-import { hasCode } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { planSummary } from './plan.ts'
 import { nodeCommand, showWarnings } from './wording.ts'
