@@ -3,7 +3,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
 import { AnnealError, checkInput, DecodeError } from '../../../core/errors.ts'
-import { valueBytesCeiling } from '../../../core/limits.ts'
+import { receiptsBytesMax, valueBytesCeiling } from '../../../core/limits.ts'
 import { increaseCount } from '../../../core/maps.ts'
 import type { QuotaName } from '../../cluster/buckets/bucket-record.ts'
 import { quotaExceeded } from '../../data/quotas.ts'
@@ -26,8 +26,9 @@ export interface CommandListOptions {
    */
   readonly replyBytesMax?: number
   /**
-   * A transaction runs all of its commands, or fails as a whole. Any other list stops early when it has become expensive.
-   * It then has fewer replies than commands, but at least one, and the caller sends the remaining commands again.
+   * A transaction runs all of its commands, or fails as a whole. Any other list stops early when it has become expensive, or
+   * before a write would share it with large replies. It then has fewer replies than commands, but at least one, and the
+   * caller sends the remaining commands again.
    */
   readonly isTransaction: boolean
   /** The list runs only if the key has this revision. WATCH gets it with `readRevision`. */
@@ -65,6 +66,11 @@ const noSender: ScriptSender = { token: absentText, connection: absentText }
 
 const pipelineCostMax: Cost = { replyBytes: 256 * 1024, steps: 2_500_000, scriptMs: 50 }
 const transactionCostMax = { steps: 50_000_000, scriptMs: 5000 }
+/**
+ * The most bytes of replies that a pipelined write shares its list with. The list can be repeated at another proposer only
+ * if its result fits into a receipt, and the other half of the room is for the write's own reply.
+ */
+const repliesBesideWriteBytesMax = receiptsBytesMax / 2
 /** The first byte of a result. The result is empty if the watched key has changed. */
 const resultKind = { replies: 1, repliesOfSlowScripts: 2, repliesTooLarge: 3 }
 
@@ -179,10 +185,12 @@ function listRunner(access: 'read' | 'write'): ChangeFunction['apply'] {
     while (hasUsedUpTick(sender)) await setImmediate()
     countSteps(sender, codingStepsOf(current))
     const list = new RunningList(header, current, nowMs)
-    while (reader.remaining > 0 && !list.isOverBudget) {
+    while (reader.remaining > 0 && !list.isFull) {
       const words = reader.list(() => reader.latin1(reader.varint()), redisWordsMax)
-      if (access === 'read' && !isReadOnlyCommand(words))
+      const isWrite = !isReadOnlyCommand(words)
+      if (access === 'read' && isWrite)
         throw new DecodeError('a list of reads has a Redis command that writes')
+      if (isWrite && !list.hasRoomForWrite()) break
       if (!isScript(words)) list.runCommand(words)
       // Replies without reserved memory must not be held while a script waits for the worker.
       else if (list.hasTooLargeReplies) return list.askForRoom()
@@ -207,6 +215,8 @@ class RunningList {
   readonly #costMax: Cost
   readonly #replies = new ByteWriter().uint8(resultKind.replies)
   #scriptMs = 0
+  #hasWrite = false
+  #hasDeferredRead = false
 
   constructor(header: ListHeader, value: Value | null, nowMs: number) {
     this.#header = header
@@ -222,7 +232,9 @@ class RunningList {
     return this.#key.steps
   }
 
-  get isOverBudget(): boolean {
+  /** Whether the list must end before its next command. */
+  get isFull(): boolean {
+    if (this.#hasDeferredRead) return true
     const { replyBytes, steps, scriptMs } = this.#costMax
     return this.#replies.length > replyBytes || this.steps > steps || this.#scriptMs > scriptMs
   }
@@ -232,13 +244,20 @@ class RunningList {
     return this.#replies.length > this.#header.replyBytesMax
   }
 
+  /** Whether the list may have a write beside its replies and `moreBytes`. A transaction cannot be split, so it always may. */
+  hasRoomForWrite(moreBytes = 0): boolean {
+    const bytes = this.#replies.length + moreBytes
+    return this.#header.isTransaction || bytes <= repliesBesideWriteBytesMax
+  }
+
   /** Errors: DecodeError for an unknown command. */
   runCommand(words: readonly string[]): void {
     const [name] = words
     const command = name === undefined ? undefined : keyCommands.get(name.toLowerCase())
     checkInput(command !== undefined, 'a list has an unknown Redis command')
     const target = this.#nextTarget()
-    this.#addReply(target, encodeReply(execute(command, target, words), this.#header.protocol))
+    const reply = encodeReply(execute(command, target, words), this.#header.protocol)
+    this.#addReply(words, target, reply)
   }
 
   /** Errors: those of `ScriptRunner.run`. */
@@ -248,7 +267,7 @@ class RunningList {
     const startMs = performance.now()
     const reply = await runInWorker(target, words, protocol, sender)
     this.#scriptMs += performance.now() - startMs
-    this.#addReply(target, reply)
+    this.#addReply(words, target, reply)
   }
 
   /** Ends the list early and without an effect. It asks for twice the room so far, because further replies will follow. */
@@ -279,7 +298,13 @@ class RunningList {
   }
 
   /** Adds the reply of a command that has run on `target`. If that is a copy which has grown, the command is refused instead. */
-  #addReply(target: OpenKey, reply: Uint8Array): void {
+  #addReply(words: readonly string[], target: OpenKey, reply: Uint8Array): void {
+    if (!isReadOnlyCommand(words)) this.#hasWrite = true
+    else if (this.#hasWrite && !this.hasRoomForWrite(reply.length)) {
+      // The read has had no effect, so it can run again in the next list.
+      this.#hasDeferredRead = true
+      return
+    }
     const { reachedQuota, protocol } = this.#header
     const isCopy = target !== this.#key && reachedQuota !== null
     if (isCopy && !keepUnlessAdding(this.#key, target, reachedQuota)) {

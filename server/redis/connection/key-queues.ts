@@ -60,6 +60,8 @@ interface Job {
 interface Queue {
   readonly id: string
   readonly jobs: Job[]
+  /** The most jobs of the next list. It falls when a list stops early, because the jobs that have not run were sent in vain. */
+  jobsMax: number
 }
 
 /** The first jobs of a queue, which run in one round. */
@@ -123,7 +125,7 @@ export class KeyQueues {
     const { session, databases } = this.#options
     databases.observeKey(work.isReadOnly ? 'read' : 'write', work.database, work.key)
     const id = `${work.database} ${work.key}`
-    const queue = this.#queues.get(id) ?? { id, jobs: [] }
+    const queue = this.#queues.get(id) ?? { id, jobs: [], jobsMax: listJobsMax }
     if (queue.jobs.length === 0) {
       this.#queues.set(id, queue)
       this.#ready.add(queue)
@@ -284,10 +286,14 @@ export class KeyQueues {
   }
 
   /** Resolves the jobs that have a reply. A list may have stopped early, and its other jobs then stay in the queue. */
-  #answer({ queue, first }: List, encoded: readonly Buffer[] | null): void {
+  #answer({ queue, first, jobs }: List, encoded: readonly Buffer[] | null): void {
     const replies = encoded?.map((bytes) => new EncodedReply(bytes)) ?? null
     if (replies === null || first.work.transaction !== null) this.#resolveFirstJob(queue, replies)
-    else for (const reply of replies) this.#resolveFirstJob(queue, [reply])
+    else {
+      for (const reply of replies) this.#resolveFirstJob(queue, [reply])
+      const hasStoppedEarly = replies.length < jobs.length
+      queue.jobsMax = Math.min(listJobsMax, 2 * (hasStoppedEarly ? replies.length : queue.jobsMax))
+    }
     if (queue.jobs.length === 0) this.#queues.delete(queue.id)
     else this.#ready.add(queue)
     this.wake()
@@ -331,7 +337,7 @@ function nextListOf(queue: Queue): List {
     if (job.sender !== null && job.sender.token !== sender?.token) break
     jobs.push(job)
     bytes += job.bytes
-    if (jobs.length === listJobsMax) break
+    if (jobs.length >= queue.jobsMax) break
   }
   return { queue, first, jobs, bytes, replyBytesMax: smallReplyBytes, sender }
 }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, type TestContext, test } from 'node:test'
+import { metricsOf } from '../../processes/faults/node-admin.ts'
 import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
 import { bearer, rootToken } from '../../processes/harness/root-token.ts'
 import { RawConnection } from '../../support/raw-connection.ts'
@@ -135,10 +136,22 @@ test('a long pipeline keeps its order on each key, also with transactions and la
     )
   }
   const replies = await send(...commands)
-  assert.equal(
-    replies.findIndex((answer, i) => answer !== expected[i]),
-    -1
+  const wrong = replies.findIndex((answer, i) => answer !== expected[i])
+  assert.equal(wrong, -1, `reply ${wrong} is ${replies[wrong]?.slice(0, 300)}`)
+})
+
+test('a pipeline whose lists stop early is not sent again and again', async (t) => {
+  const send = await client(t, 2, 4, await newToken('alternating', 'write', 'redis-4'))
+  const value = 'x'.repeat(9000)
+  const replies = await send(...range(60).flatMap(() => [`SET large ${value}`, 'GET large']))
+  assert.deepEqual(
+    replies,
+    range(60).flatMap(() => ['+OK', value])
   )
+  const metrics = await metricsOf(cluster.node(2))
+  const bytes = metrics.sum('anneal_token_request_bytes_total', { token: 'alternating' })
+  const times = bytes / (60 * value.length)
+  assert.ok(times >= 1 && times < 5, `the values were sent ${times} times`)
 })
 
 test('WATCH loses no update, and a transaction that it cannot guard does not run', async (t) => {

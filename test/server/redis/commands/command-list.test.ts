@@ -1,11 +1,15 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { ByteWriter } from '../../../../core/bytes.ts'
 import { DecodeError } from '../../../../core/errors.ts'
-import { collectionMembersMax } from '../../../../core/limits.ts'
+import { collectionMembersMax, receiptWindowMs } from '../../../../core/limits.ts'
+import { commandIdBytes } from '../../../../server/paxos/command.ts'
+import { Receipts } from '../../../../server/paxos/receipts.ts'
 import { listCommand, neededReplyBytes } from '../../../../server/redis/commands/command-list.ts'
 import { storedExpiryMsMax } from '../../../../server/redis/commands/open-key.ts'
 import { redisWordsMax } from '../../../../server/redis/limits.ts'
 import { scriptRunner } from '../../../../server/redis/scripts/script-runner.ts'
+import { SeededRandom } from '../../../simulator/world/seeded-random.ts'
 import { LocalKey } from './local-key.ts'
 
 const holding = (contentType: string, text: string) =>
@@ -52,6 +56,39 @@ test('a transaction asks for room for its replies before it waits for a script',
   const { result = Buffer.of() } = await change.apply(value, argument, circumstances)
   assert.ok((neededReplyBytes(result) ?? 0) > 1000)
   assert.equal(scripts.mock.callCount(), 0)
+})
+
+/** Returns the result that a repeat of the key's latest write would find. Errors: `idempotency_key_expired`. */
+function repeatLatestWrite({ nowMs, revision, writtenResult }: LocalKey): Uint8Array | undefined {
+  const id = new ByteWriter().uint48(nowMs).bytes(Buffer.alloc(commandIdBytes - 6))
+  const identity = { id: id.finish(), fingerprint: 0, isFirstAttempt: false }
+  const receipts = new Receipts(undefined, nowMs, receiptWindowMs)
+  receipts.add(identity, { result: writtenResult, revision, expiresAtMs: 0 })
+  return new Receipts(receipts.encode(), nowMs, receiptWindowMs).find(identity)?.result
+}
+
+test('a pipelined write can be repeated, however large the replies of the reads around it are', async () => {
+  for (let seed = 0; seed < 30; seed++) {
+    const random = new SeededRandom(seed)
+    const commands = Array.from({ length: 40 }, () => {
+      const text = 'x'.repeat(random.pick([1, 500, 5000]))
+      return random.pick([
+        ['APPEND', 'k', text],
+        ['GET', 'k'],
+        ['GETRANGE', 'k', '0', String(text.length)]
+      ])
+    })
+    const [key, reference] = [new LocalKey(), new LocalKey()]
+    const replies: string[] = []
+    while (replies.length < commands.length) {
+      const next = (await key.list(commands.slice(replies.length))) ?? []
+      assert.notEqual(next.length, 0)
+      replies.push(...next)
+      assert.equal(repeatLatestWrite(key)?.length, key.writtenResult.length)
+    }
+    for (const [i, words] of commands.entries())
+      assert.equal(replies[i], await reference.run(...words))
+  }
 })
 
 test('collections are stored as readable JSON', async () => {

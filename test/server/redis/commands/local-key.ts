@@ -11,6 +11,8 @@ export class LocalKey {
   revision = 0n
   sender = { token: 'a', connection: 'a' }
   nowMs = 1_800_000_000_000
+  /** The result of the latest list that has changed the key, which a proposer would keep in a receipt. */
+  writtenResult: Uint8Array = Buffer.of()
 
   /** Returns the encoded replies, or null if the watched revision is outdated. */
   async list(
@@ -34,6 +36,7 @@ export class LocalKey {
     if (next !== undefined) {
       this.value = next
       this.revision++
+      this.writtenResult = result
     }
     return repliesOf(result)?.map((reply) => reply.toString('latin1')) ?? null
   }
