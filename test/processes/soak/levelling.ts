@@ -21,9 +21,14 @@ const ofSteadyNode = (name: string, title: string, share: number, slack: number)
   slack
 })
 
+const unjudged = { judged: [], share: 0, slack: 0 }
+
 export const soakFigures: readonly SoakFigure[] = [
   ofSteadyNode('memory', 'Anonymous resident memory (MiB)', 0.05, 4),
   ofSteadyNode('heap', 'JavaScript heap in use (MiB)', 0.05, 2),
+  // The next two are parts of the memory. They show where a rise comes from.
+  { name: 'code', title: "V8's compiled code and its metadata (MiB)", ...unjudged },
+  { name: 'otherMemory', title: 'Anonymous memory without that code (MiB)', ...unjudged },
   ofSteadyNode('descriptors', 'File descriptors', 0.05, 5),
   ofSteadyNode('mappings', 'Memory mappings', 0.05, 10),
   ofSteadyNode('disk', 'Data directory (MiB)', 0.2, 1),
@@ -34,7 +39,8 @@ export const soakFigures: readonly SoakFigure[] = [
   },
   { name: 'p99', title: 'Client p99 (ms)', judged: ['p99'], share: 0.5, slack: 2, isTiming: true },
   { ...ofSteadyNode('cpu', 'CPU (% of a core)', 0.5, 1), isTiming: true },
-  { name: 'load', title: 'Load average of the machine', judged: [], share: 0, slack: 0 }
+  { name: 'load', title: 'Load average of the machine', ...unjudged },
+  { name: 'stolen', title: 'Time that the hypervisor withheld (%)', ...unjudged }
 ]
 
 export interface Levelling {

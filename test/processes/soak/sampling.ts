@@ -10,6 +10,8 @@ import type { SoakCluster, SoakNode } from './soak-cluster.ts'
 import type { Traffic } from './traffic.ts'
 
 const mib = 2 ** 20
+/** The spaces of V8's heap that hold machine code, bytecode, and the data with which V8 leaves optimised code. */
+const codeSpaces = ['code', 'code_large_object', 'trusted', 'trusted_large_object']
 
 type Figures = Record<string, number>
 
@@ -26,6 +28,12 @@ export async function takeSamples(
     const [before, now] = [cpuBefore.get(pid), await readCpuMicros([pid])]
     if (now !== null) cpuBefore.set(pid, now)
     return before === undefined || now === null ? {} : { [`${name}.cpu`]: (now - before) / 10 / ms }
+  }
+  let ticksBefore = await readMachineTicks()
+  const stolenShare = async (): Promise<Figures> => {
+    const before = ticksBefore
+    ticksBefore = await readMachineTicks()
+    return { stolen: (100 * (ticksBefore.stolen - before.stolen)) / (ticksBefore.all - before.all) }
   }
   const isInFault = () => nodes.some((node) => node.isDisturbed)
   let ms = 0
@@ -45,17 +53,32 @@ export async function takeSamples(
     }
     const readings = await Promise.allSettled([
       mibBelow(backups).then((size) => ({ backups: size })),
+      stolenShare(),
       cpuOf('clients', process.pid),
       ...nodes.flatMap((node) => [cpuOf(node.id, node.pid), processFigures(node), ownFigures(node)])
     ])
     for (const reading of readings) {
       if (reading.status === 'fulfilled') Object.assign(figures, reading.value)
     }
+    for (const { id } of nodes) {
+      const [memory = Number.NaN, code = Number.NaN] = [
+        figures[`${id}.memory`],
+        figures[`${id}.code`]
+      ]
+      figures[`${id}.otherMemory`] = memory - code
+    }
     const rounded = Object.entries(figures)
       .filter(([, value]) => Number.isFinite(value))
       .map(([name, value]) => [name, Number(value.toFixed(2))])
     journal.sample({ seconds, isDisturbed, figures: Object.fromEntries(rounded) })
   }
+}
+
+/** Returns the clock ticks of all processors since the machine started, and those that the hypervisor has given to others. */
+async function readMachineTicks(): Promise<{ all: number; stolen: number }> {
+  // The first line counts user, nice, system, idle, iowait, irq, softirq and steal, in this order.
+  const ticks = (await readFile('/proc/stat', 'latin1')).split(/\s+/, 9).slice(1).map(Number)
+  return { all: sum(ticks), stolen: ticks.at(-1) ?? 0 }
 }
 
 /** Memory is the anonymous part of the resident set, because the rest counts LevelDB's mapped files. */
@@ -74,7 +97,13 @@ async function ownFigures(node: SoakNode): Promise<Figures> {
   const metrics = await metricsOf(node)
   const heap = metrics.sum('anneal_nodejs_heap_size_used_bytes') / mib
   if (heap === 0) return {}
-  return { [`${node.id}.heap`]: heap, [`${node.id}.tombstones`]: metrics.sum('anneal_tombstones') }
+  const bytesOf = (space: string) =>
+    metrics.sum('anneal_nodejs_heap_space_size_total_bytes', { space })
+  return {
+    [`${node.id}.heap`]: heap,
+    [`${node.id}.code`]: sum(codeSpaces.map(bytesOf)) / mib,
+    [`${node.id}.tombstones`]: metrics.sum('anneal_tombstones')
+  }
 }
 
 /** Files may vanish while they are counted. */
