@@ -51,6 +51,11 @@ interface ListHeader {
   readonly reachedQuota: QuotaName | null
 }
 
+interface ListedCommand {
+  readonly words: readonly string[]
+  readonly isWrite: boolean
+}
+
 /** What a list has used, or may use. */
 interface Cost {
   readonly replyBytes: number
@@ -191,10 +196,10 @@ function listRunner(access: 'read' | 'write'): ChangeFunction['apply'] {
       if (access === 'read' && isWrite)
         throw new DecodeError('a list of reads has a Redis command that writes')
       if (isWrite && !list.hasRoomForWrite()) break
-      if (!isScript(words)) list.runCommand(words)
+      if (!isScript(words)) list.runCommand({ words, isWrite })
       // Replies without reserved memory must not be held while a script waits for the worker.
       else if (list.hasTooLargeReplies) return list.askForRoom()
-      else await list.runScript(words)
+      else await list.runScript({ words, isWrite })
     }
     countSteps(sender, list.steps)
     if (header.isTransaction && reader.remaining > 0)
@@ -251,23 +256,23 @@ class RunningList {
   }
 
   /** Errors: DecodeError for an unknown command. */
-  runCommand(words: readonly string[]): void {
+  runCommand({ words, isWrite }: ListedCommand): void {
     const [name] = words
     const command = name === undefined ? undefined : keyCommands.get(name.toLowerCase())
     checkInput(command !== undefined, 'a list has an unknown Redis command')
     const target = this.#nextTarget()
     const reply = encodeReply(execute(command, target, words), this.#header.protocol)
-    this.#addReply(words, target, reply)
+    this.#addReply(target, reply, isWrite)
   }
 
   /** Errors: those of `ScriptRunner.run`. */
-  async runScript(words: readonly string[]): Promise<void> {
+  async runScript(script: ListedCommand): Promise<void> {
     const { protocol, sender } = this.#header
     const target = this.#nextTarget()
     const startMs = performance.now()
-    const reply = await runInWorker(target, words, protocol, sender)
+    const reply = await runInWorker(target, script, protocol, sender)
     this.#scriptMs += performance.now() - startMs
-    this.#addReply(words, target, reply)
+    this.#addReply(target, reply, script.isWrite)
   }
 
   /** Ends the list early and without an effect. It asks for twice the room so far, because further replies will follow. */
@@ -298,8 +303,8 @@ class RunningList {
   }
 
   /** Adds the reply of a command that has run on `target`. If that is a copy which has grown, the command is refused instead. */
-  #addReply(words: readonly string[], target: OpenKey, reply: Uint8Array): void {
-    if (!isReadOnlyCommand(words)) this.#hasWrite = true
+  #addReply(target: OpenKey, reply: Uint8Array, isWrite: boolean): void {
+    if (isWrite) this.#hasWrite = true
     else if (this.#hasWrite && !this.hasRoomForWrite(reply.length)) {
       // The read has had no effect, so it can run again in the next list.
       this.#hasDeferredRead = true
@@ -353,13 +358,13 @@ function countSteps({ connection }: ScriptSender, steps: number): void {
 /** Runs a script and returns its reply. It works on a copy of the value, so a script that is stopped has changed nothing. */
 async function runInWorker(
   key: OpenKey,
-  words: readonly string[],
+  { words, isWrite }: ListedCommand,
   protocol: Protocol,
   sender: ScriptSender
 ): Promise<Uint8Array> {
   const { reply, next } = await scriptRunner.run({
     sender,
-    mode: isReadOnlyCommand(words) ? 'read' : 'write',
+    mode: isWrite ? 'write' : 'read',
     args: words.slice(1),
     value: key.handOver(),
     nowMs: Number(key.nowMs),
