@@ -15,7 +15,7 @@ import { runWithDatabase } from '../storage/leveldb/run-with-database.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
 import { featureLevelMaxOf } from './cluster/feature-level.ts'
 import { followReplication } from './cluster/follow-replication.ts'
-import { memoryBudget } from './config/memory-budget.ts'
+import { bufferSlabBytes, memoryBudget } from './config/memory-budget.ts'
 import { processCount, reachable } from './config/processes.ts'
 import type { Config } from './config/schema.ts'
 import { Gateway } from './gateway/gateway.ts'
@@ -86,6 +86,7 @@ interface ProcessParts
  */
 export async function runNode(start: NodeStart, extraRoutes: ExtraRoutes): Promise<void> {
   const { config } = start
+  Buffer.poolSize = bufferSlabBytes
   registerSecrets(config)
   loadSourceMap()
   const { id, data } = config.node

@@ -12,6 +12,12 @@ const oldHeapBytesMin = 192 * mebi
 /** A start after a crash replays a write buffer and the overlap. */
 const writeBufferBytesMax = 256 * mebi
 
+/**
+ * The size of the slabs from which Node.js cuts small Buffers. One Buffer that survives the young heap keeps its whole slab
+ * until the next full collection, and malloc keeps the room of the highest peak. Node.js 22 has this default, and 24 has 64 KiB.
+ */
+export const bufferSlabBytes = 8 * 1024
+
 /** The shares of `storage.memory`, in bytes. docs/internals/storage.md explains them. */
 interface MemoryBudget {
   readonly totalBytes: number
