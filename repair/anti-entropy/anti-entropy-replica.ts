@@ -2,6 +2,8 @@ import { compareBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
 import { inlineValueBytesMax, mebi } from '../../core/limits.ts'
 import { batches, sumOf } from '../../core/lists.ts'
+import type { KeyLog } from '../../storage/merkle/key-log.ts'
+import { type LeafCandidates, lookUpCandidates } from '../../storage/merkle/leaf-listing.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import { unlessDamaged } from '../../storage/rows/damage.ts'
@@ -37,6 +39,7 @@ export interface AntiEntropyReplicaOptions {
   readonly store: Store
   readonly trees: MerkleTrees
   readonly keeper: Pick<TreeKeeper, 'isReady' | 'verify' | 'listAll'>
+  readonly keyLog: KeyLog
   readonly local: {
     takeBytes(row: ShippedRow, sender: string, isWanted: () => boolean): PendingOutcome
     kindOfIngest(key: ObjectKey, object: Uint8Array): WriteKind
@@ -74,6 +77,8 @@ export class AntiEntropyReplica {
   readonly #options: AntiEntropyReplicaOptions
   /** The result of `Ballots.proofStampOf` when each partition was last opened. Its lock admits one session at a time. */
   readonly #proofStamps = new Map<number, string | null>()
+  /** The end of each partition's key log at that time. */
+  readonly #logOffsets = new Map<number, number>()
   /** The average size of the rows in the latest slice. */
   #rowBytes = inlineValueBytesMax
 
@@ -108,15 +113,38 @@ export class AntiEntropyReplica {
   /** Lists the leaves in the given order, without corrupt rows. */
   async list(partition: number, leaves: readonly number[]): Promise<readonly ComparedLeaf[]> {
     const listings = await this.#options.keeper.listAll(partition, leaves)
-    return listings.map(({ leaf, entries }) => ({
-      partition,
-      leaf,
-      // With eight partitions, the leaves of consistent keys have other rows too.
-      entries:
-        this.scope === 'consistentKeys'
-          ? entries.filter(({ key }) => typeOf(key) === 'consistent')
-          : entries
-    }))
+    return listings.map(({ leaf, entries }) => this.#inScope({ partition, leaf, entries }))
+  }
+
+  /** Like `list`, but reads only the rows of the candidates, and gives each leaf its remainder. */
+  async lookUp(leaves: readonly LeafCandidates[]): Promise<readonly ComparedLeaf[]> {
+    const { store, trees } = this.#options
+    return (await lookUpCandidates(store, trees, leaves)).map((listing) => this.#inScope(listing))
+  }
+
+  /** With eight partitions, the leaves of consistent keys have other rows too. */
+  #inScope(listing: ComparedLeaf): ComparedLeaf {
+    if (this.scope === 'allKeys') return listing
+    const entries = listing.entries.filter(({ key }) => typeOf(key) === 'consistent')
+    return { ...listing, entries }
+  }
+
+  get hasKeyLog(): boolean {
+    return this.#options.keyLog.bytesMax > 0
+  }
+
+  /** See `KeyLog.keysSince`. */
+  loggedKeys(...request: Parameters<KeyLog['keysSince']>): Promise<ObjectKey[][]> {
+    return this.#options.keyLog.keysSince(...request)
+  }
+
+  /**
+   * Tells the key log that the partitions are proven with the peer. It keeps the keys that were logged since `offers`. A
+   * difference that the session has left alone is among them, because it was still being written after the snapshots.
+   */
+  noteEqual(peer: string, partitions: readonly number[]): void {
+    for (const partition of partitions)
+      this.#options.keyLog.noteProof(partition, peer, this.#logOffsets.get(partition) ?? 0)
   }
 
   entryDigest(key: ObjectKey, objectHash: Uint8Array): Uint8Array {
@@ -132,9 +160,10 @@ export class AntiEntropyReplica {
 
   /** Reads rows in the given order. If a wanted version was superseded, its row is read whole. A missing or corrupt row is null. */
   async readRows(wanted: readonly RowToShip[]): Promise<readonly (ShippedRow | null)[]> {
+    const { store } = this.#options
     const read = async ({ key, dots }: RowToShip) =>
-      this.#options.store.withRows(key, wholeRowUncached, () => this.#readRow(key, dots))
-    return Promise.all(wanted.map(read))
+      store.withRows(key, wholeRowUncached, () => this.#readRow(key, dots))
+    return store.withManyRows(keysOf(wanted), 'transfer', () => Promise.all(wanted.map(read)))
   }
 
   /** Reads rows in key order, without collectable versions. */
@@ -182,7 +211,7 @@ export class AntiEntropyReplica {
     isWanted: () => boolean,
     catchesUp: boolean
   ): Promise<readonly PendingOutcome[]> {
-    const { store, writesRefused } = this.#options
+    const { store, keyLog, writesRefused } = this.#options
     const refusal = writesRefused('value')
     if (refusal !== null && writesRefused('delete') !== null) throw refusal
     if (store.throttle?.isSlowing || store.pendingBytes > pendingBytesMax)
@@ -201,11 +230,16 @@ export class AntiEntropyReplica {
     }
     const load = async ([index, row]: [number, ShippedRow]) =>
       store.withRows(row.key, rowUncached, () => take(row, index))
-    if (rows[0]?.isStreamed) await store.withAbsentRows(rows, take)
+    if (rows[0]?.isStreamed) {
+      await store.withAbsentRows(rows, (row, index) => keyLog.omit(() => take(row, index)))
+    }
     const isLeft = ([index]: [number, ShippedRow]) => outcomes[index] === undefined
     // Rows that find no room wait for the disk. A refusal would make the session ship their partition again.
     for (let left = [...rows.entries()].filter(isLeft), waits = 0; ; waits++) {
-      const taken = await Promise.allSettled(left.map(load))
+      const keys = keysOf(left.map(([, row]) => row))
+      const taken = await store.withManyRows(keys, 'transfer', () =>
+        Promise.allSettled(left.map(load))
+      )
       const failed = taken.find((one) => one.status === 'rejected')
       if (failed !== undefined) {
         await Promise.allSettled(outcomes)
@@ -240,9 +274,11 @@ export class AntiEntropyReplica {
    * after this call prevents the proof.
    */
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {
-    const { ballots, facts } = this.#options
-    for (const partition of partitions)
+    const { ballots, facts, keyLog } = this.#options
+    for (const partition of partitions) {
       this.#proofStamps.set(partition, ballots.proofStampOf(partition))
+      this.#logOffsets.set(partition, keyLog.endOf(partition))
+    }
     return facts.offers(partitions, peer)
   }
 
@@ -324,6 +360,10 @@ export class AntiEntropyReplica {
     if (versions.length === 0) return null
     return { key, object: encodeObject(this.#options.store.withValues(key, versions), 'whole') }
   }
+}
+
+function keysOf(rows: readonly { readonly key: ObjectKey }[]): ObjectKey[] {
+  return rows.map(({ key }) => key)
 }
 
 /** The size of a scanned row together with its large values. */

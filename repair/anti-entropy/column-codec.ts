@@ -7,11 +7,13 @@ import { distinct, sum } from '../../core/lists.ts'
 import { ascending } from '../../core/order.ts'
 import type {
   DotLists,
+  Keys,
   LeavesResponse,
   Page
 } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
 import { leafRangesOf } from '../../storage/merkle/leaf-ranges.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import { stepsPerMs } from '../../storage/versions/timestamp.ts'
 import {
@@ -34,7 +36,8 @@ export const digestLengths = {
   key: 5,
   keyPrefix: 3,
   entry: 6,
-  wideEntry: 16
+  wideEntry: 16,
+  remainder: 16
 } as const
 
 /** Well above the rows that fit the largest page. */
@@ -138,16 +141,46 @@ export async function receivePage(
   const data = await stream.receiveData(sum(bucketLengths) + sum(keyLengths) + sum(objectLengths))
   const isStreamed = checksum.length > 0
   checkMessage(!isStreamed || equalBytes(checksum64(data), checksum), 'a page is damaged')
+  const take = readerOf(data)
+  return keyLengths.map((keyLength, i) => {
+    const key = checkedKeyOf(take(bucketLengths[i]), take(keyLength))
+    return { key, object: take(objectLengths[i]), isStreamed }
+  })
+}
+
+export function encodeKeys(keys: readonly ObjectKey[]) {
+  return {
+    bucketLengths: keys.map(({ bucket }) => bucket.length),
+    keyLengths: keys.map(({ key }) => key.length),
+    names: Buffer.concat(keys.flatMap(({ bucket, key }) => [bucket, key]))
+  }
+}
+
+export function decodeKeys(keys: Keys | undefined): ObjectKey[] {
+  if (keys === undefined) return []
+  const { bucketLengths, keyLengths, names } = keys
+  checkMessage(keyLengths.length <= pageRowsMax, 'there are too many keys')
+  checkMessage(
+    bucketLengths.length === keyLengths.length &&
+      sum(bucketLengths) + sum(keyLengths) === names.length,
+    'the columns of the keys differ in length'
+  )
+  const take = readerOf(names)
+  return keyLengths.map((keyLength, i) => checkedKeyOf(take(bucketLengths[i]), take(keyLength)))
+}
+
+/** Returns a function that cuts the next bytes off the data. */
+function readerOf(data: Uint8Array): (bytes: number | undefined) => Uint8Array {
   let end = 0
-  const take = (bytes = 0) => {
+  return (bytes = 0) => {
     end += bytes
     return data.subarray(end - bytes, end)
   }
-  return keyLengths.map((keyLength, i) => {
-    const bucket = take(bucketLengths[i])
-    checkMessage(bucket.length <= 0xffff, 'a bucket name is too long')
-    return { key: keyOf(bucket, take(keyLength)), object: take(objectLengths[i]), isStreamed }
-  })
+}
+
+function checkedKeyOf(bucket: Uint8Array, key: Uint8Array): ObjectKey {
+  checkMessage(bucket.length <= 0xffff, 'a bucket name is too long')
+  return keyOf(bucket, key)
 }
 
 export function encodeDotLists(lists: readonly (readonly Dot[])[]) {

@@ -12,6 +12,7 @@ import {
   type RowsResponse
 } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
+import type { LeafCandidates } from '../../storage/merkle/leaf-listing.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { hasDot } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
@@ -22,11 +23,13 @@ import {
   decodeDeltas,
   decodeDotLists,
   decodeHeaders,
+  decodeKeys,
   decodeRanges,
   digestLengths,
   encodeDeltas,
   encodeDigests,
   encodeDotLists,
+  encodeKeys,
   encodePage,
   encodeRanges,
   rowBytes,
@@ -44,7 +47,16 @@ import {
   type SnapshotTrees,
   settledLeaves
 } from './descent.ts'
-import { inShare, keyDigestOf, type LeafShare, prefixOf } from './leaf-content.ts'
+import {
+  candidateBytesMax,
+  candidatesIn,
+  inShare,
+  keyDigestOf,
+  type LeafShare,
+  numberOfLeaf,
+  prefixOf,
+  rowsReadFor
+} from './leaf-content.ts'
 import type { Claim, PartitionLocks } from './partition-locks.ts'
 import {
   type MutableSessionCounters,
@@ -134,6 +146,8 @@ type Round = 'first' | 'wide' | 'last'
 /** The leaves that a round leaves to the later ones. */
 interface Revisits {
   readonly matching: number[]
+  /** The leaves whose remainders differ. The same round lists them again. */
+  readonly unexplained: number[]
   readonly young: Set<number>
   /** The time after which all young writes should have reached both replicas. */
   youngMs: number
@@ -150,6 +164,28 @@ function partOf({ leaves, contents, nowMs }: Listing, start: number, end?: numbe
   return { leaves: leaves.slice(start, end), contents: contents.slice(start, end), nowMs }
 }
 
+/** Whether the listing has the rows of candidates. Otherwise all its leaves are whole. */
+function hasCandidates({ contents }: Listing): boolean {
+  return contents[0]?.candidates !== undefined
+}
+
+/** Returns the fields of a LeavesRequest that tell the responder which rows to list. */
+function encodeCandidates(listing: Listing) {
+  if (!hasCandidates(listing)) return {}
+  const { contents } = listing
+  const unknown = Buffer.alloc(digestLengths.remainder)
+  return {
+    candidates: encodeKeys(contents.flatMap(({ candidates = [] }) => candidates)),
+    remainders: Buffer.concat(contents.map(({ remainder }) => remainder ?? unknown))
+  }
+}
+
+/** Returns the bytes that the candidates count as. A request then has about `perRequest.rows` of them at most. */
+function weightOfCandidates({ candidates }: LeafCandidates): number {
+  const bytes = sumOf(candidates, ({ row }) => row.length)
+  return Math.max(bytes, Math.min(1, candidates.length / perRequest.rows) * candidateBytesMax)
+}
+
 /**
  * The time after which a pass starts no further partition, so that the finished ones get their proofs. Filling a new
  * disk can take days, and each proven partition already serves reads.
@@ -159,6 +195,7 @@ const passMs = 30_000
 const shortPassMax = 1000
 /** The most items in one request. The digests of the nodes take less than 64 KiB. */
 const perRequest = { roots: 4096, nodes: 682, leaves: 256, rows: 1024, quarantined: 1000 }
+const rowsPerLeafMin = perRequest.rows / perRequest.leaves
 /** A transfer of up to this many rows asks for the new roots, which usually saves the next pass. */
 const rowsWithRootsMax = 64
 /** The most rows that a request lists. It has more than `perRequest.rows` only if a leaf is unusually large. */
@@ -198,6 +235,8 @@ export class InitiatorSession {
   #call: { readonly stream: InitiatorStream; readonly requests: SessionRequests } | null = null
   /** The monotonic time at which the latest pass began. */
   #passStartedMs = 0
+  /** Whether the peer keeps a key log. Without one, all leaves are listed whole. */
+  #asksForCandidates = false
 
   constructor(options: InitiatorOptions, spec: SessionSpec) {
     const { scope = 'allKeys', catchesUp = false } = spec
@@ -296,6 +335,7 @@ export class InitiatorSession {
     }
     const response = await this.#peer.ask({ case: 'roots', value })
     this.#facts.opened(response, nowMs)
+    this.#asksForCandidates = response.hasKeyLog
     const differing = this.#applyStatuses(opened, response)
     this.#claim.isTentative = false
     const locked = new Set(this.#stillLocked([...opened.keys()]))
@@ -440,28 +480,31 @@ export class InitiatorSession {
 
   /** Compares and repairs the leaves. Resolves with those of the partitions that it did not start within `passMs`. */
   async #repairLeaves(leaves: readonly number[]): Promise<number[]> {
-    const revisits: Revisits = { matching: [], young: new Set(), youngMs: 0 }
+    const revisits: Revisits = { matching: [], unexplained: [], young: new Set(), youngMs: 0 }
     const deferred: number[] = []
     this.#counters.leavesToCompare = 0
     for (const [partition, { length }] of Map.groupBy(leaves, partitionOfLeaf)) {
       this.#progressOf(partition).expectLeaves(length)
     }
-    const runRound = (round: Round, all: readonly number[], chunks = this.#chunksOf(all)) => {
+    const runRound = async (round: Round, all: readonly number[]) => {
       this.#counters.leavesToCompare += all.length
-      return inLanes(this.#listAll(chunks), (listing) => this.#repair(listing, round, revisits))
+      for (let left = all; left.length > 0; left = revisits.unexplained.splice(0).sort(ascending)) {
+        const chunks = round === 'first' ? this.#chunksInTime(left, deferred) : this.#chunksOf(left)
+        await inLanes(this.#listAll(chunks), (listing) => this.#repair(listing, round, revisits))
+      }
     }
-    await runRound('first', leaves, this.#chunksInTime(leaves, deferred))
+    await runRound('first', leaves)
     await runRound('wide', revisits.matching.toSorted(ascending))
     if (revisits.young.size > 0) await this.#worker.sleep(revisits.youngMs)
     await runRound('last', [...revisits.young].sort(ascending))
     return deferred
   }
 
-  /** Groups leaves into requests of about `perRequest.rows` rows. */
+  /** Groups leaves for their requests. A leaf that the key logs may explain counts as small, however many rows it has. */
   #chunksOf(leaves: readonly number[]): Generator<number[]> {
-    const rowsMin = perRequest.rows / perRequest.leaves
-    const rowsOf = (leaf: number) => this.#progressOfLeaf(leaf).keys / leavesPerPartition
-    return batches(leaves, perRequest.rows, (leaf) => Math.max(rowsMin, rowsOf(leaf)))
+    return batches(leaves, perRequest.rows, (leaf) =>
+      this.#mayExplain(leaf) ? rowsPerLeafMin : this.#weightOf(leaf)
+    )
   }
 
   /** Like `#chunksOf`, but after `passMs` it moves the leaves of further partitions to `deferred`. */
@@ -477,32 +520,86 @@ export class InitiatorSession {
     }
   }
 
-  /** Lists one chunk at a time, so that each listing is fresh when it is compared. */
+  /** Lists the leaves of one request at a time, so that each listing is fresh when it is compared. */
   async *#listAll(chunks: Iterable<number[]>): AsyncGenerator<Listing> {
+    const worker = this.#worker
+    const list = async (read: () => Promise<ComparedLeaf[]>): Promise<Listing> => {
+      const nowMs = this.#options.clock.now()
+      const contents = await read()
+      this.#counters.rowsRead += rowsReadFor(contents)
+      return { leaves: contents.map(numberOfLeaf), contents, nowMs }
+    }
     for (const chunk of chunks) {
       const leaves = chunk.filter((leaf) => this.#progressOfLeaf(leaf).phase === 'comparing')
-      if (leaves.length === 0) continue
-      const nowMs = this.#options.clock.now()
-      yield { leaves, nowMs, contents: await this.#worker.list(leaves.sort(ascending)) }
+      const whole = new Set(leaves.sort(ascending))
+      for await (const found of this.#candidatesOf(leaves.filter((one) => this.#mayExplain(one)))) {
+        const worthwhile = found.filter((each) => this.#isWorthLookups(each))
+        for (const each of worthwhile) whole.delete(numberOfLeaf(each))
+        for (const some of batches(worthwhile, candidateBytesMax, weightOfCandidates))
+          yield await list(() => worker.lookUp(some))
+      }
+      for (const some of batches(whole, perRequest.rows, (leaf) => this.#weightOf(leaf)))
+        yield await list(() => worker.list(some))
     }
   }
 
+  /** Yields the keys that either side has logged in the ascending leaves since the last proof of the two. */
+  async *#candidatesOf(leaves: readonly number[]): AsyncGenerator<LeafCandidates[]> {
+    for (let left = leaves; left.length > 0; ) {
+      const ours = await this.#worker.loggedKeys(left)
+      const value = { leafDeltas: encodeDeltas(left.slice(0, ours.length)) }
+      const { leafCount, keys } = await this.#peer.ask({ case: 'candidates', value })
+      checkMessage(leafCount > 0 && leafCount <= ours.length, 'the response is about other leaves')
+      const all = ours.slice(0, leafCount).flat().concat(decodeKeys(keys))
+      yield candidatesIn(left.slice(0, leafCount), all, this.#replica.partitionCount)
+      left = left.slice(leafCount)
+    }
+  }
+
+  #mayExplain(leaf: number): boolean {
+    return this.#asksForCandidates && this.#progressOfLeaf(leaf).unexplained.get(leaf) !== Infinity
+  }
+
+  /**
+   * Whether the candidates are worth their lookups. A lookup costs as much as scanning two rows, and starting a scan as much
+   * as two lookups. A leaf that was not explained is tried again only if a write has added a candidate since.
+   */
+  #isWorthLookups(found: LeafCandidates): boolean {
+    const { keys, unexplained } = this.#progressOf(found.partition)
+    const { length } = found.candidates
+    const isNew = length > (unexplained.get(numberOfLeaf(found)) ?? 0)
+    const isCheaper = length <= keys / leavesPerPartition / 2 + 2
+    return isNew && isCheaper && weightOfCandidates(found) <= candidateBytesMax
+  }
+
+  /** Returns the rows that a whole leaf counts as in a request. */
+  #weightOf(leaf: number): number {
+    return Math.max(rowsPerLeafMin, this.#progressOfLeaf(leaf).keys / leavesPerPartition)
+  }
+
   async #repair(listing: Listing, round: Round, revisits: Revisits): Promise<void> {
-    const { leaves, nowMs } = listing
+    const { nowMs } = listing
     const counters = this.#counters
     const differences = await this.#compareLeaves(listing, round)
+    const leaves = differences.filter(({ isExplained }) => isExplained).map(({ leaf }) => leaf)
     counters.leavesCompared += leaves.length
+    if (hasCandidates(listing)) counters.leavesExplained += leaves.length
     counters.leavesToCompare = Math.max(0, counters.leavesToCompare - leaves.length)
     const transfers: RowTransfer[][] = []
-    for (const difference of differences) {
-      const { leaf, ours, theirs } = difference
-      if (ours.length + theirs.length > 0) {
+    for (const [i, difference] of differences.entries()) {
+      const { leaf, ours, theirs, isExplained } = difference
+      const progress = this.#progressOfLeaf(leaf)
+      if (!isExplained) {
+        const tried = listing.contents[i]?.candidates?.length ?? Infinity
+        progress.unexplained.set(leaf, progress.unexplained.has(leaf) ? Infinity : tried)
+        revisits.unexplained.push(leaf)
+      } else if (ours.length + theirs.length > 0) {
         const due = this.#claim.catchesUp
           ? this.#planCatchUp(difference, nowMs)
           : this.#plan(difference, nowMs, round, revisits)
-        this.#progressOfLeaf(leaf).countDifferences(due.length)
+        progress.countDifferences(due.length)
         transfers.push(due)
-      } else if (round === 'first') revisits.matching.push(leaf)
+      } else if (round === 'first' && !hasCandidates(listing)) revisits.matching.push(leaf)
       await this.#worker.giveWay()
     }
     if (this.#spec.dryRun) this.#reportUnrepaired(transfers.flat())
@@ -530,17 +627,23 @@ export class InitiatorSession {
     const sent = contentsAfter(sentAfterMs)
     const entries = sent.flatMap(({ rows }) => rows)
     if (entries.length > listedRowsMax) return this.#compareInParts(listing, round, share)
-    const width = round === 'wide' ? digestLengths.wideEntry : digestLengths.entry
+    // Candidates are few, and their names are longer than a whole digest. They therefore need no second, wide round.
+    const wide = round === 'wide' || hasCandidates(listing)
+    const width = wide ? digestLengths.wideEntry : digestLengths.entry
     const value = {
       leafDeltas: encodeDeltas(leaves),
       rowCounts: sent.map(({ rows }) => rows.length),
       entryDigests: Buffer.concat(entries.map((row) => row.entryDigest.subarray(0, width))),
-      wide: round === 'wide',
+      wide,
       elapsedMs: sentAfterMs,
+      ...encodeCandidates(listing),
       ...share
     }
     const response = await this.#peer.ask({ case: 'leaves', value })
     const headers = decodeHeaders(response)
+    const unexplained = new Set(decodeDeltas(response.unexplainedDeltas))
+    checkMessage(unexplained.size === 0 || hasCandidates(listing), 'a whole leaf is not explained')
+    this.#counters.rowsReadByPeer += response.rowsRead
     this.#spec.observer?.comparedRows(
       sumOf(sent.slice(0, headers.length), ({ rows }) => rows.length)
     )
@@ -552,7 +655,8 @@ export class InitiatorSession {
       const [leaf, content] = [leaves[i], current[i]]
       checkMessage(leaf !== undefined && content !== undefined, 'the response has too many leaves')
       const ours = content.rows.filter(({ key }) => unmatched.has(key))
-      return { leaf, ours, theirs, collectable: content.collectable }
+      const isExplained = !unexplained.has(i) && contents[i]?.remainder !== null
+      return { leaf, ours, theirs, collectable: content.collectable, isExplained }
     })
     const { length } = differences
     if (length === leaves.length) return differences
@@ -575,7 +679,10 @@ export class InitiatorSession {
     const [b] = await this.#compareLeaves(listing, round, half(1))
     assert(a !== undefined && b !== undefined, 'each half has its difference')
     const [ours, theirs] = [a.ours.concat(b.ours), a.theirs.concat(b.theirs)]
-    return [{ leaf: a.leaf, ours, theirs, collectable: a.collectable.concat(b.collectable) }]
+    const collectable = a.collectable.concat(b.collectable)
+    return [
+      { leaf: a.leaf, ours, theirs, collectable, isExplained: a.isExplained && b.isExplained }
+    ]
   }
 
   /** Returns the transfers that are due now. A write that may still be replicating is left to the last round. */
@@ -698,6 +805,7 @@ export class InitiatorSession {
     await inLanes(this.#fillsInTime(peer, endMs), async ({ progress, leafFrom, leafTo }) => {
       const onPage = (rows: readonly ShippedRow[]) => {
         progress.countFilled(rows.length)
+        this.#counters.rowsReadByPeer += rows.length
         return this.#ingest(rows)
       }
       const value = { partition: progress.partition, leafFrom, leafTo }
@@ -726,6 +834,7 @@ export class InitiatorSession {
       const absence = this.#facts.absenceIn(partition)
       for await (const rows of this.#worker.pages({ partition, leafFrom, leafTo, absence })) {
         progress.countFilled(rows.length)
+        this.#counters.rowsRead += rows.length
         yield rows
       }
     }
@@ -813,6 +922,7 @@ export class InitiatorSession {
     const note = { peer, partitions, table, isOneWay, watermarks: this.#facts.watermarks }
     const record = () => exceptUnsettled(note, unsettled, (one) => replica.facts.noteProof(one))
     const recorded = new Set(partitions.length === 0 ? [] : await worker.run(record))
+    if (!isOneWay) replica.noteEqual(peer, [...recorded])
     for (const partition of equal) {
       const progress = this.#progressOf(partition)
       if (recorded.has(partition)) progress.end(isOneWay ? 'caughtUp' : 'equal')

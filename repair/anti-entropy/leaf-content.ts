@@ -1,7 +1,11 @@
 import { asBuffer } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
+import { kibi, leavesPerPartition } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
 import type { LeavesRequest } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import { partitionOf } from '../../ring/ring-position.ts'
+import type { LeafCandidates } from '../../storage/merkle/leaf-listing.ts'
+import type { LeafPlace } from '../../storage/merkle/merkle-trees.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { type Version, type Versions, withoutCollectable } from '../../storage/versions/version.ts'
 import type { SessionFacts } from '../tombstones/watermark-facts.ts'
@@ -29,6 +33,36 @@ export function presentVersions(
   const isAbsent = (version: Version) =>
     (version.tombstone || version.expiresAtMs > 0) && facts.collectable(partition, version, rule)
   return withoutCollectable(versions, isAbsent)
+}
+
+/** The most bytes of row keys that one side takes from its log for one request, and that the candidates of a leaf may have. */
+export const candidateBytesMax = 256 * kibi
+
+/** Returns the number of a leaf across all partitions. */
+export function numberOfLeaf({ partition, leaf }: LeafPlace): number {
+  return partition * leavesPerPartition + leaf
+}
+
+/** Sorts the keys into the leaves, each of them once. It ignores the keys of other leaves. */
+export function candidatesIn(
+  leaves: readonly number[],
+  keys: readonly ObjectKey[],
+  partitionCount: number
+): LeafCandidates[] {
+  const distinct = new Map(keys.map((key) => [key.id, key]))
+  const byLeaf = Map.groupBy(distinct.values(), ({ ringPosition }) =>
+    partitionOf(ringPosition, partitionCount * leavesPerPartition)
+  )
+  return leaves.map((leaf) => ({
+    partition: Math.floor(leaf / leavesPerPartition),
+    leaf: leaf % leavesPerPartition,
+    candidates: byLeaf.get(leaf) ?? []
+  }))
+}
+
+/** Counts the rows that a listing has read. A lookup counts even if it finds no row. */
+export function rowsReadFor(listings: readonly ComparedLeaf[]): number {
+  return sumOf(listings, ({ candidates, entries }) => (candidates ?? entries).length)
 }
 
 /** Names a row within its leaf. With the salt of the session, two keys that collide do not collide in the next one. */

@@ -1,9 +1,12 @@
 import { LRUCache } from 'lru-cache'
-import { asBuffer } from '../../core/bytes.ts'
-import { leavesPerPartition } from '../../core/limits.ts'
+import { asBuffer, equalBytes } from '../../core/bytes.ts'
 import { sum, sumOf } from '../../core/lists.ts'
 import type { Clock } from '../../core/ports.ts'
-import type { LeavesRequest, RowsRequest } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import type {
+  CandidatesRequest,
+  LeavesRequest,
+  RowsRequest
+} from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import { lwwRankOf } from '../../storage/versions/merge.ts'
@@ -15,13 +18,24 @@ import {
   decodeDeltas,
   decodeDigests,
   decodeDotLists,
+  decodeKeys,
   digestLengths,
   encodeDeltas,
   encodeHeaders,
+  encodeKeys,
   type RowHeader
 } from './column-codec.ts'
 import { partitionOfLeaf, type SnapshotTrees } from './descent.ts'
-import { estimateBytes, inShare, keyDigestOf, prefixOf, youngMsOf } from './leaf-content.ts'
+import {
+  candidatesIn,
+  estimateBytes,
+  inShare,
+  keyDigestOf,
+  numberOfLeaf,
+  prefixOf,
+  rowsReadFor,
+  youngMsOf
+} from './leaf-content.ts'
 import type { PeerFacts } from './peer-facts.ts'
 import type { ComparedLeaf, ComparedRow, RowToShip, ShippedRow } from './session-ports.ts'
 import type { SessionWorker } from './session-worker.ts'
@@ -71,6 +85,13 @@ export class LeafDescriptions {
     this.#session = session
   }
 
+  /** Returns the fields of the CandidatesResponse. Errors: DecodeError. */
+  async candidates({ leafDeltas }: CandidatesRequest, trees: SnapshotTrees) {
+    checkMessage(!leafDeltas.includes(0, 1), 'a leaf is repeated')
+    const logged = await this.#session.worker.loggedKeys(decodeLeaves(leafDeltas, trees))
+    return { leafCount: logged.length, keys: encodeKeys(logged.flat()) }
+  }
+
   /** Returns the fields of the LeavesResponse. Errors: DecodeError. */
   async compare(request: LeavesRequest, trees: SnapshotTrees) {
     const { leafDeltas, rowCounts, entryDigests, wide, elapsedMs } = request
@@ -83,9 +104,17 @@ export class LeafDescriptions {
       asBuffer(digests).toString('latin1', position * width, (position + 1) * width)
     const unmatched: number[] = []
     const headers: DescribedRow[][] = []
+    const unexplained: number[] = []
     let position = 0
     let dots = 0
-    for (const [i, whole] of (await worker.list(decodeLeaves(leafDeltas, trees))).entries()) {
+    const listings = await this.#list(request, trees)
+    for (const [i, whole] of listings.entries()) {
+      if (!hasRemainder(whole, request, i)) {
+        unexplained.push(i)
+        headers.push([])
+        position += rowCounts[i] ?? 0
+        continue
+      }
       const listing = inShare(whole, request, salt)
       const { rows, collectable } = facts.contentOf(listing, elapsedMs)
       const ours = new Map(rows.map((row) => [nameOf(row.entryDigest), row]))
@@ -107,10 +136,26 @@ export class LeafDescriptions {
       }
       headers.push(this.#describe(listing, [...ours.values()]))
       // A fetch may want a row of any share, and so lists the leaf again.
-      if (listing !== whole) this.#described.delete(numberOf(whole))
+      if (listing !== whole) this.#described.delete(numberOfLeaf(whole))
       await worker.giveWay()
     }
-    return { unmatchedDeltas: encodeDeltas(unmatched), ...encodeHeaders(headers) }
+    return {
+      unmatchedDeltas: encodeDeltas(unmatched),
+      unexplainedDeltas: encodeDeltas(unexplained),
+      rowsRead: rowsReadFor(listings),
+      ...encodeHeaders(headers)
+    }
+  }
+
+  /** Lists the leaves of a request in the same way as the initiator has. */
+  #list({ leafDeltas, candidates, remainders }: LeavesRequest, trees: SnapshotTrees) {
+    const { worker } = this.#session
+    const leaves = decodeLeaves(leafDeltas, trees)
+    if (candidates === undefined) return worker.list(leaves)
+    const hasAll = remainders.length === leaves.length * digestLengths.remainder
+    checkMessage(hasAll, 'the number of remainders is wrong')
+    const { partitionCount } = worker.replica
+    return worker.lookUp(candidatesIn(leaves, decodeKeys(candidates), partitionCount))
   }
 
   /** Finds the rows for as many of the fetches as fit into `room` bytes, in order, and always for the first. */
@@ -163,13 +208,19 @@ export class LeafDescriptions {
         }
       })
     }))
-    if (described.length === 0) this.#described.delete(numberOf(listing))
-    else this.#described.set(numberOf(listing), described)
+    if (described.length === 0) this.#described.delete(numberOfLeaf(listing))
+    else this.#described.set(numberOfLeaf(listing), described)
     return described
   }
 }
 
-const numberOf = ({ partition, leaf }: ComparedLeaf) => partition * leavesPerPartition + leaf
+/** Whether the rows that a listing leaves out are the same as those of the initiator. `index` is its position in the request. */
+function hasRemainder({ remainder }: ComparedLeaf, request: LeavesRequest, index: number): boolean {
+  if (remainder === undefined) return true
+  const start = index * digestLengths.remainder
+  const theirs = request.remainders.subarray(start, start + digestLengths.remainder)
+  return remainder !== null && equalBytes(remainder, theirs)
+}
 
 /** Errors: DecodeError. */
 export function decodeFetches(request: RowsRequest, trees: SnapshotTrees): RowFetch[] {

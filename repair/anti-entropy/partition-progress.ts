@@ -41,6 +41,11 @@ export class PartitionProgress {
   obstacle = ''
   /** Whether the trees have differed in some pass. Only the status uses this. */
   hasDiffered = false
+  /**
+   * The leaves that the key logs have not explained in this pass, each with the number of candidates that were tried. The
+   * number is infinite if the leaf gets no further try.
+   */
+  readonly unexplained = new Map<number, number>()
   readonly #counters: MutableSessionCounters
   #leavesLeft = 0
   #hasHandledAll = false
@@ -105,6 +110,7 @@ export class PartitionProgress {
     this.hasOnlyNewWrites = catchesUp
     this.obstacle = ''
     this.#missing = ''
+    this.unexplained.clear()
     this.passes++
   }
 

@@ -72,7 +72,7 @@ const nodesMax = 4096
 
 /** The responder's side of a session of anti-entropy. `#answer` has the steps, and the methods below it follow in their order. */
 class ResponderSession {
-  /** A responder counts only the rows that it sends and receives. */
+  /** A responder counts only the rows that it reads, sends and receives. */
   readonly report
   readonly worker: SessionWorker
   readonly #options: ResponderOptions
@@ -136,8 +136,13 @@ class ResponderSession {
         return this.#compareRoots(step.value)
       case 'descent':
         return this.#descend(step.value)
+      case 'candidates': {
+        const value = await this.#descriptions.candidates(step.value, this.#trees)
+        return { step: { case: 'candidates', value } }
+      }
       case 'leaves': {
         const value = await this.#descriptions.compare(step.value, this.#trees)
+        this.report.rowsRead += value.rowsRead
         return { step: { case: 'leaves', value } }
       }
       case 'rows':
@@ -186,6 +191,7 @@ class ResponderSession {
       graceMs: BigInt(replica.graceMs),
       offers: encodeOffers(filterOffers(offers, (partition) => trees.has(partition))),
       statuses,
+      hasKeyLog: replica.hasKeyLog,
       childDigests: await childDigests({ trees, level: 0, nodes }, this.worker),
       rowCounts: nodes.flatMap((partition) => trees.get(partition)?.subtreeRows ?? [])
     }
@@ -257,6 +263,7 @@ class ResponderSession {
     checkMessage(leafFrom < leafTo && leafTo <= leavesPerPartition, 'a leaf is out of range')
     const absence = this.#facts.absenceIn(partition)
     for await (const rows of this.worker.pages({ partition, leafFrom, leafTo, absence })) {
+      this.report.rowsRead += rows.length
       await this.#awaitBudget()
       await this.#sendPage(this.#countSent(rows), 'fill')
     }
@@ -290,7 +297,10 @@ class ResponderSession {
     const note = { peer: report.peer, partitions: prepared, table, isOneWay, watermarks }
     const record = () => exceptUnsettled(note, unsettled, (one) => replica.facts.noteProof(one))
     const proven = prepared.length === 0 ? [] : await worker.run(record)
-    if (!isOneWay) report.proven = report.proven.concat(proven)
+    if (!isOneWay) {
+      report.proven = report.proven.concat(proven)
+      replica.noteEqual(report.peer, proven)
+    }
     this.#release([...proven, ...finished])
     const value = {
       provenRanges: encodeRanges(proven),

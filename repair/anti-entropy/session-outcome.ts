@@ -9,10 +9,16 @@ export const noCounters = {
   dataBytesReceived: 0,
   rowsSent: 0,
   rowsReceived: 0,
+  /** Rows that this node has read to find the differences, or to fill the peer. */
+  rowsRead: 0,
+  /** The same for the responder. Only the initiator counts them. */
+  rowsReadByPeer: 0,
   /** Rows that are known to be missing and are not yet shipped. */
   rowsToShip: 0,
   keysCompared: 0,
   leavesCompared: 0,
+  /** The compared leaves whose difference the key logs have explained, so that they were not read whole. */
+  leavesExplained: 0,
   /** Leaves that are known to differ and are not yet compared. */
   leavesToCompare: 0,
   /** Keys found to differ. */
@@ -28,6 +34,11 @@ export function addCounters(a: SessionCounters, b: SessionCounters): SessionCoun
   const total = { ...a }
   for (const name of Object.keys(noCounters) as (keyof SessionCounters)[]) total[name] += b[name]
   return total
+}
+
+/** Returns the rows that both sides of an initiator's sessions have read. */
+export function rowsReadByBoth({ rowsRead, rowsReadByPeer }: SessionCounters): number {
+  return rowsRead + rowsReadByPeer
 }
 
 /** How far a running session is with its partitions. */

@@ -79,11 +79,15 @@ export interface ComparedRow {
   readonly entryDigest: Uint8Array
 }
 
-/** The rows of one leaf at one moment, in key order. */
+/** Rows of one leaf at one moment: all of them, or those of some candidates and a remainder. */
 export interface ComparedLeaf {
   readonly partition: number
   readonly leaf: number
   readonly entries: readonly ComparedRow[]
+  /** The keys that were looked up. Missing if the leaf was listed whole. */
+  readonly candidates?: readonly ObjectKey[]
+  /** See `CandidateListing`. Missing if the leaf was listed whole, which leaves no remainder. */
+  readonly remainder?: Uint8Array | null
 }
 
 /** The versions of a row to ship. */

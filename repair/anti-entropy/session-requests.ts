@@ -1,4 +1,4 @@
-import { totalLength } from '../../core/bytes.ts'
+import { noBytes, totalLength } from '../../core/bytes.ts'
 import { AnnealError, CallError } from '../../core/errors.ts'
 import { sumOf } from '../../core/lists.ts'
 import { tooLate, withTimeLimit } from '../../core/waiting.ts'
@@ -118,7 +118,9 @@ export class SessionRequests {
 
 function digestBytesOf(step: Step): number {
   if (step.case === 'descent') return step.value.childDigests?.length ?? 0
-  return step.case === 'leaves' ? (step.value.entryDigests?.length ?? 0) : 0
+  if (step.case !== 'leaves') return 0
+  const { entryDigests = noBytes, remainders = noBytes, candidates } = step.value
+  return totalLength([entryDigests, remainders, candidates?.names ?? noBytes])
 }
 
 /** Works on several items at a time. An async generator produces its items one after another, and only on demand. */

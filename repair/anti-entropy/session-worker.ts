@@ -1,13 +1,16 @@
 import { notReady } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
-import { batches } from '../../core/lists.ts'
+import { batches, sumOf } from '../../core/lists.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { type Deadline, tooLate, withTimeLimit } from '../../core/waiting.ts'
+import type { LeafCandidates } from '../../storage/merkle/leaf-listing.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { PendingOutcome, ReceiveOutcome } from '../ingest/ingest.ts'
 import type { Budget } from '../pacing/budget.ts'
 import type { SessionReplica } from './anti-entropy-replica.ts'
 import { partitionOfLeaf } from './descent.ts'
+import { candidateBytesMax } from './leaf-content.ts'
 import type { PartitionLocks } from './partition-locks.ts'
 import type {
   RowSlice,
@@ -177,6 +180,32 @@ export class SessionWorker {
     const groups = batches(Map.groupBy(leaves, partitionOfLeaf), atOnce)
     const listAll = async (some: [number, number[]][]) => (await Promise.all(some.map(list))).flat()
     return this.run(() => this.#paced(groups, listAll))
+  }
+
+  /**
+   * Returns the keys that this node has logged since its last proof with the peer, for each of the first ascending leaves. It
+   * stops at `candidateBytesMax`. If the first leaf alone has more, that leaf gets no key.
+   */
+  async loggedKeys(leaves: readonly number[]): Promise<ObjectKey[][]> {
+    const logged: ObjectKey[][] = []
+    let room = candidateBytesMax
+    const pace = () => this.giveWay()
+    for (const [partition, group] of Map.groupBy(leaves, partitionOfLeaf)) {
+      const wanted = { partition, leaves: group.map((leaf) => leaf % leavesPerPartition) }
+      const found = await this.replica.loggedKeys(this.#peer, wanted, room, pace)
+      logged.push(...found)
+      if (found.length < group.length) return logged.length > 0 ? logged : [[]]
+      room -= sumOf(found.flat(), ({ row }) => row.length)
+      await pace()
+    }
+    return logged
+  }
+
+  /** Lists the candidates of some leaves. */
+  lookUp(leaves: readonly LeafCandidates[]) {
+    const { rowsAtOnce } = this.#ports.budget
+    const parts = batches(leaves, rowsAtOnce, ({ candidates }) => candidates.length)
+    return this.run(() => this.#paced(parts, (part) => this.replica.lookUp(part)))
   }
 
   async read(wanted: readonly RowToShip[]) {

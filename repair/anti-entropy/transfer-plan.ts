@@ -15,6 +15,8 @@ export interface LeafDifference {
   readonly theirs: readonly RowHeader[]
   /** See `LeafContent`. */
   readonly collectable: readonly ComparedRow[]
+  /** False if the leaf also differs in rows that were not listed. The other fields are then of no use. */
+  readonly isExplained: boolean
 }
 
 interface PlanRules {

@@ -16,6 +16,8 @@ interface MaintenanceParts {
   readonly store: Store
   readonly generations: Generations
   readonly keeper: TreeKeeper
+  /** Drops the entries of the key log that no replica needs any more. */
+  readonly trimKeyLog: () => Promise<void>
   readonly counts: BucketCounts
   readonly indexCheck: IndexCheck
   readonly keysIn: (partition: number) => number
@@ -37,6 +39,7 @@ export function maintenanceTasks(parts: MaintenanceParts): Record<string, Backgr
   const collectTombstones = collectionTask(parts)
   return {
     async checkpoint() {
+      await parts.trimKeyLog()
       if (acceptsWrites()) await keeper.checkpointDue()
       return pollMs
     },

@@ -232,6 +232,10 @@ export const configSchema = {
       4 * mebi,
       'The repair bandwidth of this node to other regions.'
     ),
+    maxKeyLogBytes: optional(
+      bytes(0, tebi),
+      'The most bytes in the key log, which names the keys that have changed since the replicas were last equal. With it, repair reads only those rows. Above the limit, the oldest keys go, and repair reads more. 0 turns the log off. Default: a hundredth of the file system, divided among the processes of the host.'
+    ),
     latencyTargetMs: setting(
       durationMs(1),
       50,

@@ -7,6 +7,7 @@ import type { SpaceCounters } from '../../storage/leveldb/space-counters.ts'
 import type { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
 import type { WriteThrottle } from '../../storage/leveldb/write-throttle.ts'
 import type { IndexCheck } from '../../storage/merkle/index-check.ts'
+import type { KeyLog } from '../../storage/merkle/key-log.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -63,6 +64,7 @@ export interface Node {
   readonly store: Store
   readonly trees: MerkleTrees
   readonly keeper: TreeKeeper
+  readonly keyLog: KeyLog
   readonly counts: BucketCounts
   readonly indexCheck: IndexCheck
   readonly disk: DiskWatch

@@ -164,6 +164,7 @@ function openScope({ ports, storage, network, replica }: AntiEntropyNeeds, scope
     store: storage.store,
     trees: storage.trees,
     keeper: storage.keeper,
+    keyLog: storage.keyLog,
     disk: storage.disk,
     writesRefused: storage.storageState.writesRefused,
     generations: network.cluster.generations,

@@ -1,4 +1,4 @@
-import { idsOf } from '../../core/lists.ts'
+import { except, idsOf } from '../../core/lists.ts'
 import { EntropyBudget } from '../../repair/entropy-budget.ts'
 import { Handover } from '../../repair/membership/handover.ts'
 import { Governor } from '../../repair/pacing/governor.ts'
@@ -159,12 +159,29 @@ export function openRepair(needs: RepairNeeds): NodeRepair {
       governor.close()
       // Stop both at once: the scrub may be waiting for a tree that cannot be rebuilt.
       await Promise.all([backgroundTasks.stop(), storage.keeper.stopCounting()])
+      await saveKeyLog(needs).catch((error: unknown) => {
+        ports.log.warn({ error: String(error) }, 'could not save the key log')
+      })
       // Without this checkpoint, the next start replays the journal.
       await storage.keeper.close().catch((error: unknown) => {
         ports.log.warn({ error: String(error) }, 'could not checkpoint the Merkle trees')
       })
     }
   }
+}
+
+/** Trims the key log of each partition by its other replicas. A node that does not hold the partition needs no log of it. */
+function trimKeyLog({ storage, network: { selfId, cluster } }: RepairNeeds): Promise<void> {
+  return storage.keyLog.trim((partition) => {
+    const { ring } = cluster
+    return ring.holds(partition, selfId) ? except(ring.replicas(partition), selfId) : []
+  })
+}
+
+/** Trims the key log first, because the next start does not know which of its entries the proofs have covered. */
+async function saveKeyLog(needs: RepairNeeds): Promise<void> {
+  await trimKeyLog(needs)
+  needs.storage.keyLog.save()
 }
 
 /** Connects report gossip to the cluster's members and the peer links. */
@@ -284,6 +301,7 @@ function openMaintenance(needs: RepairNeeds): Maintenance {
   const tasks = maintenanceTasks({
     store,
     keeper,
+    trimKeyLog: () => trimKeyLog(needs),
     counts,
     indexCheck,
     generations,

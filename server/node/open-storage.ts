@@ -6,6 +6,7 @@ import { BucketCounts } from '../../storage/counts/bucket-counts.ts'
 import { SpaceCounters } from '../../storage/leveldb/space-counters.ts'
 import { throttled, WriteThrottle } from '../../storage/leveldb/write-throttle.ts'
 import { IndexCheck } from '../../storage/merkle/index-check.ts'
+import { KeyLog } from '../../storage/merkle/key-log.ts'
 import { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import { areFilesDamaged } from '../../storage/rows/damage.ts'
@@ -37,6 +38,7 @@ export interface NodeStorage {
   readonly trees: MerkleTrees
   /** Loads, rebuilds and checkpoints the Merkle trees. */
   readonly keeper: TreeKeeper
+  readonly keyLog: KeyLog
   readonly counts: BucketCounts
   readonly indexCheck: IndexCheck
   readonly disk: DiskWatch
@@ -115,7 +117,9 @@ export async function openNodeStorage(
     room: () => disk.room
   })
   const counts = new BucketCounts(trees)
-  const { events, storageState } = watchStore(ports, observers, disk, space, counts)
+  const keyLog = new KeyLog(trees, () => keyLogBytesMax(config, disk))
+  const derived = { trees, space, counts, keyLog }
+  const { events, storageState } = watchStore(ports, observers, disk, derived)
   const readRounds = new ReadRounds(timers)
   const store = await Store.open({
     random: ports.random,
@@ -132,7 +136,7 @@ export async function openNodeStorage(
     events
   })
   opened = store
-  const { keeper, indexCheck } = await loadOrClose(ports, store, counts, trees, observers)
+  const { keeper, indexCheck } = await loadOrClose(ports, store, derived, observers)
   storageState.onSystemRowDamage(([kind]) => {
     if (kind === indexPrefix) indexCheck.noteDamagedEntry()
     else if (kind === countsRange.from[0]) counts.doubtAll()
@@ -146,6 +150,7 @@ export async function openNodeStorage(
     store,
     trees,
     keeper,
+    keyLog,
     counts,
     indexCheck,
     timersAfterReads: readRounds.timersAfterReads,
@@ -168,13 +173,13 @@ export async function abandonStorage({ keeper, store }: NodeStorage): Promise<vo
 async function loadOrClose(
   ports: StoragePorts,
   store: Store,
-  counts: BucketCounts,
-  trees: MerkleTrees,
+  { counts, keyLog, trees }: Pick<NodeStorage, 'counts' | 'keyLog' | 'trees'>,
   { marks }: Observers
 ): Promise<Pick<NodeStorage, 'keeper' | 'indexCheck'>> {
   try {
     await checkFixedSettings(store, ports.config)
     await counts.load(store)
+    await keyLog.load(store)
     if (ports.isSalvaged) {
       for (let partition = 0; partition < trees.partitions; partition++) marks.salvaged(partition)
       store.deleteStrayValues(valuesOfRange(objectsRange))
@@ -252,13 +257,19 @@ function watchDisk(ports: StoragePorts, pendingBytes: () => number): DiskWatch {
   })
 }
 
+/** Returns `repair.maxKeyLogBytes`, or its default. That is a hundredth of the file system, which the processes of a host share. */
+function keyLogBytesMax(config: Config, disk: DiskWatch): number {
+  // The log of the last run must not be cut before the disk has been measured.
+  const totalBytes = disk.space?.totalBytes ?? Number.MAX_SAFE_INTEGER
+  return config.repair.maxKeyLogBytes ?? Math.floor(totalBytes / 100 / processCount(config))
+}
+
 /** Turns the store's events into metrics and priority marks, and tracks whether it can write. */
 function watchStore(
   ports: StoragePorts,
   { metrics, marks }: Observers,
   disk: DiskWatch,
-  space: SpaceCounters,
-  counts: BucketCounts
+  { space, counts, keyLog }: Pick<NodeStorage, 'space' | 'counts' | 'keyLog'>
 ): { events: StoreEvents; storageState: StorageState } {
   const { partitions } = ports.config.cluster
   const damageListeners: DamageListener[] = []
@@ -274,6 +285,7 @@ function watchStore(
     onReplace(key, before, after) {
       space.noteRow(key, before, after)
       counts.noteRow(key, before, after)
+      keyLog.noteRow(key, before, after)
     },
     onBatchEnd: () => counts.closeBatch(),
     onDamage({ ringPosition, bucket, key }, reason) {

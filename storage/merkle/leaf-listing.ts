@@ -1,4 +1,5 @@
 import { compareBytes } from '../../core/bytes.ts'
+import { digestBytes } from '../../core/hash.ts'
 import { sliceRowsMax } from '../../core/limits.ts'
 import { unlessDamaged } from '../rows/damage.ts'
 import type { ObjectKey } from '../rows/keys.ts'
@@ -10,7 +11,7 @@ import type { Store } from '../rows/store.ts'
 import type { Versions } from '../versions/version.ts'
 import { LeafSums } from './leaf-sums.ts'
 import type { MerkleTree } from './merkle-tree.ts'
-import type { MerkleTrees } from './merkle-trees.ts'
+import type { LeafPlace, MerkleTrees } from './merkle-trees.ts'
 
 interface ListedRow {
   readonly key: ObjectKey
@@ -49,9 +50,7 @@ export async function listLeaves(
       ofLeaf?.delete(key.id)
       return
     }
-    const { versions, objectHash } = row
-    const entryDigest = trees.entryDigest(key.row, objectHash)
-    ofLeaf?.set(key.id, { key, versions, objectHash, entryDigest })
+    ofLeaf?.set(key.id, listedRowOf(trees, key, row))
   }
   const visit = ({ rows, next }: Slice<ScannedRow>): Buffer | null => {
     for (const { key, row } of rows) put(key, row)
@@ -79,6 +78,47 @@ export async function listLeaves(
   } finally {
     trees.observers.delete(observer)
   }
+}
+
+/** The distinct keys of a leaf in which two replicas may differ. */
+export interface LeafCandidates extends LeafPlace {
+  readonly candidates: readonly ObjectKey[]
+}
+
+/** The intact rows of some keys of a leaf, and what the leaf holds beside them, at one moment. */
+export interface CandidateListing extends LeafCandidates {
+  readonly entries: readonly ListedRow[]
+  /** The digest that the leaf would have without those rows. Null if the leaf waits for a recount. */
+  readonly remainder: Uint8Array | null
+}
+
+/**
+ * Looks up the candidates of some leaves. The sums of a leaf are additive, so its remainder needs no other row. A candidate
+ * whose row has vanished or reverted on the disk leaves a remainder that no other replica has.
+ */
+export function lookUpCandidates(
+  store: Store,
+  trees: MerkleTrees,
+  leaves: readonly LeafCandidates[]
+): Promise<CandidateListing[]> {
+  const sums = new LeafSums(1)
+  const lookUp = ({ partition, leaf, candidates }: LeafCandidates): CandidateListing => {
+    const entries = candidates.flatMap((key) => {
+      const row = unlessDamaged(() => store.read(key))
+      return row === null ? [] : listedRowOf(trees, key, row)
+    })
+    const tree = trees.of(partition)
+    sums.set(0, tree.leaves, leaf)
+    for (const { entryDigest } of entries) sums.change(0, entryDigest, null)
+    const remainder = tree.distrusted.has(leaf) ? null : sums.toBytes().subarray(-digestBytes)
+    return { partition, leaf, candidates, entries, remainder }
+  }
+  const keys = leaves.flatMap(({ candidates }) => candidates)
+  return store.withManyRows(keys, 'compare', () => leaves.map(lookUp))
+}
+
+function listedRowOf(trees: MerkleTrees, key: ObjectKey, { versions, objectHash }: Row): ListedRow {
+  return { key, versions, objectHash, entryDigest: trees.entryDigest(key.row, objectHash) }
 }
 
 function listingOf(tree: MerkleTree, leaf: number, entries: ListedRow[]): LeafListing {

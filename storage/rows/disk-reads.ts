@@ -1,4 +1,5 @@
 import { mebi } from '../../core/limits.ts'
+import { batches } from '../../core/lists.ts'
 import type { Database } from './database.ts'
 import { keysPerCallMax, type ReadRound, type ReadRounds } from './read-rounds.ts'
 
@@ -56,6 +57,12 @@ export class DiskReads {
     this.#points.push({ read, round: this.#rounds.join(read.isBackground, this.#startPoints) })
   }
 
+  /** Reads many rows for background work. The calls count as scans, so the point reads of clients do not queue behind them. */
+  async getAll(keys: readonly Buffer[]): Promise<RowReadResult[]> {
+    const read = (some: Buffer[]) => this.scan(() => readTogether(this.#database, some))
+    return (await Promise.all(Array.from(batches(keys, keysPerCallMax), read))).flat()
+  }
+
   /** Runs `read`, which may use one thread at a time, as soon as a thread is free. */
   async scan<T>(read: () => Promise<T>): Promise<T> {
     if (this.#mayScan) this.#countScan(1)
@@ -100,13 +107,8 @@ export class DiskReads {
 
   async #call(reads: readonly QueuedRead[]): Promise<void> {
     const keys = reads.map(({ read }) => read.key)
-    let results: readonly (RowReadResult | undefined)[]
     this.#inFlight++
-    try {
-      results = await this.#database.getMany(keys)
-    } catch (thrown) {
-      results = keys.length === 1 ? [asError(thrown)] : await readEach(this.#database, keys)
-    }
+    const results = await readTogether(this.#database, keys)
     this.#inFlight--
     // A finished point read offers its thread to a scan first, and a finished scan to the point reads.
     this.#startScans()
@@ -115,6 +117,15 @@ export class DiskReads {
       this.#rounds.noteAnswer(round)
       read.done(results[i] ?? null)
     }
+  }
+}
+
+/** Reads rows in one call, and one by one if that fails. */
+async function readTogether(database: Database, keys: Buffer[]): Promise<RowReadResult[]> {
+  try {
+    return (await database.getMany(keys)).map((bytes) => bytes ?? null)
+  } catch (thrown) {
+    return keys.length === 1 ? [asError(thrown)] : readEach(database, keys)
   }
 }
 

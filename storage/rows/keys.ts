@@ -9,6 +9,7 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  * key order, and LevelDB need not compact tables that overlap no others.
  *
  *   # | number 6                                                                the last batch, see batch-chain.ts
+ *   L | partition 2 | page 6                                                    changed keys, see key-log.ts
  *   a | …                                                                       promises, see ballot-store.ts
  *   b | kind / key                                                              a record of the gossiped table
  *   o | position 8 | bucket length 2 | bucket | key                                an object
@@ -48,6 +49,7 @@ export const quarantinePrefix = 0x71
 const spacePrefix = 0x6e
 const tablePrefix = 0x62
 const chainPrefix = 0x23
+const keyLogPrefix = 0x4c
 
 const positionOffset = 1
 const positionLength = 8
@@ -191,6 +193,15 @@ export function journalRowKey(number: number): Buffer {
   return numberedRowKey(journalPrefix, number)
 }
 
+export function keyLogRowKey(partition: number, page: number): Buffer {
+  const writer = new ByteWriter(9).uint8(keyLogPrefix)
+  return writer
+    .uint8(partition >>> 8)
+    .uint8(partition & 0xff)
+    .uint48(page)
+    .finish()
+}
+
 export function countChangesKey(number: number): Buffer {
   return numberedRowKey(countChangesPrefix, number)
 }
@@ -251,6 +262,7 @@ export const countsRange = kindRange(countPrefix)
 export const countChangesRange = kindRange(countChangesPrefix)
 export const journalRange = kindRange(journalPrefix)
 export const journalHeadKey = journalRange.from
+export const keyLogRange = kindRange(keyLogPrefix)
 export const dirtyRange = kindRange(dirtyPrefix)
 
 /** Returns the first `bits` bits of the ring position, which number the object's partition or leaf. `bits` is at most 32. */

@@ -1,7 +1,8 @@
+import { LRUCache } from 'lru-cache'
 import { assert } from '../../core/assert.ts'
 import { latin1Of } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { batchBytesMax } from '../../core/limits.ts'
+import { batchBytesMax, mebi } from '../../core/limits.ts'
 import { getOrCreate } from '../../core/maps.ts'
 import type { Versions } from '../versions/version.ts'
 import type { Database, DatabaseOperation } from './database.ts'
@@ -58,6 +59,8 @@ export interface RowLoaderOptions {
   readonly waitingBytesMax: number
   /** Whether a row is known to be missing without a lookup. */
   readonly isAbsent: (rowKey: Buffer) => boolean
+  /** Returns the staged row of an object, null for a staged removal, and undefined if nothing is staged. */
+  readonly stagedRowOf: (id: string) => Row | null | undefined
   /** Returns the rows that an operation needs and that are neither staged nor found by `find`. */
   readonly missing: (key: ObjectKey, needs: Needs) => readonly WantedRow[]
 }
@@ -91,6 +94,15 @@ interface Fetch {
   loaded: LoadedRow | null
 }
 
+/** Why repair reads rows. The rows that it has compared stay in memory for a while, so their transfer need not read them again. */
+export type RepairStep = 'compare' | 'transfer'
+
+/** The memory for those rows. It is enough for the requests that a few sessions have in flight. */
+const comparedBytesMax = 8 * mebi
+
+/** The object rows of one call of `withManyRows`, by id. A row is null while it has to be read. */
+type ManyRows = Map<string, LoadedRow | null>
+
 /** An estimate for the request, promises and closures of a waiting operation. */
 const operationBytes = 1024
 
@@ -109,6 +121,17 @@ export class RowLoader {
   readonly #fetches = new Map<string, Fetch>()
   /** The cached row of the running operation. It outlives a cache that is cleared because the operation found damage. */
   #pinned: LoadedRow | null = null
+  /** The calls of `withManyRows` that wait for the disk. A write replaces its row in them. */
+  readonly #gathering = new Set<ManyRows>()
+  /** The rows of the call of `withManyRows` that is running its operation. */
+  #many: ManyRows | null = null
+  /** The rows that repair has read for a comparison, and that were not written since. */
+  readonly #compared = new LRUCache<string, LoadedRow>({
+    maxSize: comparedBytesMax,
+    sizeCalculation: ({ result }) => operationBytes + (result instanceof Buffer ? result.length : 0)
+  })
+  /** Counts the calls of `forget`. */
+  #forgettings = 0
   #waitingBytes = 0
 
   constructor(options: RowLoaderOptions) {
@@ -130,13 +153,51 @@ export class RowLoader {
     return this.#enqueue(key, needs, use)
   }
 
+  /** See `Store.withManyRows`. */
+  async withManyRows<T>(keys: readonly ObjectKey[], step: RepairStep, use: () => T): Promise<T> {
+    const rows: ManyRows = new Map(keys.map(({ id }) => [id, null]))
+    const isUnread = ({ id }: ObjectKey) => rows.get(id) === null
+    this.#gathering.add(rows)
+    try {
+      // Only `forget` makes this loop run again.
+      for (let wanted = keys; wanted.length > 0; wanted = keys.filter(isUnread)) {
+        for (const key of wanted) rows.set(key.id, this.#findForRepair(key, step) ?? null)
+        const unread = wanted.filter(isUnread)
+        if (unread.length === 0) break
+        const forgettings = this.#forgettings
+        const results = await this.#options.reads.getAll(unread.map(({ row }) => row))
+        if (this.#forgettings !== forgettings) continue
+        for (const [i, key] of unread.entries()) {
+          if (!isUnread(key)) continue
+          const loaded = { id: key.id, result: results[i] ?? null, row: null, value: null }
+          rows.set(key.id, loaded)
+          if (step === 'compare' && !(loaded.result instanceof Error))
+            this.#compared.set(key.id, loaded)
+        }
+      }
+      this.#many = rows
+      return use()
+    } finally {
+      this.#many = null
+      this.#gathering.delete(rows)
+    }
+  }
+
+  #findForRepair({ id, row: rowKey }: ObjectKey, step: RepairStep): LoadedRow | undefined {
+    const row = this.#options.stagedRowOf(id)
+    if (row !== undefined) return { id, result: row?.objectBytes ?? null, row, value: null }
+    const compared = this.#compared.get(id)
+    this.#compared.delete(id)
+    return (step === 'transfer' ? compared : undefined) ?? this.find(rowKey, id)
+  }
+
   /**
    * Returns a row that is in memory. The caller must look among the staged rows first. Undefined means that the row
    * has to be fetched.
    */
   find(rowKey: Buffer, id: string): LoadedRow | undefined {
     if (this.#pinned?.id === id) return this.#pinned
-    const fetched = this.#fetches.get(id)?.loaded
+    const fetched = this.#many?.get(id) ?? this.#fetches.get(id)?.loaded
     if (fetched) return fetched
     const { isAbsent, database, cache } = this.#options
     // The cache holds only rows that have passed their checksum.
@@ -190,14 +251,29 @@ export class RowLoader {
       const { key } = operation
       if (this.#fetches.size > 0) this.#fetches.delete(latin1Of(key))
       if (!isObjectRowKey(key)) continue
+      if (this.#gathering.size + this.#compared.size > 0) this.#noteWriteForRepair(operation)
       // A row that was never read is cached only while there is room, so that a repair does not evict the working set.
       if (operation.type === 'put') cache?.setIfRoom(key, operation.value)
       else cache?.delete(key)
     }
   }
 
+  #noteWriteForRepair(operation: DatabaseOperation): void {
+    const id = latin1Of(operation.key)
+    this.#compared.delete(id)
+    const result = operation.type === 'put' ? operation.value : null
+    for (const rows of this.#gathering) {
+      if (rows.has(id)) rows.set(id, { id, result, row: null, value: null })
+    }
+  }
+
   /** Drops all rows that were read before damage was found, except those of the running operation. */
   forget(): void {
+    this.#forgettings++
+    this.#compared.clear()
+    for (const rows of this.#gathering) {
+      if (rows !== this.#many) for (const id of rows.keys()) rows.set(id, null)
+    }
     this.#options.cache?.clear()
     for (const [id, { queue }] of this.#fetches) if (!queue.isRunning) this.#fetches.delete(id)
   }

@@ -23,7 +23,7 @@ import {
 import { MetaRows } from './meta-rows.ts'
 import { RowCache } from './row-cache.ts'
 import type { Row } from './row-codec.ts'
-import { type Needs, RowLoader, type WantedRow } from './row-loader.ts'
+import { type Needs, type RepairStep, RowLoader, type WantedRow } from './row-loader.ts'
 import { addRowOperations, makeRow, removalsOfDamage, withIntact } from './row-operations.ts'
 import { RowReader, type ScannedRow } from './row-reader.ts'
 import { RowWriter } from './row-writer.ts'
@@ -108,6 +108,7 @@ export class Store {
       reads,
       waitingBytesMax: options.pendingBytesMax,
       isAbsent: (rowKey) => isObjectRowKey(rowKey) && !options.trees.mayHold(rowKey),
+      stagedRowOf: (id) => staged.get(id)?.row,
       missing: (key, needs) => this.#missing(key, needs)
     })
     this.#staged = staged
@@ -167,6 +168,14 @@ export class Store {
    */
   withRows<T>(key: ObjectKey, needs: Needs, use: () => T): T | Promise<Awaited<T>> {
     return this.#loader.withRows(key, needs, use)
+  }
+
+  /**
+   * Calls `use` once, with the rows of all keys in memory. It is for repair: the rows are read together, and
+   * stay out of the row cache. A call of `withRows` in `use` waits only for large values and for earlier operations on its key.
+   */
+  withManyRows<T>(keys: readonly ObjectKey[], step: RepairStep, use: () => T): Promise<Awaited<T>> {
+    return Promise.resolve(this.#loader.withManyRows(keys, step, use))
   }
 
   /**

@@ -10,6 +10,7 @@ import type { RowSlice, ShippedRow } from '../../../repair/anti-entropy/session-
 import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { LocalReplica } from '../../../server/replica/local-replica.ts'
+import { KeyLog } from '../../../storage/merkle/key-log.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import { isObjectRowKey } from '../../../storage/rows/keys.ts'
 import { rowOnly } from '../../../storage/rows/row-loader.ts'
@@ -34,11 +35,13 @@ const notAsked = () => {
 async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}, database?: Database) {
   const replica = await openReplica(database ?? (await memoryDatabase()))
   const { store, ingest } = replica
+  const { trees } = new MemoryReplica(1)
   const side = new AntiEntropyReplica({
     ballots: noBallots,
     generations: noDrops,
     store,
-    trees: new MemoryReplica(1).trees,
+    trees,
+    keyLog: new KeyLog(trees, () => 0),
     keeper: { isReady: notAsked, verify: notAsked, listAll: notAsked },
     local: new LocalReplica(store, ingest),
     ingest,

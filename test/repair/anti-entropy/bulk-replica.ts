@@ -123,6 +123,7 @@ export class BulkReplica implements SessionReplica, SessionFacts {
   readonly partitionCount: number
   readonly graceMs = 0
   readonly scope = 'allKeys'
+  readonly hasKeyLog = false
   readonly facts: SessionFacts = this
   readonly population: Population
   readonly generations: Uint8Array
@@ -238,6 +239,16 @@ export class BulkReplica implements SessionReplica, SessionFacts {
       return { kind: 'taken' }
     })
   }
+
+  async loggedKeys(): Promise<never> {
+    throw new Error('this replica has no key log')
+  }
+
+  async lookUp(): Promise<never> {
+    throw new Error('this replica has no key log')
+  }
+
+  noteEqual(): void {}
 
   isDropped(): boolean {
     return false

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { CallError } from '../../../core/errors.ts'
+import type { encodeKeys } from '../../../repair/anti-entropy/column-codec.ts'
 import type { RequestFields } from '../../../repair/anti-entropy/session-ports.ts'
 import { mutateFields } from '../../simulator/fuzz/field-mutations.ts'
 import { SeededRandom } from '../../simulator/world/seeded-random.ts'
@@ -71,6 +72,15 @@ describe('the responder ends a call that has', () => {
     keyLengths: [1],
     objectLengths: [objectLength]
   })
+  const lookUp = (
+    candidates: Partial<ReturnType<typeof encodeKeys>>,
+    remainderBytes = 16
+  ): RequestFields => {
+    const remainders = Buffer.alloc(remainderBytes)
+    return {
+      step: { case: 'leaves', value: { leafDeltas: [0], rowCounts: [0], candidates, remainders } }
+    }
+  }
   const cases: Record<string, readonly RequestFields[]> = {
     'a second start': [{ step: start }],
     'a message without a step': [{}],
@@ -82,6 +92,14 @@ describe('the responder ends a call that has', () => {
         step: { case: 'rows', value: { leafDeltas: zeros(5000), keyDigests: Buffer.alloc(15_000) } }
       }
     ],
+    'a question for the candidates of a partition that is not open': [
+      { step: { case: 'candidates', value: { leafDeltas: [1024] } } }
+    ],
+    'candidates without their remainder': [lookUp({}, 0)],
+    'candidates whose names are too short': [
+      lookUp({ bucketLengths: [1], keyLengths: [5], names: Buffer.alloc(2) })
+    ],
+    'too many candidates': [lookUp({ bucketLengths: zeros(40_000), keyLengths: zeros(40_000) })],
     'too many rows in a page': [
       {
         step: rows,
@@ -124,7 +142,10 @@ describe('the responder ends a call that has', () => {
 test('a session with one corrupt message ends without an internal error and releases its locks', async () => {
   for (let seed = 0; seed < 200; seed++) {
     const random = new SeededRandom(`corrupt ${seed}`)
-    const pair = new Pair(replicaWith(12), replicaWith(30))
+    const theirs = replicaWith(30)
+    theirs.hasKeyLog = seed % 2 === 1
+    theirs.logged.push(...theirs.keys())
+    const pair = new Pair(replicaWith(12), theirs)
     let countdown = random.int(18)
     pair.alter = (message) => {
       const bytes = Buffer.from(message)

@@ -1,7 +1,9 @@
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { createHasher } from '../../../core/hash.ts'
+import { sumOf } from '../../../core/lists.ts'
 import type { SessionReplica } from '../../../repair/anti-entropy/anti-entropy-replica.ts'
 import { rowBytes } from '../../../repair/anti-entropy/column-codec.ts'
+import { numberOfLeaf } from '../../../repair/anti-entropy/leaf-content.ts'
 import type {
   AbsenceRule,
   ComparedLeaf,
@@ -20,6 +22,7 @@ import type {
 import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
 import type { PartitionStanding } from '../../../repair/standings.ts'
 import type { SessionFacts } from '../../../repair/tombstones/watermark-facts.ts'
+import type { LeafCandidates } from '../../../storage/merkle/leaf-listing.ts'
 import { MerkleTrees } from '../../../storage/merkle/merkle-trees.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf as objectKeyOf } from '../../../storage/rows/object-key.ts'
@@ -84,6 +87,9 @@ export class MemoryReplica implements SessionReplica, SessionFacts {
   readonly partitionCount: number
   readonly graceMs = 0
   readonly scope = 'allKeys'
+  hasKeyLog = false
+  /** The keys that its log names. A test decides which ones they are. */
+  readonly logged: ObjectKey[] = []
   readonly facts: SessionFacts = this
   readonly trees: MerkleTrees
   readonly #leaves = new Map<number, Map<string, HeldRow>>()
@@ -207,6 +213,34 @@ export class MemoryReplica implements SessionReplica, SessionFacts {
     }
     return { rows, next: null }
   }
+
+  async loggedKeys(
+    ...[, { partition, leaves }, bytesMax]: Parameters<SessionReplica['loggedKeys']>
+  ) {
+    const byLeaf = Map.groupBy(this.logged, (key) => numberOfLeaf(this.trees.leafOf(key)))
+    let bytes = 0
+    return leaves
+      .map((leaf) => byLeaf.get(numberOfLeaf({ partition, leaf })) ?? [])
+      .filter((keys) => {
+        bytes += sumOf(keys, ({ row }) => row.length)
+        return bytes <= bytesMax
+      })
+  }
+
+  async lookUp(leaves: readonly LeafCandidates[]): Promise<readonly ComparedLeaf[]> {
+    this.onCall('lookUp')
+    return leaves.map(({ partition, leaf, candidates }) => {
+      const ids = new Set(candidates.map(({ id }) => id))
+      const rows = this.#listed(partition, leaf)
+      const { entries = [], others = [] } = Object.groupBy(rows, ({ key }) =>
+        ids.has(key.id) ? 'entries' : 'others'
+      )
+      const remainder = hasher(...others.map(({ entryDigest }) => entryDigest))
+      return { partition, leaf, candidates, entries, remainder }
+    })
+  }
+
+  noteEqual(): void {}
 
   isDropped(): boolean {
     return false

@@ -58,7 +58,10 @@ describe('a difference is young', () => {
     }
     const side = new MemoryReplica(1)
     const rules = { replica: side, salt: Buffer.alloc(8), nowMs, connectedSinceMs }
-    const [found] = planTransfers({ leaf: 0, ours: [], theirs: [header], collectable: [] }, rules)
+    const [found] = planTransfers(
+      { leaf: 0, ours: [], theirs: [header], collectable: [], isExplained: true },
+      rules
+    )
     return found?.youngMs
   }
 

@@ -10,7 +10,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/anti_entropy.proto.
  */
 export const file_anneal_peer_v1_anti_entropy: GenFile = /*@__PURE__*/
-  fileDesc("CiFhbm5lYWwvcGVlci92MS9hbnRpX2VudHJvcHkucHJvdG8SDmFubmVhbC5wZWVyLnYxIvIDChBJbml0aWF0b3JNZXNzYWdlEiYKBXN0YXJ0GAEgASgLMhUuYW5uZWFsLnBlZXIudjEuU3RhcnRIABITCglyZWNvbXB1dGUYAiABKA1IABItCgVyb290cxgDIAEoCzIcLmFubmVhbC5wZWVyLnYxLlJvb3RzUmVxdWVzdEgAEiwKB2Rlc2NlbnQYBCABKAsyGS5hbm5lYWwucGVlci52MS5UcmVlTm9kZXNIABIvCgZsZWF2ZXMYBSABKAsyHS5hbm5lYWwucGVlci52MS5MZWF2ZXNSZXF1ZXN0SAASKwoEcm93cxgGIAEoCzIbLmFubmVhbC5wZWVyLnYxLlJvd3NSZXF1ZXN0SAASKwoEZmlsbBgHIAEoCzIbLmFubmVhbC5wZWVyLnYxLkZpbGxSZXF1ZXN0SAASLQoFcHJvb2YYCCABKAsyHC5hbm5lYWwucGVlci52MS5Qcm9vZlJlcXVlc3RIABIiCgRwYWdlGAogASgLMhQuYW5uZWFsLnBlZXIudjEuUGFnZRIjCgVmYWN0cxgLIAMoCzIULmFubmVhbC5wZWVyLnYxLkZhY3QSKgoMd2FudGVkX2ZhY3RzGAwgAygLMhQuYW5uZWFsLnBlZXIudjEuRmFjdBINCgVjaHVuaxgPIAEoDEIGCgRzdGVwIrEDChBSZXNwb25kZXJNZXNzYWdlEhMKCXJlY29tcHV0ZRgCIAEoCEgAEi4KBXJvb3RzGAMgASgLMh0uYW5uZWFsLnBlZXIudjEuUm9vdHNSZXNwb25zZUgAEiwKB2Rlc2NlbnQYBCABKAsyGS5hbm5lYWwucGVlci52MS5UcmVlTm9kZXNIABIwCgZsZWF2ZXMYBSABKAsyHi5hbm5lYWwucGVlci52MS5MZWF2ZXNSZXNwb25zZUgAEiwKBHJvd3MYBiABKAsyHC5hbm5lYWwucGVlci52MS5Sb3dzUmVzcG9uc2VIABIOCgRmaWxsGAcgASgISAASLgoFcHJvb2YYCCABKAsyHS5hbm5lYWwucGVlci52MS5Qcm9vZlJlc3BvbnNlSAASIgoEcGFnZRgKIAEoCzIULmFubmVhbC5wZWVyLnYxLlBhZ2USIwoFZmFjdHMYCyADKAsyFC5hbm5lYWwucGVlci52MS5GYWN0EioKDHdhbnRlZF9mYWN0cxgMIAMoCzIULmFubmVhbC5wZWVyLnYxLkZhY3QSDQoFY2h1bmsYDyABKAxCBgoEc3RlcCJHCgVTdGFydBIMCgRzYWx0GAEgASgMEhIKCmNhdGNoZXNfdXAYAiABKAgSHAoUb25seV9jb25zaXN0ZW50X2tleXMYAyABKAgihgEKDFJvb3RzUmVxdWVzdBIOCgZub3dfbXMYASABKAQSEAoIZ3JhY2VfbXMYAiABKAQSJAoGb2ZmZXJzGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuRmFjdBIYChBwYXJ0aXRpb25fcmFuZ2VzGAQgAygNEhQKDHJvb3RfZGlnZXN0cxgFIAEoDCKwAQoNUm9vdHNSZXNwb25zZRIOCgZub3dfbXMYASABKAQSEAoIZ3JhY2VfbXMYAiABKAQSJAoGb2ZmZXJzGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuRmFjdBIsCghzdGF0dXNlcxgFIAMoDjIaLmFubmVhbC5wZWVyLnYxLlJvb3RTdGF0dXMSFQoNY2hpbGRfZGlnZXN0cxgGIAEoDBISCgpyb3dfY291bnRzGAcgAygNIjcKCVRyZWVOb2RlcxITCgtub2RlX2RlbHRhcxgBIAMoDRIVCg1jaGlsZF9kaWdlc3RzGAIgASgMIpQBCg1MZWF2ZXNSZXF1ZXN0EhMKC2xlYWZfZGVsdGFzGAEgAygNEhIKCnJvd19jb3VudHMYAiADKA0SFQoNZW50cnlfZGlnZXN0cxgDIAEoDBIMCgR3aWRlGAQgASgIEhIKCmVsYXBzZWRfbXMYBSABKA0SEgoKc2hhcmVfYml0cxgGIAEoDRINCgVzaGFyZRgHIAEoDSK4AQoOTGVhdmVzUmVzcG9uc2USGAoQdW5tYXRjaGVkX2RlbHRhcxgBIAMoDRISCgpyb3dfY291bnRzGAIgAygNEhMKC2tleV9kaWdlc3RzGAMgASgMEhYKDnZlcnNpb25fY291bnRzGAQgAygNEhAKCHlvdW5nX21zGAUgAygNEioKCHZlcnNpb25zGAYgASgLMhguYW5uZWFsLnBlZXIudjEuRG90TGlzdHMSDQoFdGltZXMYByADKBIidAoLUm93c1JlcXVlc3QSEwoLbGVhZl9kZWx0YXMYASADKA0SEwoLa2V5X2RpZ2VzdHMYAiABKAwSJgoEZG90cxgDIAEoCzIYLmFubmVhbC5wZWVyLnYxLkRvdExpc3RzEhMKC3Jvb3RfcmFuZ2VzGAQgAygNIoABCgxSb3dzUmVzcG9uc2USLQoLcXVhcmFudGluZWQYAiABKAsyGC5hbm5lYWwucGVlci52MS5Eb3RMaXN0cxIrCgdyZWZ1c2VkGAMgAygLMhouYW5uZWFsLnBlZXIudjEuUmVmdXNlZFJvdxIUCgxyb290X2RpZ2VzdHMYBCABKAwiLgoKUmVmdXNlZFJvdxIQCghwb3NpdGlvbhgBIAEoDRIOCgZyZWFzb24YAiABKAkiRAoLRmlsbFJlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNEhEKCWxlYWZfZnJvbRgCIAEoDRIPCgdsZWFmX3RvGAMgASgNIqYBCgxQcm9vZlJlcXVlc3QSDQoFdGFibGUYASABKAwSFAoMZXF1YWxfcmFuZ2VzGAIgAygNEhcKD2ZpbmlzaGVkX3JhbmdlcxgDIAMoDRItCgtxdWFyYW50aW5lZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkRvdExpc3RzEhgKEHVuc2V0dGxlZF9yYW5nZXMYBSADKA0SDwoHaXNfbGFzdBgGIAEoCCJACg1Qcm9vZlJlc3BvbnNlEhUKDXByb3Zlbl9yYW5nZXMYASADKA0SGAoQdW5zZXR0bGVkX3JhbmdlcxgCIAMoDSJdCgRQYWdlEhYKDmJ1Y2tldF9sZW5ndGhzGAEgAygNEhMKC2tleV9sZW5ndGhzGAIgAygNEhYKDm9iamVjdF9sZW5ndGhzGAMgAygNEhAKCGNoZWNrc3VtGAUgASgMIncKCERvdExpc3RzEg8KB2xlbmd0aHMYASADKA0SFAoMaW5jYXJuYXRpb25zGAIgASgMEhsKE2luY2FybmF0aW9uX2luZGV4ZXMYAyADKA0SDgoGZXBvY2hzGAQgAygEEhcKD2NvdW50ZXJfb2Zmc2V0cxgFIAMoBCJ4CgRGYWN0EiYKBGtpbmQYASABKA4yGC5hbm5lYWwucGVlci52MS5GYWN0S2luZBIMCgRuYW1lGAIgASgGEhgKEHBhcnRpdGlvbl9yYW5nZXMYAyADKA0SFAoHY29udGVudBgEIAEoDEgAiAEBQgoKCF9jb250ZW50Kr8BCgpSb290U3RhdHVzEhsKF1JPT1RfU1RBVFVTX1VOU1BFQ0lGSUVEEAASFQoRUk9PVF9TVEFUVVNfRVFVQUwQARIZChVST09UX1NUQVRVU19ESUZGRVJFTlQQAhIUChBST09UX1NUQVRVU19CVVNZEAUSGgoWUk9PVF9TVEFUVVNfTk9UX0xPQURFRBAGEhgKFFJPT1RfU1RBVFVTX1VORklMTEVEEAcSFgoSUk9PVF9TVEFUVVNfQkVISU5EEAgqqgEKCEZhY3RLaW5kEhkKFUZBQ1RfS0lORF9VTlNQRUNJRklFRBAAEhMKD0ZBQ1RfS0lORF9UQUJMRRABEhcKE0ZBQ1RfS0lORF9XQVRFUk1BUksQAhIUChBGQUNUX0tJTkRfUFJPT0ZTEAMSEwoPRkFDVF9LSU5EX0ZMT09SEAQSFQoRRkFDVF9LSU5EX1JFR0lPTlMQBRITCg9GQUNUX0tJTkRfRE9VQlQQBjJiCgtBbnRpRW50cm9weRJTCglSZWNvbmNpbGUSIC5hbm5lYWwucGVlci52MS5Jbml0aWF0b3JNZXNzYWdlGiAuYW5uZWFsLnBlZXIudjEuUmVzcG9uZGVyTWVzc2FnZSgBMAFiBnByb3RvMw");
+  fileDesc("CiFhbm5lYWwvcGVlci92MS9hbnRpX2VudHJvcHkucHJvdG8SDmFubmVhbC5wZWVyLnYxIqsEChBJbml0aWF0b3JNZXNzYWdlEiYKBXN0YXJ0GAEgASgLMhUuYW5uZWFsLnBlZXIudjEuU3RhcnRIABITCglyZWNvbXB1dGUYAiABKA1IABItCgVyb290cxgDIAEoCzIcLmFubmVhbC5wZWVyLnYxLlJvb3RzUmVxdWVzdEgAEiwKB2Rlc2NlbnQYBCABKAsyGS5hbm5lYWwucGVlci52MS5UcmVlTm9kZXNIABIvCgZsZWF2ZXMYBSABKAsyHS5hbm5lYWwucGVlci52MS5MZWF2ZXNSZXF1ZXN0SAASKwoEcm93cxgGIAEoCzIbLmFubmVhbC5wZWVyLnYxLlJvd3NSZXF1ZXN0SAASKwoEZmlsbBgHIAEoCzIbLmFubmVhbC5wZWVyLnYxLkZpbGxSZXF1ZXN0SAASLQoFcHJvb2YYCCABKAsyHC5hbm5lYWwucGVlci52MS5Qcm9vZlJlcXVlc3RIABI3CgpjYW5kaWRhdGVzGAkgASgLMiEuYW5uZWFsLnBlZXIudjEuQ2FuZGlkYXRlc1JlcXVlc3RIABIiCgRwYWdlGAogASgLMhQuYW5uZWFsLnBlZXIudjEuUGFnZRIjCgVmYWN0cxgLIAMoCzIULmFubmVhbC5wZWVyLnYxLkZhY3QSKgoMd2FudGVkX2ZhY3RzGAwgAygLMhQuYW5uZWFsLnBlZXIudjEuRmFjdBINCgVjaHVuaxgPIAEoDEIGCgRzdGVwIusDChBSZXNwb25kZXJNZXNzYWdlEhMKCXJlY29tcHV0ZRgCIAEoCEgAEi4KBXJvb3RzGAMgASgLMh0uYW5uZWFsLnBlZXIudjEuUm9vdHNSZXNwb25zZUgAEiwKB2Rlc2NlbnQYBCABKAsyGS5hbm5lYWwucGVlci52MS5UcmVlTm9kZXNIABIwCgZsZWF2ZXMYBSABKAsyHi5hbm5lYWwucGVlci52MS5MZWF2ZXNSZXNwb25zZUgAEiwKBHJvd3MYBiABKAsyHC5hbm5lYWwucGVlci52MS5Sb3dzUmVzcG9uc2VIABIOCgRmaWxsGAcgASgISAASLgoFcHJvb2YYCCABKAsyHS5hbm5lYWwucGVlci52MS5Qcm9vZlJlc3BvbnNlSAASOAoKY2FuZGlkYXRlcxgJIAEoCzIiLmFubmVhbC5wZWVyLnYxLkNhbmRpZGF0ZXNSZXNwb25zZUgAEiIKBHBhZ2UYCiABKAsyFC5hbm5lYWwucGVlci52MS5QYWdlEiMKBWZhY3RzGAsgAygLMhQuYW5uZWFsLnBlZXIudjEuRmFjdBIqCgx3YW50ZWRfZmFjdHMYDCADKAsyFC5hbm5lYWwucGVlci52MS5GYWN0Eg0KBWNodW5rGA8gASgMQgYKBHN0ZXAiRwoFU3RhcnQSDAoEc2FsdBgBIAEoDBISCgpjYXRjaGVzX3VwGAIgASgIEhwKFG9ubHlfY29uc2lzdGVudF9rZXlzGAMgASgIIoYBCgxSb290c1JlcXVlc3QSDgoGbm93X21zGAEgASgEEhAKCGdyYWNlX21zGAIgASgEEiQKBm9mZmVycxgDIAMoCzIULmFubmVhbC5wZWVyLnYxLkZhY3QSGAoQcGFydGl0aW9uX3JhbmdlcxgEIAMoDRIUCgxyb290X2RpZ2VzdHMYBSABKAwixQEKDVJvb3RzUmVzcG9uc2USDgoGbm93X21zGAEgASgEEhAKCGdyYWNlX21zGAIgASgEEiQKBm9mZmVycxgDIAMoCzIULmFubmVhbC5wZWVyLnYxLkZhY3QSLAoIc3RhdHVzZXMYBSADKA4yGi5hbm5lYWwucGVlci52MS5Sb290U3RhdHVzEhUKDWNoaWxkX2RpZ2VzdHMYBiABKAwSEgoKcm93X2NvdW50cxgHIAMoDRITCgtoYXNfa2V5X2xvZxgIIAEoCCI3CglUcmVlTm9kZXMSEwoLbm9kZV9kZWx0YXMYASADKA0SFQoNY2hpbGRfZGlnZXN0cxgCIAEoDCIoChFDYW5kaWRhdGVzUmVxdWVzdBITCgtsZWFmX2RlbHRhcxgBIAMoDSJMChJDYW5kaWRhdGVzUmVzcG9uc2USEgoKbGVhZl9jb3VudBgBIAEoDRIiCgRrZXlzGAIgASgLMhQuYW5uZWFsLnBlZXIudjEuS2V5cyJCCgRLZXlzEhYKDmJ1Y2tldF9sZW5ndGhzGAEgAygNEhMKC2tleV9sZW5ndGhzGAIgAygNEg0KBW5hbWVzGAMgASgMItIBCg1MZWF2ZXNSZXF1ZXN0EhMKC2xlYWZfZGVsdGFzGAEgAygNEhIKCnJvd19jb3VudHMYAiADKA0SFQoNZW50cnlfZGlnZXN0cxgDIAEoDBIMCgR3aWRlGAQgASgIEhIKCmVsYXBzZWRfbXMYBSABKA0SEgoKc2hhcmVfYml0cxgGIAEoDRINCgVzaGFyZRgHIAEoDRIoCgpjYW5kaWRhdGVzGAggASgLMhQuYW5uZWFsLnBlZXIudjEuS2V5cxISCgpyZW1haW5kZXJzGAkgASgMIucBCg5MZWF2ZXNSZXNwb25zZRIYChB1bm1hdGNoZWRfZGVsdGFzGAEgAygNEhIKCnJvd19jb3VudHMYAiADKA0SEwoLa2V5X2RpZ2VzdHMYAyABKAwSFgoOdmVyc2lvbl9jb3VudHMYBCADKA0SEAoIeW91bmdfbXMYBSADKA0SKgoIdmVyc2lvbnMYBiABKAsyGC5hbm5lYWwucGVlci52MS5Eb3RMaXN0cxINCgV0aW1lcxgHIAMoEhIaChJ1bmV4cGxhaW5lZF9kZWx0YXMYCCADKA0SEQoJcm93c19yZWFkGAkgASgNInQKC1Jvd3NSZXF1ZXN0EhMKC2xlYWZfZGVsdGFzGAEgAygNEhMKC2tleV9kaWdlc3RzGAIgASgMEiYKBGRvdHMYAyABKAsyGC5hbm5lYWwucGVlci52MS5Eb3RMaXN0cxITCgtyb290X3JhbmdlcxgEIAMoDSKAAQoMUm93c1Jlc3BvbnNlEi0KC3F1YXJhbnRpbmVkGAIgASgLMhguYW5uZWFsLnBlZXIudjEuRG90TGlzdHMSKwoHcmVmdXNlZBgDIAMoCzIaLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRSb3cSFAoMcm9vdF9kaWdlc3RzGAQgASgMIi4KClJlZnVzZWRSb3cSEAoIcG9zaXRpb24YASABKA0SDgoGcmVhc29uGAIgASgJIkQKC0ZpbGxSZXF1ZXN0EhEKCXBhcnRpdGlvbhgBIAEoDRIRCglsZWFmX2Zyb20YAiABKA0SDwoHbGVhZl90bxgDIAEoDSKmAQoMUHJvb2ZSZXF1ZXN0Eg0KBXRhYmxlGAEgASgMEhQKDGVxdWFsX3JhbmdlcxgCIAMoDRIXCg9maW5pc2hlZF9yYW5nZXMYAyADKA0SLQoLcXVhcmFudGluZWQYBCABKAsyGC5hbm5lYWwucGVlci52MS5Eb3RMaXN0cxIYChB1bnNldHRsZWRfcmFuZ2VzGAUgAygNEg8KB2lzX2xhc3QYBiABKAgiQAoNUHJvb2ZSZXNwb25zZRIVCg1wcm92ZW5fcmFuZ2VzGAEgAygNEhgKEHVuc2V0dGxlZF9yYW5nZXMYAiADKA0iXQoEUGFnZRIWCg5idWNrZXRfbGVuZ3RocxgBIAMoDRITCgtrZXlfbGVuZ3RocxgCIAMoDRIWCg5vYmplY3RfbGVuZ3RocxgDIAMoDRIQCghjaGVja3N1bRgFIAEoDCJ3CghEb3RMaXN0cxIPCgdsZW5ndGhzGAEgAygNEhQKDGluY2FybmF0aW9ucxgCIAEoDBIbChNpbmNhcm5hdGlvbl9pbmRleGVzGAMgAygNEg4KBmVwb2NocxgEIAMoBBIXCg9jb3VudGVyX29mZnNldHMYBSADKAQieAoERmFjdBImCgRraW5kGAEgASgOMhguYW5uZWFsLnBlZXIudjEuRmFjdEtpbmQSDAoEbmFtZRgCIAEoBhIYChBwYXJ0aXRpb25fcmFuZ2VzGAMgAygNEhQKB2NvbnRlbnQYBCABKAxIAIgBAUIKCghfY29udGVudCq/AQoKUm9vdFN0YXR1cxIbChdST09UX1NUQVRVU19VTlNQRUNJRklFRBAAEhUKEVJPT1RfU1RBVFVTX0VRVUFMEAESGQoVUk9PVF9TVEFUVVNfRElGRkVSRU5UEAISFAoQUk9PVF9TVEFUVVNfQlVTWRAFEhoKFlJPT1RfU1RBVFVTX05PVF9MT0FERUQQBhIYChRST09UX1NUQVRVU19VTkZJTExFRBAHEhYKElJPT1RfU1RBVFVTX0JFSElORBAIKqoBCghGYWN0S2luZBIZChVGQUNUX0tJTkRfVU5TUEVDSUZJRUQQABITCg9GQUNUX0tJTkRfVEFCTEUQARIXChNGQUNUX0tJTkRfV0FURVJNQVJLEAISFAoQRkFDVF9LSU5EX1BST09GUxADEhMKD0ZBQ1RfS0lORF9GTE9PUhAEEhUKEUZBQ1RfS0lORF9SRUdJT05TEAUSEwoPRkFDVF9LSU5EX0RPVUJUEAYyYgoLQW50aUVudHJvcHkSUwoJUmVjb25jaWxlEiAuYW5uZWFsLnBlZXIudjEuSW5pdGlhdG9yTWVzc2FnZRogLmFubmVhbC5wZWVyLnYxLlJlc3BvbmRlck1lc3NhZ2UoATABYgZwcm90bzM");
 
 /**
  * @generated from message anneal.peer.v1.InitiatorMessage
@@ -73,6 +73,12 @@ export type InitiatorMessage = Message<"anneal.peer.v1.InitiatorMessage"> & {
      */
     value: ProofRequest;
     case: "proof";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.CandidatesRequest candidates = 9;
+     */
+    value: CandidatesRequest;
+    case: "candidates";
   } | { case: undefined; value?: undefined };
 
   /**
@@ -162,6 +168,12 @@ export type ResponderMessage = Message<"anneal.peer.v1.ResponderMessage"> & {
      */
     value: ProofResponse;
     case: "proof";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.CandidatesResponse candidates = 9;
+     */
+    value: CandidatesResponse;
+    case: "candidates";
   } | { case: undefined; value?: undefined };
 
   /**
@@ -310,6 +322,13 @@ export type RootsResponse = Message<"anneal.peer.v1.RootsResponse"> & {
    * @generated from field: repeated uint32 row_counts = 7;
    */
   rowCounts: number[];
+
+  /**
+   * The responder keeps a key log, and so answers a CandidatesRequest.
+   *
+   * @generated from field: bool has_key_log = 8;
+   */
+  hasKeyLog: boolean;
 };
 
 /**
@@ -344,7 +363,81 @@ export const TreeNodesSchema: GenMessage<TreeNodes> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_anti_entropy, 5);
 
 /**
- * Lists the initiator's rows in the leaves that differ.
+ * Asks for the keys that the responder has logged in these leaves since its last proof with the initiator.
+ *
+ * @generated from message anneal.peer.v1.CandidatesRequest
+ */
+export type CandidatesRequest = Message<"anneal.peer.v1.CandidatesRequest"> & {
+  /**
+   * @generated from field: repeated uint32 leaf_deltas = 1;
+   */
+  leafDeltas: number[];
+};
+
+/**
+ * Describes the message anneal.peer.v1.CandidatesRequest.
+ * Use `create(CandidatesRequestSchema)` to create a new message.
+ */
+export const CandidatesRequestSchema: GenMessage<CandidatesRequest> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_anti_entropy, 6);
+
+/**
+ * @generated from message anneal.peer.v1.CandidatesResponse
+ */
+export type CandidatesResponse = Message<"anneal.peer.v1.CandidatesResponse"> & {
+  /**
+   * The number of leaves that the response covers, from the first on. It is at least 1. The initiator asks for the others again.
+   *
+   * @generated from field: uint32 leaf_count = 1;
+   */
+  leafCount: number;
+
+  /**
+   * @generated from field: anneal.peer.v1.Keys keys = 2;
+   */
+  keys?: Keys | undefined;
+};
+
+/**
+ * Describes the message anneal.peer.v1.CandidatesResponse.
+ * Use `create(CandidatesResponseSchema)` to create a new message.
+ */
+export const CandidatesResponseSchema: GenMessage<CandidatesResponse> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_anti_entropy, 7);
+
+/**
+ * Names some keys. The receiver computes their leaves, and ignores a key that lies in no leaf of the request.
+ *
+ * @generated from message anneal.peer.v1.Keys
+ */
+export type Keys = Message<"anneal.peer.v1.Keys"> & {
+  /**
+   * @generated from field: repeated uint32 bucket_lengths = 1;
+   */
+  bucketLengths: number[];
+
+  /**
+   * @generated from field: repeated uint32 key_lengths = 2;
+   */
+  keyLengths: number[];
+
+  /**
+   * The bucket and then the key, for each of them.
+   *
+   * @generated from field: bytes names = 3;
+   */
+  names: Uint8Array;
+};
+
+/**
+ * Describes the message anneal.peer.v1.Keys.
+ * Use `create(KeysSchema)` to create a new message.
+ */
+export const KeysSchema: GenMessage<Keys> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_anti_entropy, 8);
+
+/**
+ * Lists the initiator's rows in the leaves that differ: the rows of some candidates and a remainder, or all rows.
  *
  * @generated from message anneal.peer.v1.LeavesRequest
  */
@@ -392,6 +485,21 @@ export type LeavesRequest = Message<"anneal.peer.v1.LeavesRequest"> & {
    * @generated from field: uint32 share = 7;
    */
   share: number;
+
+  /**
+   * If this is set, both sides list only the rows of these keys.
+   *
+   * @generated from field: anneal.peer.v1.Keys candidates = 8;
+   */
+  candidates?: Keys | undefined;
+
+  /**
+   * With `candidates`, 16 bytes for each leaf: its digest less the digests of those rows, as they are stored. If the responder
+   * has the same remainder, all other rows of the leaf are equal.
+   *
+   * @generated from field: bytes remainders = 9;
+   */
+  remainders: Uint8Array;
 };
 
 /**
@@ -399,7 +507,7 @@ export type LeavesRequest = Message<"anneal.peer.v1.LeavesRequest"> & {
  * Use `create(LeavesRequestSchema)` to create a new message.
  */
 export const LeavesRequestSchema: GenMessage<LeavesRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 6);
+  messageDesc(file_anneal_peer_v1_anti_entropy, 9);
 
 /**
  * Describes the responder's rows that match no entry of the request.
@@ -454,6 +562,20 @@ export type LeavesResponse = Message<"anneal.peer.v1.LeavesResponse"> & {
    * @generated from field: repeated sint64 times = 7;
    */
   times: bigint[];
+
+  /**
+   * The positions of the leaves whose remainders differ. The response describes no row of them.
+   *
+   * @generated from field: repeated uint32 unexplained_deltas = 8;
+   */
+  unexplainedDeltas: number[];
+
+  /**
+   * The rows that the responder has read for this response.
+   *
+   * @generated from field: uint32 rows_read = 9;
+   */
+  rowsRead: number;
 };
 
 /**
@@ -461,7 +583,7 @@ export type LeavesResponse = Message<"anneal.peer.v1.LeavesResponse"> & {
  * Use `create(LeavesResponseSchema)` to create a new message.
  */
 export const LeavesResponseSchema: GenMessage<LeavesResponse> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 7);
+  messageDesc(file_anneal_peer_v1_anti_entropy, 10);
 
 /**
  * Ships the rows of its page, and asks for rows that a LeavesResponse has described.
@@ -499,7 +621,7 @@ export type RowsRequest = Message<"anneal.peer.v1.RowsRequest"> & {
  * Use `create(RowsRequestSchema)` to create a new message.
  */
 export const RowsRequestSchema: GenMessage<RowsRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 8);
+  messageDesc(file_anneal_peer_v1_anti_entropy, 11);
 
 /**
  * @generated from message anneal.peer.v1.RowsResponse
@@ -530,7 +652,7 @@ export type RowsResponse = Message<"anneal.peer.v1.RowsResponse"> & {
  * Use `create(RowsResponseSchema)` to create a new message.
  */
 export const RowsResponseSchema: GenMessage<RowsResponse> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 9);
+  messageDesc(file_anneal_peer_v1_anti_entropy, 12);
 
 /**
  * @generated from message anneal.peer.v1.RefusedRow
@@ -552,7 +674,7 @@ export type RefusedRow = Message<"anneal.peer.v1.RefusedRow"> & {
  * Use `create(RefusedRowSchema)` to create a new message.
  */
 export const RefusedRowSchema: GenMessage<RefusedRow> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 10);
+  messageDesc(file_anneal_peer_v1_anti_entropy, 13);
 
 /**
  * Asks for all rows of some leaves, in key order. A fill in the other direction is a series of RowsRequests.
@@ -583,7 +705,7 @@ export type FillRequest = Message<"anneal.peer.v1.FillRequest"> & {
  * Use `create(FillRequestSchema)` to create a new message.
  */
 export const FillRequestSchema: GenMessage<FillRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 11);
+  messageDesc(file_anneal_peer_v1_anti_entropy, 14);
 
 /**
  * Records the proof for equal partitions and releases them. Each side syncs its rows before it sends its message.
@@ -637,7 +759,7 @@ export type ProofRequest = Message<"anneal.peer.v1.ProofRequest"> & {
  * Use `create(ProofRequestSchema)` to create a new message.
  */
 export const ProofRequestSchema: GenMessage<ProofRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 12);
+  messageDesc(file_anneal_peer_v1_anti_entropy, 15);
 
 /**
  * @generated from message anneal.peer.v1.ProofResponse
@@ -661,7 +783,7 @@ export type ProofResponse = Message<"anneal.peer.v1.ProofResponse"> & {
  * Use `create(ProofResponseSchema)` to create a new message.
  */
 export const ProofResponseSchema: GenMessage<ProofResponse> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 13);
+  messageDesc(file_anneal_peer_v1_anti_entropy, 16);
 
 /**
  * Announces rows. Their data follows in chunks: the bucket, key and canonical object (see common.proto) of each row.
@@ -698,7 +820,7 @@ export type Page = Message<"anneal.peer.v1.Page"> & {
  * Use `create(PageSchema)` to create a new message.
  */
 export const PageSchema: GenMessage<Page> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 14);
+  messageDesc(file_anneal_peer_v1_anti_entropy, 17);
 
 /**
  * @generated from message anneal.peer.v1.DotLists
@@ -741,7 +863,7 @@ export type DotLists = Message<"anneal.peer.v1.DotLists"> & {
  * Use `create(DotListsSchema)` to create a new message.
  */
 export const DotListsSchema: GenMessage<DotLists> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 15);
+  messageDesc(file_anneal_peer_v1_anti_entropy, 18);
 
 /**
  * State of tombstone collection. A node offers it by name and sends the content only on request.
@@ -781,7 +903,7 @@ export type Fact = Message<"anneal.peer.v1.Fact"> & {
  * Use `create(FactSchema)` to create a new message.
  */
 export const FactSchema: GenMessage<Fact> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_anti_entropy, 16);
+  messageDesc(file_anneal_peer_v1_anti_entropy, 19);
 
 /**
  * @generated from enum anneal.peer.v1.RootStatus
@@ -908,7 +1030,8 @@ export const AntiEntropy: GenService<{
    *
    *   1. roots    Both sides lock the partitions, take snapshots of their Merkle trees, and compare the roots.
    *   2. descent  They compare the hashes below the nodes that differ, down to the leaves.
-   *   3. leaves   They compare the rows in the leaves that differ, by their versions and without their values.
+   *   3. leaves   They compare the rows in the leaves that differ, by their versions and without their values. They first
+   *               try the candidates, which are the keys in their key logs, and list a leaf whole only if these do not explain it.
    *   4. rows     Each ships the versions that the other lacks. Where one side has almost no rows, a fill replaces steps 2 to 4.
    *   5. proof    Both sync, and record the partitions that are equal. Tombstones are collected by these proofs.
    *
