@@ -92,6 +92,10 @@ export interface LifeParameters {
   readonly loseProbability: number
   /** The probability that either side of a row stream crashes when the next rows are requested. */
   readonly streamCrashProbability: number
+  /** The rate at which the key log of a node is lost, truncated or damaged. */
+  readonly keyLogFaultsPerMinute: number
+  /** Small enough, in some lives, to cut the log short. */
+  readonly keyLogBytesMax: number
   /** The rate of process pauses. */
   readonly pausesPerMinute: number
   /** How often a running node takes a new incarnation. */
@@ -186,6 +190,7 @@ export function drawParameters(seed: number): LifeParameters {
     loseProbability: sometimes(random, 0.3, 0.02),
     streamCrashProbability: 0,
     incarnationsPerMinute: seed % 25 === 7 ? 120 : 0,
+    ...drawKeyLog(new SeededRandom(seed).fork('key logs')),
     pausesPerMinute: drawPauses(new SeededRandom(seed).fork('pauses')),
     regionCutsPerMinute: new SeededRandom(seed).fork('region cuts').pick([0, 1, 3]),
     bytesAcrossRegionsMax: new SeededRandom(seed).fork('across').pick([4096, 65_536, 16_777_216]),
@@ -276,6 +281,13 @@ function drawChanges(random: SeededRandom) {
     victimDies: random.chance(0.3),
     onlySpares: false,
     changesRegions: false
+  }
+}
+
+function drawKeyLog(random: SeededRandom) {
+  return {
+    keyLogFaultsPerMinute: random.pick([0, 0, 4, 20]),
+    keyLogBytesMax: random.pick([0, 1024, 16_384, 16_777_216, 16_777_216, 16_777_216])
   }
 }
 
@@ -388,6 +400,7 @@ function settingsOf(parameters: LifeParameters): string[] {
     `repair.maxBytesPerSecond=${healing.bytesPerSecondMax}`,
     `repair.latencyTargetMs=${healing.latencyTargetMs}`,
     `repair.scrubPeriodMs=${healing.scrubPeriodMs}`,
+    `repair.maxKeyLogBytes=${parameters.keyLogBytesMax}`,
     `hints.enabled=${healing.hints}`,
     `hints.maxBytesPerTarget=${healing.hintBytesMax}`,
     `hints.maxAgeMs=${healing.hintAgeMs}`,

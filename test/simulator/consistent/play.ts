@@ -5,6 +5,7 @@ import { bucketScripts } from './bucket-scripts.ts'
 import { clockScripts } from './clock-scripts.ts'
 import { documentScripts } from './document-scripts.ts'
 import { fillScripts } from './fill-scripts.ts'
+import { keyLogScripts } from './key-log-scripts.ts'
 import { logScripts } from './log-scripts.ts'
 import { operationScripts } from './operation-scripts.ts'
 import { plainScripts } from './plain-scripts.ts'
@@ -20,6 +21,7 @@ export type ScriptName =
   | keyof typeof plainWriteScripts
   | keyof typeof batchScripts
   | keyof typeof logScripts
+  | keyof typeof keyLogScripts
   | keyof typeof bucketScripts
   | keyof typeof documentScripts
   | keyof typeof clockScripts
@@ -40,6 +42,7 @@ export const scripts: Readonly<Record<string, Script>> = {
   ...clockScripts,
   ...ruleScripts,
   ...logScripts,
+  ...keyLogScripts,
   ...operationScripts,
   ...silentDiskScripts,
   ...restoreScripts,

@@ -7,6 +7,7 @@ import type { SimCluster } from '../world/sim-cluster.ts'
 import type { DiskImage } from '../world/sim-disk.ts'
 import type { MessageOrigin } from '../world/sim-endpoint.ts'
 import type { SimNode } from '../world/sim-node.ts'
+import { keyLogFaults, strikeKeyLog } from './key-log-faults.ts'
 import { WrongClocks } from './wrong-clocks.ts'
 
 /** An injected fault, as shown in the report. */
@@ -83,6 +84,7 @@ export class FaultInjector {
     this.#repeat(faults.lossy, () => this.#isolateAndForget())
     this.#repeat(scarcePerMinute, () => this.#fillSome(), this.#space)
     this.#repeat(this.#parameters.incarnationsPerMinute, () => this.#renewIncarnation())
+    this.#harmKeyLogs()
     this.#repeat(pausesPerMinute, () => this.#pause(this.#anyNode()))
     if (this.#parameters.replicas.length > 1 || this.#parameters.changesRegions)
       this.#repeat(this.#parameters.regionCutsPerMinute, () => this.#cutRegion())
@@ -191,6 +193,17 @@ export class FaultInjector {
         this.#crash(node)
       })
     }
+  }
+
+  /** The log of any node may go wrong, because no promise depends on one. */
+  #harmKeyLogs(): void {
+    const random = this.#cluster.random.fork('key logs')
+    const strike = () => {
+      const [node, fault] = [random.pick(this.#cluster.nodes), random.pick(keyLogFaults)]
+      this.note(`the key log of ${node.id} is ${fault}`)
+      strikeKeyLog(node, fault, random)
+    }
+    this.#repeat(this.#parameters.keyLogFaultsPerMinute, strike, random)
   }
 
   #crashHost(): void {

@@ -5,6 +5,7 @@ import { consistentMutants } from './consistent-mutants.ts'
 import { documentMutants } from './document-mutants.ts'
 import { fillMutants } from './fill-mutants.ts'
 import { healthMutants } from './health-mutants.ts'
+import { keyLogMutants } from './key-log-mutants.ts'
 import { logMutants } from './log-mutants.ts'
 import type { Mutant } from './mutant.ts'
 import { receiptMutants } from './receipt-mutants.ts'
@@ -29,5 +30,6 @@ export const mutants: readonly Mutant[] = [
   ...consistentMutants,
   ...receiptMutants,
   ...healthMutants,
-  ...fillMutants
+  ...fillMutants,
+  ...keyLogMutants
 ]

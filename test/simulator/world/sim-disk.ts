@@ -290,6 +290,12 @@ export class SimDisk {
     if (value === undefined) return false
     this.onLoss(id, how !== 'flip')
     if (how === 'old') this.#rolledBack.add(id)
+    this.overwrite(id, value)
+    return true
+  }
+
+  /** Replaces or removes a durable row. Unlike `corrupt`, it reports no loss, so the checks excuse nothing because of it. */
+  overwrite(id: string, value: Buffer | null): void {
     if (value === null) {
       this.#image.delete(id)
       this.#rows?.delete(id)
@@ -297,7 +303,6 @@ export class SimDisk {
       this.#image.set(id, value)
       this.#rows?.set(id, value)
     }
-    return true
   }
 
   /** Moves the row to a corrupted key of the same kind. */
