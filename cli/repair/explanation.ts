@@ -10,12 +10,12 @@ const meanings: Readonly<Record<Explanation['levels'][number]['level'], string>>
   subtrees: '16 below a root',
   branches: '16 below a subtree',
   leaves: '4 below a branch',
-  rows: 'the keys in a leaf'
+  rows: 'the logged keys of a leaf, or all its keys'
 }
 
 /** Shows how a repair has descended the Merkle trees, and what that has saved. */
 export function showExplanation(run: RepairRunStatus, explanation: Explanation): string {
-  const { levels, keys, everything } = explanation
+  const { levels, keys, keyLog, everything } = explanation
   const levelRows = levels.map(({ level, compared, different }) => [
     level,
     String(compared),
@@ -44,6 +44,13 @@ export function showExplanation(run: RepairRunStatus, explanation: Explanation):
     const rest = unnamed > 0 ? joinLines([`and ${showCount(unnamed, 'further difference')}`]) : ''
     sections.push(table(['key', 'partition', 'leaf', 'direction'], keyRows) + rest)
   }
+  sections.push(
+    joinLines([
+      `The replicas read ${showCount(run.rowsRead, 'row')} and shipped ${run.rowsSent + run.rowsReceived}.`,
+      `The key logs explained ${run.leavesExplained} of ${run.leavesCompared} differing leaves, and ${run.leavesCompared - run.leavesExplained} were read whole.`,
+      `The key log of this node has ${showSize(keyLog.bytes)}, and may have ${showSize(keyLog.bytesMax)}.`
+    ])
+  )
   sections.push(table(['', 'traffic', 'round trips'], costRows))
   return sections.join('\n')
 }

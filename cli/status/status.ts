@@ -8,7 +8,14 @@ import { joinLines, printable } from '../common/format.ts'
 import { countMembers, shortListMax } from '../common/hosts.ts'
 import { isStyled, onStopSignal, type Paint, painter } from '../common/terminal.ts'
 import { fetchReport, isMember, type StatusReport } from './report.ts'
-import { groupTable, memberTable, needsAttention, speedTable, storageTable } from './tables.ts'
+import {
+  groupTable,
+  memberTable,
+  needsAttention,
+  repairTable,
+  speedTable,
+  storageTable
+} from './tables.ts'
 import {
   activityLines,
   historyShown,
@@ -119,6 +126,7 @@ function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions
     isShort
       ? storageTable(members)
       : `${members.length - listed.length} members are ready and not listed; --all lists them\n`,
+    repairTable(listed),
     speedTable(listed),
     hotKeyTable(report.hotKeys),
     joinLines([...activityLines(report), ...findings]),

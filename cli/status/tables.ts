@@ -67,6 +67,22 @@ export function storageTable(members: readonly NodeOverview[]): string {
   return rows.length === 0 ? '' : table(head, rows)
 }
 
+/** One line for each host, with what anti-entropy has cost since its processes started. Empty while there is nothing to tell. */
+export function repairTable(members: readonly NodeOverview[]): string {
+  const isBusy = ({ healing }: NodeOverview) =>
+    healing !== null && healing.rowsRead + healing.rowsShipped + healing.keyLogBytes > 0
+  if (!members.some(isBusy)) return ''
+  const rows = linesByHost(members).flatMap(({ name, nodes }) => {
+    const figures = nodes.flatMap(({ healing }) => healing ?? [])
+    if (figures.length === 0) return []
+    const total = (field: keyof (typeof figures)[number]) => sumOf(figures, (one) => one[field])
+    const explained = `${total('leavesExplained')} of ${total('leavesCompared')}`
+    const counts = [total('rowsRead'), total('rowsShipped')].map(String)
+    return [[printable(name), ...counts, explained, showSize(total('keyLogBytes'))]]
+  })
+  return table(['repair', 'rows read', 'rows shipped', 'leaves explained', 'key log'], rows)
+}
+
 /** Compares the hosts while one of them is slow. A line has the highest figures of the host's processes. */
 export function speedTable(members: readonly NodeOverview[]): string {
   if (members.every(({ slowness }) => slowness === null)) return ''

@@ -35,12 +35,13 @@ export function showRepairs(repairs: readonly Repair[]): string[] {
 }
 
 function showRepair(repair: Repair): string {
-  const { kind, node, peers, progress, etaSeconds, differences, rows } = repair
+  const { kind, node, peers, progress, etaSeconds, differences, rows, rowsRead } = repair
   const parts = [
     `${Math.floor(progress * 100)} %`,
     ...timeLeft(etaSeconds),
     amount(differences, 'difference'),
-    ...(kind === 'dry run' ? [] : [`${amount(rows, 'row')} shipped`])
+    ...(kind === 'dry run' ? [] : [`${amount(rows, 'row')} shipped`]),
+    `${amount(rowsRead, 'row')} read`
   ]
   return `${repairName(kind)} on ${node} with ${names(peers)}: ${parts.join(', ')}`
 }

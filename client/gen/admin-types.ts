@@ -222,6 +222,10 @@ export interface ClusterStatus {
            */
           readonly differences: number
           /**
+           * The rows that were read, on both sides together
+           */
+          readonly rowsRead: number
+          /**
            * The rows that were shipped, in both directions
            */
           readonly rows: number
@@ -377,6 +381,26 @@ export interface ClusterStatus {
              * The tombstones that it has collected since its start
              */
             readonly tombstonesCollected: number
+            /**
+             * The rows that it has read for anti-entropy since its start
+             */
+            readonly rowsRead: number
+            /**
+             * The rows that it has sent or received in anti-entropy since its start
+             */
+            readonly rowsShipped: number
+            /**
+             * The differing leaves in the sessions that it has started
+             */
+            readonly leavesCompared: number
+            /**
+             * Those that the key logs explained, and that were not read whole
+             */
+            readonly leavesExplained: number
+            /**
+             * The size of its key log
+             */
+            readonly keyLogBytes: number
           } | null
           readonly repair: {
             /**
@@ -740,6 +764,18 @@ export interface RepairCounts {
   readonly roundTrips: number
   readonly keysCompared: number
   /**
+   * Rows that the replicas have read from their disks, on both sides together
+   */
+  readonly rowsRead: number
+  /**
+   * Leaves that differed, and whose rows were compared
+   */
+  readonly leavesCompared: number
+  /**
+   * Those whose difference the key logs explained. The others were read whole
+   */
+  readonly leavesExplained: number
+  /**
    * Rows that one side lacks and that have not been sent yet
    */
   readonly rowsToShip: number
@@ -800,6 +836,18 @@ export interface RepairRunStatus {
   readonly bytesReceived: number
   readonly roundTrips: number
   readonly keysCompared: number
+  /**
+   * Rows that the replicas have read from their disks, on both sides together
+   */
+  readonly rowsRead: number
+  /**
+   * Leaves that differed, and whose rows were compared
+   */
+  readonly leavesCompared: number
+  /**
+   * Those whose difference the key logs explained. The others were read whole
+   */
+  readonly leavesExplained: number
   /**
    * Rows that one side lacks and that have not been sent yet
    */
@@ -877,6 +925,16 @@ export interface RepairRunStatus {
           readonly to: string
         }[]
         /**
+         * The present size of the key log of this node
+         */
+        readonly keyLog: {
+          readonly bytes: number
+          /**
+           * The limit, `repair.maxKeyLogBytes`
+           */
+          readonly bytesMax: number
+        }
+        /**
          * An estimate of what it would take to send all compared rows instead
          */
         readonly everything: {
@@ -900,6 +958,16 @@ export interface RepairStatus {
     readonly partitions: {
       readonly [k: string]: number
     }
+  }
+  /**
+   * The present size of the key log of this node
+   */
+  readonly keyLog: {
+    readonly bytes: number
+    /**
+     * The limit, `repair.maxKeyLogBytes`
+     */
+    readonly bytesMax: number
   }
   readonly peers: readonly {
     readonly peer: string
@@ -935,6 +1003,18 @@ export interface RepairStatus {
     readonly bytesReceived: number
     readonly roundTrips: number
     readonly keysCompared: number
+    /**
+     * Rows that the replicas have read from their disks, on both sides together
+     */
+    readonly rowsRead: number
+    /**
+     * Leaves that differed, and whose rows were compared
+     */
+    readonly leavesCompared: number
+    /**
+     * Those whose difference the key logs explained. The others were read whole
+     */
+    readonly leavesExplained: number
     /**
      * Rows that one side lacks and that have not been sent yet
      */

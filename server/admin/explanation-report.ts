@@ -11,7 +11,7 @@ export function explanationReport(
   { compared, different, trees, keys }: RunExplanation,
   { differences, keysCompared }: SessionCounters,
   { selfId, meanRowBytes }: { readonly selfId: string; readonly meanRowBytes: number }
-): ExplanationReport {
+): Omit<ExplanationReport, 'keyLog'> {
   const bytes = Math.round(keysCompared * meanRowBytes)
   return {
     levels: descentLevels.map((level) => ({

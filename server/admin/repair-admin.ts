@@ -5,6 +5,7 @@ import type { RunStatus } from '../../repair/schedule/repair-run.ts'
 import type { RunRequest } from '../../repair/schedule/repair-runs.ts'
 import type { RepairService } from '../../repair/schedule/repair-service.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
+import type { KeyLog } from '../../storage/merkle/key-log.ts'
 import type {
   BackgroundReport,
   HintsReport,
@@ -21,6 +22,7 @@ interface RepairAdminParts {
   readonly clock: Clock
   readonly service: RepairService
   readonly governor: Governor
+  readonly keyLog: KeyLog
   readonly hintStore: HintStore
   readonly hintDelivery: { flush(): Promise<unknown> }
   readonly watermarkReport: () => WatermarkReport
@@ -38,7 +40,13 @@ export class RepairAdmin implements RepairApi {
 
   report(): NodeRepairReport {
     const { service, governor, clock, watermarkReport } = this.#parts
-    return { ...repairReport(service, governor, clock.now()), watermarks: watermarkReport() }
+    const report = repairReport(service, governor, clock.now())
+    return { ...report, keyLog: this.#keyLogReport, watermarks: watermarkReport() }
+  }
+
+  get #keyLogReport(): NodeRepairReport['keyLog'] {
+    const { bytes, bytesMax } = this.#parts.keyLog
+    return { bytes, bytesMax }
   }
 
   async pause(): Promise<BackgroundReport> {
@@ -74,7 +82,8 @@ export class RepairAdmin implements RepairApi {
     const report = runReport(status, governor.pace)
     if (status.explanation === null) return report
     const node = { selfId, meanRowBytes: meanRowBytes() }
-    return { ...report, explanation: explanationReport(status.explanation, status.counters, node) }
+    const descent = explanationReport(status.explanation, status.counters, node)
+    return { ...report, explanation: { ...descent, keyLog: this.#keyLogReport } }
   }
 
   hints(): HintsReport {

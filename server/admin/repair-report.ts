@@ -1,5 +1,5 @@
 import { isoTime, optionalIsoTime } from '../../core/wording.ts'
-import type { SessionCounters } from '../../repair/anti-entropy/session-outcome.ts'
+import { rowsReadByBoth, type SessionCounters } from '../../repair/anti-entropy/session-outcome.ts'
 import type { Governor } from '../../repair/pacing/governor.ts'
 import type { Pace } from '../../repair/pacing/rate-control.ts'
 import type { LedgerEntry } from '../../repair/schedule/ledger.ts'
@@ -33,12 +33,12 @@ const graceIntervals = 2
 /** After this many repair intervals, an equal pair counts as waiting again. */
 const staleIntervals = fullRoundIntervals + graceIntervals
 
-/** Returns the body of `GET /admin/repair`, without the watermarks. */
+/** Returns the body of `GET /admin/repair`, without the watermarks and the key log. */
 export function repairReport(
   service: RepairService,
   governor: Governor,
   nowMs: number
-): Omit<NodeRepairReport, 'watermarks'> {
+): Omit<NodeRepairReport, 'watermarks' | 'keyLog'> {
   const { byState, neverEqual, oldestEqualSeconds } = summarizePairs(service, nowMs)
   return {
     background: backgroundReport(service, governor),
@@ -186,6 +186,9 @@ function countersReport(counters: SessionCounters): CountersReport {
     rowsReceived: counters.rowsReceived,
     rowsToShip: counters.rowsToShip,
     keysCompared: counters.keysCompared,
+    rowsRead: rowsReadByBoth(counters),
+    leavesCompared: counters.leavesCompared,
+    leavesExplained: counters.leavesExplained,
     differences: counters.differences,
     quarantined: counters.quarantined,
     refused: counters.refused,

@@ -25,6 +25,11 @@ const traffic = {
 export const repairCountFields = {
   ...traffic,
   keysCompared: anyInteger,
+  rowsRead: count('Rows that the replicas have read from their disks, on both sides together'),
+  leavesCompared: count('Leaves that differed, and whose rows were compared'),
+  leavesExplained: count(
+    'Those whose difference the key logs explained. The others were read whole'
+  ),
   rowsToShip: count('Rows that one side lacks and that have not been sent yet'),
   indexBytes: count('Bytes other than rows, in both directions'),
   dataBytes: count('Row bytes in both directions'),
@@ -54,6 +59,11 @@ const runSummary = Type.Object({
   startedAt: dateTime,
   finishedAt: time
 })
+
+const keyLog = Type.Object(
+  { bytes: anyInteger, bytesMax: count('The limit, `repair.maxKeyLogBytes`') },
+  { description: 'The present size of the key log of this node' }
+)
 
 const treeNodes = (description: string) => Type.Array(anyInteger, { description })
 
@@ -95,6 +105,7 @@ const explanation = Type.Object(
           'The first 100 keys that differed, without those of buckets that the token may not read'
       }
     ),
+    keyLog,
     everything: Type.Object(
       { bytes: anyInteger, roundTrips: anyInteger },
       { description: 'An estimate of what it would take to send all compared rows instead' }
@@ -179,6 +190,7 @@ export const repairSchema = Type.Object({
     neverEqual: anyInteger,
     partitions: Type.Record(anyText, anyInteger, { description: 'By state' })
   }),
+  keyLog,
   peers: Type.Array(peer),
   sessions: Type.Array(sessionSchema),
   runs: Type.Array(runSummary),

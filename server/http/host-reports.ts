@@ -49,7 +49,7 @@ export function combineRuns(
 }
 
 function combineExplanations(parts: Several<ExplanationReport>): ExplanationReport {
-  const [{ levels, everything }] = parts
+  const [{ levels, keyLog, everything }] = parts
   return {
     levels: levels.map((level, i) =>
       totals(
@@ -59,6 +59,10 @@ function combineExplanations(parts: Several<ExplanationReport>): ExplanationRepo
     ),
     trees: parts.flatMap(({ trees }) => trees),
     keys: parts.flatMap(({ keys }) => keys),
+    keyLog: totals(
+      keyLog,
+      parts.map((part) => part.keyLog)
+    ),
     everything: totals(
       everything,
       parts.map((part) => part.everything)

@@ -292,6 +292,7 @@ function repairOf(node: Node): RepairApi {
   const { clock, repair, handoff } = node
   const rowCount = () => sumOf(allPartitions(node), (partition) => node.trees.keysIn(partition))
   return new RepairAdmin({
+    keyLog: node.keyLog,
     selfId: node.id,
     meanRowBytes: () => node.space.liveBytes / Math.max(1, rowCount()),
     clock,

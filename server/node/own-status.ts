@@ -1,4 +1,5 @@
 import { except, idsOf, sumOf } from '../../core/lists.ts'
+import { addCounters, noCounters } from '../../repair/anti-entropy/session-outcome.ts'
 import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
 import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { allPartitions } from '../../ring/ring.ts'
@@ -24,7 +25,7 @@ import type { NodeStorage } from './open-storage.ts'
 /** The parts of a node that its status describes. */
 interface StatusSources {
   readonly ports: Pick<NodePorts, 'config' | 'release' | 'keys' | 'tls' | 'usage' | 'isSalvaged'>
-  readonly storage: Pick<NodeStorage, 'trees' | 'counts' | 'disk' | 'space' | 'throttle'>
+  readonly storage: Pick<NodeStorage, 'keyLog' | 'trees' | 'counts' | 'disk' | 'space' | 'throttle'>
   readonly network: Pick<
     NodeNetwork,
     'selfId' | 'cluster' | 'peers' | 'health' | 'clock' | 'placement'
@@ -149,6 +150,8 @@ export class OwnStatus {
   }: NodeLoad): NodeStatus['figures'] {
     const { storage, network, repair, hints, metrics } = this.#sources
     const tombstones = repair.tombstoneCollector.counts
+    const totals = [...repair.service.totals.byPeer.values()]
+    const sessions = totals.map(({ counters }) => counters).reduce(addCounters, noCounters)
     const { disk } = storage
     const { selfId, clock, health } = network
     const { syncMs, linkMs } = health.speed
@@ -172,7 +175,12 @@ export class OwnStatus {
         readRepairs: metrics.replicasReadRepaired,
         tombstonesUnproven: tombstones.notProven,
         tombstonesInGrace: tombstones.waitingForGrace,
-        tombstonesCollected: tombstones.collected
+        tombstonesCollected: tombstones.collected,
+        rowsRead: sessions.rowsRead,
+        rowsShipped: sessions.rowsSent + sessions.rowsReceived,
+        leavesCompared: sessions.leavesCompared,
+        leavesExplained: sessions.leavesExplained,
+        keyLogBytes: storage.keyLog.bytes
       }
     }
   }

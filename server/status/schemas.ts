@@ -134,6 +134,7 @@ const repair = Type.Object({
     'For background repair, the time until both nodes have all their rows, however many sessions that takes; null while there is no progress, or divergence grows faster than repair removes it'
   ),
   differences: count('The keys that were found to differ'),
+  rowsRead: count('The rows that were read, on both sides together'),
   rows: count('The rows that were shipped, in both directions'),
   bytes: anyInteger
 })
@@ -234,7 +235,12 @@ const node = Type.Object({
         'Its tombstones that wait for the proof that every replica has them'
       ),
       tombstonesInGrace: count('Its tombstones that wait for the end of `tombstones.graceMs`'),
-      tombstonesCollected: count('The tombstones that it has collected since its start')
+      tombstonesCollected: count('The tombstones that it has collected since its start'),
+      rowsRead: count('The rows that it has read for anti-entropy since its start'),
+      rowsShipped: count('The rows that it has sent or received in anti-entropy since its start'),
+      leavesCompared: count('The differing leaves in the sessions that it has started'),
+      leavesExplained: count('Those that the key logs explained, and that were not read whole'),
+      keyLogBytes: count('The size of its key log')
     })
   ),
   repair: nullable(

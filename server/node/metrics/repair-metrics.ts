@@ -10,6 +10,7 @@ import type { RepairPeer } from '../../../repair/schedule/scheduler.ts'
 import type { PeerTotals } from '../../../repair/schedule/session-totals.ts'
 import type { DroppedRows } from '../../../repair/tombstones/dropped-rows.ts'
 import type { TombstoneCollector } from '../../../repair/tombstones/tombstone-collector.ts'
+import type { KeyLog } from '../../../storage/merkle/key-log.ts'
 import type { QuarantineStore } from '../../../storage/rows/quarantine-store.ts'
 import { backgroundReport, summarizePairs } from '../../admin/repair-report.ts'
 import type { WatermarkReport } from '../../api/repair-api.ts'
@@ -20,7 +21,8 @@ import type { MetricEntry, MetricTable } from './node-metrics.ts'
 /** The metrics of the sessions of anti-entropy. */
 export function sessionMetrics(
   service: RepairService,
-  requestFailures: ReadonlyMap<string, number>
+  requestFailures: ReadonlyMap<string, number>,
+  keyLog: KeyLog
 ): MetricTable {
   const byPeer = (help: string, read: (totals: PeerTotals) => number | null): MetricEntry => [
     help,
@@ -33,11 +35,18 @@ export function sessionMetrics(
     anneal_repair_differences_total: sum('Keys found to differ', 'differences'),
     anneal_repair_rows_sent_total: sum('Rows sent', 'rowsSent'),
     anneal_repair_rows_received_total: sum('Rows received', 'rowsReceived'),
+    anneal_repair_rows_read_total: sum('Rows that this node has read for sessions', 'rowsRead'),
     anneal_repair_data_sent_bytes_total: sum('Bytes of rows sent', 'dataBytesSent'),
     anneal_repair_data_received_bytes_total: sum('Bytes of rows received', 'dataBytesReceived'),
     anneal_repair_index_bytes_total: sum('Bytes spent on finding differences', 'indexBytes'),
     anneal_repair_keys_compared_total: sum('Keys in the compared partitions', 'keysCompared'),
     anneal_repair_leaves_compared_total: sum('Differing leaves listed', 'leavesCompared'),
+    anneal_repair_leaves_explained_total: sum(
+      'Leaves that the key logs explained',
+      'leavesExplained'
+    ),
+    anneal_repair_key_log_bytes: ['Size of the key log', keyLog.bytes],
+    anneal_repair_key_log_limit_bytes: ['Limit of the key log', keyLog.bytesMax],
     anneal_repair_round_trips_total: sum('Answered anti-entropy requests', 'roundTrips'),
     anneal_repair_restarts_total: sum('Partitions restarted in a session', 'restarts'),
     anneal_repair_rows_refused_total: sum('Rows that either side refused for now', 'refused'),

@@ -35,6 +35,7 @@ export function runningRepairs(
         progress: Math.min(1, Number(repair.progress.toFixed(3))),
         etaSeconds: timeLeftOf(repair, node, backlogs),
         differences: repair.differences,
+        rowsRead: repair.rowsRead,
         rows: repair.rows,
         bytes: repair.bytes
       }))

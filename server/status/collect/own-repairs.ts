@@ -1,4 +1,7 @@
-import type { SessionCounters } from '../../../repair/anti-entropy/session-outcome.ts'
+import {
+  rowsReadByBoth,
+  type SessionCounters
+} from '../../../repair/anti-entropy/session-outcome.ts'
 import type { RunStatus } from '../../../repair/schedule/repair-run.ts'
 import type { RepairService } from '../../../repair/schedule/repair-service.ts'
 import { fractionOf, workOf } from '../../../repair/schedule/repair-work.ts'
@@ -11,12 +14,13 @@ export function kindOfRun({ dryRun, mode }: RunStatus): string {
   return dryRun ? 'dry run' : mode
 }
 
-/** Sums up what a repair has found, and what it has shipped in both directions. */
+/** Sums up what a repair has found and read, and what it has shipped in both directions. */
 export function trafficOf(
   counters: SessionCounters
-): Pick<RunningRepair, 'differences' | 'rows' | 'bytes'> {
+): Pick<RunningRepair, 'differences' | 'rowsRead' | 'rows' | 'bytes'> {
   return {
     differences: counters.differences,
+    rowsRead: rowsReadByBoth(counters),
     rows: counters.rowsSent + counters.rowsReceived,
     bytes: counters.dataBytesSent + counters.dataBytesReceived
   }

@@ -19,6 +19,7 @@ const repair = {
     partitionsDone: 2,
     partitionsTotal: 8,
     etaSeconds: 90,
+    rowsRead: 64,
     differences: 1000,
     rows: 900,
     bytes: 1

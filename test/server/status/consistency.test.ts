@@ -18,6 +18,7 @@ const halfDone = {
         partitionsDone: 3,
         partitionsTotal: 4,
         etaSeconds: 1,
+        rowsRead: 0,
         differences: 9,
         rows: 9,
         bytes: 1

@@ -232,6 +232,7 @@ test('nonsense from a peer does not break the overview', () => {
       partitionsDone: -1,
       partitionsTotal: 0,
       etaSeconds: Number.NaN,
+      rowsRead: 0,
       differences: 0,
       rows: 0,
       bytes: 0
