@@ -7,7 +7,7 @@ import type { Peers } from '../peers/peers.ts'
 import type { RemoteNode } from '../peers/remote-node.ts'
 import type { Speed } from '../peers/requests.ts'
 import { type ComparedPeer, type DiskDurations, SelfDiagnosis } from './self-diagnosis.ts'
-import { describeSlowness, type OwnSymptom, type Slowness, slownessIn } from './slowness.ts'
+import { describeSlowness, isHang, type OwnSymptom, type Slowness, slownessIn } from './slowness.ts'
 
 /**
  * The states of a node, from the best choice for a request to the worst.
@@ -161,6 +161,12 @@ export class Health {
   /** Whether a request should wait for the node although it has its quorum: the node is not slow, silent or down. */
   readonly isWithinReach = (id: string): boolean => this.rankOf(id) < states.indexOf('slow')
 
+  /** Whether the node is slow because its disk does not complete an operation for seconds. */
+  readonly hangs = (id: string): boolean => isHang(this.slownessOf(id))
+
+  /** Whether the node is up and its disk does not hang. Repair and membership changes treat any other node as down. */
+  readonly isOperational = (id: string): boolean => this.stateOf(id) !== 'down' && !this.hangs(id)
+
   /** Whether the node is up, and its disk takes writes of this kind. */
   readonly accepts = (id: string, kind: WriteKind): boolean => {
     const { selfId, peers, accepts } = this.#parts
@@ -275,14 +281,15 @@ export class Health {
   }
 
   #judgeSelf(compared: readonly ComparedPeer[], nowMs: number): void {
-    const { peers } = this.#parts
+    const { selfId, peers } = this.#parts
     const before = this.#own?.slowness.symptom
+    const hasHung = this.hangs(selfId)
     const slowness = this.#diagnosis.diagnose(compared, nowMs)
     if (slowness !== null && this.#mayConclude(slowness, nowMs))
       this.#own = { slowness, atMs: nowMs }
     else if (this.#own !== null && nowMs - this.#own.atMs >= forgiveAfterMs) this.#own = null
     const symptom = this.#own?.slowness.symptom
-    if (symptom !== before) peers.alertAll()
+    if (symptom !== before || this.hangs(selfId) !== hasHung) peers.alertAll()
     // A slow node gets little work, and its evidence must not end for that reason.
     if (symptom !== undefined) peers.noteClient()
     if (symptom === 'sync') void this.#probeDisk()

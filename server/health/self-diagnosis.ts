@@ -26,6 +26,8 @@ const stallMsMin = 100
 const stallsWithinMs = 5000
 /** A large batch gets the time in which any disk can write it. */
 const diskBytesPerMsMin = 10_000
+/** A scan may read megabytes, so only its time beyond this counts, and only while it is unfinished. */
+const scanMs = 2000
 /** A link to another region is slow beyond twice its usual round trip plus this margin. */
 const farMarginMs = 200
 /** The usual round trip is the mean of about `max` pings. It is unknown until there are `min` of them. */
@@ -43,7 +45,7 @@ export class DiskDurations {
     this.#onSync = onSync
   }
 
-  /** Returns the same database, whose batches and point reads are measured. */
+  /** Returns the same database, whose batches and reads are measured. */
   measure(disk: Database): Database {
     const clock = this.#clock
     const batch: Database['batch'] = async (operations, options) => {
@@ -62,7 +64,9 @@ export class DiskDurations {
       this.reads.add(nowMs - startedMs, nowMs)
       return rows
     }
-    return { ...disk, batch, getMany }
+    const slice: Database['slice'] = (...range) =>
+      disk.slice(...range).finally(this.reads.begin(clock.monotonic() + scanMs))
+    return { ...disk, batch, getMany, slice }
   }
 }
 

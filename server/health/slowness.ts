@@ -18,6 +18,13 @@ export function slownessIn({ symptom: name, symptomMs }: Speed): Slowness | null
   return symptom === undefined ? null : { symptom, ms: symptomMs }
 }
 
+/** A disk hangs once a single operation takes this long. */
+const hangMs = 5000
+
+export function isHang(slowness: Slowness | null): boolean {
+  return (slowness?.symptom === 'sync' || slowness?.symptom === 'read') && slowness.ms >= hangMs
+}
+
 /** Returns the clause that follows "n3 is slow:". */
 export function describeSlowness({ symptom, ms }: Slowness): string {
   const duration = ms < 10_000 ? `${ms} ms` : `${Math.round(ms / 1000)} s`
