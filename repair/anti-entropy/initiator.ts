@@ -64,6 +64,7 @@ import {
   PartitionProgress
 } from './partition-progress.ts'
 import { encodeOffers, filterOffers, PeerFacts } from './peer-facts.ts'
+import { endWhenStill, gaveWay, mustGiveWay, type RepairHealth } from './session-limits.ts'
 import {
   noCounters,
   type PartitionOutcome,
@@ -83,11 +84,13 @@ import {
   type SessionScope,
   type ShippedRow
 } from './session-ports.ts'
-import { inLanes, SessionRequests } from './session-requests.ts'
+import { initiatorStillMsMax, inLanes, SessionRequests } from './session-requests.ts'
 import { rowsBytesMax, type SessionPorts, SessionWorker } from './session-worker.ts'
 import { type LeafDifference, planTransfers, type RowTransfer } from './transfer-plan.ts'
 
 export interface InitiatorOptions extends SessionPorts {
+  readonly selfId: string
+  readonly health: RepairHealth
   readonly random: RandomSource
   /** Begins the call of a session. Returns null if the peer is down. */
   readonly openStream: (peer: string) => InitiatorStream | null
@@ -245,7 +248,13 @@ export class InitiatorSession {
     this.#spec = spec
     this.#replica = options.scopes[scope].replica
     this.#locks = options.scopes[scope].locks
-    this.#claim = { catchesUp, isTentative: true }
+    const { selfId, health, clock } = options
+    const { peer } = spec
+    const holder = { peer, startedMs: clock.monotonic() }
+    const giveWayTo = (other: string) => {
+      if (mustGiveWay(health, holder, other, clock.monotonic())) this.#end('busy', gaveWay(peer))
+    }
+    this.#claim = { peer, catchesUp, isTentative: true, giveWayTo }
     this.#worker = new SessionWorker(options, spec.peer, scope)
     this.#facts = new PeerFacts(this.#replica)
     this.#salt = options.random.bytes(saltBytes)
@@ -253,6 +262,15 @@ export class InitiatorSession {
       this.#partitions.set(partition, new PartitionProgress(partition, this.#counters))
     }
     this.#locks.take(spec.partitions, this.#claim, { nowMs: options.clock.monotonic() })
+    endWhenStill({
+      health,
+      selfId,
+      peer,
+      worker: this.#worker,
+      movedBytes: () => sum(Object.values(this.#call?.stream.messages.bytes ?? {})),
+      stillMsMax: () => this.#call?.requests.stillMsMax ?? initiatorStillMsMax,
+      end: (reason) => this.#end('failed', reason)
+    })
     this.#runPasses().then(
       () => this.#finish(),
       (thrown: unknown) => this.#fail(thrown)

@@ -3,9 +3,12 @@ const reservedMs = 30_000
 
 /** A session as a holder of locks. */
 export interface Claim {
+  readonly peer: string
   readonly catchesUp: boolean
   /** True for an initiator until its peer has answered the first roots. Its locks can be taken from it until then. */
   isTentative: boolean
+  /** Ends the session and releases its locks, if it must give way to a session with that peer. See `mustGiveWay`. */
+  giveWayTo(peer: string): void
 }
 
 /**
@@ -33,6 +36,8 @@ export class PartitionLocks {
     claim: Claim,
     { nowMs, goesFirst = false }: { readonly nowMs: number; readonly goesFirst?: boolean }
   ): number[] {
+    for (const holder of new Set(partitions.map((partition) => this.#holders.get(partition))))
+      holder?.giveWayTo(claim.peer)
     const isAvailable = (partition: number) => {
       const holder = this.#holders.get(partition)
       if (holder === claim) return true

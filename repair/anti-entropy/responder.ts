@@ -1,7 +1,7 @@
 import { equalBytes, toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
-import { sumOf } from '../../core/lists.ts'
+import { sum, sumOf } from '../../core/lists.ts'
 import {
   type FillRequest,
   type InitiatorMessage,
@@ -32,6 +32,13 @@ import { childDigests, differingChildren } from './descent.ts'
 import { decodeFetches, LeafDescriptions } from './leaf-descriptions.ts'
 import type { Claim, PartitionLocks } from './partition-locks.ts'
 import { encodeOffers, filterOffers, PeerFacts } from './peer-facts.ts'
+import {
+  endWhenStill,
+  gaveWay,
+  mustGiveWay,
+  type RepairHealth,
+  recomputeMsMax
+} from './session-limits.ts'
 import { noCounters } from './session-outcome.ts'
 import {
   exceptUnsettled,
@@ -47,7 +54,7 @@ export interface ResponderOptions extends SessionPorts {
   readonly selfId: string
   /** The most peers that may have a session of one scope with this node at once. */
   readonly concurrency: number
-  readonly isUp: (peer: string) => boolean
+  readonly health: RepairHealth
   /** Called when a session opens. The function that it returns is called once, when the session ends. */
   readonly onOpen: () => (report: ResponderReport) => void
 }
@@ -64,8 +71,8 @@ interface Answer {
 
 /** A session ends if its repair budget grants nothing for this long, which frees the partitions for other peers. */
 const pausedMsMax = 25_000
-/** A session ends if its peer is down, and nothing has moved for this long. The connection may take minutes to notice. */
-const abandonedMs = 5000
+/** A session ends if nothing moves for this long. The limit is long, because the initiator may be waiting for its budget. */
+const stillMsMax = 600_000
 const fetchesPerRead = 64
 /** The most tree nodes in one request. An initiator sends far fewer. */
 const nodesMax = 4096
@@ -75,16 +82,19 @@ class ResponderSession {
   /** A responder counts only the rows that it reads, sends and receives. */
   readonly report
   readonly worker: SessionWorker
+  readonly claim: Claim
+  /** Rejects when the session is aborted. */
+  readonly aborted = Promise.withResolvers<never>()
   readonly #options: ResponderOptions
   readonly #stream: ResponderStream
   readonly #replica: SessionReplica
   readonly #locks: PartitionLocks
-  readonly #claim: Claim
   readonly #facts: PeerFacts
   readonly #descriptions: LeafDescriptions
   /** The snapshots of the open partitions. This session holds their locks. */
   readonly #trees = new Map<number, PartitionSnapshot>()
   readonly #onEnd: ReturnType<ResponderOptions['onOpen']>
+  #stillMsMax = stillMsMax
 
   constructor(options: ResponderOptions, stream: ResponderStream, peer: string, start: Start) {
     const proven: number[] = []
@@ -95,15 +105,29 @@ class ResponderSession {
     this.#stream = stream
     this.#replica = options.scopes[scope].replica
     this.#locks = options.scopes[scope].locks
-    this.#claim = { catchesUp: start.catchesUp, isTentative: false }
+    const { selfId, health, clock } = options
+    const holder = { peer, startedMs: clock.monotonic() }
+    const giveWayTo = (other: string) => {
+      if (mustGiveWay(health, holder, other, clock.monotonic())) this.abort(gaveWay(peer))
+    }
+    this.claim = { peer, catchesUp: start.catchesUp, isTentative: false, giveWayTo }
     this.#facts = new PeerFacts(this.#replica)
     this.#descriptions = new LeafDescriptions({
       salt: Buffer.from(start.salt),
-      clock: options.clock,
+      clock,
       worker: this.worker,
       facts: this.#facts
     })
     this.#onEnd = options.onOpen()
+    endWhenStill({
+      health,
+      selfId,
+      peer,
+      worker: this.worker,
+      movedBytes: () => sum(Object.values(stream.bytes)),
+      stillMsMax: () => this.#stillMsMax,
+      end: (reason) => this.abort(reason)
+    })
   }
 
   /** Answers the requests in their order, until the initiator has no more. Errors: CallError, DecodeError, and those of the replica. */
@@ -111,6 +135,7 @@ class ResponderSession {
     const stream = this.#stream
     const facts = this.#facts
     for (let request = await stream.receive(); request !== null; request = await stream.receive()) {
+      this.#stillMsMax = request.step.case === 'recompute' ? recomputeMsMax : stillMsMax
       const shipped = await receivePage(stream, request.page)
       await this.worker.resume()
       if (request.step.case === 'roots') facts.opened(request.step.value, this.#options.clock.now())
@@ -169,7 +194,7 @@ class ResponderSession {
     const abstentions = new Map(partitions.map((one) => [one, this.#abstentionIn(one)]))
     const wanted = partitions.filter((partition) => abstentions.get(partition) === null)
     const order = { nowMs: clock.monotonic(), goesFirst: peer < selfId }
-    const locked = new Set(this.#locks.take(wanted, this.#claim, order))
+    const locked = new Set(this.#locks.take(wanted, this.claim, order))
     for (const partition of partitions) this.#trees.delete(partition)
     const offers = replica.offers([...locked], peer)
     const trees = await this.worker.snapshots([...locked])
@@ -201,7 +226,7 @@ class ResponderSession {
   /** Returns the status of a partition whose standing keeps it out of this session, or null if it takes part. */
   #abstentionIn(partition: number): RootStatus | null {
     const standing = this.#replica.standingOf(partition)
-    if (allows(standing, this.#claim.catchesUp ? 'fill' : 'compare')) return null
+    if (allows(standing, this.claim.catchesUp ? 'fill' : 'compare')) return null
     return standing === 'unfilled' ? RootStatus.UNFILLED : RootStatus.BEHIND
   }
 
@@ -225,7 +250,7 @@ class ResponderSession {
     for (const partition of [...shipped.map((row) => this.#partitionOf(row)), ...roots]) {
       checkMessage(this.#trees.has(partition), 'a row or a root is in no open partition')
     }
-    const outcomes = await worker.ingest(shipped, this.#claim.catchesUp)
+    const outcomes = await worker.ingest(shipped, this.claim.catchesUp)
     report.rowsReceived += shipped.length
     report.dataBytesReceived += sumOf(shipped, rowBytes)
 
@@ -274,7 +299,7 @@ class ResponderSession {
   async #prove(request: ProofRequest, keys: readonly ShippedRow[]): Promise<Answer> {
     const replica = this.#replica
     const { worker, report } = this
-    const isOneWay = this.#claim.catchesUp
+    const isOneWay = this.claim.catchesUp
     const finished = decodeRanges(request.finishedRanges)
     const quarantined = decodeDotLists(request.quarantined).map((dots, i) =>
       keys[i] && this.#trees.has(this.#partitionOf(keys[i])) ? dots : []
@@ -313,8 +338,14 @@ class ResponderSession {
   end(): void {
     if (this.worker.isStopped) return
     this.worker.stop()
-    this.#locks.releaseAll(this.#claim)
+    this.#locks.releaseAll(this.claim)
     this.#onEnd(this.report)
+  }
+
+  /** Ends the session and its call. The initiator takes that for a busy peer, and tries again. */
+  abort(reason: string): void {
+    this.end()
+    this.aborted.reject(new AnnealError('overloaded', reason))
   }
 
   /** Errors: `overloaded` if repair is paused. */
@@ -340,7 +371,7 @@ class ResponderSession {
 
   #release(partitions: readonly number[]): void {
     for (const partition of partitions) this.#trees.delete(partition)
-    this.#locks.release(partitions, this.#claim)
+    this.#locks.release(partitions, this.claim)
   }
 
   #partitionOf({ key }: ShippedRow): number {
@@ -355,8 +386,7 @@ function scopeOf({ onlyConsistentKeys }: Start): SessionScope {
 /** Serves the sessions that other nodes initiate, one of each scope for each peer at a time. */
 export class Responder {
   readonly #options: ResponderOptions
-  /** The running sessions, each with the function that ends its call. */
-  readonly #sessions = new Map<ResponderSession, (reason: string) => void>()
+  readonly #sessions = new Set<ResponderSession>()
 
   constructor(options: ResponderOptions) {
     this.#options = options
@@ -373,22 +403,18 @@ export class Responder {
     const rivals = this.#open.filter(({ report }) => report.scope === scopeOf(start))
     // The peer has given up its previous session, even if that call still looks open here.
     const previous = rivals.find(({ report }) => report.peer === peer)
-    if (previous !== undefined) this.#sessions.get(previous)?.('another session has replaced it')
-    else if (rivals.length >= concurrency) {
+    previous?.abort('another session has replaced it')
+    const isFull = () => rivals.filter(({ worker }) => !worker.isStopped).length >= concurrency
+    for (const { claim } of rivals) if (isFull()) claim.giveWayTo(peer)
+    if (isFull()) {
       const message = `${selfId} is already in sessions with ${concurrency} other nodes`
       throw new AnnealError('overloaded', message)
     }
 
     const session = new ResponderSession(this.#options, stream, peer, start)
-    const aborted = Promise.withResolvers<never>()
-    const abort = (reason: string) => {
-      session.end()
-      aborted.reject(new AnnealError('overloaded', reason))
-    }
-    this.#sessions.set(session, abort)
-    this.#watch(session, stream, abort)
+    this.#sessions.add(session)
     try {
-      await Promise.race([session.run(), stream.ended, aborted.promise])
+      await Promise.race([session.run(), stream.ended, session.aborted.promise])
     } finally {
       session.end()
       this.#sessions.delete(session)
@@ -397,23 +423,12 @@ export class Responder {
 
   /** Ends all sessions, because the node stops or its ring has changed. Peers can still start new ones. */
   close(reason: string): void {
-    for (const abort of this.#sessions.values()) abort(reason)
+    for (const session of this.#sessions) session.abort(reason)
     for (const { locks } of Object.values(this.#options.scopes)) locks.dropReservations()
   }
 
   get #open(): ResponderSession[] {
-    return [...this.#sessions.keys()].filter(({ worker }) => !worker.isStopped)
-  }
-
-  /** Ends a session whose initiator has frozen or vanished, so that its partitions do not stay locked. */
-  #watch(session: ResponderSession, stream: ResponderStream, abort: (reason: string) => void) {
-    const movedBytes = () => stream.bytes.received + stream.bytes.chunks
-    const before = movedBytes()
-    session.worker.deadline(() => {
-      if (movedBytes() > before || this.#options.isUp(session.report.peer))
-        this.#watch(session, stream, abort)
-      else abort('the initiator has fallen silent')
-    }, abandonedMs)
+    return [...this.#sessions].filter(({ worker }) => !worker.isStopped)
   }
 }
 

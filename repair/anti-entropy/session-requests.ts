@@ -6,6 +6,7 @@ import type { ResponderMessage } from '../../proto/gen/anneal/peer/v1/anti_entro
 import { checkMessage, type encodePage, receivePage, rowBytes } from './column-codec.ts'
 import type { MutableSessionCounters } from './partition-progress.ts'
 import type { PeerFacts } from './peer-facts.ts'
+import { recomputeMsMax } from './session-limits.ts'
 import type { InitiatorStream, RequestFields, ShippedRow } from './session-ports.ts'
 import type { SessionWorker } from './session-worker.ts'
 
@@ -36,17 +37,26 @@ const freeBytesMax = 16 * 1024
 const factAttemptsMax = 3
 /** A session fails if it waits for a response and nothing moves for this long. A full window of the slowest link takes that time. */
 const silenceMsMax = 80_000
-/** The same limit while the peer recomputes a tree. */
-const recomputeMsMax = 3_600_000
+/** A session also fails if it waits this long for its own node, except for the budget. */
+export const initiatorStillMsMax = 90_000
 
 /** Sends the requests of an initiator, and matches them with the responses, which arrive in the same order. */
 export class SessionRequests {
   readonly #parts: SessionRequestsParts
   /** Settles when the response to the latest request has arrived. */
   #latest: Promise<unknown> = Promise.resolve()
+  #isRecomputing = false
+  /** The number of requests and responses that wait for the repair budget. */
+  #budgetWaits = 0
 
   constructor(parts: SessionRequestsParts) {
     this.#parts = parts
+  }
+
+  /** How long the stream may stand still now. */
+  get stillMsMax(): number {
+    if (this.#budgetWaits > 0) return Infinity
+    return this.#isRecomputing ? recomputeMsMax : initiatorStillMsMax
   }
 
   /** Sends a request within the repair budget, and resolves with its response. Errors: CallError, DecodeError, `timeout`. */
@@ -57,8 +67,9 @@ export class SessionRequests {
     const { stream, worker, facts } = this.#parts
     const dataBytes = totalLength(shipped?.data ?? [])
     const bytes = dataBytes + digestBytesOf(step)
-    if (dataBytes > 0 || onPage !== undefined || bytes > freeBytesMax) await worker.reserve(bytes)
+    if (dataBytes > 0 || onPage !== undefined || bytes > freeBytesMax) await this.#reserve(bytes)
     worker.checkRunning()
+    this.#isRecomputing = step.case === 'recompute'
     const message = {
       step,
       page: shipped?.page,
@@ -99,9 +110,14 @@ export class SessionRequests {
       }
       checkMessage(rows.length > 0, 'a message is empty')
       // While this node waits for its budget, flow control holds the peer back.
-      await worker.reserve(0)
+      await this.#reserve(0)
       worker.suspend()
     }
+  }
+
+  async #reserve(bytes: number): Promise<void> {
+    this.#budgetWaits++
+    await this.#parts.worker.reserve(bytes).finally(() => this.#budgetWaits--)
   }
 
   /** Errors: `timeout` if the stream stands still for `limitMs` before `arrival` has resolved. */

@@ -1,6 +1,7 @@
 import { firstFilledFor, sourcesFor } from '../../ring/membership/sources.ts'
 import { isMetBy, regionalMajorities } from '../../ring/quorum.ts'
 import { allPartitions, isMoving, type Ring, targetOf } from '../../ring/ring.ts'
+import type { RepairHealth } from '../anti-entropy/session-limits.ts'
 import {
   peerIsBehind,
   peerIsUnfilled,
@@ -21,7 +22,7 @@ export interface MembershipCatchUpOptions {
   /** The id of the newest layout, and the nodes that it names as dead. */
   readonly newestLayout: () => { readonly id: string; readonly dead: readonly string[] } | undefined
   readonly filled: FilledPartitions
-  readonly isUp: (peer: string) => boolean
+  readonly health: RepairHealth
   /** The number of replicas of the partition that are running. */
   readonly copiesOf: (partition: number) => number
   /** Why the disk has no room for a new partition; null if it has. */
@@ -111,7 +112,7 @@ export class MembershipCatchUps implements CatchUpGoals {
     const { filled, refusal, copiesOf } = this.#options
     const hasRoom = refusal() === null
     const ready = [...this.#syncFindings()].filter(
-      ([partition]) => (hasRoom || filled.has(partition)) && this.#outgoing.isFree(partition)
+      ([partition]) => (hasRoom || filled.has(partition)) && !this.#outgoing.isTaken(partition)
     )
     ready.sort(([a], [b]) => copiesOf(a) - copiesOf(b))
     const byPeer = Map.groupBy(ready, ([partition, found]) => this.#takeNextPeer(partition, found))
@@ -192,11 +193,16 @@ export class MembershipCatchUps implements CatchUpGoals {
     return [...sources, ...ring.pending(partition).filter((id) => id !== selfId)]
   }
 
-  /** Chooses the nearest peer that has not failed, and starts over once all have. Null means that none is up. */
+  /**
+   * Chooses the nearest peer that has not failed, and starts over once all have. A slow peer is the last choice. Null means
+   * that none is operational.
+   */
   #takeNextPeer(partition: number, found: Findings): string | null {
-    const reachable = this.#preferred(partition, found).filter(this.#options.isUp)
+    const { isOperational, isWithinReach } = this.#options.health
+    const reachable = this.#preferred(partition, found).filter(isOperational)
     if (reachable.every((id) => found.failed.has(id))) found.failed.clear()
-    return reachable.find((id) => !found.failed.has(id)) ?? null
+    const untried = reachable.filter((id) => !found.failed.has(id))
+    return untried.find(isWithinReach) ?? untried[0] ?? null
   }
 
   /**
@@ -261,10 +267,11 @@ export class MembershipCatchUps implements CatchUpGoals {
 
   /** Whether no filled replica is left. The partition then starts again from what its replicas have. */
   #hasNoSource(partition: number): boolean {
-    const { filled, newestLayout, isUp } = this.#options
+    const { filled, newestLayout, health } = this.#options
     const found = this.#findings.get(partition)
     if (found === undefined || filled.has(partition)) return false
-    const isGone = (id: string) => !isUp(id) && newestLayout()?.dead.includes(id) === true
+    const isGone = (id: string) =>
+      !health.isOperational(id) && newestLayout()?.dead.includes(id) === true
     return this.#candidates(partition, found).every((id) => found.unfilled.has(id) || isGone(id))
   }
 }

@@ -2,6 +2,7 @@ import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { InitiatorSession, SessionSpec } from '../anti-entropy/initiator.ts'
+import { gaveWay, mustGiveWay, type RepairHealth } from '../anti-entropy/session-limits.ts'
 import {
   noCounters,
   noProgress,
@@ -15,6 +16,7 @@ export type SessionRequest = Omit<SessionSpec, 'table' | 'connectedSinceMs'>
 
 export interface OutgoingSessionsOptions {
   readonly clock: Clock
+  readonly health: RepairHealth
   readonly concurrency: number
   /** Fetches the reports that bound what the next session can prove, from `peer` in any case. Resolves with the silent members. */
   readonly refreshReports: (isBackground: boolean, peer?: string) => Promise<readonly string[]>
@@ -28,7 +30,7 @@ type Session = Pick<InitiatorSession, 'counters' | 'cancel' | 'ended'> &
 export type EndedSession = Pick<Entry, 'run' | 'request' | 'startedAtMs'> & SessionOutcome
 
 /** A session that has not ended yet. */
-interface RunningSession extends Omit<Entry, 'session' | 'cancelReason'> {
+interface RunningSession extends Omit<Entry, 'session' | 'cancelReason' | 'startedMs'> {
   readonly counters: SessionCounters
   readonly progress: () => SessionProgress
 }
@@ -39,6 +41,8 @@ interface Entry {
   readonly run: string | null
   /** Wall clock. */
   readonly startedAtMs: number
+  /** Monotonic. */
+  readonly startedMs: number
   readonly request: SessionRequest
   readonly unfinished: Set<number>
   /** Null while the reports are being fetched. */
@@ -86,6 +90,24 @@ export class OutgoingSessions {
     return ![...this.#byPeer.values()].some(({ unfinished }) => unfinished.has(partition))
   }
 
+  /** Whether the partition is in a session with a peer within reach. A session with another peer may have to give way. */
+  isTaken(partition: number): boolean {
+    const { isWithinReach } = this.#options.health
+    return this.#byPeer
+      .values()
+      .some(({ peer, unfinished }) => unfinished.has(partition) && isWithinReach(peer))
+  }
+
+  /** Cancels the sessions with slow peers that have the partitions or the slot which a session with this peer needs. */
+  makeWayFor(peer: string, partitions: readonly number[]): void {
+    const { health, clock } = this.#options
+    for (const entry of this.#byPeer.values()) {
+      if (!mustGiveWay(health, entry, peer, clock.monotonic())) continue
+      if (this.freeSlots === 0 || partitions.some((one) => entry.unfinished.has(one)))
+        cancel(entry, gaveWay(entry.peer))
+    }
+  }
+
   /** Runs a session and records each partition in the ledger as it finishes. A failure is an outcome. */
   async run(request: SessionRequest, run: string | null): Promise<SessionOutcome> {
     const { peer } = request
@@ -95,6 +117,7 @@ export class OutgoingSessions {
       peer,
       run,
       startedAtMs: clock.now(),
+      startedMs: clock.monotonic(),
       request,
       unfinished: new Set(request.partitions),
       session: null,

@@ -241,10 +241,11 @@ export class PeerWork {
     this.#lastUpMs = this.#options.clock.monotonic()
   }
 
-  /** Gives up if the peer has been down for `peerDownMsMax`, and no session with it is running. */
-  giveUpIfLongDown(): void {
+  /** Gives up if the peer has been down for `peerDownMsMax`, and no session with it is running. A disk that hangs counts alike. */
+  giveUpIfLongDown(hang: string | null = null): void {
     const downMs = this.#options.clock.monotonic() - this.#lastUpMs
-    if (this.session === null && downMs >= peerDownMsMax) this.giveUp(`${this.peer} is unreachable`)
+    if (this.session === null && downMs >= peerDownMsMax)
+      this.giveUp(hang ?? `${this.peer} is unreachable`)
   }
 
   /** Records that a session starts over some of the remaining partitions, and returns its request. */

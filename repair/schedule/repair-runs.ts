@@ -129,8 +129,8 @@ export class RepairRuns {
         }
         const peer = findById(peers, work.peer)
         work.keepOnly(peer?.partitions ?? [])
-        if (peer?.up) work.noteUp()
-        else work.giveUpIfLongDown()
+        if (peer?.up && peer.hang === null) work.noteUp()
+        else work.giveUpIfLongDown(peer?.hang)
         if (peer?.incompatibility) work.giveUp(peer.incompatibility)
       }
       run.update()

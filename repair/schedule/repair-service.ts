@@ -3,6 +3,7 @@ import { findById } from '../../core/lists.ts'
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { IncomingSessions, ResponderOptions } from '../anti-entropy/responder.ts'
+import { describeHang } from '../anti-entropy/session-limits.ts'
 import {
   nothingShipped,
   type PartitionOutcome,
@@ -141,9 +142,9 @@ export class RepairService {
       wake: this.wake
     })
 
-    const { newestLayout, filled, isUp, copiesOf, refusal, flushWatermarks } = options
+    const { newestLayout, filled, health, copiesOf, refusal, flushWatermarks } = options
     this.membershipCatchUps = new MembershipCatchUps(
-      { selfId, ring, newestLayout, filled, isUp, copiesOf, refusal },
+      { selfId, ring, newestLayout, filled, health, copiesOf, refusal },
       outgoing
     )
     const driverOptions = { clock, random, ring, flushWatermarks }
@@ -156,10 +157,10 @@ export class RepairService {
   }
 
   #createOutgoing(): OutgoingSessions {
-    const { clock, concurrency, refreshReports, startSession } = this.#options
+    const { clock, health, concurrency, refreshReports, startSession } = this.#options
     const onSessionEnd = (session: EndedSession) => this.#noteEnded(session)
     return new OutgoingSessions(
-      { clock, concurrency, refreshReports, startSession, onSessionEnd },
+      { clock, health, concurrency, refreshReports, startSession, onSessionEnd },
       this.ledger
     )
   }
@@ -211,7 +212,7 @@ export class RepairService {
 
   /** The other members, as the scheduler and the repair runs see them now. */
   get peers(): readonly RepairPeer[] {
-    const { selfId, isUp, upForMs, isFar, hintsBetween } = this.#options
+    const { selfId, health, upForMs, isFar, hintsBetween } = this.#options
     const ring = this.#options.ring()
     if (this.#shared?.epoch !== ring.epoch) this.#shared = sharedPartitions(ring, selfId)
     return [...this.#shared.byPeer].map(([id, partitions]) => ({
@@ -220,7 +221,8 @@ export class RepairService {
       round: () => this.#planner.roundWith(id, partitions),
       awaitsDelegates: (partition) => this.#planner.awaitsDelegates(id, partition),
       stage: this.#planner.stageWith(id),
-      up: isUp(id),
+      up: health.isOperational(id),
+      hang: describeHang(health, selfId, id),
       upForMs: upForMs(id),
       isFar: isFar(id),
       incompatibility: this.#options.incompatibility(id),
@@ -334,7 +336,7 @@ export class RepairService {
 
   /** Builds the queue, and starts the sessions that are due. */
   #step(): void {
-    const { clock, pollMs, copiesOf } = this.#options
+    const { selfId, clock, health, pollMs, copiesOf } = this.#options
     this.#followRing()
     this.#planner.observe()
     const isShipping = this.outgoing.inFlight.some(
@@ -346,9 +348,12 @@ export class RepairService {
     const queue = [...this.#catchUps.queued(), ...runs.queued(peers)]
     this.#cancelLongPaused(nowMs)
     queue.push(...this.#backgroundEntries(peers, nowMs))
+    const canRun = ({ peer }: QueueEntry) => describeHang(health, selfId, peer) === null
+    const startDue = (entries: readonly QueueEntry[], outgoing: OutgoingSessions) =>
+      startDueSessions(entries.filter(canRun), outgoing, nowMs, copiesOf, health.isWithinReach)
     const waitMs = Math.min(
-      startDueSessions(this.#voteCatchUps.queued(), this.#outgoingForVotes, nowMs, copiesOf),
-      startDueSessions(queue, this.outgoing, nowMs, copiesOf)
+      startDue(this.#voteCatchUps.queued(), this.#outgoingForVotes),
+      startDue(queue, this.outgoing)
     )
     this.#stepIn(Math.max(stepMsMin, Math.min(waitMs, pollMs, runs.sampleEveryMs)))
   }
@@ -415,7 +420,7 @@ function createPlanner(options: RoundPlannerOptions, ledger: Ledger): RoundPlann
       },
       clock: options.clock,
       ring: options.ring,
-      isUp: options.isUp,
+      health: options.health,
       upForMs: options.upForMs,
       countedRegionOf: options.countedRegionOf,
       hasRoom: options.hasRoom,

@@ -3,6 +3,7 @@ import type { Clock } from '../../core/ports.ts'
 import { counterpart } from '../../ring/counterpart.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
+import type { RepairHealth } from '../anti-entropy/session-limits.ts'
 import type { WatermarkFacts } from '../tombstones/watermark-facts.ts'
 import type { WatermarkLag } from '../tombstones/watermark-lag.ts'
 import type { Ledger } from './ledger.ts'
@@ -12,7 +13,7 @@ export interface RoundPlannerOptions {
   readonly intervalMs: number
   readonly clock: Clock
   readonly ring: () => Ring
-  readonly isUp: (peer: string) => boolean
+  readonly health: RepairHealth
   /** Whether the node, which may be this one, has room for values. */
   readonly hasRoom: (id: string) => boolean
   /** Whether the node, which may be this one, serves no reads or casts no votes until it is repaired. */
@@ -188,16 +189,17 @@ export class RoundPlanner {
   /**
    * Whether the node is its region's delegate for the partition. The partitions take turns among the region's replicas
    * that count as up. A replica with a full disk is the last choice, because it would keep the values from its whole
-   * region. So is a replica that is behind, because its neighbours have the rows that it would fetch from the other region.
+   * region. So is a replica that is behind, because its neighbours have the rows that it would fetch from the other region,
+   * and so is a slow replica.
    */
   #isDelegate(id: string, partition: number, countsAsUp: (id: string) => boolean): boolean {
-    const { ring, hasRoom, isBehind, countedRegionOf } = this.#options
+    const { ring, hasRoom, isBehind, health, countedRegionOf } = this.#options
     const replicas = ring().replicas(partition)
     const neighbours = replicas.filter((other) => countedRegionOf(other) === countedRegionOf(id))
-    const isPreferred = (other: string) => hasRoom(other) && !isBehind(other)
+    const isPreferred = (other: string) =>
+      hasRoom(other) && !isBehind(other) && health.isWithinReach(other)
     return counterpart(neighbours, partition, countsAsUp, isPreferred) === id
   }
 
-  readonly #isRunning = (id: string): boolean =>
-    id === this.#options.selfId || this.#options.isUp(id)
+  readonly #isRunning = (id: string): boolean => this.#options.health.isOperational(id)
 }

@@ -17,7 +17,10 @@ interface SchedulerOptions {
 /** The state of a peer at one step of the scheduler. */
 export interface RepairPeer {
   readonly id: string
+  /** See `Health.isOperational`. */
   readonly up: boolean
+  /** Says that the disk of the peer or of this node hangs. Null if neither does. */
+  readonly hang: string | null
   readonly upForMs: number
   /** The peer is in another region. */
   readonly isFar: boolean
@@ -217,6 +220,7 @@ export class Scheduler {
   ): string | null {
     const { id, up, partitions, hints, isRunning, incompatibility } = peer
     if (partitions.length === 0) return 'shares no partition with this node'
+    if (peer.hang !== null) return peer.hang
     if (!up) {
       const down = `${id} is down (for ${Math.round((nowMs - state.seen.lastUpMs) / 1000)} s)`
       return hints === 0 ? down : `${down}; ${hints} hints wait for it`

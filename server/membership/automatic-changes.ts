@@ -6,7 +6,7 @@ import { hostNamesOf, type MembershipParts, reachableNodes } from './membership-
 import type { ProgressAnswers, ProgressReports } from './progress.ts'
 
 interface AutomaticChangesOptions
-  extends Pick<MembershipParts, 'selfId' | 'cluster' | 'peers' | 'clock' | 'log'> {
+  extends Pick<MembershipParts, 'selfId' | 'cluster' | 'peers' | 'health' | 'clock' | 'log'> {
   readonly progress: Pick<ProgressReports, 'ask'>
   /** Returns the dangers for which an operator's commit of the proposal would need force. */
   readonly warningsOf: (proposal: Proposal, answers: ProgressAnswers) => readonly string[]
@@ -91,9 +91,9 @@ export class AutomaticChanges {
     ids: readonly string[],
     group: Group
   ): Promise<void> {
-    const { cluster, peers, log, progress, warningsOf, announce } = this.#options
+    const { cluster, health, log, progress, warningsOf, announce } = this.#options
     const { ring } = cluster
-    const sizes = await progress.ask(reachableNodes({ cluster, peers }), { wantsSizes: true })
+    const sizes = await progress.ask(reachableNodes({ cluster, health }), { wantsSizes: true })
     if (cluster.ring !== ring || isChanging(ring)) return
     if (action === 'join' && !ids.every((id) => cluster.isWaiting(id))) return
     const names = action === 'join' ? hostNamesOf({ cluster }).shorten(ids) : ids

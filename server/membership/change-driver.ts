@@ -18,7 +18,7 @@ import {
 interface ChangeDriverOptions
   extends Pick<
     MembershipParts,
-    'selfId' | 'cluster' | 'peers' | 'clock' | 'random' | 'log' | 'pollMs'
+    'selfId' | 'cluster' | 'peers' | 'health' | 'clock' | 'random' | 'log' | 'pollMs'
   > {
   readonly progress: Pick<ProgressReports, 'ask' | 'hasHandedOver'>
   /** Returns the dangers for which an operator's commit of the proposal would need force. */
@@ -58,12 +58,13 @@ export class ChangeDriver {
   #logged: Layout | undefined
 
   constructor(options: ChangeDriverOptions) {
-    const { selfId, cluster, peers, clock, log, progress, warningsOf } = options
+    const { selfId, cluster, peers, health, clock, log, progress, warningsOf } = options
     this.#options = options
     this.#automatic = new AutomaticChanges({
       selfId,
       cluster,
       peers,
+      health,
       clock,
       log,
       progress,
@@ -76,11 +77,11 @@ export class ChangeDriver {
 
   /** Runs one step of the background task, and resolves with the delay before the next. */
   readonly run = async (): Promise<number> => {
-    const { selfId, cluster, peers, pollMs } = this.#options
+    const { selfId, cluster, peers, health, pollMs } = this.#options
     this.#markLeft()
     await this.#automatic.leaveIfDue()
     const { phase, memberIds } = cluster.ring
-    const isDriver = memberIds.find(peers.isRunning) === selfId
+    const isDriver = memberIds.find(health.isOperational) === selfId
     if (!isDriver || peers.awaited.length > 0) return pollMs
     if (phase === 'settled' || phase === 'handover') await this.#automatic.joinIfDue()
     const { ring } = cluster
@@ -108,9 +109,9 @@ export class ChangeDriver {
 
   /** Asks all nodes what the running change waits for. The result is void if the ring has changed meanwhile. */
   async survey(): Promise<Survey> {
-    const { cluster, peers, clock, progress } = this.#options
+    const { cluster, health, clock, progress } = this.#options
     const { ring, metadata, digest: metadataDigest } = cluster
-    const reachable = reachableNodes({ cluster, peers })
+    const reachable = reachableNodes({ cluster, health })
     const answers = await progress.ask(reachable)
     const nowMs = clock.monotonic()
     for (const id of ring.memberIds) {

@@ -40,23 +40,38 @@ const stagedVersionMax = 2 ** 32 - 1
  */
 export class MembershipAdmin {
   readonly driver: ChangeDriver
-  readonly #parts: Pick<MembershipParts, 'selfId' | 'config' | 'cluster' | 'peers' | 'disk' | 'log'>
+  readonly #parts: Pick<
+    MembershipParts,
+    'selfId' | 'config' | 'cluster' | 'peers' | 'health' | 'disk' | 'log'
+  >
   readonly #planParts: PlanParts
   readonly #recoveryParts: RecoveryParts
   readonly #progress: ProgressReports
 
   constructor(parts: MembershipParts) {
-    const { selfId, config, cluster, peers, disk, log, clock, timers, random, pollMs } = parts
+    const { selfId, config, cluster, peers, health, disk, log, clock, timers, random, pollMs } =
+      parts
     const { store, trees, hints, remoteHints, handover, entropy } = parts
     const { membershipCatchUps, ballotCatchUps, backupTimes, eras, onRecovery } = parts
-    this.#parts = { selfId, config, cluster, peers, disk, log }
+    this.#parts = { selfId, config, cluster, peers, health, disk, log }
     this.#planParts = { cluster, config, clock, backupTimes, ballotCatchUps }
-    this.#recoveryParts = { selfId, cluster, peers, timers, eras, ballotCatchUps, onRecovery, log }
+    this.#recoveryParts = {
+      selfId,
+      cluster,
+      peers,
+      health,
+      timers,
+      eras,
+      ballotCatchUps,
+      onRecovery,
+      log
+    }
     this.#progress = new ProgressReports({
       selfId,
       config,
       cluster,
       peers,
+      health,
       timers,
       store,
       trees,
@@ -72,6 +87,7 @@ export class MembershipAdmin {
       selfId,
       cluster,
       peers,
+      health,
       clock,
       random,
       log,
@@ -236,9 +252,9 @@ export class MembershipAdmin {
   }
 
   #propose(steps: readonly ChangeStep[]): Proposal {
-    const { cluster, peers } = this.#parts
+    const { cluster, health } = this.#parts
     if (steps.length === 0) return { ...targetOf(cluster.ring), steps, dead: [] }
-    return propose(cluster.metadata, cluster.ring, steps, peers.isRunning)
+    return propose(cluster.metadata, cluster.ring, steps, health.isOperational)
   }
 
   #proposeStaged(): Proposal {
@@ -278,7 +294,8 @@ export class MembershipAdmin {
 
   /** Merges the metadata of the reachable nodes. Errors: `not_ready` if this node may not know the whole cluster. */
   async #prepare(): Promise<void> {
-    const { cluster, peers } = this.#parts
+    const { selfId, cluster, peers, health } = this.#parts
+    if (health.hangs(selfId)) throw cannotChange('the disk of this node hangs; use another node')
     await this.#gossip()
     this.#checkInCluster()
     if (cluster.self === undefined || peers.awaited.length > 0 || peers.isolationReason !== null) {

@@ -12,6 +12,7 @@ import { type ClusterState, isPresent } from '../cluster/cluster-state.ts'
 import type { Eras } from '../cluster/eras.ts'
 import { processCount } from '../config/processes.ts'
 import type { Config } from '../config/schema.ts'
+import type { Health } from '../health/health.ts'
 import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { DiskWatch } from '../process/disk-watch.ts'
@@ -31,6 +32,7 @@ export interface MembershipParts {
   /** Records in the cluster's history that an operator has accepted a loss. */
   readonly onRecovery: (detail: string) => void
   readonly peers: Peers
+  readonly health: Health
   readonly store: Store
   readonly trees: MerkleTrees
   readonly disk: DiskWatch
@@ -42,13 +44,13 @@ export interface MembershipParts {
   readonly entropy: EntropyBudget
 }
 
-/** This node and all peers that are up, whether or not they are members. */
+/** This node and all peers that are up, whether or not they are members. A node whose disk hangs counts as down. */
 export function reachableNodes({
   cluster,
-  peers
-}: Pick<MembershipParts, 'cluster' | 'peers'>): string[] {
+  health
+}: Pick<MembershipParts, 'cluster' | 'health'>): string[] {
   return idsOf(
-    cluster.members.filter(({ id, state }) => state !== 'removed' && peers.isRunning(id))
+    cluster.members.filter(({ id, state }) => state !== 'removed' && health.isOperational(id))
   )
 }
 

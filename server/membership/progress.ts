@@ -29,6 +29,7 @@ type ProgressOptions = Pick<
   | 'config'
   | 'cluster'
   | 'peers'
+  | 'health'
   | 'timers'
   | 'store'
   | 'trees'
@@ -93,6 +94,7 @@ export class ProgressReports {
   async own({ wantsSizes }: ProgressRequest): Promise<Progress> {
     const { config, cluster, membershipCatchUps, ballotCatchUps, store, trees, disk } =
       this.#options
+    const { selfId, health } = this.#options
     const { ring } = cluster
     const { rows: rowsMoved, bytes: bytesMoved } = membershipCatchUps.moved
     const rows = allPartitions(ring).map((partition) => Math.max(0, trees.keysIn(partition)))
@@ -116,7 +118,9 @@ export class ProgressReports {
     }
     const rowBytes = wantsSizes ? await this.#sampleRowBytes(rows) : 0
     // A node that forgot the epoch in a crash would confirm writes by the old layout again.
-    if (ring.phase !== 'settled') await disk.unlessFull(store.sync())
+    // A disk that has just begun to hang must not answer either, or the plan would count on it.
+    if (ring.phase !== 'settled' || health.slownessOf(selfId)?.symptom === 'sync')
+      await disk.unlessFull(store.sync())
     return { kind: 'progress', ...facts, rowsMoved, bytesMoved, rows, rowBytes }
   }
 

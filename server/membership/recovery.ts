@@ -12,7 +12,7 @@ export type DiskFacts = Pick<MembershipParts, 'cluster' | 'ballotCatchUps'>
 
 /** The parts of a node that a recovery changes. */
 export type RecoveryParts = DiskFacts &
-  Pick<MembershipParts, 'selfId' | 'peers' | 'timers' | 'eras' | 'onRecovery' | 'log'>
+  Pick<MembershipParts, 'selfId' | 'peers' | 'health' | 'timers' | 'eras' | 'onRecovery' | 'log'>
 
 /** What `anneal recover` gives up. `recoverySchema` describes the fields. */
 export interface LossPlan {

@@ -6,6 +6,7 @@ import { pastChangesOf } from '../../ring/membership/history.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import { isMoving, targetOf } from '../../ring/ring.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
+import { describeSlowness } from '../health/slowness.ts'
 import { hostNamesOf, type MembershipParts } from './membership-parts.ts'
 import type { Survey } from './phase-conditions.ts'
 import { estimateChange } from './time-left.ts'
@@ -16,7 +17,7 @@ const work = {
   handover: 'is handing over its rows'
 }
 
-type StatusParts = Pick<MembershipParts, 'cluster' | 'peers'>
+type StatusParts = Pick<MembershipParts, 'cluster' | 'peers' | 'health'>
 
 /** The members and the staged steps. `membershipSchema` describes the fields of this and the following types. */
 export interface MembersOverview {
@@ -133,15 +134,17 @@ function describeChange(parts: StatusParts, layout: Layout, survey: Survey): Run
 
 function waitsOf(parts: StatusParts, { holdups, answers }: Survey, doing: string): AwaitedNode[] {
   const hosts = hostNamesOf(parts)
-  const { isRunning } = parts.peers
+  const { isOperational, hangs } = parts.health
   return [...holdups].map(([node, partitions]) => {
-    const name = hosts.awaitedAs(node, isRunning)
+    const name = hosts.awaitedAs(node, isOperational)
     const answer = answers.get(node)
-    const silence = isRunning(node)
-      ? 'has not answered yet'
-      : `is down: start it, or run \`anneal node remove ${name}\` if that id will never return`
+    const removal = `run \`anneal node remove ${name}\` if that id will never return`
+    const outage = hangs(node) ? 'has a disk that hangs: repair it' : 'is down: start it'
+    const silence = isOperational(node) ? 'has not answered yet' : `${outage}, or ${removal}`
     const activity = answer?.reason ? `${doing}; ${answer.reason}` : doing
-    const reason = answer === undefined ? silence : activity
+    const slowness = isOperational(node) ? parts.health.slownessOf(node) : null
+    const cause = slowness === null ? '' : `; it is slow: ${describeSlowness(slowness)}`
+    const reason = (answer === undefined ? silence : activity) + cause
     return { node, ...(name !== node && { name }), partitions: partitions.length, reason }
   })
 }

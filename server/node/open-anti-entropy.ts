@@ -57,7 +57,7 @@ function createService(
   const { replica, governor, handoff } = needs
   const { config, random, log } = needs.ports
   const { store, trees, disk, storageState } = needs.storage
-  const { selfId, cluster, peers, clock, placement, pollMs } = needs.network
+  const { selfId, cluster, peers, health, clock, placement, pollMs } = needs.network
   const { onRun, onSessionEnd } = repairEvents(selfId, needs.history)
   return new RepairService({
     selfId,
@@ -81,7 +81,7 @@ function createService(
     newestLayout: () => cluster.newestLayout,
     countedRegionOf: (id) => cluster.ring.regionOf(id),
     isFar: (id) => cluster.isFar(id),
-    isUp: (id) => peers.isUp(id),
+    health,
     upForMs: (peer) => peers.upForMs(peer),
     hasRoom: (id) => (id === selfId ? storageState.fullDisk() : peers.fullDisk(id)) === null,
     isBehind: (id) => (id === selfId ? replica.needsRepair() : peers.isBehind(id)),
@@ -134,20 +134,29 @@ function openSessions(
   onCallFailed: (code: string) => void
 ): SessionFactory {
   const { config, timers, random } = needs.ports
-  const { selfId, peers, clock } = needs.network
+  const { selfId, peers, health, clock } = needs.network
   const { budget } = needs.governor
   const { concurrency } = config.repair
   const scopes = {
     allKeys: openScope(needs, 'allKeys'),
     consistentKeys: openScope(needs, 'consistentKeys')
   }
-  const isUp = (peer: string) => peers.isUp(peer)
   const openStream = (peer: string) => peers.openSession(peer)
-  const initiator = { scopes, clock, timers, random, budget, openStream, onCallFailed }
+  const initiator = {
+    selfId,
+    health,
+    scopes,
+    clock,
+    timers,
+    random,
+    budget,
+    openStream,
+    onCallFailed
+  }
   const copies = (partition: number) => copiesOf(needs.network, partition)
   return {
     createResponder: (onOpen) =>
-      new Responder({ selfId, scopes, clock, timers, budget, concurrency, isUp, onOpen }),
+      new Responder({ selfId, scopes, clock, timers, budget, concurrency, health, onOpen }),
     startSession: (session) =>
       new InitiatorSession(initiator, {
         ...session,
@@ -186,9 +195,9 @@ function currentTableOf(facts: Replica['facts']): string {
   return table.name
 }
 
-/** Counts the replicas of a partition that are running. */
-function copiesOf({ cluster, peers }: NodeNetwork, partition: number): number {
-  return cluster.ring.replicas(partition).filter(peers.isRunning).length
+/** Counts the replicas of a partition that are operational. */
+function copiesOf({ cluster, health }: NodeNetwork, partition: number): number {
+  return cluster.ring.replicas(partition).filter(health.isOperational).length
 }
 
 /** Says why no session with the peer is possible; null if one is. */

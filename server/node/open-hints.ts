@@ -84,7 +84,7 @@ function createDelivery(
   hints: HintStore
 ): HintDelivery {
   const { store } = storage
-  const { selfId, cluster, peers, placement } = network
+  const { selfId, cluster, peers, health, placement } = network
   return new HintDelivery({
     selfId,
     log: ports.log,
@@ -106,7 +106,7 @@ function createDelivery(
       isMetBy(handoverQuorum(cluster.ring, placement.partitionOf(key)), (id) => ids.includes(id)),
     ringEpoch: () => cluster.ring.epoch,
     isLeaving: () => !cluster.ring.memberIds.includes(selfId),
-    canTake: network.health.accepts,
+    canTake: (id, kind) => health.accepts(id, kind) && !health.hangs(id),
     otherRegionOf: (id) => (cluster.isFar(id) ? cluster.regionOf(id) : null),
     send: senderOf(network, replica),
     isHeldHere: (key, versions) => isHeldHere(store, key, versions)

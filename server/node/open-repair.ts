@@ -256,7 +256,8 @@ function openBallotRepair(
     onQueued,
     terms: proposer,
     standings: replica.forVotes.standings,
-    isAvailable: (id) => id === selfId || !['stopping', 'down'].includes(health.stateOf(id)),
+    isAvailable: (id) =>
+      id === selfId || (health.isOperational(id) && health.stateOf(id) !== 'stopping'),
     hasJustStarted: (id) => ['starting', 'warming'].includes(health.stateOf(id)),
     isWithinReach: health.isWithinReach,
     declaredDead: () => new Set([...cluster.ring.dead, ...(cluster.newestLayout?.dead ?? [])]),
@@ -344,7 +345,7 @@ function openTombstoneCollector({
 }
 
 function openHandover({ storage, network, governor, handoff }: RepairNeeds): Handover {
-  const { selfId, cluster, peers, clock, placement, pollMs } = network
+  const { selfId, cluster, peers, health, clock, placement, pollMs } = network
   return new Handover({
     selfId,
     clock,
@@ -359,6 +360,7 @@ function openHandover({ storage, network, governor, handoff }: RepairNeeds): Han
     isRingKnown: () =>
       cluster.id !== null && peers.awaited.length === 0 && cluster.self?.state !== 'removed',
     async compare(peer, partition, digests) {
+      if (health.hangs(peer)) return null
       const body = { kind: 'compareLeaves', partition, digests } as const
       const outcome = await peers.ask(peer, 'bulk', body, compareTimeoutMs)
       return outcome.kind === 'leavesCompared' ? outcome.equal : null
@@ -404,6 +406,7 @@ function openMembership(
     selfId: network.selfId,
     cluster: network.cluster,
     peers: network.peers,
+    health: network.health,
     clock: network.clock,
     eras: network.eras,
     backupTimes: network.backupTimes,

@@ -192,7 +192,7 @@ async function openBallots({ ports, storage, network }: ReplicaNeeds): Promise<B
 }
 
 function createPeerCheck(
-  { selfId, peers, placement }: NodeNetwork,
+  { selfId, peers, health, placement }: NodeNetwork,
   { reports }: Watermarks
 ): PeerCheck {
   return new PeerCheck({
@@ -200,6 +200,7 @@ function createPeerCheck(
     replicasOf: placement.replicasOf,
     reports,
     async request(peer, fields) {
+      if (health.hangs(peer)) return null
       const body = { kind: 'peerCheck', ...fields } as const
       const outcome = await peers.ask(peer, 'small', body, peerCheckTimeoutMs)
       return outcome.kind === 'peerCheckReply' ? outcome : null

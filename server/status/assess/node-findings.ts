@@ -3,6 +3,7 @@ import { amount, names, namesThat } from '../../../core/wording.ts'
 import { partitionShortages } from '../../../ring/groups.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
 import { targetOf } from '../../../ring/ring.ts'
+import { isHang } from '../../health/slowness.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import { freeSpace, openFilesAdvice, openFilesWanted } from '../machine-limits.ts'
 import type { Finding } from '../schemas.ts'
@@ -131,10 +132,10 @@ function epochFindings({ ring, change }: ClusterView, liveness: Liveness): Findi
   return [finding('problem', 'reachability', text, lookAtLogs)]
 }
 
-/** Reports the nodes that wait to join or have left, and a membership change that waits for a node that is down. */
+/** Reports the nodes that wait to join or have left, and a membership change that waits for a node that is down or whose disk hangs. */
 function* membershipFindings(
   { members, change, ring }: ClusterView,
-  { isUp }: Liveness,
+  { isUp, slow }: Liveness,
   hosts: HostNames
 ): Iterable<Finding> {
   const waiting = idsOf(members.filter((member) => member.waiting))
@@ -171,12 +172,16 @@ function* membershipFindings(
       'you can stop it now'
     )
   }
-  const blockers = (change?.waitingFor ?? []).filter(({ node }) => !isUp(node))
+  const blockers = (change?.waitingFor ?? []).filter(
+    ({ node }) => !isUp(node) || isHang(slow.get(node) ?? null)
+  )
   const awaited = blockers.map(({ node, name }) => name ?? node)
   if (awaited.length > 0) {
     const text = `the membership change is waiting for ${names(distinct(awaited))}`
-    const advice =
-      'start the node. If it is gone for good, use `anneal node remove` or `anneal node cancel`'
+    const remedy = blockers.some(({ node }) => isUp(node))
+      ? 'repair the disk that hangs'
+      : 'start the node'
+    const advice = `${remedy}. If it is gone for good, use \`anneal node remove\` or \`anneal node cancel\``
     yield finding('warning', 'members', text, advice)
   }
 }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { isDeepStrictEqual } from 'node:util'
 import { CallError } from '../../../core/errors.ts'
+import { pause } from '../../../core/waiting.ts'
 import { PartitionLocks } from '../../../repair/anti-entropy/partition-locks.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { merge } from '../../../storage/versions/merge.ts'
@@ -118,6 +119,35 @@ describe('a session', () => {
     pair.isUp = false
     await pair.time.pass(10_000)
     assert.equal(pair.theirLocks.held, 0)
+  })
+
+  test('ends on both sides if the initiator waits for its own disk, although no node is judged sick', async () => {
+    const { ours, pair } = diverged(300)
+    ours.sync = () => new Promise(() => {})
+    const { ended } = pair.start({ partitions })
+    await pair.time.pass(100_000)
+    assert.deepEqual([pair.ourLocks.held, pair.theirLocks.held], [0, 0])
+    assert.equal((await ended).reason, 'nothing has moved for 90 s')
+  })
+
+  test('is ended by the responder if nothing arrives, although the initiator is up', async () => {
+    const { pair } = diverged(300)
+    pair.onRequest = (step) => {
+      if (step === 'descent') pair.carry = () => {}
+    }
+    pair.start({ partitions })
+    await pair.time.pass(610_000)
+    assert.equal(pair.theirLocks.held, 0)
+  })
+
+  test('outlasts a long wait for the budget, and a long recomputation on either side', async () => {
+    const { ours, theirs, pair } = diverged(300)
+    const lasting = (ms: number) => () => pause(pair.time, ms)
+    pair.ourBudget = lasting(300_000)
+    ours.verify = lasting(1_800_000)
+    theirs.verify = lasting(900_000)
+    const { end, reason } = await pair.run({ partitions, recompute: [0] })
+    assert.equal(end, 'done', reason)
   })
 
   test('replaces an earlier one of the same peer whose stream looks open', async () => {
@@ -404,7 +434,7 @@ describe('locked partitions', () => {
 
   test('end as busy on either side, and the others are compared', async () => {
     const { pair } = diverged(100)
-    const holder = { catchesUp: false, isTentative: false }
+    const holder = { peer: 'n3', catchesUp: false, isTentative: false, giveWayTo() {} }
     pair.theirLocks.take([3], holder, { nowMs: 0 })
     pair.ourLocks.take([5], holder, { nowMs: 0 })
     const { end, partitions: outcomes } = await pair.run({ partitions })

@@ -21,6 +21,7 @@ import { sessionMethod } from '../../../server/peers/requests.ts'
 import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { plainRoute as route } from '../../simulator/world/sent-messages.ts'
 import { SimStream } from '../../simulator/world/sim-stream.ts'
+import { healthOf } from '../health-of.ts'
 import { timeBudget } from '../pacing/time-budget.ts'
 import { tableName } from './memory-replica.ts'
 import { StillTime } from './still-time.ts'
@@ -106,11 +107,13 @@ export class Pair {
       ...portsOf(theirs, this.theirLocks, () => this.theirBudget),
       selfId: ids[1],
       concurrency: Infinity,
-      isUp: () => this.isUp,
+      health: healthOf((id) => id === ids[1] || this.isUp),
       onOpen: () => (report) => this.reports.push(report)
     })
     this.#initiator = {
       ...portsOf(ours, this.ourLocks, () => this.ourBudget),
+      selfId: ids[0],
+      health: healthOf((id) => id === ids[0] || this.isUp),
       random: new SeededRandom('pair'),
       openStream: () => (this.isUp ? this.openStream() : null),
       onCallFailed() {}

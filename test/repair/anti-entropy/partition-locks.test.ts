@@ -4,8 +4,18 @@ import { PartitionLocks } from '../../../repair/anti-entropy/partition-locks.ts'
 
 const now = { nowMs: 0 }
 const first = { nowMs: 0, goesFirst: true }
-const ordinary = (isTentative = false) => ({ catchesUp: false, isTentative })
-const catchUp = (isTentative = false) => ({ catchesUp: true, isTentative })
+const ordinary = (isTentative = false) => ({
+  peer: 'n3',
+  catchesUp: false,
+  isTentative,
+  giveWayTo() {}
+})
+const catchUp = (isTentative = false) => ({
+  peer: 'n3',
+  catchesUp: true,
+  isTentative,
+  giveWayTo() {}
+})
 
 /** Partition 0 is free again after it was busy for a catch-up. */
 function afterRefusal(): PartitionLocks {

@@ -294,7 +294,11 @@ test('rows whose versions exceed one response are described in several, and ship
 describe('a session that recomputes trees first', () => {
   test('skips partitions that another session has locked', async () => {
     const { ours, theirs, pair } = twoSides(100)
-    pair.ourLocks.take([1, 2], { catchesUp: false, isTentative: false }, { nowMs: 0 })
+    pair.ourLocks.take(
+      [1, 2],
+      { peer: 'n3', catchesUp: false, isTentative: false, giveWayTo() {} },
+      { nowMs: 0 }
+    )
     const { recomputed } = await pair.run({ partitions: all(5), recompute: [0, 1, 3, 9] })
     assert.deepEqual(recomputed, [0, 3])
     assert.deepEqual(ours.verified, [0, 3])
@@ -341,7 +345,7 @@ describe('a session that recomputes trees first', () => {
     const { pair } = slowVerify()
     const session = pair.start({ partitions: all(3), recompute: all(3) })
     await pair.time.pass(60_000)
-    const rival = { catchesUp: false, isTentative: false }
+    const rival = { peer: 'n3', catchesUp: false, isTentative: false, giveWayTo() {} }
     assert.deepEqual(pair.ourLocks.take(all(3), rival, { nowMs: 0, goesFirst: true }), [])
     assert.deepEqual((await pair.time.until(session.ended)).recomputed, all(3))
   })

@@ -11,6 +11,7 @@ import { foundedRing, memberOf } from '../../ring/arbitraries.ts'
 import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { VirtualTime } from '../../simulator/world/virtual-time.ts'
 import { silentLog } from '../../support/silent-log.ts'
+import { healthOf } from '../health-of.ts'
 import { doneOutcome, failedOutcome, partitionOutcome } from './outcomes.ts'
 
 const partitions = 8
@@ -88,7 +89,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
     newestLayout: () => undefined,
     refusal: () => null,
     flushWatermarks() {},
-    isUp: (peer) => !down.has(peer),
+    health: healthOf((peer) => !down.has(peer)),
     upForMs: () => time.nowMs,
     hasRoom: () => true,
     isBehind: () => false,

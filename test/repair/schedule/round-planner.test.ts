@@ -6,6 +6,7 @@ import { withoutRegions } from '../../../ring/replication.ts'
 import { foundedRing, memberOf } from '../../ring/arbitraries.ts'
 import { VirtualTime } from '../../simulator/world/virtual-time.ts'
 import { silentLog } from '../../support/silent-log.ts'
+import { healthOf } from '../health-of.ts'
 import { doneOutcome } from './outcomes.ts'
 
 const intervalMs = 10_000
@@ -27,7 +28,7 @@ describe('the rounds between two regions', () => {
         intervalMs,
         clock: time.clock,
         ring: () => ring,
-        isUp: () => true,
+        health: healthOf(),
         hasRoom: () => true,
         isBehind: () => false,
         isPeerRepairing: () => false,

@@ -27,8 +27,19 @@ function schedulerOf(selfId = 'n1', seed = 1) {
         reasons.set(one.id, waitReason)
         return entries
       })
-      const running = { freeSlots, isFree, isRunningWith: () => started.length > 0 }
-      const waitMs = startDueSessions(queue, running, nowMs, () => 3)
+      const running = {
+        freeSlots,
+        isFree,
+        isRunningWith: () => started.length > 0,
+        makeWayFor() {}
+      }
+      const waitMs = startDueSessions(
+        queue,
+        running,
+        nowMs,
+        () => 3,
+        () => true
+      )
       return { start: started.pop() ?? null, waitMs, reasons }
     },
     ended: (
@@ -48,6 +59,7 @@ function peer(id: string, facts: Partial<RepairPeer> = {}): RepairPeer {
     up: true,
     upForMs: 1e9,
     isFar: false,
+    hang: null,
     incompatibility: null,
     partitions: [0, 1, 2],
     round: () => facts.partitions ?? [0, 1, 2],

@@ -6,12 +6,13 @@ import { type QueueEntry, startDueSessions } from '../../../repair/schedule/sess
 const endangered = 9
 
 /** Runs the queue at the time 100. Returns the sessions that have started, in their order. */
-function run(entries: readonly Omit<QueueEntry, 'start'>[], concurrency: number) {
+function run(entries: readonly Omit<QueueEntry, 'start'>[], concurrency: number, slow = '') {
   const started = new Map<string, readonly number[]>()
   const running = {
     get freeSlots() {
       return concurrency - started.size
     },
+    makeWayFor() {},
     isRunningWith: (peer: string) => started.has(peer),
     isFree: (partition: number) => !started.values().some((held) => held.includes(partition))
   }
@@ -19,7 +20,13 @@ function run(entries: readonly Omit<QueueEntry, 'start'>[], concurrency: number)
     ...entry,
     start: (free: readonly number[]) => started.set(entry.peer, free)
   }))
-  startDueSessions(queue, running, 100, (partition) => (partition === endangered ? 1 : 2))
+  startDueSessions(
+    queue,
+    running,
+    100,
+    (partition) => (partition === endangered ? 1 : 2),
+    (peer) => peer !== slow
+  )
   return started
 }
 
@@ -35,6 +42,18 @@ test('due sessions start by reason, then the most overdue first, until the slots
     3
   )
   assert.deepEqual([...started.keys()], ['n4', 'n3', 'n2'])
+})
+
+test('a session with a slow peer starts after all others', () => {
+  const started = run(
+    [
+      { partitions: [1], peer: 'n1', dueMs: 0, reason: 'operator' },
+      { partitions: [1, 2], peer: 'n2', dueMs: 50, reason: 'round' }
+    ],
+    2,
+    'n1'
+  )
+  assert.deepEqual([...started.keys()], ['n2'])
 })
 
 test('among sessions with the same reason, the one with the fewest copies starts first', () => {

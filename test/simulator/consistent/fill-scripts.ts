@@ -3,12 +3,12 @@ import { sumOf } from '../../../core/lists.ts'
 import { deliver } from './rule-scripts.ts'
 import type { Script, Stage } from './stage.ts'
 
-const ballastRows = 600
+export const ballastRows = 600
 /** At this rate, the ballast takes more than a minute. */
 const slowRepair = ['repair.maxBytesPerSecond=32768']
 
 /** Writes rows of a plain bucket to all replicas. */
-async function writeBallast(s: Stage): Promise<void> {
+export async function writeBallast(s: Stage): Promise<void> {
   const value = Buffer.alloc(4000, '.')
   const request = { contentType: 'text/plain', meta: [], value, w: 'all', sloppy: false } as const
   const writes = Array.from({ length: ballastRows }, (_, i) =>
@@ -24,7 +24,7 @@ async function writeAndProve(s: Stage): Promise<void> {
   await s.repair('ABC')
 }
 
-function rowsOn(s: Stage, name: string): number {
+export function rowsOn(s: Stage, name: string): number {
   const { trees } = s.node(name)
   const partitions = Array.from({ length: trees.partitions }, (_, partition) => partition)
   return sumOf(partitions, (partition) => trees.snapshot(partition).keys)

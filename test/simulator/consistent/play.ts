@@ -14,6 +14,7 @@ import { receiptScripts } from './receipt-scripts.ts'
 import { restoreScripts } from './restore-scripts.ts'
 import { ruleScripts } from './rule-scripts.ts'
 import { sickNodeScripts } from './sick-node-scripts.ts'
+import { sickRepairScripts } from './sick-repair-scripts.ts'
 import { silentDiskScripts } from './silent-disk-scripts.ts'
 import { type Script, Stage } from './stage.ts'
 
@@ -33,6 +34,7 @@ export type ScriptName =
   | keyof typeof fillScripts
   | keyof typeof receiptScripts
   | keyof typeof sickNodeScripts
+  | keyof typeof sickRepairScripts
 
 export const scripts: Readonly<Record<string, Script>> = {
   ...plainWriteScripts,
@@ -49,7 +51,8 @@ export const scripts: Readonly<Record<string, Script>> = {
   ...plainScripts,
   ...fillScripts,
   ...receiptScripts,
-  ...sickNodeScripts
+  ...sickNodeScripts,
+  ...sickRepairScripts
 }
 
 /** Plays a script and judges its histories. A failed assertion violates the invariant `script`. */

@@ -26,6 +26,21 @@ async function keepAppending(s: Stage, count: number, check = () => {}): Promise
   }
 }
 
+function restartsWithoutA(stallMs: number): Script {
+  return {
+    async play(s) {
+      s.connect('ABC')
+      await s.run('B', 'put')
+      s.host('A').disk.stallMs = stallMs
+      await keepAppending(s, 8)
+      s.host('B').crash()
+      void s.host('B').start()
+      await s.wait(7000)
+      await s.run('C', 'append')
+    }
+  }
+}
+
 /** Scripts for the judgement of health. In a cluster of five, two nodes forward the requests on each key. */
 export const sickNodeScripts = {
   'one of three nodes has a slow link': harmsNoClient(illnesses['has a slow link'], 3),
@@ -77,18 +92,8 @@ export const sickNodeScripts = {
     }
   },
 
-  'a replica that restarts does not wait for a hung disk': {
-    async play(s) {
-      s.connect('ABC')
-      await s.run('B', 'put')
-      s.host('A').disk.stallMs = 600_000
-      await keepAppending(s, 8)
-      s.host('B').crash()
-      void s.host('B').start()
-      await s.wait(7000)
-      await s.run('C', 'append')
-    }
-  },
+  'a replica that restarts does not wait for a hung disk': restartsWithoutA(600_000),
+  'a replica that restarts does not wait for a slow disk': restartsWithoutA(4000),
 
   'a replica that is starting delays no command, and is awaited again once it is ready': {
     async play(s) {

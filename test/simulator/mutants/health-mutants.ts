@@ -2,9 +2,10 @@ import type { Mutant } from './mutant.ts'
 
 const health = 'server/health/health.ts'
 const diagnosis = 'server/health/self-diagnosis.ts'
+const limits = 'repair/anti-entropy/session-limits.ts'
 const router = 'server/paxos/command-router.ts'
 
-/** Each mutant keeps all data safe, but lets a sick node harm the clients of the others, or blames the wrong node. */
+/** Each mutant keeps all data safe, but lets a sick node harm the clients or the repair of the others, or blames the wrong node. */
 export const healthMutants: readonly Mutant[] = [
   {
     name: 'slow-proposer-kept',
@@ -107,7 +108,7 @@ export const healthMutants: readonly Mutant[] = [
     name: 'restart-awaits-hung-disk',
     rule: 'Rule 11: a replica that restarts does not wait for one that is out of reach.',
     caughtBy: ['script'],
-    script: 'a replica that restarts does not wait for a hung disk',
+    script: 'a replica that restarts does not wait for a slow disk',
     edits: [
       {
         file: 'server/paxos/catch-up/ballot-goals.ts',
@@ -115,5 +116,26 @@ export const healthMutants: readonly Mutant[] = [
         replace: ''
       }
     ]
+  },
+  {
+    name: 'hung-node-counts-as-up',
+    rule: 'Repair and membership changes treat a node whose disk hangs as down.',
+    caughtBy: ['script'],
+    script: 'a node whose disk hangs is replaced like a dead one',
+    edits: [{ file: health, find: '&& !this.hangs(id)', replace: '' }]
+  },
+  {
+    name: 'hung-session-kept',
+    rule: 'A session that stands still ends within seconds if the disk of either node hangs.',
+    caughtBy: ['script'],
+    script: 'a session ends on both sides if a disk hangs, even if no other session waits',
+    edits: [{ file: limits, find: '![selfId, peer].every(health.isOperational)', replace: 'false' }]
+  },
+  {
+    name: 'slow-session-keeps-locks',
+    rule: 'A session with a slow peer gives way to one between healthy nodes.',
+    caughtBy: ['script'],
+    script: 'a slow initiator lets the healthy nodes go first, and still gets all rows',
+    edits: [{ file: limits, find: 'return hasHadTurn &&', replace: 'return false &&' }]
   }
 ]

@@ -76,6 +76,8 @@ export class SimDisk {
   stallMs = 0
   /** Each point read takes this much longer. */
   readStallMs = 0
+  /** Each scan takes this much longer. */
+  scanStallMs = 0
   /** Called with the old and new bytes when an object row loses its tombstones. */
   onTombstoneGone: (rowId: string, before: Buffer, after: Buffer | undefined) => void = () => {}
   /** Called when a hint is durably deleted. */
@@ -102,7 +104,8 @@ export class SimDisk {
     this.#rows = rows
     const slice: Database['slice'] = async (from, to, limit, reverse = false) => {
       const found = rows.slice(from, to, limit, reverse)
-      return this.#readMsMax === 0 ? found : this.#read(session, timers, found, 0)
+      if (this.#readMsMax + this.scanStallMs === 0) return found
+      return this.#read(session, timers, found, this.scanStallMs)
     }
     return {
       levels: null,
