@@ -1,5 +1,4 @@
 import { assert } from '../../core/assert.ts'
-import { asBuffer } from '../../core/bytes.ts'
 
 /** The row count and four 32-bit sums. */
 const lanes = 5
@@ -84,9 +83,10 @@ export class LeafSums {
   #add(leaf: number, digest: Uint8Array, sign: 1 | -1): void {
     const at = leaf * lanes
     this.#lanes[at] = (this.#lanes[at] ?? 0) + sign
-    const bytes = asBuffer(digest)
     for (let i = 0; i < 4; i++) {
-      this.#lanes[at + 1 + i] = (this.#lanes[at + 1 + i] ?? 0) + sign * bytes.readUInt32BE(4 * i)
+      let word = 0
+      for (let byte = 4 * i; byte < 4 * i + 4; byte++) word = (word << 8) | (digest[byte] ?? 0)
+      this.#lanes[at + 1 + i] = (this.#lanes[at + 1 + i] ?? 0) + sign * word
     }
   }
 }

@@ -122,7 +122,7 @@ export function encodeSealed(rowKey: Uint8Array, content: Uint8Array): Buffer {
 export function decodeSealed(rowKey: Uint8Array, bytes: Buffer): Buffer {
   checkInput(bytes.length >= checksumBytes, 'a row shorter than its checksum')
   const content = bytes.subarray(checksumBytes)
-  const isIntact = bytes.subarray(0, checksumBytes).equals(checksum64(rowKey, content))
+  const isIntact = checksum64(rowKey, content).every((byte, i) => byte === bytes[i])
   if (!isIntact) throw new DecodeError('the checksum does not match')
   return content
 }
