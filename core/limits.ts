@@ -48,6 +48,8 @@ export const linkRequestsInFlightMax = 4096
 
 /** The most rows that an iterator reads before it is closed. */
 export const sliceRowsMax = 256
+/** The limits of the heap of the thread that scans the database. */
+export const scanThreadHeapMib = { young: 6, old: 26 } as const
 
 /** The most bytes that the siblings of one key may have together. */
 export const objectBytesMax = 64 * mebi

@@ -14,6 +14,8 @@ export interface SecretKeys {
   readonly cursor: Hasher
   /** Keys the Merkle trees, so that a client cannot craft rows that cancel out in a sum. */
   readonly tree: Hasher
+  /** The key of `tree`, from which another thread creates the same hasher. */
+  readonly treeKey: Uint8Array
 }
 
 export interface ClusterKeys extends SecretKeys {
@@ -36,12 +38,14 @@ export async function deriveKeys(
   const derive = (purpose: string, salt = clusterName): Uint8Array =>
     hkdf(sha256, Buffer.from(secret), Buffer.from(salt), Buffer.from(purpose), keyBytes)
   const hasPrevious = previousSecret !== null && previousSecret !== secret
+  const treeKey = derive('anneal hash tree')
   return {
     greeting: await createHasher(digestBytes, derive('anneal peer greeting', '')),
     handshake: await createHasher(handshakeProofBytes, derive('anneal peer handshake')),
     context: await createHasher(digestBytes, derive('anneal causal context')),
     cursor: await createHasher(digestBytes, derive('anneal listing cursor')),
-    tree: await createHasher(digestBytes, derive('anneal hash tree')),
+    tree: await createHasher(digestBytes, treeKey),
+    treeKey,
     previous: hasPrevious ? await deriveKeys(clusterName, previousSecret) : null
   }
 }

@@ -8,6 +8,7 @@ import { root } from './release/manifest.ts'
 const programs = [
   'cli/main.ts',
   'storage/leveldb/salvage/salvage-process.ts',
+  'storage/leveldb/scan-worker.ts',
   'server/redis/scripts/script-worker.ts'
 ]
 /**

@@ -1,9 +1,9 @@
 import { totalmem } from 'node:os'
-import { gibi, mebi } from '../../core/limits.ts'
+import { gibi, mebi, scanThreadHeapMib } from '../../core/limits.ts'
 import type { Config } from './schema.ts'
 
 /** The program, its threads, the least young heap, the Merkle trees, and memory that malloc has not returned. */
-const fixedBytes = 160 * mebi
+const fixedBytes = (160 + scanThreadHeapMib.young + scanThreadHeapMib.old) * mebi
 const youngHeapBytesMin = 48 * mebi
 /** From this budget on, the young heap is twice as large, so that fewer requests are in flight during a collection. */
 const largeBudgetBytes = 2 * gibi

@@ -1,11 +1,16 @@
 import { AnnealError } from '../../core/errors.ts'
+import { mebi } from '../../core/limits.ts'
+import { sum, sumOf } from '../../core/lists.ts'
 import type { Timers } from '../../core/ports.ts'
 import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
+import { allPartitions } from '../../ring/ring.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import { BucketCounts } from '../../storage/counts/bucket-counts.ts'
 import { SpaceCounters } from '../../storage/leveldb/space-counters.ts'
 import { throttled, WriteThrottle } from '../../storage/leveldb/write-throttle.ts'
 import { IndexCheck } from '../../storage/merkle/index-check.ts'
+import { scanLeaves } from '../../storage/merkle/leaf-scan.ts'
+import type { LeafScanner } from '../../storage/merkle/leaf-scrub.ts'
 import { KeyLog } from '../../storage/merkle/key-log.ts'
 import { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
@@ -193,6 +198,7 @@ async function loadOrClose(
       log: ports.log,
       store,
       trees,
+      scanner: leafScanner(ports, trees),
       checkTables: tableCheck(ports),
       events: { onLeafMismatch: (partition) => marks.damaged(partition) }
     })
@@ -230,6 +236,21 @@ async function checkFixedSettings(store: Store, { node, cluster }: Config): Prom
       'restore the old value, or give this node a directory of its own'
     ])
   )
+}
+
+/** A node with fewer rows and fewer bytes of tables starts no thread for its scans, which would cost more than the scans. */
+const threadWorthMin = { rows: 10_000, bytes: 256 * mebi }
+
+/** Returns the scan for the scrub. It runs in place if the database lies in memory, as in the simulator. */
+function leafScanner({ database, keys }: StoragePorts, trees: MerkleTrees): LeafScanner {
+  const { levels } = database
+  if (levels === null) return (request) => scanLeaves(database, keys.tree, request)
+  return async (request) => {
+    const rows = sumOf(allPartitions(trees), (partition) => trees.keysIn(partition))
+    const isSmall =
+      rows < threadWorthMin.rows && sum(levels.stats().levelBytes) < threadWorthMin.bytes
+    return isSmall ? null : levels.scanLeaves(request, keys.treeKey)
+  }
 }
 
 /** Returns the check of the database's tables. A damaged table ends this run of the node, which then salvages its database. */

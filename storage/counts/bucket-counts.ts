@@ -2,7 +2,7 @@ import { compareBytes, latin1Bytes, latin1Of, noBytes } from '../../core/bytes.t
 import { leavesPerPartition } from '../../core/limits.ts'
 import { increaseCount } from '../../core/maps.ts'
 import type { MerkleTrees, RowFollower } from '../merkle/merkle-trees.ts'
-import type { ObjectKey } from '../rows/keys.ts'
+import type { ObjectKey, RowRange } from '../rows/keys.ts'
 import type { Row } from '../rows/row-codec.ts'
 import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Slice } from '../rows/staged-rows.ts'
@@ -92,7 +92,7 @@ export class BucketCounts implements RowFollower {
 
   /** Counts the replacement of a row, in the tick that stages it. A missing or damaged row is null. */
   noteRow(key: ObjectKey, before: Row | null, after: Row | null): void {
-    const change = differenceOf(countOf(after), countOf(before))
+    const change = differenceOf(countOfRow(after), countOfRow(before))
     if (isZeroCount(change)) return
     const { partition } = this.#trees.leafOf(key)
     const bucket = latin1Of(key.bucket)
@@ -107,13 +107,29 @@ export class BucketCounts implements RowFollower {
 
   /** Counts a slice of rows. Any scan that passes over a whole partition, such as the scrub, thereby recounts it. */
   scanned(partition: number, from: Buffer, { rows }: Slice<ScannedRow>, cursor: Buffer): void {
+    this.#advanceRecount(partition, { from, to: cursor }, (buckets) => {
+      for (const { key, row } of rows) addToSums(buckets, latin1Of(key.bucket), countOfRow(row))
+    })
+  }
+
+  /** Counts rows whose buckets are unknown. That suffices for `check`, but it cannot end a doubt. */
+  confirmed(partition: number, range: RowRange, total: Count): void {
+    if (this.#head.doubted.has(partition)) return
+    this.#advanceRecount(partition, range, (buckets) => addToSums(buckets, '', total))
+  }
+
+  #advanceRecount(
+    partition: number,
+    { from, to }: RowRange,
+    add: (buckets: Recount['buckets']) => void
+  ): void {
     const whole = this.#trees.rangeOf(partition, 0, leavesPerPartition)
     if (from.equals(whole.from)) this.#recounts.set(partition, { cursor: from, buckets: new Map() })
     const recount = this.#recounts.get(partition)
     if (!recount?.cursor.equals(from)) return
-    for (const { key, row } of rows) addToSums(recount.buckets, latin1Of(key.bucket), countOf(row))
-    recount.cursor = cursor
-    if (cursor.equals(whole.to)) this.#finishRecount(partition, recount)
+    add(recount.buckets)
+    recount.cursor = to
+    if (to.equals(whole.to)) this.#finishRecount(partition, recount)
   }
 
   #finishRecount(partition: number, { buckets }: Recount): void {
@@ -164,7 +180,7 @@ export class BucketCounts implements RowFollower {
 }
 
 /** Returns the count of one row. A value counts until the node has removed or flagged it after its expiry, so the time plays no part. */
-function countOf(row: Row | null): Readonly<Count> {
+export function countOfRow(row: Row | null): Readonly<Count> {
   if (row === null || row.hasExpired) return noCount
   const beforeAnyExpiryMs = 0
   const live = liveVersions(row.versions, beforeAnyExpiryMs)

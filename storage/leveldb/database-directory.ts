@@ -63,7 +63,7 @@ export class DatabaseDirectory {
   async open(checkedBytesMax = Infinity, signal?: AbortSignal): Promise<OpenedDatabase> {
     const { directory } = this
     if (await holdsRows(directory)) await checkFiles(directory, checkedBytesMax, signal)
-    const level = await openLevel(directory, this.#options)
+    const level = await openLevel(directory, this.#options, this.#log)
     const mark = await openSyncedFile(this.#data, this.#log)
     const close = () => level.close().finally(mark.close)
     return openBatchChain({ ...level, close }, mark, this.#log).catch(async (thrown) => {

@@ -6,6 +6,7 @@ import { Level } from 'level'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { mebi } from '../../core/limits.ts'
+import type { Log } from '../../core/ports.ts'
 import { areFilesDamaged, isDamage, rootCause, rootMessage } from '../rows/damage.ts'
 import {
   bytesOfRows,
@@ -18,6 +19,7 @@ import { readEach } from '../rows/disk-reads.ts'
 import { fenceRowKeys, objectsRange, type RowRange, rowAfter } from '../rows/keys.ts'
 import { TableScrub } from './files/table-scrub.ts'
 import { type LevelOptions, levelZeroTablesMax } from './level-options.ts'
+import { ScanThread } from './scan-thread.ts'
 import { syncLogs, withSyncBarrier } from './sync-barrier.ts'
 
 /** On Node.js `level` is classic-level, but its types list only the methods that browsers have too. */
@@ -37,13 +39,17 @@ const levelCount = 7
 /** A compaction reads one table and its overlaps in the next level, which has ten times as many tables. */
 const tablesPerCompaction = 12
 const belowAllKeys = Buffer.of(0)
-const bufferEncodings = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
+export const bufferEncodings = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
 
 /** Opens or creates a LevelDB. Errors: `internal`, with advice for the operator. */
-export async function openLevel(directory: string, options: LevelOptions): Promise<Database> {
+export async function openLevel(
+  directory: string,
+  options: LevelOptions,
+  log: Log | null = null
+): Promise<Database> {
   try {
-    const level = await openFiles(directory, options)
-    return await prepare(level, options).catch(async (thrown) => {
+    const level = await openFiles(directory, { ...options, multithreading: true })
+    return await prepare(level, options, log).catch(async (thrown) => {
       // Release the lock, so that the directory can be replaced.
       await level.close().catch(() => {})
       throw thrown
@@ -54,7 +60,7 @@ export async function openLevel(directory: string, options: LevelOptions): Promi
 }
 
 /** Writes the fences, and adds the sync barrier and the operations on tables to an open LevelDB. */
-async function prepare(level: LevelDb, options: LevelOptions): Promise<Database> {
+async function prepare(level: LevelDb, options: LevelOptions, log: Log | null): Promise<Database> {
   const database = adaptLevel(level)
 
   // Compacting an empty range only flushes the memtable.
@@ -90,13 +96,15 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
     } while (depth() > depthBefore)
     return true
   }
+  const thread = new ScanThread(level.location, log)
   let compacting = Promise.resolve(true)
   return {
     ...withSyncBarrier(database, () => syncLogs(level.location)),
     levels: {
       workingBytes: levelZeroTablesMax * writeBufferBytes,
       stats,
-      checkTables: new TableScrub(level.location).check,
+      checkTables: new TableScrub(level.location, thread).check,
+      scanLeaves: (request, treeKey) => thread.scanLeaves(request, treeKey),
       sizeOf: ({ from, to }) => level.approximateSize(from, to),
       compact: (range, freeBytes) => {
         compacting = compact(range, freeBytes)
@@ -104,7 +112,7 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
       }
     },
     // The library does not wait for a running compaction before it closes the database.
-    close: () => compacting.catch(() => false).then(() => database.close())
+    close: () => Promise.allSettled([compacting, thread.close()]).then(() => database.close())
   }
 }
 
@@ -157,8 +165,11 @@ async function putFences(database: Database, flush: () => Promise<void>): Promis
   if (early !== undefined) await database.batch(early, { sync: true })
 }
 
-/** Opens LevelDB without any wrapper. */
-export async function openFiles(directory: string, options: LevelOptions): Promise<LevelDb> {
+/** Opens LevelDB without any wrapper. With `multithreading`, other threads of this process can open it too. */
+export async function openFiles(
+  directory: string,
+  options: LevelOptions & { readonly multithreading?: true }
+): Promise<LevelDb> {
   await makeDirectory(directory)
   // LevelDB treats a directory without CURRENT as new, and deletes its tables.
   if (!(await readdir(directory)).includes('CURRENT') && (await dataFiles(directory)).length > 0) {
@@ -166,6 +177,7 @@ export async function openFiles(directory: string, options: LevelOptions): Promi
   }
   const level = new Level<Buffer, Buffer>(directory, {
     ...bufferEncodings,
+    multithreading: options.multithreading ?? false,
     cacheSize: options.cacheBytes,
     writeBufferSize: options.writeBufferBytes,
     maxFileSize: options.tableBytes,

@@ -62,6 +62,14 @@ export class MerkleTree {
     return levels
   }
 
+  /** Returns the end of the fewest leaves from `first` on that have `rows` rows, or the end of the tree. */
+  endAfterRows(first: number, rows: number): number {
+    let end = first
+    for (let found = 0; end < leavesPerPartition && found < rows; end++)
+      found += this.leaves.count(end)
+    return end
+  }
+
   /** Replaces the digest of one row in its leaf. Null means that the row is absent. */
   change(leaf: number, removed: Uint8Array | null, added: Uint8Array | null): void {
     assert(removed !== null || added !== null, 'a change has a row before or after it')

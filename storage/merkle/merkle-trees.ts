@@ -3,6 +3,7 @@ import { equalBytes, noBytes } from '../../core/bytes.ts'
 import type { Hasher } from '../../core/hash.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
+import type { Count } from '../counts/count-table.ts'
 import {
   dirtyRowKey,
   type ObjectKey,
@@ -42,6 +43,8 @@ export interface LeafRange {
 export interface LeafObserver extends LeafRange {
   /** `removed` and `added` are the digests of the row before and after. */
   changed(key: ObjectKey, leaf: number, removed: Uint8Array | null, added: Uint8Array | null): void
+  /** A row was written again with the same digest, such as a document that was flagged as expired. */
+  rewritten?(leaf: number): void
   /** The row is damaged, so its leaf must be recounted. */
   distrusted(key: ObjectKey, leaf: number): void
 }
@@ -58,6 +61,8 @@ export interface RowFollower {
   rowCountChanged?(key: ObjectKey, change: 1 | -1): void
   /** A recount has read the rows [from, cursor). They are current until this returns. */
   scanned?(partition: number, from: Buffer, slice: Slice<ScannedRow>, cursor: Buffer): void
+  /** A scan has confirmed the rows of a range without a recount. `total` is their present count over all buckets. */
+  confirmed?(partition: number, range: RowRange, total: Count): void
 }
 
 export interface MerkleTreesOptions {
@@ -160,7 +165,12 @@ export class MerkleTrees implements RowWatcher {
     const { partition, leaf } = this.leafOf(key)
     // A row with an unchanged hash is recorded too. A power cut may keep it and lose the batch that first wrote it.
     this.journal.note(partition, leaf)
-    if (before !== null && after !== null && equalBytes(before, after)) return
+    if (before !== null && after !== null && equalBytes(before, after)) {
+      for (const observer of this.observers) {
+        if (contains(observer, partition, leaf)) observer.rewritten?.(leaf)
+      }
+      return
+    }
     const removed = before === null ? null : this.entryDigest(key.row, before)
     const added = after === null ? null : this.entryDigest(key.row, after)
     this.of(partition).change(leaf, removed, added)

@@ -1,5 +1,3 @@
-import type { Clock, Timers } from '../../core/ports.ts'
-import { pause } from '../../core/waiting.ts'
 import { unlessDamaged } from '../rows/damage.ts'
 import { dueKinds, dueTimeOf } from '../rows/due-index.ts'
 import { type DueEntry, dueRowKey, type ObjectKey } from '../rows/keys.ts'
@@ -9,24 +7,16 @@ import type { Store } from '../rows/store.ts'
 import { lacksValue } from '../versions/version.ts'
 import { type Dot, sameDot } from '../versions/version-vector.ts'
 
-interface RowScrubOptions {
-  readonly store: Store
-  readonly clock: Clock
-  readonly timers: Timers
-}
-
-const tickMsMax = 2
-
 /** Extends a recount: verifies large values and restores missing entries of the due indexes. */
 export class RowScrub {
   /** The size of the visited rows and their large values. */
   bytes = 0
-  readonly #options: RowScrubOptions
+  readonly #store: Store
   readonly #entries: DueEntry[] = []
   readonly #values: { readonly key: ObjectKey; readonly dot: Dot }[] = []
 
-  constructor(options: RowScrubOptions) {
-    this.#options = options
+  constructor(store: Store) {
+    this.#store = store
   }
 
   visit(rows: readonly ScannedRow[]): void {
@@ -45,7 +35,7 @@ export class RowScrub {
   }
 
   async #restoreEntry(entry: DueEntry): Promise<void> {
-    const { store } = this.#options
+    const store = this.#store
     const { kind, timeMs, key } = entry
     const systemRows = () => [{ key: dueRowKey(entry) }]
     const isMissing = () => store.readSystemRow(dueRowKey(entry)) === null
@@ -58,20 +48,16 @@ export class RowScrub {
     })
   }
 
-  /** Checks the slice's index entries and reads its large values, yielding to the event loop every `tickMsMax`. */
+  /** Checks the slice's index entries and reads its large values. */
   async afterSlice(): Promise<void> {
-    const { store, clock, timers } = this.#options
+    const store = this.#store
     await Promise.all(this.#entries.splice(0).map((entry) => this.#restoreEntry(entry)))
-    let beganMs = clock.monotonic()
     for (const { key, dot } of this.#values.splice(0)) {
       // The version may have been superseded since the slice.
       const select = (row: Row | null) => row?.versions.filter((one) => sameDot(one.dot, dot)) ?? []
       await store.withRows(key, { row: true, values: select, skipsCache: true }, () =>
         unlessDamaged(() => store.withValues(key, select(store.read(key))))
       )
-      if (clock.monotonic() < beganMs + tickMsMax) continue
-      await pause(timers, 0)
-      beganMs = clock.monotonic()
     }
   }
 }

@@ -8,9 +8,9 @@ import { type ObjectKey, valuesOfRange } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
 import { KeyFilters } from './key-filters.ts'
 import { groupNearbyLeaves, type LeafListing, listLeaves } from './leaf-listing.ts'
-import { type RecountContext, recountLeaves } from './leaf-recount.ts'
+import { recountLeaves } from './leaf-recount.ts'
+import { type LeafScanner, type ScrubContext, type ScrubResult, scrubLeaves } from './leaf-scrub.ts'
 import type { LeafRange, MerkleTrees } from './merkle-trees.ts'
-import { RowScrub } from './row-scrub.ts'
 import { TreeCheckpoints } from './tree-checkpoint.ts'
 import { TreeRestorer } from './tree-restorer.ts'
 
@@ -21,6 +21,7 @@ export interface TreeKeeperOptions {
   readonly clock: Clock
   readonly timers: Timers
   readonly log: Log
+  readonly scanner: LeafScanner
   /** See `Levels.checkTables`. Missing if the database has no tables. */
   readonly checkTables?: ((passes: number) => Promise<number>) | undefined
   /** Rows of a leaf have vanished or reverted. The tree matches the rows again, so anti-entropy finds the difference. */
@@ -56,6 +57,8 @@ const recountedEveryMs = 60_000
 const journalCostMin = 65_536
 /** This many groups of leaves are read at once, so that their waits for the disk overlap. */
 const scansAtOnce = 16
+/** A verification reads whole leaves with about this many rows in one step. */
+const rowsPerVerifyStep = 4096
 const loggedLeavesMax = 16
 
 /** Keeps the Merkle trees consistent with the rows across restarts, crashes and damage. */
@@ -64,7 +67,7 @@ export class TreeKeeper {
   readonly #options: TreeKeeperOptions
   readonly #store: Store
   readonly #trees: MerkleTrees
-  readonly #context: RecountContext
+  readonly #context: ScrubContext
   readonly #restorer: TreeRestorer
   readonly #verifying = new Map<number, Promise<readonly number[]>>()
   /** The number of changes in the trees at the last call of `checkpointDue`; null before the first. */
@@ -83,6 +86,7 @@ export class TreeKeeper {
     this.#context = {
       store: options.store,
       trees: options.trees,
+      scanner: options.scanner,
       onDiffering: (partition, leaves) => this.#noteMismatch(partition, leaves)
     }
     this.#restorer = new TreeRestorer(this.#context, options.timers, options.log)
@@ -139,8 +143,31 @@ export class TreeKeeper {
 
   /** Scrubs a whole partition, corrects its tree, and returns the faulty leaves. Concurrent calls share the result. */
   verify(partition: number): Promise<readonly number[]> {
-    const begin = () => this.#verify(partition).finally(() => this.#verifying.delete(partition))
+    const begin = () =>
+      this.verifyInSteps(partition, async () => {})
+        .then(({ faulty }) => faulty)
+        .finally(() => this.#verifying.delete(partition))
     return getOrCreate(this.#verifying, partition, begin)
+  }
+
+  /** Like `verify`, but awaits `giveWay` between its steps. That may end the scan by rejecting, so calls share nothing. */
+  async verifyInSteps(
+    partition: number,
+    giveWay: () => Promise<void>
+  ): Promise<{ readonly rows: number; readonly faulty: readonly number[] }> {
+    const faulty = new Set<number>()
+    let rows = 0
+    for (let first = 0; first < leavesPerPartition; ) {
+      if (first > 0) await giveWay()
+      const step = await this.#scrub(partition, first, rowsPerVerifyStep)
+      // The running pass may have checked a table before it was damaged, so a second, whole pass must follow it.
+      await this.#checkTables({ rows: step.rows, leaves: step.end - first, passes: 2 })
+      for (const leaf of step.faulty) faulty.add(leaf)
+      rows += step.rows
+      first = step.end
+    }
+    await this.ready(partition)
+    return { rows, faulty: [...faulty].sort(ascending) }
   }
 
   /** Rereads the rows of some leaves for the trees' followers, without their large values. */
@@ -152,17 +179,10 @@ export class TreeKeeper {
   /** Scrubs whole leaves with about `rowsMax` rows, and their values. `position` numbers the leaves across partitions. */
   async scrubFrom(position: number, rowsMax: number): Promise<ScrubStep> {
     const step: ScrubStep = { rows: 0, bytes: 0, faultyLeaves: 0, next: position }
-    for (let planned = 0; step.next !== null && planned < rowsMax; ) {
+    while (step.next !== null && step.rows < rowsMax) {
       const partition = Math.floor(step.next / leavesPerPartition)
       const first: number = step.next % leavesPerPartition
-      await this.ready(partition)
-      const { leaves } = this.#trees.of(partition)
-      let end = first
-      while (end < leavesPerPartition && planned < rowsMax) {
-        planned += leaves.count(end)
-        end++
-      }
-      const { rows, bytes, faulty } = await this.#scrub({ partition, first, end })
+      const { rows, bytes, faulty, end } = await this.#scrub(partition, first, rowsMax - step.rows)
       step.rows += rows
       const tableBytes = await this.#checkTables({ rows, leaves: end - first, passes: 1 })
       step.bytes += bytes + tableBytes
@@ -204,22 +224,11 @@ export class TreeKeeper {
     await this.#trees.filters.save(this.#store)
   }
 
-  async #verify(partition: number): Promise<readonly number[]> {
-    const { rows, faulty } = await this.#scrub({ partition, first: 0, end: leavesPerPartition })
-    // The running pass may have checked a table before it was damaged, so a second, whole pass must follow it.
-    await this.#checkTables({ rows, leaves: leavesPerPartition, passes: 2 })
+  /** Scrubs the leaves from `first` on that have about `rowsMax` rows together. */
+  async #scrub(partition: number, first: number, rowsMax: number): Promise<ScrubResult> {
     await this.ready(partition)
-    return [...faulty].sort(ascending)
-  }
-
-  async #scrub(
-    range: LeafRange
-  ): Promise<{ rows: number; faulty: ReadonlySet<number>; bytes: number }> {
-    await this.ready(range.partition)
-    const { store, clock, timers } = this.#options
-    const scrub = new RowScrub({ store, clock, timers })
-    const { rows, faulty } = await recountLeaves(this.#context, range, scrub)
-    return { rows, faulty, bytes: scrub.bytes }
+    const end = this.#trees.of(partition).endAfterRows(first, rowsMax)
+    return scrubLeaves(this.#context, { partition, first, end })
   }
 
   /**

@@ -43,6 +43,33 @@ export interface Levels {
    * Rejects if files are damaged.
    */
   checkTables(passes: number): Promise<number>
+  /** Runs `storage/merkle/leaf-scan.ts` in a thread of the lowest priority. Returns null if the scan or the thread fails, or takes too long. */
+  scanLeaves(request: LeafScanRequest, treeKey: Uint8Array): Promise<LeafScan | null>
+}
+
+/** The leaves [first, end) of a partition. */
+export interface LeafScanRequest {
+  readonly partition: number
+  readonly first: number
+  readonly end: number
+  /** The number of partitions of the ring. */
+  readonly partitions: number
+}
+
+/** What the database holds in some leaves. The arrays begin with the first leaf of the request. It can pass between threads. */
+export interface LeafScan {
+  /** The leaves before this one were read. */
+  readonly end: number
+  /** The encoded `LeafSums` of the intact rows. */
+  readonly sums: Uint8Array
+  /** The fields of each leaf's `Count`, over all buckets. */
+  readonly counts: Readonly<Record<'keys' | 'expiring' | 'bytes', Float64Array>>
+  /** The first `positionEnd` bytes of the key of each intact row, in order. */
+  readonly positions: Uint8Array
+  /** The leaves with a damaged row, or with a large value or an entry of a due index that is damaged or missing. */
+  readonly suspects: ReadonlySet<number>
+  /** The size of the rows and their large values. */
+  readonly bytes: number
 }
 
 /** Sizes are in bytes; those of tables are rounded to MiB. The totals count from the opening of the database. */

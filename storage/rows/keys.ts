@@ -53,8 +53,10 @@ const keyLogPrefix = 0x4c
 
 const positionOffset = 1
 const positionLength = 8
+/** The ring position ends at this offset in the key of an object's row. */
+export const positionEnd = positionOffset + positionLength
 const timeLength = 6
-const bucketLengthOffset = positionOffset + positionLength
+const bucketLengthOffset = positionEnd
 const bucketOffset = bucketLengthOffset + 2
 const counterLength = 6
 /** An incarnation, an actor epoch and a counter. */

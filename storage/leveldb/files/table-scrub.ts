@@ -1,18 +1,21 @@
 import { randomInt } from 'node:crypto'
 import { join } from 'node:path'
 import { rotateBy } from '../../../ring/ring.ts'
+import type { ScanThread } from '../scan-thread.ts'
 import { checkTable } from './check-table.ts'
 import { readLevelManifest } from './manifest.ts'
 
 /** Verifies the tables of an open database in turn. */
 export class TableScrub {
   readonly #directory: string
+  readonly #thread: ScanThread
   /** The names and sizes of the tables that this pass has yet to check. */
   #queue: [string, number][] = []
   #tablesInPass = 0
   #owedPasses = 0
 
-  constructor(directory: string) {
+  constructor(directory: string, thread: ScanThread) {
+    this.#thread = thread
     this.#directory = directory
   }
 
@@ -37,7 +40,7 @@ export class TableScrub {
   async #checkUnlessCompacted(name: string, size: number): Promise<number> {
     const path = join(this.#directory, name)
     try {
-      await checkTable(path, size)
+      if (!(await this.#thread.confirmsTable(path, size))) await checkTable(path, size)
       return size
     } catch (thrown) {
       // A compaction changes the manifest before it deletes its tables.

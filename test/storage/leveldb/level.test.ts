@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { describe, test } from 'node:test'
 import { Level } from 'level'
 import { AnnealError } from '../../../core/errors.ts'
-import { explainFirstReads, openLevel } from '../../../storage/leveldb/level.ts'
+import { explainFirstReads, openFiles, openLevel } from '../../../storage/leveldb/level.ts'
 import { dueRange, makeObjectKey, metaRowKey, objectsRange } from '../../../storage/rows/keys.ts'
 import { rowOnly } from '../../../storage/rows/row-loader.ts'
 import { keyOf, openStore, put, valuesOf, whenLoaded, writeOf } from '../open-store.ts'
@@ -104,7 +104,11 @@ describe('a LevelDB', () => {
   })
 
   test('that is locked is refused with advice', async (t) => {
-    const { directory } = await temporaryLevel(t)
+    const { directory, database } = await temporaryLevel(t)
+    await database.close()
+    // Without `multithreading`, a handle holds the lock as another process would.
+    const holder = await openFiles(directory, options)
+    t.after(() => holder.close())
     await assert.rejects(openLevel(directory, options), (error) => {
       assert.ok(error instanceof AnnealError)
       assert.ok(error.message.includes(directory))

@@ -26,6 +26,7 @@ function levelsWith(stats: () => LevelStats): Levels {
     stats,
     sizeOf: async () => 0,
     checkTables: async () => 0,
+    scanLeaves: async () => null,
     compact: async () => true
   }
 }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { setImmediate as nextTick } from 'node:timers/promises'
 import { deriveKeys } from '../../../core/secrets.ts'
-import { RowScrub } from '../../../storage/merkle/row-scrub.ts'
+import { scanLeaves } from '../../../storage/merkle/leaf-scan.ts'
 import type { ScrubStep } from '../../../storage/merkle/tree-keeper.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import {
@@ -11,9 +11,9 @@ import {
   dueRowKey,
   journalRowKey,
   metaRowKey,
-  partitionRange,
   valueRowKey
 } from '../../../storage/rows/keys.ts'
+import type { Row } from '../../../storage/rows/row-codec.ts'
 import { withoutExpiredValues } from '../../../storage/versions/version.ts'
 import { overriding } from '../forwarding-database.ts'
 import {
@@ -27,6 +27,7 @@ import {
 } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 import {
+  hasher,
   invalidate,
   JournaledDatabase,
   keyAtPosition,
@@ -186,34 +187,6 @@ describe('a scrub', () => {
     }
     assert.deepEqual(counts, [3, 3, 3, 3, 3, 1])
   })
-
-  for (const [pace, msPerLook] of [
-    ['fast', 0],
-    ['slow', 1]
-  ] as const) {
-    test(`lets others have a tick as often as reading values takes time (${pace})`, async () => {
-      const world = await openWorld(await memoryDatabase())
-      for (let i = 0; i < 60; i++) put(world.store, key(i / 4), writeOf('x'.repeat(5000)))
-      await untilIdle(world)
-      const { rows } = await world.store.scan(partitionRange(0, 1), 256)
-      let [nowMs, looks, ticks] = [0, 0, 0]
-      const monotonic = () => {
-        looks++
-        nowMs += msPerLook
-        return nowMs
-      }
-      const set = (callback: () => void) => {
-        ticks++
-        return { timer: setImmediate(callback) }
-      }
-      const timers = { set, clear() {}, atEndOfTick() {} }
-      const scrub = new RowScrub({ store: world.store, clock: { now: () => 0, monotonic }, timers })
-      scrub.visit(rows)
-      await scrub.afterSlice()
-      assert.ok(looks > 60)
-      assert.equal(ticks, msPerLook === 0 ? 0 : 30)
-    })
-  }
 })
 
 describe('a check of the rows around a key', () => {
@@ -237,6 +210,44 @@ describe('a check of the rows around a key', () => {
 })
 
 describe('a verification', () => {
+  test('gives way between steps of bounded size, and ends if that fails', async () => {
+    const world = await openWorld(await memoryDatabase())
+    const large = writeOf(Buffer.alloc(2 ** 20))
+    for (let i = 0; i < 20; i++) put(world.store, keyAtPosition(i * 2 ** 20, 'large'), large)
+    await untilIdle(world)
+    let pauses = 0
+    const found = await world.keeper.verifyInSteps(0, async () => void pauses++)
+    assert.deepEqual([found, pauses], [{ rows: 20, faulty: [] }, 1])
+    const cancel = () => Promise.reject(new Error('cancelled'))
+    await assert.rejects(world.keeper.verifyInSteps(0, cancel), /cancelled/)
+  })
+
+  test('scans a large leaf again that was written meanwhile, even with the same digest', async () => {
+    const database = await memoryDatabase()
+    const many = (i: number) => keyAtPosition(2 ** 20, `many ${i}`)
+    const flag = (row: Row | null) => ({
+      next: { versions: row?.versions ?? [], localActor: null, hasExpired: true },
+      result: null
+    })
+    const scannedFrom: number[] = []
+    const world = await openWorld(database, {}, async (request) => {
+      const scan = await scanLeaves(database, hasher, request)
+      scannedFrom.push(request.first)
+      if (scannedFrom.length === 1) world.store.mutate(many(0), flag)
+      return scan
+    })
+    for (let i = 0; i < 300; i++) put(world.store, many(i), writeOf('v'))
+    await untilIdle(world)
+    let liveKeys = 0
+    world.trees.followers.add({
+      confirmed(_partition, _range, { keys }) {
+        liveKeys += keys
+      }
+    })
+    assert.deepEqual(await world.keeper.verify(0), [])
+    assert.deepEqual([scannedFrom, liveKeys], [[0, 1], 299])
+  })
+
   test('is shared by concurrent callers', async () => {
     const memory = await memoryDatabase()
     let slices = 0
@@ -245,15 +256,18 @@ describe('a verification', () => {
       return memory.slice(from, to, limit)
     }
     const world = await filledWorld({ ...slowSlices(memory), slice })
+    const lose = (i: number) => memory.batch([{ type: 'del', key: key(i).row }], { sync: true })
+    await lose(0)
     slices = 0
     await world.keeper.verify(0)
     const once = slices
     slices = 0
-    await memory.batch([{ type: 'del', key: key(2).row }], { sync: true })
+    await lose(2)
     const { leaf } = world.trees.leafOf(key(2))
     const found = await Promise.all([0, 0, 0, 0].map((partition) => world.keeper.verify(partition)))
     assert.deepEqual(found, [[leaf], [leaf], [leaf], [leaf]])
     assert.equal(slices, once)
+    await lose(1)
     await world.keeper.verify(0)
     assert.equal(slices, 2 * once, 'one that is over is not answered with')
   })

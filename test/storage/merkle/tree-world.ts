@@ -1,5 +1,7 @@
 import { setImmediate as nextTick } from 'node:timers/promises'
 import { deriveKeys } from '../../../core/secrets.ts'
+import { scanLeaves } from '../../../storage/merkle/leaf-scan.ts'
+import type { LeafScanner } from '../../../storage/merkle/leaf-scrub.ts'
 import { MerkleTrees, type MerkleTreesOptions } from '../../../storage/merkle/merkle-trees.ts'
 import { TreeKeeper } from '../../../storage/merkle/tree-keeper.ts'
 import type { Database, DatabaseOperation } from '../../../storage/rows/database.ts'
@@ -8,7 +10,7 @@ import type { Store } from '../../../storage/rows/store.ts'
 import { ForwardingDatabase } from '../forwarding-database.ts'
 import { memoryDatabase, type OpenedStore, openStore } from '../open-store.ts'
 
-export const { tree: hasher } = await deriveKeys('trees', 'a secret')
+export const { tree: hasher, treeKey } = await deriveKeys('trees', 'a secret')
 
 export interface TreeWorld extends OpenedStore {
   readonly trees: MerkleTrees
@@ -21,7 +23,8 @@ export interface TreeWorld extends OpenedStore {
 /** A store with hash trees on the real event loop. */
 export async function openWorld(
   database: Database,
-  options: Partial<MerkleTreesOptions> = {}
+  options: Partial<MerkleTreesOptions> = {},
+  scanner: LeafScanner = (request) => scanLeaves(database, options.hasher ?? hasher, request)
 ): Promise<TreeWorld> {
   const trees = new MerkleTrees({ partitions: 4, hasher, filterBytes: 2 ** 20, ...options })
   const timers = {
@@ -36,7 +39,7 @@ export async function openWorld(
   const keeper = await TreeKeeper.open({
     store: opened.store,
     trees,
-
+    scanner,
     clock,
     timers,
     log: { debug() {}, info() {}, warn: (fields) => warnings.push(fields), error() {} },
