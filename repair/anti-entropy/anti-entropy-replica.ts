@@ -38,7 +38,7 @@ import type {
 export interface AntiEntropyReplicaOptions {
   readonly store: Store
   readonly trees: MerkleTrees
-  readonly keeper: Pick<TreeKeeper, 'isReady' | 'verify' | 'listAll'>
+  readonly keeper: Pick<TreeKeeper, 'isReady' | 'verifyInSteps' | 'listAll'>
   readonly keyLog: KeyLog
   readonly local: {
     takeBytes(row: ShippedRow, sender: string, isWanted: () => boolean): PendingOutcome
@@ -105,9 +105,9 @@ export class AntiEntropyReplica {
     return this.#options.standings.standingOf(partition)
   }
 
-  /** Recomputes a tree from the rows, for `full` mode. */
-  async verify(partition: number): Promise<void> {
-    await this.#options.keeper.verify(partition)
+  /** Recomputes a tree from the rows, for `full` mode, and returns their number. It awaits `giveWay` between its steps. */
+  async verify(partition: number, giveWay: () => Promise<void>): Promise<number> {
+    return (await this.#options.keeper.verifyInSteps(partition, giveWay)).rows
   }
 
   /** Lists the leaves in the given order, without corrupt rows. */

@@ -120,6 +120,8 @@ export interface SessionSpec {
   readonly lowBounds?: ReadonlyMap<number, number>
   /** Partitions whose trees both sides first recompute from the rows. */
   readonly recompute?: readonly number[]
+  /** The partitions whose own trees this node need not recompute again. The sessions of a run share the set, and add to it. */
+  readonly recomputedHere?: Set<number>
   readonly observer?: SessionObserver | undefined
   /** Receives the partitions that are finished and unlocked while the session continues. */
   readonly onReleased?: (outcomes: ReadonlyMap<number, PartitionOutcome>) => void
@@ -321,13 +323,22 @@ export class InitiatorSession {
     this.#claim.isTentative = false
     for (const partition of this.#spec.recompute ?? []) {
       if (!this.#locks.isHeldBy(partition, this.#claim)) continue
-      await Promise.all([
+      const [theirs] = await Promise.all([
         this.#peer.ask({ case: 'recompute', value: partition }),
-        this.#worker.run(() => this.#replica.verify(partition))
+        this.#recomputeOwnTree(partition)
       ])
+      this.#counters.rowsReadByPeer += theirs
       this.#recomputed.push(partition)
     }
     this.#claim.isTentative = true
+  }
+
+  async #recomputeOwnTree(partition: number): Promise<void> {
+    const { recomputedHere } = this.#spec
+    if (recomputedHere?.has(partition)) return
+    const rows = await this.#worker.verify(partition)
+    this.#counters.rowsRead += rows
+    recomputedHere?.add(partition)
   }
 
   // Step 1: the roots

@@ -154,9 +154,7 @@ class ResponderSession {
   async #answer(step: InitiatorMessage['step'], shipped: readonly ShippedRow[]): Promise<Answer> {
     switch (step.case) {
       case 'recompute':
-        checkMessage(step.value < this.#replica.partitionCount, 'a partition is out of range')
-        await this.worker.run(() => this.#replica.verify(step.value))
-        return { step: { case: 'recompute', value: true } }
+        return this.#recompute(step.value)
       case 'roots':
         return this.#compareRoots(step.value)
       case 'descent':
@@ -178,6 +176,13 @@ class ResponderSession {
         checkMessage(step.case === 'proof', 'the step is unknown or out of order')
         return this.#prove(step.value, shipped)
     }
+  }
+
+  async #recompute(partition: number): Promise<Answer> {
+    checkMessage(partition < this.#replica.partitionCount, 'a partition is out of range')
+    const rows = await this.worker.verify(partition)
+    this.report.rowsRead += rows
+    return { step: { case: 'recompute', value: rows } }
   }
 
   /** Locks the partitions, takes snapshots of their trees, and returns the level below each root that differs. */

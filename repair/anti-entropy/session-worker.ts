@@ -167,6 +167,21 @@ export class SessionWorker {
     })
   }
 
+  /** Recomputes a tree from the rows, and returns their number. The steps are charged although another thread takes them. */
+  verify(partition: number): Promise<number> {
+    const { clock, budget } = this.#ports
+    return this.run(async () => {
+      let sinceMs = clock.monotonic()
+      const giveWay = async () => {
+        sinceMs = await budget.giveWay(sinceMs)
+        this.checkRunning()
+      }
+      const rows = await this.replica.verify(partition, giveWay)
+      await giveWay()
+      return rows
+    })
+  }
+
   /** Lists ascending leaves. */
   list(leaves: readonly number[]) {
     const list = ([partition, group]: [number, number[]]) => {

@@ -64,6 +64,8 @@ interface RunSession {
   readonly partitions: readonly number[]
   /** The partitions whose trees both sides recompute first. */
   readonly recompute: readonly number[]
+  /** See `SessionSpec.recomputedHere`. */
+  readonly recomputedHere: Set<number>
   readonly dryRun: boolean
   readonly observer: SessionObserver | undefined
   readonly onReleased: (outcomes: SessionOutcome['partitions']) => void
@@ -92,7 +94,10 @@ export class RepairRun {
     this.#options = options
     this.#startedAtMs = clock.now()
     this.#estimate = new RunEstimate({ clock, keysIn, dryRun })
-    this.#work = options.peers.map(({ id, partitions }) => new PeerWork(options, id, partitions))
+    const recomputedHere = new Set<number>()
+    this.#work = options.peers.map(
+      ({ id, partitions }) => new PeerWork(options, id, partitions, recomputedHere)
+    )
     this.update()
   }
 
@@ -175,6 +180,7 @@ export class PeerWork {
   dueMs = 0
   readonly #options: RepairRunOptions
   readonly #toRecompute: Set<number>
+  readonly #recomputedHere: Set<number>
   /** This node's number of keys in each partition that the run recomputes. */
   readonly #treeSizes: ReadonlyMap<number, number>
   /** The sum of the counters of the sessions that have ended. */
@@ -184,8 +190,14 @@ export class PeerWork {
   #lastUpMs: number
   #hasGivenUp = false
 
-  constructor(options: RepairRunOptions, peer: string, partitions: readonly number[]) {
+  constructor(
+    options: RepairRunOptions,
+    peer: string,
+    partitions: readonly number[],
+    recomputedHere: Set<number>
+  ) {
     this.#options = options
+    this.#recomputedHere = recomputedHere
     this.peer = peer
     this.remaining = new Set(partitions)
     this.total = partitions.length
@@ -266,7 +278,8 @@ export class PeerWork {
       }
     }
     const observer = this.#options.explanation?.observerOf(this.peer)
-    return { peer: this.peer, partitions, recompute, dryRun, observer, onReleased }
+    const recomputedHere = this.#recomputedHere
+    return { peer: this.peer, partitions, recompute, recomputedHere, dryRun, observer, onReleased }
   }
 
   /** Records the end of the session. It schedules the next one, or gives up after too many attempts. */

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { toHex } from '../../core/bytes.ts'
+import { rowsReadByBoth } from '../../repair/anti-entropy/session-outcome.ts'
 import { pairReports, summarizePairs } from '../../server/admin/repair-report.ts'
 import type { Node } from '../../server/node/node.ts'
 import { partitionsHeld } from '../../storage/merkle/trees-report.ts'
@@ -155,6 +156,17 @@ describe('repair in a simulated cluster', () => {
     const rows = cluster.nodes.map(({ disk }) => disk.rowsWritten('o').sort())
     assert.deepEqual(rows[0], rows[1])
     assert.equal(rows[0]?.length, 40)
+  })
+
+  it('reads the rows of each replica once in a full repair', async () => {
+    const cluster = await startCluster(3, ['repair.enabled=false', 'repair.scrubPeriodMs=0'])
+    await write(cluster, cluster.nodeAt(0), 30, 'k')
+    await cluster.time.advance(1000)
+    const { runs } = cluster.nodeAt(0).repair.service
+    const { id } = runs.start({ mode: 'full', dryRun: false, partitions: null })
+    await cluster.time.runUntil(() => runs.status(id).state !== 'running', 60_000)
+    const { state, counters } = runs.status(id)
+    assert.deepEqual([state, rowsReadByBoth(counters)], ['done', 3 * 30])
   })
 
   it('runs a requested repair at once while background repair is paused', async () => {

@@ -42,7 +42,7 @@ async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}, database?
     store,
     trees,
     keyLog: new KeyLog(trees, () => 0),
-    keeper: { isReady: notAsked, verify: notAsked, listAll: notAsked },
+    keeper: { isReady: notAsked, verifyInSteps: notAsked, listAll: notAsked },
     local: new LocalReplica(store, ingest),
     ingest,
     facts: new WatermarkFacts(replica.watermarks, standingsOf(replica.watermarks)),

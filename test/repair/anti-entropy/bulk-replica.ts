@@ -279,7 +279,9 @@ export class BulkReplica implements SessionReplica, SessionFacts {
     return null
   }
   learn(): void {}
-  async verify(): Promise<void> {}
+  async verify(): Promise<number> {
+    return 0
+  }
   async quarantine(): Promise<void> {}
   async sync(): Promise<void> {}
   unsettled(): readonly number[] {

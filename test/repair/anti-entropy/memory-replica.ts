@@ -158,9 +158,10 @@ export class MemoryReplica implements SessionReplica, SessionFacts {
     return partitions.map((partition) => this.trees.snapshot(partition))
   }
 
-  async verify(partition: number): Promise<void> {
+  async verify(partition: number, _giveWay: () => Promise<void>): Promise<number> {
     this.onCall('verify')
     this.verified.push(partition)
+    return this.trees.keysIn(partition)
   }
 
   async list(partition: number, leaves: readonly number[]): Promise<readonly ComparedLeaf[]> {

@@ -328,7 +328,7 @@ describe('a session that recomputes trees first', () => {
     const verifying = { begun: 0, ms: 120_000 }
     theirs.verify = () => {
       verifying.begun++
-      return new Promise((resolve) => pair.time.set(resolve, verifying.ms))
+      return new Promise((resolve) => pair.time.set(() => resolve(0), verifying.ms))
     }
     return { ...sides, verifying }
   }
