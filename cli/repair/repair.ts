@@ -1,4 +1,4 @@
-import type { AnnealClient, RepairRunStatus } from '../../client/index.ts'
+import type { AnnealClient, RepairRunStatus, RingStatus } from '../../client/index.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
@@ -17,6 +17,8 @@ type RepairCommand = Invocation<{
   readonly watch?: boolean
   readonly all?: boolean
 }>
+
+type RunScope = Pick<RepairCommand['options'], 'full' | 'partition'>
 
 export function registerRepair(program: CliCommand): void {
   const append = (text: string, earlier: number[] = []) => [
@@ -50,11 +52,19 @@ async function repair(invocation: RepairCommand): Promise<void> {
   const { client, options, print } = invocation
   const runs: (RepairRunStatus & { readonly node?: string })[] = []
   const replies = options.all ? await askDataHolders(invocation, (one) => one.identify()) : []
+  const ring = options.all && options.full ? await client.ring() : null
+  const recomputed = new Set<number>()
   for (const reply of replies) {
     if (reply.failure !== null) continue
-    runs.push({ node: reply.member.id, ...(await repairNode(reply.client, invocation)) })
+    const node = reply.member.id
+    for (const scope of scopesOf(node, options, ring, recomputed)) {
+      const run = await repairNode(reply.client, invocation, scope)
+      runs.push({ node, ...run })
+      if (!scope.full || outcomeOf(run) !== 'ok') continue
+      for (const id of partitionsOf(node, ring, scope)) recomputed.add(id)
+    }
   }
-  if (!options.all) runs.push(await repairNode(client, invocation))
+  if (!options.all) runs.push(await repairNode(client, invocation, options))
   await print(options.all ? { runs } : runs[0], (paint) => {
     const summaries = runs.map((run) => {
       const text = paint(outcomeOf(run) === 'ok' ? 'good' : 'bad', showRepairSummary(run))
@@ -71,6 +81,35 @@ async function repair(invocation: RepairCommand): Promise<void> {
   if (left.length > 0) throw failedExit(printable(`no repair ran on ${left.join(', ')}`))
 }
 
+/**
+ * Returns the runs of one member. A full repair recomputes the trees of all replicas, so the later members repair those
+ * partitions incrementally, and each replica is read once.
+ */
+function scopesOf(
+  node: string,
+  asked: RunScope,
+  ring: RingStatus | null,
+  recomputed: ReadonlySet<number>
+): RunScope[] {
+  const own = partitionsOf(node, ring, asked)
+  const done = own.filter((id) => recomputed.has(id))
+  if (done.length === 0) return [asked]
+  const left = own.filter((id) => !recomputed.has(id))
+  const scopes = [
+    { full: true, partition: left },
+    { full: false, partition: done }
+  ]
+  return scopes.filter(({ partition }) => partition.length > 0)
+}
+
+/** Returns the partitions of a scope that a member replicates. It returns none without a ring. */
+function partitionsOf(node: string, ring: RingStatus | null, { partition }: RunScope): number[] {
+  return (ring?.partitions ?? [])
+    .filter(({ replicas }) => replicas.includes(node))
+    .map(({ id }) => id)
+    .filter((id) => partition?.includes(id) ?? true)
+}
+
 /** Returns the name of the exit code for a repair. A failure with unreachable members counts as a degraded cluster. */
 function outcomeOf({ state, skipped }: RepairRunStatus): keyof typeof exitCodes {
   if (skipped.length > 0 && state !== 'cancelled') return 'degraded'
@@ -80,13 +119,14 @@ function outcomeOf({ state, skipped }: RepairRunStatus): keyof typeof exitCodes 
 /** Starts a repair and shows its progress until it ends or the user presses Ctrl-C. */
 async function repairNode(
   entry: AnnealClient,
-  { connection, options, terminal, isRedrawn }: RepairCommand
+  { connection, options, terminal, isRedrawn }: RepairCommand,
+  scope: RunScope
 ) {
   const id = await entry.startRepair({
-    mode: options.full ? 'full' : 'incremental',
+    mode: scope.full ? 'full' : 'incremental',
     dryRun: options.dryRun === true,
     ...(options.explain && { explain: true }),
-    partitions: options.partition
+    partitions: scope.partition
   })
   // Only the node that runs the repair knows its id.
   const nodes = entry.nodes.slice(0, 1)

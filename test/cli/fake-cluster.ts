@@ -3,6 +3,8 @@ import { sendJson, startFakeNode } from './fake-node.ts'
 
 export interface FakeCluster {
   readonly urls: readonly string[]
+  /** The repairs that were requested, in order, with the id of the member. */
+  readonly repairs: readonly object[]
 }
 
 export interface FakeMember {
@@ -15,9 +17,11 @@ export async function startCluster(
   t: TestContext,
   members: readonly FakeMember[],
   absent: readonly string[] = [],
-  absentState = 'normal'
+  absentState = 'normal',
+  ring = usualRing
 ): Promise<FakeCluster> {
   const urls: string[] = []
+  const repairs: object[] = []
   const describe = (member: FakeMember) => [
     ...urls.map((url, index) => {
       const id = `n${index + 1}`
@@ -44,6 +48,12 @@ export async function startCluster(
       if (request.url === '/admin/hints') return sendJson(response, 200, [])
       if (request.url === '/admin/repair/resume')
         return sendJson(response, 200, { state: 'running', reason: null })
+      if (request.url === '/admin/repair') {
+        repairs.push({ node: `n${index + 1}`, ...JSON.parse(request.body) })
+        return sendJson(response, 202, { id: 'r1' })
+      }
+      if (request.url === '/admin/repair/r1')
+        return sendJson(response, 200, { id: 'r1', state: 'done', partitions: {}, skipped: [] })
       if (request.url === '/livez') return sendJson(response, 200, {})
       if (request.url === '/admin/ring') {
         return sendJson(response, 200, ring)
@@ -63,10 +73,10 @@ export async function startCluster(
     })
     urls.push(node.url)
   }
-  return { urls }
+  return { urls, repairs }
 }
 
-const ring = {
+const usualRing = {
   epoch: 'e1',
   partitions: [
     { id: 0, replicas: ['n1', 'n2'], pending: [] },

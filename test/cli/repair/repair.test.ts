@@ -242,3 +242,22 @@ test('repair resume --all reaches every member, and names one that is down', asy
   assert.equal(exitCode, 3)
   assert.match(stdout, /^n1: background repair is running\nn2: .* running\ngone does not answer/)
 })
+
+test('repair --all --full recomputes each partition in one run only', async (t) => {
+  const replicaSets = [
+    ['n1', 'n2'],
+    ['n2', 'n3'],
+    ['n3', 'n1']
+  ]
+  const partitions = replicaSets.map((replicas, id) => ({ id, replicas, pending: [] }))
+  const ring = { epoch: 'e1', partitions }
+  const { urls, repairs } = await startCluster(t, [{}, {}, {}], [], 'normal', ring)
+  const { exitCode } = await run(['repair', '--all', '--full', '--json', '--node', urls[0] ?? ''])
+  assert.equal(exitCode, 0)
+  assert.deepEqual(repairs, [
+    { node: 'n1', mode: 'full', dryRun: false },
+    { node: 'n2', mode: 'full', dryRun: false, partitions: [1] },
+    { node: 'n2', mode: 'incremental', dryRun: false, partitions: [0] },
+    { node: 'n3', mode: 'incremental', dryRun: false, partitions: [1, 2] }
+  ])
+})
