@@ -42,7 +42,13 @@ import { createProcessMetrics, watchEventLoop } from './process/process-metrics.
 import { readAheadOf } from './process/read-ahead.ts'
 import { handleSignals } from './process/signals.ts'
 import type { SupervisorLink } from './process/supervisor-link.ts'
-import { systemBoot, systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
+import {
+  processCpuMs,
+  systemBoot,
+  systemClock,
+  systemRandom,
+  systemTimers
+} from './process/system-ports.ts'
 import { openTracing } from './process/tracing.ts'
 import { usageProbe } from './process/usage.ts'
 import { redisChanges } from './redis/commands/command-list.ts'
@@ -256,6 +262,7 @@ function portsOf(
     usage: parts.usage,
     tracer: parts.tracer,
     eventLoopDelayMs: parts.eventLoopDelayMs,
+    cpuMs: processCpuMs,
     sharedHttp: parts.supervisor?.assignment.advertiseSharedHttp ?? '',
     database: opened.database,
     isSalvaged: opened.isSalvaged,

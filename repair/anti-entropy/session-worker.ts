@@ -37,14 +37,8 @@ export const rowsBytesMax = 192 * 1024
 
 /** The number of partitions that are processed between two looks at the clock. */
 const batchSize = 8
-/** An estimate of the processor time for listing the differing leaves of one partition. */
-const listingMs = 2
-/**
- * The partitions that urgent repair lists at once. On a busy node, the longest sleep follows each listing,
- * however little it reads. A restarted replica differs in all partitions. If it listed them one at a time, it would not
- * vote for half a minute.
- */
-const urgentListings = 16
+/** Listing a leaf costs at least as much as storing this many rows. */
+const rowsPerListing = 2
 
 /**
  * Paces and cancels the work of one session. A session awaits only this class, which charges the time between two calls
@@ -189,11 +183,9 @@ export class SessionWorker {
       return this.replica.list(partition, indexes)
     }
     // Partitions are read together, because each read takes several ticks, however few rows it finds.
-    const { isBusy, isUrgent, tickMs } = this.#ports.budget
-    const usual = isBusy ? Math.ceil(tickMs / listingMs) : batchSize
-    const atOnce = isBusy && isUrgent ? urgentListings : usual
-    const groups = batches(Map.groupBy(leaves, partitionOfLeaf), atOnce)
-    const listAll = async (some: [number, number[]][]) => (await Promise.all(some.map(list))).flat()
+    const listAll = async (some: number[]) =>
+      (await Promise.all(Array.from(Map.groupBy(some, partitionOfLeaf), list))).flat()
+    const groups = batches(leaves, this.#ports.budget.rowsAtOnce / rowsPerListing)
     return this.run(() => this.#paced(groups, listAll))
   }
 

@@ -1,10 +1,12 @@
 import type { Clock, Timers } from '../../core/ports.ts'
-import { politeBytesPerSecond } from './rate-control.ts'
+import { politeBytesPerSecond, rateFractionMin } from './rate-control.ts'
 import { TokenBucket } from './token-bucket.ts'
 
 export interface BudgetOptions {
   readonly clock: Clock
   readonly timers: Timers
+  /** See `NodePorts.cpuMs`. */
+  readonly cpuMs: () => number
   readonly bytesPerSecondMax: number
   readonly bytesPerSecondMaxAcrossRegions: number
   /** Whether the peer is in another region. */
@@ -25,22 +27,26 @@ interface BudgetOwner {
 const tickMsMin = 2
 /** The same without clients. It is longer, so that the disk gets fewer and larger batches. */
 const tickMsIdle = 8
-/** Under heavy load, repair sleeps this many times as long as it works, and so gets a fifth of the time. */
-const sleepPerWorkDefault = 4
-/** Urgent repair gets half of the time, because one more failure would hurt the clients more. */
-const sleepPerUrgentWork = 1
-/** At this request rate, repair sleeps as long as it works. The sleep grows in proportion. */
-const requestsAtEqualSleep = 50
+/**
+ * While clients are active, repair works only as long as the whole process uses less than this share of one core. That
+ * counts the threads of LevelDB, the garbage collector and the compiler, which work for repair long after its own step.
+ * Urgent repair gets more, because one more failure would hurt the clients more.
+ */
+const cpuShares = { usual: 1 / 3, urgent: 1 / 2 } as const
+/** If the clients alone use more than the share, repair sleeps this many times as long as it works, and so still ends. */
+const usualSleepPerWorkMax = 9
 /** Below this many requests in a second, repair does not sleep at all. */
 const busyRequestsMin = 10
 /** The longest sleep. The cap keeps one slow disk read from starving a session. */
 const sleepMsMax = 100
-/** An estimate of how many small rows are merged or deleted in a millisecond. */
-const rowsPerMs = 32
+/** The most processor time that repair makes up for. An earlier peak of the clients must not hold it back for long. */
+const excessMsMax = 250
+/** A replica stores about this many small rows in a millisecond. */
+const rowsPerMs = 16
 /** A stream of rows counts as running for this long after its latest page. */
 const streamGapMs = 5000
-/** The most work at a stretch. More work could not be paid for with the longest sleep. */
-const tickMsMax = sleepMsMax / sleepPerWorkDefault
+/** The most work at a stretch. */
+const tickMsMax = 25
 
 /**
  * The bytes and processor time that all repair on a node shares. Time counts as well as bytes,
@@ -54,7 +60,11 @@ export class Budget {
   readonly #forVotes: TokenBucket
   /** The fraction of the full rates that the governor allows; 0 while paused. */
   rateFraction = 1
+  /** The processor time that the process has used beyond its share, and both clocks when that was computed. */
+  #excess = { ms: 0, cpuMs: 0, atMs: 0 }
   #sleepUntilMs = 0
+  /** The callers of `sleep`, in their order. */
+  readonly #sleepers: (() => void)[] = []
   /** How much later than planned the last sleep ended. */
   #lateMs = 0
   #streamedMs = -Infinity
@@ -80,11 +90,6 @@ export class Budget {
     return this.#owner.requestsPerSecond() >= busyRequestsMin
   }
 
-  /** Whether a replica or a membership change is waiting for repair. */
-  get isUrgent(): boolean {
-    return this.#owner.isUrgent()
-  }
-
   /** Whether a session is streaming rows. That makes repair urgent, because a copy of many rows is missing. */
   get isStreaming(): boolean {
     return this.#options.clock.monotonic() < this.#streamedMs + streamGapMs
@@ -102,7 +107,7 @@ export class Budget {
    */
   get tickMs(): number {
     if (!this.isBusy) return tickMsIdle
-    return Math.min(Math.max(tickMsMin, this.#lateMs / this.#sleepPerWork), tickMsMax)
+    return Math.min(Math.max(tickMsMin, this.#lateMs / usualSleepPerWorkMax), tickMsMax)
   }
 
   /**
@@ -111,10 +116,6 @@ export class Budget {
    */
   get rowsAtOnce(): number {
     return Math.ceil(this.tickMs * rowsPerMs)
-  }
-
-  get #sleepPerWork(): number {
-    return this.isUrgent ? sleepPerUrgentWork : sleepPerWorkDefault
   }
 
   /** The bytes that repair has taken since the node started. */
@@ -145,29 +146,47 @@ export class Budget {
     void this.#all.take(bytes)
   }
 
-  /** Charges the monotonic time since `sinceMs`. Any idle time afterwards counts as sleep. */
-  worked(sinceMs: number, sleepPerWorkMax = this.#sleepPerWork): void {
+  /** Charges a step that began at the monotonic time `sinceMs`. Any idle time afterwards counts as sleep. */
+  worked(sinceMs: number, sleepPerWorkMax = usualSleepPerWorkMax): void {
     const nowMs = this.#options.clock.monotonic()
     if (nowMs <= sinceMs || !this.isBusy) return
-    const demand = this.#owner.requestsPerSecond() / requestsAtEqualSleep
-    const sleepMs = (nowMs - sinceMs) * Math.min(demand, sleepPerWorkMax)
-    this.#sleepUntilMs = Math.min(Math.max(this.#sleepUntilMs, nowMs) + sleepMs, nowMs + sleepMsMax)
+    const fullShare = cpuShares[this.#owner.isUrgent() ? 'urgent' : 'usual']
+    const share = fullShare * Math.max(this.rateFraction, rateFractionMin)
+    const cpuMs = this.#options.cpuMs()
+    const before = this.#excess
+    const excessMs = before.ms + cpuMs - before.cpuMs - share * (nowMs - before.atMs)
+    this.#excess = { ms: Math.min(Math.max(0, excessMs), excessMsMax), cpuMs, atMs: nowMs }
+    const latestMs = Math.max(this.#sleepUntilMs, nowMs) + (nowMs - sinceMs) * sleepPerWorkMax
+    this.#sleepUntilMs = Math.min(latestMs, nowMs + Math.min(this.#excess.ms / share, sleepMsMax))
   }
 
-  /** Resolves in a later tick, after the sleep that is due. */
+  /**
+   * Resolves in a later tick, after the sleep that is due. While clients are active, the callers take turns, and only a
+   * long tick wakes several. The requests that sessions have in flight would otherwise all take their steps at once, and a
+   * client would wait for their sum.
+   */
   sleep(): Promise<void> {
+    return new Promise((resolve) => {
+      if (this.#sleepers.push(resolve) === 1) this.#scheduleWaking()
+    })
+  }
+
+  #scheduleWaking(): void {
     const { clock, timers } = this.#options
     const nowMs = clock.monotonic()
     const untilMs = Math.max(nowMs, this.#sleepUntilMs)
-    return new Promise((resolve) => {
-      const wake = () => {
-        this.#lateMs = clock.monotonic() - untilMs
-        resolve()
+    const wake = () => {
+      // The step of the previous caller may have been charged meanwhile.
+      if (this.#sleepUntilMs < clock.monotonic() + 1) {
+        this.#lateMs = Math.max(0, clock.monotonic() - Math.max(untilMs, this.#sleepUntilMs))
+        const count = this.isBusy ? Math.floor(this.tickMs / tickMsMin) : Infinity
+        for (const resolve of this.#sleepers.splice(0, count)) resolve()
       }
-      // A timer cannot wait for less than a millisecond.
-      if (untilMs >= nowMs + 1) timers.set(wake, untilMs - nowMs)
-      else timers.atEndOfTick(wake)
-    })
+      if (this.#sleepers.length > 0) this.#scheduleWaking()
+    }
+    // A timer cannot wait for less than a millisecond.
+    if (untilMs >= nowMs + 1) timers.set(wake, untilMs - nowMs)
+    else timers.atEndOfTick(wake)
   }
 
   /** Charges the work and sleeps if it has filled a tick. Returns the next `sinceMs`. */

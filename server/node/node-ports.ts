@@ -46,6 +46,8 @@ export interface NodePorts {
   readonly tracer: Tracer | null
   /** Returns the event-loop delay since the previous call. */
   readonly eventLoopDelayMs: () => number
+  /** Returns the processor time that all threads of the process have used since its start. */
+  readonly cpuMs: () => number
   /** The environment variables, which hold the credentials for backups to S3. */
   readonly environment: Environment
   /** A causal context with more entries is shortened to its heads. The simulator lowers it, to reach it in a short life. */

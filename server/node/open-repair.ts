@@ -74,7 +74,7 @@ interface RepairNeeds {
 }
 
 interface GovernorNeeds extends Pick<RepairNeeds, 'storage' | 'network' | 'replica'> {
-  readonly ports: Pick<NodePorts, 'config' | 'timers' | 'log' | 'eventLoopDelayMs'>
+  readonly ports: Pick<NodePorts, 'config' | 'timers' | 'log' | 'eventLoopDelayMs' | 'cpuMs'>
 }
 
 const gossipTimeoutMs = 3000
@@ -87,6 +87,7 @@ export function openGovernor({ ports, storage, network, replica }: GovernorNeeds
   return new Governor({
     clock,
     timers: ports.timers,
+    cpuMs: ports.cpuMs,
     log: ports.log,
     isFar: (id) => cluster.isFar(id),
     get bytesPerSecondMax() {

@@ -7,6 +7,11 @@ export const systemClock: Clock = {
   monotonic: () => performance.now()
 }
 
+export function processCpuMs(): number {
+  const { user, system } = process.cpuUsage()
+  return (user + system) / 1000
+}
+
 /** Returns null on systems other than Linux. */
 export function systemBoot(): Boot | null {
   try {

@@ -3,16 +3,21 @@ import { describe, it } from 'node:test'
 import { VirtualTime } from '../../simulator/world/virtual-time.ts'
 import { timeBudget } from './time-budget.ts'
 
-/** Works in ticks of `tickMs` and returns the fraction of the time spent working. */
-async function workFor(
-  durationMs: number,
-  {
-    tickMs,
-    requests,
-    waitMs = 0,
-    sleepAtMost
-  }: { tickMs: number; requests: number; waitMs?: number; sleepAtMost?: number }
-): Promise<{ part: number; longestSleepMs: number }> {
+interface Load {
+  readonly tickMs: number
+  readonly requests?: number
+  /** The share of a core that the clients use. */
+  readonly clients?: number
+  /** The processor time that other threads spend for each millisecond of repair. */
+  readonly otherThreads?: number
+  readonly isUrgent?: boolean
+  readonly waitMs?: number
+  readonly sleepAtMost?: number
+}
+
+/** Works in ticks of `tickMs`. Returns the fraction of the time spent working, and the share of a core that the process has used. */
+async function workFor(durationMs: number, load: Load) {
+  const { tickMs, requests = 200, clients = 1, otherThreads = 0, waitMs = 0 } = load
   const time = new VirtualTime()
   const { timers } = time
   let workedMs = 0
@@ -20,12 +25,14 @@ async function workFor(
   const clock = { now: () => 0, monotonic: () => time.nowMs + workedAheadMs }
   // Work takes no virtual time, so the clock runs ahead until the next tick.
   let workedAheadMs = 0
-  const budget = timeBudget({ clock, timers }, () => requests)
+  const cpuMs = () => clients * clock.monotonic() + workedMs * (1 + otherThreads)
+  const isUrgent = load.isUrgent ?? false
+  const budget = timeBudget({ clock, timers, cpuMs, isUrgent }, () => requests)
   const tick = () => {
     const sinceMs = clock.monotonic()
     workedAheadMs = tickMs
     workedMs += tickMs
-    budget.worked(sinceMs, sleepAtMost)
+    budget.worked(sinceMs, load.sleepAtMost)
     const beganSleepMs = clock.monotonic()
     timers.set(() => {
       workedAheadMs = 0
@@ -41,7 +48,11 @@ async function workFor(
   }
   tick()
   await time.run(durationMs)
-  return { part: workedMs / durationMs, longestSleepMs }
+  return { part: workedMs / durationMs, core: cpuMs() / durationMs, longestSleepMs }
+}
+
+function assertNear(actual: number, expected: number): void {
+  assert.ok(Math.abs(actual - expected) < 0.015, `${actual} instead of ${expected}`)
 }
 
 describe('the time budget of repair', () => {
@@ -50,30 +61,57 @@ describe('the time budget of repair', () => {
     assert.ok(part > 0.99, `${part}`)
   })
 
-  it('is a fifth under heavy load', async () => {
-    for (const tickMs of [2, 4, 20]) {
-      for (const requests of [200, 10_000]) {
-        const { part } = await workFor(10_000, { tickMs, requests })
-        assert.ok(part > 0.17 && part < 0.21, `ticks of ${tickMs} ms: ${part}`)
-      }
+  it('keeps the whole process at a third of a core, whichever thread does the work', async () => {
+    for (const otherThreads of [0, 1]) {
+      const { core, part } = await workFor(10_000, { tickMs: 4, clients: 0.05, otherThreads })
+      assertNear(core, 1 / 3)
+      assertNear(part, (1 / 3 - 0.05) / (1 + otherThreads))
     }
   })
 
-  it('is larger under light load', async () => {
-    const { part: half } = await workFor(10_000, { tickMs: 4, requests: 50 })
-    assert.ok(half > 0.45 && half < 0.51, `${half}`)
-    const { part: most } = await workFor(10_000, { tickMs: 10, requests: 10 })
-    assert.ok(most > 0.75 && most < 0.86, `${most}`)
+  it('lets urgent repair take the process to half a core', async () => {
+    const { core } = await workFor(10_000, { tickMs: 4, clients: 0.2, isUrgent: true })
+    assertNear(core, 1 / 2)
+  })
+
+  it('is a tenth if the clients leave nothing', async () => {
+    for (const tickMs of [2, 4, 10]) {
+      assertNear((await workFor(10_000, { tickMs })).part, 1 / 10)
+      assertNear((await workFor(10_000, { tickMs, isUrgent: true })).part, 1 / 10)
+    }
   })
 
   it('is larger for work that asks for less sleep', async () => {
-    const { part } = await workFor(10_000, { tickMs: 4, requests: 200, sleepAtMost: 2 })
+    const { part } = await workFor(10_000, { tickMs: 4, sleepAtMost: 2 })
     assert.ok(part > 0.28 && part < 0.34, `${part}`)
   })
 
   it('counts waiting for a peer as sleep', async () => {
-    const { part } = await workFor(10_000, { tickMs: 4, requests: 100, waitMs: 8 })
-    assert.ok(part > 0.28 && part < 0.34, `${part}`)
+    assertNear((await workFor(10_000, { tickMs: 4, waitMs: 20 })).part, 1 / 10)
+  })
+
+  it('lets the callers take turns, so that a client waits for one step at most', async () => {
+    const time = new VirtualTime()
+    let workedMs = 0
+    const clock = { now: () => 0, monotonic: () => time.nowMs + workedMs }
+    const budget = timeBudget({ clock, timers: time.timers }, () => 200)
+    const steps: { lane: number; atMs: number }[] = []
+    const work = async (lane: number) => {
+      for (let i = 0; i < 2; i++) {
+        await budget.sleep()
+        const sinceMs = clock.monotonic()
+        steps.push({ lane, atMs: time.nowMs })
+        workedMs += 2
+        budget.worked(sinceMs)
+      }
+    }
+    for (const lane of [0, 1, 2]) void work(lane)
+    await time.run(1000)
+    assert.deepEqual(
+      steps.map(({ lane }) => lane),
+      [0, 1, 2, 0, 1, 2]
+    )
+    assert.equal(new Set(steps.map(({ atMs }) => atMs)).size, steps.length)
   })
 
   it('lets repair work longer in each tick when the ticks of clients are long', async () => {
@@ -82,7 +120,7 @@ describe('the time budget of repair', () => {
     const clock = { now: () => 0, monotonic: () => time.nowMs + lateMs }
     const budget = timeBudget({ clock, timers: time.timers }, () => 200)
     const granted: number[] = []
-    for (const clientsMs of [1, 40, 5000, 1]) {
+    for (const clientsMs of [1, 90, 5000, 1]) {
       void budget.sleep()
       lateMs += clientsMs
       await time.run(time.nowMs + 1)

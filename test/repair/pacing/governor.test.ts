@@ -10,6 +10,7 @@ function setUp() {
   const governor = new Governor({
     clock: time.clock,
     timers: time.timers,
+    cpuMs: () => 0,
     log: silentLog,
     bytesPerSecondMax: 1000,
     bytesPerSecondMaxAcrossRegions: 100,

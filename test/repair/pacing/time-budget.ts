@@ -1,16 +1,24 @@
 import type { Clock, Timers } from '../../../core/ports.ts'
 import { Budget } from '../../../repair/pacing/budget.ts'
 
+interface TimePorts {
+  readonly clock: Clock
+  readonly timers: Timers
+  /** By default the process uses a whole core. */
+  readonly cpuMs?: () => number
+  readonly isUrgent?: boolean
+}
+
 /** A budget that limits processor time only, and leaves the bytes to `take`. */
 export function timeBudget(
-  { clock, timers }: { readonly clock: Clock; readonly timers: Timers },
+  { clock, timers, cpuMs = () => clock.monotonic(), isUrgent = false }: TimePorts,
   requestsPerSecond: () => number,
   take: Budget['take'] = async () => {}
 ): Budget {
   const limits = { bytesPerSecondMax: 0, bytesPerSecondMaxAcrossRegions: 0, isFar: () => false }
   const budget = new Budget(
-    { clock, timers, ...limits },
-    { requestsPerSecond, onTake() {}, isUrgent: () => false }
+    { clock, timers, cpuMs, ...limits },
+    { requestsPerSecond, onTake() {}, isUrgent: () => isUrgent }
   )
   return Object.assign(budget, { take })
 }

@@ -132,6 +132,7 @@ export class SimNode {
         environment: {},
         readDisk: async () => ({ freeBytes: this.disk.freeBytes, totalBytes: 2e12 }),
         eventLoopDelayMs: () => 0,
+        cpuMs: () => 0,
         onFailure: (error) => {
           this.failures.push(error)
           if (life === this.#lives) this.crash()
