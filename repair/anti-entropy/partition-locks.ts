@@ -1,5 +1,7 @@
 /** How long a reservation lasts. It outlasts the retry of a catch-up, and so expires only if that node has gone. */
 const reservedMs = 30_000
+/** A peer begins a turn at most this often. Short sessions of a slow peer could otherwise hold the locks without a gap. */
+const turnEveryMs = 30_000
 
 /** A session as a holder of locks. */
 export interface Claim {
@@ -25,6 +27,8 @@ export class PartitionLocks {
   readonly #holders = new Map<number, Claim>()
   /** When each reservation ends, by the monotonic clock. */
   readonly #reservedUntilMs = new Map<number, number>()
+  /** When the latest turn of each peer began, by the monotonic clock. */
+  readonly #turnsMs = new Map<string, number>()
 
   get held(): number {
     return this.#holders.size
@@ -52,6 +56,14 @@ export class PartitionLocks {
       if (claim.catchesUp) this.#reservedUntilMs.delete(partition)
     }
     return taken
+  }
+
+  /** Returns the start of the turn that a new session with the peer belongs to. See `mustGiveWay`. */
+  joinTurn(peer: string, nowMs: number): number {
+    const latestMs = this.#turnsMs.get(peer) ?? -Infinity
+    if (nowMs < latestMs + turnEveryMs) return latestMs
+    this.#turnsMs.set(peer, nowMs)
+    return nowMs
   }
 
   isHeldBy(partition: number, claim: Claim): boolean {

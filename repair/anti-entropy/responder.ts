@@ -106,7 +106,7 @@ class ResponderSession {
     this.#replica = options.scopes[scope].replica
     this.#locks = options.scopes[scope].locks
     const { selfId, health, clock } = options
-    const holder = { peer, startedMs: clock.monotonic() }
+    const holder = { peer, startedMs: this.#locks.joinTurn(peer, clock.monotonic()) }
     const giveWayTo = (other: string) => {
       if (mustGiveWay(health, holder, other, clock.monotonic())) this.abort(gaveWay(peer))
     }

@@ -9,7 +9,7 @@ export interface RepairHealth {
   readonly hangs: (id: string) => boolean
 }
 
-/** A session that holds partitions or a slot. `startedMs` is monotonic. */
+/** A session that holds partitions or a slot. Its turn began at the monotonic time `startedMs`. */
 interface Holder {
   readonly peer: string
   readonly startedMs: number
@@ -27,7 +27,7 @@ interface WatchedSession {
   readonly end: (reason: string) => void
 }
 
-/** A session with a slow peer runs at least this long. The slow peer would otherwise never catch up under constant writes. */
+/** The sessions of a slow peer are safe for this part of a turn. The slow peer would otherwise never catch up under constant writes. */
 const turnMs = 10_000
 const checkMs = 5000
 /** The time that a session may stand still while a tree is recomputed. */

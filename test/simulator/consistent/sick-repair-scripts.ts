@@ -158,6 +158,29 @@ export const sickRepairScripts = {
     'B'
   ),
 
+  'a slow node does not keep the healthy ones apart with short sessions that follow each other': {
+    settings: ['repair.enabled=true'],
+    async play(s) {
+      await startWithBallast(s)
+      s.host('C').disk.stallMs = 3000
+      for (let i = 0; i < 8; i++) await s.run('B', 'put')
+      const { ledger } = s.node('B').repair.service
+      const partitions = allPartitions(s.node('B').cluster.ring)
+      const equalMs = (peer: string) =>
+        Math.min(...partitions.map((each) => ledger.entry(each, s.id(peer)).lastEqualMs ?? 0))
+      for (const name of 'ABC') void s.node(name).repair.service.resume()
+      const startMs = s.node('B').clock.now()
+      for (let seconds = 0; seconds < 180; seconds++) {
+        await s.run('B', 'put')
+        await s.wait(1000)
+        const apartMs = s.node('B').clock.now() - Math.max(startMs, equalMs('A'))
+        assert.ok(apartMs < 30_000, `A and B have not compared for ${apartMs} ms`)
+      }
+      assert.equal(s.node('B').health.stateOf(s.id('C')), 'slow')
+      assert.ok(equalMs('C') > startMs + 60_000, 'C is still repaired')
+    }
+  },
+
   'a join goes on if the disk of a source hangs, and names that node when it must wait for it': {
     settings: slowRepair,
     spares: 1,
