@@ -19,8 +19,8 @@ export interface PeerTotals {
 
 interface SessionTotalsOptions {
   readonly keysIn: (partition: number) => number
-  readonly outgoing: OutgoingSessions
-  readonly incoming: IncomingSessions
+  readonly outgoing: Pick<OutgoingSessions, 'inFlight'>
+  readonly incoming: Pick<IncomingSessions, 'inProgress'>
 }
 
 const zero: PeerTotals = {
@@ -34,6 +34,7 @@ const zero: PeerTotals = {
 export class SessionTotals {
   readonly #options: SessionTotalsOptions
   readonly #peers = new Map<string, PeerTotals>()
+  #ofFormerMembers: SessionCounters = noCounters
 
   constructor(options: SessionTotalsOptions) {
     this.#options = options
@@ -48,6 +49,12 @@ export class SessionTotals {
     return peers
   }
 
+  /** The sum over all peers, including former members. */
+  get all(): SessionCounters {
+    const counters = [...this.byPeer.values()].map((totals) => totals.counters)
+    return counters.reduce(addCounters, this.#ofFormerMembers)
+  }
+
   addOutgoing(session: EndedSession): void {
     const totals = add(this.#peers, session.request.peer, session.counters)
     totals.ends = { ...totals.ends, [session.end]: totals.ends[session.end] + 1 }
@@ -59,6 +66,8 @@ export class SessionTotals {
   }
 
   forget(peer: string): void {
+    const { counters } = this.#peers.get(peer) ?? zero
+    this.#ofFormerMembers = addCounters(this.#ofFormerMembers, counters)
     this.#peers.delete(peer)
   }
 

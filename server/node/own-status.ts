@@ -1,5 +1,4 @@
 import { except, idsOf, sumOf } from '../../core/lists.ts'
-import { addCounters, noCounters } from '../../repair/anti-entropy/session-outcome.ts'
 import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
 import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { allPartitions } from '../../ring/ring.ts'
@@ -150,8 +149,7 @@ export class OwnStatus {
   }: NodeLoad): NodeStatus['figures'] {
     const { storage, network, repair, hints, metrics } = this.#sources
     const tombstones = repair.tombstoneCollector.counts
-    const totals = [...repair.service.totals.byPeer.values()]
-    const sessions = totals.map(({ counters }) => counters).reduce(addCounters, noCounters)
+    const sessions = repair.service.totals.all
     const { disk } = storage
     const { selfId, clock, health } = network
     const { syncMs, linkMs } = health.speed
