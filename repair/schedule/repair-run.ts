@@ -158,7 +158,7 @@ export class RepairRun {
     const problems = this.#work
       .filter(({ remaining, reason }) => remaining.size > 0 && reason !== null)
       .map(({ remaining, reason }) => `${reason} (${remaining.size} partitions left)`)
-    return problems.length === 0 ? null : problems.join('; ')
+    return problems.length === 0 ? null : [...new Set(problems)].join('; ')
   }
 }
 
