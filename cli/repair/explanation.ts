@@ -44,13 +44,17 @@ export function showExplanation(run: RepairRunStatus, explanation: Explanation):
     const rest = unnamed > 0 ? joinLines([`and ${showCount(unnamed, 'further difference')}`]) : ''
     sections.push(table(['key', 'partition', 'leaf', 'direction'], keyRows) + rest)
   }
-  sections.push(
-    joinLines([
-      `The replicas read ${showCount(run.rowsRead, 'row')} and shipped ${run.rowsSent + run.rowsReceived}.`,
-      `The key logs explained ${run.leavesExplained} of ${run.leavesCompared} differing leaves, and ${run.leavesCompared - run.leavesExplained} were read whole.`,
-      `The key log of this node has ${showSize(keyLog.bytes)}, and may have ${showSize(keyLog.bytesMax)}.`
-    ])
-  )
+  // A node of release 0.4.0 has no key log, and reports none of this.
+  if (keyLog !== undefined) sections.push(showReads(run, keyLog))
   sections.push(table(['', 'traffic', 'round trips'], costRows))
   return sections.join('\n')
+}
+
+function showReads(run: RepairRunStatus, keyLog: Explanation['keyLog']): string {
+  const { rowsRead, rowsSent, rowsReceived, leavesExplained, leavesCompared } = run
+  return joinLines([
+    `The replicas read ${showCount(rowsRead, 'row')} and shipped ${rowsSent + rowsReceived}.`,
+    `The key logs explained ${leavesExplained} of ${leavesCompared} differing leaves, and ${leavesCompared - leavesExplained} were read whole.`,
+    `The key log of this node has ${showSize(keyLog.bytes)}, and may have ${showSize(keyLog.bytesMax)}.`
+  ])
 }
