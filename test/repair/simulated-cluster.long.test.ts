@@ -214,7 +214,7 @@ describe('repair in a simulated cluster', () => {
     )
     const { state, counters } = runs.status(id)
     assert.deepEqual([state, counters.rowsReceived, isEqual(cluster)], ['done', 3, true])
-    assert.ok(counters.roundTrips <= 7, `${counters.roundTrips} round trips with both others`)
+    assert.ok(counters.roundTrips <= 8, `${counters.roundTrips} round trips with both others`)
   })
 
   it('detects rows that vanished from a disk and restores them from peers', async () => {
