@@ -74,7 +74,12 @@ test('a repair explains how it has found three keys among many', async (t) => {
     assert.deepEqual(trees.find((tree) => tree.partition === partition)?.leaves, [leaf])
   }
   assert.ok(everything && everything.bytes > 20 * (run.indexBytes + run.dataBytes))
-  assert.match(await anneal('repair', '--explain'), /\nroots +512 +0 /)
+  assert.deepEqual([run.leavesExplained, run.leavesCompared, run.rowsRead], [3, 3, 6])
+  const again = await anneal('repair', '--explain')
+  assert.match(again, /\nroots +512 +0 /)
+  assert.match(again, /\nThe replicas read 0 rows and shipped 0\.\n/)
+  const showsCost = async () => /\nn1 +\d+ +\d+ +[1-9]\d* of \d+ +\d/.test(await anneal('status'))
+  await waitFor('the status to show what repair has read', null, showsCost)
   await anneal('repair', 'resume', '--all')
 })
 
