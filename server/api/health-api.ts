@@ -1,7 +1,7 @@
 import type { Registry } from 'prom-client'
 
 /** One condition of `/readyz`, and its present state in words. */
-interface HealthCheck {
+export interface HealthCheck {
   readonly name: string
   readonly ok: boolean
   readonly detail: string
@@ -16,13 +16,11 @@ export interface HealthApi {
   ringEpoch(): string
   /** The node is ready if all of these checks pass. */
   readiness(): readonly HealthCheck[]
+  /** The further checks of `/readyz?quorum`, which tell a load balancer whether to send requests here. */
+  quorumChecks(): readonly HealthCheck[]
   isStopping(): boolean
-  /** Whether the node is a member of the cluster, or waits to become one. */
-  isMember(): boolean
   /** Whether the node is cut off from most replicas. */
   isCutOff(): boolean
-  /** Says why the node is slow; null if it is not. */
-  slowness(): string | null
   /** Returns the Prometheus registry with the present values of all metrics. */
   scrape(): Promise<Registry>
 }

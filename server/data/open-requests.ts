@@ -19,7 +19,7 @@ import {
 import { Listings } from '../quorum/list/listings.ts'
 import { scanLocal } from '../quorum/list/local-scan.ts'
 import { quorumOf } from '../quorum/quorum.ts'
-import { isCutOff, memberShortage } from '../quorum/quorum-errors.ts'
+import { memberShortage, servesMostPartitions } from '../quorum/quorum-errors.ts'
 import { hintHoldersOf } from '../quorum/read/hint-holders.ts'
 import { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
 import { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
@@ -60,8 +60,8 @@ export interface Requests {
   readonly defaultQuorum: (name: 'r' | 'w', partition: number, region: string) => Quorum
   /** Returns the nodes that may hold hints for each replica of the partition. */
   readonly hintHoldersOf: (partition: number) => ReadonlyMap<string, readonly string[]>
-  /** Whether too few replicas are reachable from this node for its default quorums. */
-  readonly isCutOff: () => boolean
+  /** Whether the nodes that pass the filter are a majority of the replicas in most partitions. */
+  readonly servesMostPartitions: (counts: (id: string) => boolean) => boolean
   /** Says that the cluster has too few members for the default quorums; null if it has enough. */
   readonly shortage: () => string | null
 }
@@ -98,7 +98,7 @@ export function openRequests(context: PaxosContext): Requests {
     defaultQuorum: (name, partition, region) =>
       quorumOf(context, context.config.replication[name], partition, region),
     hintHoldersOf: (partition) => hintHoldersOf(context, partition),
-    isCutOff: () => isCutOff(context),
+    servesMostPartitions: (counts) => servesMostPartitions(context, counts),
     shortage: () => memberShortage(context)
   }
 }

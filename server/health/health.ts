@@ -1,13 +1,14 @@
 import { getOrCreate } from '../../core/maps.ts'
 import { lowerMedian } from '../../core/order.ts'
-import type { Clock, Log, TimerHandle } from '../../core/ports.ts'
+import type { Clock, Log, TimerHandle, Timers } from '../../core/ports.ts'
+import { deadlinesOf, tooLate, withTimeLimit } from '../../core/waiting.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { RemoteNode } from '../peers/remote-node.ts'
 import type { Speed } from '../peers/requests.ts'
 import { type ComparedPeer, type DiskDurations, SelfDiagnosis } from './self-diagnosis.ts'
-import { describeSlowness, isHang, type OwnSymptom, type Slowness, slownessIn } from './slowness.ts'
+import { describeSlowness, type OwnSymptom, type Slowness, slownessIn } from './slowness.ts'
 
 /**
  * The states of a node, from the best choice for a request to the worst.
@@ -45,6 +46,7 @@ interface HealthParts {
   >
   /** The clock of this machine. */
   readonly clock: Clock
+  readonly timers: Timers
   readonly log: Log
   readonly disk: DiskDurations
   /** Whether this node's disk takes writes of this kind now. */
@@ -72,6 +74,13 @@ interface Finding {
   readonly atMs: number
 }
 
+/** A link whose round trips stand out, with the monotonic times of its first and its latest evidence. */
+interface LinkFinding {
+  readonly ms: number
+  readonly sinceMs: number
+  readonly atMs: number
+}
+
 /** The node checks this often while it is busy or in doubt, and otherwise with the idle polls. */
 const checkMs = 100
 const idleCheckMs = 1000
@@ -85,6 +94,10 @@ const forgiveAfterMs = 10_000
 const warmUpMs = 8000
 /** A slow node gets little work, so it probes its disk and its links this often. */
 const probeMs = 1000
+/** A disk that has completed no sync for this long is probed when the node is asked about its health. */
+const idleDiskMs = 5000
+/** A link is slow once its evidence spans this time. A single pause of the peer delays several pings too. */
+const slowLinkAfterMs = 2000
 
 /**
  * The one judgement of whether a node is fit for a request. It covers this node and its peers. It decides who is asked, and for
@@ -98,6 +111,7 @@ export class Health {
   #suspicion: { readonly symptom: OwnSymptom; readonly sinceMs: number } | null = null
   /** The peers that have answered far later than the others. */
   readonly #late = new Map<string, Finding>()
+  readonly #links = new Map<string, LinkFinding>()
   readonly #silent = new Set<string>()
   #slow: ReadonlySet<string> = new Set()
   /** By peer: the functions that end a `whileWithinReach`. */
@@ -112,6 +126,8 @@ export class Health {
   #listeningSinceMs = 0
   /** When the disk may be probed again. It is infinite while a probe is running. */
   #probeDiskAtMs = 0
+  /** Resolves when the latest probe has ended. */
+  #probe = Promise.resolve()
 
   constructor(parts: HealthParts) {
     this.#parts = parts
@@ -139,6 +155,13 @@ export class Health {
     return this.#slow
   }
 
+  /** The links of this node that are slow or lose packets, although neither end is slow. Requests still use them. */
+  get slowLinks(): { peer: string; ms: number }[] {
+    return [...this.#links].flatMap(([peer, { ms, sinceMs, atMs }]) =>
+      atMs - sinceMs >= slowLinkAfterMs ? { peer, ms } : []
+    )
+  }
+
   stateOf(id: string): HealthState {
     const { selfId, peers } = this.#parts
     const isSelf = id === selfId
@@ -162,7 +185,7 @@ export class Health {
   readonly isWithinReach = (id: string): boolean => this.rankOf(id) < states.indexOf('slow')
 
   /** Whether the node is slow because its disk does not complete an operation for seconds. */
-  readonly hangs = (id: string): boolean => isHang(this.slownessOf(id))
+  readonly hangs = (id: string): boolean => this.slownessOf(id)?.hangs === true
 
   /** Whether the node is up and its disk does not hang. Repair and membership changes treat any other node as down. */
   readonly isOperational = (id: string): boolean => this.stateOf(id) !== 'down' && !this.hangs(id)
@@ -194,12 +217,13 @@ export class Health {
     const peers = this.#comparedPeers()
     const slowness = this.#own?.slowness
     return {
-      syncMs: wholeMs(this.#diagnosis.usualMs('sync', peers, nowMs)),
-      readMs: wholeMs(this.#diagnosis.usualMs('read', peers, nowMs)),
-      linkMs: wholeMs(this.#diagnosis.usualMs('link', peers, nowMs)),
-      pausesMs: wholeMs(this.#diagnosis.usualMs('pauses', peers, nowMs)),
+      syncMs: wholeMs(this.#diagnosis.worstMs('sync', peers, nowMs)),
+      readMs: wholeMs(this.#diagnosis.worstMs('read', peers, nowMs)),
+      linkMs: wholeMs(this.#diagnosis.worstMs('link', peers, nowMs)),
+      pausesMs: wholeMs(this.#diagnosis.worstMs('pauses', peers, nowMs)),
       symptom: slowness?.symptom ?? '',
       symptomMs: wholeMs(slowness?.ms ?? 0),
+      hangs: slowness?.hangs ?? false,
       suspicion: this.#suspicion?.symptom ?? '',
       starting: this.#phase.name === 'starting',
       warming: this.#phase.name === 'warming'
@@ -235,9 +259,29 @@ export class Health {
     return this.#diagnosis.stalledMsSince(sinceMs) + (overdueMs > checkMs ? overdueMs : 0)
   }
 
+  /**
+   * Probes a disk that has been idle, because only a write shows that it hangs. Resolves within a second, and the node is slow if
+   * the probe has not ended by then. Never rejects.
+   */
+  async checkIdleDisk(): Promise<void> {
+    const { clock, disk, accepts, peers } = this.#parts
+    const isIdle = clock.monotonic() - disk.syncs.lastEndedMs >= idleDiskMs
+    // A full disk may hold the probe back, and is reported anyway.
+    if (!isIdle || this.#own !== null || !accepts('value')) return
+    this.#probeDisk()
+    const outcome = await withTimeLimit(deadlinesOf(this.#parts.timers), probeMs, this.#probe)
+    if (outcome !== tooLate || this.#own !== null) return
+    this.#own = {
+      slowness: { symptom: 'sync', ms: probeMs, hangs: false },
+      atMs: clock.monotonic()
+    }
+    this.#reportChanges()
+    peers.alertAll()
+  }
+
   /** Measures what a peer suspects of itself. This node may have the same trouble, and may not have noticed it yet. */
   notePing(speed: Speed | undefined): void {
-    if (speed?.suspicion === 'sync') void this.#probeDisk()
+    if (speed?.suspicion === 'sync') this.#probeDisk()
     if (speed?.suspicion === 'link')
       this.#pingAll(this.#comparedPeers(), this.#parts.clock.monotonic() - 2 * checkMs)
   }
@@ -252,7 +296,7 @@ export class Health {
 
   /** Notes that a peer has left a request unanswered for `ms`, although the other replicas have answered it promptly. */
   noteLate(peer: string, ms: number): void {
-    const slowness = { symptom: 'answers', ms } as const
+    const slowness = { symptom: 'answers', ms, hangs: false } as const
     this.#late.set(peer, { slowness, atMs: this.#parts.clock.monotonic() })
   }
 
@@ -266,8 +310,9 @@ export class Health {
     this.#followStart(nowMs)
     this.#judgeSelf(compared, nowMs)
     this.#judgePeers(compared, nowMs)
+    const isInDoubt = this.#judgeLinks(compared, nowMs) || this.#suspicion !== null
     this.#reportChanges()
-    const isBusy = this.#phase.name === 'starting' || this.#suspicion !== null || !peers.isIdle
+    const isBusy = this.#phase.name === 'starting' || isInDoubt || !peers.isIdle
     this.#dueMs = isBusy ? nowMs + checkMs : null
     this.#timer = peers.polls.set(() => this.#check(), isBusy ? checkMs : idleCheckMs)
   }
@@ -288,11 +333,15 @@ export class Health {
     if (slowness !== null && this.#mayConclude(slowness, nowMs))
       this.#own = { slowness, atMs: nowMs }
     else if (this.#own !== null && nowMs - this.#own.atMs >= forgiveAfterMs) this.#own = null
+    if (this.#own !== null && hasHung && this.#own.slowness.symptom === before) {
+      const hangs = this.#diagnosis.stillHangs(before, nowMs)
+      this.#own = { ...this.#own, slowness: { ...this.#own.slowness, hangs } }
+    }
     const symptom = this.#own?.slowness.symptom
     if (symptom !== before || this.hangs(selfId) !== hasHung) peers.alertAll()
     // A slow node gets little work, and its evidence must not end for that reason.
     if (symptom !== undefined) peers.noteClient()
-    if (symptom === 'sync') void this.#probeDisk()
+    if (symptom === 'sync') this.#probeDisk()
 
     const suspected = symptom === undefined ? this.#diagnosis.suspicion(compared, nowMs) : undefined
     if (suspected !== this.#suspicion?.symptom)
@@ -311,12 +360,38 @@ export class Health {
   }
 
   /** Writes to the disk, unless it has been probed a moment ago. */
-  async #probeDisk(): Promise<void> {
+  #probeDisk(): void {
     const { clock, probeDisk } = this.#parts
     if (clock.monotonic() < this.#probeDiskAtMs) return
     this.#probeDiskAtMs = Infinity
-    await probeDisk()
-    this.#probeDiskAtMs = clock.monotonic() + probeMs
+    this.#probe = probeDisk().then(() => {
+      this.#probeDiskAtMs = clock.monotonic() + probeMs
+    })
+  }
+
+  /** Finds the links whose round trips stand out. Returns whether one is in doubt, and pings those at each check. */
+  #judgeLinks(compared: readonly ComparedPeer[], nowMs: number): boolean {
+    const { selfId, cluster, peers } = this.#parts
+    const isSelfSlow = this.slownessOf(selfId) !== null
+    for (const { id } of cluster.others) {
+      const speed = peers.ifUp(id)?.speed ?? null
+      // A node that is slow, or that is loading its trees, explains its round trips.
+      if (speed === null || isSelfSlow || speed.starting || slownessIn(speed) !== null) {
+        this.#links.delete(id)
+        continue
+      }
+      const ms = this.#diagnosis.diagnoseLink({ id, speed }, compared, nowMs)
+      if (ms !== null)
+        this.#links.set(id, { ms, sinceMs: this.#links.get(id)?.sinceMs ?? nowMs, atMs: nowMs })
+    }
+    for (const [id, { atMs }] of this.#links)
+      if (nowMs - atMs >= forgiveAfterMs) this.#links.delete(id)
+    // The traffic between regions costs money.
+    const doubtful = this.#diagnosis
+      .doubtfulLinks(compared, nowMs)
+      .filter(({ id }) => !cluster.isFar(id))
+    this.#pingAll(doubtful, nowMs)
+    return doubtful.length > 0
   }
 
   /** Pings the peers that have not been pinged since that time. */

@@ -9,13 +9,15 @@ import { lowerMedian } from '../../core/order.ts'
 import type { Clock } from '../../core/ports.ts'
 import { type Database, operationBytes } from '../../storage/rows/database.ts'
 import type { Speed } from '../peers/requests.ts'
-import { Durations } from './durations.ts'
-import { type OwnSymptom, ownSymptoms, type Slowness } from './slowness.ts'
+import { Durations, type Operation } from './durations.ts'
+import { hangMs, type OwnSymptom, ownSymptoms, type Slowness } from './slowness.ts'
 
 /** A shorter duration is never a symptom, however fast the other nodes are. */
 const floorsMs: Record<OwnSymptom, number> = { sync: 100, read: 100, link: 50, pauses: 200 }
 /** A node is slow if it takes this many times as long as the others. */
 const slowFactor = 3
+/** This duration is a symptom even if all nodes share it. A request needs several such steps, and has five seconds by default. */
+const ceilingMs = 2000
 /** An operation may wait for this many delays of a busy event loop. That time is not due to the disk or the link. */
 const delaysPerOperation = 3
 /** The event loop counts as busy for this long after a delay. */
@@ -104,7 +106,10 @@ export class SelfDiagnosis {
 
   /** Notes by how much the event loop has delayed a timer. */
   addDelay(ms: number, nowMs: number): void {
-    this.#delays = [...this.#delaysWithin(stallsWithinMs, nowMs), { ms, atMs: nowMs }]
+    this.#delays = [
+      ...this.#delaysWithin(stallsWithinMs + delayLastsMs, nowMs),
+      { ms, atMs: nowMs }
+    ]
   }
 
   /** How long the event loop has been blocked in the stalls that have ended after `sinceMs`. */
@@ -120,14 +125,39 @@ export class SelfDiagnosis {
   }
 
   /** Returns the figure of this node that its peers compare with their own. */
-  usualMs(symptom: OwnSymptom, peers: readonly ComparedPeer[], nowMs: number): number {
+  worstMs(symptom: OwnSymptom, peers: readonly ComparedPeer[], nowMs: number): number {
     if (symptom === 'pauses') return this.#longestDelayMs(stallsWithinMs, nowMs)
-    return lowerMedian(this.#durationsOf(symptom, peers).map((one) => one.usualMs(nowMs))) ?? 0
+    return lowerMedian(this.#durationsOf(symptom, peers).map((one) => one.worstMs(nowMs))) ?? 0
   }
 
   /** Whether the last round trip to any of the peers was long. The links to the others then show whose fault that is. */
   hasSlowLink(peers: readonly ComparedPeer[], nowMs: number): boolean {
     return this.#durationsOf('link', peers).some((one) => one.usualMs(nowMs) >= floorsMs.link)
+  }
+
+  /** Returns the peers with a round trip in the last seconds that stands out. A ping a second would take long to prove lost packets. */
+  doubtfulLinks(peers: readonly ComparedPeer[], nowMs: number): ComparedPeer[] {
+    const delayMs = this.#longestDelayMs(stallsWithinMs, nowMs)
+    return peers.filter(({ id }) => {
+      const ms = this.#linkTo(id).roundTrips.worstMs(nowMs) - delaysPerOperation * delayMs
+      return standsOut('link', ms, peers)
+    })
+  }
+
+  /** Returns the time that the round trips to one peer keep taking, or null if they do not stand out among those of `peers`. */
+  diagnoseLink(
+    { id, speed }: ComparedPeer,
+    peers: readonly ComparedPeer[],
+    nowMs: number
+  ): number | null {
+    const busyMs = (one: Operation) => this.#busyMs(one) + delaysPerOperation * speed.pausesMs
+    const ms = this.#linkTo(id).roundTrips.sustainedMs(nowMs, busyMs)
+    return standsOut('link', ms, peers) ? Math.round(ms) : null
+  }
+
+  /** Whether a disk that has hung still does. Each of its operations may end after a long time, while the next is still young. */
+  stillHangs(symptom: Slowness['symptom'], nowMs: number): boolean {
+    return this.#disk[symptom === 'sync' ? 'syncs' : 'reads'].usualMs(nowMs) >= hangMs
   }
 
   /** Returns the symptom that this node would have if its latest figures lasted. It then needs fresh figures from its peers. */
@@ -137,7 +167,8 @@ export class SelfDiagnosis {
         symptom === 'pauses'
           ? this.#longestDelayMs(stallsWithinMs, nowMs)
           : lowerMedian(this.#durationsOf(symptom, peers).map((one) => one.recentMs(nowMs)))
-      return this.#standsOut(symptom, ms ?? 0, peers, nowMs)
+      const busyMs = symptom === 'pauses' ? 0 : this.#busyMs({ ms: 0, endedMs: nowMs })
+      return standsOut(symptom, (ms ?? 0) - busyMs, peers)
     })
   }
 
@@ -145,33 +176,25 @@ export class SelfDiagnosis {
   diagnose(peers: readonly ComparedPeer[], nowMs: number): Slowness | null {
     for (const symptom of ownSymptoms) {
       const ms = this.#sustainedMs(symptom, peers, nowMs)
-      if (this.#standsOut(symptom, ms, peers, nowMs)) return { symptom, ms: Math.round(ms) }
+      const hangs = (symptom === 'sync' || symptom === 'read') && ms >= hangMs
+      if (standsOut(symptom, ms, peers)) return { symptom, ms: Math.round(ms), hangs }
     }
     return null
   }
 
   #sustainedMs(symptom: OwnSymptom, peers: readonly ComparedPeer[], nowMs: number): number {
+    const sustainedMs = (one: Durations) => one.sustainedMs(nowMs, this.#busyMs)
     if (symptom !== 'pauses')
-      return (
-        lowerMedian(this.#durationsOf(symptom, peers).map((one) => one.sustainedMs(nowMs))) ?? 0
-      )
+      return lowerMedian(this.#durationsOf(symptom, peers).map(sustainedMs)) ?? 0
     const stalls = this.#delaysWithin(stallsWithinMs, nowMs).map(({ ms }) => ms)
     const [, secondLongestMs = 0] = stalls.sort((a, b) => b - a)
     return secondLongestMs
   }
 
-  /** Slow is relative: if all nodes are slow, none is. A node without peers has nothing to stand out from. */
-  #standsOut(
-    symptom: OwnSymptom,
-    ms: number,
-    peers: readonly ComparedPeer[],
-    nowMs: number
-  ): boolean {
-    if (ms < floorsMs[symptom]) return false
-    const delayMs = symptom === 'pauses' ? 0 : this.#longestDelayMs(delayLastsMs, nowMs)
-    const ownMs = ms - delaysPerOperation * delayMs
-    const othersMs = lowerMedian(peers.map(({ speed }) => speed[`${symptom}Ms`]))
-    return othersMs !== undefined && ownMs >= Math.max(floorsMs[symptom], slowFactor * othersMs)
+  /** The part of an operation's time that may be due to the delays of the event loop around its end. */
+  readonly #busyMs = ({ endedMs }: Operation): number => {
+    const around = this.#delays.filter(({ atMs }) => Math.abs(atMs - endedMs) <= delayLastsMs)
+    return delaysPerOperation * Math.max(0, ...around.map(({ ms }) => ms))
   }
 
   /** The figure of the links is their median, so a node is not blamed for the one link that leads to a slow peer. */
@@ -194,4 +217,11 @@ export class SelfDiagnosis {
   #delaysWithin(withinMs: number, nowMs: number) {
     return this.#delays.filter(({ atMs }) => nowMs - atMs <= withinMs)
   }
+}
+
+/** Below the ceiling, slow is relative: if all nodes are slow, none is. A node without peers has nothing to stand out from. */
+function standsOut(symptom: OwnSymptom, ms: number, peers: readonly ComparedPeer[]): boolean {
+  if (ms < floorsMs[symptom]) return false
+  const othersMs = lowerMedian(peers.map(({ speed }) => speed[`${symptom}Ms`])) ?? Infinity
+  return ms >= Math.min(slowFactor * othersMs, ceilingMs)
 }

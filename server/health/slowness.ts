@@ -10,20 +10,18 @@ export interface Slowness {
   readonly symptom: OwnSymptom | 'answers'
   /** The duration that shows the symptom, in whole milliseconds. */
   readonly ms: number
+  /** Whether the disk hangs right now. The node stays slow for some time after that. */
+  readonly hangs: boolean
 }
 
 /** Returns the slowness that a node has announced. Null if it has announced none, or one that this release does not know. */
-export function slownessIn({ symptom: name, symptomMs }: Speed): Slowness | null {
+export function slownessIn({ symptom: name, symptomMs, hangs }: Speed): Slowness | null {
   const symptom = ownSymptoms.find((one) => one === name)
-  return symptom === undefined ? null : { symptom, ms: symptomMs }
+  return symptom === undefined ? null : { symptom, ms: symptomMs, hangs }
 }
 
 /** A disk hangs once a single operation takes this long. */
-const hangMs = 5000
-
-export function isHang(slowness: Slowness | null): boolean {
-  return (slowness?.symptom === 'sync' || slowness?.symptom === 'read') && slowness.ms >= hangMs
-}
+export const hangMs = 5000
 
 /** Returns the clause that follows "n3 is slow:". */
 export function describeSlowness({ symptom, ms }: Slowness): string {

@@ -31,7 +31,7 @@ import type { MembershipApi } from '../api/cluster-api.ts'
 import type { BucketsApi, KeysApi } from '../api/data-api.ts'
 import type { NodeEnvironment } from '../api/environment.ts'
 import type { GatewayApi, StatisticsApi } from '../api/gateway-api.ts'
-import type { HealthApi, SupervisedApi } from '../api/health-api.ts'
+import type { HealthApi, HealthCheck, SupervisedApi } from '../api/health-api.ts'
 import type { NodeApi } from '../api/node-api.ts'
 import type { RepairApi, StorageApi, WatermarkReport } from '../api/repair-api.ts'
 import type { LocalStatus, StatusApi } from '../api/status-api.ts'
@@ -176,20 +176,40 @@ export function tokensOf({ id, config, clock, timers, cluster, peers, disk }: No
   return new TokenAdmin({ selfId: id, config, clock, timers, cluster, peers, disk })
 }
 
-function healthOf({ id, lifecycle, cluster, health, requests, metrics, timers }: Node): HealthApi {
+/** A slow node asks for no requests only while the others can do without it. Otherwise the load balancer could be left with none. */
+function quorumChecksOf({ id, cluster, health, requests }: Node): HealthCheck[] {
+  void health.checkIdleDisk()
+  const isMember = cluster.self !== undefined && isPresent(cluster.self)
+  const ok = isMember && requests.servesMostPartitions(health.isOperational)
+  const detail = ok
+    ? 'reachable'
+    : 'this node is no member, or most replicas are out of its reach or have disks that hang'
+  const quorum = { name: 'quorum', ok, detail }
+  const slowness = health.slownessOf(id)
+  if (slowness === null) return [quorum]
+  const isNeeded = !slowness.hangs && !requests.servesMostPartitions(health.isWithinReach)
+  return [
+    quorum,
+    {
+      name: 'speed',
+      ok: isNeeded,
+      detail: `${describeSlowness(slowness)}${isNeeded ? ', but too few other nodes are faster' : ''}`
+    }
+  ]
+}
+
+function healthOf(node: Node): HealthApi {
+  const { lifecycle, cluster, peers, health, requests, metrics, timers } = node
   return {
     started: lifecycle.started.promise,
     clusterId: () => cluster.id,
     ringEpoch: () => cluster.ring.epoch,
     readiness: () => lifecycle.readiness(),
     isStopping: () => lifecycle.isStopping,
-    isMember: () => cluster.self !== undefined && isPresent(cluster.self),
-    isCutOff: () => requests.isCutOff(),
-    slowness() {
-      const slowness = health.slownessOf(id)
-      return slowness === null ? null : describeSlowness(slowness)
-    },
+    quorumChecks: () => quorumChecksOf(node),
+    isCutOff: () => !requests.servesMostPartitions(peers.isRunning),
     async scrape() {
+      void health.checkIdleDisk()
       const reading = requests.localBucketSizes().then((sizes) => {
         metrics.usage.sizes = sizes
       })

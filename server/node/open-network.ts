@@ -108,6 +108,7 @@ export async function openNetwork(
     cluster,
     peers,
     clock: machineClock,
+    timers: timersAfterReads,
     log,
     disk: diskDurations,
     accepts: storageState.accepts,

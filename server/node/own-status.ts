@@ -60,7 +60,9 @@ export class OwnStatus {
 
   /** Updates the figures that need I/O. */
   async measure(): Promise<void> {
-    this.#usage = (await this.#sources.ports.usage?.read()) ?? this.#usage
+    const { ports, network } = this.#sources
+    const [usage] = await Promise.all([ports.usage?.read(), network.health.checkIdleDisk()])
+    this.#usage = usage ?? this.#usage
   }
 
   /** Returns the answer to a peer that asks for this node's status. */
@@ -159,7 +161,13 @@ export class OwnStatus {
       requestsPerSecond,
       hotKeys,
       ...(transactionsAcrossKeys ? { transactionsAcrossKeys } : {}),
-      speed: { syncMs, linkMs, p99Ms, slowNodes: slowNodesSeenBy(selfId, health) },
+      speed: {
+        syncMs,
+        linkMs,
+        p99Ms,
+        slowNodes: slowNodesSeenBy(selfId, health),
+        slowLinks: health.slowLinks
+      },
       ...storageReport(storage),
       ...clock.report,
       nowMs: clock.now(),

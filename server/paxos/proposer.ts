@@ -50,15 +50,15 @@ export class Proposer {
     this.#context = context
   }
 
-  /** Whether this node knows the cluster's time, votes in the partition, and reaches a majority of its replicas. */
+  /** Whether this node knows the cluster's time, votes in the partition, and reaches a majority of replicas whose disks do not hang. */
   mayPropose(partition: number): boolean {
-    const { selfId, ballots, cluster, clock, isRunning } = this.#context
+    const { selfId, ballots, cluster, clock, health } = this.#context
     const { ring } = cluster
     return (
       clock.isAgreed &&
       ballots.votes(partition) &&
       ring.replicas(partition).includes(selfId) &&
-      isVotingMajority(ring, partition, isRunning)
+      isVotingMajority(ring, partition, health.isOperational)
     )
   }
 

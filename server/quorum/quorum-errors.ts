@@ -109,16 +109,16 @@ function spaceIn({ freeBytes, minFreeBytes }: ErrorDetails, kind: WriteKind): Fu
 }
 
 /**
- * Whether this node misses a majority of the replicas in most partitions. If it asked for all partitions, two dead nodes of a
- * large cluster would make every node look cut off. Where writes need only the local region, the other regions do not count.
+ * Whether the nodes that pass the filter are a majority of the replicas in most partitions. If it asked for all partitions, two dead
+ * nodes of a large cluster would make every node look cut off. Where writes need only the local region, the other regions do not count.
  */
-export function isCutOff(context: CoordinatorContext): boolean {
+export function servesMostPartitions(context: CoordinatorContext, counts: ReplicaFilter): boolean {
   const { ring } = context.cluster
   const spec = context.config.replication.w === 'local_quorum' ? 'local_quorum' : 'quorum'
   const served = allPartitions(ring).filter((partition) =>
-    isMetBy(quorumOf(context, spec, partition), context.isRunning)
+    isMetBy(quorumOf(context, spec, partition), counts)
   )
-  return served.length < ring.partitions / 2
+  return served.length >= ring.partitions / 2
 }
 
 /** Explains that the cluster has too few members for the default quorums; null if it has enough. */

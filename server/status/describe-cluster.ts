@@ -94,7 +94,7 @@ function isImpaired({ unrepaired, votes }: NodeFacts): boolean {
 }
 
 function healthOf(
-  { text, unreadable, unwritable, copiesMissing }: Availability,
+  { text, unreadable, unwritable, copiesMissing, waits }: Availability,
   findings: readonly Finding[],
   catchingUp: readonly string[]
 ): Overview['health'] {
@@ -109,6 +109,7 @@ function healthOf(
   const problem = findings.find(({ severity }) => severity === 'problem')
   if (problem?.kind === 'votes') return health('unavailable', problem.text)
   if (problem !== undefined) {
+    if (waits) return health('degraded', `${text}, because ${problem.text}`)
     const isExplained = copiesMissing > 0 || text.startsWith(problem.text)
     return health('degraded', isExplained ? text : `${text}, but ${problem.text}`)
   }

@@ -86,7 +86,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $value | humanizePercentage }} of the keys cannot reach their {{ $labels.operation }} quorum'
-          description: 'Too many of their replicas are down, full or behind. "anneal status" names the nodes.'
+          description: 'Too many of their replicas are down, full, behind or on disks that hang. "anneal status" names the nodes.'
           runbook: docs/how-to/alerts.md#annealdataunavailable
 
       - alert: AnnealNoVotingMajority

@@ -19,7 +19,7 @@ tests:
           - exp_labels: { severity: critical, job: anneal, operation: write }
             exp_annotations:
               summary: '31% of the keys cannot reach their write quorum'
-              description: 'Too many of their replicas are down, full or behind. "anneal status" names the nodes.'
+              description: 'Too many of their replicas are down, full, behind or on disks that hang. "anneal status" names the nodes.'
               runbook: docs/how-to/alerts.md#annealdataunavailable
       - eval_time: 20m
         alertname: AnnealReplicasDiffer

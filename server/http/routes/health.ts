@@ -57,13 +57,7 @@ export function registerHealthRoutes(
       checks.push({ name: 'processes', ok, detail })
     }
     // The plain probe omits this, because Kubernetes would remove the survivors of an outage too, and stall a rolling restart.
-    if (request.query.quorum !== undefined) {
-      const ok = health.isMember() && !health.isCutOff()
-      const detail = ok ? 'reachable' : 'this node is cut off from most replicas, or is no member'
-      checks.push({ name: 'quorum', ok, detail })
-      const slowness = health.slowness()
-      if (slowness !== null) checks.push({ name: 'speed', ok: false, detail: slowness })
-    }
+    if (request.query.quorum !== undefined) checks.push(...health.quorumChecks())
     const id = health.clusterId()
     if (id !== null) reply.header('X-Cluster-Id', id)
     const ready = checks.every(({ ok }) => ok)

@@ -1,12 +1,11 @@
 import { distinct, idsOf } from '../../../core/lists.ts'
 import { maxBy } from '../../../core/order.ts'
 import { capitalized } from '../../../core/wording.ts'
-import { isMetBy, isVotingMajority } from '../../../ring/quorum.ts'
+import { isMetBy, isVotingMajority, type ReplicaFilter } from '../../../ring/quorum.ts'
 import { allPartitions } from '../../../ring/ring.ts'
 import { Fallbacks } from '../../quorum/sloppy-quorum.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { Liveness } from './liveness.ts'
-import { reportedDiskRefusal } from './reported.ts'
 
 /** Which keys clients can read and write with the default quorums. */
 export interface Availability {
@@ -16,6 +15,8 @@ export interface Availability {
   readonly unwritable: number
   /** The most replicas of one partition that are down. */
   readonly copiesMissing: number
+  /** Whether a default quorum needs a slow member. */
+  readonly waits: boolean
   /** A summary, without its final full stop. */
   readonly text: string
   /** What to do if keys are unavailable. */
@@ -30,83 +31,132 @@ interface CopyCount {
 
 const numberWords = ['none', 'one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight', 'nine']
 
-/** Decides, by the rules of the coordinators, which partitions still reach their default quorums. */
-export function assessAvailability(view: ClusterView, liveness: Liveness): Availability {
-  const { ring } = view
-  const { isUp, members, answered, down } = liveness
-  const isBehind = liveness.listedIn(({ behind }) => behind)
-  const full = idsOf(
-    members.filter(({ answer, isReachable, acceptsWrites }) =>
-      answer ? reportedDiskRefusal(answer.facts) !== null : isReachable && !acceptsWrites
-    )
-  )
-  const canWrite = (id: string) => isUp(id) && !full.includes(id)
-  const isMet = quorumCheck(view, liveness)
-  const failing = { r: 0, w: 0 }
-  const needed = new Set<string>()
-  const copies: CopyCount[] = []
-  for (let partition = 0; partition < ring.partitions; partition++) {
-    const replicas = ring.replicas(partition)
-    const canRead = (id: string) => isUp(id) && !isBehind(id, partition)
-    // Fallbacks have only the latest writes, so a read needs a replica too.
-    const failsReads = !replicas.some(canRead) || !isMet('r', partition, canRead)
-    const failsWrites = replicas.length === 0 || !isMet('w', partition, canWrite)
-    if (failsReads) failing.r++
-    if (failsWrites) failing.w++
-    if (failsReads || failsWrites) for (const id of replicas) needed.add(id)
-    copies.push({ running: replicas.filter(isUp).length, total: replicas.length })
-  }
-  const unreadable = failing.r / ring.partitions
-  const unwritable = failing.w / ring.partitions
-  const copiesMissing = Math.max(0, ...copies.map(({ running, total }) => total - running))
-  const lagging = idsOf(answered.filter(({ facts }) => unreadable > 0 && facts.behind.length > 0))
-  const causes = [
-    down.length > 0 && liveness.sayDown(down),
-    unwritable > 0 &&
-      full.length > 0 &&
-      liveness.namesThat(full, 'has a full disk', 'have full disks'),
-    lagging.length > 0 && liveness.namesThat(lagging, 'is catching up', 'are catching up'),
-    view.shortage !== null && `there are too few ${liveness.hosts.isShared ? 'hosts' : 'members'}`
-  ].filter(Boolean)
-  const sparesConsistentKeys =
-    unreadable + unwritable > 0 && servesConsistentKeys(view, liveness, canWrite)
-  const effect =
-    describeLoss(unreadable, unwritable, sparesConsistentKeys) ??
-    describeCopies(copiesMissing, copies)
-  const text = causes.length === 0 ? effect : `${causes.join(', and ')}. ${capitalized(effect)}`
-  // A member of another group may be down too, but its return would help no key.
-  const awaited = down.filter((id) => needed.has(id))
-  const advice = adviceFor(liveness, awaited, unwritable > 0 ? full : [], lagging)
-  return { unreadable, unwritable, copiesMissing, text, advice }
+/** The partitions that miss their default quorums. */
+interface Misses {
+  readonly reads: readonly number[]
+  readonly writes: readonly number[]
 }
 
-function adviceFor(
+/**
+ * Decides, by the rules of the coordinators, which partitions still reach their default quorums. If links are cut, it takes the
+ * member whose clients fare worst.
+ */
+export function assessAvailability(view: ClusterView, liveness: Liveness): Availability {
+  const { ring } = view
+  const { isUp, answered, down, full, hung, slow, silent } = liveness
+  const isBehind = liveness.listedIn(({ behind }) => behind)
+  const canWrite = (id: string) => isUp(id) && !full.includes(id) && !hung.includes(id)
+  const isMet = quorumCheck(view, liveness)
+  const missesOf = (from: string | null): Misses => {
+    const failsReads = (partition: number) => {
+      const canRead = (id: string) =>
+        liveness.reaches(from, id) &&
+        !isBehind(id, partition) &&
+        !(hung.includes(id) && slow.get(id)?.symptom === 'read')
+      // Fallbacks have only the latest writes, so a read needs a replica too.
+      return !ring.replicas(partition).some(canRead) || !isMet('r', partition, from, canRead)
+    }
+    const failsWrites = (partition: number) =>
+      ring.replicas(partition).length === 0 || !isMet('w', partition, from, canWrite)
+    return {
+      reads: allPartitions(ring).filter(failsReads),
+      writes: allPartitions(ring).filter(failsWrites)
+    }
+  }
+  const everywhere = missesOf(null)
+  const countOf = ({ reads, writes }: Misses) => reads.length + writes.length
+  const worseOff = liveness.partlyCutOff
+    .map((id) => ({ id, ...missesOf(id) }))
+    .filter((misses) => countOf(misses) > countOf(everywhere))
+  const all = [everywhere, ...worseOff]
+  const unreadable = Math.max(...all.map(({ reads }) => reads.length)) / ring.partitions
+  const unwritable = Math.max(...all.map(({ writes }) => writes.length)) / ring.partitions
+  const copies = allPartitions(ring).map((partition): CopyCount => {
+    const replicas = ring.replicas(partition)
+    return { running: replicas.filter(isUp).length, total: replicas.length }
+  })
+  const copiesMissing = Math.max(0, ...copies.map(({ running, total }) => total - running))
+  const obstacles = {
+    down,
+    hung: unwritable > 0 ? hung : [],
+    full: unwritable > 0 ? full : [],
+    lagging: idsOf(answered.filter(({ facts }) => unreadable > 0 && facts.behind.length > 0)),
+    cutOff: idsOf(worseOff)
+  }
+  const causes = causesOf(view, liveness, obstacles)
+  const sparesConsistentKeys =
+    unreadable + unwritable > 0 && servesConsistentKeys(view, liveness, canWrite)
+  const isFast = (id: string) => canWrite(id) && !slow.has(id) && !silent.includes(id)
+  const waits =
+    slow.size + silent.length > 0 &&
+    allPartitions(ring).some((one) => !isMet('w', one, null, isFast))
+  const effect =
+    describeLoss(unreadable, unwritable, sparesConsistentKeys) ??
+    (waits
+      ? 'requests have to wait for slow members, and may time out'
+      : describeCopies(copiesMissing, copies))
+  const where = worseOff.length > 0 ? ` through ${liveness.names(obstacles.cutOff)}` : ''
+  const text =
+    causes.length === 0 ? effect : `${causes.join(', and ')}. ${capitalized(effect)}${where}`
+  // A member of another group may be down too, but its return would help no key.
+  const needed = new Set(
+    [...everywhere.reads, ...everywhere.writes].flatMap((one) => ring.replicas(one))
+  )
+  const advice = adviceFor(liveness, { ...obstacles, down: down.filter((id) => needed.has(id)) })
+  return { unreadable, unwritable, copiesMissing, waits, text, advice }
+}
+
+/** The members that keep requests from their quorums, by cause. */
+type Obstacles = Record<'down' | 'hung' | 'full' | 'lagging' | 'cutOff', readonly string[]>
+
+function causesOf(
+  { shortage }: ClusterView,
   liveness: Liveness,
-  down: readonly string[],
-  full: readonly string[],
-  lagging: readonly string[]
-): string {
+  { down, hung, full, lagging, cutOff }: Obstacles
+): string[] {
+  return [
+    down.length > 0 && liveness.sayDown(down),
+    hung.length > 0 && liveness.sayHung(hung),
+    full.length > 0 && liveness.namesThat(full, 'has a full disk', 'have full disks'),
+    lagging.length > 0 && liveness.namesThat(lagging, 'is catching up', 'are catching up'),
+    cutOff.length > 0 && `${liveness.names(cutOff)} cannot reach enough replicas`,
+    shortage !== null && `there are too few ${liveness.hosts.isShared ? 'hosts' : 'members'}`
+  ].filter((cause) => cause !== false)
+}
+
+function adviceFor(liveness: Liveness, { down, hung, full, lagging, cutOff }: Obstacles): string {
   const steps = [
     down.length > 0 && `bring back ${liveness.names(down)}`,
+    hung.length > 0 && `repair the disk of ${liveness.names(hung)}`,
     full.length > 0 && `delete keys, or free or add disk space on ${liveness.names(full)}`,
-    lagging.length > 0 && `let repair finish on ${liveness.names(lagging)}`
+    lagging.length > 0 && `let repair finish on ${liveness.names(lagging)}`,
+    cutOff.length > 0 &&
+      `repair the network of ${liveness.names(cutOff)}, or send the clients to other members`
   ].filter(Boolean)
   const advice = steps.join('; ') || 'see `anneal node status`'
   return down.length === 0 ? advice : `${advice}. Until then, a lower \`r\` or \`w\` may succeed`
 }
 
-/** Returns a function that tells whether a coordinator in each region with a running node can reach a partition's quorum. */
+/**
+ * Returns a function that tells whether the member `from` can reach a partition's quorum. Null stands for a member with intact
+ * links in each region that has a running node.
+ */
 function quorumCheck({ ring, quorumOf, hasFallbacks }: ClusterView, liveness: Liveness) {
-  const running = ring.memberIds.filter(liveness.isUp)
-  const regions = distinct(running.map(ring.regionOf))
-  return (operation: 'r' | 'w', partition: number, serves: (id: string) => boolean): boolean => {
+  const regions = distinct(ring.memberIds.filter(liveness.isUp).map(ring.regionOf))
+  return (
+    operation: 'r' | 'w',
+    partition: number,
+    from: string | null,
+    isAble: ReplicaFilter
+  ): boolean => {
+    const serves = (id: string) => liveness.reaches(from, id) && isAble(id)
     const replicas = ring.replicas(partition)
     const counted = new Set(replicas.filter(serves))
-    const down = hasFallbacks ? replicas.filter((id) => !liveness.isUp(id)) : []
+    const down = hasFallbacks ? replicas.filter((id) => !liveness.reaches(from, id)) : []
     const spares = down.length === 0 ? [] : ring.preferenceList(partition).slice(replicas.length)
     const fallbacks = new Fallbacks(spares.filter(serves), replicas, ring)
     for (const replica of down) if (fallbacks.take(replica) !== null) counted.add(replica)
-    return regions.every((region) =>
+    return (from === null ? regions : [ring.regionOf(from)]).every((region) =>
       isMetBy(quorumOf(operation, partition, region), (id) => counted.has(id))
     )
   }

@@ -3,9 +3,16 @@ import { names, namesThat } from '../../../core/wording.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
 import { ownSymptoms, type Slowness } from '../../health/slowness.ts'
 import type { ClusterView, MemberStatus, MemberView, NodeFacts } from '../cluster-view.ts'
+import { reportedDiskRefusal } from './reported.ts'
 
 /** A member together with the status that it has reported. */
 export type AnsweredMember = MemberView & MemberStatus
+
+/** The link between two members that are both up and not slow. */
+export interface SlowLink {
+  readonly ends: readonly [string, string]
+  readonly ms: number
+}
 
 /** Decides which members are up and which are slow, from the statuses received. Ignores nodes that wait to join. */
 export class Liveness {
@@ -15,6 +22,15 @@ export class Liveness {
   readonly down: readonly string[]
   /** The members that are up and slow, each with the cause. */
   readonly slow: ReadonlyMap<string, Slowness>
+  /** The members that are up, and whose disks hang. */
+  readonly hung: readonly string[]
+  /** The members that are up, and whose disks refuse values. */
+  readonly full: readonly string[]
+  /** The members that are linked with this node, and have not answered it in time. */
+  readonly silent: readonly string[]
+  /** The ready members that cannot reach a member that is up. Their clients may fail although those of the others do not. */
+  readonly partlyCutOff: readonly string[]
+  readonly slowLinks: readonly SlowLink[]
   /** The names of the members. */
   readonly hosts: HostNames
   readonly #byId: ReadonlyMap<string, MemberView>
@@ -22,7 +38,7 @@ export class Liveness {
   /** For each node, the members that cannot reach it. */
   readonly #downAsSeenBy = new Map<string, string[]>()
 
-  constructor({ members, ring }: ClusterView) {
+  constructor({ members, ring, hasAskedAll }: ClusterView) {
     this.#byId = mapById(members)
     this.members = members.filter(({ waiting, state }) => !waiting && state !== 'left')
     this.hosts = new HostNames(this.members)
@@ -47,9 +63,29 @@ export class Liveness {
         return slowness !== undefined && this.isUp(id) ? [[id, slowness] as const] : []
       })
     )
+    const idsWith = (holds: (member: MemberView) => boolean) => idsOf(this.members.filter(holds))
+    this.hung = idsWith(({ id }) => this.slow.get(id)?.hangs === true)
+    this.full = idsWith(({ answer, isReachable, acceptsWrites }) =>
+      answer ? reportedDiskRefusal(answer.facts) !== null : isReachable && !acceptsWrites
+    )
+    this.silent = idsWith(
+      ({ isReachable, answer }) => hasAskedAll && isReachable && answer === null
+    )
+    const isRunningMember = (id: string) => this.isUp(id) && ring.memberIds.includes(id)
+    this.partlyCutOff = idsOf(
+      observers.filter(({ facts }) => facts.state === 'ready' && facts.down.some(isRunningMember))
+    )
+    this.slowLinks = reportedLinks(this.answered).filter(({ ends }) =>
+      ends.every((id) => isRunningMember(id) && !this.slow.has(id))
+    )
   }
 
   readonly isUp = (id: string): boolean => this.#up.has(id)
+
+  /** Whether the member `to` is up, and `from` has not reported that it cannot reach it. Null stands for any member. */
+  reaches(from: string | null, to: string): boolean {
+    return this.isUp(to) && (from === null || !this.downAsSeenBy(to).includes(from))
+  }
 
   /** Lists members, and names a host in the place of all its processes. */
   names(ids: readonly string[]): string {
@@ -71,6 +107,11 @@ export class Liveness {
       return `${group.length === 1 ? 'process' : 'processes'} ${this.names(group)} of host ${host}`
     })
     return `${names(subjects)} ${hosts.shorten(ids).length === 1 ? 'is' : 'are'} down`
+  }
+
+  /** Formats "n3 has a disk that hangs". */
+  sayHung(ids: readonly string[]): string {
+    return this.namesThat(ids, 'has a disk that hangs', 'have disks that hang')
   }
 
   /** Returns a function that tells whether a member has reported a partition in one list of its facts. */
@@ -98,14 +139,24 @@ export class Liveness {
 function reportedSlowness(answered: readonly AnsweredMember[]): Map<string, Slowness> {
   const best = new Map<string, Slowness>()
   for (const { id: reporter, figures } of answered) {
-    for (const { id, symptom: name, ms } of figures.speed?.slowNodes ?? []) {
+    for (const { id, symptom: name, ms, hangs } of figures.speed?.slowNodes ?? []) {
       // A symptom of a later release counts as late answers.
       const symptom = ownSymptoms.find((known) => known === name) ?? 'answers'
       const isExplained = (best.get(id)?.symptom ?? 'answers') !== 'answers'
-      if (id === reporter || !isExplained) best.set(id, { symptom, ms })
+      if (id === reporter || !isExplained) best.set(id, { symptom, ms, hangs })
     }
   }
   return best
+}
+
+/** Lists each link that either of its ends has found slow, once. */
+function reportedLinks(answered: readonly AnsweredMember[]): SlowLink[] {
+  const links = answered.flatMap(({ id, figures }) =>
+    (figures.speed?.slowLinks ?? []).map(
+      ({ peer, ms }): SlowLink => ({ ends: id < peer ? [id, peer] : [peer, id], ms })
+    )
+  )
+  return [...new Map(links.map((link) => [link.ends.join(' '), link])).values()]
 }
 
 export function answeredOf(members: readonly MemberView[]): AnsweredMember[] {

@@ -3,7 +3,6 @@ import { amount, names, namesThat } from '../../../core/wording.ts'
 import { partitionShortages } from '../../../ring/groups.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
 import { targetOf } from '../../../ring/ring.ts'
-import { isHang } from '../../health/slowness.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import { freeSpace, openFilesAdvice, openFilesWanted } from '../machine-limits.ts'
 import type { Finding } from '../schemas.ts'
@@ -36,7 +35,7 @@ export function nodeFindings(view: ClusterView, liveness: Liveness): Finding[] {
   // These names also cover the nodes that are not members.
   const allHosts = new HostNames(view.members)
   return [
-    ...reachabilityFindings(view, liveness),
+    ...reachabilityFindings(liveness),
     ...findByHost(answeredOf(view.members), allHosts, ownProblems),
     ...epochFindings(view, liveness),
     ...membershipFindings(view, liveness, allHosts),
@@ -49,10 +48,7 @@ export function nodeFindings(view: ClusterView, liveness: Liveness): Finding[] {
 }
 
 /** Reports the members that are down, that other members cannot reach, or that have not answered. */
-function* reachabilityFindings(
-  { hasAskedAll }: ClusterView,
-  liveness: Liveness
-): Iterable<Finding> {
+function* reachabilityFindings(liveness: Liveness): Iterable<Finding> {
   const { down, members, isUp } = liveness
   if (down.length > 0) {
     const advice = `start ${liveness.hosts.shorten(down).length === 1 ? 'it' : 'them'}. If a node is gone for good, use \`anneal node replace\` or \`anneal node remove\``
@@ -66,11 +62,9 @@ function* reachabilityFindings(
     yield finding('problem', 'reachability', text, lookAtLogs)
   }
   // The finding about a slow member already explains why it has not answered.
-  const silent = running.filter(
-    ({ id, isReachable, answer }) => isReachable && answer === null && !liveness.slow.has(id)
-  )
-  if (hasAskedAll && silent.length > 0) {
-    const text = `${liveness.namesThat(idsOf(silent), 'has', 'have')} not answered in time`
+  const silent = liveness.silent.filter((id) => !liveness.slow.has(id))
+  if (silent.length > 0) {
+    const text = `${liveness.namesThat(silent, 'has', 'have')} not answered in time`
     yield finding('problem', 'reachability', text, 'look for a paused or overloaded process')
   }
 }
@@ -173,7 +167,7 @@ function* membershipFindings(
     )
   }
   const blockers = (change?.waitingFor ?? []).filter(
-    ({ node }) => !isUp(node) || isHang(slow.get(node) ?? null)
+    ({ node }) => !isUp(node) || slow.get(node)?.hangs
   )
   const awaited = blockers.map(({ node, name }) => name ?? node)
   if (awaited.length > 0) {

@@ -1,4 +1,5 @@
 import { maxBy } from '../../../core/order.ts'
+import { names } from '../../../core/wording.ts'
 import { describeSlowness, type Slowness } from '../../health/slowness.ts'
 import type { Finding } from '../schemas.ts'
 import { finding } from './finding.ts'
@@ -15,11 +16,27 @@ const adviceBySymptom: Record<Slowness['symptom'], string> = {
   answers: 'it has found no cause itself, so check its log and its links to the other members'
 }
 
+/** Reports the slow members and the slow links. */
+export function slowFindings(liveness: Liveness): Finding[] {
+  return [...memberFindings(liveness), ...linkFindings(liveness)]
+}
+
+/** Reports the slow links. Each is a problem, because the quorums would depend on it after one more fault. */
+function linkFindings({ slowLinks, hosts }: Liveness): Finding[] {
+  const advice =
+    'check the network between them for lost packets and for a saturated link. Do not stop another node meanwhile'
+  const byHosts = Map.groupBy(slowLinks, ({ ends }) => names(ends.map((id) => hosts.hostOf(id))))
+  return [...byHosts].map(([between, links]) => {
+    const text = `the link between ${between} is slow or loses packets: a round trip takes ${maxBy(links, ({ ms }) => ms).ms} ms`
+    return finding('problem', 'speed', text, advice)
+  })
+}
+
 /**
  * Reports the slow members. Each is a problem, because it is out of reach like a member that is down. The processes of a host
  * share its disk and its network, so they are reported together if they have the same symptom.
  */
-export function slowFindings({ slow, hosts }: Liveness): Finding[] {
+function memberFindings({ slow, hosts }: Liveness): Finding[] {
   const groups = Map.groupBy(slow, ([id, { symptom }]) => `${hosts.hostOf(id)} ${symptom}`)
   return [...groups.values()].flatMap((group) => {
     const [, worst] = maxBy(group, ([, { ms }]) => ms)

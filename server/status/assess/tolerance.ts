@@ -1,4 +1,4 @@
-import { distinct } from '../../../core/lists.ts'
+import { distinct, idsOf } from '../../../core/lists.ts'
 import { amount, names } from '../../../core/wording.ts'
 import { regionalGroups } from '../../../ring/groups.ts'
 import { majority, regionalMajorities } from '../../../ring/quorum.ts'
@@ -9,7 +9,8 @@ import type { Liveness } from './liveness.ts'
 
 /**
  * Says which members may be down together. Every key must keep a majority in each region of each layout, and its default
- * quorums. The answer counts hosts, because the replicas of a partition never share one. A slow member counts as down.
+ * quorums. The answer counts hosts, because the replicas of a partition never share one. A member that is slow, full, damaged or not
+ * ready counts as down. So does a replica for the member whose link to it is slow or cut.
  *
  * The layout that is being filled counts already, so that the answer stays true when it comes into force.
  */
@@ -25,12 +26,11 @@ export function assessTolerance(
   const isImpaired = liveness.listedIn(({ behind, votes }) =>
     behind.concat(votes?.abstentions ?? [])
   )
+  const unfit = unfitMembers(liveness)
+  const behindBadLinks = membersBehindBadLinks(liveness)
   for (const [partition, holders] of table.entries()) {
     const serves = (id: string) =>
-      holders.includes(id) &&
-      liveness.isUp(id) &&
-      !liveness.slow.has(id) &&
-      !isImpaired(id, partition)
+      holders.includes(id) && !unfit.has(id) && liveness.isUp(id) && !isImpaired(id, partition)
     const stricter = distinct(holders.map(regionOf))
       .flatMap((region) => [
         ...quorumOf('r', partition, region),
@@ -39,13 +39,31 @@ export function assessTolerance(
       .filter(({ replicas, needed }) => needed > majority(replicas.length))
     const majorities = layouts.flatMap((layout) => regionalMajorities(layout, partition))
     for (const { replicas, needed } of [...majorities, ...stricter]) {
+      const serving = replicas.filter(serves)
+      const missed = behindBadLinks.map((ids) => serving.filter((id) => ids.has(id)).length)
       // The regions share the spare replicas of a quorum that spans them.
-      const spare = (replicas.filter(serves).length - needed) / new Set(replicas.map(regionOf)).size
+      const spare =
+        (serving.length - Math.max(0, ...missed) - needed) / new Set(replicas.map(regionOf)).size
       for (const group of replicas.flatMap((id) => groupOf.get(id) ?? []))
         group.spare = Math.min(group.spare, Math.max(0, Math.floor(spare)))
     }
   }
   return { summary: summarize(groups, liveness), groups }
+}
+
+function unfitMembers({ answered, slow, full, silent }: Liveness): Set<string> {
+  const unready = answered.filter(({ facts }) => facts.state !== 'ready' || facts.unrepaired > 0)
+  return new Set([...slow.keys(), ...full, ...silent, ...idsOf(unready)])
+}
+
+/** For each member that has links that are slow or cut, lists their other ends. */
+function membersBehindBadLinks(liveness: Liveness): Set<string>[] {
+  const cut = liveness.partlyCutOff.flatMap(
+    (id) => liveness.member(id)?.answer?.facts.down.map((to) => [id, to]) ?? []
+  )
+  const slow = liveness.slowLinks.flatMap(({ ends }) => [ends, ends.toReversed()])
+  const byMember = Map.groupBy([...cut, ...slow], ([from]) => from)
+  return [...byMember.values()].map((links) => new Set(links.map(([, to = '']) => to)))
 }
 
 function summarize(

@@ -8,7 +8,7 @@ import { finding } from './finding.ts'
 import type { Liveness } from './liveness.ts'
 
 /** Why a replica does not vote in a partition. */
-type Obstacle = 'down' | 'unsound' | 'starting'
+type Obstacle = 'down' | 'hung' | 'unsound' | 'starting'
 
 /**
  * Reports a problem if the consistent keys of a partition have no voting majority. Otherwise it warns of the replicas that
@@ -21,13 +21,26 @@ export function assessVotes({ ring }: ClusterView, liveness: Liveness): Finding 
   const isUnsound = liveness.listedIn(({ votes }) => votes?.unsound)
   const obstacleOf = (id: string, partition: number): Obstacle | null => {
     if (!isUp(id)) return 'down'
+    if (liveness.hung.includes(id)) return 'hung'
     if (!abstains(id, partition)) return null
     return isUnsound(id, partition) ? 'unsound' : 'starting'
   }
   const all = allPartitions(ring)
-  const blocked = all.filter(
-    (one) => !isVotingMajority(ring, one, (id) => obstacleOf(id, one) === null)
-  )
+  const hasMajority = (one: number, proposer: string | null) =>
+    isVotingMajority(
+      ring,
+      one,
+      (id) => obstacleOf(id, one) === null && liveness.reaches(proposer, id)
+    )
+  const reachesProposer = (one: number, from: string | null) =>
+    ring
+      .replicas(one)
+      .some(
+        (id) => obstacleOf(id, one) === null && liveness.reaches(from, id) && hasMajority(one, id)
+      )
+  const viewpoints = [null, ...liveness.partlyCutOff]
+  const blocked = all.filter((one) => !viewpoints.every((from) => reachesProposer(one, from)))
+  const isDueToLinks = blocked.some((one) => hasMajority(one, null))
   const nodesWith = (obstacle: Obstacle) => {
     const ids = (blocked.length > 0 ? blocked : all).flatMap((one) =>
       ring.replicas(one).filter((id) => obstacleOf(id, one) === obstacle)
@@ -35,6 +48,7 @@ export function assessVotes({ ring }: ClusterView, liveness: Liveness): Finding 
     return distinct(ids).sort()
   }
   const [down, unsound, starting] = [nodesWith('down'), nodesWith('unsound'), nodesWith('starting')]
+  const hung = nodesWith('hung')
   if (blocked.length === 0) {
     if (unsound.length === 0) return null
     const text = `${liveness.namesThat(unsound, 'has', 'have')} lost data, and must catch up before voting on some consistent keys again`
@@ -42,18 +56,21 @@ export function assessVotes({ ring }: ClusterView, liveness: Liveness): Finding 
   }
   const causes = [
     down.length > 0 && liveness.sayDown(down),
+    hung.length > 0 && liveness.sayHung(hung),
+    isDueToLinks && 'links between the members are cut',
     unsound.length > 0 && `${liveness.namesThat(unsound, 'has', 'have')} lost data`,
     starting.length > 0 &&
       `${liveness.namesThat(starting, 'has', 'have')} not caught up since starting`
   ].filter(Boolean)
   const where = `${amount(blocked.length, 'partition')} (${names(blocked.map(String))})`
   const text = `consistent keys have no voting majority in ${where}: ${causes.join(', and ')}`
-  return finding(
-    'problem',
-    'votes',
-    text,
-    wayOut(liveness.hosts.shorten(down), liveness.hosts.shorten(unsound))
-  )
+  const steps = [
+    hung.length > 0 && `repair the disk of ${liveness.names(hung)}`,
+    isDueToLinks && 'repair the network between the members',
+    down.length + unsound.length + starting.length > 0 &&
+      wayOut(liveness.hosts.shorten(down), liveness.hosts.shorten(unsound))
+  ]
+  return finding('problem', 'votes', text, steps.filter(Boolean).join('; '))
 }
 
 function wayOut(down: readonly string[], unsound: readonly string[]): string {

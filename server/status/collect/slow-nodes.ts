@@ -17,6 +17,6 @@ export function slowNodesSeenBy(
   return [...health.slowNodes].flatMap((id) => {
     const slowness = health.slownessOf(id)
     if (slowness === null || (isSelfSlow && slowness.symptom === 'answers')) return []
-    return { id, symptom: slowness.symptom, ms: slowness.ms }
+    return { id, ...slowness }
   })
 }

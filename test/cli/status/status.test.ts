@@ -60,12 +60,12 @@ test('status and doctor say the same about two dead nodes, within one screen', a
 })
 
 test('status --json is one document with the same facts', async (t) => {
-  const node = await startDescribedCluster(t, [{}, { facts: { down: ['n1'] } }])
+  const node = await startDescribedCluster(t, [{}, { facts: { down: ['n1'] } }, {}])
   const { exitCode, stdout } = await run(['status', '--json', '--node', node.url])
   const { degraded, problems, members, health } = JSON.parse(stdout)
   assert.deepEqual([exitCode, degraded, health.state], [3, true, 'degraded'])
   assert.deepEqual(problems, ['n2 cannot reach n1'])
-  assert.deepEqual(members[0].upAsSeenBy, { n1: true, n2: false })
+  assert.deepEqual(members[0].upAsSeenBy, { n1: true, n2: false, n3: true })
 })
 
 test('status shows a repair of another node, a change, and what waits', async (t) => {
@@ -158,8 +158,12 @@ test('with 100 members, status lists the groups and the members that need attent
 })
 
 test('status and doctor name a slow member, and status compares the nodes', async (t) => {
-  const speed = { syncMs: 2, linkMs: 0, p99Ms: 4.2, slowNodes: [] }
-  const slow = { ...speed, syncMs: 700, slowNodes: [{ id: 'n2', symptom: 'sync', ms: 700 }] }
+  const speed = { syncMs: 2, linkMs: 0, p99Ms: 4.2, slowNodes: [], slowLinks: [] }
+  const slow = {
+    ...speed,
+    syncMs: 700,
+    slowNodes: [{ id: 'n2', symptom: 'sync', ms: 700, hangs: false }]
+  }
   const node = await startDescribedCluster(t, [
     { figures: { speed } },
     { figures: { speed: slow } }

@@ -233,6 +233,7 @@ const heartbeat = {
       suspicion: text,
       starting: bool,
       warming: bool,
+      hangs: bool,
       symptomMs: uint32
     },
     plain

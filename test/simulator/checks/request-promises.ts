@@ -6,12 +6,11 @@ import { illnesses } from '../faults/illnesses.ts'
 import { failuresWhileSilent, silences } from '../faults/silent-node.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import { harmOfIllness } from './sick-node.ts'
+import { curedAfterMs, untruthUnderFaults } from './status-check.ts'
 
 const keysWhileSilent = 24
 const hotWrites = 300
 const healedAfterMs = 3000
-/** A hung disk has finished its batch by then, and its node has been forgiven. */
-const curedAfterMs = 30_000
 
 const putOf = (text: string) => ({ contentType: 'text/plain', meta: [], value: Buffer.from(text) })
 
@@ -45,8 +44,10 @@ export async function brokenPromise(
   const lost = hasExactClocks ? await laterWriteThatLoses(cluster) : null
   if (lost !== null) return { invariant: 'last write', detail: lost }
   const [failure] = await failuresWhileSilent(cluster, silent, silence, keysWhileSilent)
-  if (failure === undefined) return null
-  return { invariant: 'silent node', detail: `while ${silent.id} ${how}: ${failure}` }
+  if (failure !== undefined)
+    return { invariant: 'silent node', detail: `while ${silent.id} ${how}: ${failure}` }
+  const untruth = isFast ? await untruthUnderFaults(cluster, cluster.random.fork('status')) : null
+  return untruth === null ? null : { invariant: 'status', detail: untruth }
 }
 
 /** Deletes without a context, through a replica that has missed the put and cannot read the others. */

@@ -17,6 +17,7 @@ import { sickNodeScripts } from './sick-node-scripts.ts'
 import { sickRepairScripts } from './sick-repair-scripts.ts'
 import { silentDiskScripts } from './silent-disk-scripts.ts'
 import { type Script, Stage } from './stage.ts'
+import { statusScripts } from './status-scripts.ts'
 
 export type ScriptName =
   | keyof typeof plainWriteScripts
@@ -35,6 +36,7 @@ export type ScriptName =
   | keyof typeof receiptScripts
   | keyof typeof sickNodeScripts
   | keyof typeof sickRepairScripts
+  | keyof typeof statusScripts
 
 export const scripts: Readonly<Record<string, Script>> = {
   ...plainWriteScripts,
@@ -52,7 +54,8 @@ export const scripts: Readonly<Record<string, Script>> = {
   ...fillScripts,
   ...receiptScripts,
   ...sickNodeScripts,
-  ...sickRepairScripts
+  ...sickRepairScripts,
+  ...statusScripts
 }
 
 /** Plays a script and judges its histories. A failed assertion violates the invariant `script`. */

@@ -44,6 +44,11 @@ function restartsWithoutA(stallMs: number): Script {
 /** Scripts for the judgement of health. In a cluster of five, two nodes forward the requests on each key. */
 export const sickNodeScripts = {
   'one of three nodes has a slow link': harmsNoClient(illnesses['has a slow link'], 3),
+  'one of three nodes loses packets': harmsNoClient(illnesses['loses packets'], 3),
+  'one of three nodes has a disk that often stalls': harmsNoClient(
+    illnesses['has a disk that often stalls'],
+    3
+  ),
   'one of three nodes has a slow disk': harmsNoClient(illnesses['has a slow disk'], 3),
   'one of three nodes has a hung disk': harmsNoClient(illnesses['has a hung disk'], 3),
   'one of three nodes keeps pausing': harmsNoClient(illnesses['keeps pausing'], 3),

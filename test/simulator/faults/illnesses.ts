@@ -1,6 +1,7 @@
 import type { Slowness } from '../../../server/health/slowness.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import type { SimNode } from '../world/sim-node.ts'
+import type { LatencyRange } from '../world/sim-topology.ts'
 
 /** One way in which a node can be sick. */
 export interface Illness {
@@ -14,17 +15,26 @@ export interface Illness {
 const hangMs = 20_000
 
 export const illnesses = {
-  'has a slow link': {
-    verdict: 'link',
-    begin({ network, nodes }, sick) {
-      const usual = nodes.map(({ id }) => ({ id, latency: network.latencyOf(sick.id, id) }))
-      for (const { id } of usual) network.setLatency(sick.id, id, { minMs: 145, maxMs: 155 })
+  'has a slow link': linksWith({ minMs: 145, maxMs: 155 }),
+  'loses packets': linksWith({ minMs: 0.2, maxMs: 1, loss: 0.15 }),
+  'has a slow disk': { verdict: 'sync', begin: (_, sick) => stall(sick, 400) },
+  'has a disk that often stalls': {
+    verdict: 'sync',
+    begin({ time }, sick) {
+      let isCured = false
+      // Quick syncs lie between the slow ones.
+      const alternate = () => {
+        if (isCured) return
+        sick.disk.stallMs = sick.disk.stallMs === 0 ? 400 : 0
+        time.schedule(alternate, 310)
+      }
+      alternate()
       return () => {
-        for (const { id, latency } of usual) network.setLatency(sick.id, id, latency)
+        isCured = true
+        sick.disk.stallMs = 0
       }
     }
   },
-  'has a slow disk': { verdict: 'sync', begin: (_, sick) => stall(sick, 400) },
   'has a hung disk': { verdict: 'sync', begin: (_, sick) => stall(sick, hangMs) },
   'keeps pausing': {
     verdict: 'pauses',
@@ -65,6 +75,19 @@ export const illnesses = {
     }
   }
 } satisfies Record<string, Illness>
+
+function linksWith(sickLatency: LatencyRange): Illness {
+  return {
+    verdict: 'link',
+    begin({ network, nodes }, sick) {
+      const usual = nodes.map(({ id }) => ({ id, latency: network.latencyOf(sick.id, id) }))
+      for (const { id } of usual) network.setLatency(sick.id, id, sickLatency)
+      return () => {
+        for (const { id, latency } of usual) network.setLatency(sick.id, id, latency)
+      }
+    }
+  }
+}
 
 function stall({ disk }: SimNode, ms: number): () => void {
   disk.stallMs = ms

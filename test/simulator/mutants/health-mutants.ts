@@ -80,7 +80,7 @@ export const healthMutants: readonly Mutant[] = [
     rule: 'An unfinished sync counts with its age.',
     caughtBy: ['script'],
     script: 'one of three nodes has a hung disk',
-    edits: [{ file: 'server/health/durations.ts', find: 'openMs >= hangMs', replace: 'false' }]
+    edits: [{ file: 'server/health/durations.ts', find: 'openMs >= stuckMs', replace: 'false' }]
   },
   {
     name: 'pauses-unnoticed',
@@ -95,6 +95,82 @@ export const healthMutants: readonly Mutant[] = [
     caughtBy: ['script'],
     script: 'if all disks and links are slow, no node is',
     edits: [{ file: diagnosis, find: 'slowFactor * othersMs', replace: '0' }]
+  },
+  {
+    name: 'slow-is-only-relative',
+    rule: 'A disk that takes seconds is slow even if all do.',
+    caughtBy: ['script'],
+    script: 'the status is true if all disks hang',
+    edits: [
+      {
+        file: diagnosis,
+        find: 'Math.min(slowFactor * othersMs, ceilingMs)',
+        replace: 'slowFactor * othersMs'
+      }
+    ]
+  },
+  {
+    name: 'quick-operation-erases-evidence',
+    rule: 'A quick round trip does not erase the evidence of the slow ones.',
+    caughtBy: ['script'],
+    script: 'one of three nodes has a disk that often stalls',
+    edits: [
+      {
+        file: 'server/health/durations.ts',
+        find: 'this.#slow.slice(1 - evidenceMax), this.#last]',
+        replace: 'this.#slow.slice(1 - evidenceMax), this.#last]; else this.#slow = []'
+      }
+    ]
+  },
+  {
+    name: 'needed-node-fails-probe',
+    rule: 'A slow node passes the probe if too few others are faster.',
+    caughtBy: ['script'],
+    script: 'some node passes the probe while the disks stall in turn',
+    edits: [{ file: 'server/node/node-api.ts', find: 'ok: isNeeded', replace: 'ok: false' }]
+  },
+  {
+    name: 'idle-disk-not-probed',
+    rule: 'A node that is asked for its status probes an idle disk.',
+    caughtBy: ['script'],
+    script:
+      'the status of an idle cluster finds disks that hang, and forgets them when they recover',
+    edits: [{ file: health, find: '>= idleDiskMs', replace: '< 0' }]
+  },
+  {
+    name: 'hung-disk-counts-for-writes',
+    rule: 'A disk that hangs counts for no write quorum in the status.',
+    caughtBy: ['script'],
+    script: 'the status is true if two disks hang',
+    edits: [
+      {
+        file: 'server/status/assess/availability.ts',
+        find: ' && !full.includes(id) && !hung.includes(id)',
+        replace: ' && !full.includes(id)'
+      }
+    ]
+  },
+  {
+    name: 'cut-link-costs-no-spare',
+    rule: 'A link that is cut uses up a spare replica.',
+    caughtBy: ['script'],
+    script: 'the status is true if one link is cut',
+    edits: [
+      { file: 'server/status/assess/tolerance.ts', find: 'Math.max(0, ...missed)', replace: '0' }
+    ]
+  },
+  {
+    name: 'proposer-counts-hung-disk',
+    rule: 'A replica proposes only if it reaches a majority whose disks do not hang.',
+    caughtBy: ['script'],
+    script: 'the status is true if the first of five copies reaches only one other that is well',
+    edits: [
+      {
+        file: 'server/paxos/proposer.ts',
+        find: 'health.isOperational',
+        replace: "(id) => health.stateOf(id) !== 'down'"
+      }
+    ]
   },
   {
     name: 'slow-disk-not-probed',

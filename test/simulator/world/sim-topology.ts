@@ -4,7 +4,12 @@ import type { Path } from './sim-wire.ts'
 export interface LatencyRange {
   readonly minMs: number
   readonly maxMs: number
+  /** The share of the packets that are lost. TCP sends such a packet again, and the later ones wait behind it. */
+  readonly loss?: number
 }
+
+/** The first retransmission timeout of TCP, which doubles with each further loss. */
+const retransmitMs = 200
 
 /** One cut of one direction. Each later cut is a new object. */
 export interface Cut {
@@ -73,8 +78,10 @@ export class SimTopology {
     return {
       isCut: () => this.#cuts.has(key) || this.#paused.has(to),
       latencyMs: () => {
-        const { minMs, maxMs } = this.#latencies.get(key) ?? this.#defaultLatency
-        return this.#random.between(minMs, maxMs)
+        const { minMs, maxMs, loss = 0 } = this.#latencies.get(key) ?? this.#defaultLatency
+        let losses = 0
+        while (loss > 0 && losses < 3 && this.#random.chance(loss)) losses++
+        return this.#random.between(minMs, maxMs) + retransmitMs * (2 ** losses - 1)
       }
     }
   }

@@ -9,8 +9,8 @@ const slowDisk = 'n3 is slow: its disk takes 700 ms for a sync'
 
 /** A member that treats these nodes as slow. */
 function reports(symptom: string, ms: number, ids = ['n3']): FakeNode {
-  const slowNodes = ids.map((id) => ({ id, symptom, ms }))
-  return { figures: { speed: { syncMs: 1, linkMs: 1, p99Ms: 0, slowNodes } } }
+  const slowNodes = ids.map((id) => ({ id, symptom, ms, hangs: false }))
+  return { figures: { speed: { syncMs: 1, linkMs: 1, p99Ms: 0, slowNodes, slowLinks: [] } } }
 }
 
 test('a slow member degrades the cluster, and no further member may go down', () => {
