@@ -27,7 +27,7 @@ type RedisImport = Invocation<{
   readonly verify?: boolean
 }>
 
-/** The import names this many keys for each reason. A dry run names all. */
+/** A comparison names this many keys for each difference, and all in a dry run. Every skipped key is named. */
 const namedMax = 10
 
 /** Copies the database that the URL names, or all of them, into the buckets that Redis clients see. */
@@ -70,17 +70,14 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
   } finally {
     source.close()
   }
-  const { counts, skipped, changed, differing } = report
-  const [skips, changes, differences] = [skipped, changed, differing].map((map) =>
-    Object.fromEntries(map)
-  )
+  const { counts, skipped, differing } = report
   await print(
-    { ...counts, skipped: skips, changed: changes, differing: differences },
+    { ...counts, skipped: Object.fromEntries(skipped), differing: Object.fromEntries(differing) },
     () => `${report.summary}\n`
   )
   if (differing.size > 0)
     throw failedExit('the two sides differ: stop the writers of Redis, and import again')
-  if (skipped.size + changed.size > 0 && !options.partial)
+  if (skipped.size > 0 && !options.partial)
     throw failedExit(
       'some keys cannot be carried over as they are: move them in another way, or accept that with --partial'
     )
@@ -178,10 +175,7 @@ class DatabaseCopy {
       if ('skipped' in found) report?.note('skipped', place, found.skipped)
       else if (stored.length > limits.keyBytes || found.sibling.value.length > limits.valueBytes)
         report?.note('skipped', place, tooLarge)
-      else {
-        if (found.isExpiryCut) report?.note('changed', place, 'expiry too far away')
-        yield { key: place.key, sibling: found.sibling }
-      }
+      else yield { key: place.key, sibling: found.sibling }
     }
   }
 }
@@ -190,7 +184,6 @@ class RedisImportReport {
   readonly counts = { keys: 0, carried: 0, written: 0, kept: 0, expired: 0, compared: 0 }
   /** Each of these has the number of keys for each reason. */
   readonly skipped = new Map<string, number>()
-  readonly changed = new Map<string, number>()
   readonly differing = new Map<string, number>()
   readonly #terminal: Terminal
   readonly #options: RedisImport['options']
@@ -208,11 +201,11 @@ class RedisImportReport {
   }
 
   note(
-    fate: 'skipped' | 'changed' | 'differing',
+    fate: 'skipped' | 'differing',
     { bucket, key }: Pick<KeyLine, 'bucket' | 'key'>,
     reason: string
   ): void {
-    if (increaseCount(this[fate], reason) <= namedMax || this.#options.dryRun)
+    if (increaseCount(this[fate], reason) <= namedMax || fate === 'skipped' || this.#options.dryRun)
       notify(this.#terminal, `${fate} ${bucket}/${key.slice(0, 200)}: ${reason}`)
   }
 
@@ -228,7 +221,6 @@ class RedisImportReport {
       kept > 0 && `skipped ${kept} that had a value`,
       expired > 0 && `skipped ${expired} that expired meanwhile`,
       ...listed(dryRun ? 'skip' : 'skipped', this.skipped),
-      ...listed(dryRun ? 'change' : 'changed', this.changed),
       verify && `compared ${compared}`,
       ...listed('found differences in', this.differing)
     ]

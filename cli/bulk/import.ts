@@ -11,7 +11,7 @@ import { quorumOption, reviveOption } from '../common/options.ts'
 import { clearLine, notify, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
 import { BadLine, type LineSibling, type ParsedLine, parseLine } from './line-format.ts'
-import { firstCall } from './retry.ts'
+import { firstCall, withRetries } from './retry.ts'
 import { setTypeIfUnused } from './set-type-if-unused.ts'
 import { splitLines } from './split-lines.ts'
 
@@ -56,7 +56,7 @@ export function registerImport(program: CliCommand): void {
     details:
       'Each line replaces the values of its key, so an import may be run again. A line is {"bucket":"b","key":"k","value":"BASE64"} at the least.\n\n' +
       'The command skips bad lines and names them. The exit code is 1 if there are any, or if an export was cut short.\n\n' +
-      'From a Redis server, or from all shards of a Redis Cluster, it copies database n into the bucket redis-n. The exit code is 1 if it has skipped or changed a key.',
+      'From a Redis server, or from all shards of a Redis Cluster, it copies database n into the bucket redis-n. The exit code is 1 if it has skipped a key.',
     examples: [
       'import users.ndjson',
       'import --into people --if-absent < users.ndjson',
@@ -73,7 +73,7 @@ export function registerImport(program: CliCommand): void {
     .addOption(reviveOption())
     .option(
       '--partial',
-      'accept an empty input, an export without its last line, or Redis keys that are skipped or changed'
+      'accept an empty input, an export without its last line, or Redis keys that are skipped'
     )
     .option('--dry-run', 'from Redis: write nothing, and list the keys that cannot be carried over')
     .option(
@@ -145,7 +145,7 @@ class ImportReport {
     if (expired > 0) parts.push(`skipped ${expired} that had expired (--revive imports them)`)
     if (revived > 0) parts.push(`found ${showCount(revived, 'expired value')} to revive`)
     if (siblingsDropped > 0) {
-      parts.push(`left out ${showCount(siblingsDropped, 'sibling')} (expired, or in an lww bucket)`)
+      parts.push(`left out ${showCount(siblingsDropped, 'expired sibling')}`)
     }
     if (bad > 0) parts.push(`skipped ${showCount(bad, 'bad line')}`)
     return parts.join(', ')
@@ -213,6 +213,14 @@ async function importLines(
     return held
   }
 
+  /** Returns the type of a bucket for a line that names none. It asks once. */
+  async function typeOf(bucket: string): Promise<BucketType> {
+    const id = `none ${bucket}`
+    const held = heldTypes.get(id) ?? (await withRetries(() => client.bucket(bucket))).type
+    heldTypes.set(id, held)
+    return held
+  }
+
   async function importLine(line: ParsedLine, number: number): Promise<void> {
     report.noteLine(line)
     const bucket = into ?? line.bucket
@@ -220,13 +228,22 @@ async function importLines(
       if (line.entry === null) return
       throw new BadLine('it names no bucket; add one, or use --into')
     }
-    const type = line.type === undefined ? undefined : await adoptType(bucket, line.type)
+    let type = line.type === undefined ? undefined : await adoptType(bucket, line.type)
     if (line.entry === null) return
     const siblings = line.entry.siblings.map((sibling) => {
       if (revive === undefined || !hasExpired(sibling)) return sibling
       report.counts.revived++
       return withTimeToLive(sibling, revive)
     })
+    const live = siblings.filter((sibling) => !hasExpired(sibling)).length
+    if (live > 1) {
+      type ??= await typeOf(bucket)
+      if (type !== 'siblings') {
+        throw new BadLine(
+          `it has ${live} siblings, and a bucket of the type ${type} keeps one value: merge them, or import into a siblings bucket`
+        )
+      }
+    }
     await writer.add({ number, bucket, type, key: line.entry.key, siblings })
   }
 

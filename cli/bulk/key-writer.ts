@@ -128,15 +128,12 @@ export class KeyWriter {
     this.#generations.set(bucket, generation)
   }
 
-  /** Writes each sibling of a large key in a request of its own. The latest goes last, so that it wins in an `lww` bucket. */
+  /** Writes each sibling of a large key in a request of its own. The largest goes first, so that a value that is too large leaves the key unchanged. */
   async #setInParts(line: KeyLine): Promise<BatchResult> {
     const { bucket, key, siblings } = line
     if (this.#options.ifAbsent && (await this.#hasOtherValue(line)))
       return { status: 200, outcome: 'kept' }
-    const ordered = siblings.toSorted((a, b) => writtenMsOf(a) - writtenMsOf(b))
-    const { type } = await withRetries(() => this.#client.bucket(bucket))
-    // A consistent key keeps the first sibling that it gets.
-    if (type === 'consistent') ordered.reverse()
+    const ordered = siblings.toSorted((a, b) => b.value.length - a.value.length)
     /** The values that the node has accepted. It leaves out those that have expired. */
     const accepted: Uint8Array[] = []
     let written = 0
@@ -145,11 +142,23 @@ export class KeyWriter {
       const ifPresent = accepted.length === 0 && !this.#options.ifAbsent ? 'replace' : 'add'
       const copies = 1 + accepted.filter((value) => equalBytes(value, sibling.value)).length
       const results = await this.#set([
-        { op: 'set', bucket, type: line.type, key, siblings: [sibling], ifPresent, copies }
+        {
+          op: 'set',
+          bucket,
+          type: line.type,
+          key,
+          siblings: [sibling],
+          ifPresent,
+          copies: ifPresent === 'add' ? copies : undefined
+        }
       ])
       const part = resultAt(results, 0)
       const isRefused = part.outcome === undefined
-      if (isRefused) return part
+      if (isRefused && accepted.length === 0) return part
+      if (isRefused) {
+        const state = `the key now has only ${accepted.length} of its ${siblings.length} siblings`
+        return { ...part, detail: `${part.detail}; ${state}` }
+      }
       if (part.outcome === 'expired') continue
       accepted.push(sibling.value)
       written += part.written ?? 0
@@ -209,12 +218,6 @@ function resultAt(results: readonly BatchResult[], index: number): BatchResult {
 function valuesOf({ siblings, value }: BatchResult): Uint8Array[] {
   if (siblings !== undefined) return siblings.map((sibling) => sibling.value)
   return value === undefined ? [] : [value]
-}
-
-/** Returns when a sibling was written, in Unix milliseconds. A sibling without a valid time counts as the oldest. */
-function writtenMsOf({ lastModified }: LineSibling): number {
-  const timeMs = lastModified === undefined ? Number.NaN : Date.parse(lastModified)
-  return Number.isNaN(timeMs) ? 0 : timeMs
 }
 
 /** Returns an upper bound for the size of the line's request. */

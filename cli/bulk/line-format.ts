@@ -4,8 +4,8 @@ import { isUtf8 } from 'node:buffer'
 import type { ListedItem, NewSibling } from '../../client/index.ts'
 import { asBuffer } from '../../core/bytes.ts'
 import { hasTooManyValues } from '../../core/json.ts'
-import { metaEntriesMax, siblingsCeiling } from '../../core/limits.ts'
-import { collectionTypeOf } from '../../server/redis/commands/collection.ts'
+import { collectionMembersMax, metaEntriesMax, siblingsCeiling } from '../../core/limits.ts'
+import { Collection, collectionTypeOf } from '../../server/redis/commands/collection.ts'
 import { type BucketType, bucketTypes } from '../../storage/rows/stored-bucket.ts'
 
 export interface LineSibling extends NewSibling {
@@ -122,7 +122,7 @@ function siblingOf(fields: Fields): LineSibling {
     )
   }
   const entries = Object.entries(fieldsOf(meta, 'meta'))
-  return {
+  const sibling = {
     value: bytesOf(optionalText('value', value), optionalText('text', text)),
     contentType:
       optionalText('contentType', contentType) ??
@@ -133,6 +133,17 @@ function siblingOf(fields: Fields): LineSibling {
     expires: expires === null ? null : optionalText('expires', expires),
     lastModified: optionalText('lastModified', lastModified)
   }
+  checkCollection(sibling)
+  return sibling
+}
+
+/** Refuses a value that has the content type of a collection, and that Redis clients would see as a string. */
+function checkCollection({ contentType = '', value }: LineSibling): void {
+  const type = collectionTypeOf(contentType)
+  if (type === undefined || Collection.decode(contentType, value) !== null) return
+  throw new BadLine(
+    `the value is not a valid ${type} of 1 to ${collectionMembersMax} members, so Redis clients would see a string: correct it, or change its contentType`
+  )
 }
 
 function bytesOf(base64: string | undefined, text: string | undefined): Uint8Array {

@@ -1,7 +1,7 @@
 import { createClient, ErrorReply, RESP_TYPES } from '@redis/client'
 import { latin1Of } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
-import { mebi, valueBytesCeiling } from '../../core/limits.ts'
+import { collectionMembersMax, mebi, valueBytesCeiling } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
 import { isoTime } from '../../core/wording.ts'
 import { Collection } from '../../server/redis/commands/collection.ts'
@@ -14,7 +14,7 @@ import type { LineSibling } from './line-format.ts'
 
 /** A key with its value, or with the reason why it is skipped. The reason is usually its type. */
 export type SourceKey = { readonly key: Buffer } & (
-  | { readonly sibling: LineSibling; readonly isExpiryCut: boolean }
+  | { readonly sibling: LineSibling }
   | { readonly skipped: string }
 )
 
@@ -156,23 +156,31 @@ export class RedisSource {
       // The key has got another type since it was described.
       return this.#read(await this.#describe(key))
     }
+    if (askedMs + leftMs > storedExpiryMsMax) return { key, skipped: 'expiry too far away' }
+    const value = Array.isArray(content) ? collectionOf(type, content.map(latin1Of)) : content
+    if (value instanceof Collection && value.size > collectionMembersMax)
+      return { key, skipped: 'too many members' }
     const isHash = type === 'hash' && Array.isArray(content)
     if (isHash && (await this.#hasExpiringFields(key, content))) {
       return { key, skipped: 'hash with expiring fields' }
     }
-    const expires = leftMs < 0 ? null : isoTime(Math.min(askedMs + leftMs, storedExpiryMsMax))
-    const sibling = { ...storedValue(type, content), meta: new Map(), expires }
-    return { key, sibling, isExpiryCut: askedMs + leftMs > storedExpiryMsMax }
+    const expires = leftMs < 0 ? null : isoTime(askedMs + leftMs)
+    return { key, sibling: { ...storedValue(value), meta: new Map(), expires } }
   }
 
   /** Whether any field of a hash has an expiry, which Anneal cannot store. An older server has no such fields, and refuses HPTTL. */
   async #hasExpiringFields(key: Buffer, content: Buffer[]): Promise<boolean> {
     // The content alternates between a field and its value.
     const fields = content.filter((_, i) => i % 2 === 0)
-    const times = await this.#send<number[]>(
-      ['HPTTL', key, 'FIELDS', String(fields.length), ...fields],
-      []
-    )
+    const times = await this.#client
+      .sendCommand<number[]>(
+        ['HPTTL', key, 'FIELDS', String(fields.length), ...fields],
+        commandOptions
+      )
+      // An unknown command has the code ERR. After any other error, such as NOPERM, the fields may have expiries.
+      .catch((thrown: unknown) =>
+        thrown instanceof ErrorReply && thrown.message.startsWith('ERR') ? [] : this.#fail(thrown)
+      )
     return times.some((leftMs) => leftMs >= 0)
   }
 
@@ -208,14 +216,10 @@ function* groupsBySize(keys: readonly DescribedKey[]): Generator<DescribedKey[]>
   yield group
 }
 
-/** Converts the reply to a command of `readCommands` into the value that Anneal stores for this type. */
-function storedValue(
-  type: string,
-  content: Buffer | Buffer[]
-): { value: Uint8Array; contentType: string } {
-  if (!Array.isArray(content)) return { value: content, contentType: 'application/octet-stream' }
-  const collection = collectionOf(type, content.map(latin1Of))
-  return { value: collection.encode(), contentType: collection.contentType }
+/** Returns a string or a collection as Anneal stores it. */
+function storedValue(value: Buffer | Collection): { value: Uint8Array; contentType: string } {
+  if (value instanceof Collection) return { value: value.encode(), contentType: value.contentType }
+  return { value, contentType: 'application/octet-stream' }
 }
 
 function collectionOf(type: string, words: string[]): Collection {

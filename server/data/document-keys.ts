@@ -1,5 +1,5 @@
 import { totalLength } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, badBody } from '../../core/errors.ts'
 import { contextEntriesMax } from '../../core/limits.ts'
 import type { QuorumSpec } from '../../ring/replication.ts'
 import { emptyDocument } from '../../storage/documents/document.ts'
@@ -77,6 +77,8 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
     const { siblings, ifPresent } = request
     if (siblings.some(({ contentType }) => contentType !== stateContentType))
       throw notADocument(bucket)
+    if (siblings.some(({ meta }) => meta.length > 0))
+      throw badBody('a document cannot have meta entries: leave them out')
     const found = await this.readBeforeSet(bucket, key, request)
     const nowMs = clock.now()
     const isPresent = liveVersions(found, nowMs).length > 0

@@ -15,8 +15,9 @@ export function metaOfJson(fields: Readonly<Record<string, string>>): Meta {
   for (const [name, text] of Object.entries(fields)) {
     const header = prefix + name.toLowerCase()
     const bytes = Buffer.from(text).toString('latin1')
-    if (!headerName.test(name) || header in headers || (text !== '' && !headerValue.test(bytes))) {
-      const message = `the meta entry ${JSON.stringify(name.slice(0, 64))} cannot be an X-Meta header: use each name once, with letters, digits and dashes, and no control characters in its text`
+    const isValidText = text === '' || (text.isWellFormed() && headerValue.test(bytes))
+    if (!headerName.test(name) || header in headers || !isValidText) {
+      const message = `the meta entry ${JSON.stringify(name.slice(0, 64))} cannot be an X-Meta header: use each name once, with letters, digits and dashes, and well-formed Unicode without control characters as its text`
       throw badParameter('X-Meta', message)
     }
     headers[header] = bytes

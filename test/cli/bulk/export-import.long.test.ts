@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { after, before, test } from 'node:test'
 import { AnnealClient, type NewSibling } from '../../../client/index.ts'
+import { collectionMembersMax } from '../../../core/limits.ts'
 import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
 import { runAnneal, spawnAnneal } from '../../processes/harness/run-anneal.ts'
 
@@ -158,6 +159,35 @@ test('an import revives expired values on request', async () => {
   const { stdout } = await anneal('import --into revived --revive 1h', line)
   assert.equal(stdout, 'imported 1 key, found 1 expired value to revive\n')
   assert.equal((await anneal('get revived k')).stdout, 'old')
+})
+
+test('an import names each line that it would change, and stores nothing of it', async () => {
+  await client.setBucket('latest', { type: 'lww' })
+  await client.setBucket('single', { type: 'consistent' })
+  await client.setBucket('annotated', { type: 'crdt' })
+  await client.patch('annotated', 'k', [{ op: 'increment', path: '/n' }])
+  const document = JSON.parse((await anneal('export annotated')).stdout)
+  await client.delete('annotated', 'k')
+  const contentType = 'application/vnd.anneal.set+json'
+  const members = Array.from({ length: collectionMembersMax + 1 }, (_, i) => String(i))
+  const siblings = [{ text: 'a' }, { text: 'b' }]
+  const lines = [
+    { bucket: 'latest', siblings },
+    { bucket: 'single', siblings },
+    { bucket: 'single', contentType, text: JSON.stringify(members) },
+    { bucket: 'single', contentType, text: '{}' },
+    { bucket: 'single', text: 'a', meta: { name: '\ud800' } },
+    { bucket: 'annotated', siblings: [{ ...document.siblings[0], meta: { name: 'a' } }] },
+    { bucket: 'parts', siblings: [{ text: 'a' }, { text: 'b'.repeat(2_000_000) }] }
+  ]
+  const input = lines.map((line) => JSON.stringify({ ...line, key: 'k' })).join('\n')
+  const { exitCode, stderr } = await anneal('import', input)
+  assert.deepEqual(
+    stderr.match(/line \d+/g)?.sort(),
+    lines.map((_, i) => `line ${i + 1}`)
+  )
+  assert.equal(exitCode, 1)
+  for (const { bucket } of lines) assert.equal((await anneal(`ls ${bucket}`)).stdout, '', bucket)
 })
 
 test('an import gives an empty bucket the exported type, and drops no bucket for it', async () => {

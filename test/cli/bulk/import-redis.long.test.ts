@@ -31,7 +31,7 @@ const writes = [
   ['SET', 'k'.repeat(2000), 'x']
 ]
 const reads = [
-  ['MGET', ...keys, ...many, 'late'],
+  ['MGET', ...keys, ...many],
   ['PTTL', 'plain'],
   ['HGETALL', 'hash'],
   ['SMEMBERS', 'set'],
@@ -77,8 +77,14 @@ test('the keys of a Valkey survive an import, an export and a backup', {
   const { written, skipped } = JSON.parse(
     await anneal(['import', `redis://127.0.0.1:${port}`, '--json', '--partial', '--verify'])
   )
-  assert.deepEqual(skipped, { list: 1, stream: 1, 'hash with expiring fields': 1, 'too large': 2 })
-  assert.equal(written, keys.length + many.length + 5)
+  assert.deepEqual(skipped, {
+    list: 1,
+    stream: 1,
+    'hash with expiring fields': 1,
+    'too large': 2,
+    'expiry too far away': 1
+  })
+  assert.equal(written, keys.length + many.length + 4)
   await expectCopyIn('0')
   assert.equal(await anneal(['get', 'redis-3', 'other']), 'v')
 

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { collectionMembersMax } from '../../../core/limits.ts'
 import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
 import { freePorts } from '../../processes/harness/free-ports.ts'
 import { lacksValkey, openPipeline, startValkey } from '../../server/redis/differential/valkey.ts'
@@ -68,13 +69,43 @@ test(
     const dry = await importFrom(port, 'lossy', '--dry-run')
     assert.deepEqual([dry.exitCode, dry.stderr.match(/: list$/gm)?.length], [1, 12])
     assert.match(dry.stderr, /skipped lossy\/large: too large/)
-    assert.match(dry.stderr, /changed lossy\/late: expiry too far away/)
-    assert.match(dry.stdout, /^would import 2 keys/)
+    assert.match(dry.stderr, /skipped lossy\/late: expiry too far away/)
+    assert.match(dry.stdout, /^would import 1 key,/)
     assert.equal((await anneal('ls', 'lossy')).stdout, '')
-    assert.equal((await importFrom(port, 'lossy')).exitCode, 1)
+    const real = await importFrom(port, 'lossy')
+    assert.deepEqual([real.exitCode, real.stderr.match(/: list$/gm)?.length], [1, 12])
+    assert.equal((await anneal('ls', 'lossy')).stdout, 'plain\n')
     assert.equal((await importFrom(port, 'lossy', '--partial', '--verify')).exitCode, 0)
   }
 )
+
+test('an import names and skips a collection with too many members', withValkey, async (t) => {
+  const port = await startValkey(t)
+  const members = Array.from({ length: collectionMembersMax + 1 }, (_, i) => String(i))
+  await (await openPipeline(t, port))([
+    ['SADD', 'fits', ...members.slice(1)],
+    ['SADD', 'set', ...members],
+    ['HSET', 'hash', ...members.flatMap((member) => [member, ''])],
+    ['ZADD', 'zset', ...members.flatMap((member) => ['0', member])]
+  ])
+  const { exitCode, stderr } = await importFrom(port, 'crowded')
+  assert.equal(exitCode, 1)
+  for (const key of ['set', 'hash', 'zset'])
+    assert.ok(stderr.includes(`skipped crowded/${key}: too many members`), stderr)
+  assert.equal((await anneal('ls', 'crowded')).stdout, 'fits\n')
+})
+
+test('an import fails if it may not read the expiries of fields', withValkey, async (t) => {
+  const port = await startValkey(t)
+  await (await openPipeline(t, port))([
+    ['HSETEX', 'volatile', 'EX', '9999', 'FIELDS', '1', 'a', 'b'],
+    ['ACL', 'SETUSER', 'default', '-hpttl']
+  ])
+  const { exitCode, stderr } = await importFrom(port, 'forbidden')
+  assert.equal(exitCode, 1)
+  assert.match(stderr, /NOPERM.*hpttl/)
+  assert.equal((await anneal('ls', 'forbidden')).stdout, '')
+})
 
 test(
   'a comparison finds every kind of difference, but ignores the order of members',
