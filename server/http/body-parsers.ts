@@ -1,4 +1,5 @@
 import type { FastifyContextConfig, FastifyInstance, FastifyRequest } from 'fastify'
+import { AnnealError, badBody } from '../../core/errors.ts'
 import { hasTooManyValues } from '../../core/json.ts'
 import { mebi } from '../../core/limits.ts'
 import { parseJsonBody } from './json-body.ts'
@@ -7,6 +8,35 @@ import { parseJsonBody } from './json-body.ts'
 const itemsMax = 200_000
 /** A body within these limits is cheap enough to be parsed before its request is admitted. */
 const small = { bytesMax: 256 * 1024, itemsMax: 1000 }
+
+/** Many HTTP libraries send `{}` for a call without arguments. Such a body has nothing that a route could ignore. */
+const emptyBody = { bytesMax: 16, pattern: /^(\s*\{\s*\}\s*)?$/ }
+
+/**
+ * Refuses a body that is not empty, unless the route has a schema for one. Otherwise an increment with the body
+ * `{"by":-5}` would add 1, and answer with a success.
+ */
+export function refuseUnusedBodies(app: FastifyInstance): void {
+  app.addHook('onRequest', (request, _reply, done) => {
+    const { 'transfer-encoding': encoding, 'content-length': length } = request.raw.headers
+    const mayHaveBody = encoding !== undefined || Number(length) > 0
+    if (!mayHaveBody || request.routeOptions.schema?.body !== undefined) done()
+    else checkEmpty(request).then(() => done(), done)
+  })
+}
+
+/** Reads the body of a route that takes none. Errors: `bad_body` unless it is empty, and `bad_request` after a disconnect. */
+async function checkEmpty({ call, method, routeOptions }: FastifyRequest): Promise<void> {
+  try {
+    if (emptyBody.pattern.test(String(await call.readBody(emptyBody.bytesMax)))) return
+  } catch (thrown) {
+    if (AnnealError.from(thrown).code !== 'value_too_large') throw thrown
+  }
+  const route = `${method} ${routeOptions.url?.replace(/:(\w+)/g, '{$1}')}`
+  throw badBody(
+    `${route} takes no body, so nothing was done: leave the body out, and give any parameters in the query`
+  )
+}
 
 /** Parses every body but a key's as JSON, since many clients send no content type, or that of a form. */
 export function parseJsonBodies(app: FastifyInstance, maxValueBytes: number): void {

@@ -7,7 +7,7 @@ import type { SharedPort } from '../process/shared-port.ts'
 import type { SupervisorLink } from '../process/supervisor-link.ts'
 import { givenContextCharactersMax } from '../quorum/signed-context.ts'
 import type { TlsEndpoint } from '../tls/endpoint.ts'
-import { parseJsonBodies } from './body-parsers.ts'
+import { parseJsonBodies, refuseUnusedBodies } from './body-parsers.ts'
 import { HttpListener } from './connections/http-listener.ts'
 import { onClientError } from './connections/malformed-request.ts'
 import { afterEarlierRequests } from './connections/pipelining.ts'
@@ -157,6 +157,7 @@ async function registerRoutes(app: App, http: HttpContext, api: NodeApi): Promis
   guardRoutes(app, http, api.health)
   app.addHook('preClose', async () => gateway.audit.summarize())
   refuseUnknownRoutes(app)
+  refuseUnusedBodies(app)
   parseJsonBodies(app, config.limits.maxValueBytes)
   validateRequests(app, replicaCount)
   // Response schemas only document the API. They do not filter responses.

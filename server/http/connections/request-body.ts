@@ -34,7 +34,8 @@ export function receiveBody(
   const { request, timeoutMs = Infinity } = upload
   const isChunked = request.headers['transfer-encoding'] !== undefined
   const announced = isChunked ? bytesMax : Number(request.headers['content-length'] ?? 0)
-  if (announced === 0) return Promise.resolve(Buffer.alloc(0))
+  // `refuseUnusedBodies` may have read an empty body already.
+  if (announced === 0 || request.readableEnded) return Promise.resolve(Buffer.alloc(0))
   if (announced > bytesMax) return Promise.reject(tooLarge(gateway))
   const { memory } = gateway
   const { config, clock } = gateway.environment

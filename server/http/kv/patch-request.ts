@@ -23,6 +23,9 @@ export function patchRequestOf(call: HttpCall, query: DataQuery, body: Uint8Arra
   if (ttl !== undefined && !Check(ttlSchema, ttl)) {
     throw badBody(`ttl must be a number of seconds from 0 to ${ttlSecondsMax}`)
   }
+  if (query.ttl !== undefined && ttl !== query.ttl) {
+    throw badBody(`ttl is ${ttl} in the body and ${query.ttl} in the query: give it once`)
+  }
   return {
     ...writeRequestOf(call, query),
     operations: parseOperations(ops),

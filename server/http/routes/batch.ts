@@ -50,7 +50,17 @@ interface ReplyJson {
 
 /** The share of the limit on running requests that one batch may take. A larger batch might never be admitted. */
 const batchShareMax = 0.25
-const setFields: readonly (keyof BatchOperation)[] = ['siblings', 'ifPresent', 'copies', 'type']
+const conditions = ['ifMatch', 'ifNoneMatch'] as const
+/** The fields that each operation uses, apart from `op`, `bucket`, `key` and `idempotencyKey`. */
+const fieldsOf: Record<BatchOperation['op'], readonly (keyof BatchOperation)[]> = {
+  get: ['context', 'state'],
+  put: ['value', 'contentType', 'ttl', 'context', ...conditions],
+  delete: ['context', ...conditions],
+  patch: ['ops', 'ttl', 'context', ...conditions],
+  increment: ['by', 'ttl', ...conditions],
+  touch: ['ttl', ...conditions],
+  set: ['siblings', 'ifPresent', 'copies', 'type']
+}
 
 /** `POST /kv/batch`: many operations in one request, each with its own result. A batch is not atomic. */
 export function registerBatchRoute(app: App, route: BatchRouteParts): void {
@@ -184,8 +194,7 @@ class BatchRun {
 
   #run(operation: BatchOperation, shared: WriteRequest): Promise<OperationResult> {
     const { op, ifMatch, ifNoneMatch } = operation
-    if (operation.by !== undefined && op !== 'increment')
-      throw badBody(`a ${op} takes no by: use an increment`)
+    checkFields(operation)
     if (operation.idempotencyKey !== undefined && (op === 'get' || op === 'set')) {
       const message = `a ${op} takes no idempotencyKey, so it was not run: leave the key out`
       throw new AnnealError('idempotency_unsupported', message)
@@ -217,7 +226,6 @@ class BatchRun {
   }
 
   async #get({ bucket, key }: BatchOperation, options: WriteRequest): Promise<OperationResult> {
-    if (options.conditions !== undefined) throw badBody('a get takes no ifMatch or ifNoneMatch')
     this.#checkRoom()
     const view = await this.#route.keys.get(bucket, key, options)
     this.#checkRoom()
@@ -227,7 +235,6 @@ class BatchRun {
   }
 
   async #put(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
-    checkPlainWrite(operation)
     const { bucket, key, value, contentType = defaultContentType, ttl } = operation
     if (value === undefined) throw badBody('a put needs a value, in base64')
     const reply = await this.#route.keys.put(bucket, key, {
@@ -241,7 +248,6 @@ class BatchRun {
   }
 
   async #delete(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
-    checkPlainWrite(operation)
     const reply = await this.#route.keys.delete(operation.bucket, operation.key, options)
     const { status, context, etag, revision } = replyJson(reply)
     return resultOf({ status, context, etag, revision })
@@ -249,7 +255,6 @@ class BatchRun {
 
   /** Returns the document like a get. If the response has no room for it, the patch is still applied, so it returns the reply. */
   async #patch(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
-    checkFields(operation, ['ops', 'ttl', 'context', 'ifMatch', 'ifNoneMatch'])
     const { bucket, key, ops, ttl } = operation
     const request = { ...options, operations: parseOperations(ops), ttlSeconds: ttl ?? undefined }
     const { view, context, etag } = await this.#route.keys.patch(bucket, key, request)
@@ -265,7 +270,6 @@ class BatchRun {
   }
 
   async #increment(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
-    checkFields(operation, ['by', 'ttl', 'ifMatch', 'ifNoneMatch'])
     const { bucket, key, by, ttl } = operation
     const request = { ...options, ttlSeconds: ttl ?? undefined, by: BigInt(by ?? 1) }
     const reply = await this.#route.keys.increment(bucket, key, request)
@@ -274,7 +278,6 @@ class BatchRun {
   }
 
   async #touch(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
-    checkFields(operation, ['ttl', 'ifMatch', 'ifNoneMatch'])
     const { bucket, key, ttl } = operation
     const request = { ...options, ttlSeconds: ttl ?? undefined }
     return resultOf(replyJson(await this.#route.keys.touch(bucket, key, request)))
@@ -282,11 +285,9 @@ class BatchRun {
 
   async #set(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
     const { bucket, key, siblings = [], ifPresent = 'replace', copies, type } = operation
-    if (siblings.length === 0 || strayFieldOf(operation, setFields) !== undefined) {
-      throw badBody(
-        'a set needs at least one sibling, and takes no field but bucket, key, siblings, ifPresent, copies and type'
-      )
-    }
+    if (siblings.length === 0) throw badBody('a set needs at least one sibling')
+    if (copies !== undefined && ifPresent !== 'add')
+      throw badBody('a set takes copies only if ifPresent is add: leave it out')
     const request = { ...options, siblings: siblings.map(siblingOfJson), ifPresent, copies, type }
     return resultOf({ status: 200, ...(await this.#route.keys.set(bucket, key, request)) })
   }
@@ -313,28 +314,13 @@ function contextOf({ context }: BatchOperation): string | undefined {
   return context === null || context === '' ? undefined : context
 }
 
-/** Refuses a put or a delete that has the fields of a set or a patch. Errors: `bad_body`. */
-function checkPlainWrite(operation: BatchOperation): void {
-  const { op, ops } = operation
-  if (setFields.some((field) => operation[field] !== undefined))
-    throw badBody(`a ${op} takes no siblings, ifPresent, copies or type: use a set`)
-  if (ops !== undefined) throw badBody(`a ${op} takes no ops: use a patch`)
-}
-
 /** Refuses a field that the operation would ignore. Errors: `bad_body`. */
-function checkFields(operation: BatchOperation, own: readonly (keyof BatchOperation)[]): void {
-  const stray = strayFieldOf(operation, own)
-  if (stray !== undefined)
-    throw badBody(`the operation ${operation.op} takes no ${stray}: leave it out`)
-}
-
-/** Returns the first field that is neither common to all operations nor one of `own`. */
-function strayFieldOf(
-  operation: BatchOperation,
-  own: readonly (keyof BatchOperation)[]
-): string | undefined {
+function checkFields(operation: BatchOperation): void {
+  const own = fieldsOf[operation.op]
   const allowed: readonly string[] = ['op', 'bucket', 'key', 'idempotencyKey', ...own]
-  return Object.keys(operation).find((field) => !allowed.includes(field))
+  const stray = Object.keys(operation).find((field) => !allowed.includes(field))
+  if (stray !== undefined)
+    throw badBody(`the operation ${operation.op} takes no ${stray}: it takes ${own.join(', ')}`)
 }
 
 function replyJson({ context, etag, revision, expiresAtMs }: WriteReply): ReplyJson {

@@ -25,12 +25,10 @@ export async function registerOpenApi(
   version: string,
   replicaCount: () => number
 ): Promise<void> {
-  // Any route may refuse a malformed request, and parses a body even if it takes none.
+  // Any route may refuse a malformed request, or a body that it does not take.
   app.addHook('onRoute', (route) => {
-    const hasBody = route.method !== 'GET' && route.method !== 'HEAD'
-    const malformed = hasBody
-      ? problems('bad_request', 'bad_parameter', 'bad_key', 'bad_body', 'value_too_large')
-      : problems('bad_request', 'bad_parameter', 'bad_key')
+    const tooLarge = route.schema?.body === undefined ? [] : (['value_too_large'] as const)
+    const malformed = problems('bad_request', 'bad_parameter', 'bad_key', 'bad_body', ...tooLarge)
     route.schema = { ...route.schema, response: Object.assign(malformed, route.schema?.response) }
   })
   await app.register(fastifySwagger, {

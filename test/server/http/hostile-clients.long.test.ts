@@ -114,11 +114,11 @@ test('clients that keep sending after a timeout leak nothing', async () => {
   await assertHealthy()
 })
 
-test('the event stream releases the body of its request', async () => {
+test('the event stream refuses a request with a body, and holds nothing for it', async () => {
   const request = `GET /admin/events HTTP/1.1\r\nHost: a\r\nContent-Length: ${mebi}\r\n\r\n`
   for (let i = 0; i < 4; i++) {
     const connection = await open()
-    await connection.send(request).receivedTimes('text/event-stream', 1)
+    await connection.send(request).receivedTimes('takes no body', 1)
     connection.destroy()
   }
   assert.deepEqual(await inFlight(), { requests: 0, bytes: 0 })

@@ -211,7 +211,8 @@ test('an empty body counts as none, with any content type', async () => {
       assert.ok(answer.status < 300, `${path} ${contentType}: ${describe(answer)}`)
     }
     const refused = await send(n1, 'POST', path, { headers: { 'Content-Type': form }, body: 'a=b' })
-    assert.match(String(expectProblem(refused, 400, 'bad_body')['detail']), /application\/json/)
+    const advice = path === '/admin/repair' ? /application\/json/ : /takes no body/
+    assert.match(String(expectProblem(refused, 400, 'bad_body')['detail']), advice)
   }
   const headers = { 'Content-Type': form }
   assert.equal((await send(n1, 'PUT', '/kv/b/typed', { headers, body: '' })).status, 204)

@@ -229,7 +229,10 @@ test('If-Unmodified-Since guards a write, and If-Match a read', async () => {
   const written = (await send(n1, 'HEAD', path)).headers['last-modified'] ?? ''
   const before = { 'If-Unmodified-Since': 'Mon, 01 Jan 2001 00:00:00 GMT' }
   for (const method of ['PUT', 'DELETE']) {
-    const refused = await send(n1, method, path, { headers: before, body: 'second' })
+    const refused = await send(n1, method, path, {
+      headers: before,
+      body: method === 'PUT' ? 'second' : ''
+    })
     expectProblem(refused, 412, 'precondition_failed')
   }
   assert.equal((await send(n1, 'GET', path)).text, 'first')

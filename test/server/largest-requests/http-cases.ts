@@ -111,11 +111,11 @@ const dataCases: Record<string, HttpCase> = {
     await http.expect(200, 'PATCH /kv/drafts/b', { ops: deletes })
   },
   'POST /kv/{bucket}/{key}/increment': (http) =>
-    http.expect(200, `POST /kv/consistent/${longestName}/increment`, largestValue, {
+    http.expect(200, `POST /kv/consistent/${longestName}/increment`, undefined, {
       'If-None-Match': etags
     }),
   'POST /kv/{bucket}/{key}/touch': (http) =>
-    http.expect(412, `POST /kv/consistent/${longestName}/touch?ttl=60`, largestValue, {
+    http.expect(412, `POST /kv/consistent/${longestName}/touch?ttl=60`, undefined, {
       'If-Match': etags
     }),
   'GET /kv/{bucket}': async (http) => {
@@ -188,7 +188,7 @@ const bucketCases: Record<string, HttpCase> = {
   'PATCH /buckets/{bucket}': (http, call) =>
     http.expect(400, call, Object.fromEntries(times(190_000, (i) => [i.toString(36), 0]))),
   'DELETE /kv/{bucket}/{key}': async (http, call) => {
-    await http.expect(204, call, largestValue, { 'If-None-Match': etags })
+    await http.expect(204, call, undefined, { 'If-None-Match': etags })
     await http.batch([204], onDocuments({ op: 'delete' }))
   },
   'DELETE /buckets/{bucket}': (http) => http.expect(204, 'DELETE /buckets/batch')

@@ -271,7 +271,7 @@ test('contexts that were altered, borrowed or made up are refused, and nothing i
     const url = urls[index % 3] ?? ''
     for (const method of ['PUT', 'DELETE', 'GET']) {
       const headers = { 'Causal-Context': token }
-      const refused = await send(url, method, path, { headers, body: 'no' })
+      const refused = await send(url, method, path, { headers, body: method === 'PUT' ? 'no' : '' })
       expectProblem(refused, 400, 'bad_context')
     }
   }

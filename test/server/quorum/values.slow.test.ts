@@ -214,7 +214,10 @@ test('a failed precondition prevents a put or delete and reports the current sta
   assert.match(String(expectProblem(second, 412, 'precondition_failed')['detail']), RegExp(etag))
   for (const method of ['PUT', 'DELETE']) {
     const stale = { 'If-Match': '"0123456789abcdef"' }
-    const refused = await send(n3, method, path, { headers: stale, body: 'no' })
+    const refused = await send(n3, method, path, {
+      headers: stale,
+      body: method === 'PUT' ? 'no' : ''
+    })
     expectProblem(refused, 412, 'precondition_failed')
   }
   assert.equal((await send(n1, 'GET', path)).text, 'first')

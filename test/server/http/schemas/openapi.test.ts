@@ -76,6 +76,11 @@ function withOwnTarget(body: string): string {
   return JSON.stringify({ ...rest, target: backups })
 }
 
+/** A patch takes its `ttl` from the query or from the body, which no schema can express. */
+function withOneTtl(target: string, body: string): string {
+  return /[?&]ttl=/.test(target) ? JSON.stringify({ ...JSON.parse(body), ttl: undefined }) : body
+}
+
 test('every request that OpenAPI allows gets a documented response', async () => {
   for (const [path, operations] of Object.entries(paths)) {
     if (endless.has(path)) continue
@@ -83,7 +88,13 @@ test('every request that OpenAPI allows gets a documented response', async () =>
       await fc.assert(
         fc.asyncProperty(requestOf(path, operation), async ({ target, headers, body }) => {
           const sent = isBackup(path) && body.body ? { body: withOwnTarget(body.body) } : body
-          const answer = await send(url, method.toUpperCase(), target, { headers, ...sent })
+          const patch =
+            method === 'patch' && body.body ? { body: withOneTtl(target, body.body) } : {}
+          const answer = await send(url, method.toUpperCase(), target, {
+            headers,
+            ...sent,
+            ...patch
+          })
           checkAnswer(`${method} ${target}`, operation, answer)
         }),
         { numRuns: 12 }
