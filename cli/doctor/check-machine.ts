@@ -3,10 +3,14 @@ import { type FileHandle, open, rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
 import { ascending } from '../../core/order.ts'
-import { showSize } from '../../core/wording.ts'
+import { leastDefaultLimitOf, warningBytesOf } from '../../server/process/disk-watch.ts'
 import { openFileLimit } from '../../server/process/open-file-limit.ts'
 import { readAheadOf } from '../../server/process/read-ahead.ts'
-import { freeSpace, openFilesAdvice, openFilesWanted } from '../../server/status/machine-limits.ts'
+import {
+  openFilesAdvice,
+  openFilesWanted,
+  showFreeShare
+} from '../../server/status/machine-limits.ts'
 import { type DoctorCheck, doctorCheck, grade } from './check.ts'
 
 const openFilesNeeded = 1024
@@ -65,12 +69,14 @@ function openFiles(): DoctorCheck {
   return doctorCheck('open files', outcome, finding, openFilesAdvice)
 }
 
+/** Judges a disk that may have no node yet. The check `disks` has the limits that the running nodes report. */
 async function freeDisk(directory: string, { space }: MachineProbes): Promise<DoctorCheck> {
   const { free, size } = await space(directory)
-  const { isLow, needed, shown } = freeSpace(free, size)
-  const outcome = grade({ warn: isLow, fail: free < needed })
-  const advice = `a node refuses values below ${showSize(needed)}; free space or move the data`
-  return doctorCheck('free disk', outcome, `${shown} in ${directory}`, advice)
+  const needed = leastDefaultLimitOf(size)
+  const outcome = grade({ warn: free < warningBytesOf(size, needed), fail: free < needed })
+  const advice =
+    'free space or move the data. A node refuses values below limits.minFreeDiskBytes, whose default grows with its memory'
+  return doctorCheck('free disk', outcome, `${showFreeShare(free, size)} in ${directory}`, advice)
 }
 
 async function fsyncLatency(

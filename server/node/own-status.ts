@@ -173,6 +173,7 @@ export class OwnStatus {
       nowMs: clock.now(),
       diskFreeBytes: disk.space?.freeBytes ?? 0,
       diskBytes: disk.space?.totalBytes ?? 0,
+      diskMinFreeBytes: disk.minFreeBytes ?? 0,
       entropy: repair.entropy
         .accounts()
         .filter((each) => each.backlog + each.divergingPerSecond + each.convergingPerSecond > 0),

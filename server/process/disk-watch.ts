@@ -38,6 +38,8 @@ const resumeFactor = 1.1
 export const reserveBytesMin = 256 * mebi
 /** By default, at most this share of a small disk is kept free. */
 const freeShareMax = 1 / 2
+/** The warning about a disk begins this share of its size before the node refuses values. */
+const warningShare = 0.15
 /** The share of the reserve that must be free for each kind of write that may use the reserve. */
 const reserveShares = { moves: 1 / 2, deletes: 1 / 4, any: 1 / 16 }
 /** The disk is measured at least this many times while writes use up the distance to the next threshold. */
@@ -73,6 +75,16 @@ function thresholdsOf(
     deletes: reserve * reserveShares.deletes,
     any: reserve * reserveShares.any
   }
+}
+
+/** The lowest limit that a node with the default settings can have on a disk of this size. */
+export function leastDefaultLimitOf(totalBytes: number): number {
+  return thresholdsOf(totalBytes, null, 0).values
+}
+
+/** The free bytes below which the status, `anneal doctor` and the alert warn of a disk that refuses values below `minFreeBytes`. */
+export function warningBytesOf(totalBytes: number, minFreeBytes: number): number {
+  return minFreeBytes + Math.ceil(totalBytes * warningShare)
 }
 
 /**

@@ -258,7 +258,7 @@ groups:
           runbook: docs/how-to/alerts.md#annealtimeunknown
 
       - alert: AnnealDiskNearlyFull
-        expr: min without (node) (label_replace(anneal_disk_free_bytes / anneal_disk_size_bytes, "instance", "$1", "host", "(.+)")) < 0.15
+        expr: min without (node) (label_replace((anneal_disk_free_bytes < anneal_disk_free_warning_bytes) / anneal_disk_size_bytes, "instance", "$1", "host", "(.+)"))
         for: 5m
         labels:
           severity: warning

@@ -232,9 +232,11 @@ tests:
       - series: 'anneal_watermark_partitions_behind{job="anneal", instance="a"}'
         values: '3x60 0x240'
       - series: 'anneal_disk_free_bytes{job="anneal", instance="a"}'
-        values: '10x20 50x280'
+        values: '40x20 50x280'
       - series: 'anneal_disk_size_bytes{job="anneal", instance="a"}'
         values: '100x300'
+      - series: 'anneal_disk_free_warning_bytes{job="anneal", instance="a"}'
+        values: '45x300'
       - series: 'anneal_repair_pace{job="anneal", instance="a", state="paused"}'
         values: '0x5 1x60 0x240'
       - series: 'anneal_repair_pace{job="anneal", instance="b", state="paused"}'
@@ -276,7 +278,7 @@ tests:
           - exp_labels: { severity: warning, job: anneal, instance: a }
             exp_annotations:
               summary: 'the disk of a is nearly full'
-              description: '10% is free. Below limits.minFreeDiskBytes the node refuses values, but still serves reads and deletes.'
+              description: '40% is free. Below limits.minFreeDiskBytes the node refuses values, but still serves reads and deletes.'
               runbook: docs/how-to/alerts.md#annealdisknearlyfull
       - eval_time: 30m
         alertname: AnnealDiskNearlyFull
@@ -530,8 +532,12 @@ tests:
         values: '12x9'
       - series: 'anneal_disk_size_bytes{job="anneal", instance="h:8811", host="h", node="h"}'
         values: '100x9'
+      - series: 'anneal_disk_free_warning_bytes{job="anneal", instance="h:8811", host="h", node="h"}'
+        values: '45x9'
       - series: 'anneal_disk_size_bytes{job="anneal", instance="h:8821", host="h", node="h.2"}'
         values: '100x9'
+      - series: 'anneal_disk_free_warning_bytes{job="anneal", instance="h:8821", host="h", node="h.2"}'
+        values: '45x9'
       - series: 'anneal_peer_up{job="anneal", instance="h:8811", host="h", node="h", peer="g", peer_host="g"}'
         values: '0x9'
       - series: 'anneal_peer_up{job="anneal", instance="h:8821", host="h", node="h.2", peer="g", peer_host="g"}'

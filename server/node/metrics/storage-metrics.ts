@@ -1,6 +1,7 @@
 import type { NodeBackup } from '../../../backup/node-backup.ts'
 import type { PeriodicScrub } from '../../../repair/schedule/periodic-scrub.ts'
 import { storageReport } from '../../admin/storage-report.ts'
+import { warningBytesOf } from '../../process/disk-watch.ts'
 import type { NodeStorage } from '../open-storage.ts'
 import type { MetricTable } from './node-metrics.ts'
 
@@ -37,6 +38,10 @@ export function storageMetrics({
     anneal_disk_free_min_bytes: [
       'Free space below which values are refused',
       disk.minFreeBytes ?? NaN
+    ],
+    anneal_disk_free_warning_bytes: [
+      'Free space below which the disk counts as nearly full',
+      warningBytesOf(disk.space?.totalBytes ?? NaN, disk.minFreeBytes ?? NaN)
     ],
     anneal_disk_writes_refused: ['1 while values are refused', Number(disk.full !== null)],
     anneal_disk_deletes_refused: [

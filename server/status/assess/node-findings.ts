@@ -1,10 +1,11 @@
 import { distinct, idsOf } from '../../../core/lists.ts'
-import { amount, names, namesThat } from '../../../core/wording.ts'
+import { amount, names, namesThat, showSize } from '../../../core/wording.ts'
 import { partitionShortages } from '../../../ring/groups.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
 import { targetOf } from '../../../ring/ring.ts'
+import { warningBytesOf } from '../../process/disk-watch.ts'
 import type { ClusterView } from '../cluster-view.ts'
-import { freeSpace, openFilesAdvice, openFilesWanted } from '../machine-limits.ts'
+import { openFilesAdvice, openFilesWanted, showFreeShare } from '../machine-limits.ts'
 import type { Finding } from '../schemas.ts'
 import { findByHost, finding } from './finding.ts'
 import { type AnsweredMember, answeredOf, type Liveness } from './liveness.ts'
@@ -230,9 +231,16 @@ function diskFindings({ name, nodes }: Machine): Finding[] {
     'free or add disk space there, or delete keys. A node with less free space than `limits.minFreeDiskBytes` refuses new values, but still serves reads and most deletes'
   const refusal = nodes.map(({ facts }) => reportedDiskRefusal(facts)).find((text) => text !== null)
   if (refusal !== undefined) return [finding('problem', 'disks', refusal, advice)]
-  const fullest = memberWithLeast(nodes, ({ figures }) => figures.diskFreeBytes).figures
-  const { isLow, shown } = freeSpace(fullest.diskFreeBytes, fullest.diskBytes)
-  return isLow ? [finding('warning', 'disks', `the disk of ${name} has ${shown}`, advice)] : []
+  const { diskFreeBytes, diskBytes, diskMinFreeBytes } = memberWithLeast(
+    nodes,
+    ({ figures }) => figures.diskFreeBytes - figures.diskMinFreeBytes
+  ).figures
+  if (diskFreeBytes >= warningBytesOf(diskBytes, diskMinFreeBytes)) return []
+  // A node of an older release reports no limit.
+  const limit =
+    diskMinFreeBytes > 0 ? `, and the node refuses values below ${showSize(diskMinFreeBytes)}` : ''
+  const text = `the disk of ${name} has ${showFreeShare(diskFreeBytes, diskBytes)}${limit}`
+  return [finding('warning', 'disks', text, advice)]
 }
 
 /** Reports the nodes that are near their limit on open files, or whose limit is low. */

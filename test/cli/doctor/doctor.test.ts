@@ -106,10 +106,10 @@ test('full local disk: a warning near the limit, a failure below it', async (t) 
     return checks.find(({ name }) => name === 'free disk')
   }
   assert.equal((await disk(50 * gibi))?.outcome, 'ok')
-  assert.equal((await disk(0.5 * gibi))?.outcome, 'warn')
+  assert.equal((await disk(10 * gibi))?.outcome, 'warn')
   const full = await disk(0.1 * gibi)
   assert.equal(full?.outcome, 'fail')
-  assert.match(full?.advice ?? '', /refuses values below 256 MiB; free space/)
+  assert.match(full?.advice ?? '', /^free space .* refuses values below limits\.minFreeDiskBytes/)
 })
 
 test('slow fsync: the median decides between a warning and a failure', async (t) => {

@@ -81,6 +81,7 @@ export function fakeView(
     figures: {
       ...{ liveBytes: 1024, deadBytes: 512, compactionDebtBytes: 0, writeAmplification: 2 },
       ...{ nowMs, dataBytes: 2048, diskFreeBytes: 50 * gibi, diskBytes: 100 * gibi, hints: [] },
+      diskMinFreeBytes: gibi / 4,
       wallMs: nowMs,
       agreedMs: nowMs,
       entropy: [],

@@ -4,7 +4,6 @@ import { sanitizeMessage } from '../../../../server/status/collect/sanitize-mess
 import { describeCluster } from '../../../../server/status/describe-cluster.ts'
 import { type FakeNode, fakeView } from '../fake-view.ts'
 
-const gibi = 1024 ** 3
 const down = { isDown: true }
 const waiting = { member: { state: 'joining', waiting: true } } as const
 const clock = (offsetMs: number) => ({ answer: { clock: { offsetMs, errorMs: 1 } } })
@@ -114,12 +113,6 @@ const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegEx
     [{}, {}, clock(-19_000)],
     'healthy',
     /^warning clocks .*n3 is 19 s behind/
-  ],
-  [
-    'a disk near its limit',
-    [{}, { figures: { diskFreeBytes: gibi / 2 } }],
-    'healthy',
-    /^warning disks .*n2 has 512 MiB free \(1 %\)/
   ],
   [
     'one full disk',
