@@ -1631,7 +1631,7 @@ export interface ChangePlan {
    */
   readonly warnings: readonly string[]
   /**
-   * Items: A danger that exists already, and remains after the change
+   * Items: A danger that needs no force, such as one that exists already
    */
   readonly notes: readonly string[]
 }

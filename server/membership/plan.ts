@@ -11,7 +11,7 @@ import { dangersOf } from './commit-safety-checks.ts'
 import type { MembershipParts } from './membership-parts.ts'
 import { reasonsForMoves } from './plan-reasons.ts'
 import { type ProgressAnswers, rowsIn } from './progress.ts'
-import { setupDangers } from './setup-dangers.ts'
+import { outgrownExpectedNodes, setupDangers } from './setup-dangers.ts'
 import { plannedSeconds } from './time-left.ts'
 
 /** A partition whose replicas change. */
@@ -109,21 +109,21 @@ function digestOf(base: string, proposal: Proposal, warnings: readonly string[])
   return toHex(hash128(Buffer.from(shown)))
 }
 
-/** Splits the dangers of the planned layout into those that the change adds, and the notes about those that exist already. */
+/** Splits the dangers of the planned layout into those that the change adds, and the notes, which need no force. */
 function setupDangersOf(
   parts: PlanParts,
   proposal: Proposal,
   answers: ProgressAnswers
 ): Record<'added' | 'notes', string[]> {
+  const textOf = ({ text, advice }: Record<'text' | 'advice', string>) => `${text}; ${advice}`
   const textsFor = (layout: Placement) =>
-    setupDangers(parts, layout, (id) => answers.get(id)?.processes).map(
-      ({ text, advice }) => `${text}; ${advice}`
-    )
+    setupDangers(parts, layout, (id) => answers.get(id)?.processes).map(textOf)
   const known = textsFor(targetOf(parts.cluster.ring)).map(gistOf)
   const { added = [], notes = [] } = Object.groupBy(textsFor(proposal), (text) =>
     known.includes(gistOf(text)) ? 'notes' : 'added'
   )
-  return { added, notes }
+  const outgrown = outgrownExpectedNodes(proposal, (id) => answers.get(id)?.expectedNodes)
+  return { added, notes: [...notes, ...[...outgrown].map(textOf)] }
 }
 
 /** Returns the text before the first colon, which identifies a danger. The figures after it may drift. */

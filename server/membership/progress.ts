@@ -113,6 +113,7 @@ export class ProgressReports {
       reservedBytes: disk.minFreeBytes ?? 0,
       isFull: disk.full !== null,
       processes: processCount(config),
+      expectedNodes: config.cluster.expectedNodes,
       autoJoin: this.#joinsByItself,
       metadataDigest: cluster.digest
     }

@@ -201,7 +201,7 @@ export const planSchema = Type.Object({
   ),
   etaSeconds: anyNumber,
   warnings: Type.Array(text('A danger. A commit needs force if there is one')),
-  notes: Type.Array(text('A danger that exists already, and remains after the change'))
+  notes: Type.Array(text('A danger that needs no force, such as one that exists already'))
 })
 
 /** The body of a request that commits a plan. */

@@ -10,7 +10,7 @@ import type { MembershipParts } from './membership-parts.ts'
 /** It has the shape of a finding of the status. */
 interface SetupDanger {
   readonly severity: 'warning' | 'info'
-  readonly kind: 'copies' | 'quorums' | 'processes' | 'backups'
+  readonly kind: 'copies' | 'identity' | 'quorums' | 'processes' | 'backups'
   readonly text: string
   readonly advice: string
 }
@@ -92,6 +92,27 @@ export function* indispensablePlaces({ members, replicas }: Placement): Iterable
       }
     }
   }
+}
+
+/**
+ * Names the hosts whose `cluster.expectedNodes` is less than the number of hosts. No rule of the founding can make that
+ * harmless, because a node that has lost its disk does not know that its cluster has grown. A plan lists this as a note:
+ * most clusters outgrow the setting with their first join, which must not need force.
+ */
+export function* outgrownExpectedNodes(
+  { members }: Placement,
+  expectedNodesOf: (id: string) => number | undefined
+): Iterable<SetupDanger> {
+  const hosts = hostCountOf(members)
+  const outgrown = members.filter(({ id }) => {
+    const expected = expectedNodesOf(id) ?? 0
+    return expected > 0 && expected < hosts
+  })
+  if (outgrown.length === 0) return
+  const text = `cluster.expectedNodes of ${names(distinct(outgrown.map(({ host }) => host)))} is too low for ${hosts} hosts: if as many hosts as it expects lose their disks, they can found a second cluster`
+  const advice =
+    'set `cluster.expectedNodes` to 0 there, list several members in `seeds`, and restart one node at a time'
+  yield { severity: 'warning', kind: 'identity', text, advice }
 }
 
 /** Counts the partitions that have no majority without some of their replicas. */

@@ -8,7 +8,11 @@ import { QuarantineAdmin } from '../admin/quarantine-admin.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import type { Requests } from '../data/open-requests.ts'
 import { Founding } from '../membership/founding.ts'
-import { indispensablePlaces, setupDangers } from '../membership/setup-dangers.ts'
+import {
+  indispensablePlaces,
+  outgrownExpectedNodes,
+  setupDangers
+} from '../membership/setup-dangers.ts'
 import { spread } from '../peers/spread-records.ts'
 import { quotaFindings } from '../status/assess/quota-findings.ts'
 import { History } from '../status/history/history.ts'
@@ -231,6 +235,10 @@ function viewOf({
     hasFallbacks: config.replication.sloppy && config.hints.enabled,
     dangers: [
       ...setupDangers(setup, targetOf(cluster.ring), (id) => answers.get(id)?.facts.processes),
+      ...outgrownExpectedNodes(
+        targetOf(cluster.ring),
+        (id) => answers.get(id)?.facts.expectedNodes
+      ),
       ...indispensablePlaces(targetOf(cluster.ring)),
       ...quotaFindings(requests.quotas.uses)
     ],

@@ -239,6 +239,7 @@ export class OwnStatus {
       needsTokens: ports.config.http.auth.rootTokenFile !== null,
       processes: processCount(ports.config),
       lacksSeeds: founding.lacksSeeds,
+      expectedNodes: ports.config.cluster.expectedNodes,
       ...(votes !== null && { votes })
     }
   }

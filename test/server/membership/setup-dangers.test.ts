@@ -51,6 +51,25 @@ test('a single copy on several hosts needs force once, and stays in the status a
   assert.doesNotMatch((await cluster.plan({ replicas: 3 })).notes.join(), danger)
 })
 
+test('the plan and the status name a cluster.expectedNodes that the cluster outgrows', async () => {
+  const unset = ['cluster.expectedNodes=0']
+  const cluster = await OperatedCluster.start({ nodes: 4, keys: 1, settingsOf: { n4: unset } })
+  assert.equal(await found(cluster, 'identity'), '')
+  await cluster.startNodes('n4')
+  const { warnings, notes } = await cluster.plan({ join: ['n4'] })
+  assert.deepEqual(warnings, [])
+  assert.match(notes.join(), /cluster\.expectedNodes of n1, n2 and n3 .* 4 hosts.*set .* to 0/)
+  await cluster.commit({})
+  await cluster.settled()
+  for (const [id, left] of Object.entries({ n1: 'n1, n2 and n3', n2: 'n2 and n3', n3: 'n3' })) {
+    assert.match(await found(cluster, 'identity'), new RegExp(`^warning: .*Nodes of ${left} is `))
+    await cluster.kill(id)
+    cluster.host(id).changeSettings(unset)
+    await cluster.startNodes(id)
+  }
+  assert.equal(await found(cluster, 'identity'), '')
+})
+
 test('quorums that stop overlapping at five replicas are named, also if one is the default', async () => {
   const cluster = await OperatedCluster.start({ initialMembers: 5, keys: 0 })
   const quorums = { both: [2, 2], half: [null, 2], fast: [1, 1], sound: [1, 'all'] } as const

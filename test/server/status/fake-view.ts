@@ -63,6 +63,7 @@ export function fakeView(
         unfilled: [],
         unreported: [],
         lacksSeeds: false,
+        expectedNodes: 0,
         processes: 1
       },
       ...{ repairState: 'running', repairReason: '', isPausedByOperator: false },
