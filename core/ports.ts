@@ -67,6 +67,10 @@ export interface Connection {
   readonly remote: string
   /** Resolves with the reason when the connection has closed, even if it never opened. */
   readonly closed: Promise<string>
+  /** It is true before any call fails because the connection has closed. */
+  readonly isClosed: boolean
+  /** Grows whenever a byte arrives on the open connection, even if its message is not complete yet. */
+  readonly receivedBytes: number
   /** Sends a message of the handshake, in which the two sides take turns. Resolves when it is queued, or the connection has closed. */
   send(message: Uint8Array): Promise<void>
   /** Resolves with the next message of the handshake, or with null if the connection has closed. */

@@ -19,7 +19,7 @@ import { describeSlowness, type OwnSymptom, type Slowness, slownessIn } from './
  * - `stopping`: it drains, and may close its links before it has answered.
  * - `slow`: it has said so itself, or has answered far later than the other replicas. See `Slowness`.
  * - `silent`: it has not answered a ping, and has sent nothing else. It is probably frozen or cut off.
- * - `down`: its links are closed, or it has been silent for several heartbeats.
+ * - `down`: it cannot be dialed, or it has been silent for several heartbeats.
  */
 const states = [
   'healthy',

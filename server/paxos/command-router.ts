@@ -47,7 +47,7 @@ interface RoutedCommand {
  * - `passed`: the replica is unreachable or does not propose, so the command goes on to the next.
  * - `lost`: the replica has died or gone out of reach while it had the command, which may take effect.
  */
-type AttemptOutcome = CommandOutcome | 'passed' | 'lost'
+type AttemptOutcome = CommandOutcome | 'passed' | 'lost' | 'interrupted'
 
 /** The second hop reaches a proposer that only the first node cannot reach. Without it, two replicas would compete. */
 const hopsMax = 2
@@ -202,12 +202,16 @@ export class CommandRouter {
         passed.clear()
         await pause(timers, pauseMs)
       } else if (outcome === 'passed') passed.add(chosen)
-      else if (outcome === 'lost' || (outcome instanceof AnnealError && isUnknown(outcome))) {
-        if (chosen !== selfId) {
+      else if (
+        typeof outcome === 'string' ||
+        (outcome instanceof AnnealError && isUnknown(outcome))
+      ) {
+        // A proposer that has lost only its connection gets the command again.
+        if (chosen !== selfId && outcome !== 'interrupted') {
           lost.add(chosen)
           passed.add(chosen)
         }
-        const error = outcome === 'lost' ? lostProposerError(chosen, change) : outcome
+        const error = errorOfAttempt(outcome, chosen, change)
         if (!change.isReadOnly) open = error
         if (lost.size >= lostProposersMax || !isRepeatable(first.command)) return error
         const repeat = identity && { ...identity, isFirstAttempt: false }
@@ -270,6 +274,16 @@ function hasReceipt(outcome: CommandReply | AnnealError): boolean {
   return !(outcome instanceof AnnealError) && outcome.hasReceipt
 }
 
+function errorOfAttempt(
+  outcome: 'lost' | 'interrupted' | AnnealError,
+  proposer: string,
+  change: ChangeFunction
+): AnnealError {
+  if (outcome instanceof AnnealError) return outcome
+  if (outcome === 'lost') return lostProposerError(proposer, change)
+  return outcomeUnknown('timeout', `the connection to the proposer ${proposer} was closed`)
+}
+
 function lostProposerError(proposer: string, { isReadOnly }: ChangeFunction): AnnealError {
   const why = `the proposer ${proposer} has died or stopped answering`
   if (!isReadOnly) return outcomeUnknown('quorum_unavailable', why)
@@ -323,6 +337,8 @@ async function forwardCommand(
       return outcomeUnknown('timeout', `the proposer ${peer} has not answered in time`)
     case 'unreachable':
       return 'passed'
+    case 'interrupted':
+      return 'interrupted'
     case 'lost':
       return 'lost'
   }

@@ -8,7 +8,8 @@ import { PeerLink, type PeerLinkOptions } from './peer-link.ts'
 import type { RefusalLog } from './refusal-log.ts'
 import { RemoteNode } from './remote-node.ts'
 
-interface DiscoveryOptions extends Omit<PeerLinkOptions, 'address' | 'channel' | 'events'> {
+interface DiscoveryOptions
+  extends Omit<PeerLinkOptions, 'address' | 'channel' | 'events' | 'mayRedial'> {
   readonly cluster: ClusterState
   readonly directory: DataDirectory
   readonly seeds: readonly string[]
@@ -17,6 +18,8 @@ interface DiscoveryOptions extends Omit<PeerLinkOptions, 'address' | 'channel' |
   readonly refusals: RefusalLog
   readonly hasDialedIn: (id: string) => boolean
   readonly onLinked: (id: string, remote: RemoteNode) => void
+  /** The small connection to a linked peer has been replaced. */
+  readonly onRedialed: (remote: RemoteNode) => void
 }
 
 /** The node that has answered at an address. */
@@ -157,7 +160,7 @@ export class Discovery {
   }
 
   #dial(address: string): void {
-    const { clock, handshake, log, refusals, silenceMs } = this.#options
+    const { clock, handshake, log, refusals } = this.#options
     const found = (peer: Answer) => this.#found.set(address, { peer, atMs: clock.monotonic() })
     /** The steps that the log has named since both links were last ready. */
     const logged = new Set<DialStep>()
@@ -172,11 +175,16 @@ export class Discovery {
         remote.clock.set(clockMs, clock.monotonic())
         this.#onReady(remote, peer)
       },
+      onRedialed: (channel, reason) => {
+        log.debug({ address, channel, reason }, 'a connection was replaced')
+        if (channel === 'small') this.#options.onRedialed(remote)
+      },
       onHeard: () => remote.heard(clock.monotonic()),
       onDown: (reason) => {
         remote.hasFailed = true
         const peer = this.#unlink(remote)
         if (peer === undefined) return
+        for (const link of remote.links) if (link.isRedialing) link.reconnect(reason)
         if (remote.pong?.stopping) log.info({ peer, address }, 'peer has stopped')
         else log.warn({ peer, address, reason }, 'peer is down')
       },
@@ -189,8 +197,16 @@ export class Discovery {
         this.refresh()
       }
     }
-    const { transport, timers, random, epoch, routeTo } = this.#options
-    const create = (channel: Channel) =>
+    const remote = this.#createRemote(address, events)
+    this.dialed.set(address, remote)
+    remote.small.start()
+  }
+
+  #createRemote(address: string, events: PeerLinkOptions['events']): RemoteNode {
+    const { transport, clock, timers, random, handshake, epoch, routeTo, silenceMs } = this.#options
+    const mayRedial = () =>
+      this.linked.get(remote.small.peer?.nodeId ?? '') === remote && remote.pong?.stopping !== true
+    const create = (channel: Channel): PeerLink =>
       new PeerLink({
         transport,
         clock,
@@ -201,11 +217,11 @@ export class Discovery {
         routeTo,
         address,
         channel,
+        mayRedial,
         events
       })
     const remote = new RemoteNode(create, silenceMs)
-    this.dialed.set(address, remote)
-    remote.small.start()
+    return remote
   }
 
   #onReady(remote: RemoteNode, peer: Greeting): void {

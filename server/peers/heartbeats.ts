@@ -31,6 +31,10 @@ const outerPingMs = 5000
 const regionWatchIntervals = 3
 /** A peer's connections are replaced after its pings have gone unanswered for this long. TCP would retry ever more slowly. */
 const deadLinkMs = 12_000
+/** A bulk connection is replaced after it has been silent for this long, while the peer has answered its pings. */
+const deadBulkMs = 6000
+/** A bulk connection without requests is probed together with a ping, but at most this often. */
+const idleProbeMs = 5000
 /** Alerts between two beats are gathered for this long, which bounds their rate. */
 const alertDelayMs = 20
 
@@ -173,6 +177,7 @@ export class Heartbeats {
         for (const link of remote.links) link.reconnect('the peer has not answered its pings')
         continue
       }
+      const isBulkSilent = this.#countBulkSilence(remote)
       // A request counts as a ping, so a peer that has not answered it is silent since then.
       const heardMs = remote.unansweredSinceMs ?? nowMs
       const isLate = remote.owesResponse(previousBeatMs) || nowMs - heardMs > heartbeatMs / 4
@@ -181,9 +186,10 @@ export class Heartbeats {
       const everyMs = otherRegions.includes(id) ? regionWatchIntervals * heartbeatMs : idleMs
       // Beats are jittered, so the beat that is nearest to the due time sends the ping.
       const isDue = nowMs + heartbeatMs / 2 >= remote.pingedAtMs + everyMs
-      if (isInUse || isDue) this.ping(remote, undefined, alert)
+      if (isInUse || isDue || isBulkSilent) this.ping(remote, undefined, alert)
       // A peer that was not pinged does not count as silent.
       else remote.detector.heard(heardMs)
+      if (!isBulkSilent) this.#probeBulk(remote, nowMs)
     }
   }
 
@@ -192,6 +198,27 @@ export class Heartbeats {
     const { heartbeatMs, silenceMs } = this.#options
     if (awaitsPongSinceMs !== null) small.silentBeats++
     return small.silentBeats * heartbeatMs >= Math.max(deadLinkMs, silenceMs)
+  }
+
+  /** Returns whether the bulk connection has left its probe unanswered, and replaces it if that lasts. */
+  #countBulkSilence({ bulk, awaitsPongSinceMs }: RemoteNode): boolean {
+    const { heartbeatMs, silenceMs } = this.#options
+    if (!bulk.probe?.isUnanswered) {
+      bulk.silentBeats = 0
+      return false
+    }
+    // If the peer does not answer its pings either, the fault is not in this connection.
+    if (awaitsPongSinceMs === null) bulk.silentBeats++
+    if (bulk.silentBeats * heartbeatMs >= Math.max(deadBulkMs, silenceMs))
+      bulk.redial('the connection has not answered its probe')
+    return true
+  }
+
+  #probeBulk(remote: RemoteNode, nowMs: number): void {
+    const isDue = remote.pingedAtMs >= remote.probedAtMs + idleProbeMs
+    if (!isDue && remote.bulk.inFlight === 0) return
+    remote.probedAtMs = nowMs
+    remote.bulk.probe?.send()
   }
 
   #useCircle(isWanted = (_id: string) => true): void {

@@ -4,7 +4,6 @@ import { CallError, checkInput, DecodeError } from '../../core/errors.ts'
 import { batchBytesMax, chunkedBytesMax, linkRequestsInFlightMax, mebi } from '../../core/limits.ts'
 import type {
   CallOptions,
-  Channel,
   Clock,
   OutgoingConnection,
   OutgoingStream,
@@ -31,7 +30,6 @@ import {
 import type { RequestCounts } from './traffic.ts'
 
 interface PeerClientOptions {
-  readonly channel: Channel
   readonly route: PeerRoute
   readonly clock: Clock
   readonly timers: Timers
@@ -42,8 +40,6 @@ interface PeerClientOptions {
 interface SharedStream {
   readonly call: OutgoingStream
   readonly batches: BatchStream
-  /** The monotonic time of its latest request. */
-  usedMs: number
 }
 
 /** A request on a shared stream that has no outcome yet. */
@@ -59,8 +55,6 @@ interface PendingRequest {
 const queuedBytesMax = 64 * mebi
 /** The granularity of the deadlines on shared streams. */
 const sweepMsMin = 25
-/** A shared stream on the bulk channel ends after this time without a request. gRPC pings that connection while it has a call. */
-const idleStreamMs = 10_000
 /** Ids start again after this one. No request lasts for that many others. */
 const idMax = 2 ** 32 - 1
 /** The longest time for which a peer can make a node keep a reservation. */
@@ -114,7 +108,7 @@ export class PeerClient {
     const method: DescMethod = methods[body.kind]
     const { traffic } = this.#options.route
     const counts = traffic.countRequest(options?.cause ?? requestTable[body.kind].cause)
-    const epoch = this.#options.epoch()
+    const epoch = options?.epoch ?? this.#options.epoch()
     const call = { epoch, traceparent: options?.traceparent ?? '', timeoutMs }
     if (method.methodKind === 'unary')
       return this.#report(this.#call(method, body, call, counts), callback)
@@ -133,7 +127,6 @@ export class PeerClient {
     const sentMs = this.#options.clock.monotonic()
     const deadlineMs = sentMs + timeoutMs
     this.#pending.set(entry.id, { stream, sentMs, deadlineMs, counts, callback })
-    stream.usedMs = sentMs
     stream.batches.add(entry, options?.lingerMs)
     this.#sweepBy(deadlineMs)
     const { id } = entry
@@ -247,7 +240,7 @@ export class PeerClient {
   #openShared(method: DescMethod): SharedStream {
     const options = { epoch: '', traceparent: '', timeoutMs: Infinity }
     const call = this.#connection.open(method, options)
-    const stream = { call, batches: this.#batchesOf(method, call), usedMs: 0 }
+    const stream = { call, batches: this.#batchesOf(method, call) }
     this.#streams.set(method, stream)
     void this.#receiveAll(method, stream.batches)
       .catch(outcomeOfError)
@@ -332,20 +325,12 @@ export class PeerClient {
   #sweep(): void {
     this.#clearSweepTimer()
     const nowMs = this.#options.clock.monotonic()
-    const awaited = new Set<SharedStream>()
-    for (const [id, { deadlineMs, stream }] of [...this.#pending]) {
+    for (const [id, { deadlineMs }] of [...this.#pending]) {
       if (deadlineMs <= nowMs) this.#complete(id, timedOut)
-      else {
-        awaited.add(stream)
-        this.#sweepBy(deadlineMs)
-      }
+      else this.#sweepBy(deadlineMs)
     }
-    for (const [method, stream] of this.#streams) {
-      stream.batches.keepOnly(({ id }) => this.#pending.has(id))
-      if (this.#options.channel === 'small' || awaited.has(stream)) continue
-      if (nowMs < stream.usedMs + idleStreamMs) this.#sweepBy(stream.usedMs + idleStreamMs)
-      else this.#endShared(method, stream)
-    }
+    for (const { batches } of this.#streams.values())
+      batches.keepOnly(({ id }) => this.#pending.has(id))
   }
 
   #clearSweepTimer(): void {

@@ -14,6 +14,7 @@ import type { ClusterKeys } from '../../core/secrets.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { DataDirectory } from '../cluster/data-directory.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
+import { ProbeResponder } from './connection-probe.ts'
 import { Discovery, refusedNow } from './discovery.ts'
 import { wrongAddressReason } from './foreign-cluster.ts'
 import {
@@ -82,6 +83,7 @@ export class PeerMesh {
   readonly #handshake: AcceptorHandshakeOptions
   /** The incoming connections that have passed the handshake. */
   readonly #accepted = new Map<IncomingConnection, Greeting>()
+  readonly #responders = new Set<ProbeResponder>()
   #wasEmpty: boolean
   #handler: PeerHandler | null = null
   #listener: Listener | null = null
@@ -109,7 +111,8 @@ export class PeerMesh {
       silenceMs: this.silenceMs,
       refusals: this.refusals,
       hasDialedIn: (id) => this.#incomingChannels(id).size > 0,
-      onLinked: (id, remote) => this.#onLinked(id, remote)
+      onLinked: (id, remote) => this.#onLinked(id, remote),
+      onRedialed: (remote) => this.heartbeats.ping(remote)
     })
     this.heartbeats = new Heartbeats({
       heartbeatMs: options.heartbeatMs,
@@ -144,13 +147,18 @@ export class PeerMesh {
     await this.#listener?.close()
   }
 
+  /** Call this at each heartbeat. See `ProbeResponder.beat`. */
+  answerProbes(): void {
+    for (const responder of this.#responders) responder.beat()
+  }
+
   /** Call this after a peer has reported its hints. */
   noteHints(id: string): void {
     if (this.discovery.linked.get(id)?.hints.all.length) this.reportingHints.add(id)
     else this.reportingHints.delete(id)
   }
 
-  /** Returns the peer if both links to it are ready and it has not fallen silent. */
+  /** Returns the peer if both links to it take requests and it has not fallen silent. */
   ifUp(id: string): RemoteNode | undefined {
     const remote = this.discovery.linked.get(id)
     return remote?.isReady && remote.detector.isUp(this.#listenedMs) ? remote : undefined
@@ -185,28 +193,55 @@ export class PeerMesh {
 
     const { peer } = outcome
     this.#accepted.set(connection, peer)
-    connection.serve(this.#serverFor(connection, peer))
+    const responder = new ProbeResponder(connection)
+    if (peer.isBulk) {
+      this.#responders.add(responder)
+      this.#closeReplaced(connection, peer)
+    }
+    connection.serve(this.#serverFor(connection, peer, responder))
     this.discovery.dialBack(peer, channelOf(peer))
     await connection.closed
     this.#accepted.delete(connection)
+    this.#responders.delete(responder)
     if (!peer.isBulk) this.discovery.linked.get(peer.nodeId)?.hints.lostAnnouncements()
   }
 
-  #serverFor(connection: IncomingConnection, peer: Greeting): PeerServer {
+  /**
+   * Closes the earlier connections of the same process and channel. If a firewall has forgotten them, they look open here, and
+   * their responses hold memory. A small connection replaces another only with its first ping, because it may have come by a seed.
+   */
+  #closeReplaced(latest: IncomingConnection, { process, isBulk }: Greeting): void {
+    for (const [connection, peer] of this.#accepted) {
+      if (connection === latest) return
+      if (peer.isBulk === isBulk && equalBytes(peer.process, process))
+        connection.close('the peer has replaced the connection')
+    }
+  }
+
+  #serverFor(
+    connection: IncomingConnection,
+    peer: Greeting,
+    responder: ProbeResponder
+  ): PeerServer {
     const { linkTimers: timers, memory } = this.#options
+    const route = this.#routeTo(peer, () => {})
     let wasPinged = false
     return new PeerServer({
       peer: peer.nodeId,
       channel: channelOf(peer),
-      route: this.#routeTo(peer, () => {}),
+      route,
       timers,
       memory,
       serveSession: this.#node.serveSession,
+      serveProbes: (stream) => responder.serve(stream, route),
       handle: (calls) => {
         const kind = calls[0]?.request.kind
         if (kind === 'read' || kind === 'replicate' || kind === 'readAccepted')
           this.heartbeats.useRegion()
-        if (kind === 'ping' && !wasPinged) this.discovery.noteFirstPing(peer, connection)
+        if (kind === 'ping' && !wasPinged) {
+          this.discovery.noteFirstPing(peer, connection)
+          this.#closeReplaced(connection, peer)
+        }
         wasPinged ||= kind === 'ping'
         this.#node.handle(calls)
       },
@@ -267,7 +302,11 @@ export class PeerMesh {
           [self.peerAddress, ...seeds, ...cluster.others.map(({ peer }) => peer)].includes(address),
         record: (id) => cluster.metadata.members.get(id)
       },
-      isTaken: (id, process) => !equalBytes(this.ifUp(id)?.small.peer?.process ?? process, process)
+      isTaken: (id, process) => {
+        const link = this.ifUp(id)?.small
+        // The process behind a closed connection may have ended.
+        return link?.isRedialing === false && !equalBytes(link.peer?.process ?? process, process)
+      }
     }
   }
 

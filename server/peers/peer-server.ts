@@ -22,7 +22,14 @@ import { type BatchEntry, BatchStream, createEntry, type ReceivedBatch } from '.
 import { encodeMessage, MessageStream, type PeerRoute, pack, unpack } from './message-stream.ts'
 import { waitMsMax } from './peer-client.ts'
 import { fromMessage, toMessage } from './request-codec.ts'
-import { type Failure, methods, type Request, type Response, sessionMethod } from './requests.ts'
+import {
+  type Failure,
+  methods,
+  probeMethod,
+  type Request,
+  type Response,
+  sessionMethod
+} from './requests.ts'
 
 /** The node that has made a call, and its ring epoch. */
 export interface CallOrigin {
@@ -58,6 +65,8 @@ export interface PeerServerOptions {
   readonly handle: RequestHandler
   /** Answers a session of anti-entropy until it is over. Errors: CallError. */
   readonly serveSession: (stream: ResponderStream, caller: CallOrigin) => Promise<void>
+  /** Answers the probes of the connection. Errors: CallError, DecodeError. */
+  readonly serveProbes: (stream: ByteStream) => Promise<void>
   readonly onMalformed: (method: string, reason: string) => void
 }
 
@@ -100,6 +109,7 @@ export class PeerServer implements CallHandler {
   async serve(method: DescMethod, stream: ByteStream, metadata: CallMetadata): Promise<void> {
     try {
       if (method === sessionMethod) await this.#serveSession(stream, metadata)
+      else if (method === probeMethod) await this.#options.serveProbes(stream)
       else if (method === methods.readLeaves) await this.#serveLeaves(stream, metadata)
       else await this.#serveBatches(method, stream)
     } catch (thrown) {

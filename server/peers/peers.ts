@@ -54,6 +54,7 @@ export class Peers {
     const { heartbeats, discovery } = this.#mesh
     heartbeats.run(() => {
       onBeat()
+      this.#mesh.answerProbes()
       discovery.refresh()
       this.#raiseFeatureLevel()
       if (!heartbeats.isIdle) this.polls.release()

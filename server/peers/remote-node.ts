@@ -38,6 +38,8 @@ export class RemoteNode {
   /** Monotonic times of the latest ping, and of the latest work that depended on this link. See `Heartbeats`. */
   pingedAtMs = -Infinity
   usedAtMs = -Infinity
+  /** The monotonic time of the latest probe of the bulk connection. */
+  probedAtMs = -Infinity
 
   constructor(createLink: (channel: Channel) => PeerLink, silenceMs: number) {
     this.small = createLink('small')

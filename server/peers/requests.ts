@@ -34,8 +34,10 @@ export const methods = {
   ...Admin.method
 }
 
-/** The only other method. Its call is a session of anti-entropy. */
+/** A call of this method is a session of anti-entropy. */
 export const sessionMethod = AntiEntropy.method.reconcile
+/** A call of this method watches a bulk connection. See connection-probe.ts. */
+export const probeMethod = cluster.Liveness.method.probe
 
 export type PeerRequestKind = keyof typeof methods
 
@@ -51,6 +53,11 @@ interface RequestRule {
    * - `any`: never. These requests end a mismatch, show it to an operator, or do not depend on the ring.
    */
   readonly epoch: 'throughout' | 'onArrival' | 'any'
+  /**
+   * Whether the link sends the request again if its connection has closed before the response. The peer may then execute it
+   * twice, and the first copy may arrive last.
+   */
+  readonly repeat: boolean
   /** The label in the traffic metrics, unless the sender names another. */
   readonly cause: string
 }
@@ -58,41 +65,41 @@ interface RequestRule {
 /** The compiler demands a row for each method, and a handler in server/node/peer-handlers.ts. */
 // biome-ignore format: a table
 export const requestTable = {
-  ping:           { channel: 'small',  epoch: 'any',        cause: 'heartbeat' },
-  gossip:         { channel: 'small',  epoch: 'any',        cause: 'metadata' },
-  init:           { channel: 'small',  epoch: 'any',        cause: 'membership' },
-  askProgress:    { channel: 'small',  epoch: 'throughout', cause: 'membership' },
-  compareLeaves:  { channel: 'bulk',   epoch: 'throughout', cause: 'membership' },
-  read:           { channel: 'either', epoch: 'throughout', cause: 'read' },
-  replicate:      { channel: 'either', epoch: 'throughout', cause: 'write' },
-  storeHint:      { channel: 'either', epoch: 'onArrival',  cause: 'hint' },
-  relay:          { channel: 'either', epoch: 'throughout', cause: 'write' },
-  peerCheck:      { channel: 'small',  epoch: 'throughout', cause: 'peer_check' },
-  inspect:        { channel: 'small',  epoch: 'throughout', cause: 'admin' },
-  listKeys:       { channel: 'bulk',   epoch: 'throughout', cause: 'read' },
-  countBuckets:   { channel: 'bulk',   epoch: 'throughout', cause: 'admin' },
-  coordinateRead: { channel: 'small',  epoch: 'onArrival',  cause: 'read' },
-  stamp:          { channel: 'small',  epoch: 'onArrival',  cause: 'write' },
-  coordinate:     { channel: 'either', epoch: 'onArrival',  cause: 'write' },
-  sharedTable:    { channel: 'bulk',   epoch: 'any',        cause: 'metadata' },
-  propose:        { channel: 'either', epoch: 'onArrival',  cause: 'consistent' },
-  resign:         { channel: 'small',  epoch: 'onArrival',  cause: 'consistent' },
-  prepare:        { channel: 'small',  epoch: 'throughout', cause: 'consistent' },
-  readAccepted:   { channel: 'small',  epoch: 'throughout', cause: 'consistent' },
-  accept:         { channel: 'either', epoch: 'throughout', cause: 'consistent' },
-  askBallots:     { channel: 'small',  epoch: 'throughout', cause: 'consistent' },
-  acceptLoss:     { channel: 'small',  epoch: 'any',        cause: 'admin' },
-  report:         { channel: 'bulk',   epoch: 'throughout', cause: 'watermark' },
-  subscribe:      { channel: 'small',  epoch: 'any',        cause: 'watch' },
-  notify:         { channel: 'small',  epoch: 'any',        cause: 'watch' },
-  checkBookmark:  { channel: 'small',  epoch: 'any',        cause: 'watch' },
-  sumLeaves:      { channel: 'bulk',   epoch: 'throughout', cause: 'backup' },
-  readLeaves:     { channel: 'bulk',   epoch: 'throughout', cause: 'backup' },
-  listHints:      { channel: 'bulk',   epoch: 'throughout', cause: 'backup' },
-  askSchedule:    { channel: 'small',  epoch: 'any',        cause: 'admin' },
-  askStatus:      { channel: 'small',  epoch: 'any',        cause: 'admin' },
-  askLoad:        { channel: 'small',  epoch: 'any',        cause: 'admin' },
-  act:            { channel: 'bulk',   epoch: 'any',        cause: 'admin' }
+  ping:           { channel: 'small',  epoch: 'any',        repeat: false, cause: 'heartbeat' },
+  gossip:         { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'metadata' },
+  init:           { channel: 'small',  epoch: 'any',        repeat: false, cause: 'membership' },
+  askProgress:    { channel: 'small',  epoch: 'throughout', repeat: true,  cause: 'membership' },
+  compareLeaves:  { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'membership' },
+  read:           { channel: 'either', epoch: 'throughout', repeat: true,  cause: 'read' },
+  replicate:      { channel: 'either', epoch: 'throughout', repeat: true,  cause: 'write' },
+  storeHint:      { channel: 'either', epoch: 'onArrival',  repeat: true,  cause: 'hint' },
+  relay:          { channel: 'either', epoch: 'throughout', repeat: true,  cause: 'write' },
+  peerCheck:      { channel: 'small',  epoch: 'throughout', repeat: true,  cause: 'peer_check' },
+  inspect:        { channel: 'small',  epoch: 'throughout', repeat: true,  cause: 'admin' },
+  listKeys:       { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'read' },
+  countBuckets:   { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'admin' },
+  coordinateRead: { channel: 'small',  epoch: 'onArrival',  repeat: true,  cause: 'read' },
+  stamp:          { channel: 'small',  epoch: 'onArrival',  repeat: true,  cause: 'write' },
+  coordinate:     { channel: 'either', epoch: 'onArrival',  repeat: false, cause: 'write' },
+  sharedTable:    { channel: 'bulk',   epoch: 'any',        repeat: true,  cause: 'metadata' },
+  propose:        { channel: 'either', epoch: 'onArrival',  repeat: false, cause: 'consistent' },
+  resign:         { channel: 'small',  epoch: 'onArrival',  repeat: false, cause: 'consistent' },
+  prepare:        { channel: 'small',  epoch: 'throughout', repeat: false, cause: 'consistent' },
+  readAccepted:   { channel: 'small',  epoch: 'throughout', repeat: true,  cause: 'consistent' },
+  accept:         { channel: 'either', epoch: 'throughout', repeat: false, cause: 'consistent' },
+  askBallots:     { channel: 'small',  epoch: 'throughout', repeat: false, cause: 'consistent' },
+  acceptLoss:     { channel: 'small',  epoch: 'any',        repeat: false, cause: 'admin' },
+  report:         { channel: 'bulk',   epoch: 'throughout', repeat: false, cause: 'watermark' },
+  subscribe:      { channel: 'small',  epoch: 'any',        repeat: false, cause: 'watch' },
+  notify:         { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'watch' },
+  checkBookmark:  { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'watch' },
+  sumLeaves:      { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'backup' },
+  readLeaves:     { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'backup' },
+  listHints:      { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'backup' },
+  askSchedule:    { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'admin' },
+  askStatus:      { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'admin' },
+  askLoad:        { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'admin' },
+  act:            { channel: 'bulk',   epoch: 'any',        repeat: false, cause: 'admin' }
 } as const satisfies Record<PeerRequestKind, RequestRule>
 
 /** The connections on which a request of this kind may be sent. */
@@ -160,10 +167,13 @@ export type Request = Body<PeerRequestKind>
 export type Response = Body<Exclude<keyof Messages, PeerRequestKind>>
 export type Failure = Body<'failure'>
 
-/** Why no response came. After `lost` and `timeout` the request may have been executed. */
-interface NoResponse {
+/**
+ * Why no response came. After `lost`, `interrupted` and `timeout` the request may have been executed. `interrupted` means that
+ * its connection has closed, and that the same process has answered a new one.
+ */
+export interface NoResponse {
   readonly kind: 'noResponse'
-  readonly reason: 'unreachable' | 'lost' | 'timeout' | 'overloaded'
+  readonly reason: 'unreachable' | 'lost' | 'interrupted' | 'timeout' | 'overloaded'
 }
 
 export type Outcome = Response | NoResponse
@@ -180,6 +190,8 @@ export interface SendOptions {
   /** The client's request. If it is sampled, `Peers` starts a span and sets `traceparent`. */
   readonly trace?: Trace | undefined
   readonly traceparent?: string
+  /** The ring epoch under which the request was made. Default: the current one. */
+  readonly epoch?: string
 }
 
 /** Lets a sender give up requests before their deadline, so that their bytes are freed. They end as timeouts. */

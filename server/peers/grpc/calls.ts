@@ -18,9 +18,6 @@ export const passThrough = asBuffer
 /** The HTTP/2 default of 64 KiB allows only 640 KiB/s at a round trip of 100 ms. */
 export const receiveWindowBytes = 4 * mebi
 
-/** A ping of gRPC may wait behind a whole window of data, at the slowest rate that nodes allow for. */
-export const keepaliveTimeoutMs = 75_000
-
 /** A sender waits while more than this is queued on its stream. */
 const sendWindowBytes = mebi
 /** Each message counts this much more, so that many tiny messages fill the window too. */

@@ -1,3 +1,4 @@
+import type { Http2Session } from 'node:http2'
 import { isIP, type Socket } from 'node:net'
 import { checkServerIdentity } from 'node:tls'
 import type { DescMethod } from '@bufbuild/protobuf'
@@ -33,11 +34,11 @@ import {
   GrpcStream,
   handshakeKey,
   handshakeMethod,
-  keepaliveTimeoutMs,
   passThrough,
   pathOf,
   receiveWindowBytes
 } from './calls.ts'
+import { findSession } from './client-session.ts'
 import { examinePeer, type Route } from './examine-peer.ts'
 import type { NameTable } from './name-table.ts'
 
@@ -63,12 +64,7 @@ const channelOptions: ChannelOptions = {
   'grpc.enable_channelz': 0
 }
 
-/** gRPC pings the bulk connection while it has a call. The small one has the heartbeats. */
-const bulkOptions: ChannelOptions = {
-  ...channelOptions,
-  'grpc.keepalive_time_ms': 15_000,
-  'grpc.keepalive_timeout_ms': keepaliveTimeoutMs
-}
+const connectionLost = 'the connection was lost'
 
 const closedStream: OutgoingStream = {
   ended: Promise.resolve(),
@@ -85,6 +81,8 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
   readonly #dialed: Promise<void>
   /** Null until the channel is connected. */
   #connected: Client | null = null
+  /** Null until the handshake has begun. */
+  #session: Http2Session | null = null
   /** The acceptor's answer to the latest step of the handshake. */
   #answer: Promise<Uint8Array | null> = Promise.resolve(null)
   /** Ends each call in progress. */
@@ -103,6 +101,10 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
     })
   }
 
+  get receivedBytes(): number {
+    return this.#session?.socket?.bytesRead ?? 0
+  }
+
   async send(step: Uint8Array): Promise<void> {
     await Promise.race([this.#dialed, this.closed])
     if (this.isClosed) return
@@ -110,6 +112,10 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
     metadata.set(handshakeKey, asBuffer(step))
     const { promise, resolve } = Promise.withResolvers<Uint8Array | null>()
     this.#answer = promise
+    const stopFinding = findSession(metadata, (session) => {
+      this.#session = session
+    })
+    void promise.then(stopFinding)
     const path = pathOf(handshakeMethod)
     const call = this.#client.makeClientStreamRequest(
       path,
@@ -148,7 +154,7 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
       (error, response) => {
         this.#calls.delete(end)
         if (error === null && response !== undefined) resolve(response)
-        else reject(error === null ? new CallError('lost', 'no response') : errorOf(error))
+        else reject(error === null ? new CallError('lost', 'no response') : this.#errorOf(error))
       }
     )
     this.#calls.add(end)
@@ -172,7 +178,9 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
       call.cancel()
     }
     this.#calls.add(end)
-    call.once('status', (last: StatusObject) => end(last.code === status.OK ? null : errorOf(last)))
+    call.once('status', (last: StatusObject) =>
+      end(last.code === status.OK ? null : this.#errorOf(last))
+    )
     return {
       ended: stream.ended,
       send: (message) => stream.send(message),
@@ -180,6 +188,12 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
       finish: () => void call.end(),
       cancel: () => end(new CallError('lost', 'the call was cancelled'))
     }
+  }
+
+  /** gRPC may fail a call before it reports the end of its connection. */
+  #errorOf(last: StatusObject): CallError {
+    if (this.#session?.closed || this.#session?.destroyed) this.close(connectionLost)
+    return errorOf(last)
   }
 
   get #client(): Client {
@@ -224,7 +238,7 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
 
   /** Resolves with a connected channel, or with null if it cannot connect. It never gets a second connection, which no handshake would cover. */
   async #openChannel(host: string, { ip, port, usesTls }: Route): Promise<Client | null> {
-    const { channel, tls } = this.#options
+    const { tls } = this.#options
     const security =
       tls !== null && usesTls
         ? credentials.createFromSecureContext(tls.options.files.current.context, {
@@ -232,7 +246,7 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
           })
         : credentials.createInsecure()
     const client = new Client(`dns:${formatAddress({ host: ip, port })}`, security, {
-      ...(channel === 'bulk' ? bulkOptions : channelOptions),
+      ...channelOptions,
       // Server Name Indication must not name an IP address.
       'grpc.ssl_target_name_override': isIP(host) === 0 ? host : 'anneal.invalid'
     })
@@ -244,7 +258,7 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
       client.close()
       return null
     }
-    void nextState(client, state).then(() => this.close('the connection was lost'))
+    void nextState(client, state).then(() => this.close(connectionLost))
     return client
   }
 }

@@ -10,14 +10,13 @@ import { listenOn } from '../../process/listen.ts'
 import { connectionsWithin } from '../../process/open-file-limit.ts'
 import { systemClock, systemTimers } from '../../process/system-ports.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
-import { methods, sessionMethod } from '../requests.ts'
+import { methods, probeMethod, sessionMethod } from '../requests.ts'
 import {
   ClosableConnection,
   decodeMetadata,
   GrpcStream,
   handshakeKey,
   handshakeMethod,
-  keepaliveTimeoutMs,
   passThrough,
   pathOf,
   statusOf
@@ -35,6 +34,8 @@ const openFilesShare = 0.2
 const connectionsMaxDefault = 4096
 /** NAT gateways and load balancers drop a connection after four idle minutes or more. */
 const keepaliveMs = 180_000
+/** A ping of gRPC may wait behind a whole window of data, at the slowest rate that nodes allow for. */
+const keepaliveTimeoutMs = 75_000
 /** The time that the last responses have to leave a socket before it is destroyed. */
 const closeGraceMs = 1000
 /** HTTP/2 keeps a whole read buffer for one unread byte, so flow control alone does not bound a stranger's memory. */
@@ -58,6 +59,10 @@ class AcceptedConnection extends ClosableConnection implements IncomingConnectio
     super(remoteOf(socket))
     this.socket = socket
     this.#onAuthenticated = onAuthenticated
+  }
+
+  get receivedBytes(): number {
+    return this.socket.bytesRead
   }
 
   receive(): Promise<Uint8Array | null> {
@@ -126,7 +131,7 @@ export class GrpcListener implements Listener {
   #stopWidening = () => {}
 
   constructor(accept: (connection: IncomingConnection) => void, options: ListenerOptions) {
-    for (const method of [handshakeMethod, ...Object.values(methods), sessionMethod]) {
+    for (const method of [handshakeMethod, ...Object.values(methods), sessionMethod, probeMethod]) {
       // grpc-js reads the request of a unary method before it calls the handler, but reads a stream only on demand.
       const admit = (call: ServerCall) => this.#admit(method, call)
       this.#server.register(pathOf(method), admit, passThrough, passThrough, 'bidi')

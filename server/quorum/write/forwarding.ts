@@ -251,7 +251,7 @@ class Offers<T> {
     // A refusal must not hide that an earlier coordinator may have stored the write.
     if (!isRefusal(error) || !this.#hasUnknownOutcome) this.#error = error
     if (isRefusal(error) && reason === 'overloaded') return true
-    exclude()
+    if (reason !== 'interrupted') exclude()
     if (isRefusal(error)) return false
     this.#hasUnknownOutcome = true
     if (!localErrors.has(error.code)) throw error
@@ -265,7 +265,8 @@ class Offers<T> {
     // The link's queue was full, so the request was never sent.
     if (reason === 'overloaded') return startedTooLate(node)
     const { timeoutMs } = this.#step.write.request.deadline
-    const what = reason === 'lost' ? 'disconnected' : `did not answer within ${timeoutMs} ms`
+    const isClosed = reason === 'lost' || reason === 'interrupted'
+    const what = isClosed ? 'disconnected' : `did not answer within ${timeoutMs} ms`
     const isStamp = this.#step.kind === 'stamp'
     const effect = isStamp ? 'nothing was written; retry' : unknownOutcome
     const error = new AnnealError('timeout', `the coordinator, node ${node}, ${what}: ${effect}`)

@@ -28,7 +28,7 @@ export interface ClusterSettings {
   /** Gives each node a port for Redis clients. */
   readonly servesRedis?: boolean
   /** Makes the nodes connect to each other through this proxy. It has no effect with `addressesOf`. */
-  readonly peerProxy?: DelayingProxy
+  readonly peerProxy?: Pick<DelayingProxy, 'forwardTo'>
   /** Another build to run. */
   readonly program?: string | undefined
   /** The directory for the data. Default: a new temporary one. */

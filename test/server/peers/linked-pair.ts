@@ -43,6 +43,7 @@ export async function linkedPair({
       for (const call of arrived) hooks.onCall(call)
     },
     serveSession: (stream) => stream.ended,
+    serveProbes: (stream) => stream.ended,
     onMalformed: (_method, reason) => malformed.push(reason)
   })
   await network.transportFor('b').listen(address, (one) => void admit(one, handler ?? server))
@@ -58,7 +59,7 @@ export async function linkedPair({
 
   const connection: OutgoingConnection = await settle(connect(network.transportFor('a'), address))
   const route = routeOf()
-  const client = new PeerClient(connection, { channel, route, clock, timers, epoch: () => 'epoch' })
+  const client = new PeerClient(connection, { route, clock, timers, epoch: () => 'epoch' })
   const ask = (body: Request, timeoutMs = 10_000, options?: SendOptions) =>
     new Promise<Outcome>((done) => client.request(body, timeoutMs, done, options))
   return {

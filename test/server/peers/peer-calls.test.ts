@@ -203,26 +203,6 @@ describe('the requests of one tick', () => {
     network.faults.lose = 0
     assert.equal((await settle(ask(read))).kind, 'readReply')
   })
-
-  test('leave no stream open on an idle bulk connection', async () => {
-    const streams = new Set<unknown>()
-    const { ask, time } = await linkedPair({
-      channel: 'bulk',
-      handler: {
-        answer: echo.answer,
-        async serve(_, stream) {
-          streams.add(stream)
-          await stream.ended
-          streams.delete(stream)
-        }
-      }
-    })
-    void ask(read, 1000)
-    await time.advance(5000)
-    assert.equal(streams.size, 1)
-    await time.advance(10_000)
-    assert.equal(streams.size, 0)
-  })
 })
 
 describe('a large request', () => {

@@ -21,6 +21,8 @@ function startLink() {
       return {
         remote,
         closed: never,
+        isClosed: false,
+        receivedBytes: 0,
         send: () => never,
         receive: () => never,
         close() {},
@@ -39,7 +41,9 @@ function startLink() {
     handshake: dialerOptions,
     epoch: () => '',
     routeTo: () => plainRoute,
+    mayRedial: () => false,
     events: {
+      onRedialed: () => {},
       onReady: () => {},
       onHeard: () => {},
       onRefused: () => {},

@@ -11,7 +11,7 @@ import {
   pathOf
 } from '../../../server/peers/grpc/calls.ts'
 import { decodeHandshake, encodeHandshake } from '../../../server/peers/handshake.ts'
-import { methods, sessionMethod } from '../../../server/peers/requests.ts'
+import { methods, probeMethod, sessionMethod } from '../../../server/peers/requests.ts'
 import { ClusterProcess, membersOf } from '../../processes/harness/cluster-process.ts'
 import type { ServerProcess } from '../../processes/harness/server-process.ts'
 import { describe, get, put } from '../../support/kv-client.ts'
@@ -98,7 +98,7 @@ test('a connection that speaks another protocol is closed', async () => {
 })
 
 test('a stranger can call no method', async () => {
-  const paths = [...Object.values(methods), sessionMethod].map(pathOf)
+  const paths = [...Object.values(methods), sessionMethod, probeMethod].map(pathOf)
   const responses = await Promise.all(paths.map((path) => callAsStranger(path, Buffer.alloc(0))))
   assert.deepEqual(new Set(responses), new Set([null]))
   await assertHealthy()

@@ -144,7 +144,9 @@ async function converse(
       random,
       handshake: { self, cluster: ownCluster(clusterId), keys, random },
       epoch,
+      mayRedial: () => false,
       events: {
+        onRedialed: () => {},
         onHeard: () => {},
         onDown: () => {},
         onRefused: (code, detail) => resolve(code === 'cluster_id' ? refused : detail),

@@ -17,6 +17,8 @@ export interface FaultEvent {
 }
 
 const supervisedChecks = 30
+/** The rate at which connections are closed or forgotten, in a life that loses messages. */
+const connectionFaultsPerMinute = 6
 const mebi = 1024 * 1024
 /** Levels of free space at which a node accepts only deletes, or only its own system rows. */
 const forDeletesBytes = 100 * mebi
@@ -85,6 +87,7 @@ export class FaultInjector {
     this.#repeat(scarcePerMinute, () => this.#fillSome(), this.#space)
     this.#repeat(this.#parameters.incarnationsPerMinute, () => this.#renewIncarnation())
     this.#harmKeyLogs()
+    if (loseProbability > 0) this.#harmConnections()
     this.#repeat(pausesPerMinute, () => this.#pause(this.#anyNode()))
     if (this.#parameters.replicas.length > 1 || this.#parameters.changesRegions)
       this.#repeat(this.#parameters.regionCutsPerMinute, () => this.#cutRegion())
@@ -193,6 +196,22 @@ export class FaultInjector {
         this.#crash(node)
       })
     }
+  }
+
+  /** Closes some connections or forgets them, while new ones work. */
+  #harmConnections(): void {
+    const { network } = this.#cluster
+    const random = this.#cluster.random.fork('connections')
+    const strike = () => {
+      const [share, forgets] = [random.pick([0.1, 0.5, 1]), random.chance(0.2)]
+      const links = network.links.filter(() => random.chance(share))
+      this.note(`${links.length} connections are ${forgets ? 'forgotten' : 'closed'}`)
+      for (const link of links) {
+        if (forgets) network.forgetLink(link)
+        else network.closeLink(link)
+      }
+    }
+    this.#repeat(connectionFaultsPerMinute, strike, random)
   }
 
   /** The log of any node may go wrong, because no promise depends on one. */

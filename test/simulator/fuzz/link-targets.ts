@@ -90,6 +90,7 @@ export function peerServerTarget(seed: string): FuzzTarget {
         for (const { respond } of calls) respond({ kind: 'relayed', stored: 1 })
       },
       serveSession: () => Promise.resolve(),
+      serveProbes: (stream) => stream.ended,
       onMalformed() {}
     })
     const { stream, sent } = scriptedStream(unpackMessages(input))

@@ -6,7 +6,12 @@ import { decodeMessage } from '../../../core/protobuf.ts'
 import { entrySchemaOf } from '../../../server/peers/batch-stream.ts'
 import { type PeerRoute, unpack } from '../../../server/peers/message-stream.ts'
 import { fromMessage, responseKindOf } from '../../../server/peers/request-codec.ts'
-import { type Request, type Response, sessionMethod } from '../../../server/peers/requests.ts'
+import {
+  probeMethod,
+  type Request,
+  type Response,
+  sessionMethod
+} from '../../../server/peers/requests.ts'
 import { PeerTraffic } from '../../../server/peers/traffic.ts'
 import type { MessageOrigin } from './sim-endpoint.ts'
 
@@ -24,9 +29,9 @@ export function decodeSent<Schema extends DescMessage>(
   return decodeMessage(schema, unpack(bytes, plainRoute, messageBytesMax.call))
 }
 
-/** Returns the requests or responses in a message, without the contents of chunks. A handshake and a session have none. */
+/** Returns the requests or responses in a message, without the contents of chunks. A handshake, a session and a probe have none. */
 export function bodiesIn(bytes: Uint8Array, about: MessageOrigin | null): (Request | Response)[] {
-  if (about === null || about.method === sessionMethod) return []
+  if (about === null || about.method === sessionMethod || about.method === probeMethod) return []
   const { method, sender } = about
   const schema = sender === 'client' ? method.input : method.output
   const entrySchema = entrySchemaOf(schema)

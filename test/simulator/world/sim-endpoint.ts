@@ -48,6 +48,8 @@ export class SimEndpoint implements IncomingConnection, OutgoingConnection {
   readonly remote: string
   readonly closed: Promise<string>
   isClosed = false
+  /** Counts packets, because a simulated message arrives as a whole. */
+  receivedBytes = 0
   readonly #network: EndpointNetwork
   readonly #outgoing: SimWire
   readonly #closed = Promise.withResolvers<string>()
@@ -147,6 +149,7 @@ export class SimEndpoint implements IncomingConnection, OutgoingConnection {
 
   arrive(packet: Packet): void {
     if (!this.#isUsable) return
+    this.receivedBytes++
     switch (packet.kind) {
       case 'refused':
         return this.finish('the connection was refused')

@@ -1,5 +1,6 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type {
+  Channel,
   IncomingConnection,
   Listener,
   OutgoingConnection,
@@ -33,12 +34,15 @@ export interface ChanceFaults {
   lose: number
 }
 
-interface Link {
+/** A connection between two nodes. */
+export interface Link {
   readonly dialer: SimEndpoint
   readonly dialerNode: string
   readonly acceptorNode: string
+  readonly channel: Channel
   readonly wires: readonly SimWire[]
   acceptor: SimEndpoint | null
+  isForgotten: boolean
 }
 
 interface SimListener {
@@ -102,7 +106,7 @@ export class SimNetwork implements EndpointNetwork {
     this.#hosts.set(nodeName, host)
     return {
       listen: (address, accept) => this.#listen(host, address, accept),
-      dial: (address) => this.#dial(host, address)
+      dial: (address, channel) => this.#dial(host, address, channel)
     }
   }
 
@@ -139,8 +143,27 @@ export class SimNetwork implements EndpointNetwork {
     }
   }
 
+  /** The connections that at least one side takes for open. */
+  get links(): readonly Link[] {
+    return [...this.#links]
+  }
+
+  /** Closes a connection as a proxy does. The packets in flight are lost. */
+  closeLink({ wires, dialer, acceptor }: Link): void {
+    for (const wire of wires) wire.break()
+    for (const end of [dialer, acceptor]) end?.finish('a proxy has closed the connection')
+  }
+
+  /** Drops all packets of a connection without notifying either side, as a firewall does. New connections work. */
+  forgetLink(link: Link): void {
+    link.isForgotten = true
+    for (const wire of link.wires) wire.break()
+  }
+
+  /** Whether packets are held back by a cut, or dropped on a forgotten connection that its dialer still uses. */
   isCut(from: string, to: string): boolean {
-    return this.#topology.isCut(from, to)
+    const isDead = ({ isForgotten, dialer }: Link) => isForgotten && !dialer.isClosed
+    return this.#topology.isCut(from, to) || this.#linksBetween(from, to).some(isDead)
   }
 
   /** Whether no fault has touched two running nodes or their link since that time. */
@@ -167,6 +190,7 @@ export class SimNetwork implements EndpointNetwork {
   healAll(): void {
     this.#disturb(...this.#hosts.keys())
     this.#topology.healAll()
+    for (const link of this.links) if (link.isForgotten) this.closeLink(link)
     for (const link of this.#links) for (const wire of link.wires) wire.resume()
   }
 
@@ -246,6 +270,7 @@ export class SimNetwork implements EndpointNetwork {
   finished(endpoint: SimEndpoint): void {
     for (const link of this.#links) {
       if (link.dialer !== endpoint && link.acceptor !== endpoint) continue
+      if (link.isForgotten) this.#disturb(link.dialerNode, link.acceptorNode)
       if (link.dialer.isClosed && (link.acceptor?.isClosed ?? true)) this.#links.delete(link)
       return
     }
@@ -280,7 +305,7 @@ export class SimNetwork implements EndpointNetwork {
     }
   }
 
-  #dial(host: SimHost, dialed: string): OutgoingConnection {
+  #dial(host: SimHost, dialed: string, channel: Channel): OutgoingConnection {
     const address = this.#resolve(dialed)
     const acceptorNode = this.#owners.get(address) ?? address
     const name = `${host.name}>${acceptorNode}#${++this.#linkCount}`
@@ -294,7 +319,15 @@ export class SimNetwork implements EndpointNetwork {
     )
     const dialer = new SimEndpoint(this, forward, { name, host, remote: address })
     const wires = [forward, backward]
-    const link: Link = { dialer, dialerNode: host.name, acceptorNode, wires, acceptor: null }
+    const link: Link = {
+      dialer,
+      dialerNode: host.name,
+      acceptorNode,
+      channel,
+      wires,
+      acceptor: null,
+      isForgotten: false
+    }
     if (!host.isAlive) return dialer
     this.#links.add(link)
     this.#connect(dialer, forward, address)

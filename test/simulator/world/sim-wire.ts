@@ -30,6 +30,7 @@ export class SimWire {
   readonly #deliver: (packet: Packet) => void
   #queue: InFlight[] = []
   #isMoving = false
+  #isBroken = false
 
   constructor(time: VirtualTime, path: Path, deliver: (packet: Packet) => void) {
     this.#time = time
@@ -42,6 +43,7 @@ export class SimWire {
   }
 
   send(packet: Packet, extraDelayMs = 0): void {
+    if (this.#isBroken) return
     const atMs = this.#time.nowMs + this.#path.latencyMs() + extraDelayMs
     this.#queue.push({ packet, atMs })
     this.#move()
@@ -50,6 +52,12 @@ export class SimWire {
   /** Drops all but the first `count` packets in flight. */
   keepFirst(count: number): void {
     this.#queue = this.#queue.slice(0, count)
+  }
+
+  /** Drops the packets in flight, and all later ones. */
+  break(): void {
+    this.#isBroken = true
+    this.#queue = []
   }
 
   /** Resumes delivery after a cut. */

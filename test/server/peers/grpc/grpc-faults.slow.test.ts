@@ -160,13 +160,14 @@ test(
         for (const { respond } of calls) respond({ kind: 'acknowledged', quarantined: noBytes })
       },
       serveSession: (stream) => stream.ended,
+      serveProbes: (stream) => stream.ended,
       onMalformed: (_method, reason) => assert.fail(reason)
     })
     const listener = await transport.listen('127.0.0.1:0', (one) => void admit(one, server))
     t.after(() => listener.close())
     const connection = await connect(transport, listener.address, channel)
     t.after(() => connection.close('done'))
-    const client = new PeerClient(connection, { channel, route, clock, timers, epoch: () => '' })
+    const client = new PeerClient(connection, { route, clock, timers, epoch: () => '' })
     const names = { bucket: Buffer.from('b'), key: Buffer.from('k') }
     const write = {
       kind: 'replicate',

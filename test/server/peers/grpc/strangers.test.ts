@@ -9,7 +9,7 @@ import type { IncomingConnection } from '../../../../core/ports.ts'
 import { parseAddress } from '../../../../server/config/address.ts'
 import { handshakeMethod, passThrough, pathOf } from '../../../../server/peers/grpc/calls.ts'
 import { createGrpcTransport } from '../../../../server/peers/grpc/transport.ts'
-import { methods, sessionMethod } from '../../../../server/peers/requests.ts'
+import { methods, probeMethod, sessionMethod } from '../../../../server/peers/requests.ts'
 import { TlsEndpoint } from '../../../../server/tls/endpoint.ts'
 import { peerEndpoint } from '../../tls/certificates.ts'
 import { admit, connect, echo, noDeadline, noDialEvents } from './connect.ts'
@@ -39,7 +39,7 @@ test('a gRPC client that skips the handshake can call no method, and loses its c
     closed.push(connection.closed)
     void admit(connection, echo)
   })
-  for (const method of [...Object.values(methods), sessionMethod]) {
+  for (const method of [...Object.values(methods), sessionMethod, probeMethod]) {
     const client = strangerAt(t, listener.address)
     const stream = client.makeBidiStreamRequest(pathOf(method), passThrough, passThrough)
     stream.end(Buffer.alloc(0))
