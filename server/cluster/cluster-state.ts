@@ -18,6 +18,7 @@ import {
   changedRecord,
   defaultProperties,
   generationIn,
+  nextChange,
   recordOf
 } from './buckets/bucket-record.ts'
 import { KnownGenerations } from './buckets/known-generations.ts'
@@ -308,8 +309,12 @@ export class ClusterState {
    *
    * Errors: those of `checkBucketLimits`.
    */
-  setBucket(bucket: string, change: Partial<BucketProperties>): BucketRecord {
-    const record = changedRecord(this.bucketRecord(bucket), change, this.#options.self.id)
+  setBucket(
+    bucket: string,
+    change: Partial<BucketProperties>,
+    latest = nextChange(this.bucketRecord(bucket), this.#options.self.id, 0)
+  ): BucketRecord {
+    const record = changedRecord(this.bucketRecord(bucket), change, latest)
     checkBucketLimits(this.buckets, bucket, record)
     this.buckets.put(bucket, record)
     return record

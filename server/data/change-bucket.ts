@@ -18,8 +18,11 @@ import {
   emptiedRecord,
   hasQuota,
   isDefault,
-  withHorizon,
-  withQuotasOf
+  nextChange,
+  type QuotaName,
+  quotaNames,
+  settingNames,
+  withHorizon
 } from '../cluster/buckets/bucket-record.ts'
 import { isUnusedDatabase } from '../cluster/buckets/database-buckets.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
@@ -103,13 +106,13 @@ export async function replaceProperties(
  */
 export function dropBucket(node: BucketCoordinator, bucket: string): Promise<BucketRecord> {
   const call = new BucketCall(node, bucket)
-  return call.run(() => call.drop(droppedRecord))
+  return call.run(() => call.drop([]))
 }
 
 /** Like `dropBucket`, but the next generation has the same quotas. */
 export function dropAllButQuotas(node: BucketCoordinator, bucket: string): Promise<BucketRecord> {
   const call = new BucketCall(node, bucket)
-  return call.run(() => call.drop((record) => withQuotasOf(record, droppedRecord(record))))
+  return call.run(() => call.drop(quotaNames))
 }
 
 /** Drops the keys of those buckets that are consistent, and keeps their properties. Errors: as `dropBucket`. */
@@ -133,6 +136,8 @@ class BucketCall {
   readonly #startedMs: number
   /** The call proposes nothing after this monotonic time. */
   #deadlineMs: number
+  /** The next generation that the call has proposed last. */
+  #proposal: BucketRecord | null = null
 
   constructor(node: BucketCoordinator, bucket: string) {
     this.#node = node
@@ -156,10 +161,12 @@ class BucketCall {
   }
 
   async change(change: Partial<BucketProperties>): Promise<void> {
-    const { cluster, selfId } = this.#node
+    const { cluster, selfId, clock } = this.#node
     const { type, ...settings } = change
     const hasWantedType = () => type === undefined || type === this.#record.properties.type
-    const hasSettings = Object.keys(settings).length > 0
+    const setting = settingNames.find((name) => settings[name] !== undefined)
+    const hasSettings = setting !== undefined
+    const startedMs = Math.floor(clock.now())
     const neededNow = (): Needed => {
       if (!hasWantedType()) return this.#fenceOfType
       return hasSettings ? 'majority' : this.#learners
@@ -174,29 +181,37 @@ class BucketCall {
     }
     // This first search refuses a bucket that is in use without fencing its writes. The search behind the fence decides.
     await this.#node.requests.data.listInCurrentGeneration(this.#bucket, () => checkEmpty([]))
+    // A drop that is already under way may be older than this call, so the settings must not be shown before it.
+    if (hasSettings) await this.#passFence()
     await this.#endGenerations(
       hasWantedType,
       () => this.#fenceOfType,
-      (record) => changedRecord(record, change, selfId),
+      (record) => changedRecord(record, change, nextChange(record, selfId, startedMs)),
       checkEmpty
     )
+    // The change keeps one identity however often it is stored, so it cannot undo a drop or a later change.
+    const proposed = setting && this.#proposal?.lastChanges[setting]
+    const latest = proposed ?? nextChange(this.#record, selfId, startedMs)
     // The settings are stored in any case, because another call may have given the bucket this type with other settings.
     for (let isStored = false; !isStored; ) {
       this.#checkMayWrite()
       const { generation } = this.#record
-      cluster.setBucket(this.#bucket, settings)
+      cluster.setBucket(this.#bucket, settings, latest)
       this.mayHaveEffect = true
       await this.#publish(needed)
       if (!hasSettings) return
       // A flush or a new type that was under way may have copied the settings from before this call into the next generation.
-      await this.#node.requests.transitions.passFence(this.#bucket, 'newWrites', this.#leftMs)
-      isStored = this.#record.generation === generation || !hasWantedType()
+      await this.#passFence()
+      isStored = this.#record.generation === generation
     }
     // A new quota holds for the caller's next write.
     if (hasQuota(this.#record.properties)) await this.#node.requests.quotas.measure()
   }
 
-  async drop(successorOf: (record: BucketRecord) => BucketRecord): Promise<void> {
+  async drop(kept: readonly QuotaName[]): Promise<void> {
+    const { clock } = this.#node
+    const successorOf = (record: BucketRecord) =>
+      droppedRecord(record, kept, Math.ceil(clock.now()))
     await this.#catchUp(this.#fenceOfType)
     const { generation } = this.#record
     const needed = this.#fenceOfType
@@ -250,6 +265,11 @@ class BucketCall {
     await this.#node.requests.transitions.passFence(this.#bucket, 'reads', this.#leftMs)
   }
 
+  /** Waits until a transition of the bucket is decided. Returns null if there is none. */
+  #passFence(): Promise<void> | null {
+    return this.#node.requests.transitions.passFence(this.#bucket, 'newWrites', this.#leftMs)
+  }
+
   /** Starts transitions until the record is the wanted one. `check` runs behind the fence, and throws to keep the generation. */
   async #endGenerations(
     isDone: () => boolean,
@@ -263,14 +283,20 @@ class BucketCall {
       await check?.(unfenced)
       this.#checkMayWrite()
       this.mayHaveEffect = true
-      return withHorizon(successorOf(this.#record), this.#record, Math.ceil(clock.now()))
+      this.#proposal = withHorizon(successorOf(this.#record), this.#record, Math.ceil(clock.now()))
+      return this.#proposal
     }
     // A check can only count on fenced nodes, so it is worth waiting for all of them.
     const stragglersMs = check === undefined ? 0 : stragglerWaitMs
     while (!isDone()) {
       this.#checkMayWrite()
+      // The proposal may have been chosen, and then undone. A second one would undo that drop or change of type.
+      if (this.#proposal !== null && this.#record.generation > this.#proposal.generation) {
+        const message = `bucket ${JSON.stringify(this.#bucket)} was dropped or got another type during this call, perhaps after the call took effect: read its properties, and repeat the call if you still want the change`
+        throw new AnnealError('timeout', message)
+      }
       checkBucketLimits(cluster.buckets, this.#bucket, successorOf(this.#record))
-      const otherTransition = transitions.passFence(this.#bucket, 'newWrites', this.#leftMs)
+      const otherTransition = this.#passFence()
       const intent = { fence: fenceNow(), stragglersMs, next }
       if (otherTransition !== null) await otherTransition
       else await disk.unlessFull(transitions.attempt(this.#bucket, intent))

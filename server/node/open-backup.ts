@@ -24,7 +24,9 @@ import {
   type BucketProperties,
   type BucketRecord,
   changedRecord,
-  validateBucketRecord
+  nextChange,
+  validateBucketRecord,
+  wasConfigured
 } from '../cluster/buckets/bucket-record.ts'
 import { readSmallFile } from '../config/small-file.ts'
 import { changeBucket } from '../data/change-bucket.ts'
@@ -272,10 +274,7 @@ function destinationOf(needs: BackupNeeds): Destination {
     },
     generationOf: (bucket) => cluster.generationOf(bucket).number,
     propertiesOf: (bucket) => cluster.propertiesOf(bucket),
-    isConfigured(bucket) {
-      const { properties, lastChanges } = cluster.bucketRecord(bucket)
-      return properties.type !== 'siblings' || Object.keys(lastChanges).length > 0
-    },
+    isConfigured: (bucket) => wasConfigured(cluster.bucketRecord(bucket)),
     hasKeys: (bucket) => hasKeys(needs.requests, bucket),
     prepareChange: (bucket, saved) => prepareChange(needs, bucket, saved),
     beginEra: (ballot, bucket) => eras.begin(ballot, bucket),
@@ -322,7 +321,8 @@ function prepareChange(
   const { selfId, cluster, peers, clock } = network
   // The validation below refuses what this cast lets through.
   const change = saved as Partial<BucketProperties>
-  const record = changedRecord(cluster.bucketRecord(bucket), change, selfId)
+  const known = cluster.bucketRecord(bucket)
+  const record = changedRecord(known, change, nextChange(known, selfId, 0))
   validateBucketRecord(bucket, record)
   checkBucketLimits(cluster.buckets, bucket, record)
   const coordinator = {

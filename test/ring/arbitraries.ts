@@ -15,6 +15,7 @@ import { type Ring, type RingOptions, ringOf } from '../../ring/ring.ts'
 import {
   type BucketRecord,
   changedRecord,
+  nextChange,
   recordOf
 } from '../../server/cluster/buckets/bucket-record.ts'
 import type { ClusterMetadata } from '../../server/cluster/cluster-metadata.ts'
@@ -94,7 +95,7 @@ export const bucketRecords: fc.Arbitrary<BucketRecord> = fc
   .array(fc.tuple(bucketChanges, fc.constantFrom('a', 'b')), { maxLength: 3 })
   .map((changes) =>
     changes.reduce(
-      (record, [change, writer]) => changedRecord(record, change, writer),
+      (record, [change, writer]) => changedRecord(record, change, nextChange(record, writer, 0)),
       recordOf(firstGeneration)
     )
   )

@@ -36,9 +36,12 @@ type SettingName = (typeof settingNames)[number]
 /** Identifies a change of one property, and orders it among the other changes of that property. */
 export interface SettingChange {
   readonly version: number
-  /** The member that made the change. */
+  /** The member that made the change, or `dropWriter`. */
   readonly writer: string
 }
+
+/** The writer of the changes by which a drop resets the properties. */
+const dropWriter = 'drop'
 
 /**
  * The gossiped record of one bucket. It stays after a drop, because it is all that marks the rows of earlier generations
@@ -48,7 +51,7 @@ export interface BucketRecord {
   /** The number of the generation. Its type is among the properties. */
   readonly generation: number
   readonly properties: BucketProperties
-  /** The latest change of each property. A property that was never set in this generation has none. */
+  /** The latest change of each property. A property that was never set or dropped has none. */
   readonly lastChanges: { readonly [Name in SettingName]?: SettingChange }
   /** The number of transitions that were decided against in this generation. Absent means 0. */
   readonly aborts?: number
@@ -71,6 +74,13 @@ export const ttlSecondsMax = 100 * 366 * 86_400
 export function isDefault(properties: BucketProperties): boolean {
   const isUnset = (name: SettingName) => (properties[name] ?? null) === null
   return properties.type === 'siblings' && settingNames.every(isUnset)
+}
+
+/** Whether a property was set since the bucket was last dropped, even if to its default. */
+export function wasConfigured({ properties, lastChanges }: BucketRecord): boolean {
+  return (
+    !isDefault(properties) || Object.values(lastChanges).some(({ writer }) => writer !== dropWriter)
+  )
 }
 
 export function hasQuota({ maxKeys, maxBytes }: BucketProperties): boolean {
@@ -96,19 +106,30 @@ export function generationIn(record: BucketRecord | undefined): Generation {
   return record ? { number: record.generation, type: record.properties.type } : firstGeneration
 }
 
-/** Returns the record after `writer` has set the named properties. Another type starts the next generation. */
+/**
+ * Returns the identity of a change that `writer` has begun at `startedMs`, the cluster's time. It follows the changes in
+ * the known record. Its version is at least that time, so that it also follows an earlier change that has not arrived yet.
+ */
+export function nextChange(known: BucketRecord, writer: string, startedMs: number): SettingChange {
+  const versions = Object.values(known.lastChanges).map(({ version }) => version)
+  return { version: Math.max(nextVersion(Math.max(0, ...versions)), startedMs), writer }
+}
+
+/**
+ * Returns the record after the change `latest` has set the named properties. A property with a later change stays as it is.
+ * Another type starts the next generation.
+ */
 export function changedRecord(
   known: BucketRecord,
-  change: Partial<BucketProperties>,
-  writer: string
+  { type = known.properties.type, ...settings }: Partial<BucketProperties>,
+  latest: SettingChange
 ): BucketRecord {
-  const versions = Object.values(known.lastChanges).map(({ version }) => version)
-  const latest = { version: nextVersion(Math.max(0, ...versions)), writer }
   const lastChanges = { ...known.lastChanges }
-  for (const name of settingNames) if (change[name] !== undefined) lastChanges[name] = latest
-  const properties = normalizedProperties({ ...known.properties, ...change })
-  const changed = { ...known, properties, lastChanges }
-  return properties.type === known.properties.type ? changed : emptiedRecord(changed)
+  for (const name of settingNames) if (settings[name] !== undefined) lastChanges[name] = latest
+  const properties = { ...known.properties, ...settings }
+  const changed = mergeBucketRecords(known, { ...known, properties, lastChanges })
+  if (type === known.properties.type) return changed
+  return emptiedRecord({ ...changed, properties: { ...changed.properties, type } })
 }
 
 /** Returns the record of the next generation, with the same properties. */
@@ -116,22 +137,25 @@ export function emptiedRecord({ generation, properties, lastChanges }: BucketRec
   return { generation: nextVersion(generation), properties, lastChanges }
 }
 
-/** Returns the record of the next generation, with the default properties. */
-export function droppedRecord({ generation }: BucketRecord): BucketRecord {
-  return recordOf({ number: nextVersion(generation), type: 'siblings' })
-}
-
-/** Gives the record of the next generation the quotas of the one that ends. */
-export function withQuotasOf(ended: BucketRecord, next: BucketRecord): BucketRecord {
-  const properties = { ...next.properties }
-  const lastChanges = { ...next.lastChanges }
-  for (const name of quotaNames) {
-    const change = ended.lastChanges[name]
-    if (change === undefined) continue
-    properties[name] = ended.properties[name] ?? null
-    lastChanges[name] = change
+/**
+ * Returns the record of the next generation after a drop, which is the latest change of all properties but the `kept` ones.
+ * The drop follows every change that began before `nowMs`, even by a clock that is a little ahead.
+ */
+export function droppedRecord(
+  ended: BucketRecord,
+  kept: readonly SettingName[],
+  nowMs: number
+): BucketRecord {
+  const { version, writer } = nextChange(ended, dropWriter, nowMs)
+  const latest = {
+    version: Math.min(version + 2 * clockSkewMsMax, Number.MAX_SAFE_INTEGER),
+    writer
   }
-  return { ...next, properties: normalizedProperties(properties), lastChanges }
+  const reset = Object.fromEntries(
+    settingNames.filter((name) => !kept.includes(name)).map((name) => [name, null])
+  )
+  const { properties, ...next } = emptiedRecord(changedRecord(ended, reset, latest))
+  return { ...next, properties: { ...properties, type: 'siblings' } }
 }
 
 /** Gives the record of the next generation its horizon. The generation `ended` takes no more writes at `nowMs`, the cluster's time. */

@@ -37,9 +37,9 @@ export const bucketMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/data/change-bucket.ts',
-        find: 'return call.run(() => call.drop(droppedRecord))',
+        find: 'return call.run(() => call.drop([]))',
         replace:
-          'return call.run(async () => void node.cluster.buckets.put(bucket, droppedRecord(node.cluster.bucketRecord(bucket))))'
+          'return call.run(async () => void node.cluster.buckets.put(bucket, droppedRecord(node.cluster.bucketRecord(bucket), [], 0)))'
       }
     ]
   },

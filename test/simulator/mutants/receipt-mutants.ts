@@ -86,7 +86,11 @@ export const receiptMutants: readonly Mutant[] = [
     caughtBy: ['script'],
     script: 'a command is not repeated in the next generation of its bucket',
     edits: [
-      { file: 'server/cluster/buckets/bucket-record.ts', find: '2 * clockSkewMsMax', replace: '0' }
+      {
+        file: 'server/cluster/buckets/bucket-record.ts',
+        find: '? 2 * clockSkewMsMax',
+        replace: '? 0'
+      }
     ]
   }
 ]
