@@ -5,6 +5,7 @@ import { documentDueMs, dueTimeOf } from '../../storage/rows/due-index.ts'
 import {
   type DueEntry,
   type DueKind,
+  dueKinds,
   dueRange,
   dueRowKey,
   type ObjectKey,
@@ -35,6 +36,8 @@ export interface TombstoneCollectorOptions extends CollectionRuleOptions {
   readonly onCollect: (key: ObjectKey, partition: number, version: Version) => void
   /** Tries to supersede the states of a deleted or expired document with a plain tombstone. */
   readonly endDocument: (key: ObjectKey) => Promise<void>
+  /** Tries to replace the versions of consistent keys by versions without the receipts whose window is over. */
+  readonly evictReceipts: (keys: readonly ObjectKey[]) => Promise<void>
 }
 
 interface TombstoneCounts {
@@ -48,7 +51,7 @@ interface TombstoneCounts {
   readonly collected: number
 }
 
-/** The collector's progress in the index of expiries, or in that of tombstones. */
+/** The collector's progress in one of the due indexes. */
 interface IndexQueue {
   readonly kind: DueKind
   /** An entry is due this long after its time. */
@@ -81,19 +84,19 @@ interface Round {
 /** The rows of this many entries are read at once. Reads are served in order, so a client's read may wait for them. */
 const entriesAtOnceMax = 4096
 const documentsAtOnceMax = 32
-/** A document that could not be ended waits for a quarter of the time that it has been due, within these bounds. */
-const documentRetryMs = { min: 1000, max: 600_000 }
+/** A document that could not be ended, or a key that still has its old receipts, waits for a quarter of the time that it has been due, within these bounds. */
+const retryMs = { min: 1000, max: 600_000 }
 
 /**
  * Turns expired values into tombstones, and deletes the tombstones that are past their grace period and covered by the
- * watermark. It reads only the index entries that are due.
+ * watermark. It also has old receipts evicted. It reads only the index entries that are due.
  */
 export class TombstoneCollector {
   /** The totals since the node started. `added` counts the index entries of writes, and `visited` the rows that were read. */
   readonly counters = { added: 0, visited: 0, expired: 0, collected: 0 }
   readonly #options: TombstoneCollectorOptions
   readonly #queues: Readonly<Record<DueKind, IndexQueue>>
-  /** A round handles the due expiries, and then the due tombstones. */
+  /** A round handles the due expiries, then the due tombstones, and then the due receipts. */
   #round: Round | null = null
   /** The value of `expiredBeforeMs` when the round began. */
   #roundFromMs = 0
@@ -101,13 +104,19 @@ export class TombstoneCollector {
   #isChangingRow = false
   /** The due documents of the slice that is being visited. */
   readonly #documents: ObjectKey[] = []
+  /** The keys of that slice whose receipts are due. */
+  readonly #keysWithReceipts: ObjectKey[] = []
 
   constructor(options: TombstoneCollectorOptions) {
     this.#options = options
     const queue = (kind: DueKind, delayMs: number): IndexQueue => {
       return { kind, delayMs, frontierMs: 0, nextMs: 0, backlog: new DueBacklog() }
     }
-    this.#queues = { expiry: queue('expiry', 0), tombstone: queue('tombstone', options.graceMs) }
+    this.#queues = {
+      expiry: queue('expiry', 0),
+      tombstone: queue('tombstone', options.graceMs),
+      receipts: queue('receipts', 0)
+    }
     options.store.dueIndex.onAdded = (entry) => this.#noteAdded(entry)
   }
 
@@ -142,13 +151,14 @@ export class TombstoneCollector {
       }
       const { queue, visits } = this.#round
       const [visit] = visits
+      const nextKind = dueKinds[dueKinds.indexOf(queue.kind) + 1]
       if (visit !== undefined) {
         left -= await this.#visitSlice(visit, Math.min(left, entriesAtOnceMax))
         if (visit.from !== null) continue
         if (visit.partitions === null) await this.#findNext(queue)
         visits.shift()
-      } else if (queue.kind === 'expiry') {
-        this.#round = this.#plan(this.#queues.tombstone)
+      } else if (nextKind !== undefined) {
+        this.#round = this.#plan(this.#queues[nextKind])
       } else {
         this.#round = null
         return true
@@ -216,7 +226,7 @@ export class TombstoneCollector {
 
   /** Visits the next entries of a range. Resolves with their number, and with at least 1, so that every slice counts as work. */
   async #visitSlice(visit: IndexVisit, limit: number): Promise<number> {
-    const { store, endDocument } = this.#options
+    const { store, endDocument, evictReceipts } = this.#options
     const { from, to } = visit
     // The previous slice was the last, and has failed after its scan.
     if (from === null) return 1
@@ -230,6 +240,7 @@ export class TombstoneCollector {
       const keys = this.#documents.splice(0, documentsAtOnceMax)
       await Promise.allSettled(keys.map((key) => endDocument(key)))
     }
+    if (this.#keysWithReceipts.length > 0) await evictReceipts(this.#keysWithReceipts.splice(0))
     if (!store.hasRoom) await store.written()
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
     return Math.max(1, rows.length)
@@ -312,6 +323,11 @@ export class TombstoneCollector {
     const { key } = entry
     const partition = this.#partitionOf(entry)
     const held = row.versions
+    if (entry.kind === 'receipts') {
+      this.#keysWithReceipts.push(key)
+      wait.untilMs = retryTimeOf(entry.timeMs, nowMs)
+      return null
+    }
     this.#noteDocument(entry, row, nowMs, wait)
     const collectable = new Set<Version>()
     for (const version of held) {
@@ -323,7 +339,7 @@ export class TombstoneCollector {
     const staying = withoutCollectable(held, (version) => collectable.has(version))
     const versions = withoutExpiredValues(staying, nowMs)
     // The states of an expired document stay while a replica is down, and must not fill a quota meanwhile.
-    const hasExpired = documentDueMs('expiry', versions) + documentRetryMs.min <= nowMs
+    const hasExpired = documentDueMs('expiry', versions) + retryMs.min <= nowMs
     if (versions === held && (!hasExpired || row.hasExpired)) return null
     this.counters.expired += countValues(held) - countValues(versions)
     for (const version of collectable) {
@@ -343,10 +359,7 @@ export class TombstoneCollector {
     wait: CollectionWait
   ): void {
     const dueMs = documentDueMs(kind, versions) + this.#queues[kind].delayMs
-    const { min, max } = documentRetryMs
-    const overdueMs = nowMs - dueMs
-    const retryMs = Math.min(max, Math.max(min, overdueMs / 4))
-    wait.untilMs = Math.max(dueMs, nowMs + retryMs)
+    wait.untilMs = Math.max(dueMs, retryTimeOf(dueMs, nowMs))
     if (dueMs <= nowMs) this.#documents.push(key)
   }
 
@@ -365,6 +378,10 @@ export class TombstoneCollector {
   #partitionOf({ key }: DueEntry): number {
     return partitionOf(key.ringPosition, this.#options.partitions)
   }
+}
+
+function retryTimeOf(dueMs: number, nowMs: number): number {
+  return nowMs + Math.min(retryMs.max, Math.max(retryMs.min, (nowMs - dueMs) / 4))
 }
 
 function countValues(versions: readonly Version[]): number {

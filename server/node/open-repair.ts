@@ -339,6 +339,7 @@ function openTombstoneCollector({
     agreedMs: () => clock.agreedMs(),
     graceMs: ports.config.tombstones.graceMs,
     endDocument: requests.endDocument,
+    evictReceipts: (keys) => requests.commands.evictOldReceipts(keys),
     mayHaveHints: (partition) => mayHaveHints(hintSources, partition, 'lww'),
     onCollect: ({ bucket }, partition, version) =>
       collected.note(bucket, version, watermarks.vector(partition))

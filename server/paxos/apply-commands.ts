@@ -14,7 +14,7 @@ import {
 } from '../../storage/versions/version.ts'
 import { type Dot, emptyVector } from '../../storage/versions/version-vector.ts'
 import { checkValueSize } from '../quorum/write/value-limits.ts'
-import { notApplied, type Value } from './command.ts'
+import { evictReceipts, notApplied, type Value } from './command.ts'
 import type { PaxosContext } from './paxos-context.ts'
 import { Receipts } from './receipts.ts'
 import { type Submission, unanswered } from './submission.ts'
@@ -117,8 +117,9 @@ class ChangingKey {
     const { next, result = noBytes } = await change.apply(current, argument, circumstances)
     // Rule 2 of receipts: a repeat leaves a receipt even if it changes nothing, because the first attempt may still arrive.
     const isRepeat = identity?.isFirstAttempt === false && !change.isReadOnly
-    const hasWritten = next !== undefined || isRepeat
-    if (hasWritten) checkWrite(this.#round, next ?? null)
+    const evicts = change === evictReceipts.change && this.receipts.evictOld()
+    const hasWritten = next !== undefined || isRepeat || evicts
+    if (hasWritten) checkWrite(this.#round, evicts ? value : (next ?? null))
     if (next !== undefined) this.#write(next)
     // A key without a row has no version that could carry the receipt.
     else if (hasWritten && revision === 0n) this.#write(null)

@@ -3,11 +3,12 @@ import { ByteWriter, noBytes } from '../../core/bytes.ts'
 import { AnnealError, checkInput, DecodeError, notReady } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
 import { describeWait, noteWait, type Trace } from '../../core/trace.ts'
-import { pause } from '../../core/waiting.ts'
+import { forEachAtOnce, pause } from '../../core/waiting.ts'
 import { isVotingMajority, majority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import { bucketDropped, bucketNameOf, typeOf } from '../../storage/rows/stored-bucket.ts'
+import { commandIdBytes } from '../../storage/versions/receipt-codec.ts'
 import { outOfReach } from '../health/health.ts'
 import { decodeDetails } from '../peers/failure-details.ts'
 import type { Body } from '../peers/requests.ts'
@@ -18,7 +19,7 @@ import {
   type CommandIdentity,
   type CommandOutcome,
   type CommandReply,
-  commandIdBytes,
+  evictReceipts,
   findReceipt,
   notApplied,
   outcomeUnknown,
@@ -60,6 +61,8 @@ const pauseMs = 15
 const gossipMs = 800
 /** The time beyond the deadline in which the proposer's answer may still say that a command was not applied. */
 const lateAnswerMs = 100
+/** The rounds that evict receipts at once, and the time after which the collector goes on with its other work. */
+const eviction = { keysAtOnce: 128, timeoutMs: 2000 }
 /** The answer to a forwarded command names a wait of at least this duration, in at most this many characters. */
 const reportedWait = { msMin: 20, charactersMax: 200 }
 
@@ -173,6 +176,21 @@ export class CommandRouter {
     }
   }
 
+  /**
+   * Evicts the old receipts of those keys whose proposer is this node. Every replica calls it for the same keys, so no command
+   * is forwarded. It reports no failure, because the collector calls again for the rows that have not changed.
+   */
+  evictOldReceipts(keys: readonly ObjectKey[]): Promise<void> {
+    const { selfId, clock, cluster, partitionOf } = this.#context
+    const deadlineMs = clock.monotonic() + eviction.timeoutMs
+    return forEachAtOnce(keys.values(), eviction.keysAtOnce, async (key) => {
+      if (clock.monotonic() >= deadlineMs || cluster.generations.isDropped(key.bucket)) return
+      const route = { partition: partitionOf(key), hops: 0, sender: null }
+      if (this.#choose(route, new Set()) === selfId)
+        await this.proposer.submit(key, evictReceipts, deadlineMs)
+    })
+  }
+
   #newIdentity(): CommandIdentity {
     const { clock, random } = this.#context
     const writer = new ByteWriter(commandIdBytes).uint48(Math.floor(clock.now()))
@@ -222,7 +240,10 @@ export class CommandRouter {
   }
 
   /** Returns the first of the healthiest replicas that may propose, or null if there is none. A silent one is never asked. */
-  #choose({ partition, hops, sender }: RoutedCommand, passed: ReadonlySet<string>): string | null {
+  #choose(
+    { partition, hops, sender }: Pick<RoutedCommand, 'partition' | 'hops' | 'sender'>,
+    passed: ReadonlySet<string>
+  ): string | null {
     const { selfId, cluster, health } = this.#context
     if (hops >= hopsMax) return selfId
     let best: string | null = null

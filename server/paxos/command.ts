@@ -70,8 +70,6 @@ export interface CommandIdentity {
   readonly isFirstAttempt: boolean
 }
 
-export const commandIdBytes = 16
-
 export function timeOfId(id: Uint8Array): number {
   return new ByteReader(id).uint48()
 }
@@ -111,6 +109,12 @@ export const readVersion: Command = {
 /** Changes nothing, and leaves no receipt. With the identity of another command, its reply is that command's receipt, if there is one. */
 export const findReceipt: Command = {
   change: { name: 'receipt', isReadOnly: true, apply: () => ({}) },
+  argument: noBytes
+}
+
+/** Evicts the receipts whose window is over (rule 7 of receipts). The value and its revision stay. */
+export const evictReceipts: Command = {
+  change: { name: 'evict', isReadOnly: false, apply: () => ({}) },
   argument: noBytes
 }
 

@@ -10,8 +10,9 @@ import {
   sliceBytesMax,
   slicesOf
 } from '../rows/database.ts'
-import { dueKinds, dueTimeOf } from '../rows/due-index.ts'
+import { dueTimeOf } from '../rows/due-index.ts'
 import {
+  dueKinds,
   dueRowKey,
   isMalformed,
   parseObjectKey,

@@ -1,6 +1,6 @@
 import { unlessDamaged } from '../rows/damage.ts'
-import { dueKinds, dueTimeOf } from '../rows/due-index.ts'
-import { type DueEntry, dueRowKey, type ObjectKey } from '../rows/keys.ts'
+import { dueTimeOf } from '../rows/due-index.ts'
+import { type DueEntry, dueKinds, dueRowKey, type ObjectKey } from '../rows/keys.ts'
 import type { Row } from '../rows/row-codec.ts'
 import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Store } from '../rows/store.ts'

@@ -1,7 +1,15 @@
 import { ByteWriter, noBytes } from '../../core/bytes.ts'
 import { expiryOf, isState, sharedExpiries } from '../versions/lifetime.ts'
+import { mayShowValue } from '../versions/receipt-codec.ts'
 import { deadSinceMs, latestTimeOf, type Versions } from '../versions/version.ts'
-import { type DueEntry, type DueKind, dueRowKey, metaRowKey, type ObjectKey } from './keys.ts'
+import {
+  type DueEntry,
+  type DueKind,
+  dueKinds,
+  dueRowKey,
+  metaRowKey,
+  type ObjectKey
+} from './keys.ts'
 import type { Row } from './row-codec.ts'
 import type { StoredRow } from './row-operations.ts'
 import type { SystemRowChange } from './system-rows.ts'
@@ -9,18 +17,20 @@ import type { SystemRowChange } from './system-rows.ts'
 /** The name of the record that counts the rows with a tombstone. */
 export const tombstoneCountName = 'tombstones'
 
-export const dueKinds: readonly DueKind[] = ['expiry', 'tombstone']
-
 const countBytes = 6
 /** The key has six bytes for the time, which last until the year 10889. */
 const timeMsMax = 2 ** 48 - 2
 
 /**
  * The time under which a row is indexed: the earliest expiry of its values, or the earliest time at which one of its
- * tombstones died. Null if the row has no such version. The grace period is not included, because it can be changed.
+ * tombstones died, or the end of the window of receipts that may show a value. Null if the row has no such version. The grace period is not included, because it can be changed.
  */
 export function dueTimeOf(kind: DueKind, row: Row | null): number | null {
   const versions = row?.versions ?? []
+  if (kind === 'receipts') {
+    const receipts = versions[0]?.acceptance?.receipts
+    return receipts && mayShowValue(receipts) ? Math.min(receipts.keepUntilMs, timeMsMax) : null
+  }
   let earliestMs = documentDueMs(kind, versions)
   for (const version of versions) {
     if (isState(version) || version.tombstone !== (kind === 'tombstone')) continue
@@ -38,7 +48,7 @@ export function documentDueMs(kind: DueKind, versions: Versions): number {
   return kind === 'expiry' ? Math.max(...expiries) : Math.floor(latestTimeOf(versions))
 }
 
-/** Maintains the two indexes that order expiring values and tombstones by time. The caller stages the returned changes. */
+/** Maintains the indexes that order expiring values, tombstones and receipts by time. The caller stages the returned changes. */
 export class DueIndex {
   /** Called for each new entry, before it is staged. Must not access rows. */
   onAdded: (entry: DueEntry) => void = () => {}

@@ -16,6 +16,7 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  *   v | position 8 | bucket length 2 | bucket | key | actor 14 | counter 6         a large value
  *   t | time 6 | position 8 | bucket length 2 | bucket | key                       the object has a tombstone, see due-index.ts
  *   x | time 6 | position 8 | bucket length 2 | bucket | key                       the object has a value that expires
+ *   z | time 6 | position 8 | bucket length 2 | bucket | key                       the object has a receipt that may show a value
  *   c | partition 2                                                             the checkpoint of a Merkle tree
  *   d | partition 2 | leaf 2                                                    a start must recount the leaf
  *   e | name                                                                    the keys and bytes of a bucket, see stored-counts.ts
@@ -36,6 +37,7 @@ const valuePrefix = 0x76
 const metaPrefix = 0x6d
 const tombstonePrefix = 0x74
 const expiryPrefix = 0x78
+const receiptsPrefix = 0x7a
 const checkpointPrefix = 0x63
 const dirtyPrefix = 0x64
 const countPrefix = 0x65
@@ -144,10 +146,11 @@ export function valuesOfRange({ from, to }: RowRange): RowRange {
   return { from: shifted(from), to: shifted(to) }
 }
 
-const duePrefixes = { expiry: expiryPrefix, tombstone: tombstonePrefix }
+const duePrefixes = { expiry: expiryPrefix, tombstone: tombstonePrefix, receipts: receiptsPrefix }
 export type DueKind = keyof typeof duePrefixes
+export const dueKinds: readonly DueKind[] = ['expiry', 'tombstone', 'receipts']
 
-/** An entry of one of the two indexes that are ordered by time. */
+/** An entry of one of the indexes that are ordered by time. */
 export interface DueEntry {
   readonly kind: DueKind
   /** Whole milliseconds. */
@@ -161,14 +164,18 @@ export function dueRowKey({ kind, timeMs, key }: DueEntry): Buffer {
 }
 
 export function isDueRowKey(rowKey: Uint8Array): boolean {
-  return rowKey[0] === expiryPrefix || rowKey[0] === tombstonePrefix
+  return dueKindOf(rowKey) !== undefined
+}
+
+function dueKindOf(rowKey: Uint8Array): DueKind | undefined {
+  return dueKinds.find((kind) => rowKey[0] === duePrefixes[kind])
 }
 
 /** Parses the key of an entry in a due index. Errors: DecodeError. */
 export function parseDueRowKey(rowKey: Buffer): DueEntry {
-  checkInput(isDueRowKey(rowKey) && rowKey.length > timeLength, 'not the key of an index entry')
+  const kind = dueKindOf(rowKey)
+  checkInput(kind !== undefined && rowKey.length > timeLength, 'not the key of an index entry')
   const key = parseObjectKey(withPrefix(objectPrefix, rowKey.subarray(timeLength)))
-  const kind = rowKey[0] === expiryPrefix ? 'expiry' : 'tombstone'
   return { kind, timeMs: rowKey.readUIntBE(1, timeLength), key }
 }
 

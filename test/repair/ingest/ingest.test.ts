@@ -282,6 +282,7 @@ describe('collection', () => {
     const replica = await openReplica(disk, undefined, undefined, scheduleSave)
     const collection = new TombstoneCollector({
       endDocument: () => Promise.resolve(),
+      evictReceipts: () => Promise.resolve(),
       mayHaveHints: () => false,
       treeOf: () => ({ changes: 0 }),
       store: replica.store,

@@ -230,6 +230,7 @@ function collectionOf(
 ): TombstoneCollector {
   return new TombstoneCollector({
     endDocument: () => Promise.resolve(),
+    evictReceipts: () => Promise.resolve(),
     mayHaveHints: () => false,
     treeOf: () => ({ changes: 0 }),
     store,

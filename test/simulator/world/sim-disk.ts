@@ -382,7 +382,9 @@ export class SimDisk {
     this.#log.push(operations)
     const gone = operations.flatMap(({ type, key }) => {
       if (type !== 'del' || !isDueRowKey(key) || isMalformed(key)) return []
-      const rowId = parseDueRowKey(key).key.id
+      const entry = parseDueRowKey(key)
+      if (entry.kind === 'receipts') return []
+      const rowId = entry.key.id
       const before = this.#image.get(rowId)
       return before === undefined ? [] : [{ rowId, before }]
     })

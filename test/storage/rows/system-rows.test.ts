@@ -7,14 +7,14 @@ import { HeldDatabase } from '../held-database.ts'
 import { keyOf, memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 
-const rowKey = (name: string) => Buffer.from(`z${name}`)
+const rowKey = (name: string) => Buffer.from(`Z${name}`)
 const putSystemRow = (name: string, content: string): SystemRowChange => ({
   type: 'put',
   key: rowKey(name),
   content: Buffer.from(content)
 })
 const del = (name: string): SystemRowChange => ({ type: 'del', key: rowKey(name) })
-const range = { from: Buffer.from('z'), to: Buffer.from('{') }
+const range = { from: Buffer.from('Z'), to: Buffer.from('[') }
 const shown = (rows: readonly { readonly key: Buffer; readonly content: Buffer | null }[]) =>
   rows.map(({ key, content }) => [key.toString(), content?.toString() ?? null])
 
@@ -73,7 +73,7 @@ describe('a system row', () => {
     const batch = database.next()
     assert.deepEqual(
       batch.operations.map(({ key }) => key.toString()),
-      ['za']
+      ['Za']
     )
     assert.equal(isDurable, false)
     await batch.release()
@@ -111,9 +111,9 @@ describe('a system row', () => {
       from = slice.next
     }
     assert.deepEqual(names, [
-      ['za', 'new'],
-      ['zd', 'new'],
-      ['zf', 'old']
+      ['Za', 'new'],
+      ['Zd', 'new'],
+      ['Zf', 'old']
     ])
   })
 
@@ -141,11 +141,11 @@ describe('a system row', () => {
       from = slice.next
     }
     assert.deepEqual(names, [
-      ['za', 3],
-      ['zd', large.length],
-      ['zf', large.length],
-      ['zg', 3],
-      ['zi', 3]
+      ['Za', 3],
+      ['Zd', large.length],
+      ['Zf', large.length],
+      ['Zg', 3],
+      ['Zi', 3]
     ])
     assert.ok(slices > 1, `${slices}`)
   })
@@ -162,8 +162,8 @@ describe('a system row', () => {
     const before = told.incarnations
     assert.equal(store.readSystemRow(rowKey('a')), null)
     assert.deepEqual(shown((await store.scanSystemRows(range, 10)).rows), [
-      ['za', null],
-      ['zb', 'two']
+      ['Za', null],
+      ['Zb', 'two']
     ])
     assert.equal(told.incarnations, before + 1)
     void store.changeSystemRows([putSystemRow('a', 'again')])
