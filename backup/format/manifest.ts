@@ -16,8 +16,10 @@ import { compress, decompress } from './compression.ts'
 import { KeyMismatch } from './encryption.ts'
 import { type PackFile, packBytesMax, packNamePattern } from './pack.ts'
 
-/** The version of the format of manifests and packs. */
-export const backupFormat = 2
+/** The version of the format of manifests and packs, and of the objects in them. Format 3 has objects with receipts. */
+export const backupFormat = 3
+/** The format of releases 0.3.0 and 0.4.0. This release reads all formats from this one on. */
+const oldestFormat = 2
 const partitionsMax = 4096
 /** A summary has room for about 300,000 packs. */
 const summaryBytesMax = 20 * mebi
@@ -56,7 +58,7 @@ const propertiesSchema = Type.Object(
 )
 
 const summarySchema = Type.Object({
-  format: Type.Literal(backupFormat),
+  format: Type.Integer({ minimum: oldestFormat, maximum: backupFormat }),
   release: word,
   cluster: Type.Object({ name: word, id: word }, closed),
   startedMs: time,

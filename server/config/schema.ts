@@ -147,7 +147,7 @@ export const configSchema = {
     ),
     maxFeatureLevel: optional(
       integer(1, 1_000_000),
-      'The highest feature level that this node follows. Set it to the present level on any node before an upgrade, so that all nodes can go back to the old release until you remove it.'
+      'The highest feature level that this node follows. Set it to the present level on any node before an upgrade, so that all nodes can go back to the old release until you remove it. A node needs an empty directory for that if the data format has changed.'
     ),
     autoJoin: setting(
       flag,

@@ -5,8 +5,13 @@ import { AnnealError, messageOf } from '../../core/errors.ts'
 import { featureLevelProblem, latestFeatureLevel } from '../../core/feature-level.ts'
 import { makeDirectory } from '../../storage/leveldb/level.ts'
 
-/** A release reads only one format, so a new kind of row or file gets a new feature level instead. Format 1 had no format file. */
-const directoryFormat = 8
+/**
+ * The number of all stored forms. It rises with any change of a row or a file, so that an older release refuses the directory.
+ * `test/processes/upgrade/stored-forms.test.ts` checks that. Format 1 had no format file.
+ */
+export const directoryFormat = 9
+/** The format of releases 0.3.0 and 0.4.0. This release reads all forms from this one on. */
+const oldestFormat = 8
 
 /** Either file is enough, so that damage to one does not keep the node from starting. */
 const formatFiles = ['format', 'format.copy']
@@ -14,10 +19,10 @@ const formatFiles = ['format', 'format.copy']
 const databasePattern = /^db(\.|$)/
 
 /**
- * Checks the format of a data directory, and records it in a new one. This must precede every other use of the
+ * Checks the format of a data directory, and records this release's format in it. This must precede every other use of the
  * directory, because opening LevelDB rewrites its files.
  *
- * Errors: `internal` if the directory has another format or a feature level above `levelMax`, or cannot be read or created.
+ * Errors: `internal` if the directory has a format that this release cannot read or a feature level above `levelMax`, or cannot be read or created.
  */
 export async function claimDirectory(
   directory: string,
@@ -38,7 +43,7 @@ export async function claimDirectory(
   if (problem === null) return mendFormatFiles(directory).catch(unusable)
   throw new AnnealError(
     'internal',
-    `the data directory ${directory} ${problem}, and this release reads only format ${directoryFormat}. Nothing in it was changed. Run the release that wrote it and move the data with \`anneal export\` and \`anneal import\`, or give this node an empty directory`
+    `the data directory ${directory} ${problem}, and this release reads only formats ${oldestFormat} to ${directoryFormat}. Nothing in it was changed. Run the release that wrote it and move the data with \`anneal export\` and \`anneal import\`, or give this node an empty directory`
   )
 }
 
@@ -51,17 +56,17 @@ export async function markFeatureLevel(directory: string, level: number): Promis
 /** Says why this release cannot read the directory; null if it can. */
 async function formatProblem(directory: string, names: readonly string[]): Promise<string | null> {
   const texts = await Promise.all(formatFiles.map((name) => readUnlessLost(join(directory, name))))
-  const formats = texts.map(parseFormat)
-  const other = formats.find((format) => format !== null && format !== directoryFormat)
+  const formats = texts.map(parseFormat).filter((format) => format !== null)
+  const other = formats.find((format) => format < oldestFormat || format > directoryFormat)
   if (other !== undefined) return `has format ${other}`
-  if (!formats.includes(directoryFormat)) {
+  if (formats.length === 0) {
     if (names.includes('format')) return 'has an unreadable file "format"'
     if (names.some((name) => databasePattern.test(name))) return 'has the earlier format 1'
   }
   return null
 }
 
-/** Writes the format files that are missing or damaged. */
+/** Writes the format files that are missing, damaged or of an earlier format. */
 async function mendFormatFiles(directory: string): Promise<void> {
   for (const name of formatFiles) {
     const path = join(directory, name)

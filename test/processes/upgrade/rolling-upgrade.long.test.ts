@@ -7,6 +7,7 @@ import { ended, read, startRepair } from '../../support/repair-calls.ts'
 import { ClusterProcess } from '../harness/cluster-process.ts'
 import { program } from '../harness/program.ts'
 import type { ServerProcess } from '../harness/server-process.ts'
+import { nodeIn, runBackup, writeContent } from './fixture.ts'
 import { buildRelease, firstReleaseCommit, hasCommit, releaseCommit } from './last-release.ts'
 import { buildNextRelease } from './next-release.ts'
 
@@ -201,4 +202,23 @@ test('a node that is upgraded alone says why it refuses the nodes of 0.3.0, whic
   assert.match(JSON.stringify(refusal), /runs release 0\.3\.0 or earlier/)
   await put(old, 'majority')
   await assert.rejects(put(upgraded, 'minority'), { isTransient: true })
+})
+
+test('0.3.0 refuses a directory and a backup of this release', { skip }, async (t) => {
+  const oldProgram = await buildRelease(firstReleaseCommit, temporaryTarget(t))
+  const [node, empty] = [await nodeIn(temporaryTarget(t)), await nodeIn(temporaryTarget(t))]
+  const target = temporaryTarget(t)
+  try {
+    await node.start()
+    await writeContent(node)
+    await runBackup(node, 'create', target)
+    assert.equal(await node.end('SIGTERM'), 0, node.lastLines())
+    node.program = oldProgram
+    await assert.rejects(node.start(), /has format \d+, and this release reads only format 8/)
+    empty.program = oldProgram
+    await empty.start()
+    await assert.rejects(runBackup(empty, 'restore', target), /a release with another format/)
+  } finally {
+    await Promise.all([node.end('SIGKILL'), empty.end('SIGKILL')])
+  }
 })

@@ -53,3 +53,15 @@ test('a format file is restored after a flip or a truncation at any byte, and af
   await writeFile(path, 'anneal data format 3\n')
   await assert.rejects(claimDirectory(directory), /has format 3/)
 })
+
+test('a directory of 0.3.0 or 0.4.0 opens, and then has a format that those releases refuse', async (t) => {
+  const directory = await temporaryDirectory(t)
+  const paths = ['format', 'format.copy'].map((name) => join(directory, name))
+  await mkdir(join(directory, 'db'))
+  // The second round is a start after a crash between the two files.
+  for (const old of [paths, paths.slice(1)]) {
+    for (const path of old) await writeFile(path, 'anneal data format 8\n')
+    await claimDirectory(directory)
+    for (const path of paths) assert.doesNotMatch(await readFile(path, 'utf8'), /format 8\n/)
+  }
+})
