@@ -79,12 +79,22 @@ export async function checkCluster(
   const all = Object.entries(checks).map(([kind, [name, ok]]): DoctorCheck => {
     const found = report.findings.filter((each) => each.kind === kind)
     // The overview lists the gravest findings first.
-    const outcome = found[0] ? outcomes[found[0].severity] : 'ok'
+    const outcome = found[0] ? outcomes[found[0].severity] : outcomeWithoutFinding(kind, report)
     const text = found.map((each) => each.text).join('; ') || ok(report)
     const advice = distinct(found.flatMap((each) => each.advice || []))
     return { ...doctorCheck(name, outcome, text, advice.join('; ')), isAboutCluster: true }
   })
   return { checks: all, history: report.history }
+}
+
+/** The finding of another check may already explain why requests fail, or why a member has not answered. */
+function outcomeWithoutFinding(
+  kind: string,
+  { health, members }: StatusReport
+): DoctorCheck['outcome'] {
+  if (kind === 'availability' && health.state === 'unavailable') return 'fail'
+  const isAnswered = members.filter(isMember).every(({ reachable }) => reachable)
+  return kind === 'reachability' && !isAnswered ? 'warn' : 'ok'
 }
 
 function showAnswers({ members }: StatusReport): string {

@@ -90,11 +90,11 @@ export interface ClusterStatus {
            */
           readonly summary: string
           /**
-           * The keys that cannot be read, from 0 to 1
+           * The keys that cannot be read, in the type of bucket that fares worst, from 0 to 1
            */
           readonly unreadable: number
           /**
-           * The keys that cannot be written, from 0 to 1
+           * The keys that cannot be written, in the type of bucket that fares worst, from 0 to 1
            */
           readonly unwritable: number
           /**

@@ -52,7 +52,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
   const backlogs = backlogsOf(view, liveness, states)
   const findings = [
     ...availabilityFindings(view, availability),
-    ...(votes ? [votes] : []),
+    ...votes.findings,
     // A slow member comes before the findings that it may have caused.
     ...slowFindings(liveness),
     ...nodeFindings(view, liveness),
@@ -67,7 +67,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
   const catchingUp = distinct([...assessed.laggingNodes, ...idsOf(impaired)]).sort()
   const map = mapOf(view, states)
   const overview: Overview = {
-    health: healthOf(availability, findings, liveness.hosts.hostsOf(catchingUp)),
+    health: healthOf(availability, votes.unavailable, findings, liveness.hosts.hostsOf(catchingUp)),
     replicas: assessed.replicas,
     tolerance: assessTolerance(view, liveness),
     // Several members may report the same finding.
@@ -95,14 +95,15 @@ function isImpaired({ unrepaired, votes }: NodeFacts): boolean {
 
 function healthOf(
   { text, unreadable, unwritable, copiesMissing, waits }: Availability,
+  withoutVotes: number,
   findings: readonly Finding[],
   catchingUp: readonly string[]
 ): Overview['health'] {
   const health = (state: Overview['health']['state'], summary: string): Overview['health'] => ({
     state,
     summary,
-    unreadable,
-    unwritable,
+    unreadable: Math.max(unreadable, withoutVotes),
+    unwritable: Math.max(unwritable, withoutVotes),
     copiesMissing
   })
   if (unreadable + unwritable > 0) return health('unavailable', text)
@@ -121,8 +122,8 @@ function availabilityFindings(
   { ring, shortage }: ClusterView,
   availability: Availability
 ): Finding[] {
-  const { unreadable, unwritable, text } = availability
-  if (unreadable + unwritable === 0) return []
+  const { unreadable, unwritable, waits, text } = availability
+  if (unreadable + unwritable === 0) return waits ? [finding('warning', 'availability', text)] : []
   const unplaced = ring.partitions - ring.owners.length
   if (unplaced > 0 && ring.memberIds.length > 0 && ring.dead.size === 0) {
     const advice = 'compare `region` of the nodes with `replication.regions`'

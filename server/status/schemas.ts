@@ -73,8 +73,8 @@ export const eventOutcomes = [
 const health = Type.Object({
   state: Type.Enum(healthStates),
   summary: text('What the state means for clients that use the default quorums'),
-  unreadable: share('The keys that cannot be read'),
-  unwritable: share('The keys that cannot be written'),
+  unreadable: share('The keys that cannot be read, in the type of bucket that fares worst'),
+  unwritable: share('The keys that cannot be written, in the type of bucket that fares worst'),
   copiesMissing: count('The most replicas of one partition that are down')
 })
 

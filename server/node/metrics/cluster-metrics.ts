@@ -47,7 +47,7 @@ export function clusterMetrics(overview: OverviewService, clock: ClusterClock): 
         'state'
       ],
       anneal_cluster_unavailable_ratio: [
-        'Share of the keys that cannot reach the default quorum',
+        'Share of the keys that cannot reach the default quorum, or a voting majority',
         [
           ['read', health.unreadable],
           ['write', health.unwritable]

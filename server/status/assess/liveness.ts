@@ -28,7 +28,7 @@ export class Liveness {
   readonly full: readonly string[]
   /** The members that are linked with this node, and have not answered it in time. */
   readonly silent: readonly string[]
-  /** The ready members that cannot reach a member that is up. Their clients may fail although those of the others do not. */
+  /** The serving members that cannot reach a member that is up. Their clients may fail although those of the others do not. */
   readonly partlyCutOff: readonly string[]
   readonly slowLinks: readonly SlowLink[]
   /** The names of the members. */
@@ -72,8 +72,12 @@ export class Liveness {
       ({ isReachable, answer }) => hasAskedAll && isReachable && answer === null
     )
     const isRunningMember = (id: string) => this.isUp(id) && ring.memberIds.includes(id)
-    this.partlyCutOff = idsOf(
-      observers.filter(({ facts }) => facts.state === 'ready' && facts.down.some(isRunningMember))
+    const isServing = ({ id, answer }: MemberView) =>
+      answer === null
+        ? this.isUp(id)
+        : answer.facts.state === 'ready' && answer.facts.epoch === ring.epoch
+    this.partlyCutOff = idsWith(
+      (member) => isServing(member) && this.missedBy(member.id).some(isRunningMember)
     )
     this.slowLinks = reportedLinks(this.answered).filter(({ ends }) =>
       ends.every((id) => isRunningMember(id) && !this.slow.has(id))
@@ -82,9 +86,14 @@ export class Liveness {
 
   readonly isUp = (id: string): boolean => this.#up.has(id)
 
-  /** Whether the member `to` is up, and `from` has not reported that it cannot reach it. Null stands for any member. */
+  /** The nodes that a member cannot reach. If it has not answered, they are those that cannot reach it. */
+  missedBy(id: string): readonly string[] {
+    return this.member(id)?.answer?.facts.down ?? this.downAsSeenBy(id)
+  }
+
+  /** Whether the member `to` is up, and `from` can reach it. Null stands for a member with intact links. */
   reaches(from: string | null, to: string): boolean {
-    return this.isUp(to) && (from === null || !this.downAsSeenBy(to).includes(from))
+    return this.isUp(to) && (from === null || !this.missedBy(from).includes(to))
   }
 
   /** Lists members, and names a host in the place of all its processes. */

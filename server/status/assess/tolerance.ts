@@ -58,9 +58,7 @@ function unfitMembers({ answered, slow, full, silent }: Liveness): Set<string> {
 
 /** For each member that has links that are slow or cut, lists their other ends. */
 function membersBehindBadLinks(liveness: Liveness): Set<string>[] {
-  const cut = liveness.partlyCutOff.flatMap(
-    (id) => liveness.member(id)?.answer?.facts.down.map((to) => [id, to]) ?? []
-  )
+  const cut = liveness.partlyCutOff.flatMap((id) => liveness.missedBy(id).map((to) => [id, to]))
   const slow = liveness.slowLinks.flatMap(({ ends }) => [ends, ends.toReversed()])
   const byMember = Map.groupBy([...cut, ...slow], ([from]) => from)
   return [...byMember.values()].map((links) => new Set(links.map(([, to = '']) => to)))

@@ -10,13 +10,19 @@ import type { Liveness } from './liveness.ts'
 /** Why a replica does not vote in a partition. */
 type Obstacle = 'down' | 'hung' | 'unsound' | 'starting'
 
+interface Votes {
+  /** The share of the partitions whose consistent keys have no voting majority. */
+  readonly unavailable: number
+  readonly findings: readonly Finding[]
+}
+
 /**
  * Reports a problem if the consistent keys of a partition have no voting majority. Otherwise it warns of the replicas that
- * have lost data and do not vote yet. Returns null if neither is the case, or if the cluster has no consistent bucket.
+ * have lost data and do not vote yet. It finds nothing if the cluster has no consistent bucket.
  */
-export function assessVotes({ ring }: ClusterView, liveness: Liveness): Finding | null {
+export function assessVotes({ ring }: ClusterView, liveness: Liveness): Votes {
   const { answered, isUp } = liveness
-  if (!answered.some(({ facts }) => facts.votes)) return null
+  if (!answered.some(({ facts }) => facts.votes)) return { unavailable: 0, findings: [] }
   const abstains = liveness.listedIn(({ votes }) => votes?.abstentions)
   const isUnsound = liveness.listedIn(({ votes }) => votes?.unsound)
   const obstacleOf = (id: string, partition: number): Obstacle | null => {
@@ -50,9 +56,12 @@ export function assessVotes({ ring }: ClusterView, liveness: Liveness): Finding 
   const [down, unsound, starting] = [nodesWith('down'), nodesWith('unsound'), nodesWith('starting')]
   const hung = nodesWith('hung')
   if (blocked.length === 0) {
-    if (unsound.length === 0) return null
+    if (unsound.length === 0) return { unavailable: 0, findings: [] }
     const text = `${liveness.namesThat(unsound, 'has', 'have')} lost data, and must catch up before voting on some consistent keys again`
-    return finding('warning', 'votes', text, 'keep the other nodes running until then')
+    return {
+      unavailable: 0,
+      findings: [finding('warning', 'votes', text, 'keep the other nodes running until then')]
+    }
   }
   const causes = [
     down.length > 0 && liveness.sayDown(down),
@@ -70,7 +79,8 @@ export function assessVotes({ ring }: ClusterView, liveness: Liveness): Finding 
     down.length + unsound.length + starting.length > 0 &&
       wayOut(liveness.hosts.shorten(down), liveness.hosts.shorten(unsound))
   ]
-  return finding('problem', 'votes', text, steps.filter(Boolean).join('; '))
+  const findings = [finding('problem', 'votes', text, steps.filter(Boolean).join('; '))]
+  return { unavailable: blocked.length / ring.partitions, findings }
 }
 
 function wayOut(down: readonly string[], unsound: readonly string[]): string {

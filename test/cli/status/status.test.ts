@@ -59,6 +59,16 @@ test('status and doctor say the same about two dead nodes, within one screen', a
   assert.match(doctor.stdout, new RegExp(`\nfail +availability +${summary}\n`))
 })
 
+test('doctor calls neither the availability nor the answers ok while it waits for slow members', async (t) => {
+  const slowNodes = ['n2', 'n3'].map((id) => ({ id, symptom: 'link', ms: 2800, hangs: false }))
+  const speed = { syncMs: 2, linkMs: 0, p99Ms: 0, slowNodes, slowLinks: [] }
+  const silent = { member: { answer: null } }
+  const node = await startDescribedCluster(t, [{ figures: { speed } }, silent, silent])
+  const { stdout } = await run(['doctor', '--node', node.url])
+  assert.match(stdout, /\nwarn +availability +requests have to wait for slow members/)
+  assert.match(stdout, /\nwarn +reachability +1 of 3 members answer/)
+})
+
 test('status --json is one document with the same facts', async (t) => {
   const node = await startDescribedCluster(t, [{}, { facts: { down: ['n1'] } }, {}])
   const { exitCode, stdout } = await run(['status', '--json', '--node', node.url])

@@ -206,7 +206,8 @@ function untruthIn(
     if (kind !== null) return `says "${summary}", but a ${kind} through ${other} fails`
   }
   const own = failures.get(id)
-  const fails = (name: keyof Failures) => failures.values().some((failed) => failed[name] > 0)
+  const fails = (name: keyof Failures) =>
+    failures.values().some((failed) => failed[name] + failed.command > 0)
   if (unreadable > 0 && !fails('read')) return `says "${summary}", but all reads succeed`
   if (unwritable > 0 && !fails('write')) return `says "${summary}", but all writes succeed`
   // A full disk serves reads, and a node that warns of timeouts may still be the best one.
@@ -216,9 +217,15 @@ function untruthIn(
   return null
 }
 
-/** The nodes to which a status sends its reader: those that are ready, without the slow ones unless all are slow. */
+/**
+ * The nodes to which a status sends its reader: those that are ready, without the slow ones unless all are slow. A single member that
+ * has not answered counts too, because the others have reported all its links.
+ */
 function entryPointsOf({ nodes }: Overview): string[] {
-  const ready = nodes.filter(({ state }) => state === 'ready')
+  const silent = nodes.filter(({ state }) => state === 'silent')
+  const ready = nodes
+    .filter(({ state }) => state === 'ready')
+    .concat(silent.length === 1 ? silent : [])
   const fast = ready.filter(({ slowness }) => slowness === null)
   return (fast.length > 0 ? fast : ready).map(({ id }) => id)
 }
@@ -226,13 +233,10 @@ function entryPointsOf({ nodes }: Overview): string[] {
 /** Returns a kind of request that fails more often than the overview admits. */
 function unexpectedFailure(overview: Overview, failed: Failures | undefined): string | null {
   if (failed === undefined || warnsOfTimeouts(overview)) return null
-  const { health, findings } = overview
-  if (failed.write > health.unwritable) return 'write'
-  if (failed.read > health.unreadable) return 'read'
-  const lacksVotes = findings.some(
-    ({ kind, severity }) => kind === 'votes' && severity === 'problem'
-  )
-  return failed.command > health.unwritable && !lacksVotes ? 'command' : null
+  const { unreadable, unwritable } = overview.health
+  if (failed.write > unwritable) return 'write'
+  if (failed.read > unreadable) return 'read'
+  return failed.command > unwritable ? 'command' : null
 }
 
 function warnsOfTimeouts({ health }: Overview): boolean {

@@ -116,8 +116,20 @@ export const statusScripts = {
       stall('E', foreverMs)(s)
       cut('AB AC')(s)
     },
-    /^all data can be read and written, but/,
+    /No key outside the consistent buckets can be written through A$/,
     fiveCopies
+  ),
+  'the status is true if one of five nodes misses two others': tellsTruth(
+    cut('AB AC'),
+    /links between the members are cut/,
+    five
+  ),
+  'the status is true if two of five nodes are down': tellsTruth(
+    (s) => {
+      for (const name of 'AC') s.host(name).crash()
+    },
+    /^consistent keys have no voting majority/,
+    five
   ),
   'the status is true if one of five nodes reaches only one other': tellsTruth(
     cut('AC AD AE'),
