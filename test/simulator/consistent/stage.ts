@@ -40,7 +40,7 @@ const coordination: readonly Method[] = ['propose', 'resign', 'askBallots', 'rec
 /**
  * A simulated cluster for scripts, with the consistent keys `k` and `l` in one partition. Its replicas are named A, B, C in
  * their order, and the spare nodes follow. Requests are blocked one by one while pings pass, so the nodes suspect nothing.
- * Anti-entropy is paused outside `repair`.
+ * Anti-entropy is paused outside `repair`. No receipt is evicted in the background, because that round would be an event of its own.
  */
 export class Stage {
   readonly cluster: ScriptedCluster
@@ -213,6 +213,7 @@ export class Stage {
       return stream
     }
     node.requests.commands.register([simulatedChange])
+    node.requests.commands.evictOldReceipts = async () => {}
     if (!this.#hasTimedBallots) node.eras.leastBallot = () => node.eras.current
     void node.repair.service.pause()
     watchQuarantinedRows(node, [this.k, this.l], (detail) => {
