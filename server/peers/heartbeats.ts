@@ -33,8 +33,8 @@ const regionWatchIntervals = 3
 const deadLinkMs = 12_000
 /** A bulk connection is replaced after it has been silent for this long, while the peer has answered its pings. */
 const deadBulkMs = 6000
-/** A bulk connection without requests is probed together with a ping, but at most this often. */
-const idleProbeMs = 5000
+/** A bulk connection without requests is probed this often while its link is in use. An idle node probes only that to its successor. */
+const probeMs = { inUse: 5000, successor: 10_000 }
 /** Alerts between two beats are gathered for this long, which bounds their rate. */
 const alertDelayMs = 20
 
@@ -189,7 +189,8 @@ export class Heartbeats {
       if (isInUse || isDue || isBulkSilent) this.ping(remote, undefined, alert)
       // A peer that was not pinged does not count as silent.
       else remote.detector.heard(heardMs)
-      if (!isBulkSilent) this.#probeBulk(remote, nowMs)
+      if (!isBulkSilent)
+        this.#probeBulk(remote, nowMs, id === successor ? probeMs.successor : Infinity)
     }
   }
 
@@ -209,13 +210,16 @@ export class Heartbeats {
     }
     // If the peer does not answer its pings either, the fault is not in this connection.
     if (awaitsPongSinceMs === null) bulk.silentBeats++
+    // A firewall forgets many connections at once, so the others are probed too.
+    if (bulk.silentBeats === 1) this.#useCircle()
     if (bulk.silentBeats * heartbeatMs >= Math.max(deadBulkMs, silenceMs))
       bulk.redial('the connection has not answered its probe')
     return true
   }
 
-  #probeBulk(remote: RemoteNode, nowMs: number): void {
-    const isDue = remote.pingedAtMs >= remote.probedAtMs + idleProbeMs
+  #probeBulk(remote: RemoteNode, nowMs: number, idleMs: number): void {
+    const isDue =
+      nowMs - remote.probedAtMs > (this.#isRecent(remote.usedAtMs) ? probeMs.inUse : idleMs)
     if (!isDue && remote.bulk.inFlight === 0) return
     remote.probedAtMs = nowMs
     remote.bulk.probe?.send()
