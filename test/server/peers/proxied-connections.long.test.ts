@@ -66,7 +66,8 @@ for (const usesTls of [false, true]) {
         const { length } = downs()
         for (let round = 0; round < 3; round++) {
           const inFlight = requests()
-          await Promise.race(inFlight)
+          // Node.js may miss the reset of a TLS connection that is sending and receiving. That connection is then a forgotten one.
+          await (usesTls && name === 'RST' ? Promise.all(inFlight) : Promise.race(inFlight))
           const { accepted, flows } = proxy
           for (const flow of [...flows]) close(flow)
           await Promise.all([...inFlight, ...requests()])
@@ -85,6 +86,9 @@ for (const usesTls of [false, true]) {
       assert.ok(bulk.length > 0)
       for (const [flow] of bulk) proxy.forget(flow)
       await Promise.all(requests())
+      await cluster
+        .node(1)
+        .until('all are replaced', () => bulk.every(([flow]) => !proxy.flows.has(flow)))
       assert.deepEqual(downs().slice(length), [])
     })
 
