@@ -13,7 +13,6 @@ import type { Watermarks } from './tombstones/watermarks.ts'
  * - `behind`: a peer's watermark shows that its disk is new or an old copy. It may hold deleted values.
  * - `starting`: it has not yet heard the watermarks of a reachable replica, so it may turn out to be behind.
  * - `damaged`: it has found rows that are damaged or missing, and has not been equal with all replicas since.
- * - `unconfirmed`: a crash may have lost rows that its tree cannot reveal.
  * - `trusted`: none of these applies.
  */
 export type PartitionStanding =
@@ -22,7 +21,6 @@ export type PartitionStanding =
   | 'behind'
   | 'starting'
   | 'damaged'
-  | 'unconfirmed'
   | 'trusted'
 
 /**
@@ -35,10 +33,8 @@ export type PartitionStanding =
  *   which would then have two votes.
  * - `serve`: answer reads, listings and backups, and vote that it lacks a version.
  * - `fill`: be the source of a new replica. Two replicas with a deleted value would confirm it to each other.
- * - `vouch`: state in the chain of proofs which writes it has. The other replicas would take its word, and keep the
- *   value whose tombstone it has lost.
  */
-export type Right = 'store' | 'coordinate' | 'compare' | 'attest' | 'serve' | 'fill' | 'vouch'
+export type Right = 'store' | 'coordinate' | 'compare' | 'attest' | 'serve' | 'fill'
 
 const rights: Readonly<Record<PartitionStanding, readonly Right[]>> = {
   outside: ['coordinate', 'attest'],
@@ -46,8 +42,7 @@ const rights: Readonly<Record<PartitionStanding, readonly Right[]>> = {
   behind: ['store', 'coordinate', 'compare', 'attest'],
   starting: ['store', 'coordinate', 'compare', 'attest'],
   damaged: ['store', 'coordinate', 'compare', 'attest', 'serve', 'fill'],
-  unconfirmed: ['store', 'coordinate', 'compare', 'attest', 'serve', 'fill'],
-  trusted: ['store', 'coordinate', 'compare', 'attest', 'serve', 'fill', 'vouch']
+  trusted: ['store', 'coordinate', 'compare', 'attest', 'serve', 'fill']
 }
 
 export function allows(standing: PartitionStanding, right: Right): boolean {
@@ -63,8 +58,6 @@ interface StandingsOptions {
   /** Whether the data directory was found empty, outdated or damaged, and is not yet repaired. */
   readonly hadLoss: () => boolean
   readonly startupGate: Pick<StartupReadGate, 'isClosed' | 'opened'>
-  /** False while a crash may have lost rows that the partition's tree cannot reveal. */
-  readonly isConfirmed: (partition: number) => boolean
 }
 
 /**
@@ -90,7 +83,7 @@ export class Standings {
   }
 
   standingOf(partition: number, asking: string | null = null): PartitionStanding {
-    const { roleIn, watermarks, startupGate, isConfirmed } = this.#options
+    const { roleIn, watermarks, startupGate } = this.#options
     const role = roleIn(partition)
     if (role === 'none') return 'outside'
     const { ofPeers } = watermarks
@@ -99,8 +92,7 @@ export class Standings {
     if (role === 'unfilled' && (isBehind || !this.#hasVoted?.(partition))) return 'unfilled'
     if (isBehind) return 'behind'
     if (startupGate.isClosed(partition, asking)) return 'starting'
-    if (watermarks.doubt(partition) !== null) return 'damaged'
-    return isConfirmed(partition) ? 'trusted' : 'unconfirmed'
+    return watermarks.doubt(partition) === null ? 'trusted' : 'damaged'
   }
 
   /** Whether the standing of the partition, or of the key's partition, includes the right. */

@@ -50,7 +50,7 @@ export class PeerFacts {
     checkMessage(open.nowMs <= Number.MAX_SAFE_INTEGER, 'the clock is out of range')
     const newer = decodeOffers(open.offers)
     // Merges two lists of offers. A newer offer replaces all older ones for its partitions: a peer that has found damage
-    // since the last pass offers no floor and no statement, and its former ones do not hold for the new snapshot.
+    // since the last pass offers no floor, and its former one does not hold for the new snapshot.
     const replaced = new Set(newer.flatMap(({ partitions }) => partitions))
     this.#offers = [
       ...filterOffers(this.#offers, (partition) => !replaced.has(partition)),
@@ -181,21 +181,23 @@ export function encodeOffers(offers: readonly FactOffer[]) {
 
 function decodeOffers(offers: readonly Fact[]): FactOffer[] {
   let room = offeredPartitionsMax
-  return offers.map((offer) => {
-    const partitions = decodeRanges(offer.partitionRanges)
-    room -= partitions.length
-    checkMessage(room >= 0, 'the offers name too many partitions')
-    return { ...decodeId(offer), partitions }
-  })
+  // Release 0.4.0 also offers a kind that is no longer used.
+  return offers
+    .filter(({ kind }) => kind !== FactKind.REGIONS)
+    .map((offer) => {
+      const partitions = decodeRanges(offer.partitionRanges)
+      room -= partitions.length
+      checkMessage(room >= 0, 'the offers name too many partitions')
+      return { ...decodeId(offer), partitions }
+    })
 }
 
-const kinds = ['table', 'watermark', 'proofs', 'floor', 'regions', 'doubt'] as const
+const kinds = ['table', 'watermark', 'proofs', 'floor', 'doubt'] as const
 const wireKinds = {
   table: FactKind.TABLE,
   watermark: FactKind.WATERMARK,
   proofs: FactKind.PROOFS,
   floor: FactKind.FLOOR,
-  regions: FactKind.REGIONS,
   doubt: FactKind.DOUBT
 }
 

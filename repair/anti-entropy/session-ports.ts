@@ -55,11 +55,11 @@ export type SessionScope = 'allKeys' | 'consistentKeys'
 export type FactName = string
 
 /**
- * `table` is the report table that the session proves, `watermark` and `floor` are the sender's, `proofs` are the
- * proofs of other replica pairs, and `regions` is the sender's link in a chain of proofs. A damaged partition has a
+ * `table` is the report table that the session proves, `watermark` and `floor` are the sender's, and `proofs` are the
+ * proofs of other replica pairs. A damaged partition has a
  * `doubt` instead of a watermark, which covers the versions that the sender may have deleted.
  */
-export type FactKind = 'table' | 'watermark' | 'proofs' | 'floor' | 'regions' | 'doubt'
+export type FactKind = 'table' | 'watermark' | 'proofs' | 'floor' | 'doubt'
 
 /** The name of a fact and the partitions to which it applies. */
 export interface FactOffer {
@@ -143,7 +143,7 @@ export interface PreparedProof {
 
 /** A proof for which both sides have synced. */
 export interface ProofNote extends PreparedProof {
-  /** The watermarks, floors and statements about regions that the peer offered when the partitions were opened. */
+  /** The watermarks and floors that the peer offered when the partitions were opened. */
   readonly watermarks: readonly FactOffer[]
 }
 

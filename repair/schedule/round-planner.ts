@@ -29,7 +29,7 @@ export interface RoundPlannerOptions {
   readonly changesIn: (partition: number) => number
   readonly trees: Pick<MerkleTrees, 'changes'>
   readonly lag: Pick<WatermarkLag, 'awaitsProof'>
-  readonly facts: Pick<WatermarkFacts, 'hasUpdatesFor' | 'awaitsConfirmation'>
+  readonly facts: Pick<WatermarkFacts, 'lacksProof'>
 }
 
 /** Every partition is compared with every replica once in this many intervals, changed or not. */
@@ -50,9 +50,8 @@ const healingIntervalsMax = 1440
  *
  * - A partition is compared if it has changed, if its watermark waits for a proof, or in the full round.
  * - Between two regions, only the two *delegates* of a partition compare it.
- * - The other pairs compare once after the start and in the full round, as a check that does not rely on a third node.
- *   They also compare while one of the two may not vouch for its rows until it has a proof with the other. Whatever
- *   their reason, they wait until the delegates have spread the rows.
+ * - The other pairs compare in the full round, and until their first proof since the start or since damage. The watermark
+ *   needs those proofs. Whatever their reason, they wait until the delegates have spread the rows.
  */
 export class RoundPlanner {
   readonly #options: RoundPlannerOptions
@@ -125,20 +124,18 @@ export class RoundPlanner {
   /** The shared partitions that a round with the peer has to compare now. */
   roundWith(peer: string, shared: readonly number[]): number[] {
     const { selfId, countedRegionOf, facts } = this.#options
-    // This node fetches the proofs of other pairs from a neighbour. Another region sends its proofs as updates, so it is
-    // asked only after the rows have been calm for a long time.
-    const isNear = countedRegionOf(peer) === countedRegionOf(selfId)
-    const fetchesProofs = isNear || this.stageWith(peer) === stagesMax
+    const isNearAndUp = (id: string) =>
+      countedRegionOf(id) === countedRegionOf(selfId) && this.#isRunning(id)
     return shared.filter((partition) => {
       const isStale = this.#isStale(peer, partition)
       if (!this.#isRegular(peer, partition)) {
-        const isNeeded = isStale || facts.awaitsConfirmation(peer, partition)
+        const isNeeded = isStale || facts.lacksProof(peer, partition)
         return isNeeded && !this.awaitsDelegates(peer, partition)
       }
       if (isStale || this.#hasNews(peer, partition)) return true
-      // The proofs of other pairs are worth fetching only if all replicas can give theirs.
+      // The proofs of other pairs are worth fetching only if all replicas can give theirs before the full round.
       const { ring, lag } = this.#options
-      const canComplete = fetchesProofs && ring().replicas(partition).every(this.#isRunning)
+      const canComplete = ring().replicas(partition).every(isNearAndUp)
       return lag.awaitsProof(peer, partition, canComplete)
     })
   }
@@ -152,11 +149,9 @@ export class RoundPlanner {
     return Math.abs(clock.now() - (lastEqualMs ?? 0)) >= fullRoundIntervals * intervalMs
   }
 
-  /** Whether the rows, or this node's statement about the regions, may have changed since the two were last equal. */
+  /** Whether the rows may have changed since the two were last equal. */
   #hasNews(peer: string, partition: number): boolean {
-    const { changesIn, facts } = this.#options
-    const equalAt = this.#equalAt.get(peer)?.get(partition)
-    return equalAt !== changesIn(partition) || facts.hasUpdatesFor(peer, partition)
+    return this.#equalAt.get(peer)?.get(partition) !== this.#options.changesIn(partition)
   }
 
   /**
@@ -166,13 +161,16 @@ export class RoundPlanner {
    */
   awaitsDelegates(peer: string, partition: number): boolean {
     if (this.#isRegular(peer, partition)) return false
-    const { selfId, ring, intervalMs, upForMs, isBehind, isPeerRepairing, facts } = this.#options
+    const { selfId, ring, intervalMs, upForMs, isBehind, isPeerRepairing, clock } = this.#options
     const intervals = upForMs(peer) / intervalMs
     // The delegates need some time to begin.
     if (intervals < 1 && this.stageWith(peer) < delegateStartStages) return true
-    // An overloaded cluster always moves some rows, and a node that has crashed holds up the watermark until its proof.
-    const isPressing = facts.awaitsConfirmation(peer, partition) && !isBehind(selfId)
-    if (intervals >= (isPressing ? fullRoundIntervals : healingIntervalsMax)) return false
+    // A busy cluster always moves some rows, and the watermark waits for this pair. So the wait is no longer than the outage was.
+    const { lastEqualMs } = this.#ledger.entry(partition, peer)
+    const outage = lastEqualMs === null ? 0 : (clock.now() - lastEqualMs) / intervalMs - intervals
+    const waitIntervals =
+      isBehind(selfId) || isBehind(peer) ? Infinity : Math.max(fullRoundIntervals, outage)
+    if (intervals >= Math.min(waitIntervals, healingIntervalsMax)) return false
     return this.isRepairing || ring().replicas(partition).some(isPeerRepairing)
   }
 

@@ -8,7 +8,7 @@ import type {
 } from '../../storage/rows/watermark-store.ts'
 import type { KnownReports } from './known-reports.ts'
 import { memoize } from './memoize.ts'
-import { vectorLists } from './partition-vectors.ts'
+import { statedList, vectorLists } from './partition-vectors.ts'
 import { emptyTable, packTable, type ReportTable, unpackTable } from './report-table.ts'
 import { decodeWatermark, type WatermarkVector } from './watermark-vector.ts'
 import { Watermarks } from './watermarks.ts'
@@ -77,7 +77,7 @@ function restore(watermarks: Watermarks, stored: StoredWatermarks, log: Log): vo
   const vectors = new Map<string, Map<number, WatermarkVector>>()
   const reports = new Set([(stored.table && tableOf(stored.table)) ?? emptyTable])
   for (const { list, partition, content } of stored.entries) {
-    if (vectorLists.some((name) => name === list)) {
+    if (list === statedList || vectorLists.some((name) => name === list)) {
       const vector = vectorOf(content)
       if (vector !== null) getOrCreate(vectors, list, () => new Map()).set(partition, vector)
     } else {

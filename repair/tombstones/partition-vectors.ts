@@ -2,6 +2,7 @@ import type { ListChange } from '../../storage/rows/watermark-store.ts'
 import type { IncarnationArchives } from './incarnation-archives.ts'
 import {
   encodeWatermark,
+  joinWatermarks,
   makeWatermark,
   nameOfWatermark,
   noWatermark,
@@ -17,11 +18,13 @@ import type { PartitionLists } from './watermarks-options.ts'
  * - `watermark`: the writes that have reached all replicas.
  * - `doubt`: the floor that a damaged partition would have without the damage.
  * - `floor`: the floor of earlier ring epochs, whose proofs are gone.
- * - `stated`: the floor that this node has stated in a chain of proofs.
  * - `votes`: the watermark that catch-ups for votes have adopted. It holds only for consistent keys.
  */
-export const vectorLists = ['watermark', 'doubt', 'floor', 'stated', 'votes'] as const
+export const vectorLists = ['watermark', 'doubt', 'floor', 'votes'] as const
 type VectorList = (typeof vectorLists)[number]
+
+/** Release 0.4.0 has stored a further floor with regions. Without it, the watermarks of that time would make this node look behind. */
+export const statedList = 'stated'
 
 const evictedAtOnce = 64
 
@@ -34,7 +37,6 @@ export class PartitionVectors {
     watermark: new Map(),
     doubt: new Map(),
     floor: new Map(),
-    stated: new Map(),
     votes: new Map()
   }
   /** Own and peers' vectors, least recently used first. */
@@ -54,6 +56,14 @@ export class PartitionVectors {
     for (const list of vectorLists) {
       for (const [partition, vector] of stored.get(list) ?? [])
         this.#lists[list].set(partition, this.intern(vector))
+    }
+    for (const [partition, stated] of stored.get(statedList) ?? []) {
+      this.set(
+        'floor',
+        partition,
+        joinWatermarks(this.get('floor', partition), this.intern(stated))
+      )
+      this.#save({ list: statedList, partition, content: null })
     }
   }
 
@@ -89,8 +99,8 @@ export class PartitionVectors {
     // Each partition may have two own vectors and those of two peers.
     if (this.#byName.size > 4 * this.#partitions + 2 * evictedAtOnce) {
       // Peers ask for own vectors by name, so these stay. A `doubt` vector is interned again whenever it is offered.
-      const { watermark, floor, stated } = this.#lists
-      const own = new Set([...watermark.values(), ...floor.values(), ...stated.values()])
+      const { watermark, floor } = this.#lists
+      const own = new Set([...watermark.values(), ...floor.values()])
       const unused = [...this.#byName].filter(([, other]) => !own.has(other))
       for (const [oldest] of unused.slice(0, evictedAtOnce)) this.#byName.delete(oldest)
     }

@@ -17,13 +17,6 @@ import type {
   PreparedProof,
   ProofNote
 } from '../anti-entropy/session-ports.ts'
-import type { Standings } from '../standings.ts'
-import {
-  decodeStatement,
-  encodeStatement,
-  fingerprintOf,
-  type RegionStatement
-} from './region-chain.ts'
 import { makePair, type PairProof } from './replica-proofs.ts'
 import { nameOfTable, packTable, type ReportTable, unpackTable } from './report-table.ts'
 import {
@@ -41,8 +34,6 @@ import {
 import type { Watermarks } from './watermarks.ts'
 
 const factsKeptMax = 64
-/** More statements are kept than other facts, because under load few partitions have the same one. */
-const statementsKeptMax = 2048
 /** The most tables, and the most proofs, that a peer may relay at once. */
 const relayedMax = 4096
 
@@ -62,59 +53,32 @@ export type SessionFacts = Pick<
 /** The keys that sessions cover. Those for `consistentKeys` offer and adopt only the watermark of these keys. */
 type SessionScope = 'allKeys' | 'consistentKeys'
 
-interface KnownStatement {
-  readonly content: Uint8Array
-  readonly statement: RegionStatement
-}
-
 /**
  * Connects anti-entropy sessions to the watermarks. A session offers tables, watermarks and relayed
  * proofs by name, transfers the unknown ones, and records its own proof at the end.
  */
 export class WatermarkFacts {
   readonly #watermarks: Watermarks
-  readonly #standings: Pick<Standings, 'may'>
   readonly #scope: SessionScope
   /** The facts that sessions have recently offered or received, by name. */
   readonly #tables = new LRUCache<string, ReportTable>({ max: factsKeptMax })
   readonly #relayed = new LRUCache<string, Uint8Array>({ max: factsKeptMax })
-  readonly #statements = new LRUCache<string, KnownStatement>({ max: statementsKeptMax })
   /** Tables with an archive that this node lacked when it received them. */
   readonly #incomplete = new WeakSet<ReportTable>()
   /** By `pairKey`: the partition's `voidCount` at the start of the latest session. */
   readonly #voidsAtStart = new Map<string, number>()
-  /** By `pairKey`: the fingerprint of the latest statement that this node has offered. */
-  readonly #offered = new Map<string, string>()
-  /** By `pairKey`: the fingerprint of the latest statement that the peer has adopted. */
-  readonly #told = new Map<string, string>()
 
-  constructor(
-    watermarks: Watermarks,
-    standings: Pick<Standings, 'may'>,
-    scope: SessionScope = 'allKeys'
-  ) {
+  constructor(watermarks: Watermarks, scope: SessionScope = 'allKeys') {
     this.#watermarks = watermarks
-    this.#standings = standings
     this.#scope = scope
   }
 
-  /** Whether this node's statement about the regions has grown since the peer adopted it. */
-  hasUpdatesFor(peer: string, partition: number): boolean {
-    const statement = this.#statementFor(peer, partition)
-    return (
-      statement !== null && fingerprintOf(statement) !== this.#told.get(pairKey(peer, partition))
-    )
-  }
-
   /**
-   * Whether this node needs a proof with the peer before it may vouch for the partition again, after a crash or damage.
-   * Equal rows are not enough, because a session proves nothing while the partition's ballots are unsettled.
+   * Whether this node has no proof with the peer since its start, or since damage. Equal rows are not enough, because a session
+   * proves nothing while the partition's ballots are unsettled.
    */
-  awaitsConfirmation(peer: string, partition: number): boolean {
-    return (
-      !this.#standings.may('vouch', partition) &&
-      !this.#watermarks.sessions.isProvenWith(peer, partition)
-    )
+  lacksProof(peer: string, partition: number): boolean {
+    return !this.#watermarks.sessions.isProvenWith(peer, partition)
   }
 
   /** Begins a session with the peer, and returns the facts that this node offers. The first is its table of reports. */
@@ -142,11 +106,7 @@ export class WatermarkFacts {
       if (ahead.length === 0) continue
       offers.push({ kind: 'floor', name: nameOfWatermark(vector), partitions: ahead })
     }
-    return [
-      ...offers,
-      ...this.#proofOffers(partitions, peer),
-      ...this.#regionOffers(partitions, peer)
-    ]
+    return [...offers, ...this.#proofOffers(partitions, peer)]
   }
 
   /** Applies an offered fact if its content is known here, and returns whether it is. */
@@ -157,7 +117,6 @@ export class WatermarkFacts {
       if (known !== undefined) this.#tables.set(name, known)
       return known !== undefined
     }
-    if (kind === 'regions') return this.#statements.has(name)
     const content = this.fact(kind, name)
     if (content !== null) this.learn({ kind, name, partitions }, content)
     return content !== null
@@ -172,8 +131,6 @@ export class WatermarkFacts {
       }
       case 'proofs':
         return this.#relayed.get(name) ?? null
-      case 'regions':
-        return this.#statements.get(name)?.content ?? null
       case 'watermark':
       case 'floor':
       case 'doubt': {
@@ -199,11 +156,6 @@ export class WatermarkFacts {
         this.#hearRelayedProofs(partitions, content)
         this.#relayed.set(name, ownBytes(content))
         break
-      case 'regions': {
-        const statement = decodeStatement(content, (vector) => watermarks.remember(vector))
-        this.#statements.set(name, { content: ownBytes(content), statement })
-        break
-      }
       case 'watermark': {
         const vector = watermarks.vectorNamed(name) ?? decodeWatermark(content)
         for (const partition of partitions) watermarks.ofPeers.hear(partition, vector)
@@ -281,17 +233,10 @@ export class WatermarkFacts {
     const table = this.#tables.get(note.table)
     if (table === undefined) return []
     const equal = new Set(this.#unvoided(partitions, peer))
-    if (!isOneWay) {
-      this.#watermarks.noteProof([...equal], peer, table)
-      for (const partition of equal) {
-        const offered = this.#offered.get(pairKey(peer, partition))
-        if (offered !== undefined) this.#told.set(pairKey(peer, partition), offered)
-      }
-    }
+    if (!isOneWay) this.#watermarks.noteProof([...equal], peer, table)
     for (const offer of note.watermarks) {
       const proven = offer.partitions.filter((partition) => equal.has(partition))
-      if (offer.kind !== 'regions') this.#adoptVector(offer, proven, table)
-      else if (!isOneWay) this.#adoptStatement(peer, offer, proven, table)
+      this.#adoptVector(offer, proven, table)
     }
     return [...equal]
   }
@@ -309,47 +254,10 @@ export class WatermarkFacts {
     }
   }
 
-  /** Adopts the peer's statement about the regions in the proven partitions. */
-  #adoptStatement(
-    peer: string,
-    { name }: FactOffer,
-    proven: readonly number[],
-    table: ReportTable
-  ): void {
-    const known = this.#statements.get(name)
-    if (known === undefined || this.#scope === 'consistentKeys') return
-    for (const partition of proven) this.#watermarks.adopt(partition, peer, known.statement, table)
-  }
-
   /** The watermark of the keys that the sessions cover. */
   #vectorOf(partition: number): WatermarkVector {
     if (this.#scope === 'consistentKeys') return this.#watermarks.vectorForVotes(partition)
     return this.#watermarks.vector(partition)
-  }
-
-  /** Returns null if this node has no statement that the peer may rely on. */
-  #statementFor(peer: string, partition: number): RegionStatement | null {
-    if (!this.#standings.may('vouch', partition)) return null
-    return this.#watermarks.makeStatement(peer, partition)
-  }
-
-  /** Returns one offer for each group of partitions with the same statement. */
-  #regionOffers(partitions: readonly number[], peer: string): FactOffer[] {
-    const offers = new Map<string, FactOffer & { partitions: number[] }>()
-    for (const partition of partitions) {
-      const statement = this.#statementFor(peer, partition)
-      if (statement === null) continue
-      const fingerprint = fingerprintOf(statement)
-      this.#offered.set(pairKey(peer, partition), fingerprint)
-      const offer = getOrCreate(offers, fingerprint, () => {
-        const content = encodeStatement(statement)
-        const name = nameOfContent(content)
-        this.#statements.set(name, { content, statement })
-        return { kind: 'regions' as const, name, partitions: [] }
-      })
-      offer.partitions.push(partition)
-    }
-    return [...offers.values()]
   }
 
   /** The partitions in which nothing has voided the session. */

@@ -1,7 +1,6 @@
 import type { Clock } from '../../core/ports.ts'
 import type { KnownReports } from './known-reports.ts'
 import type { PartitionVectors } from './partition-vectors.ts'
-import type { RegionChain } from './region-chain.ts'
 import { makePair, type ReplicaPair, type ReplicaProofs } from './replica-proofs.ts'
 import { emptyTable } from './report-table.ts'
 import { descendsWatermark } from './watermark-vector.ts'
@@ -10,7 +9,6 @@ import type { WatermarksOptions } from './watermarks-options.ts'
 interface WatermarkLagOptions extends Pick<WatermarksOptions, 'selfId' | 'isChanging'> {
   readonly reports: KnownReports
   readonly proofs: ReplicaProofs
-  readonly chain: Pick<RegionChain, 'appliesTo'>
   readonly vectors: Pick<PartitionVectors, 'get'>
 }
 
@@ -26,7 +24,7 @@ export class WatermarkLag {
   pairsIn(partition: number): Record<'pairsWithoutProof' | 'laggingPairs', readonly ReplicaPair[]> {
     const { proofs, reports } = this.#options
     const reported = reports.vector(partition)
-    const groups = Object.groupBy(this.#awaitedPairs(partition), (pair) => {
+    const groups = Object.groupBy(proofs.pairs(partition), (pair) => {
       if (proofs.recorded.tableOf(pair, partition) === emptyTable) return 'unproven'
       return descendsWatermark(proofs.provenBy([pair], partition), reported)
         ? 'current'
@@ -47,13 +45,6 @@ export class WatermarkLag {
     if (!reports.isCoveredBy(proofs.recorded.tableOf(makePair(selfId, peer), partition)))
       return true
     return isAllUp && !isChanging() && !this.#isAtReports(partition)
-  }
-
-  /** The pairs whose proofs the watermark needs. A chain has no fixed pairs, so this node's own pairs are reported. */
-  #awaitedPairs(partition: number): ReplicaPair[] {
-    const { chain, proofs } = this.#options
-    if (!chain.appliesTo(partition)) return proofs.pairs(partition)
-    return this.#isAtReports(partition) ? [] : proofs.ownPairs(partition)
   }
 
   #isAtReports(partition: number): boolean {

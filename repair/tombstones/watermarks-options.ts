@@ -11,7 +11,7 @@ export interface WatermarksOptions {
    * in the rows of a former replica.
    */
   readonly isChanging: () => boolean
-  /** The region in which a member holds replicas. It must be the same on all nodes of one ring epoch. */
+  /** The region in which a member holds replicas. */
   readonly countedRegionOf: (id: string) => string
   /** Persists a change, after all rows staged so far. */
   readonly onChange: (change: WatermarkChange) => void

@@ -7,7 +7,6 @@ import { IncarnationArchives } from './incarnation-archives.ts'
 import { KnownReports } from './known-reports.ts'
 import { PartitionVectors } from './partition-vectors.ts'
 import { PeerWatermarks } from './peer-watermarks.ts'
-import { leastOf, RegionChain, type RegionStatement, statementAbout } from './region-chain.ts'
 import { makePair, type PairProof, pairIncludes, ReplicaProofs } from './replica-proofs.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
 import { WatermarkLag } from './watermark-lag.ts'
@@ -39,37 +38,28 @@ export class Watermarks {
   readonly #options: WatermarksOptions
   readonly #proofs: ReplicaProofs
   readonly #vectors: PartitionVectors
-  readonly #chain: RegionChain
   /** The partitions that were found damaged while the ring was unknown. */
   readonly #deferredDamage = new Set<number>()
 
   constructor(options: WatermarksOptions) {
-    const { selfId, partitions, replicasOf, countedRegionOf, isChanging, onChange } = options
+    const { selfId, partitions, replicasOf, isChanging, onChange } = options
     this.#options = options
     const archives = new IncarnationArchives((archive) => onChange({ archive }))
     const reports = new KnownReports(archives, () => {
       onChange('table')
-      this.#chain.invalidateAll()
       this.#concludeAlone()
     })
     const proofs = new ReplicaProofs({ selfId, replicasOf, isChanging, onChange }, reports)
     const vectors = new PartitionVectors(partitions, archives, onChange)
-    const provenWith = (peers: readonly string[], partition: number) => {
-      if (peers.length === 0) return reports.vector(partition)
-      const pairs = peers.map((peer) => makePair(selfId, peer))
-      return proofs.provenBy(pairs, partition)
-    }
-    const chain = new RegionChain({ selfId, replicasOf, countedRegionOf, provenWith })
     this.reports = reports
     this.#proofs = proofs
     this.#vectors = vectors
-    this.#chain = chain
     this.ofPeers = new PeerWatermarks({
       vectors,
       floor: (partition) => this.floor(partition),
       isReplica: (partition) => this.#isReplica(partition)
     })
-    this.lag = new WatermarkLag({ selfId, isChanging, reports, proofs, chain, vectors })
+    this.lag = new WatermarkLag({ selfId, isChanging, reports, proofs, vectors })
   }
 
   /** Loads the stored state. Call it before any other method. */
@@ -121,11 +111,7 @@ export class Watermarks {
    */
   floor(partition: number): WatermarkVector {
     const proven = this.#proofs.ownFloor(partition)
-    const stated = this.#vectors.get('stated', partition)
-    return [proven, this.keptFloor(partition), stated].reduce(
-      joinWatermarks,
-      this.vector(partition)
-    )
+    return [proven, this.keptFloor(partition)].reduce(joinWatermarks, this.vector(partition))
   }
 
   /** The part of the floor that dates from before the last membership change. */
@@ -175,13 +161,9 @@ export class Watermarks {
    * of data, one session is not enough, because that peer may have missed a write too.
    */
   hasUnprovenPartner(partition: number): boolean {
-    const { replicasOf, selfId, countedRegionOf } = this.#options
-    // In a chain of proofs, most replicas never compare with another region.
-    const isPartner = (id: string) =>
-      id !== selfId &&
-      (countedRegionOf(id) === countedRegionOf(selfId) || !this.#isChained(partition))
+    const { replicasOf, selfId } = this.#options
     return replicasOf(partition).some(
-      (id) => isPartner(id) && !this.sessions.isProvenWith(id, partition)
+      (id) => id !== selfId && !this.sessions.isProvenWith(id, partition)
     )
   }
 
@@ -191,37 +173,15 @@ export class Watermarks {
     if (isReadable && !pairIncludes(proof.pair, this.#options.selfId)) this.#recordProof(proof)
   }
 
-  /** The proofs to relay to a peer. It has the proofs of its own pairs. */
+  /** The proofs to relay to a peer. It has the proofs of its own pairs. Only the first node of a pair sends its proof to another region. */
   proofsFor(peer: string, partition: number): Omit<PairProof, 'partitions'>[] {
-    if (this.#chain.appliesTo(partition)) return []
+    const { selfId, countedRegionOf } = this.#options
+    const isNear = countedRegionOf(selfId) === countedRegionOf(peer)
     return this.#proofs
       .pairs(partition)
+      .filter(({ a }) => isNear || a === selfId)
       .map((pair) => ({ pair, table: this.#proofs.recorded.tableOf(pair, partition) }))
       .filter(({ pair, table }) => table !== emptyTable && !pairIncludes(pair, peer))
-  }
-
-  /**
-   * Makes this node's statement in the partition's chain of proofs, and records the floor that it states. Returns null if
-   * the partition has no chain. Call it only if the node may vouch (see `PartitionStanding`).
-   */
-  makeStatement(peer: string, partition: number): RegionStatement | null {
-    const { selfId, countedRegionOf } = this.#options
-    if (!this.#isChained(partition)) return null
-    const statement = this.#chain.statement(partition)
-    // Peers may conclude a watermark from the statement. If the node forgot it in a restart, that watermark would exceed
-    // its floor, and it would take its disk for an old copy.
-    const stated = this.#vectors.get('stated', partition)
-    const floor = joinWatermarks(stated, leastOf(statement.gathered))
-    if (floor !== stated) this.#vectors.set('stated', partition, floor)
-    const region = countedRegionOf(selfId)
-    return countedRegionOf(peer) === region ? statement : statementAbout(region, statement)
-  }
-
-  /** Adopts the statement that a peer made before a session, as far as the session proved `table`. */
-  adopt(partition: number, peer: string, statement: RegionStatement, table: ReportTable): void {
-    if (!this.#isChained(partition)) return
-    this.#chain.adopt(partition, peer, statement, this.reports.vectorAt(table, partition))
-    this.#raise(partition, leastOf(this.#chain.statement(partition).complete))
   }
 
   /** Adopts the watermark that a peer had before a session, as far as the session proved `table`. */
@@ -262,7 +222,6 @@ export class Watermarks {
     for (let partition = 0; partition < this.#options.partitions; partition++) {
       const floor = isKept(partition) ? this.floor(partition) : noWatermark
       this.#vectors.set('floor', partition, floor.size === 0 ? null : floor)
-      this.#forgetChain(partition)
       if (isKept(partition)) continue
       mark('a replica that gives a partition up forgets its watermark')
       this.#vectors.set('watermark', partition, null)
@@ -291,13 +250,12 @@ export class Watermarks {
     this.#proofs.voidOwn(partition)
     this.#vectors.set('watermark', partition, null)
     this.#vectors.set('floor', partition, null)
-    this.#forgetChain(partition)
     assert(this.floor(partition).size === 0, 'a damaged partition has no floor')
   }
 
   /**
    * Notes a version that was merged outside a session. A replica that is behind cannot tell whether it was deleted. If
-   * a session that has not seen it went on to its proof, the replica would vouch for a resurrected version.
+   * a session that has not seen it went on to its proof, the replica would confirm a resurrected version.
    */
   noteUnchecked(partition: number, dot: Dot): void {
     if (!this.ofPeers.isAheadAt(partition, dot)) return
@@ -307,22 +265,9 @@ export class Watermarks {
 
   /** Reconsiders the watermarks after a change of the ring. */
   reevaluate(): void {
-    this.#chain.invalidateAll()
     for (const partition of this.#deferredDamage) this.markDamaged(partition)
     for (const partition of this.ofPeers.partitionsAhead) this.ofPeers.recheck(partition)
     this.#concludeAlone()
-  }
-
-  /** Whether the partition's watermark comes from a chain of proofs now. See `RegionChain`. */
-  #isChained(partition: number): boolean {
-    const { isChanging, isRingUnknown } = this.#options
-    if (isChanging() || isRingUnknown() || this.#isInDoubt(partition)) return false
-    return this.#chain.appliesTo(partition) && this.#isReplica(partition)
-  }
-
-  #forgetChain(partition: number): void {
-    this.#chain.forget(partition)
-    this.#vectors.set('stated', partition, null)
   }
 
   /** Records a proof, and raises the watermarks that it completes. */
@@ -331,11 +276,8 @@ export class Watermarks {
     const changed = this.#proofs.recorded.note({ pair, table, partitions: existing })
     if (changed.length > 0) this.reports.learn(table)
     for (const partition of changed) {
-      this.#chain.invalidate(partition)
       if (!this.#isReplica(partition)) continue
-      // In a chain, only `adopt` raises the watermark. The proof may still end a doubt.
-      const pairs = this.#chain.appliesTo(partition) ? [] : this.#proofs.pairs(partition)
-      this.#raise(partition, this.#proofs.provenBy(pairs, partition))
+      this.#raise(partition, this.#proofs.provenBy(this.#proofs.pairs(partition), partition))
     }
   }
 

@@ -251,7 +251,7 @@ export const configSchema = {
     graceMs: setting(
       durationMs(0, 10 * yearMs),
       24 * hourMs,
-      'The minimum age of a tombstone before it is collected. Every replica must also be proven to have it.'
+      'The minimum age of a tombstone before it is collected. Every replica must also be proven to have it, which may take 30 repair intervals with regions.'
     )
   },
   backup: {

@@ -95,10 +95,10 @@ export async function openReplica(needs: ReplicaNeeds): Promise<Replica> {
     startupGate,
     filled,
     standings,
-    facts: new WatermarkFacts(watermarks, standings),
+    facts: new WatermarkFacts(watermarks),
     forVotes: {
       standings: voteStandings,
-      facts: new WatermarkFacts(watermarks, voteStandings, 'consistentKeys')
+      facts: new WatermarkFacts(watermarks, 'consistentKeys')
     },
     needsRepair: () => needsRepair(placement, standings, ballots)
   }
@@ -147,7 +147,7 @@ function openNodeWatermarks(
 }
 
 function createStandings(
-  { storage: { keeper, trees }, network: { cluster, placement } }: ReplicaNeeds,
+  { network: { cluster, placement } }: ReplicaNeeds,
   filled: FilledPartitions,
   watermarks: Watermarks,
   startupGate: StartupReadGate
@@ -157,9 +157,7 @@ function createStandings(
     partitions: placement.partitions,
     roleIn: filled.roleIn,
     watermarks,
-    startupGate,
-    isConfirmed: (partition) =>
-      keeper.isReady(partition) && trees.of(partition).unconfirmed.size === 0
+    startupGate
   })
 }
 

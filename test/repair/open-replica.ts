@@ -31,14 +31,13 @@ export interface OpenedReplica {
 }
 
 /** The standings of a filled replica that has heard its peers. */
-export function standingsOf(watermarks: Watermarks, isConfirmed = () => true): Standings {
+export function standingsOf(watermarks: Watermarks): Standings {
   return new Standings({
     hadLoss: () => false,
     partitions: 1,
     roleIn: () => 'filled',
     watermarks,
-    startupGate: { isClosed: () => false, opened: () => null },
-    isConfirmed
+    startupGate: { isClosed: () => false, opened: () => null }
   })
 }
 

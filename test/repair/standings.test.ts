@@ -4,7 +4,7 @@ import type { PartitionRole } from '../../repair/membership/filled-partitions.ts
 import { Standings } from '../../repair/standings.ts'
 import { noWatermark } from '../../repair/tombstones/watermark-vector.ts'
 
-const doubts = ['isBehind', 'isStarting', 'isDamaged', 'hasCrashed'] as const
+const doubts = ['isBehind', 'isStarting', 'isDamaged'] as const
 type Doubt = (typeof doubts)[number]
 
 /** Every combination of a role and of evidence against one partition. */
@@ -25,8 +25,7 @@ const cases = (['none', 'unfilled', 'filled'] as PartitionRole[]).flatMap((role)
           partitionsAhead: [0]
         }
       },
-      startupGate: { isClosed: () => has('isStarting'), opened: () => null },
-      isConfirmed: () => !has('hasCrashed')
+      startupGate: { isClosed: () => has('isStarting'), opened: () => null }
     })
     return { role, has, standings, name: `${role} ${doubts.filter(has)}` }
   })
@@ -37,12 +36,6 @@ test('a replica that may hold deleted values or lack old rows serves no reads an
     const expected = role === 'filled' && !has('isBehind') && !has('isStarting')
     assert.equal(standings.may('serve', 0), expected, name)
     assert.equal(standings.may('fill', 0), expected, name)
-  }
-})
-
-test('any evidence keeps a replica from vouching', () => {
-  for (const { role, has, standings, name } of cases) {
-    assert.equal(standings.may('vouch', 0), role === 'filled' && !doubts.some(has), name)
   }
 })
 

@@ -45,7 +45,7 @@ async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}, database?
     keeper: { isReady: notAsked, verifyInSteps: notAsked, listAll: notAsked },
     local: new LocalReplica(store, ingest),
     ingest,
-    facts: new WatermarkFacts(replica.watermarks, standingsOf(replica.watermarks)),
+    facts: new WatermarkFacts(replica.watermarks),
     standings: standingsOf(replica.watermarks),
     writesRefused: () => null,
     disk: { unlessFull: (written) => written },

@@ -53,11 +53,18 @@ describe('a fact that the peer offers', () => {
       name: name(1),
       partitions
     })
-    const kinds = ['table', 'floor', 'regions'] as const
+    const kinds = ['table', 'floor'] as const
     facts.opened(openWith(kinds.map((kind) => offer(kind, [0, 1]))), 0)
     // The first pass has shown the peer that it has lost rows of partition 1.
     facts.opened(openWith([offer('table', [1])]), 0)
-    assert.deepEqual(facts.watermarks, [offer('floor', [0]), offer('regions', [0])])
+    assert.deepEqual(facts.watermarks, [offer('floor', [0])])
+  })
+
+  test('may have the statements of release 0.4.0, which are ignored', () => {
+    const facts = new PeerFacts(new MemoryReplica())
+    const offers = [{ ...fact(1), kind: FactKind.REGIONS, partitionRanges: [0, 1] }]
+    facts.opened(create(RootsRequestSchema, { offers }), 0)
+    assert.deepEqual(facts.watermarks, [])
   })
 
   test('is rejected if the offers name more partitions than any cluster has', () => {

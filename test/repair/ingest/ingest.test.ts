@@ -25,7 +25,7 @@ import {
 import { causalHistories, statesOf } from '../../storage/versions/causal-history.ts'
 import { expectMarks } from '../../support/expect-marks.ts'
 import { silentLog } from '../../support/silent-log.ts'
-import { type OpenedReplica, openReplica, standingsOf } from '../open-replica.ts'
+import { type OpenedReplica, openReplica } from '../open-replica.ts'
 
 const key = keyOf('k')
 
@@ -54,7 +54,7 @@ test('a session proves nothing if an empty replica takes an old version from els
   const { watermarks, ingest } = await openReplica(await memoryDatabase())
   const [deleted, fresh] = [await writtenElsewhere('deleted'), await writtenElsewhere('fresh')]
   watermarks.ofPeers.hear(0, new Map(deleted.map(({ dot }) => [incarnationOf(dot.actor), ended])))
-  const facts = new WatermarkFacts(watermarks, standingsOf(watermarks))
+  const facts = new WatermarkFacts(watermarks)
   const provenAround = async (arriving: Versions) => {
     const table = facts.offers([0], 'n2')[0]?.name ?? ''
     await ingest.receive(key, arriving, 'n9')

@@ -47,6 +47,43 @@ describe('repair between regions', () => {
     assert.equal(cluster.rowsOn('n4'), cluster.rowsOn('n1'))
   })
 
+  it('collects tombstones in three regions while rows keep going through repair', async () => {
+    const regions = ['eu', 'eu', 'us', 'us', 'ap', 'ap']
+    const settings = [
+      'replication.regions=eu=2,us=2,ap=2',
+      'repair.intervalMs=2000',
+      'hints.enabled=false',
+      'tombstones.graceMs=0'
+    ]
+    const cluster = await OperatedCluster.start({
+      initialMembers: 6,
+      nodes: 6,
+      keys: 20,
+      regions,
+      settings
+    })
+    const { sim } = cluster
+    const { data, peers } = cluster.node('n1')
+    const send = peers.request.bind(peers)
+    // The writes of n1 reach the other regions only through sessions.
+    const cutRelays: typeof send = (to, channel, body, waitMs, done, options) =>
+      body.kind === 'relay'
+        ? done({ kind: 'noResponse', reason: 'lost' })
+        : send(to, channel, body, waitMs, done, options)
+    for (const key of cluster.keys) await sim.settle(data.delete('b', key, { w: 'all' }))
+    peers.request = cutRelays
+    const collected = () =>
+      cluster.running.map(({ repair }) => repair.tombstoneCollector.counters.collected)
+    for (let i = 0; i < 4 * 2 * 45 && Math.min(...collected()) < 20; i++) {
+      await sim.settle(data.put('b', `new-${i}`, request))
+      await sim.time.advance(250)
+    }
+    assert.deepEqual(
+      collected(),
+      regions.map(() => 20)
+    )
+  })
+
   it('confirms the trees of a crashed node while clients write', async () => {
     const { cluster, writeFor } = await start()
     await writeFor(2 * intervalMs)

@@ -114,13 +114,12 @@ describe('three regions', () => {
     for (const key of cluster.keys) {
       await cluster.sim.settle(cluster.node('n1').data.delete('b', key, { w: 'all' }))
     }
-    await watch(minuteMs)
-    await watch(2 * minuteMs)
+    // The full round proves the deletes, and the next one brings the last proofs to the other regions.
+    await watch(36 * minuteMs)
     assert.equal(
       sum(({ id }) => cluster.rowsOn(id)),
       0
     )
-    await watch(minuteMs)
     const { messagesAcross } = await watch(2 * minuteMs)
     // Each region pings each other one every three seconds, and each of the other 90 links is pinged every 30 s.
     assert.ok(messagesAcross <= 1.1 * 2 * (6 * 40 + 4 * 90), `${messagesAcross} messages`)

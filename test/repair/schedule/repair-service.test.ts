@@ -104,7 +104,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
       }
     },
     lag: { awaitsProof: () => false },
-    facts: { hasUpdatesFor: () => false, awaitsConfirmation: () => false },
+    facts: { lacksProof: () => false },
     isFar: () => false,
     incompatibility: () => null,
     hintsBetween: () => 0,

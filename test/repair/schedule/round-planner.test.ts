@@ -38,7 +38,7 @@ describe('the rounds between two regions', () => {
         changesIn: () => 0,
         trees: { changes: 0 },
         lag: { awaitsProof: () => !hasProof },
-        facts: { hasUpdatesFor: () => false, awaitsConfirmation: () => !hasProof }
+        facts: { lacksProof: () => !hasProof }
       },
       ledger
     )

@@ -17,7 +17,7 @@ import { makeActor } from '../../../storage/versions/version-vector.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { keyOf } from '../../storage/open-store.ts'
 import { expectMarks } from '../../support/expect-marks.ts'
-import { noReports, scriptedPeerCheck, standingsOf } from '../open-replica.ts'
+import { noReports, scriptedPeerCheck } from '../open-replica.ts'
 
 const reports = noReports()
 const { archives } = reports
@@ -70,7 +70,7 @@ test('a node neither accepts nor proves an archive until it has all of it', (t) 
     onInSync() {},
     flush() {}
   })
-  const facts = new WatermarkFacts(watermarks, standingsOf(watermarks))
+  const facts = new WatermarkFacts(watermarks)
   const table = new Map([[nested, { member: '#2', upTo: ended, lower: new Map() }]])
   const proof = { peer: 'n2', isOneWay: false, partitions: [0], table: nameOfTable(table) }
   for (const id of [nested, first]) {

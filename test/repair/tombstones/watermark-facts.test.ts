@@ -11,7 +11,6 @@ import {
 import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { Watermarks } from '../../../repair/tombstones/watermarks.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
-import { standingsOf } from '../open-replica.ts'
 
 const partitions = [0, 1, 2]
 const actor = makeActor('incarn.1', 1)
@@ -30,7 +29,7 @@ function node(selfId: string) {
     onInSync() {},
     flush() {}
   })
-  return { watermarks, facts: new WatermarkFacts(watermarks, standingsOf(watermarks)) }
+  return { watermarks, facts: new WatermarkFacts(watermarks) }
 }
 
 /** Offers the facts of `from` to `to`, and transfers the unknown ones. */

@@ -15,7 +15,7 @@ import {
   type WatermarkVector
 } from '../../../repair/tombstones/watermark-vector.ts'
 import { Watermarks } from '../../../repair/tombstones/watermarks.ts'
-import type { ListChange } from '../../../storage/rows/watermark-store.ts'
+import { type ListChange, WatermarkStore } from '../../../storage/rows/watermark-store.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import { type Actor, makeActor } from '../../../storage/versions/version-vector.ts'
 import { memoryDatabase } from '../../storage/open-store.ts'
@@ -42,8 +42,8 @@ function open(selfId: string, replicas: readonly string[] = ['n1', 'n2', 'n3']) 
     onChange: (change) => {
       if (change !== 'table' && 'list' in change) changes.push(change)
     },
-    onInSync: (partition) => level.push(partition),
     countedRegionOf: () => '',
+    onInSync: (partition) => level.push(partition),
     flush() {}
   })
   return { watermarks, changes, level }
@@ -381,4 +381,20 @@ describe('a node is behind', () => {
     watermarks.ofPeers.hear(3, vectorOf(6))
     assert.equal(watermarks.ofPeers.isBehind(3), false)
   })
+})
+
+test('a floor that release 0.4.0 has stated still keeps the node from looking behind', async () => {
+  const database = await memoryDatabase()
+  const { store, settle } = await openReplica(database)
+  new WatermarkStore(store, 1).saveLists([
+    { list: 'stated', partition: 0, content: encodeWatermark(vectorOf(7)) }
+  ])
+  await settle()
+  // The second start finds the floor in its present form.
+  for (const start of [1, 2]) {
+    const replica = await openReplica(database)
+    replica.watermarks.ofPeers.hear(0, vectorOf(7))
+    assert.equal(replica.watermarks.ofPeers.isBehind(0), false, `start ${start}`)
+    await replica.settle()
+  }
 })

@@ -1,4 +1,5 @@
 import { toHex } from '../../../core/bytes.ts'
+import { fullRoundIntervals } from '../../../repair/schedule/round-planner.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { partitionsHeld } from '../../../storage/merkle/trees-report.ts'
@@ -55,7 +56,10 @@ export class HealingCheck {
     if (clocksSet) await cluster.time.advance(intervalMs * roundIntervals)
     const obstacle = await this.#within(limitMs, () => this.#obstacle())
     if (obstacle !== null) return [{ invariant: 'convergence', detail: obstacle }]
-    const left = await this.#within(limitMs, () => this.#dueTombstone())
+    // Between regions, most pairs prove only in the full round, and a second one passes those proofs on.
+    const hasRegions = new Set(cluster.present.map(({ region }) => region)).size > 1
+    const proofsMs = hasRegions ? 2 * fullRoundIntervals * intervalMs : 0
+    const left = await this.#within(limitMs + proofsMs, () => this.#dueTombstone())
     if (left !== null) return [{ invariant: 'collection', detail: left }]
     const stuck = await this.#within(limitMs, this.#watchRunningSessions())
     if (stuck !== null) return [{ invariant: 'convergence', detail: stuck }]

@@ -996,7 +996,7 @@ export const FactKind = {
   FLOOR: 4,
 
   /**
-   * A RegionStatement.
+   * Only release 0.4.0 offers it. Later releases ignore it.
    *
    * @generated from enum value: FACT_KIND_REGIONS = 5;
    */

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/tombstones.proto.
  */
 export const file_anneal_peer_v1_tombstones: GenFile = /*@__PURE__*/
-  fileDesc("Ch9hbm5lYWwvcGVlci92MS90b21ic3RvbmVzLnByb3RvEg5hbm5lYWwucGVlci52MSKiAQoNUmVwb3J0UmVxdWVzdBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDgoGd2FudGVkGAUgASgMEg0KBWFib3V0GAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKfAQoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKjAQoPUmVnaW9uU3RhdGVtZW50Eg8KB3ZlY3RvcnMYASADKAwSNwoHcmVnaW9ucxgCIAMoCzImLmFubmVhbC5wZWVyLnYxLlJlZ2lvblN0YXRlbWVudC5SZWdpb24aRgoGUmVnaW9uEgwKBG5hbWUYASABKAkSFgoOZ2F0aGVyZWRfaW5kZXgYAiABKA0SFgoOY29tcGxldGVfaW5kZXgYAyABKA0iiAEKDVJlbGF5ZWRQcm9vZnMSDgoGdGFibGVzGAEgAygMEjMKBnByb29mcxgCIAMoCzIjLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRQcm9vZnMuUHJvb2YaMgoFUHJvb2YSCQoBYRgBIAEoCRIJCgFiGAIgASgJEhMKC3RhYmxlX2luZGV4GAMgASgNMk8KClRvbWJzdG9uZXMSQQoGUmVwb3J0Eh0uYW5uZWFsLnBlZXIudjEuUmVwb3J0UmVxdWVzdBoYLmFubmVhbC5wZWVyLnYxLlJlcG9ydGVkYgZwcm90bzM");
+  fileDesc("Ch9hbm5lYWwvcGVlci92MS90b21ic3RvbmVzLnByb3RvEg5hbm5lYWwucGVlci52MSKiAQoNUmVwb3J0UmVxdWVzdBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDgoGd2FudGVkGAUgASgMEg0KBWFib3V0GAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKfAQoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKIAQoNUmVsYXllZFByb29mcxIOCgZ0YWJsZXMYASADKAwSMwoGcHJvb2ZzGAIgAygLMiMuYW5uZWFsLnBlZXIudjEuUmVsYXllZFByb29mcy5Qcm9vZhoyCgVQcm9vZhIJCgFhGAEgASgJEgkKAWIYAiABKAkSEwoLdGFibGVfaW5kZXgYAyABKA0yTwoKVG9tYnN0b25lcxJBCgZSZXBvcnQSHS5hbm5lYWwucGVlci52MS5SZXBvcnRSZXF1ZXN0GhguYW5uZWFsLnBlZXIudjEuUmVwb3J0ZWRiBnByb3RvMw");
 
 /**
  * Gossips reports and watermarks; docs/internals/repair.md#watermarks explains both.
@@ -149,63 +149,6 @@ export const ReportedSchema: GenMessage<Reported> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_tombstones, 1);
 
 /**
- * The content of a `regions` fact in an anti-entropy session.
- *
- * @generated from message anneal.peer.v1.RegionStatement
- */
-export type RegionStatement = Message<"anneal.peer.v1.RegionStatement"> & {
-  /**
-   * Each is encoded like a watermark.
-   *
-   * @generated from field: repeated bytes vectors = 1;
-   */
-  vectors: Uint8Array[];
-
-  /**
-   * @generated from field: repeated anneal.peer.v1.RegionStatement.Region regions = 2;
-   */
-  regions: RegionStatement_Region[];
-};
-
-/**
- * Describes the message anneal.peer.v1.RegionStatement.
- * Use `create(RegionStatementSchema)` to create a new message.
- */
-export const RegionStatementSchema: GenMessage<RegionStatement> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_tombstones, 2);
-
-/**
- * @generated from message anneal.peer.v1.RegionStatement.Region
- */
-export type RegionStatement_Region = Message<"anneal.peer.v1.RegionStatement.Region"> & {
-  /**
-   * @generated from field: string name = 1;
-   */
-  name: string;
-
-  /**
-   * The sender has every write up to this vector that lay in the region.
-   *
-   * @generated from field: uint32 gathered_index = 2;
-   */
-  gatheredIndex: number;
-
-  /**
-   * Every replica of the region has every write up to this vector.
-   *
-   * @generated from field: uint32 complete_index = 3;
-   */
-  completeIndex: number;
-};
-
-/**
- * Describes the message anneal.peer.v1.RegionStatement.Region.
- * Use `create(RegionStatement_RegionSchema)` to create a new message.
- */
-export const RegionStatement_RegionSchema: GenMessage<RegionStatement_Region> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_tombstones, 2, 0);
-
-/**
  * The content of a `proofs` fact in an anti-entropy session.
  *
  * @generated from message anneal.peer.v1.RelayedProofs
@@ -229,7 +172,7 @@ export type RelayedProofs = Message<"anneal.peer.v1.RelayedProofs"> & {
  * Use `create(RelayedProofsSchema)` to create a new message.
  */
 export const RelayedProofsSchema: GenMessage<RelayedProofs> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_tombstones, 3);
+  messageDesc(file_anneal_peer_v1_tombstones, 2);
 
 /**
  * Nodes `a` and `b` were equal up to the counters of a table.
@@ -258,7 +201,7 @@ export type RelayedProofs_Proof = Message<"anneal.peer.v1.RelayedProofs.Proof"> 
  * Use `create(RelayedProofs_ProofSchema)` to create a new message.
  */
 export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_tombstones, 3, 0);
+  messageDesc(file_anneal_peer_v1_tombstones, 2, 0);
 
 /**
  * Spreads what the nodes must know before they collect tombstones.
