@@ -46,10 +46,14 @@ export function registerBucket(program: CliCommand): void {
     .option('--ttl <time>', 'time to live, such as 90s or 1h; 0 for never', timeToLive)
     .addOption(quorumOption('r'))
     .addOption(quorumOption('w'))
-    .option('--max-keys <count>', 'refuse new keys at this number; none for no quota', quota)
+    .option(
+      '--max-keys <count>',
+      'refuse all writes but deletes at this number of keys; none for no quota',
+      quota
+    )
     .option(
       '--max-bytes <size>',
-      'refuse writes that add at this size, such as 10GiB; none for no quota',
+      'refuse all writes but deletes at this size, such as 10GiB; none for no quota',
       quota
     )
     .option('--reset', 'reset ttl, r, w and the quotas to their defaults first')

@@ -222,7 +222,7 @@ export interface BucketProperties {
   readonly ttl: number | null
   readonly r: Quorum | null
   readonly w: Quorum | null
-  /** The quotas, at which writes that add fail with `quota_exceeded`. Each is absent if there is none, and null removes it. */
+  /** The quotas, at which all writes but deletes fail with `quota_exceeded`. Each is absent if there is none, and null removes it. */
   readonly maxKeys?: number | null
   readonly maxBytes?: number | null
 }

@@ -87,7 +87,7 @@ export class QuarantineAdmin implements QuarantineApi {
     if (typeOf(entry.key) === 'consistent') await this.#restoreConsistent(entry, request)
     else if (entry.version.lifetime) await this.#restoreDocument(entry)
     else if ((await this.#checkRestorable(entry, request)) === 'missing') {
-      const terms = { w, sloppy: false, returnObject: false, addsNoSibling: false }
+      const terms = { w, sloppy: false, returnObject: false }
       await writes.write(entry.key, change, terms, request)
     }
     await this.#drop(id)

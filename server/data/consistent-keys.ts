@@ -15,7 +15,6 @@ import type { RequestRecord } from '../process/request-record.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { SetReply } from '../quorum/write/set-siblings.ts'
 import {
-  type DeleteEffect,
   type IncrementReply,
   type IncrementRequest,
   type KeyService,
@@ -95,18 +94,6 @@ export class ConsistentKeys implements KeyService {
     const reply = await this.#write(key, deleteCommand(request.conditions), request)
     checkApplied(reply)
     return writeReplyOf(reply)
-  }
-
-  async effectOfDelete(
-    _bucket: string,
-    key: ObjectKey,
-    request: Started<WriteRequest>
-  ): Promise<DeleteEffect> {
-    const found = await this.#commands.run(key, smallRead, request)
-    if (found.revision !== 0n) return { kind: 'sameRow' }
-    // A repeat must leave a receipt, because its first attempt may still arrive.
-    if (request.idempotencyKey?.isFirstAttempt === false) return { kind: 'newRow' }
-    return { kind: 'nothing', reply: writeReplyOf(found) }
   }
 
   async increment(

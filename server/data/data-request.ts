@@ -56,8 +56,6 @@ export interface WriteRequest extends RequestOptions {
   /** Observes that quorum read, before the check. The simulator judges it like any other read. */
   readonly onConditionRead?: ((view: KeyView) => void) | undefined
   readonly returnObject?: boolean | undefined
-  /** See `WriteTerms`. */
-  readonly addsNoSibling?: boolean | undefined
 }
 
 export interface PutRequest extends TouchRequest {
@@ -137,29 +135,12 @@ export interface IncrementReply extends WriteReply {
   readonly value: bigint
 }
 
-/**
- * What a delete would do.
- *
- * - `nothing`: the key is absent, and the delete needs no write. It has its `reply`.
- * - `newRow`: the key seems absent, but only a tombstone keeps an earlier write from taking effect later.
- * - `sameRow`: the key has a row, which the tombstone replaces.
- */
-export type DeleteEffect =
-  | { readonly kind: 'nothing'; readonly reply: WriteReply }
-  | { readonly kind: 'newRow' | 'sameRow' }
-
 /** Serves the keys of one type of bucket. `DataService` has checked the names and the limits. */
 export interface KeyService {
   get(bucket: string, key: ObjectKey, request: Started<RequestOptions>): Promise<KeyView>
   getStable(key: ObjectKey, request: Started<StableReadOptions>): Promise<StableView>
   put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReply>
   delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReply>
-  /** Reads the key to tell what its delete would do. Errors: those of `get`. */
-  effectOfDelete(
-    bucket: string,
-    key: ObjectKey,
-    request: Started<WriteRequest>
-  ): Promise<DeleteEffect>
   /** The request has at least one sibling, and only those that `survivorsOf` has kept. */
   set(bucket: string, key: ObjectKey, request: Started<SetRequest>): Promise<SetReply>
 }

@@ -6,7 +6,6 @@ import { sumOf } from '../../core/lists.ts'
 import { getOrCreate } from '../../core/maps.ts'
 import { pause } from '../../core/waiting.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
-import { isRemoval } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import {
@@ -17,11 +16,7 @@ import {
   storedBucket,
   typeOf
 } from '../../storage/rows/stored-bucket.ts'
-import {
-  type BucketRecord,
-  generationIn,
-  type QuotaName
-} from '../cluster/buckets/bucket-record.ts'
+import { type BucketRecord, generationIn } from '../cluster/buckets/bucket-record.ts'
 import { idExpired, notApplied, timeOfId } from '../paxos/command.ts'
 import { spread } from '../peers/spread-records.ts'
 import { transferMs } from '../process/request-memory.ts'
@@ -32,7 +27,6 @@ import { type SetReply, survivorsOf } from '../quorum/write/set-siblings.ts'
 import { checkContentType, checkSiblings, checkValueSize } from '../quorum/write/value-limits.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
 import type { BucketTransitions } from './bucket-transitions.ts'
-import { unmetCondition } from './conditions.ts'
 import type { ConsistentKeys } from './consistent-keys.ts'
 import type {
   IncrementReply,
@@ -58,12 +52,6 @@ import type { Tenants } from './tenants.ts'
 const specialties = { crdt: 'documents', consistent: 'increment and touch' }
 /** How often a request starts again because a new generation of its bucket has overtaken it. */
 const generationsPerRequestMax = 4
-
-/** Tells whether a write may add bytes to a key that has a value. */
-type Grows = (view: KeyView) => boolean
-
-const alwaysGrows: Grows = () => true
-const neverGrows: Grows = () => false
 
 /** The service for each type of bucket. */
 interface KeyServices extends Record<BucketType, KeyService> {
@@ -118,10 +106,7 @@ export class DataService {
     return this.#write('any', bucket, name, request, (key) => {
       checkValueSize(request, this.#context.config.limits)
       checkContentType(request.contentType)
-      const grows: Grows = (view) => putGrows(request, typeOf(key), view)
-      return this.#withinQuota(bucket, key, request, grows, (checked) =>
-        this.#serviceOf(key).put(bucket, key, checked)
-      )
+      return this.#serviceOf(key).put(bucket, key, this.#unlessFull(bucket, request))
     })
   }
 
@@ -131,10 +116,10 @@ export class DataService {
    */
   delete(bucket: string, name: string, options: WriteRequest): Promise<WriteReply> {
     const request = this.timed(options)
+    // A full bucket takes a delete, which must be measured soon, because it may make room.
+    this.#quotas.noteWrite(bucket)
     return this.#write('any', bucket, name, request, (key) =>
-      this.#quotas.has(bucket)
-        ? this.#deleteWithinQuota(bucket, key, request)
-        : this.#serviceOf(key).delete(bucket, key, request)
+      this.#serviceOf(key).delete(bucket, key, request)
     )
   }
 
@@ -146,11 +131,8 @@ export class DataService {
    */
   patch(bucket: string, name: string, options: PatchRequest): Promise<WriteReply> {
     const request = this.timed(options)
-    const grows = () => !request.operations.every(isRemoval)
     return this.#write('crdt', bucket, name, request, (key) =>
-      this.#withinQuota(bucket, key, request, grows, () =>
-        this.#services.crdt.patch(bucket, key, request)
-      )
+      this.#services.crdt.patch(bucket, key, this.#unlessFull(bucket, request))
     )
   }
 
@@ -158,22 +140,16 @@ export class DataService {
   increment(bucket: string, name: string, options: IncrementRequest): Promise<IncrementReply> {
     const request = this.timed(options)
     return this.#write('consistent', bucket, name, request, (key) =>
-      this.#withinQuota(bucket, key, request, alwaysGrows, (checked) =>
-        this.#services.consistent.increment(bucket, key, checked)
-      )
+      this.#services.consistent.increment(bucket, key, this.#unlessFull(bucket, request))
     )
   }
 
   /** Sets the expiry of a consistent key, which gives it a new revision. Errors: `not_found`, `wrong_type`, and those of `put`. */
   touch(bucket: string, name: string, options: TouchRequest): Promise<WriteReply> {
     const request = this.timed(options)
-    return this.#write('consistent', bucket, name, request, (key) => {
-      const touch = (checked: typeof request) =>
-        this.#services.consistent.touch(bucket, key, checked)
-      // A repeat leaves a receipt, which would give an absent key a row.
-      if (request.idempotencyKey?.isFirstAttempt !== false) return touch(request)
-      return this.#withinQuota(bucket, key, request, neverGrows, touch)
-    })
+    return this.#write('consistent', bucket, name, request, (key) =>
+      this.#services.consistent.touch(bucket, key, this.#unlessFull(bucket, request))
+    )
   }
 
   /**
@@ -203,11 +179,11 @@ export class DataService {
       const siblings = survivorsOf(request.siblings, modeOf(key), clock.now())
       if (siblings.length === 0) return { outcome: 'expired', written: 0, generation }
       checkSiblings(siblings, config.limits)
-      const write = () => this.#serviceOf(key).set(bucket, key, { ...request, siblings })
-      const reply = request.ignoresQuota
-        ? write()
-        : this.#withinQuota(bucket, key, request, alwaysGrows, write)
-      return { ...(await reply), generation }
+      const checked = request.ignoresQuota ? request : this.#unlessFull(bucket, request)
+      return {
+        ...(await this.#serviceOf(key).set(bucket, key, { ...checked, siblings })),
+        generation
+      }
     })
   }
 
@@ -321,50 +297,16 @@ export class DataService {
     return this.#services[typeOf(key)]
   }
 
-  /** Runs a write, unless it adds to a bucket that has reached a quota. */
-  #withinQuota<Request extends Started<WriteRequest>, T>(
-    bucket: string,
-    key: ObjectKey,
-    request: Request,
-    grows: Grows,
-    write: (checked: Request) => Promise<T>
-  ): Promise<T> {
+  /**
+   * Refuses a write to a full bucket. A repeat is returned with its refusal instead, because its first attempt may be the
+   * write that has filled the bucket. Errors: `quota_exceeded`.
+   */
+  #unlessFull<Request extends WriteRequest>(bucket: string, request: Request): Request {
     const quota = this.#quotas.noteWrite(bucket)
-    if (quota === null) return write(request)
-    const writeUnlessAdding = (view: KeyView) => {
-      if (view.state !== 'found' || (quota === 'maxBytes' && grows(view)))
-        return write(refused(request, bucket, quota))
-      if (quota === 'maxKeys' || typeOf(key) !== 'siblings') return write(request)
-      // Concurrent puts have all read the same value, so only their coordinator can tell which of them adds a sibling.
-      return write({ ...request, addsNoSibling: true }).catch((thrown: unknown) => {
-        const addsSibling = AnnealError.from(thrown).code === 'too_many_siblings'
-        throw addsSibling ? bucketIsFull(bucket, quota) : thrown
-      })
-    }
-    return this.#readWithoutContext(bucket, key, request).then(writeUnlessAdding, (thrown) => {
-      throw notStored(notApplied(thrown))
-    })
-  }
-
-  /** Deletes a key of a bucket with a quota. A tombstone counts against no quota, so an absent key gets none if that can be avoided. */
-  async #deleteWithinQuota(
-    bucket: string,
-    key: ObjectKey,
-    request: Started<WriteRequest>
-  ): Promise<WriteReply> {
-    const service = this.#serviceOf(key)
-    const quota = this.#quotas.noteWrite(bucket)
-    const effect = await service.effectOfDelete(bucket, key, request).catch((thrown: unknown) => {
-      // The delete itself may need fewer replicas than the read.
-      if (AnnealError.from(thrown).code === 'quorum_unavailable') return null
-      throw notStored(notApplied(thrown))
-    })
-    if (effect?.kind === 'nothing') {
-      const unmet = unmetCondition(request.conditions ?? {}, null)
-      if (unmet === null) return effect.reply
-    }
-    const addsToFull = effect?.kind === 'newRow' && quota !== null
-    return service.delete(bucket, key, addsToFull ? refused(request, bucket, quota) : request)
+    if (quota === null) return request
+    const refusal = quotaExceeded(`bucket ${JSON.stringify(bucket)}`, quota)
+    if (request.idempotencyKey?.isFirstAttempt !== false) throw refusal
+    return { ...request, refusal }
   }
 
   /** Errors: those of `Tenants.checkNotNew`. */
@@ -437,19 +379,12 @@ export class DataService {
     request: Started<WriteRequest>,
     reason: string
   ): Promise<never> {
-    await this.#readWithoutContext(bucket, key, request).catch(() => {})
+    await this.#serviceOf(key)
+      .get(bucket, key, { ...request, context: undefined })
+      .catch(() => {})
     const bucketType = typeOf(key)
     const message = `bucket ${JSON.stringify(bucket)} has the type ${bucketType}, ${reason}`
     throw new AnnealError(code, message, { bucketType })
-  }
-
-  /** Reads the key of a write with the options of that write, but without waiting for the versions in its context. */
-  #readWithoutContext(
-    bucket: string,
-    key: ObjectKey,
-    request: Started<WriteRequest>
-  ): Promise<KeyView> {
-    return this.#serviceOf(key).get(bucket, key, { ...request, context: undefined })
   }
 }
 
@@ -457,32 +392,6 @@ function hasDeadline<Request extends RequestOptions>(
   request: Request
 ): request is Started<Request> {
   return request.deadline !== undefined
-}
-
-function bucketIsFull(bucket: string, quota: QuotaName): AnnealError {
-  return quotaExceeded(`bucket ${JSON.stringify(bucket)}`, quota)
-}
-
-/**
- * Refuses a write to a full bucket. A repeat is returned with its refusal instead, because its first attempt may be the
- * write that has filled the bucket. Errors: `quota_exceeded`.
- */
-function refused<Request extends WriteRequest>(
-  request: Request,
-  bucket: string,
-  quota: QuotaName
-): Request {
-  const refusal = bucketIsFull(bucket, quota)
-  if (request.idempotencyKey?.isFirstAttempt !== false) throw refusal
-  return { ...request, refusal }
-}
-
-/** Whether a put adds bytes to a key: it has a longer value than any before, or it may add a sibling. */
-function putGrows(request: PutRequest, type: BucketType, { context, siblings }: KeyView): boolean {
-  // The value is compared with the longest sibling. With their sum, each round of concurrent puts could multiply the size.
-  if (siblings.every(({ size }) => request.value.length > size)) return true
-  const keepsSiblings = type !== 'lww' && type !== 'consistent'
-  return keepsSiblings && request.context !== context
 }
 
 /** Whether the error of a write proves that the write has had no effect. */

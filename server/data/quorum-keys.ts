@@ -4,14 +4,8 @@ import { hash64 } from '../../core/hash.ts'
 import { majority } from '../../ring/quorum.ts'
 import { type QuorumSpec, type Replication, replicaCount } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
-import {
-  latestTimeOf,
-  liveVersions,
-  type Version,
-  type Versions
-} from '../../storage/versions/version.ts'
+import { latestTimeOf, type Version, type Versions } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
 import type {
   Content,
@@ -25,14 +19,12 @@ import { isUnusedDatabase } from '../cluster/buckets/database-buckets.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
-import { type ClientContext, decodeContext, encodeContext } from '../quorum/signed-context.ts'
-import { canReadAllCopies } from '../quorum/write/confirm-document.ts'
+import { type ClientContext, decodeContext } from '../quorum/signed-context.ts'
 import type { WriteResult } from '../quorum/write/key-write.ts'
 import type { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
 import { unmetCondition } from './conditions.ts'
 import {
-  type DeleteEffect,
   etagOf,
   type KeyView,
   type RequestOptions,
@@ -67,43 +59,6 @@ export abstract class QuorumKeys {
   async getStable(key: ObjectKey, request: Started<StableReadOptions>): Promise<StableView> {
     const result = await this.readStable(key, request)
     return { ...result, view: await this.viewOf(key, result, {}) }
-  }
-
-  async effectOfDelete(
-    bucket: string,
-    key: ObjectKey,
-    request: Started<WriteRequest>
-  ): Promise<DeleteEffect> {
-    const { cluster, clock, replicasOf, keys, selfId } = this.context
-    const seen = this.decodeContext(key, request)
-    if (seen !== null && seen.context.size > 0) return { kind: 'sameRow' }
-    const type = typeOf(key)
-    const read = (r: QuorumSpec) => this.readBeforeWrite(bucket, key, { ...request, r })
-    // A deleted or expired document would get a further state.
-    const hasRow = ({ versions }: KeyReadResult) =>
-      (type === 'crdt' ? liveVersions(versions, clock.agreedMs()) : versions).length > 0
-    let found = await read(this.deleteReadQuorum(bucket, request))
-    if (type === 'lww' && !hasRow(found)) {
-      // With `lww`, a tombstone also removes a value that it has not seen, so every copy must be known to be empty.
-      const isNear = !replicasOf(key).some((id) => cluster.isFar(id))
-      if (!isNear || !canReadAllCopies(this.context, key)) return { kind: 'newRow' }
-      found = await read('all')
-    }
-    if (hasRow(found)) return { kind: 'sameRow' }
-    if (found.isSloppy) return { kind: 'newRow' }
-    const { answered, asked, hinted } = found
-    const context = encodeContext(keys, key, { context: emptyVector, headsOnly: false, timeMs: 0 })
-    const reply = {
-      context,
-      etag: '',
-      expiresAtMs: 0,
-      coordinator: selfId,
-      answered,
-      asked,
-      hinted,
-      view: null
-    }
-    return { kind: 'nothing', reply }
   }
 
   protected abstract viewOf(
@@ -180,8 +135,7 @@ export abstract class QuorumKeys {
     const terms = {
       w: quorumSpecFor(this.context, 'w', bucket, request),
       sloppy: request.sloppy ?? this.context.config.replication.sloppy,
-      returnObject: change.kind === 'patch' || request.returnObject === true,
-      addsNoSibling: request.addsNoSibling === true
+      returnObject: change.kind === 'patch' || request.returnObject === true
     }
     return this.#writes.write(key, change, terms, request)
   }

@@ -16,14 +16,19 @@ export interface QuotaUse {
   readonly limit: number
 }
 
+type Size = Pick<Count, 'keys' | 'bytes'>
+
 /** What this node last knew of a bucket with a quota. */
 interface KnownSize {
   readonly generation: number
-  size: Readonly<Count>
+  size: Size
+  /** The partitions that the last measurement could not count, and their part of the size. */
+  missing: { readonly partitions: string; readonly size: Size }
   /** The bucket is new, or this node has taken a write for it since its last measurement. */
   isUrgent: boolean
 }
 
+const noneMissing = { partitions: '', size: noCount }
 const intervalMsMin = 1000
 /** A measurement asks each member once. The interval grows with that work, so a node does no more of it in a large cluster. */
 const msPerMember = 20
@@ -65,10 +70,6 @@ export class Quotas {
     return this.#known.keys()
   }
 
-  has(bucket: string): boolean {
-    return this.#known.has(bucket)
-  }
-
   /** Notes a write to a bucket, and returns the quota that the bucket has reached, or null. */
   noteWrite(bucket: string): QuotaName | null {
     const known = this.#known.get(bucket)
@@ -92,7 +93,6 @@ export class Quotas {
     return this.#latest
   }
 
-  /** `maxBytes` comes first, because it refuses all that `maxKeys` refuses. */
   #usesOf(bucket: string, { size }: KnownSize): QuotaUse[] {
     const { maxKeys, maxBytes } = this.#context.cluster.propertiesOf(bucket)
     const uses: QuotaUse[] = []
@@ -108,7 +108,7 @@ export class Quotas {
       const { generation, properties } = cluster.bucketRecord(bucket)
       if (!hasQuota(properties)) this.#known.delete(bucket)
       else if (this.#known.get(bucket)?.generation !== generation) {
-        this.#known.set(bucket, { generation, size: noCount, isUrgent: true })
+        this.#known.set(bucket, { generation, size: noCount, missing: noneMissing, isUrgent: true })
         void this.measure()
       }
     }
@@ -127,11 +127,11 @@ export class Quotas {
     const chosen = fitInListing(first, ({ name }) => name)
     for (const { known } of chosen) known.isUrgent = false
     const list = chosen.map(({ name }) => name)
-    const { sizes, next } = await sumBucketSizes(this.#context, { list }, () => false)
+    const { sizes, next, uncounted } = await sumBucketSizes(this.#context, { list }, () => false)
     for (const { bucket, known, name } of chosen) {
       const isCounted = next === null || compareBytes(name, next) < 0
       if (!isCounted || this.#known.get(bucket) !== known) continue
-      known.size = sizes.get(bucket) ?? noCount
+      noteSize(known, sizes.get(bucket) ?? noCount, uncounted.join())
       this.#known.delete(bucket)
       this.#known.set(bucket, known)
     }
@@ -140,6 +140,16 @@ export class Quotas {
     if (this.#isRunning)
       this.#timer = timers.set(() => void this.measure(), Math.max(intervalMsMin, workMs))
   }
+}
+
+/** Partitions that go out of reach keep their last known size, which is what the sum has lost. Otherwise a full bucket would reopen. */
+function noteSize(known: KnownSize, counted: Size, partitions: string): void {
+  const lost = (name: keyof Size) => Math.max(0, known.size[name] - counted[name])
+  if (partitions === '') known.missing = noneMissing
+  else if (partitions !== known.missing.partitions)
+    known.missing = { partitions, size: { keys: lost('keys'), bytes: lost('bytes') } }
+  const { keys, bytes } = known.missing.size
+  known.size = { keys: counted.keys + keys, bytes: counted.bytes + bytes }
 }
 
 /** Returns the error for a write to a full bucket. `subject` names the bucket in the message. */

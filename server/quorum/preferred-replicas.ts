@@ -13,11 +13,6 @@ export function preferredFirst(context: CoordinatorContext, nodes: readonly stri
   return nodes.toSorted((a, b) => costOf(a) - costOf(b))
 }
 
-/** Like `preferredFirst`, but equal nodes keep the given order, so all nodes of a region choose the same one. */
-export function nearestFirst(context: CoordinatorContext, nodes: readonly string[]): string[] {
-  return nodes.toSorted((a, b) => distanceTo(context, a) - distanceTo(context, b))
-}
-
 /** The health of a node outweighs its region. */
 function distanceTo({ cluster, health }: CoordinatorContext, id: string): number {
   return 2 * health.rankOf(id) + Number(cluster.isFar(id))

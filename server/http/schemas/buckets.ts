@@ -21,8 +21,8 @@ export const bucketPropertyFields = {
   }),
   r: quorum,
   w: quorum,
-  maxKeys: quota('The number of keys at which new keys are refused; null: no quota'),
-  maxBytes: quota('The bytes of values at which writes that add are refused; null: no quota')
+  maxKeys: quota('The number of keys at which all writes but deletes are refused; null: no quota'),
+  maxBytes: quota('The bytes of values at which all writes but deletes are refused; null: no quota')
 }
 export const bucketSizeFields = {
   keys: count('The keys that have a value. Ignored in a request'),

@@ -25,6 +25,8 @@ export interface BucketSizes {
   readonly next: Buffer | null
   /** Some partition has no replica that answered, or one whose counts are in doubt. */
   readonly isEstimate: boolean
+  /** The partitions without a replica that answered, in ascending order. */
+  readonly uncounted: readonly number[]
 }
 
 /** The most names that one node reads for one request. */
@@ -75,7 +77,7 @@ export async function sumBucketSizes(
     await Promise.all([...Map.groupBy([...spares.keys()], takeSpare)].map(ask))
   }
   const isEstimate = spares.size > 0 || answers.some((answer) => answer.isEstimate)
-  return { ...addUp(context, answers), isEstimate }
+  return { ...addUp(context, answers), isEstimate, uncounted: [...spares.keys()] }
 }
 
 /** Returns the sizes of this node's copies of the first buckets. It asks no peer, and is empty if the counters cannot be read. */

@@ -62,7 +62,7 @@ export function sendWrite(
   { key, change, terms, request }: KeyWrite,
   cancellation: Cancellation
 ): Promise<Outcome> {
-  const { w, sloppy, returnObject, addsNoSibling } = terms
+  const { w, sloppy, returnObject } = terms
   const { trace } = request
   const timeoutMs = request.deadline.leftMs
   const given = withoutStamp(change)
@@ -83,7 +83,6 @@ export function sendWrite(
     coversAllHeld: given.kind !== 'patch' && given.coversAllHeld,
     writeQuorum: String(w),
     returnObject,
-    addsNoSibling,
     strict: !sloppy,
     localRegion: w === 'local_quorum' ? regionOf(selfId) : '',
     asFallback: !replicasOf(key).includes(target),
@@ -123,8 +122,7 @@ export function acceptForwarded(
       w: parseQuorum(request.writeQuorum),
       localRegion: request.localRegion || undefined,
       sloppy: !request.strict,
-      returnObject: request.returnObject,
-      addsNoSibling: request.addsNoSibling
+      returnObject: request.returnObject
     },
     request: {
       deadline: new RequestDeadline(clock, startedMs, timeoutMs, 'chosen'),

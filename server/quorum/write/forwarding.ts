@@ -12,7 +12,7 @@ import { decodeDetails } from '../../peers/failure-details.ts'
 import { Cancellation, type Outcome } from '../../peers/requests.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { failureReasonOf } from '../peer-outcome.ts'
-import { nearestFirst, preferredFirst } from '../preferred-replicas.ts'
+import { preferredFirst } from '../preferred-replicas.ts'
 import { resolveQuorum } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
 import { fallbackCandidates, mayFallbackCoordinate } from '../sloppy-quorum.ts'
@@ -158,10 +158,8 @@ class Offers<T> {
 
   #mayOffer(): boolean {
     const { peers, selfId } = this.#context
-    const { terms, request, wantedMs } = this.#step.write
+    const { request, wantedMs } = this.#step.write
     if (this.#error?.code === 'bucket_dropped') return false
-    // Another replica may not have received the rival write yet.
-    if (terms.addsNoSibling && this.#error?.code === 'too_many_siblings') return false
     if (this.#lostCoordinators >= lostCoordinatorsMax) return false
     if (this.#mayBeStored && !this.#isRepeatable) return false
     if (request.deadline.leftMs === 0)
@@ -291,8 +289,7 @@ class Offers<T> {
     // Each term outweighs all later ones together.
     const costOf = (id: string) =>
       4 * triesOf(id) + 2 * Number(id !== first) + Number(id === selfId && !store.hasRoom)
-    const order = terms.addsNoSibling ? nearestFirst : preferredFirst
-    return order(context, nodes)
+    return preferredFirst(context, nodes)
       .filter((id) => triesOf(id) < triesPerNodeMax)
       .sort((a, b) => costOf(a) - costOf(b))
   }

@@ -17,11 +17,6 @@ export interface WriteTerms {
   /** Whether fallbacks may count for replicas that are down. */
   readonly sloppy: boolean
   readonly returnObject: boolean
-  /**
-   * The write fails with `too_many_siblings` if it would add a sibling. All such writes of a key go to the same replica of
-   * their region, so that it sees each of them.
-   */
-  readonly addsNoSibling: boolean
 }
 
 /** A write of one key, from its entry until its replication. */

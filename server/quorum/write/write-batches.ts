@@ -213,12 +213,12 @@ class BatchRouter {
 /** Returns the timestamp and the limits for a new version. Errors: `overloaded` or `timeout` if the client may have given up. */
 function rulesAtStart(
   context: CoordinatorContext,
-  { key, terms, request, wantedMs }: KeyWrite
+  { key, request, wantedMs }: KeyWrite
 ): Required<WriteRules> {
   const { peers, selfId, config, clock, contextEntriesMax } = context
   const rules: Required<WriteRules> = {
     mode: modeOf(key),
-    siblingsMax: terms.addsNoSibling ? 1 : config.limits.maxSiblings,
+    siblingsMax: config.limits.maxSiblings,
     contextEntriesMax,
     objectBytesMax: objectBytesOf(config.limits),
     nowMs: clock.now(),

@@ -97,7 +97,7 @@ export class WriteCoordinator {
       const wanted = request.stillWanted?.() ?? deadline.startedMs
       const wantedMs = typeof wanted === 'number' ? wanted : await wanted
       const write = { key, change, terms, request, wantedMs }
-      const couldCoordinate = !terms.addsNoSibling && this.#canCoordinate(write)
+      const couldCoordinate = this.#canCoordinate(write)
       try {
         return await (couldCoordinate
           ? this.#coordinate(write)

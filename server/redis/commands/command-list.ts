@@ -35,7 +35,7 @@ export interface CommandListOptions {
   readonly watchedRevision?: bigint | undefined
   /** The lists of one connection share a limit of work in each tick. A list without a sender never waits for the event loop. */
   readonly sender?: ScriptSender | null
-  /** The quota that the bucket has reached. A command that adds to it fails alone, but a transaction fails as a whole. */
+  /** The quota that the bucket has reached. A command that would store a value fails alone, but a transaction fails as a whole. */
   readonly reachedQuota?: QuotaName | null
 }
 
@@ -214,7 +214,6 @@ function listRunner(access: 'read' | 'write'): ChangeFunction['apply'] {
 /** A list while it runs: its key, and the replies so far. */
 class RunningList {
   readonly #header: ListHeader
-  readonly #initialValue: Value | null
   readonly #nowMs: number
   readonly #key: OpenKey
   readonly #costMax: Cost
@@ -225,7 +224,6 @@ class RunningList {
 
   constructor(header: ListHeader, value: Value | null, nowMs: number) {
     this.#header = header
-    this.#initialValue = value
     this.#nowMs = nowMs
     this.#key = new OpenKey(value, nowMs, header.valueBytesMax)
     this.#costMax = header.isTransaction
@@ -280,19 +278,17 @@ class RunningList {
     return repliesTooLarge(Math.min(2 * this.#replies.length, this.#key.replyBytesMax))
   }
 
-  /** Returns the next value and the replies. Errors: `quota_exceeded` for a transaction that adds to a full database. */
+  /** Returns the next value and the replies. Errors: `quota_exceeded` for a transaction that would store a value in a full database. */
   finish(): Effect {
     const { isTransaction, reachedQuota } = this.#header
     if (this.hasTooLargeReplies) return repliesTooLarge(this.#replies.length)
     const next = this.#key.close()
     const result = this.#replies.finish()
     // A transaction fails as a whole. If only its HSET were refused, the DEL before it would lose the old value.
-    if (isTransaction && reachedQuota !== null && adds(this.#initialValue, next, reachedQuota))
+    if (isTransaction && reachedQuota !== null && next)
       throw quotaExceeded('this database', reachedQuota)
     if (this.#scriptMs > pipelineCostMax.scriptMs) result[0] = resultKind.repliesOfSlowScripts
-    // A key that was absent and stays so would get a tombstone, for which a full database has no room.
-    const addsTombstone = reachedQuota !== null && this.#initialValue === null && next === null
-    return next === undefined || addsTombstone ? { result } : { next, result }
+    return next === undefined ? { result } : { next, result }
   }
 
   /** Returns the key for the next command. In a full database a command outside a transaction gets a copy, which can be discarded. */
@@ -302,7 +298,7 @@ class RunningList {
     return new OpenKey(this.#key.handOver(), this.#nowMs, valueBytesMax)
   }
 
-  /** Adds the reply of a command that has run on `target`. If that is a copy which has grown, the command is refused instead. */
+  /** Adds the reply of a command that has run on `target`. If that is a copy with a new value, the command is refused instead. */
   #addReply(target: OpenKey, reply: Uint8Array, isWrite: boolean): void {
     if (isWrite) this.#hasWrite = true
     else if (this.#hasWrite && !this.hasRoomForWrite(reply.length)) {
@@ -312,28 +308,19 @@ class RunningList {
     }
     const { reachedQuota, protocol } = this.#header
     const isCopy = target !== this.#key && reachedQuota !== null
-    if (isCopy && !keepUnlessAdding(this.#key, target, reachedQuota)) {
+    if (isCopy && !keepUnlessStoring(this.#key, target)) {
       const { message } = quotaExceeded('this database', reachedQuota)
       this.#replies.lengthPrefixed(encodeReply(error(`OOM ${message}`), protocol))
     } else this.#replies.lengthPrefixed(reply)
   }
 }
 
-/** Gives the key the value of its copy. Returns false instead if that would add what the quota limits. */
-function keepUnlessAdding(key: OpenKey, copy: OpenKey, quota: QuotaName): boolean {
-  const before = key.handOver()
+/** Deletes the key if its copy was deleted. Returns false if the copy has a new value, which is discarded. */
+function keepUnlessStoring(key: OpenKey, copy: OpenKey): boolean {
   const next = copy.close()
-  key.steps += copy.steps + codingStepsOf(before)
-  if (adds(before, next, quota)) return false
-  if (next !== undefined) key.setValue(next)
-  return true
-}
-
-/** Whether a change adds what a quota limits. `next` is a result of `OpenKey.close`. */
-function adds(before: Value | null, next: Value | null | undefined, quota: QuotaName): boolean {
-  if (next === null || next === undefined) return false
-  if (before === null) return true
-  return quota === 'maxBytes' && next.bytes.length > before.bytes.length
+  key.steps += copy.steps + codingStepsOf(key.handOver())
+  if (next === null) key.setValue(null)
+  return !next
 }
 
 function repliesTooLarge(replyBytes: number): Effect {

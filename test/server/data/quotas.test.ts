@@ -22,10 +22,10 @@ async function clusterWith(
 }
 
 /** Gives a key a value, whatever the type of the bucket. */
-function write({ data, cluster }: Node, key: string, context?: string): Promise<unknown> {
+function write({ data, cluster }: Node, key: string): Promise<unknown> {
   if (cluster.propertiesOf('b').type === 'crdt')
     return data.patch('b', key, { operations: parseOperations([{ op: 'increment', path: '/n' }]) })
-  return data.put('b', key, { value: Buffer.alloc(100), contentType: 'a/b', meta: [], context })
+  return data.put('b', key, { value: Buffer.alloc(100), contentType: 'a/b', meta: [] })
 }
 
 function outcomeOf(work: Promise<unknown>): Promise<string> {
@@ -65,52 +65,44 @@ test('all nodes refuse a new key in a bucket that one of them has filled, and th
     assert.equal(await sim.settle(outcomeOf(write(node, 'new'))), 'quota_exceeded', node.id)
 })
 
-test('of concurrent puts through all nodes, a full bucket takes one', async () => {
-  const cluster = await clusterWith({ maxBytes: 100 }, 5)
-  const { sim, running } = cluster
-  const read = () => sim.settle(cluster.node('n1').data.get('b', 'key', { r: 'all' }))
-  await sim.settle(write(cluster.node('n1'), 'key'))
+test('a full bucket stays full while some partitions are out of reach, and deletes still make room', async () => {
+  const cluster = await OperatedCluster.start({
+    initialMembers: 3,
+    keys: 0,
+    settings: [...settings, 'replication.n=1']
+  })
+  const { sim } = cluster
+  const node = cluster.node('n1')
+  await sim.settle(changeBucket(node, 'b', { maxKeys: 30 }))
+  const keys = Array.from({ length: 30 }, (_, i) => `k${i}`)
+  await sim.settle(Promise.all(keys.map((key) => write(node, key))))
   await sim.time.advance(measuredMs)
-  for (let round = 0; round < 20; round++) {
-    const context = (await read()).context ?? undefined
-    const puts = [...running, ...running].map((node) => outcomeOf(write(node, 'key', context)))
-    const outcomes = (await sim.settle(Promise.all(puts))).sort()
-    assert.deepEqual(outcomes, ['done', ...Array(puts.length - 1).fill('quota_exceeded')])
-    assert.equal((await read()).siblings.length, 1)
+  await cluster.kill('n3')
+  const near = keys.find((key) =>
+    node.cluster.ring.replicas(node.partitionOf(node.data.checkKey('b', key))).includes('n1')
+  )
+  assert.ok(near)
+  const outcomeLater = async () => {
+    await sim.time.advance(2 * measuredMs)
+    return sim.settle(outcomeOf(write(node, near)))
   }
+  assert.equal(await outcomeLater(), 'quota_exceeded')
+  await sim.settle(node.data.delete('b', near, {}))
+  assert.equal(await outcomeLater(), 'done')
+  assert.equal(await outcomeLater(), 'quota_exceeded')
 })
 
 for (const type of bucketTypes) {
-  test(`deletes of absent keys leave no row in a ${type} bucket with a quota`, async () => {
-    const cluster = await clusterWith({ type, maxKeys: 1000 })
-    const { sim } = cluster
-    const { data } = cluster.node('n1')
-    for (let i = 0; i < 20; i++) {
-      const { context } = await sim.settle(data.delete('b', `absent-${i}`, {}))
-      await sim.settle(data.delete('b', `absent-${i}`, { context: context || undefined }))
-    }
-    const unmet = data.delete('b', 'absent', { conditions: { ifMatch: '*' } })
-    assert.equal(await sim.settle(outcomeOf(unmet)), 'precondition_failed')
-    await sim.time.advance(measuredMs)
-    assert.deepEqual(
-      cluster.running.map(({ id }) => cluster.rowsOn(id)),
-      [0, 0, 0]
-    )
-  })
-
-  test(`a full ${type} bucket can be emptied while a node is down`, async () => {
+  test(`a full ${type} bucket takes only deletes, also while a node is down`, async () => {
     const cluster = await clusterWith({ type, maxKeys: 2 })
     const { sim } = cluster
     const node = cluster.node('n1')
     for (const key of ['a', 'b']) await sim.settle(write(node, key))
     await cluster.kill('n3')
     await sim.time.advance(measuredMs)
-    assert.equal(await sim.settle(outcomeOf(write(node, 'new'))), 'quota_exceeded')
-    // Only in an lww bucket would this delete need a tombstone.
-    const ofAbsent = await sim.settle(outcomeOf(node.data.delete('b', 'absent', {})))
-    assert.equal(ofAbsent, type === 'lww' ? 'quota_exceeded' : 'done')
-    assert.equal(cluster.rowsOn('n1'), 2)
-    for (const key of ['a', 'b']) await sim.settle(node.data.delete('b', key, {}))
+    for (const key of ['new', 'a'])
+      assert.equal(await sim.settle(outcomeOf(write(node, key))), 'quota_exceeded')
+    for (const key of ['absent', 'a', 'b']) await sim.settle(node.data.delete('b', key, {}))
     await sim.time.advance(measuredMs)
     await sim.settle(write(node, 'new'))
   })
@@ -126,17 +118,3 @@ for (const type of bucketTypes) {
     for (const node of cluster.running) await sim.settle(write(node, `after-${node.id}`))
   })
 }
-
-test('a delete in an lww bucket with a quota removes a value that only a stopped node has', async () => {
-  const cluster = await clusterWith({ type: 'lww', maxKeys: 1000 })
-  const { sim } = cluster
-  await cluster.kill('n1', 'n2')
-  const put = { value: Buffer.from('old'), contentType: 'a/b', meta: [], w: 1 }
-  await sim.settle(cluster.node('n3').data.put('b', 'key', put))
-  await cluster.kill('n3')
-  await cluster.startNodes('n1', 'n2')
-  await sim.settle(cluster.node('n1').data.delete('b', 'key', {}))
-  await cluster.startNodes('n3')
-  const { state } = await sim.settle(cluster.node('n3').data.get('b', 'key', { r: 'all' }))
-  assert.equal(state, 'deleted')
-})

@@ -18,7 +18,7 @@ const gets = (count: number) => ({
   ops: Array.from({ length: count }, (_, i) => ({ op: 'get', bucket: 'rated', key: `k${i}` }))
 })
 
-test('a bucket at maxKeys refuses new keys, and accepts them again after a delete', async () => {
+test('a bucket at maxKeys refuses puts, and accepts them again after a delete', async () => {
   for (const key of ['a', 'b']) await call(`PUT /kv/few/${key}?w=3`, 1)
   assert.equal(jsonOf(await call('PUT /buckets/few', { maxKeys: 2 }))['maxKeys'], 2)
   const { status, code, stored } = jsonOf(await call('PUT /kv/few/c', 1))
@@ -35,7 +35,7 @@ test('a bucket at maxKeys refuses new keys, and accepts them again after a delet
   )
   assert.deepEqual(
     results.map((one) => one.status),
-    [507, 507, 204, 404, 204]
+    [507, 507, 507, 404, 204]
   )
   await n2.until('accepts a new key', async () => (await statusOf('PUT /kv/few/c', 1)) === 204)
   assert.equal(jsonOf(await call('PUT /buckets/few', { maxKeys: null }))['maxKeys'], undefined)
@@ -45,18 +45,18 @@ test('a bucket at maxKeys refuses new keys, and accepts them again after a delet
   assert.match(metrics, /^anneal_token_request_bytes_total\{token="root"\} \d+$/m)
 })
 
-test('a document at maxBytes can only lose fields', async () => {
+test('a document at maxBytes takes no patch', async () => {
   await call('PUT /buckets/docs', { type: 'crdt' })
   const set = { ops: ['/a', '/b'].map((path) => ({ op: 'set', path, value: 1 })) }
   assert.equal(await statusOf('PATCH /kv/docs/k?w=3', set), 200)
   await call('PATCH /buckets/docs', { maxBytes: 1 })
   assert.equal(await statusOf('PATCH /kv/docs/k', set), 507)
-  assert.equal(await statusOf('PATCH /kv/docs/k', { ops: [{ op: 'delete', path: '/a' }] }), 200)
+  assert.equal(await statusOf('PATCH /kv/docs/k', { ops: [{ op: 'delete', path: '/a' }] }), 507)
   await call('PATCH /buckets/docs', { maxBytes: 1_000_000 })
   assert.equal(await statusOf('PATCH /kv/docs/k', set), 200)
 })
 
-test('in a full database, only the Redis commands that add fail', async (t) => {
+test('in a full database, only the Redis commands that read or delete work', async (t) => {
   const send = await redisClient(t, n2, rootToken)
   await send('HSET h a 1 b 2', 'SET s long', 'SET t 1')
   await call('PATCH /buckets/redis-0', { maxBytes: 1 })
@@ -72,11 +72,12 @@ test('in a full database, only the Redis commands that add fail', async (t) => {
     'SET s x',
     'EXPIRE s 100',
     'DEL s',
-    'EXISTS new'
+    'EXISTS new',
+    ['EVAL', "return redis.call('DEL', KEYS[1])", '1', 'h']
   )
   assert.equal(
     replies.map((reply) => reply.split(' ')[0]).join(' '),
-    '-OOM -OOM -OOM :1 :1 -OOM +OK :1 :1 :0'
+    '-OOM -OOM -OOM -OOM :2 -OOM -OOM -OOM :1 :0 :1'
   )
   assert.equal(await statusOf('PUT /kv/redis-0/new', 1), 507)
 })
@@ -91,22 +92,10 @@ test('in a full database, a transaction on a key is judged as a whole', async (t
   for (const node of [n1, n2, cluster.node(3)]) {
     const ask = await redisClient(t, node, rootToken)
     await node.until('is full', async () => (await ask('APPEND t 1')).join().startsWith('-OOM'))
-    const replace = async (value: string) =>
-      (await ask('MULTI', 'DEL whole', `HSET whole field ${value}`, 'EXEC')).at(-1) ?? ''
-    assert.doesNotMatch(await replace('short'), /OOM/)
-    assert.match(await replace('much-longer'), /^-OOM .*nothing was stored/)
-    assert.match((await ask('HGET whole field')).join(), /short/)
+    const replies = await ask('MULTI', 'DEL whole', 'HSET whole field short', 'EXEC')
+    assert.match(replies.at(-1) ?? '', /^-OOM .*nothing was stored/)
+    assert.match((await ask('HGET whole field')).join(), /medium/)
   }
-})
-
-test('siblings do not raise the length that a put may have in a full bucket', async () => {
-  // Concurrent puts with one context leave such siblings, although each has passed the check.
-  for (const value of ['aaaa', 'bbbb']) await call('PUT /kv/raced/k?w=3', value)
-  await call('PUT /buckets/raced', { maxBytes: 1 })
-  const client = new AnnealClient({ nodes: [n2.url], token: rootToken, ringAware: false })
-  const { context } = await client.get('raced', 'k')
-  await assert.rejects(client.put('raced', 'k', '"aaaaa"', { context }), { code: 'quota_exceeded' })
-  await client.put('raced', 'k', '"cccc"', { context })
 })
 
 test('a batch counts by its operations, over HTTP and for Redis, and other tokens go on', async (t) => {

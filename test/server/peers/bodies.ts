@@ -160,7 +160,6 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       returnObject: bool,
       strict: bool,
       asFallback: bool,
-      addsNoSibling: bool,
       localRegion: text,
       notAfterMs: uint64,
       stamp: bytes,

@@ -11,21 +11,8 @@ export const bucketMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/data/quotas.ts',
-        find: 'known.size = sizes.get(bucket) ?? noCount',
-        replace: 'if (known.size.keys === 0) known.size = sizes.get(bucket) ?? noCount'
-      }
-    ]
-  },
-  {
-    name: 'delete-under-a-quota-is-skipped',
-    rule: 'A delete writes nothing only if its key is absent.',
-    caughtBy: ['quotas'],
-    situation: fullBucket,
-    edits: [
-      {
-        file: 'server/data/quorum-keys.ts',
-        find: "if (hasRow(found)) return { kind: 'sameRow' }",
-        replace: ''
+        find: 'noteSize(known, sizes',
+        replace: 'if (known.size.keys === 0) noteSize(known, sizes'
       }
     ]
   },
