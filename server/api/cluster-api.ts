@@ -1,23 +1,22 @@
+import type { Founding } from '../membership/founding.ts'
 import type { MembershipAdmin } from '../membership/membership-admin.ts'
 import type { SlowRecord } from '../status/collect/slow-requests.ts'
 
-/** Founds a cluster and changes its members. `MembershipAdmin` documents the steps of a change and their errors. */
-export interface MembershipApi
-  extends Pick<
-    MembershipAdmin,
-    | 'describe'
-    | 'status'
-    | 'stage'
-    | 'discard'
-    | 'plan'
-    | 'commit'
-    | 'cancel'
-    | 'planRecovery'
-    | 'recover'
-  > {
-  /** Founds a cluster from the empty nodes that have met. Errors: as `Founding.init`. */
-  init(): Promise<{ readonly members: readonly string[] }>
-}
+export type FoundingApi = Pick<Founding, 'init'>
+
+/** Changes the members of the cluster. */
+export type MembershipApi = Pick<
+  MembershipAdmin,
+  | 'describe'
+  | 'status'
+  | 'stage'
+  | 'discard'
+  | 'plan'
+  | 'commit'
+  | 'cancel'
+  | 'planRecovery'
+  | 'recover'
+>
 
 /**
  * An action that an operator can request of any member through another member. No action takes a backup target or a

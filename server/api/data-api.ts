@@ -1,44 +1,22 @@
 import type { Count } from '../../storage/counts/count-table.ts'
 import type { Grant } from '../cluster/access/permissions.ts'
 import type { BucketProperties } from '../cluster/buckets/bucket-record.ts'
-import type {
-  IncrementReply,
-  IncrementRequest,
-  KeyView,
-  PatchRequest,
-  PutRequest,
-  RequestOptions,
-  SetRequest,
-  TouchRequest,
-  WriteReply,
-  WriteRequest
-} from '../data/data-request.ts'
+import type { DataService } from '../data/data-service.ts'
 import type { KeyListRequest, ListedPage, ShownListing } from '../data/list-keys.ts'
-import type { SetReply } from '../quorum/write/set-siblings.ts'
 import type { WaitRequest, WaitResult } from '../watch/key-wait.ts'
 import type { StreamRequest } from '../watch/stream-request.ts'
 
-/** Reads and writes the keys of the whole cluster, with this node as the coordinator. `DataService` lists the errors of each call. */
-export interface KeysApi {
-  get(bucket: string, key: string, request: RequestOptions): Promise<KeyView>
-  put(bucket: string, key: string, request: PutRequest): Promise<WriteReply>
-  delete(bucket: string, key: string, request: WriteRequest): Promise<WriteReply>
-  /** Applies operations to a document in a `crdt` bucket. */
-  patch(bucket: string, key: string, request: PatchRequest): Promise<WriteReply>
-  /** Adds to the number in a consistent key. */
-  increment(bucket: string, key: string, request: IncrementRequest): Promise<IncrementReply>
-  /** Sets the expiry of a consistent key. */
-  touch(bucket: string, key: string, request: TouchRequest): Promise<WriteReply>
-  /** Gives a key all of these siblings in one write, as an import does. */
-  set(bucket: string, key: string, request: SetRequest): Promise<SetReply & { generation: number }>
-  /** Lists one page of keys and passes it to `show`, which may read their values and shorten the page. See `listKeys`. */
-  list<Shown extends Pick<ListedPage, 'last'>>(
-    request: KeyListRequest,
-    show: (page: ListedPage) => Shown | Promise<Shown>
-  ): Promise<ShownListing<Shown>>
-  /** Returns the type of a bucket, as far as this node knows it. */
-  typeOf(bucket: string): BucketProperties['type']
-}
+/** Reads and writes the keys of the whole cluster, with this node as the coordinator. */
+export type KeysApi = Pick<
+  DataService,
+  'get' | 'put' | 'delete' | 'patch' | 'increment' | 'touch' | 'set' | 'typeOf'
+>
+
+/** Lists one page of keys and passes it to `show`, which may read their values and shorten the page. See `listKeys`. */
+export type ListKeys = <Shown extends Pick<ListedPage, 'last'>>(
+  request: KeyListRequest,
+  show: (page: ListedPage) => Shown | Promise<Shown>
+) => Promise<ShownListing<Shown>>
 
 /** A bucket with the number of its live keys and the bytes of their values. */
 export interface SizedBucket {

@@ -1,6 +1,6 @@
 import type { BackupsApi } from './backups-api.ts'
-import type { MemberActionsApi, MembershipApi } from './cluster-api.ts'
-import type { BucketsApi, KeysApi, WatchesApi } from './data-api.ts'
+import type { FoundingApi, MemberActionsApi, MembershipApi } from './cluster-api.ts'
+import type { BucketsApi, KeysApi, ListKeys, WatchesApi } from './data-api.ts'
 import type { HealthApi } from './health-api.ts'
 import type { QuarantineApi, RepairApi, StorageApi } from './repair-api.ts'
 import type { StatusApi } from './status-api.ts'
@@ -9,11 +9,13 @@ import type { TokensApi } from './tokens-api.ts'
 /** The list of the interfaces that the HTTP server hands to its routes. A route takes only those that it uses. */
 export interface NodeApi {
   readonly keys: KeysApi
+  readonly listKeys: ListKeys
   readonly buckets: BucketsApi
   readonly watches: WatchesApi
   readonly tokens: TokensApi
   readonly health: HealthApi
   readonly status: StatusApi
+  readonly founding: FoundingApi
   readonly membership: MembershipApi
   readonly memberActions: MemberActionsApi
   readonly repair: RepairApi

@@ -44,6 +44,7 @@ import type {
   WriteReply,
   WriteRequest
 } from './data-request.ts'
+import { withDatabaseQuorums } from './database-quorums.ts'
 import type { DocumentKeys } from './document-keys.ts'
 import { type Quotas, quotaExceeded } from './quotas.ts'
 import type { Tenants } from './tenants.ts'
@@ -83,12 +84,21 @@ export class DataService {
     this.#tenants = tenants
   }
 
+  /** Returns the type of a bucket, as far as this node knows it. */
+  typeOf(bucket: string): BucketType {
+    return this.#context.cluster.generationOf(bucket).type
+  }
+
   /** Reads a key. Errors: `bad_key`, `bad_context`, and the errors of `ReadCoordinator.read` or `CommandRouter.run`. */
   get(bucket: string, name: string, options: RequestOptions): Promise<KeyView> {
     const request = this.timed(options)
     return this.acrossGenerations(bucket, 'read', request, () => {
       const key = this.checkKey(bucket, name)
-      return this.#serviceOf(key).get(bucket, key, request)
+      return this.#serviceOf(key).get(
+        bucket,
+        key,
+        withDatabaseQuorums(this.#context, bucket, request)
+      )
     })
   }
 
@@ -106,7 +116,8 @@ export class DataService {
     return this.#write('any', bucket, name, request, (key) => {
       checkValueSize(request, this.#context.config.limits)
       checkContentType(request.contentType)
-      return this.#serviceOf(key).put(bucket, key, this.#unlessFull(bucket, request))
+      const checked = withDatabaseQuorums(this.#context, bucket, this.#unlessFull(bucket, request))
+      return this.#serviceOf(key).put(bucket, key, checked)
     })
   }
 
@@ -119,7 +130,7 @@ export class DataService {
     // A full bucket takes a delete, which must be measured soon, because it may make room.
     this.#quotas.noteWrite(bucket)
     return this.#write('any', bucket, name, request, (key) =>
-      this.#serviceOf(key).delete(bucket, key, request)
+      this.#serviceOf(key).delete(bucket, key, withDatabaseQuorums(this.#context, bucket, request))
     )
   }
 
@@ -181,7 +192,11 @@ export class DataService {
       checkSiblings(siblings, config.limits)
       const checked = request.ignoresQuota ? request : this.#unlessFull(bucket, request)
       return {
-        ...(await this.#serviceOf(key).set(bucket, key, { ...checked, siblings })),
+        ...(await this.#serviceOf(key).set(
+          bucket,
+          key,
+          withDatabaseQuorums(this.#context, bucket, { ...checked, siblings })
+        )),
         generation
       }
     })

@@ -8,6 +8,7 @@ import type { Listings } from '../quorum/list/listings.ts'
 import { isInRange } from '../quorum/list/local-scan.ts'
 import type { RequestOptions } from './data-request.ts'
 import type { DataService } from './data-service.ts'
+import { withDatabaseQuorums } from './database-quorums.ts'
 import { quorumSpecFor } from './quorum-keys.ts'
 
 interface ListingParts {
@@ -75,7 +76,12 @@ export async function listKeys<Shown extends Pick<ListedPage, 'last'>>(
         limit: request.limit,
         withDead: false,
         trace: options.trace,
-        r: quorumSpecFor({ cluster, config }, 'r', bucket, options),
+        r: quorumSpecFor(
+          { cluster, config },
+          'r',
+          bucket,
+          withDatabaseQuorums({ cluster, config }, bucket, options)
+        ),
         sloppy: options.sloppy ?? config.replication.sloppy,
         timeoutMs: options.deadline.leftMs
       })

@@ -1,8 +1,7 @@
 import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
-import { majority } from '../../ring/quorum.ts'
-import { type QuorumSpec, type Replication, replicaCount } from '../../ring/replication.ts'
+import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import { latestTimeOf, type Version, type Versions } from '../../storage/versions/version.ts'
@@ -15,7 +14,6 @@ import type {
   Write,
   WriteContext
 } from '../../storage/versions/write.ts'
-import { isUnusedDatabase } from '../cluster/buckets/database-buckets.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
@@ -141,27 +139,14 @@ export abstract class QuorumKeys {
   }
 }
 
-/**
- * Returns `r` or `w`: that of the request, or else that of the bucket, or else that of the node. With several regions, it is at
- * least a majority for a bucket that `isUnusedDatabase`.
- */
+/** Returns `r` or `w`: that of the request, or else that of the bucket, or else that of the node. */
 export function quorumSpecFor(
   { cluster, config }: Pick<CoordinatorContext, 'cluster' | 'config'>,
   name: 'r' | 'w',
   bucket: string,
   request: RequestOptions
 ): QuorumSpec {
-  const properties = cluster.propertiesOf(bucket)
-  const spec = request[name] ?? properties[name] ?? config.replication[name]
-  if (!isUnusedDatabase(bucket, properties.type)) return spec
-  return mayStayInRegion(spec, cluster.ring.replication) ? 'quorum' : spec
-}
-
-/** Whether one of several regions might meet a quorum without a majority of all replicas. */
-function mayStayInRegion(spec: QuorumSpec, replication: Replication): boolean {
-  if (replication.size === 1) return false
-  if (typeof spec === 'number') return spec >= 1 && spec < majority(replicaCount(replication))
-  return spec === 'one' || spec === 'local_quorum'
+  return request[name] ?? cluster.propertiesOf(bucket)[name] ?? config.replication[name]
 }
 
 /** Checks the conditions of a write against a read. Errors: `precondition_failed`. */

@@ -164,7 +164,7 @@ async function registerRoutes(app: App, http: HttpContext, api: NodeApi): Promis
   app.setSerializerCompiler(() => (body) => JSON.stringify(body))
   await registerOpenApi(app, release, replicaCount)
   registerKeyRoutes(app, api.keys, api.watches)
-  registerListRoutes(app, api.keys)
+  registerListRoutes(app, api)
   registerBatchRoute(app, {
     keys: api.keys,
     runningRequestsMax: config.limits.maxInFlightRequests,
@@ -182,7 +182,7 @@ async function registerRoutes(app: App, http: HttpContext, api: NodeApi): Promis
   registerBucketRoutes(app, api.buckets)
   registerAdminRoutes(app, api.status, api.storage)
   registerTokenRoutes(app, environment, api.tokens)
-  registerMembershipRoutes(app, api.membership)
+  registerMembershipRoutes(app, api.founding, api.membership)
   registerQuarantineRoutes(app, api.quarantine)
   registerRepairRoutes(app, http, api.repair)
   registerBackupRoutes(app, host, api.backups)

@@ -1,12 +1,10 @@
 import type { Tracer } from '../../core/trace.ts'
 import { deadlinesByTick } from '../../core/waiting.ts'
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
-import { openRequests, type Requests } from '../data/open-requests.ts'
+import { openRequests } from '../data/open-requests.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'
 import { RoundTrip } from '../peers/traffic.ts'
 import { DocumentTurns } from '../quorum/document-turns.ts'
-import type { History } from '../status/history/history.ts'
-import type { Watches } from '../watch/watches.ts'
 import { consistentMetrics, watchMetrics } from './metrics/client-metrics.ts'
 import {
   clusterMetrics,
@@ -34,15 +32,15 @@ import { watermarkReportOf } from './node-api.ts'
 import type { NodePorts } from './node-ports.ts'
 import { type HintedHandoff, openHints } from './open-hints.ts'
 import { type NodeNetwork, openNetwork } from './open-network.ts'
-import { type Operations, openHistory, openOperations } from './open-operations.ts'
-import { type NodeRepair, openGovernor, openRepair } from './open-repair.ts'
+import { openHistory, openOperations } from './open-operations.ts'
+import { openGovernor, openRepair } from './open-repair.ts'
 import { openReplica, type Replica } from './open-replica.ts'
 import { abandonStorage, type NodeStorage, openNodeStorage } from './open-storage.ts'
 import { openWatches } from './open-watches.ts'
 import { peerHandlersOf } from './peer-handlers.ts'
 import { PeerService } from './peer-service.ts'
 
-/** The parts of a node, grouped as they are opened. */
+/** The parts on which the coordinators are built. */
 interface NodeParts {
   readonly ports: NodePorts
   readonly metrics: NodeMetrics
@@ -52,11 +50,6 @@ interface NodeParts {
   readonly network: NodeNetwork
   readonly replica: Replica
   readonly handoff: HintedHandoff
-  readonly requests: Requests
-  readonly history: History
-  readonly repair: NodeRepair
-  readonly watches: Watches
-  readonly operations: Operations
 }
 
 /**
@@ -70,7 +63,7 @@ export async function createNode(ports: NodePorts): Promise<Node> {
   const marks = new PriorityMarks()
   const storage = await openNodeStorage(ports, { metrics, marks })
   try {
-    const node = nodeOf(await openParts({ ports, metrics, marks, storage }))
+    const node = await openParts({ ports, metrics, marks, storage })
     exposeMetrics(node, ports)
     await node.peers.listen(peerServiceOf(node, ports.tracer))
     return node
@@ -86,7 +79,7 @@ async function openParts({
   metrics,
   marks,
   storage
-}: Pick<NodeParts, 'ports' | 'metrics' | 'marks' | 'storage'>): Promise<NodeParts> {
+}: Pick<NodeParts, 'ports' | 'metrics' | 'marks' | 'storage'>): Promise<Node> {
   const network = await openNetwork(ports, storage)
   const replica = await openReplica({ ports, storage, network })
   const governor = openGovernor({ ports, storage, network, replica })
@@ -98,15 +91,8 @@ async function openParts({
     replica,
     budget: governor.budget
   })
-  const context = coordinatorContextOf({
-    ports,
-    metrics,
-    marks,
-    storage,
-    network,
-    replica,
-    handoff
-  })
+  const base = { ports, metrics, marks, storage, network, replica, handoff }
+  const context = coordinatorContextOf(base)
   const requests = openRequests(context)
   requests.commands.register(ports.changeFunctions)
   const history = openHistory(ports, network)
@@ -134,29 +120,16 @@ async function openParts({
     history,
     repair
   })
-  return {
-    ports,
-    metrics,
-    marks,
-    storage,
-    network,
-    replica,
-    handoff,
-    requests,
-    history,
-    repair,
-    watches,
-    operations
-  }
+  const { config, settings, release, keys, tls, timers, random, log, auditLog } = ports
+  const given = { config, settings, release, keys, tls, timers, random, log, auditLog, metrics }
+  const parts = { id: network.selfId, replica, handoff, requests, history, repair, watches }
+  const [{ data }, { membership }, { foreground }] = [requests, repair, governor]
+  const groups = { ...storage, ...network, ...network.placement, ...operations }
+  return { ...given, ...groups, ...parts, data, membership, foreground }
 }
 
 /** Returns the context that the coordinators and the proposer share. */
-function coordinatorContextOf(
-  parts: Pick<
-    NodeParts,
-    'ports' | 'metrics' | 'marks' | 'storage' | 'network' | 'replica' | 'handoff'
-  >
-): PaxosContext {
+function coordinatorContextOf(parts: NodeParts): PaxosContext {
   const { ports, storage, network, replica, handoff } = parts
   const { cluster, peers, clock, placement } = network
   return {
@@ -198,60 +171,6 @@ function coordinatorContextOf(
     deadlines: deadlinesByTick(clock, ports.timers),
     forwardingTimes: { reads: new RoundTrip(), writes: new RoundTrip() },
     documentTurns: new DocumentTurns(clock, ports.timers)
-  }
-}
-
-function nodeOf(parts: NodeParts): Node {
-  const { ports, storage, network, requests, repair, operations } = parts
-  return {
-    id: network.selfId,
-    selfId: network.selfId,
-    config: ports.config,
-    settings: ports.settings,
-    release: ports.release,
-    keys: ports.keys,
-    tls: ports.tls,
-    timers: ports.timers,
-    random: ports.random,
-    log: ports.log,
-    auditLog: ports.auditLog,
-    metrics: parts.metrics,
-    store: storage.store,
-    trees: storage.trees,
-    keeper: storage.keeper,
-    counts: storage.counts,
-    keyLog: storage.keyLog,
-    indexCheck: storage.indexCheck,
-    disk: storage.disk,
-    space: storage.space,
-    throttle: storage.throttle,
-    storageState: storage.storageState,
-    cluster: network.cluster,
-    peers: network.peers,
-    health: network.health,
-    relays: network.relays,
-    clock: network.clock,
-    eras: network.eras,
-    backupTimes: network.backupTimes,
-    memory: network.memory,
-    partitions: network.placement.partitions,
-    partitionOf: network.placement.partitionOf,
-    isReplica: network.placement.isReplica,
-    replica: parts.replica,
-    foreground: repair.governor.foreground,
-    handoff: parts.handoff,
-    requests,
-    data: requests.data,
-    history: parts.history,
-    repair,
-    membership: repair.membership,
-    watches: parts.watches,
-    founding: operations.founding,
-    reclaim: operations.reclaim,
-    quarantine: operations.quarantine,
-    lifecycle: operations.lifecycle,
-    overview: operations.overview,
-    backup: operations.backup
   }
 }
 

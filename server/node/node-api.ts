@@ -27,15 +27,13 @@ import { storageReport } from '../admin/storage-report.ts'
 import { TokenAdmin } from '../admin/token-admin.ts'
 import { watermarkReport } from '../admin/watermark-report.ts'
 import type { BackupsApi } from '../api/backups-api.ts'
-import type { MembershipApi } from '../api/cluster-api.ts'
-import type { BucketsApi, KeysApi } from '../api/data-api.ts'
+import type { BucketsApi } from '../api/data-api.ts'
 import type { NodeEnvironment } from '../api/environment.ts'
 import type { GatewayApi, StatisticsApi } from '../api/gateway-api.ts'
 import type { HealthApi, HealthCheck, SupervisedApi } from '../api/health-api.ts'
 import type { NodeApi } from '../api/node-api.ts'
 import type { RepairApi, StorageApi, WatermarkReport } from '../api/repair-api.ts'
 import type { LocalStatus, StatusApi } from '../api/status-api.ts'
-import type { TokensApi } from '../api/tokens-api.ts'
 import { hasAllBuckets } from '../cluster/access/permissions.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import {
@@ -54,16 +52,19 @@ import type { Node } from './node.ts'
 const bucketSizesMs = 500
 
 export function nodeApiOf(node: Node): NodeApi {
-  const { clock, cluster, peers } = node
+  const { clock, cluster, peers, config, keys, data } = node
   const targets = actionTargetsOf(node)
   return {
-    keys: keysOf(node),
+    keys: data,
+    listKeys: (request, show) =>
+      listKeys({ cluster, config, keys, data, listings: node.requests.listings }, request, show),
     buckets: bucketsOf(node),
     watches: node.watches,
-    tokens: tokensOf(node),
+    tokens: new TokenAdmin(node),
     health: healthOf(node),
     status: statusOf(node),
-    membership: membershipOf(node),
+    founding: node.founding,
+    membership: node.membership,
     memberActions: new MemberActions({ clock, cluster, peers, targets }),
     repair: targets.repair,
     quarantine: targets.quarantine,
@@ -116,34 +117,8 @@ function statisticsOf({ metrics, overview, foreground, cluster }: Node): Statist
   }
 }
 
-function keysOf({ config, keys, data, requests, cluster }: Node): KeysApi {
-  const { listings } = requests
-  return {
-    get: (bucket, key, request) => data.get(bucket, key, request),
-    put: (bucket, key, request) => data.put(bucket, key, request),
-    delete: (bucket, key, request) => data.delete(bucket, key, request),
-    patch: (bucket, key, request) => data.patch(bucket, key, request),
-    increment: (bucket, key, request) => data.increment(bucket, key, request),
-    touch: (bucket, key, request) => data.touch(bucket, key, request),
-    set: (bucket, key, request) => data.set(bucket, key, request),
-    list: (request, show) => listKeys({ cluster, config, keys, data, listings }, request, show),
-    typeOf: (bucket) => cluster.generationOf(bucket).type
-  }
-}
-
 function bucketsOf(node: Node): BucketsApi {
-  const { id, cluster, peers, config, clock, timers, requests, lifecycle, disk, data } = node
-  const coordinator = {
-    selfId: id,
-    cluster,
-    peers,
-    config,
-    clock,
-    timers,
-    requests,
-    lifecycle,
-    disk
-  }
+  const { cluster, peers, config, timers, requests, data } = node
   const catalog = new BucketCatalog({
     cluster,
     overview: node.overview,
@@ -157,23 +132,19 @@ function bucketsOf(node: Node): BucketsApi {
     list: (grant, limit, cursor) => catalog.list(grant, limit, cursor),
     async change(grant, bucket, change) {
       const allowed = await requests.tenants.allowedChange(grant, bucket, change)
-      return (await changeBucket(coordinator, bucket, allowed)).properties
+      return (await changeBucket(node, bucket, allowed)).properties
     },
     async replace(grant, bucket, named) {
       const allowed = await requests.tenants.allowedChange(grant, bucket, named)
-      return (await replaceProperties(coordinator, bucket, allowed)).properties
+      return (await replaceProperties(node, bucket, allowed)).properties
     },
     async drop(grant, bucket) {
       // Even the drop of a bucket that never existed leaves a record.
       await requests.tenants.checkNotNew(grant, bucket, config.http.defaultTimeoutMs)
       const drop = hasAllBuckets(grant) ? dropBucket : dropAllButQuotas
-      await drop(coordinator, bucket)
+      await drop(node, bucket)
     }
   }
-}
-
-export function tokensOf({ id, config, clock, timers, cluster, peers, disk }: Node): TokensApi {
-  return new TokenAdmin({ selfId: id, config, clock, timers, cluster, peers, disk })
 }
 
 /** A slow node asks for no requests only while the others can do without it. Otherwise the load balancer could be left with none. */
@@ -276,21 +247,6 @@ function localStatusOf(node: Node): LocalStatus {
     },
     hints: summarizeHints(node.handoff.store),
     repair: repairStatusReport(repair.service, repair.governor, clock.now())
-  }
-}
-
-function membershipOf({ founding, membership }: Node): MembershipApi {
-  return {
-    init: () => founding.init(),
-    describe: () => membership.describe(),
-    status: () => membership.status(),
-    stage: (request) => membership.stage(request),
-    discard: () => membership.discard(),
-    plan: () => membership.plan(),
-    commit: (request) => membership.commit(request),
-    cancel: () => membership.cancel(),
-    planRecovery: () => membership.planRecovery(),
-    recover: (confirmation) => membership.recover(confirmation)
   }
 }
 

@@ -4,7 +4,7 @@ import { totalLength } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { keyText } from '../../../core/key-text.ts'
 import { answerHeadBytesMax, mebi } from '../../../core/limits.ts'
-import type { KeysApi } from '../../api/data-api.ts'
+import type { NodeApi } from '../../api/node-api.ts'
 import type { RequestOptions, Started } from '../../data/data-request.ts'
 import type { ListedPage } from '../../data/list-keys.ts'
 import { joinBatch } from '../../gateway/tick-batching.ts'
@@ -37,21 +37,23 @@ const pageValueBytesMax = 8 * mebi
 const readsAtOnce = 32
 const newline = Buffer.from('\n')
 
+type ListingApi = Pick<NodeApi, 'keys' | 'listKeys'>
+
 /** `GET /kv/{bucket}`: one page of the keys of a bucket. */
-export function registerListRoutes(app: App, keys: KeysApi): void {
+export function registerListRoutes(app: App, api: ListingApi): void {
   const schema = { ...listKeysSchema, params: bucketParams }
   app.get('/kv/:bucket', { schema }, ({ params, query }, reply) =>
-    sendPage(keys, params.bucket, query, reply)
+    sendPage(api, params.bucket, query, reply)
   )
   // In OpenAPI, the path of `POST /kv/batch` shadows the route above.
   const summary = 'List the keys of the bucket named "batch"'
   app.get('/kv/batch', { schema: { ...listKeysSchema, summary } }, ({ query }, reply) =>
-    sendPage(keys, 'batch', query, reply)
+    sendPage(api, 'batch', query, reply)
   )
 }
 
 async function sendPage(
-  api: KeysApi,
+  api: ListingApi,
   bucket: string,
   query: ListQuery,
   reply: FastifyReply
@@ -70,7 +72,7 @@ async function sendPage(
     // A page that runs out of time still returns its keys, so it must leave time for their values.
     options: query.values ? { ...options, deadline: options.deadline.halved() } : options
   }
-  const { shown, cursor } = await api.list<ShownPage>(request, (page) => {
+  const { shown, cursor } = await api.listKeys<ShownPage>(request, (page) => {
     call.ticket.addCost(costOfKeys(page.examined))
     return query.values ? readValues(api, call, bucket, page, options) : withoutValues(page)
   })
@@ -100,7 +102,7 @@ function withoutValues({ entries, last }: ListedPage): ShownPage {
  * large, if memory is short, or if a read fails. Errors: those of its first key.
  */
 async function readValues(
-  api: KeysApi,
+  api: ListingApi,
   call: HttpCall,
   bucket: string,
   page: ListedPage,
@@ -116,7 +118,7 @@ async function readValues(
   const read = async (key: string) => {
     // If the reads shared the memory of the request, all of them could overdraw the limit at once.
     const memory = gateway.memory.hold(call.ticket.party)
-    const view = await api.get(bucket, key, { ...options, memory, context: undefined })
+    const view = await api.keys.get(bucket, key, { ...options, memory, context: undefined })
     if (view.state !== 'found') return null
     const item = readResult(view, { key })
     call.growResponse(key.length + totalLength(item))

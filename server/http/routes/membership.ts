@@ -1,6 +1,6 @@
 import { Type } from 'typebox'
 import { anyText, jsonResponse, optionalFields, yesOrNo } from '../../../core/schema-parts.ts'
-import type { MembershipApi } from '../../api/cluster-api.ts'
+import type { FoundingApi, MembershipApi } from '../../api/cluster-api.ts'
 import {
   announcedSchema,
   commitSchema,
@@ -49,9 +49,13 @@ const recover = adminRoute(
 )
 
 /** `/admin/init`, `/admin/topology` and `/admin/recover`: founding, membership changes, and the recovery of a lost majority. */
-export function registerMembershipRoutes(app: App, membership: MembershipApi): void {
+export function registerMembershipRoutes(
+  app: App,
+  founding: FoundingApi,
+  membership: MembershipApi
+): void {
   app.post('/admin/init', init, async (_request, reply) =>
-    reply.code(202).send(await membership.init())
+    reply.code(202).send(await founding.init())
   )
 
   app.get('/admin/topology', show, () => membership.status())

@@ -1,9 +1,9 @@
+import { TokenAdmin } from '../../../server/admin/token-admin.ts'
 import {
   type BucketRecord,
   mergeBucketRecords
 } from '../../../server/cluster/buckets/bucket-record.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
-import { tokensOf } from '../../../server/node/node-api.ts'
 import type { FaultInjector } from '../faults/fault-injector.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
@@ -92,13 +92,19 @@ export class BucketChanges {
     this.#options.faults.interrupt(host)
     const valid = this.#created.find((id) => !this.#revoked.has(id))
     if (valid !== undefined) {
-      await tokensOf(node).revoke(valid)
+      await new TokenAdmin(node).revoke(valid)
       return void this.#revoked.add(valid)
     }
     const id = String(++this.#changes).padStart(16, '0')
     const times = { createdAtMs: 1, expiresAtMs: 0, revokedAtMs: 0 }
     const grant = { name: `t${id}`, role: 'read', buckets: ['*'] } as const
-    await tokensOf(node).add({ id, hash: new Uint8Array(32), createdBy: '', ...grant, ...times })
+    await new TokenAdmin(node).add({
+      id,
+      hash: new Uint8Array(32),
+      createdBy: '',
+      ...grant,
+      ...times
+    })
     this.#created.push(id)
   }
 
