@@ -12,7 +12,6 @@ const temporarySettings = {
   'replication.n': 1,
   // The directory and the ports are new, so the node has no former cluster.
   'cluster.foundingDelayMs': 0,
-  durability: 'os',
   'http.drainMs': 0,
   'log.level': 'warn'
 }

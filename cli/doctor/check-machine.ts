@@ -101,7 +101,6 @@ async function fsyncLatency(
   const median = latenciesMs.sort(ascending)[fsyncRounds / 2] ?? 0
   const worst = Math.max(...latenciesMs)
   const finding = `median ${median.toFixed(2)} ms, worst of ${fsyncRounds} ${worst.toFixed(2)} ms`
-  const advice =
-    'every durable write waits for this; use a disk with power-loss protection, or accept durability: os'
+  const advice = 'every write waits for this; use a disk with power-loss protection'
   return doctorCheck('fsync', grade({ warn: median > 10, fail: median > 100 }), finding, advice)
 }

@@ -264,9 +264,9 @@ export class AntiEntropyReplica {
     return this.#options.disk.unlessFull(this.#options.ingest.quarantine(key, dots))
   }
 
-  /** Resolves when all staged writes are on disk, even with `durability: os`. */
+  /** Resolves when all staged writes are on disk. */
   sync(): Promise<void> {
-    return this.#options.disk.unlessFull(this.#options.store.sync())
+    return this.#options.disk.unlessFull(this.#options.store.written())
   }
 
   /**

@@ -53,8 +53,6 @@ type OnVerdict = (to: string, verdict: DeliveryVerdict) => void
 interface Deletion {
   /** The kind of the hint's route, or `drop` if its bucket was dropped. */
   readonly how: 'deliver' | 'handOver' | 'drop'
-  /** See `HintStore.deleteIfUnchanged`. */
-  readonly reliesOnOwnRow: boolean
   /** The ring epoch in which the receivers were replicas. */
   readonly epoch: string
 }
@@ -161,22 +159,21 @@ export class HintPass {
    * before its first `await`, because they are loaded only until then.
    */
   async #deliver(hint: Hint): Promise<void> {
-    const { selfId, ringEpoch, generations } = this.#options
+    const { ringEpoch, generations } = this.#options
     if (this.#regions.isTakenAlong(hint)) {
       this.#left.stranded++
       return
     }
     const epoch = ringEpoch()
     if (generations.isDropped(hint.key.bucket)) {
-      void this.#delete(hint, { how: 'drop', reliesOnOwnRow: false, epoch })
+      void this.#delete(hint, { how: 'drop', epoch })
       return
     }
     const route = routeHint(hint, this.#options)
     if (route.kind === 'wait') return this.#countWaiting(hint, route)
     assert(route.isEnough(route.to), 'a hint is routed to enough nodes to be deleted')
 
-    const reliesOnOwnRow = hint.target === selfId || !route.to.includes(hint.target)
-    const deletion = { how: route.kind, reliesOnOwnRow, epoch }
+    const deletion = { how: route.kind, epoch }
     const acknowledged: string[] = []
     if (route.isEnough(acknowledged)) {
       void this.#delete(hint, deletion)
@@ -194,7 +191,7 @@ export class HintPass {
       // In another ring epoch, the receivers may no longer be replicas.
       if (this.#queue.isClosed() || epoch !== ringEpoch()) return
       if (isCompanion) {
-        void this.#delete({ ...hint, target: to }, { how: 'deliver', reliesOnOwnRow: false, epoch })
+        void this.#delete({ ...hint, target: to }, { how: 'deliver', epoch })
       } else if (!route.isEnough(acknowledged)) {
         acknowledged.push(to)
         if (route.isEnough(acknowledged)) void this.#delete(hint, deletion)
@@ -257,14 +254,14 @@ export class HintPass {
   /** Deletes a hint unless it has changed since it was read. Never rejects. */
   async #delete({ target, key, objectHash }: Hint, deletion: Deletion): Promise<void> {
     const { hints, onRangeMissed, partitionOf, ringEpoch, log } = this.#options
-    const { how, reliesOnOwnRow, epoch } = deletion
+    const { how, epoch } = deletion
     // The partition is marked first, so that a crash in between costs an extra repair instead of a missing one.
     if (how === 'handOver') onRangeMissed(partitionOf(key), target)
     this.#queue.deleting++
     try {
       await hints.withHints([target], key, () => {
         if (epoch !== ringEpoch()) return
-        const result = hints.deleteIfUnchanged(target, key, objectHash, { reliesOnOwnRow })
+        const result = hints.deleteIfUnchanged(target, key, objectHash)
         if (result === 'deleted') countDeletion(this.#totals, target, how)
       })
     } catch (error) {

@@ -65,7 +65,7 @@ const comparedAtOnce = 16
 const largeRowsAtOnce = 8
 /** The handover waits while this many of its hints are undelivered. */
 const hintsMax = 16_384
-/** The handover syncs the store before a slice if more bytes than this wait for the disk. */
+/** The handover waits for the store before a slice if more bytes than this wait for the disk. */
 const pendingBytesMax = mebi
 
 /**
@@ -171,7 +171,7 @@ export class Handover {
     const { selfId, store, trees, keeper, clock, governor, generations } = this.#options
     assert(!ring.holds(partition, selfId), 'a node empties only partitions that it does not hold')
     // The metadata that makes this node a former replica must be durable before any deletion is.
-    if (compared.from === null || store.pendingBytes > pendingBytesMax) await store.sync()
+    if (compared.from === null || store.pendingBytes > pendingBytesMax) await store.written()
     const { from, to } = trees.rangeOf(partition, 0, leavesPerPartition)
     const { rows, next } = await store.scan({ from: compared.from ?? from, to }, sliceRowsMax)
     let sinceMs = clock.monotonic()
@@ -247,7 +247,7 @@ export async function compareLeaves(
 ): Promise<boolean[]> {
   await keeper.ready(partition)
   const ours = leafDigests(trees, partition)
-  await store.sync()
+  await store.written()
   return Array.from({ length: leavesPerPartition }, (_, leaf) => {
     const [start, end] = [leaf * leafDigestBytes, (leaf + 1) * leafDigestBytes]
     return equalBytes(ours.subarray(start, end), theirs.subarray(start, end))

@@ -184,9 +184,13 @@ export const configSchema = {
     regionCompression: setting(flag, true, 'Compress messages to other regions.')
   },
   durability: setting(
-    oneOf('fsync', 'os'),
+    {
+      ...oneOf('fsync'),
+      allowed:
+        'only fsync, because the mode os was removed. Delete the setting; the data directory needs no change'
+    },
     'fsync',
-    '`fsync`: an acknowledged write is on disk. `os`: it was handed to the operating system.'
+    'Has no effect: every acknowledged write is on disk.'
   ),
   hints: {
     enabled: setting(flag, true, 'Keep writes for unreachable replicas and deliver them later.'),

@@ -59,7 +59,6 @@ const sharedPaths = [
   'replication.r',
   'replication.w',
   'replication.sloppy',
-  'durability',
   'hints.enabled',
   'hints.maxAgeMs',
   'readRepair.mode',

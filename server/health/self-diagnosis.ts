@@ -50,11 +50,10 @@ export class DiskDurations {
   /** Returns the same database, whose batches and reads are measured. */
   measure(disk: Database): Database {
     const clock = this.#clock
-    const batch: Database['batch'] = async (operations, options) => {
+    const batch: Database['batch'] = async (operations) => {
       const startedMs = clock.monotonic()
       const writingMs = sumOf(operations, operationBytes) / diskBytesPerMsMin
-      await disk.batch(operations, options).finally(this.syncs.begin(startedMs + writingMs))
-      if (!options.sync) return
+      await disk.batch(operations).finally(this.syncs.begin(startedMs + writingMs))
       const nowMs = clock.monotonic()
       this.syncs.add(Math.max(0, nowMs - startedMs - writingMs), nowMs)
       this.#onSync(nowMs - startedMs)

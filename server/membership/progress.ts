@@ -121,7 +121,7 @@ export class ProgressReports {
     // A node that forgot the epoch in a crash would confirm writes by the old layout again.
     // A disk that has just begun to hang must not answer either, or the plan would count on it.
     if (ring.phase !== 'settled' || health.slownessOf(selfId)?.symptom === 'sync')
-      await disk.unlessFull(store.sync())
+      await disk.unlessFull(store.written())
     return { kind: 'progress', ...facts, rowsMoved, bytesMoved, rows, rowBytes }
   }
 

@@ -117,7 +117,6 @@ function createDelivery(
 function senderOf({ selfId, relays }: NodeNetwork, { local }: Replica): HintPassOptions['send'] {
   return (to, key, versions, bytesInFlight, done) => {
     if (to.includes(selfId)) {
-      // No sync here: the deletion of the hint is a write barrier.
       void local.tryReceive(key, versions).then((ok) => {
         done(selfId, {
           verdict: ok ? 'acknowledged' : 'refused',
@@ -132,7 +131,7 @@ function senderOf({ selfId, relays }: NodeNetwork, { local }: Replica): HintPass
         bucket: key.bucket,
         key: key.key,
         object,
-        synced: true,
+        isHint: true,
         sender: ''
       },
       cause: 'hint',

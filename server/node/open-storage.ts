@@ -133,7 +133,6 @@ export async function openNodeStorage(
     rowCacheBytes,
     timers: afterSending(timers, readRounds),
     readRounds,
-    durability: config.durability,
     pendingBytesMax,
     readsInFlightMax: readsInFlightMaxOf(ports.environment['UV_THREADPOOL_SIZE']),
     trees,

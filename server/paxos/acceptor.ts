@@ -36,7 +36,7 @@ interface Origin {
 
 /**
  * Answers the three requests of a proposer: the acceptor of CASPaxos (Rystsov, 2018), with one promise for a whole
- * partition. It sends a vote only after the promise and the version are synced, whatever `durability` says.
+ * partition. It sends a vote only after the promise and the version are synced.
  *
  * Errors: methods throw or reject with DecodeError, `overloaded`, `disk_full` or the store's failure.
  */
@@ -107,7 +107,7 @@ export class Acceptor {
       if (verdict === 'refused' || this.#isFromEarlierStart(origin))
         return this.voteOf(partition, verdict)
       const received = local.receive(key, versions, sender, object)
-      const [{ kind }] = await Promise.all([received, store.sync()])
+      const [{ kind }] = await Promise.all([received, store.written()])
       const counts = kind === 'taken' && tenure === ballots.tenureIn(partition)
       return this.voteOf(partition, counts ? verdict : 'abstains')
     })

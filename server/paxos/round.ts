@@ -161,7 +161,7 @@ async function accept(round: Round, applied: AppliedCommands): Promise<VotedVers
 
   // This node's reports must not cover the version while it is on its way.
   remoteHints.beginWrite(version.dot)
-  const synced = store.sync()
+  const synced = store.written()
   let votes: VoteTally | null = null
   try {
     votes = await askReplicas(round, {

@@ -108,16 +108,14 @@ export class ReplicaService {
 
   /** Merges a coordinator's object, or a hint, into the row. Resolves once it is durable. */
   replicate(
-    { bucket, key: name, object, synced }: ReplicateRequest,
+    { bucket, key: name, object, isHint }: ReplicateRequest,
     sender: string
   ): Promise<Response> {
     const { local, store, cluster } = this.#parts
-    // Only the delivery of a hint asks for a sync, because its sender then deletes the hint.
-    const isHint = synced
     if (isHint) this.#admitHint(object.length)
     const key = keyOf(bucket, name)
     const versions = decodeForeignObject(object)
-    const reply = store.withRows(key, needsToReceive(versions), () => {
+    return store.withRows(key, needsToReceive(versions), () => {
       this.#checkWritable(() => {
         const kind = local.kindOfIngest(key, object)
         // A nearly full disk still takes the hints that a membership change waits for. A sender offers it no others.
@@ -126,7 +124,6 @@ export class ReplicaService {
       })
       return local.receive(key, versions, sender, object).then(acknowledge)
     })
-    return synced ? reply.then(() => store.sync()).then(() => reply) : reply
   }
 
   /** Stores a write for an unreachable replica, as its fallback. Resolves once the hint is durable. */

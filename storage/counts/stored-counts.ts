@@ -162,10 +162,7 @@ export class StoredCounts {
       })
   }
 
-  /**
-   * Adds the recorded changes to the rows, and deletes their records. The batch is a barrier. Otherwise a power cut could
-   * keep it, and lose objects whose changes it contains.
-   */
+  /** Adds the recorded changes to the rows, and deletes their records. */
   async #fold(): Promise<void> {
     const head = this.#head
     const folded = this.#pending
@@ -189,7 +186,7 @@ export class StoredCounts {
       const records = Array.from({ length: end - head.firstRecord }, (_, i) =>
         countChangesKey(head.firstRecord + i)
       )
-      void this.#store.changeSystemRowsAsBarrier(changes.concat(deletionsOf(records)))
+      void this.#store.changeSystemRows(changes.concat(deletionsOf(records)))
       head.firstRecord = end
       head.isChanged = true
     } catch (thrown) {

@@ -37,12 +37,7 @@ import {
 export interface HintStoreOptions {
   readonly store: Pick<
     Store,
-    | 'withRows'
-    | 'readSystemRow'
-    | 'changeSystemRows'
-    | 'changeSystemRowsAsBarrier'
-    | 'scanSystemRows'
-    | 'checkRoom'
+    'withRows' | 'readSystemRow' | 'changeSystemRows' | 'scanSystemRows' | 'checkRoom'
   >
   readonly clock: Clock
   readonly log: Log
@@ -62,11 +57,6 @@ export interface Hint extends HintKey, HintContent {
   /** The target must acknowledge this `hashObject(versions)` before the hint is deleted. */
   readonly objectHash: Uint8Array
   readonly bytes: number
-}
-
-interface DeletionTerms {
-  /** This node's own row counts as a copy of the write, so it must reach the disk before the deletion. */
-  readonly reliesOnOwnRow: boolean
 }
 
 /** The outcome of `put`. After an `overflow`, nothing is stored, because the hints of the target have reached their limit. */
@@ -300,8 +290,7 @@ export class HintStore {
   deleteIfUnchanged(
     target: string,
     key: ObjectKey,
-    objectHash: Uint8Array,
-    { reliesOnOwnRow }: DeletionTerms = { reliesOnOwnRow: false }
+    objectHash: Uint8Array
   ): 'deleted' | 'changed' | 'gone' {
     const held = this.get(target, key)
     if (held === null) return 'gone'
@@ -310,11 +299,8 @@ export class HintStore {
     this.#indexer.noteChange(row, this.#indexed(held), null)
     const { store } = this.#options
     const deletions = deletionsOf([row, hintEntryKey(target, key)])
-    const durable = reliesOnOwnRow
-      ? store.changeSystemRowsAsBarrier(deletions)
-      : store.changeSystemRows(deletions)
     // If a crash loses the deletion, the hint is delivered again.
-    durable.catch(() => {})
+    store.changeSystemRows(deletions).catch(() => {})
     return 'deleted'
   }
 

@@ -26,7 +26,7 @@ export interface OpenedDatabase {
 /** The row that a batch adds and the next batch deletes. */
 interface Link {
   readonly number: number
-  /** The last batch that was written with a sync, possibly this one. */
+  /** The last batch that was written with a sync. It is this one, unless a release up to 0.4.0 ran with `durability: os`. */
   readonly synced: number
   /** `RecordDigest.value` after the batch. */
   readonly digest: number
@@ -59,20 +59,18 @@ export async function openBatchChain(
     digest = await RecordDigest.read(disk)
   }
   let number = Math.max(mark.number, links.at(-1)?.number ?? 0)
-  let synced = 0
   let isLossPending = reason !== null
   let previous = rows.map(([key]) => key)
-  const batch: Database['batch'] = async (operations, options) => {
+  const batch: Database['batch'] = async (operations) => {
     number++
-    if (options.sync) synced = number
     for (const operation of operations) digest.note(operation)
-    const link = { number, synced, digest: digest.value, isLossPending }
+    const link = { number, synced: number, digest: digest.value, isLossPending }
     const addition = encodeLink(link)
     const deletions = previous.map((key) => ({ type: 'del', key }) as const)
     previous = [addition.key]
-    await disk.batch(operations.concat(deletions, addition), options)
+    await disk.batch(operations.concat(deletions, addition))
     // The caller acknowledges the batch next, and the mark must not claim it before it is on the disk.
-    if (options.sync) mark.record(link.number)
+    mark.record(link.number)
   }
   const onStarted = () => {
     isLossPending = false
@@ -87,7 +85,7 @@ function evidenceOfLoss(links: readonly (Link | null)[], marked: number, digest:
   const complete = links[0]?.number ?? 0
   const synced = Math.max(marked, links.at(-1)?.synced ?? 0)
   if (complete < synced) return `batch ${synced} was synced, but batch ${complete + 1} is missing`
-  // If a power cut has left a gap, no link describes the rows.
+  // If a power cut has left a gap among the unsynced batches of an earlier release, no link describes the rows.
   if (links.length > 1 || digest === (links[0]?.digest ?? 0)) return null
   return 'a ballot row or a record of the node or the cluster has vanished or changed'
 }

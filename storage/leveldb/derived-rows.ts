@@ -33,10 +33,7 @@ export function survivesSalvage(rowKey: Buffer): boolean {
 export async function deleteDerivedRows(database: Database): Promise<void> {
   for (const range of derivedRows) {
     for await (const rows of slicesOf(database, range)) {
-      await database.batch(
-        rows.map(([key]) => ({ type: 'del', key })),
-        { sync: true }
-      )
+      await database.batch(rows.map(([key]) => ({ type: 'del', key })))
     }
   }
 }

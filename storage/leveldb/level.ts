@@ -20,7 +20,6 @@ import { fenceRowKeys, objectsRange, type RowRange, rowAfter } from '../rows/key
 import { TableScrub } from './files/table-scrub.ts'
 import { type LevelOptions, levelZeroTablesMax } from './level-options.ts'
 import { ScanThread } from './scan-thread.ts'
-import { syncLogs, withSyncBarrier } from './sync-barrier.ts'
 
 /** On Node.js `level` is classic-level, but its types list only the methods that browsers have too. */
 export interface LevelDb extends Level<Buffer, Buffer> {
@@ -59,7 +58,7 @@ export async function openLevel(
   }
 }
 
-/** Writes the fences, and adds the sync barrier and the operations on tables to an open LevelDB. */
+/** Writes the fences, and adds the operations on tables to an open LevelDB. */
 async function prepare(level: LevelDb, options: LevelOptions, log: Log | null): Promise<Database> {
   const database = adaptLevel(level)
 
@@ -99,7 +98,7 @@ async function prepare(level: LevelDb, options: LevelOptions, log: Log | null): 
   const thread = new ScanThread(level.location, log)
   let compacting = Promise.resolve(true)
   return {
-    ...withSyncBarrier(database, () => syncLogs(level.location)),
+    ...database,
     levels: {
       workingBytes: levelZeroTablesMax * writeBufferBytes,
       stats,
@@ -161,8 +160,8 @@ async function putFences(database: Database, flush: () => Promise<void>): Promis
   const { early, late } = Object.groupBy(puts, ({ key }) =>
     key.compare(objectsRange.from) < 0 ? 'early' : 'late'
   )
-  if (late !== undefined) await database.batch(late, { sync: true }).then(flush)
-  if (early !== undefined) await database.batch(early, { sync: true })
+  if (late !== undefined) await database.batch(late).then(flush)
+  if (early !== undefined) await database.batch(early)
 }
 
 /** Opens LevelDB without any wrapper. With `multithreading`, other threads of this process can open it too. */
@@ -195,9 +194,9 @@ export function adaptLevel(level: AnyLevel): Database {
     levels: null,
     throttle: null,
     getMany: (keys) => level.getMany(keys),
-    async batch(operations, { sync }) {
+    async batch(operations) {
       // The abstract types do not know `sync`.
-      const options: object = { sync }
+      const options: object = { sync: true }
       // A chained batch would keep its copy of the values until a garbage collection, which does not know of that memory.
       await level.batch([...operations], options)
     },

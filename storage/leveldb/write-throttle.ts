@@ -49,7 +49,7 @@ export interface ThrottleOptions {
 
 /** Returns the database that the store uses: it reads from the disk, and writes through the throttle. */
 export function throttled(disk: Database, throttle: WriteThrottle): Database {
-  return { ...disk, throttle, batch: (operations, options) => throttle.batch(operations, options) }
+  return { ...disk, throttle, batch: (operations) => throttle.batch(operations) }
 }
 
 /**
@@ -131,21 +131,21 @@ export class WriteThrottle implements Throttle {
   }
 
   /** Writes a batch once the disk has room for it, and the rate allows it. Calls must not overlap. */
-  batch(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void> {
+  batch(operations: DatabaseOperation[]): Promise<void> {
     const room = this.#room()
-    if (room === null) return this.#pace(operations, options)
-    return room.then(() => this.#pace(operations, options))
+    if (room === null) return this.#pace(operations)
+    return room.then(() => this.#pace(operations))
   }
 
-  #pace(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void> {
-    if (this.#disk.levels === null) return this.#disk.batch(operations, options)
+  #pace(operations: DatabaseOperation[]): Promise<void> {
+    if (this.#disk.levels === null) return this.#disk.batch(operations)
     const bytes = sumOf(operations, operationBytes)
     this.writtenBytes += bytes
     const delayMs = this.#takeAllowance(bytes)
-    if (delayMs < 1) return this.#write(operations, options)
+    if (delayMs < 1) return this.#write(operations)
     this.delayedMs += delayMs
     this.#slowsUntilMs = this.#usedUntilMs + burstMs
-    return this.#sleep(delayMs).then(() => this.#write(operations, options))
+    return this.#sleep(delayMs).then(() => this.#write(operations))
   }
 
   /** Charges a batch to the allowance, and returns how long it must wait. */
@@ -167,15 +167,12 @@ export class WriteThrottle implements Throttle {
     return this.#sleep(ms)
   }
 
-  async #write(
-    operations: DatabaseOperation[],
-    options: { readonly sync: boolean }
-  ): Promise<void> {
+  async #write(operations: DatabaseOperation[]): Promise<void> {
     if (this.#flush.isClosed) await this.#flush.wait()
     this.#flush.noteBatch()
     this.#writingSinceMs = this.#clock.monotonic()
     try {
-      await this.#disk.batch(operations, options)
+      await this.#disk.batch(operations)
     } finally {
       this.#writingSinceMs = null
     }

@@ -15,7 +15,7 @@ import {
 import { isConsistentLeaf } from '../rows/object-key.ts'
 import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Slice } from '../rows/staged-rows.ts'
-import type { ClosingBatch, RowWatcher } from '../rows/store-options.ts'
+import type { RowWatcher } from '../rows/store-options.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
 import { KeyFilters } from './key-filters.ts'
 import { leafRangesOf } from './leaf-ranges.ts'
@@ -163,7 +163,7 @@ export class MerkleTrees implements RowWatcher {
   change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): void {
     if (before === null && after === null) return
     const { partition, leaf } = this.leafOf(key)
-    // A row with an unchanged hash is recorded too. A power cut may keep it and lose the batch that first wrote it.
+    // A row with an unchanged hash is recorded too. A damaged log may keep it and lose the batch that first wrote it.
     this.journal.note(partition, leaf)
     if (before !== null && after !== null && equalBytes(before, after)) {
       for (const observer of this.observers) {
@@ -216,7 +216,7 @@ export class MerkleTrees implements RowWatcher {
     return this.markDirty(partition, leaf)
   }
 
-  /** Makes the next start recount the leaf. If a power cut loses the mark, the journal has a gap. */
+  /** Makes the next start recount the leaf. If a damaged log loses the mark, the journal has a gap. */
   markDirty(partition: number, leaf: number): SystemRowChange[] {
     const tree = this.of(partition)
     if (!tree.hasCheckpoint) return []
@@ -226,8 +226,8 @@ export class MerkleTrees implements RowWatcher {
     return [{ type: 'put', key: dirtyRowKey(partition, leaf), content: noBytes }]
   }
 
-  closeBatch(batch: ClosingBatch): SystemRowChange | null {
-    return this.journal.closeBatch(batch)
+  closeBatch(hasProofs: boolean): SystemRowChange | null {
+    return this.journal.closeBatch(hasProofs)
   }
 
   /** Returns the leaves to recount. Nearby ones share a range, because one slice reads several leaves anyway. */

@@ -3,7 +3,6 @@ import { ByteWriter } from '../../core/bytes.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { journalHeadKey, journalRange, journalRowKey } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
-import type { ClosingBatch } from '../rows/store-options.ts'
 import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
 import { leafBytes } from './leaf-sums.ts'
 import type { MerkleTree } from './merkle-tree.ts'
@@ -62,10 +61,10 @@ export class TreeJournal {
   }
 
   /** See `RowWatcher.closeBatch`. */
-  closeBatch({ dependsOnEarlier }: ClosingBatch): SystemRowChange | null {
+  closeBatch(hasProofs: boolean): SystemRowChange | null {
     const changed = this.#changed
     // An empty record shows whether a damaged log has lost the rows that a proof in this batch relies on.
-    if (changed.size === 0 && !(dependsOnEarlier && this.#next > 0)) return null
+    if (changed.size === 0 && !(hasProofs && this.#next > 0)) return null
     this.#changed = new Set()
     const content = Buffer.allocUnsafe(changed.size * entryBytes)
     let at = 0
@@ -126,8 +125,7 @@ export class TreeJournal {
       const from = this.#first
       this.#first = Math.min(end, from + deletionsPerBatch)
       const keys = Array.from({ length: this.#first - from }, (_, i) => journalRowKey(from + i))
-      // The batch is a write barrier. Otherwise a power cut could keep a later head and leave these records behind it for ever.
-      await store.changeSystemRowsAsBarrier([...deletionsOf(keys), headAt(this.#first)])
+      await store.changeSystemRows([...deletionsOf(keys), headAt(this.#first)])
     }
     return result
   }

@@ -20,7 +20,7 @@ const startKind = 0x73
 export const ballotRows = kindRange(prefix)
 
 /**
- * Stores ballot rows and start counters. Each write is a barrier, and a damaged row counts as missing.
+ * Stores ballot rows and start counters. A damaged row counts as missing.
  *
  *   a p | partition 2   ->   promise | low bound | state of the disk
  *   a s | node id       ->   start counter

@@ -9,8 +9,8 @@ export interface Database {
   getMany(keys: Buffer[]): Promise<(Buffer | undefined)[]>
   /** Reads a row at once, if the database lies in memory. Null means missing, and undefined that only `getMany` can tell. */
   getSync(key: Buffer): Buffer | null | undefined
-  /** Writes all operations or none. With `sync` the batch is a write barrier: earlier batches reach the disk first, and it resolves once it is on disk. */
-  batch(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void>
+  /** Writes all operations or none. Resolves once they are synced to the disk. */
+  batch(operations: DatabaseOperation[]): Promise<void>
   /**
    * Reads up to `limit` rows of [from, to), with `reverse` from the end, and stops early at `sliceBytesMax`. There are no
    * iterators: LevelDB 1.20 may return outdated rows if one stays open across a compaction.

@@ -61,7 +61,7 @@ export class DueIndex {
     this.#recorded = this.#tombstones
   }
 
-  /** The rows that have a tombstone. Damage or a power cut can falsify the number until `noteNoTombstones`. */
+  /** The rows that have a tombstone. Damage can falsify the number until `noteNoTombstones`. */
   get tombstones(): number {
     return this.#tombstones
   }

@@ -11,7 +11,7 @@ export interface BatchReport {
 }
 
 export interface GroupCommitOptions {
-  readonly write: (operations: DatabaseOperation[], sync: boolean) => Promise<void>
+  readonly write: (operations: DatabaseOperation[]) => Promise<void>
   readonly timers: Timers
   /** Bytes that may wait to be written before further writes are refused. */
   readonly pendingBytesMax: () => number
@@ -26,7 +26,6 @@ interface Batch {
   readonly durable: PromiseWithResolvers<void>
   bytes: number
   largeBytes: number
-  sync: boolean
 }
 
 /**
@@ -77,11 +76,10 @@ export class GroupCommit {
     }
   }
 
-  /** Adds to the open batch and returns that batch's promise. `sync` makes it a write barrier. */
-  add(operations: readonly DatabaseOperation[], sync = false): Promise<void> {
+  /** Adds to the open batch and returns that batch's promise. */
+  add(operations: readonly DatabaseOperation[]): Promise<void> {
     if (this.#failure !== null) throw this.#failure
     const batch = this.#open ?? this.#openBatch()
-    if (sync) batch.sync = true
     for (const operation of operations) {
       const bytes = operationBytes(operation)
       batch.operations.push(operation)
@@ -113,7 +111,7 @@ export class GroupCommit {
     const durable = Promise.withResolvers<void>()
     // A failed batch without a waiter must not be an unhandled rejection.
     durable.promise.catch(() => {})
-    const batch: Batch = { operations: [], durable, bytes: 0, largeBytes: 0, sync: false }
+    const batch: Batch = { operations: [], durable, bytes: 0, largeBytes: 0 }
     this.#open = batch
     if (this.#writing === null) this.#options.timers.atEndOfTick(() => this.#writeNext())
     return batch
@@ -124,7 +122,7 @@ export class GroupCommit {
     if (batch === null || this.#writing !== null || this.#failure !== null) return
     this.#open = null
     this.#writing = batch
-    this.#options.write(batch.operations, batch.sync).then(
+    this.#options.write(batch.operations).then(
       () => this.#written(batch),
       (error: unknown) => this.#fail(batch, error)
     )

@@ -106,6 +106,11 @@ export function makeObjectKey(
   return { bucket, key, ringPosition, row, id: latin1Of(row) }
 }
 
+/** Whether the row has the prefix `kl` of the lists in `watermark-store.ts`, which hold the proofs. */
+export function isProofRowKey(key: Buffer): boolean {
+  return key[0] === 0x6b && key[1] === 0x6c
+}
+
 export function isObjectRowKey(row: Uint8Array): boolean {
   return row[0] === objectPrefix
 }

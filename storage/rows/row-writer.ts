@@ -5,7 +5,7 @@ import type { DatabaseOperation } from './database.ts'
 import type { DueIndex } from './due-index.ts'
 import { GroupCommit } from './group-commit.ts'
 import { indexAddition, indexRemoval } from './key-index.ts'
-import type { ObjectKey } from './keys.ts'
+import { isProofRowKey, type ObjectKey } from './keys.ts'
 import { identityKey, type MetaRows } from './meta-rows.ts'
 import { encodeSealed, type Row } from './row-codec.ts'
 import type { RowLoader } from './row-loader.ts'
@@ -13,7 +13,6 @@ import type { StoredRow } from './row-operations.ts'
 import type { StagedRows } from './staged-rows.ts'
 import type { StoreEvents, StoreOptions } from './store-options.ts'
 import { type SystemRowChange, type SystemRows, systemRowOperation } from './system-rows.ts'
-import { keepsLargeValue, needsBarrier } from './write-barriers.ts'
 
 /** The parts of the store's memory that a write updates. */
 interface StoreState {
@@ -41,10 +40,10 @@ export class RowWriter {
     this.#options = options
     this.#state = state
     this.commit = new GroupCommit({
-      write: (staged, sync) => {
+      write: (staged) => {
         const operations = this.#withSummaries(staged)
         events.onWrite(operations)
-        return database.batch(operations, { sync })
+        return database.batch(operations)
       },
       timers,
       pendingBytesMax: () =>
@@ -78,26 +77,19 @@ export class RowWriter {
     else if (stored === null || stored === 'damaged') changes.push(indexAddition(key))
     const before = known === 'damaged' ? null : known
     this.#options.trees.change(key, before?.objectHash ?? null, row?.objectHash ?? null)
-    const order = keepsLargeValue(before, row) ? 'barrier' : 'ordinary'
-    const durable = this.addToBatch(operations, changes, order)
+    const durable = this.addToBatch(operations, changes)
     staged.add(key.id, { rowKey: key.row, row, content: null })
     damage.healed(key.id)
     onReplace(key, before, row)
     return durable
   }
 
-  /** Adds operations and system rows to the open batch, and returns that batch's promise. A barrier syncs all earlier batches first. */
-  addToBatch(
-    operations: DatabaseOperation[],
-    changes: readonly SystemRowChange[],
-    order: 'ordinary' | 'barrier'
-  ): Promise<void> {
+  /** Adds operations and system rows to the open batch, and returns that batch's promise. */
+  addToBatch(operations: DatabaseOperation[], changes: readonly SystemRowChange[]): Promise<void> {
     const { dotGenerator, loader, meta, staged, systemRows } = this.#state
     for (const change of changes) operations.push(systemRowOperation(change))
     if (!dotGenerator.isRecorded) operations.push(this.identityOperation('running'))
-    const sync =
-      order === 'barrier' || this.#options.durability === 'fsync' || operations.some(needsBarrier)
-    const durable = this.commit.add(operations, sync)
+    const durable = this.commit.add(operations)
     loader.noteWrites(operations)
     meta.noteWrites(operations)
     staged.begin(durable)
@@ -107,9 +99,7 @@ export class RowWriter {
 
   /** Adds the rows that summarize a batch. They are read only at the start, so they are not staged. */
   #withSummaries(operations: DatabaseOperation[]): DatabaseOperation[] {
-    const record = this.#options.trees.closeBatch({
-      dependsOnEarlier: operations.some(needsBarrier)
-    })
+    const record = this.#options.trees.closeBatch(operations.some(({ key }) => isProofRowKey(key)))
     const summaries = [record, this.#state.dueIndex.closeBatch()].filter(
       (change) => change !== null
     )

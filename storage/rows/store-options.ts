@@ -17,8 +17,6 @@ export interface StoreOptions {
   readonly readRounds: ReadRounds
   readonly random: RandomSource
   readonly log: Log
-  /** `fsync`: a write is durable once it is on disk. `os`: once the operating system has it. */
-  readonly durability: 'fsync' | 'os'
   /** The most bytes that may wait to be written. The operations that wait for reads have the same limit. */
   readonly pendingBytesMax: number
   /** The most threads of the pool that reads may occupy. */
@@ -49,12 +47,6 @@ export interface StoreEvents {
   onFailure(error: AnnealError): void
 }
 
-/** A batch that is about to be written. */
-export interface ClosingBatch {
-  /** The batch has rows that need a write barrier. See write-barriers.ts. */
-  readonly dependsOnEarlier: boolean
-}
-
 /** Observes objects synchronously. The changes that it returns join the same batch. */
 export interface RowWatcher {
   /** Receives the row's object hashes. Null means missing or damaged. */
@@ -66,7 +58,7 @@ export interface RowWatcher {
   /** The row is damaged, so its previous hash is unknown. */
   distrust(key: ObjectKey): SystemRowChange[]
   /** Returns a last change for the batch that is about to be written. That batch holds all changes staged so far. */
-  closeBatch(batch: ClosingBatch): SystemRowChange | null
+  closeBatch(hasProofs: boolean): SystemRowChange | null
 }
 
 export interface Change<T> {

@@ -57,7 +57,7 @@ const alreadyDurable = Promise.resolve()
 
 /**
  * Reads and changes all rows. A mutation reads, merges and stages without an `await`, so two writers never start from
- * the same row. Batches are atomic and written in order; `write-barriers.ts` covers power cuts. Every read from the
+ * the same row. Batches are atomic, and are written and synced in order. Every read from the
  * database verifies a checksum, because LevelDB does not.
  *
  * The synchronous methods see only rows in memory, so callers wrap them in `withRows`.
@@ -149,7 +149,7 @@ export class Store {
     const last = meta.readIdentity()
     const isNew = last === null && (await isEmptyDatabase(options.database))
     const store = new Store(options, { meta, last, isNew })
-    await options.database.batch([store.#writer.identityOperation('running')], { sync: true })
+    await options.database.batch([store.#writer.identityOperation('running')])
     const { incarnation } = store.dotGenerator
     const afterCleanStop = last?.clean === true
     options.log.info(
@@ -291,13 +291,7 @@ export class Store {
    */
   changeSystemRows(changes: readonly SystemRowChange[]): Promise<void> {
     this.#checkOpen()
-    return this.#writer.addToBatch([], changes, 'ordinary')
-  }
-
-  /** Like `changeSystemRows`, but a power cut cannot keep these changes and lose earlier ones. */
-  changeSystemRowsAsBarrier(changes: readonly SystemRowChange[]): Promise<void> {
-    this.#checkOpen()
-    return this.#writer.addToBatch([], changes, 'barrier')
+    return this.#writer.addToBatch([], changes)
   }
 
   /** Reads one slice of system rows. Rejects if files are unreadable. */
@@ -374,7 +368,7 @@ export class Store {
     this.#commit.checkRoom()
   }
 
-  /** Resolves when everything staged so far is written. */
+  /** Resolves when everything staged so far is written and synced. */
   written(): Promise<void> {
     return this.#commit.written()
   }
@@ -382,13 +376,6 @@ export class Store {
   /** Like `written`, but also waits for changes staged meanwhile. */
   drained(): Promise<void> {
     return this.#commit.drained()
-  }
-
-  /** Resolves when everything staged so far would survive a power cut, with any `durability`. */
-  sync(): Promise<void> {
-    this.#checkOpen()
-    if (this.#options.durability === 'fsync') return this.#commit.written()
-    return this.#writer.addToBatch([this.#writer.identityOperation('running')], [], 'barrier')
   }
 
   /** The bytes that are staged and not yet written. */
@@ -402,9 +389,7 @@ export class Store {
     try {
       if (this.#commit.failure === null) {
         await this.#commit.drained()
-        await this.#options.database.batch([this.#writer.identityOperation('stopped')], {
-          sync: true
-        })
+        await this.#options.database.batch([this.#writer.identityOperation('stopped')])
       }
     } finally {
       await this.#options.database.close()

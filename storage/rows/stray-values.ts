@@ -6,7 +6,7 @@ import { deletionsOf, type SystemRowChange } from './system-rows.ts'
 
 interface StrayValuesOptions {
   readonly store: Pick<RowLoader, 'withRows'> & {
-    changeSystemRowsAsBarrier(changes: readonly SystemRowChange[]): Promise<void>
+    changeSystemRows(changes: readonly SystemRowChange[]): Promise<void>
   }
   /** Reads the first slice of a range. */
   readonly scan: (range: RowRange) => Promise<Slice<FoundRow>>
@@ -37,8 +37,7 @@ export function strayValueSweeper({
     try {
       const key = parseValueRowKey(rowKey)
       await store.withRows(key, rowOnly, () => {
-        // The batch is a write barrier. Otherwise a power cut could bring back the old row without its value.
-        if (isStray(key, rowKey)) void store.changeSystemRowsAsBarrier(deletionsOf([rowKey]))
+        if (isStray(key, rowKey)) void store.changeSystemRows(deletionsOf([rowKey]))
       })
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown

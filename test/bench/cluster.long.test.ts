@@ -30,7 +30,7 @@ const { signal: never } = new AbortController()
 /** Runs `work` on stub nodes and returns the stopped cluster. */
 function run(work: (cluster: Cluster) => Promise<void>, signal = never): Promise<Cluster> {
   const watcher = { progress: () => {}, signal }
-  return withCluster({ program, durability: 'os', directory }, watcher, async (cluster) => {
+  return withCluster({ program, directory }, watcher, async (cluster) => {
     await work(cluster)
     return cluster
   })

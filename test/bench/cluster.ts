@@ -11,12 +11,10 @@ import { withAnyPorts } from '../../server/process/any-port.ts'
 const tmpfsType = 0x01021994
 const pollMs = 100
 
-type Durability = 'fsync' | 'os'
 export type Cluster = readonly [NodeProcess, NodeProcess, NodeProcess]
 
 export interface ClusterOptions {
   readonly program: string
-  readonly durability: Durability
   /** The data goes into a temporary directory inside this one. */
   readonly directory: string
   /** Settings that override the caller's environment. */
@@ -50,10 +48,10 @@ export async function withNodes<T>(
   { progress, signal }: Watcher,
   work: (nodes: readonly NodeProcess[]) => Promise<T>
 ): Promise<T> {
-  const { directory, durability } = options
-  progress(`starting ${showCount(size, 'node')} with durability ${durability}`)
+  const { directory } = options
+  progress(`starting ${showCount(size, 'node')}`)
   await mkdir(directory, { recursive: true })
-  if (durability === 'fsync' && (await statfs(directory)).type === tmpfsType) {
+  if ((await statfs(directory)).type === tmpfsType) {
     progress(
       `warning: ${directory} is in memory, so fsync costs nothing; choose a disk with --data`
     )
@@ -90,8 +88,7 @@ function environmentOf(size: number, options: ClusterOptions): NodeJS.ProcessEnv
     // The user's settings reach the nodes, so that their cost can be measured.
     ...process.env,
     ...options.environment,
-    ANNEAL_CLUSTER__EXPECTED_NODES: String(size),
-    ANNEAL_DURABILITY: options.durability
+    ANNEAL_CLUSTER__EXPECTED_NODES: String(size)
   }
 }
 

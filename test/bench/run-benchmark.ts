@@ -1,5 +1,5 @@
 import { availableParallelism, constants, cpus, release, tmpdir } from 'node:os'
-import { type Command, Option } from 'commander'
+import type { Command } from 'commander'
 import { describeErrors, type ErrorCounts } from '../../cli/bench/run-load.ts'
 import { wholeNumber } from '../../cli/common/options.ts'
 import { onStopSignal, showJson } from '../../cli/common/terminal.ts'
@@ -15,16 +15,13 @@ interface Outcome {
   readonly errors: ErrorCounts
 }
 
-/** Adds the options that most benchmarks share. The first durability is the default. */
+/** Adds the options that most benchmarks share. */
 export function addBenchOptions(
   command: Command,
-  durabilities = ['fsync', 'os'],
   { valueBytes, connections } = { valueBytes: 256, connections: 64 }
 ): Command {
-  const durability = new Option('--durability <mode>', 'the durability of writes')
   return command
     .option('--data <dir>', 'a directory on the disk to measure (default: the temporary directory)')
-    .addOption(durability.choices(durabilities).default(durabilities[0]))
     .option(
       '--value-bytes <n>',
       'the size of a value',

@@ -59,7 +59,7 @@ export function registerScaleBench(bench: Command): void {
       wholeNumber(0, 3600),
       25
     )
-  addBenchOptions(command, undefined, { valueBytes: 256, connections: 32 }).action(() => {
+  addBenchOptions(command, { valueBytes: 256, connections: 32 }).action(() => {
     const options = benchOptions<ScaleOptions>(command)
     return runBenchmark(command, options, async (watcher) => {
       const scale = { ...options, ...watcher, errors: {} }

@@ -67,7 +67,6 @@ export interface LifeParameters {
   /** The mean pause between a client's operations. */
   readonly pauseMs: number
   readonly mode: 'siblings' | 'lww'
-  readonly durability: 'fsync' | 'os'
   /** Whether keys may be deleted. Keys without deletes are checked more strictly. */
   readonly deletes: boolean
   readonly largeValues: boolean
@@ -173,7 +172,6 @@ export function drawParameters(seed: number): LifeParameters {
     coldKeys: 8 + random.int(32),
     ballastKeys: 0,
     mode: random.chance(0.2) ? 'lww' : 'siblings',
-    durability: random.chance(0.1) ? 'os' : 'fsync',
     deletes: random.chance(0.5),
     largeValues: random.chance(0.2),
     expiring: new SeededRandom(seed).fork('expiring').pick([0, 0, 0, 0.1, 0.5]),
@@ -388,12 +386,11 @@ function drawHosts(
 
 /** Returns the node settings in `--set` syntax. */
 function settingsOf(parameters: LifeParameters): string[] {
-  const { healing, heartbeatMs, durability, rowCacheBytes } = parameters
+  const { healing, heartbeatMs, rowCacheBytes } = parameters
   return [
     new ReplicaPlacement(parameters.replicas).setting,
     `repair.maxBytesPerSecondAcrossRegions=${parameters.bytesAcrossRegionsMax}`,
     `cluster.heartbeatMs=${heartbeatMs}`,
-    `durability=${durability}`,
     `storage.rowCacheBytes=${rowCacheBytes}`,
     `repair.intervalMs=${healing.intervalMs}`,
     `repair.concurrency=${healing.concurrency}`,
@@ -411,10 +408,8 @@ function settingsOf(parameters: LifeParameters): string[] {
 
 /** Draws settings that may differ between nodes, in `--set` syntax. */
 export function drawSettings(random: SeededRandom, parameters: LifeParameters): string[] {
-  const { healing, durability } = parameters
+  const { healing } = parameters
   return [
-    // A life that assumes `fsync` needs it on every node.
-    `durability=${durability === 'os' ? random.pick(['os', 'fsync']) : durability}`,
     `storage.rowCacheBytes=${random.pick([0, 2048, 16_384])}`,
     `hints.enabled=${random.chance(0.5)}`,
     `hints.maxBytesPerTarget=${random.pick([1024, healing.hintBytesMax])}`,

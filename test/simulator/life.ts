@@ -163,7 +163,7 @@ class Life {
       perMinute: parameters.operatorsPerMinute,
       keys: [...this.#workload.histories.keys()],
       // On a full disk, admin requests succeed without being persisted.
-      mayForget: () => this.#faults.forgotten || parameters.faults.diskFull > 0,
+      mayForget: () => this.#faults.lostSynced || parameters.faults.diskFull > 0,
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
     this.#buckets = new BucketChanges({
@@ -396,10 +396,8 @@ class Life {
     for (const node of this.#nodes) await this.#listAll(node)
     const disks = this.#cluster.nodes
     for (const detail of dotsWithTwoPayloads(disks)) this.#violate('dots', detail)
-    // A power cut that reorders batches may lose the deletion of a large value: see docs/internals/storage.md#write-barriers.
-    const ordered = disks.filter(({ disk }) => !disk.hasReordered)
     if (this.#faults.tampered === 0)
-      for (const detail of orphanedValues(ordered)) this.#violate('leak', detail)
+      for (const detail of orphanedValues(disks)) this.#violate('leak', detail)
     this.#checkBounds(0)
     if (this.#violations.length > 0) return
     const stuck = (await this.#brokenPromise()) ?? (await changeThatNeverEnds(this.#cluster))
@@ -453,7 +451,7 @@ class Life {
       for (const { id: entry, key } of quarantined) {
         if (typeOf(key) === 'consistent') continue
         // The other buckets have no history here, and their own checks find a lost write.
-        if (this.#faults.forgotten && bucketNameOf(key.bucket) !== bucket) continue
+        if (this.#faults.lostSynced && bucketNameOf(key.bucket) !== bucket) continue
         const history = this.#workload.histories.get(Buffer.from(key.key).toString())
         const value =
           (await this.#cluster.settle(replica.quarantine.get(entry)))?.version.value ?? null
@@ -493,8 +491,7 @@ class Life {
   get #areDisksSound(): boolean {
     const { faults, scarcePerMinute } = this.#parameters
     const mayFail = faults.diskError > 0 || faults.diskFull > 0 || scarcePerMinute > 0
-    const hasReordered = this.#cluster.nodes.some(({ disk }) => disk.hasReordered)
-    return !mayFail && !hasReordered && !this.#faults.forgotten
+    return !mayFail && !this.#faults.lostSynced
   }
 
   /** Checks that the Merkle trees match the rows after a start. */
@@ -566,10 +563,9 @@ class Life {
     this.#violate('listing', `${node.id} lists ${keys.join(' ') || 'nothing'} at the end`)
   }
 
-  // With `durability: os`, any node can lose acknowledged writes. Otherwise only the victim can.
+  // Only the victim can lose acknowledged writes.
   get #copiesLost(): number {
-    if (!this.#faults.forgotten) return 0
-    return this.#parameters.durability === 'os' ? Number.POSITIVE_INFINITY : 1
+    return this.#faults.lostSynced ? 1 : 0
   }
 
   /** Also counts a dead victim. It takes its copies with it, but it cannot mislead a read. */
@@ -588,7 +584,6 @@ class Life {
   /** Checks that acknowledged writes would survive a power failure on enough disks. */
   #checkCopies(history: KeyHistory): void {
     const key = keyNamed(history.name, this.#parameters.mode)
-    if (this.#parameters.durability === 'os') return
     const rows = this.#living.map(({ disk }) => writesOnDisk(disk, key))
     const hints = this.#layouts.hasChanged
       ? this.#living.map((host) => writesHandedOver(host, key))

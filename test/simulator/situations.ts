@@ -42,7 +42,6 @@ export const everyRequest: Situation = ({ healing }) => ({
   hotKeys: 2,
   coldKeys: 10,
   mode: 'siblings',
-  durability: 'fsync',
   deletes: true,
   largeValues: true,
   expiring: 0,
@@ -167,12 +166,11 @@ export const manyHints: Situation = ({ faults, healing }) => ({
   }
 })
 
-/** Power cuts with `durability: os`, while hints are delivered and expire. */
+/** Power cuts, while hints are delivered and expire. */
 export const powerCuts: Situation = (drawn) => {
   const life = { ...drawn, ...manyHints(drawn) }
   return {
     ...life,
-    durability: 'os',
     healing: { ...life.healing, hintAgeMs: 10_000 }
   }
 }
@@ -287,7 +285,6 @@ export const forgottenRows: Situation = ({ faults, healing }) => ({
   mode: 'siblings',
   deletes: false,
   expiring: 0,
-  durability: 'fsync',
   rowCacheBytes: 0,
   lossyFault: 'forget',
   faults: { ...faults, lossy: 90, split: 0, diskFull: 0, diskError: 0 },
@@ -399,7 +396,6 @@ export const busyOperators: Situation = ({ faults }) => ({
   durationMs: 30_000,
   pauseMs: 5000,
   operatorsPerMinute: 60,
-  durability: 'fsync',
   lossyFault: 'none',
   faults: { ...faults, restart: 10, diskFull: 0, diskError: 0, lossy: 0 }
 })
@@ -407,7 +403,6 @@ export const busyOperators: Situation = ({ faults }) => ({
 /** Batches fail often, and nodes crash soon afterwards. */
 export const failingDisks: Situation = (drawn) => ({
   ...laggingReplicas(drawn),
-  durability: 'fsync',
   faults: { ...drawn.faults, diskError: 12, crash: 6, lossy: 0 }
 })
 
@@ -509,7 +504,6 @@ export const droppedBuckets: Situation = ({ faults }) => ({
   dropsPerMinute: 40,
   heartbeatMs: 5000,
   lossyFault: 'none',
-  durability: 'fsync',
   victimDies: false,
   faults: { ...faults, crash: 4, cut: 6, lossy: 0 }
 })
@@ -619,7 +613,6 @@ export const comingAndGoing: Situation = ({ faults }) => ({
   victimDies: false,
   meetingsPerMinute: 0,
   mode: 'siblings',
-  durability: 'fsync',
   deletes: false,
   expiring: 0,
   clients: 5,

@@ -18,8 +18,8 @@ export class ForwardingDatabase implements Database {
     return this.inner.getSync(key)
   }
 
-  batch(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void> {
-    return this.inner.batch(operations, options)
+  batch(operations: DatabaseOperation[]): Promise<void> {
+    return this.inner.batch(operations)
   }
 
   slice(from: Buffer, to: Buffer, limit: number, reverse?: boolean): Promise<[Buffer, Buffer][]> {

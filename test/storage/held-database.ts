@@ -4,7 +4,6 @@ import { ForwardingDatabase } from './forwarding-database.ts'
 /** A batch that waits for the test to release or fail it. */
 export interface HeldBatch {
   readonly operations: readonly DatabaseOperation[]
-  readonly sync: boolean
   release(): Promise<void>
   fail(error: Error): void
 }
@@ -15,17 +14,13 @@ export class HeldDatabase extends ForwardingDatabase {
   holding = false
   closed = false
 
-  override batch(
-    operations: DatabaseOperation[],
-    options: { readonly sync: boolean }
-  ): Promise<void> {
-    if (!this.holding) return this.inner.batch(operations, options)
+  override batch(operations: DatabaseOperation[]): Promise<void> {
+    if (!this.holding) return this.inner.batch(operations)
     return new Promise((resolve, reject) => {
       this.held.push({
         operations: [...operations],
-        sync: options.sync,
         release: async () => {
-          await this.inner.batch(operations, options)
+          await this.inner.batch(operations)
           resolve()
         },
         fail: reject

@@ -72,7 +72,6 @@ export async function openStore(
     readRounds: new ReadRounds(timers),
     random: seededRandom(++lastSeed),
     log: silentLog,
-    durability: 'fsync',
     pendingBytesMax: 64 * 1024 * 1024,
     readsInFlightMax: 3,
     ...withoutTrees,

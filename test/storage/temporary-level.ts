@@ -37,8 +37,8 @@ function withCopyInMemory(database: Database): Database {
   return {
     ...database,
     getSync: (key) => rows.get(key.toString('latin1')) ?? null,
-    async batch(operations, options) {
-      await database.batch(operations, options)
+    async batch(operations) {
+      await database.batch(operations)
       for (const operation of operations) {
         const id = operation.key.toString('latin1')
         if (operation.type === 'put') rows.set(id, operation.value)
@@ -50,7 +50,6 @@ function withCopyInMemory(database: Database): Database {
 
 /** The options of a store that runs on the real event loop. */
 export const onEventLoop: Partial<StoreOptions> = {
-  durability: 'os',
   timers: {
     set: (callback, delayMs) => setTimeout(callback, delayMs),
     clear() {},

@@ -2,10 +2,7 @@ import { tableRange, tableRowKey } from '../../../storage/rows/keys.ts'
 import type { Store } from '../../../storage/rows/store.ts'
 import { GossipedTable } from './gossiped-table.ts'
 
-/**
- * Loads the table, which has one row for each record. Skips damaged rows; gossip fetches those records again.
- * A batch with one of these rows is a write barrier: see storage/rows/write-barriers.ts.
- */
+/** Loads the table, which has one row for each record. Skips damaged rows; gossip fetches those records again. */
 export async function openTable(store: Store, isNearlyFull: () => boolean): Promise<GossipedTable> {
   const rows: [string, Uint8Array][] = []
   for await (const { key, content } of store.systemRowsIn(tableRange, { skipsUnreadable: true })) {

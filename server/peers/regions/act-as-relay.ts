@@ -29,12 +29,12 @@ export function actAsRelay(
   origin: RequestOrigin,
   handleHere: RequestHandler
 ): Promise<Relayed> {
-  const { bucket, key, object, synced, receivers, lingerMs } = request
+  const { bucket, key, object, isHint, receivers, lingerMs } = request
   const { size } = new Set(receivers.map(({ node }) => node))
   if (size === 0 || size > receiversMax || size < receivers.length)
     throw new DecodeError(`a relay needs 1 to ${receiversMax} distinct receivers`)
   // The receivers must know the original sender, because a peer check does not count its vote as a witness.
-  const write = { kind: 'replicate', bucket, key, object, synced, sender: origin.nodeId } as const
+  const write = { kind: 'replicate', bucket, key, object, isHint, sender: origin.nodeId } as const
   const timeoutMs = Math.min(request.timeoutMs, timeoutMsMax)
   const startedMs = clock.monotonic()
   const { promise, resolve } = Promise.withResolvers<Relayed>()

@@ -138,7 +138,7 @@ export class Relays {
 
   #sendThrough(crossing: Crossing, relay: string, receivers: readonly Receiver[]): void {
     const { peers, timers } = this.#options
-    const { bucket, key, object, synced } = crossing.write
+    const { bucket, key, object, isHint } = crossing.write
     const awaited = crossing.pace === 'awaited'
     let isTakenOver = false
     const takeOver = () => {
@@ -161,7 +161,7 @@ export class Relays {
       bucket,
       key,
       object,
-      synced,
+      isHint,
       receivers,
       timeoutMs,
       awaited,

@@ -274,7 +274,7 @@ async function pushObject(
   const { bucket, key } = objectKey
   const object = encodeObject(versions, 'whole')
   relays.send(except(replicas, selfId).map(replicaReceiver), {
-    write: { kind: 'replicate', bucket, key, object, synced: false, sender: '' },
+    write: { kind: 'replicate', bucket, key, object, isHint: false, sender: '' },
     cause: 'read_repair',
     channel: 'bulk',
     timeoutMs: repairTimeoutMs,

@@ -184,7 +184,7 @@ export class WriteReplication {
     this.#openWaits += receivers.length
     const sentMs = clock.monotonic()
     relays.send(receivers, {
-      write: { kind: 'replicate', bucket, key, object, synced: false, sender: '' },
+      write: { kind: 'replicate', bucket, key, object, isHint: false, sender: '' },
       cause: 'write',
       channel: object.length > smallMessageBytesMax ? 'bulk' : 'small',
       timeoutMs: this.#deadline.leftMs,

@@ -116,9 +116,9 @@ async function keyspaceOf(
 }
 
 function configuration({ session, services }: CommandCall, args: readonly string[]): Reply {
-  const { environment, limits } = services
+  const { limits } = services
   const parameters = {
-    appendfsync: environment.config.durability === 'fsync' ? 'always' : 'no',
+    appendfsync: 'always',
     appendonly: 'yes',
     'cluster-enabled': 'no',
     databases: String(databaseCount),

@@ -1,4 +1,4 @@
-import { copyFile, link, mkdir, readdir } from 'node:fs/promises'
+import { copyFile, link, mkdir, open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { assert } from '../../../core/assert.ts'
@@ -9,7 +9,6 @@ import { survivesSalvage } from '../derived-rows.ts'
 import { readLevelManifest } from '../files/manifest.ts'
 import { dataFiles, type LevelDb, newestOf, openFiles } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
-import { syncLogs } from '../sync-barrier.ts'
 
 const rowsAtOnce = 256
 
@@ -120,6 +119,18 @@ async function copyReadable(source: LevelDb, target: LevelDb): Promise<CopyCount
   }
   await syncLogs(target.location)
   return counts
+}
+
+/** Syncs the write-ahead logs in a LevelDB directory. LevelDB's own `sync` leaves the older logs unsynced. */
+async function syncLogs(directory: string): Promise<void> {
+  for (const name of await readdir(directory)) {
+    if (!name.endsWith('.log')) continue
+    const log = await open(join(directory, name), 'r+').catch((error: NodeJS.ErrnoException) => {
+      // LevelDB deletes a log only after it has synced the table that replaces it.
+      if (error.code !== 'ENOENT') throw error
+    })
+    await log?.datasync().finally(() => log.close())
+  }
 }
 
 /**

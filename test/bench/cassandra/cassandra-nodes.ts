@@ -52,8 +52,7 @@ export async function withCassandra<T>(
       hosts,
       clientPort,
       peerPort,
-      jmxPort: jmxPorts[index] ?? 0,
-      syncsEachWrite: options.durability === 'fsync'
+      jmxPort: jmxPorts[index] ?? 0
     })
   const nodes: Nodes = [nodeAt(0), nodeAt(1), nodeAt(2)]
   const store = new CassandraStore(nodes, clientPort, options, signal)

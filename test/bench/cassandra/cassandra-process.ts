@@ -44,7 +44,6 @@ export interface CassandraSettings {
   readonly clientPort: number
   readonly peerPort: number
   readonly jmxPort: number
-  readonly syncsEachWrite: boolean
 }
 
 /** One node of Cassandra 5, on Java 17. */
@@ -115,7 +114,7 @@ export class CassandraProcess {
 }
 
 function configurationOf(settings: CassandraSettings): object {
-  const { host, hosts, clientPort, peerPort, syncsEachWrite } = settings
+  const { host, hosts, clientPort, peerPort } = settings
   // One token for each node gives the fewest ranges, and so the fastest repair.
   const token = (2n ** 64n / BigInt(hosts.length)) * BigInt(hosts.indexOf(host)) - 2n ** 63n + 1n
   const seeds = hosts.map((seed) => `${seed}:${peerPort}`).join(',')
@@ -139,8 +138,6 @@ function configurationOf(settings: CassandraSettings): object {
     unlogged_batch_across_partitions_warn_threshold: 1000,
     // The default of 128 is much slower on a few cores.
     native_transport_max_threads: 24,
-    ...(syncsEachWrite
-      ? { commitlog_sync: 'batch' }
-      : { commitlog_sync: 'periodic', commitlog_sync_period: '10000ms' })
+    commitlog_sync: 'batch'
   }
 }

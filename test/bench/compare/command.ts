@@ -22,8 +22,7 @@ export function registerCompareBench(bench: Command): void {
     .option('--turns <n>', 'runs of each store and workload', wholeNumber(1, 1000), 3)
     .option('--seconds <n>', 'the length of a run', secondsFrom(0.1), 5)
     .option('--warmup-seconds <n>', 'unmeasured load before the first run', secondsFrom(0), 5)
-  // etcd always syncs its writes, so no other durability is comparable.
-  addBenchOptions(command, ['fsync']).action(() => {
+  addBenchOptions(command).action(() => {
     const options = benchOptions<CompareOptions>(command)
     return runBenchmark(command, options, async (watcher) => {
       const report = await runCompareBenchmark(options, watcher)

@@ -63,8 +63,7 @@ export async function withPair<T>(
       ANNEAL_LOG__LEVEL: 'warn',
       ...process.env,
       ANNEAL_CLUSTER__EXPECTED_NODES: '1',
-      ANNEAL_REPLICATION__N: '1',
-      ANNEAL_DURABILITY: bench.durability
+      ANNEAL_REPLICATION__N: '1'
     }
     return new NodeProcess({ program: bench.program, flags, env })
   }

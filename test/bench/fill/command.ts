@@ -25,7 +25,7 @@ export function registerFillBench(bench: Command): void {
     .option('--keep <dir>', 'keep the loaded source in this directory, or reuse it from there')
     .option('--cold', "evict the source's tables from the page cache every second")
     .option('--verify', 'recompute the trees from the rows after each scenario')
-  addBenchOptions(command, undefined, { valueBytes: 1024, connections: 16 }).action(() => {
+  addBenchOptions(command, { valueBytes: 1024, connections: 16 }).action(() => {
     const options = benchOptions<FillOptions>(command)
     return runBenchmark(command, options, async (watcher) => {
       const runs = await runFillBenchmark(options, watcher)

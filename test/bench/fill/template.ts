@@ -23,7 +23,7 @@ export async function prepareTemplate(bench: FillBench): Promise<void> {
   }
   for (const path of [template, sourceData]) await rm(path, { recursive: true, force: true })
   progress(`writing ${keys} keys`)
-  await withPair({ ...bench, durability: 'os' }, async ({ source }) => {
+  await withPair(bench, async ({ source }) => {
     await source.start(signal)
     await prepareBucket([source.client], fillBucketName, 'lww')
     await writeKeys(bench, source, keys)

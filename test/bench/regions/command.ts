@@ -20,7 +20,6 @@ import {
 } from './scenarios.ts'
 
 export function registerRegionsBench(bench: Command): void {
-  const durability = new Option('--durability <mode>', 'the durability of writes')
   const command = bench
     .command('regions')
     .description('measure the traffic between regions; needs Linux and root')
@@ -49,7 +48,6 @@ export function registerRegionsBench(bench: Command): void {
     .option('--settle-seconds <n>', 'the wait before idle and rest', wholeNumber(0, 3600), 60)
     .option('--connections <n>', 'concurrent connections', wholeNumber(1, 10_000), 12)
     .option('--data <dir>', 'a directory on the disk to measure (default: the temporary directory)')
-    .addOption(durability.choices(['fsync', 'os']).default('fsync'))
     .option('--json', 'print one JSON document')
     .option('--inside <dir>', 'set by the command itself, when it restarts in its namespaces')
   command.action(async () => {

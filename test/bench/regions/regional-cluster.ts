@@ -95,7 +95,7 @@ export async function withRegions<T>(
 }
 
 function createNodes(options: RegionalOptions, regions: readonly string[]): RegionalNode[] {
-  const { program, directory, durability, nodesPerRegion } = options
+  const { program, directory, nodesPerRegion } = options
   const copies = Math.min(copiesMax, nodesPerRegion)
   const seeds = regions.map((_, index) => addressesIn(index + 1).peer).join(',')
   const env = {
@@ -108,8 +108,7 @@ function createNodes(options: RegionalOptions, regions: readonly string[]): Regi
     ANNEAL_CLUSTER__INSECURE: 'true',
     ANNEAL_HTTP__AUTH__OPEN: 'true',
     ANNEAL_CLUSTER__EXPECTED_NODES: String(regions.length * nodesPerRegion),
-    ANNEAL_REPLICATION__REGIONS: regions.map((region) => `${region}=${copies}`).join(','),
-    ANNEAL_DURABILITY: durability
+    ANNEAL_REPLICATION__REGIONS: regions.map((region) => `${region}=${copies}`).join(',')
   }
   return regions.flatMap((region, index) =>
     Array.from({ length: nodesPerRegion }, (_, number) => {

@@ -11,7 +11,7 @@ test('every scenario is repaired exactly, proven and reported, and nothing is le
     const size = '--keys 300 --value-bytes 50 --runs 1 --connections 4'.split(' ')
     const load = '--load-rate 50 --load-seconds 1'.split(' ')
     const scenarios = ['--scenarios', '0,5,empty,7+load']
-    const data = ['--data', directory, '--durability', 'os', '--json']
+    const data = ['--data', directory, '--json']
     const { stdout, stderr, code } = await runBench(
       'repair',
       ...size,

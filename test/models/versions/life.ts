@@ -32,7 +32,6 @@ interface Faults {
 
 export interface LifeOptions {
   readonly mode?: ConflictMode
-  readonly durability?: 'fsync' | 'os'
   readonly faults?: Faults
   readonly rules?: Rules
   readonly steps?: number
@@ -79,7 +78,6 @@ class Life {
   readonly #random: SeededRandom
   readonly #history: TrueHistory
   readonly #mode: ConflictMode
-  readonly #durability: 'fsync' | 'os'
   readonly #faults: Faults
   readonly #rules: Rules
   readonly #replicas: ReplicaNode[] = []
@@ -93,7 +91,6 @@ class Life {
     this.#random = random
     this.#history = history
     this.#mode = options.mode ?? 'siblings'
-    this.#durability = options.durability ?? 'fsync'
     this.#faults = options.faults ?? {}
     this.#rules = options.rules ?? soundRules
   }
@@ -102,7 +99,6 @@ class Life {
     for (let index = 0; index < replicaCount + fallbackCount; index++) {
       const node = await ReplicaNode.open({
         mode: this.#mode,
-        durability: this.#durability,
         rules: this.#rules,
         random: this.#random,
         history: this.#history
@@ -119,7 +115,8 @@ class Life {
     if (dice < 22) this.#write()
     else if (dice < 34) this.#read()
     else if (dice < 48) this.#deliverLate()
-    else if (dice < 54) this.#any(this.#nodes).syncDisk()
+    // An idle step. Its draw keeps the lives of the seeds that tests name.
+    else if (dice < 54) this.#any(this.#nodes)
     else if (dice < 64) await this.#suffer(dice)
     else if (dice < 69) this.#any(this.#nodes).up = this.#random.below(3) > 0
     else if (dice < 80) this.#handOff(this.#any(this.#fallbacks), this.#any(this.#replicas))
@@ -152,8 +149,7 @@ class Life {
 
   /** Whether one of any two durable copies survives the faults. */
   get #keepsTwoCopies(): boolean {
-    const { crash, forget, turnOld, damage, oldDisk, cleanOldDisk } = this.#faults
-    if (crash === true && this.#durability === 'os') return false
+    const { forget, turnOld, damage, oldDisk, cleanOldDisk } = this.#faults
     const firstForgets = forget === true || turnOld === true || damage === true
     return !(firstForgets && (oldDisk === true || cleanOldDisk === true))
   }

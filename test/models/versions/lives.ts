@@ -18,7 +18,7 @@ export const soundKinds: readonly Kind[] = (['siblings', 'lww'] as const).flatMa
   { name: `${mode}: what a replica stores is damaged`, mode, faults: { damage: true } },
   { name: `${mode}: crashes, old disks`, mode, faults: { crash: true, oldDisk: true } },
   { name: `${mode}: crashes, damage`, mode, faults: { crash: true, damage: true } },
-  { name: `${mode}: every fault, unsynced`, mode, faults: everyFault, durability: 'os' as const },
+  { name: `${mode}: every fault`, mode, faults: everyFault },
   {
     name: `${mode}: a copy of a cleanly stopped disk is started`,
     mode,
@@ -29,7 +29,7 @@ export const soundKinds: readonly Kind[] = (['siblings', 'lww'] as const).flatMa
 /** Schemes with one broken rule, each with the faults that expose it. */
 export const brokenKinds: readonly Kind[] = [
   mutant('only the new version is replicated', { replicate: 'version' }, {}),
-  mutant('the incarnation survives a crash', { afterCrash: 'keep' }, { durability: 'os' }),
+  mutant('the incarnation survives a crash', { afterCrash: 'keep' }, {}),
   mutant('a crash takes the counter back', { afterCrash: 'rewind' }, {}),
   mutant('a foreign row keeps the actor of old', { epochs: 'foreign' }, {}),
   mutant(

@@ -25,7 +25,6 @@ import type { TrueHistory, WriteId } from './true-history.ts'
 
 export interface NodeOptions {
   readonly mode: ConflictMode
-  readonly durability: 'fsync' | 'os'
   readonly rules: Rules
   readonly random: SeededRandom
   readonly history: TrueHistory
@@ -176,10 +175,6 @@ export class ReplicaNode {
     }
   }
 
-  syncDisk(): void {
-    this.#session.disk.sync()
-  }
-
   async crash(): Promise<void> {
     const { rules, random } = this.#options
     const { disk, tick, store } = this.#session
@@ -283,7 +278,6 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Proc
     readRounds: new ReadRounds({ ...timers, set: () => ({}) }),
     random: options.random,
     log: silentLog,
-    durability: options.durability,
     pendingBytesMax: Number.MAX_SAFE_INTEGER,
     readsInFlightMax: 1,
     ...withoutTrees,

@@ -8,8 +8,7 @@ import { ForwardingDatabase } from '../../storage/forwarding-database.ts'
 export type DiskImage = ReadonlyMap<string, Buffer>
 
 /**
- * An in-memory database that tracks syncs. A crash keeps the synced rows and a prefix of the unsynced batches, like a
- * write-ahead log.
+ * An in-memory database that can lose power. A crash keeps the synced rows, and perhaps the batch in flight.
  */
 export class SimulatedDisk extends ForwardingDatabase {
   readonly #synced: Map<string, Buffer>
@@ -32,23 +31,19 @@ export class SimulatedDisk extends ForwardingDatabase {
       image
     )
     await disk.inner.batch(
-      [...image].map(([key, value]) => ({ type: 'put', key: Buffer.from(key, 'latin1'), value })),
-      { sync: true }
+      [...image].map(([key, value]) => ({ type: 'put', key: Buffer.from(key, 'latin1'), value }))
     )
     return disk
   }
 
-  override async batch(
-    operations: DatabaseOperation[],
-    { sync }: { readonly sync: boolean }
-  ): Promise<void> {
+  override async batch(operations: DatabaseOperation[]): Promise<void> {
     if (this.#losingPower) {
       this.#unsynced.push(operations)
       return new Promise(() => {})
     }
-    await this.inner.batch(operations, { sync })
+    await this.inner.batch(operations)
     this.#unsynced.push(operations)
-    if (sync) this.sync()
+    this.#apply(this.#unsynced.length)
   }
 
   /** A copy of the current contents. */
@@ -58,10 +53,6 @@ export class SimulatedDisk extends ForwardingDatabase {
 
   get unsyncedBatches(): number {
     return this.#unsynced.length
-  }
-
-  sync(): void {
-    this.#apply(this.#unsynced.length)
   }
 
   /** From now on, batches may reach the disk but are never acknowledged. */
@@ -77,14 +68,13 @@ export class SimulatedDisk extends ForwardingDatabase {
 
   /** Silently changes or deletes the rows under a prefix. */
   async tamper(prefix: Buffer, change: (value: Buffer) => Buffer | null): Promise<void> {
-    this.sync()
     for (const [key, value] of this.#synced) {
       if (!key.startsWith(prefix.toString('latin1'))) continue
       const row = Buffer.from(key, 'latin1')
       const changed = change(Buffer.from(value))
       const operation: DatabaseOperation =
         changed === null ? { type: 'del', key: row } : { type: 'put', key: row, value: changed }
-      await this.batch([operation], { sync: true })
+      await this.batch([operation])
     }
   }
 

@@ -1,4 +1,5 @@
-import { truncateSync, writeFileSync } from 'node:fs'
+import { rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { runCommand } from '../../support/run-command.ts'
 
 const diskBytes = 128 * 1024 * 1024
@@ -17,6 +18,8 @@ fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack("I", 2))
 export class PowerSwitch {
   readonly #image: string
   readonly #directory: string
+  /** A power cut has lost the file that `off` writes without a sync. That shows that the switch works. */
+  hasLostUnsynced = false
 
   private constructor(image: string, directory: string) {
     this.#image = image
@@ -34,6 +37,7 @@ export class PowerSwitch {
   }
 
   async off(): Promise<void> {
+    writeFileSync(join(this.#directory, 'unsynced'), 'unsynced')
     await runCommand('python3', '-c', shutDown, this.#directory)
   }
 
@@ -41,6 +45,9 @@ export class PowerSwitch {
   async recover(): Promise<void> {
     await this.remove()
     await this.on()
+    const unsynced = join(this.#directory, 'unsynced')
+    this.hasLostUnsynced ||= !statSync(unsynced, { throwIfNoEntry: false })?.size
+    rmSync(unsynced, { force: true })
   }
 
   async on(): Promise<void> {

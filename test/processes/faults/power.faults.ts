@@ -17,7 +17,7 @@ export const powerScenario: Scenario = {
   quickRounds: 3,
   needs: ['namespaces', 'ext4', 'python3'],
   async run(arena) {
-    const disks = await begin(arena, 'fsync')
+    const disks = await begin(arena)
     while (arena.roundsDone < arena.rounds) {
       const all = [...disks.keys()]
       const victims = arena.random.chance(oneVictim) ? [arena.random.pick(all)] : all
@@ -28,36 +28,13 @@ export const powerScenario: Scenario = {
       const how = waits ? 'which stopped by themselves' : 'killed'
       arena.roundDone(`${victims.map(({ id }) => id).join(', ')} without power, ${how}`)
     }
+    const hasLost = disks.values().some((disk) => disk.hasLostUnsynced)
+    arena.expect(hasLost, 'no power cut has lost an unsynced file, so the scenario proves nothing')
   }
 }
 
-/**
- * The same with `durability: os`, to prove that the setup loses unsynced writes. It ends after the first round that loses
- * one. A single round may lose none, because a node also syncs for its own records, and one intact copy is enough.
- */
-export const unsyncedPowerScenario: Scenario = {
-  name: 'power-os',
-  what: 'loss of power at all nodes with durability=os: this has to lose something',
-  rounds: 5,
-  quickRounds: 5,
-  needs: ['namespaces', 'ext4', 'python3'],
-  mustLose: true,
-  async run(arena) {
-    const disks = await begin(arena, 'os')
-    while (arena.roundsDone < arena.rounds && arena.oracle.findings.isClean) {
-      await arena.pass(2000)
-      await cutPower(arena, disks, [...disks.keys()], false)
-      await arena.judge()
-      arena.roundDone('all nodes without power')
-    }
-  }
-}
-
-async function begin(
-  arena: Arena,
-  durability: 'fsync' | 'os'
-): Promise<ReadonlyMap<ServerProcess, PowerSwitch>> {
-  const set = [`durability=${durability}`, 'storage.writeBufferBytes=65536']
+async function begin(arena: Arena): Promise<ReadonlyMap<ServerProcess, PowerSwitch>> {
+  const set = ['storage.writeBufferBytes=65536']
   const cluster = await arena.plan({ nodes, set })
   const disks = new Map<ServerProcess, PowerSwitch>()
   for (const node of cluster.nodes) {

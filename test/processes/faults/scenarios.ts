@@ -5,7 +5,7 @@ import { fullDiskScenario } from './full-disk.faults.ts'
 import { killScenario } from './kill.faults.ts'
 import { networkScenario } from './network.faults.ts'
 import { pauseScenario } from './pause.faults.ts'
-import { powerScenario, unsyncedPowerScenario } from './power.faults.ts'
+import { powerScenario } from './power.faults.ts'
 import { removalScenario } from './removal.faults.ts'
 import { rotScenario } from './rot.faults.ts'
 import type { Scenario } from './scenario.ts'
@@ -19,7 +19,6 @@ export const scenarios: readonly Scenario[] = [
   fullDiskScenario,
   networkScenario,
   powerScenario,
-  unsyncedPowerScenario,
   clockScenario,
   rotScenario,
   consistentScenario,

@@ -146,7 +146,7 @@ test('the pages of a fill have each large value once, and read those of a page t
     const { versions } = await replica.store.withRows(key, rowOnly, write)
     written.set(key.id, encodeObject(versions, 'whole'))
   }
-  await replica.store.sync()
+  await replica.store.written()
 
   readsOfValues = 0
   const absence = { watermark: null, nowMs: 0, graceMs: 0 }

@@ -106,10 +106,7 @@ class Bench {
 
   static async open(database?: Database): Promise<Bench> {
     const time = new VirtualTime()
-    const { store } = await openStore(database ?? (await memoryDatabase()), {
-      timers: time.timers,
-      durability: 'os'
-    })
+    const { store } = await openStore(database ?? (await memoryDatabase()), { timers: time.timers })
     const other = await openStore(await memoryDatabase())
     const hints = await HintStore.open({
       store,
@@ -378,34 +375,6 @@ describe('hints that have expired', () => {
     assert.deepEqual([bench.left, bench.sent.length], [0, 0])
     bench.delivery.close()
   })
-})
-
-describe('with durability os, the deletion of a hint', () => {
-  const cases = [
-    ['waits for the own row if the hint has expired', ['n1', 'n2', 'n3'], 'n3', true],
-    ['waits for the own row if the target is no replica any more', ['n1', 'n3', 'n4'], 'n3', true],
-    ['costs no sync if the target has synced the row', ['n1', 'n2', 'n3'], 'n2', false]
-  ] as const
-  for (const [name, replicas, reachable, isSynced] of cases) {
-    it(name, async () => {
-      const memory = await memoryDatabase()
-      let synced = false
-      const bench = await Bench.open({
-        ...memory,
-        batch: (operations, options) => {
-          synced = options.sync
-          return memory.batch(operations, options)
-        }
-      })
-      bench.replicas = replicas
-      bench.held = true
-      bench.able.add('n1').add(reachable)
-      bench.keep('n2', 'key')
-      await bench.time.advance(2 * maxAgeMs)
-      assert.deepEqual([bench.left, synced], [0, isSynced])
-      bench.delivery.close()
-    })
-  }
 })
 
 describe('hints for a former replica', () => {

@@ -248,7 +248,7 @@ describe('a restarted node', () => {
     before.watermarks.noteProof([0], 'n3', table)
     before.watermarks.prepareProof([0], 'n2', table)
     await Promise.resolve()
-    await before.store.sync()
+    await before.store.written()
     const { watermarks } = await openReplica(database)
     assert.deepEqual([...watermarks.floor(0)], [['incarnat', 7]])
     assert.equal(watermarks.vector(0).size, 0)

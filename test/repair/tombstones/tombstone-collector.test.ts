@@ -145,7 +145,7 @@ test('the index entry of a vanished row is deleted', async () => {
   const { store, settle } = await openStore(database)
   for (const name of ['there', 'vanished']) put(store, keyOf(name), writeOf(null))
   await settle()
-  await database.batch([{ type: 'del', key: keyOf('vanished').row }], { sync: true })
+  await database.batch([{ type: 'del', key: keyOf('vanished').row }])
   const collection = collectionOf(store)
   await collection.collectSome(Infinity)
   await settle()
@@ -164,7 +164,7 @@ test('a damaged expiring value returns to the index when it is repaired', async 
   await settle()
   const [[rowKey] = []] = await rowsUnder(database, 'v')
   assert.ok(rowKey)
-  await database.batch([{ type: 'put', key: rowKey, value: Buffer.from('rotten') }], { sync: true })
+  await database.batch([{ type: 'put', key: rowKey, value: Buffer.from('rotten') }])
   assert.throws(() => store.withValues(key, store.read(key)?.versions ?? []), DamagedRowError)
   let nowMs = 0
   const collection = collectionOf(store, {

@@ -23,6 +23,17 @@ function load(given: Given): Config {
   return loadConfig({ flags: given.flags ?? {}, env: given.env ?? {}, readFile })
 }
 
+test('durability os is refused as removed, from every source', () => {
+  const sources: Given[] = [
+    { flags: { set: ['durability=os'] } },
+    { env: { ANNEAL_DURABILITY: 'os' } },
+    { flags: { config: 'a.yml' }, files: { 'a.yml': 'durability: os' } }
+  ]
+  for (const given of sources)
+    assert.throws(() => load(given), /os was removed. Delete the setting/)
+  assert.equal(load({ env: { ANNEAL_DURABILITY: 'fsync' } }).durability, 'fsync')
+})
+
 test('the defaults apply if nothing is set', () => {
   const config = load({ env: { PATH: '/bin' } })
   assert.equal(config.node.id, 'n1')
@@ -71,7 +82,6 @@ test('every setting can be given by every one of its variables', () => {
     ['http.cors.origins', 'https://app.example.com,http://localhost:5173'],
     ['backup.keep', '7d'],
     ['backup.key', 'k'.repeat(44)],
-    ['durability', 'os'],
     ['redis.multiAcrossKeys', 'refuse'],
     ['readRepair.mode', 'sync'],
     ['log.level', 'debug'],
@@ -82,7 +92,8 @@ test('every setting can be given by every one of its variables', () => {
   ])
   const byKind = { text: '127.0.0.1:77', number: '2', fraction: '0.5', boolean: 'true' }
   const numbers = { bytes: '65537', duration: '4567', list: '', map: '' }
-  for (const setting of settings) {
+  // `durability` has one value, which a variable cannot change.
+  for (const setting of settings.filter(({ path }) => path !== 'durability')) {
     const isName = ['id', 'host', 'zone', 'region', 'name'].includes(
       setting.path.split('.')[1] ?? ''
     )

@@ -38,10 +38,10 @@ for (const processes of [1, 2]) {
         const { settings, needsRestart, reloadFailure } = await client.config()
         const shown = new Map(settings.map(({ name, value, source }) => [name, [value, source]]))
         assert.deepEqual(shown.get('log.level'), ['error', `file ${file}`])
-        assert.deepEqual(shown.get('durability'), ['fsync', 'default'])
+        assert.deepEqual(shown.get('readRepair.mode'), ['async', 'default'])
         assert.deepEqual(shown.get('node.id'), ['n1', 'flag --id'])
         assert.deepEqual(shown.get('cluster.secret'), ['[redacted]', `file ${file}`])
-        assert.deepEqual(needsRestart, ['cluster.secret', 'durability'])
+        assert.deepEqual(needsRestart, ['cluster.secret', 'readRepair.mode'])
         assert.match(String(reloadFailure), failure)
         const { background } = await client.repair()
         assert.equal(background.bytesPerSecond, 65_536 / processes)
@@ -49,12 +49,12 @@ for (const processes of [1, 2]) {
       }
     }
 
-    const changed = `{cluster: {secret: ${secrets[1]}}, durability: os, log: {level: error}, repair: {maxBytesPerSecond: 64 KiB, intervalMs: 7000}}`
+    const changed = `{cluster: {secret: ${secrets[1]}}, readRepair: {mode: sync}, log: {level: error}, repair: {maxBytesPerSecond: 64 KiB, intervalMs: 7000}}`
     const [line] = await reload(changed, /need a restart/)
-    assert.deepEqual(line?.['needsRestart'], ['cluster.secret', 'durability'])
+    assert.deepEqual(line?.['needsRestart'], ['cluster.secret', 'readRepair.mode'])
     await assertInForce(/^null$/)
 
-    await reload('{log: {level: debug}, durability: maybe}', /cannot reload the settings/)
+    await reload('{log: {level: debug}, readRepair: {mode: maybe}}', /cannot reload the settings/)
     await assertInForce(/"maybe" is not allowed/)
     if (processes === 2) {
       host.signalMember('n1.2', 'SIGKILL')
@@ -70,7 +70,7 @@ for (const processes of [1, 2]) {
 
     const shown = (await runAnneal(['config', 'show', '--node', host.url])).stdout.toString()
     assert.match(shown, /^log\.level +file \S+ +"error"$/m)
-    assert.match(shown, /^durability has changed, and needs a restart$/m)
+    assert.match(shown, /^readRepair\.mode has changed, and needs a restart$/m)
     assert.match(shown, /^the last reload changed nothing/m)
     assert.equal(await host.end('SIGTERM'), 0)
     assert.ok(!host.log.some(({ msg }) => msg === 'stopping'), 'info lines are no longer logged')

@@ -90,7 +90,7 @@ test('damaged system rows are counted', async () => {
   const row = Buffer.from('t a row of the index')
   await store.changeSystemRows([{ type: 'put', key: row, content: Buffer.from('content') }])
   await store.written()
-  await database.batch([{ type: 'put', key: row, value: Buffer.from('rotten') }], { sync: true })
+  await database.batch([{ type: 'put', key: row, value: Buffer.from('rotten') }])
   assert.equal(store.readSystemRow(row), null)
   const { values } = await metrics.damagedRows.get()
   assert.deepEqual(
@@ -105,7 +105,7 @@ test('values orphaned by a salvage are deleted', async () => {
   const { store } = await open(database, {})
   for (const name of ['kept', 'lost']) put(store, keyOf(name), writeOf(name.repeat(2000)))
   await store.close()
-  await database.batch([{ type: 'del', key: keyOf('lost').row }], { sync: true })
+  await database.batch([{ type: 'del', key: keyOf('lost').row }])
   const salvaged = await open(database, { isSalvaged: true })
   await salvaged.store.drained()
   await salvaged.store.close()

@@ -118,7 +118,7 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       bucket: bytes,
       key: bytes,
       object: bytes,
-      synced: bool,
+      isHint: bool,
       sender: text
     },
     plain
@@ -129,7 +129,7 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       bucket: bytes,
       key: bytes,
       object: bytes,
-      synced: bool,
+      isHint: bool,
       receivers: fc.array(fc.record({ node: text, hintFor: text }, plain), { maxLength: 4 }),
       timeoutMs: uint32,
       awaited: bool,

@@ -44,7 +44,7 @@ const replicate = (object: Uint8Array): ReplicateRequest => ({
   bucket: name,
   key: name,
   object,
-  synced: false,
+  isHint: false,
   sender: ''
 })
 const readReply = (object: Uint8Array): Response => ({

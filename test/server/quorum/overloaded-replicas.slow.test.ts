@@ -23,9 +23,9 @@ class BusyCluster extends SimCluster {
         const database = await open(timers)
         return {
           ...database,
-          batch: async (operations, options) => {
+          batch: async (operations) => {
             while (this.stalled.has(id)) await new Promise<void>((end) => timers.set(end, 100))
-            return database.batch(operations, options)
+            return database.batch(operations)
           }
         }
       }

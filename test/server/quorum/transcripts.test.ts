@@ -180,7 +180,7 @@ function showMessage(body: Request | Response): string | null {
     case 'readCoordinated':
       return `readCoordinated ${showObject(body.object)}`
     case 'replicate':
-      return `replicate ${showObject(body.object)}${body.synced ? ', sync first' : ''}`
+      return `replicate ${showObject(body.object)}${body.isHint ? ', from a hint' : ''}`
     case 'storeHint':
       return `storeHint for ${body.target} ${showObject(body.object)}`
     case 'read':

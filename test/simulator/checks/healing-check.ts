@@ -171,7 +171,6 @@ export class HealingCheck {
         const entry = Buffer.from(rowId, 'latin1')
         if (isMalformed(entry)) continue
         const key = parseDueRowKey(entry).key.id
-        // Collection does not sync, and a sole replica with `durability: os` may never do so.
         for (const version of versionsInUse(disk, key)) {
           const diedMs = diesAtMs(version)
           if (diedMs === null) continue

@@ -38,7 +38,6 @@ export class FaultInjector {
   /** False while the clients must not see any failure. */
   hasStarted = false
   #stopped = false
-  #lostUnsynced = false
   /** A disk has lost data that was synced. */
   lostSynced = false
   /** The victim has lost no data after this time. */
@@ -134,15 +133,9 @@ export class FaultInjector {
     this.#cluster.time.schedule(act, this.#random.between(minMs, maxMs))
   }
 
-  /** Whether a node has lost acknowledged data. */
-  get forgotten(): boolean {
-    return this.lostSynced || this.#lostUnsynced
-  }
-
   #crash(node: SimNode): void {
     if (node.state === 'down') return
     this.note(`${node.id} crashes`)
-    this.#mayLoseUnsynced()
     if (this.clocks.mayReboot(node)) node.reboot()
     else node.crash()
     this.#startLater(node)
@@ -168,7 +161,6 @@ export class FaultInjector {
     time.schedule(() => {
       if (this.#stopped || node.state !== 'up') return
       this.note(`${node.id} crashes inside a call`)
-      this.#mayLoseUnsynced()
       for (const { id } of others) network.cut(node.id, id)
       time.schedule(
         () => {
@@ -347,7 +339,6 @@ export class FaultInjector {
     const node = this.#anyNode()
     if (node.state !== 'up') return
     this.note(`the next batch of ${node.id} fails`)
-    this.#mayLoseUnsynced()
     node.disk.failNextBatch()
     this.#restartWhenDown(node)
   }
@@ -356,7 +347,6 @@ export class FaultInjector {
     const node = this.#anyNode()
     if (node.state !== 'up') return
     this.note(`the disk of ${node.id} is full`)
-    this.#mayLoseUnsynced()
     node.disk.setFull(true)
     this.#after(1000, 20_000, () => {
       node.disk.setFull(false)
@@ -383,11 +373,6 @@ export class FaultInjector {
       },
       random.between(2000, 30_000)
     )
-  }
-
-  // With `durability: os`, a crash can lose acknowledged writes.
-  #mayLoseUnsynced(): void {
-    if (this.#parameters.durability === 'os') this.#lostUnsynced = true
   }
 
   /** Restarts a node after it exits, as a supervisor would. */

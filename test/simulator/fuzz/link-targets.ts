@@ -121,7 +121,7 @@ export function peerClientTarget(seed: string): FuzzTarget {
     bucket: bytes,
     key: bytes,
     object: bytes,
-    synced: false,
+    isHint: false,
     receivers: [],
     timeoutMs: 0,
     awaited: false,

@@ -47,12 +47,7 @@ export const repairMutants: readonly Mutant[] = [
         file: 'server/replica/replica-service.ts',
         find: 'return local.receive(key, versions, sender, object)',
         replace:
-          'if (synced) return Promise.resolve(local.takeBytes({ key, object }, sender, () => true)).then(acknowledge)\nreturn local.receive(key, versions, sender, object)'
-      },
-      {
-        file: 'server/replica/replica-service.ts',
-        find: 'reply.then(() => store.sync()).then(() => reply)',
-        replace: 'reply'
+          'if (isHint) return Promise.resolve(local.takeBytes({ key, object }, sender, () => true)).then(acknowledge)\nreturn local.receive(key, versions, sender, object)'
       }
     ]
   },
@@ -66,7 +61,7 @@ export const repairMutants: readonly Mutant[] = [
         file: 'repair/hinted-handoff/hint-pass.ts',
         find: "if (route.kind === 'wait') return",
         replace: `if (this.#options.clock.now() - hint.storedMs >= this.#options.maxAgeMs)
-      return void this.#delete(hint, { how: 'handOver', reliesOnOwnRow: true, epoch })
+      return void this.#delete(hint, { how: 'handOver', epoch })
     if (route.kind === 'wait') return`
       }
     ]
@@ -304,13 +299,6 @@ export const repairMutants: readonly Mutant[] = [
         replace: 'if (periodMs >= 0 ||'
       }
     ]
-  },
-  {
-    name: 'hint-deleted-before-remote-sync',
-    rule: 'The target of a hint syncs the row before it acknowledges.',
-    caughtBy: ['hints'],
-    situation: powerCuts,
-    edits: [{ file: 'server/node/open-hints.ts', find: 'synced: true', replace: 'synced: false' }]
   },
   {
     name: 'pause-forgotten',

@@ -144,7 +144,6 @@ const proposals: readonly Propose[] = [
   to('deletes', false),
   to('largeValues', false),
   to('mode', 'siblings'),
-  to('durability', 'fsync'),
   to('coldKeys', 0),
   ({ coldKeys }) => (coldKeys > 1 ? { coldKeys: coldKeys >> 1 } : null),
   to('hotKeys', 1),

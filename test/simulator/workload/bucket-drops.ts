@@ -176,7 +176,7 @@ export class BucketDrops {
     const options = { ...strict, r, timeoutMs: 30_000 }
     const { state } = await node.data.get(tenant.bucket, write.key, options)
     if (state === 'found') this.#found(node, tenant, write, readMs)
-    else if (r === 'all' || !this.#options.faults.forgotten)
+    else if (r === 'all' || !this.#options.faults.lostSynced)
       this.#missed(node, tenant, write, readMs)
   }
 
@@ -188,7 +188,7 @@ export class BucketDrops {
       return listings.page({ ...strict, range, limit: 1000, withDead: false, timeoutMs: 5000 })
     })
     const keys = new Set(entries.map(({ key }) => String(key)))
-    const isComplete = last === null && !this.#options.faults.forgotten
+    const isComplete = last === null && !this.#options.faults.lostSynced
     for (const write of tenant.writes) {
       if (keys.has(write.key)) this.#found(node, tenant, write, readMs)
       else if (isComplete) this.#missed(node, tenant, write, readMs)

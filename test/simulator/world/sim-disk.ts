@@ -25,11 +25,6 @@ const slowReadFactor = 10
 const keptBySalvage = 0.8
 const flipsInKeys = 0.25
 
-interface Unsynced {
-  readonly operations: readonly DatabaseOperation[]
-  readonly sync: boolean
-}
-
 let isInspecting = false
 
 /** Calls `inspect` while all simulated disks answer from memory, so that a test can read or change a row without waiting. */
@@ -45,7 +40,7 @@ export function atOnce<T>(inspect: () => T): T {
 
 /**
  * A simulated disk: the rows that the node reads, plus the image that would survive a power failure. Batches take virtual
- * time, and unsynced ones may be lost. After a write error no later batch becomes durable, because recovery stops at a
+ * time, and the one in flight may be lost. After a write error no later batch becomes durable, because recovery stops at a
  * hole in the log. Reads take virtual time too, so they finish out of order, and may be outdated when they do.
  */
 export class SimDisk {
@@ -58,7 +53,7 @@ export class SimDisk {
   readonly #rolledBack = new Set<string>()
   #image: DiskImage
   #hintRows: number
-  #unsynced: Unsynced[] = []
+  #unsynced: (readonly DatabaseOperation[])[] = []
   #rows: SortedRows | null = null
   #session = 0
   #failNextBatch = false
@@ -70,8 +65,6 @@ export class SimDisk {
   /** The image from before the log, and the durable batches since. A start turns the log into a table. */
   #tables: DiskImage
   #log: (readonly DatabaseOperation[])[] = []
-  /** A power cut has lost a batch and kept a later one. */
-  hasReordered = false
   /** Each batch takes this much longer. */
   stallMs = 0
   /** Each point read takes this much longer. */
@@ -117,7 +110,7 @@ export class SimDisk {
       },
       slice,
       sliceReadable: slice,
-      batch: (operations, { sync }) => this.#batch(session, rows, timers, operations, sync),
+      batch: (operations) => this.#batch(session, rows, timers, operations),
       close: async () => {
         if (session !== this.#session) return
         this.#sync()
@@ -126,19 +119,11 @@ export class SimDisk {
     }
   }
 
-  /**
-   * Cuts the power. Unsynced batches are lost from some point on, and in half of the cuts some earlier ones too, because
-   * pages reach the disk in any order. A synced batch in flight survives only with all batches before it.
-   */
+  /** Cuts the power. The batch in flight may be lost. */
   crash(reachedMax = this.#unsynced.length): void {
     this.#session++
     const reached = this.#unsynced.slice(0, this.#random.int(reachedMax + 1))
-    const reorders =
-      reached.length > 1 && !reached.some(({ sync }) => sync) && this.#random.chance(0.5)
-    this.hasReordered ||= reorders
-    for (const { operations } of reached) {
-      if (!reorders || this.#random.chance(0.5)) this.#apply(operations)
-    }
+    for (const operations of reached) this.#apply(operations)
     this.#unsynced = []
     this.#rows = null
   }
@@ -166,7 +151,7 @@ export class SimDisk {
   /** Like `rowsOf`, but includes unsynced rows. */
   rowsWritten(kind: string): string[] {
     const ids = new Set(this.rowsOf(kind))
-    for (const { operations } of this.#unsynced) {
+    for (const operations of this.#unsynced) {
       for (const { key } of operations) {
         const id = key.toString('latin1')
         if (id.startsWith(kind)) ids.add(id)
@@ -346,15 +331,13 @@ export class SimDisk {
     session: number,
     rows: SortedRows,
     timers: Timers,
-    operations: DatabaseOperation[],
-    sync: boolean
+    operations: DatabaseOperation[]
   ): Promise<void> {
     const fails = this.#failNextBatch || this.#full
     this.#failNextBatch = false
     if (fails) this.#holed = true
     // From here on, the batch may or may not survive a crash.
-    const entry: Unsynced = { operations, sync }
-    if (!this.#holed) this.#unsynced.push(entry)
+    if (!this.#holed) this.#unsynced.push(operations)
     const delayMs = this.#random.between(this.#writeMs.min, this.#writeMs.max) + this.stallMs
     return new Promise((resolve, reject) => {
       timers.set(() => {
@@ -362,19 +345,19 @@ export class SimDisk {
         if (fails)
           return reject(new Error(this.#full ? 'no space left on device' : 'input/output error'))
         rows.apply(operations)
-        if (sync && !this.#holed) this.#syncUpTo(entry)
+        if (!this.#holed) this.#syncUpTo(operations)
         resolve()
       }, delayMs)
     })
   }
 
-  #syncUpTo(entry: Unsynced): void {
-    const end = this.#unsynced.indexOf(entry) + 1
-    for (const { operations } of this.#unsynced.splice(0, end)) this.#apply(operations)
+  #syncUpTo(batch: readonly DatabaseOperation[]): void {
+    const end = this.#unsynced.indexOf(batch) + 1
+    for (const operations of this.#unsynced.splice(0, end)) this.#apply(operations)
   }
 
   #sync(): void {
-    for (const { operations } of this.#unsynced) this.#apply(operations)
+    for (const operations of this.#unsynced) this.#apply(operations)
     this.#unsynced = []
   }
 

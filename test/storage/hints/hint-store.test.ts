@@ -140,7 +140,6 @@ test('every scan reports unreadable hint files', async () => {
       withRows: (key, needs, use) => store.withRows(key, needs, use),
       readSystemRow: (row) => store.readSystemRow(row),
       changeSystemRows: (changes) => store.changeSystemRows(changes),
-      changeSystemRowsAsBarrier: (changes) => store.changeSystemRowsAsBarrier(changes),
       checkRoom: () => {},
       scanSystemRows: (range, limit) =>
         isDamaged ? Promise.reject(corrupt) : store.scanSystemRows(range, limit)
@@ -282,7 +281,6 @@ describe('hints', () => {
         withRows: (key, needs, use) => store.withRows(key, needs, use),
         readSystemRow: (row) => store.readSystemRow(row),
         changeSystemRows: (changes) => store.changeSystemRows(changes),
-        changeSystemRowsAsBarrier: (changes) => store.changeSystemRowsAsBarrier(changes),
         checkRoom: () => store.checkRoom(),
         scanSystemRows: async (range, limit) => {
           const slice = await store.scanSystemRows(range, limit)
@@ -469,7 +467,7 @@ async function spoil(disk: Database, row: Buffer): Promise<void> {
   assert.ok(bytes)
   const corrupt = Buffer.from(bytes)
   corrupt[corrupt.length - 1] = (corrupt[corrupt.length - 1] ?? 0) ^ 1
-  await disk.batch([{ type: 'put', key: row, value: corrupt }], { sync: true })
+  await disk.batch([{ type: 'put', key: row, value: corrupt }])
 }
 
 /** Two concurrent writes of one key. */

@@ -5,19 +5,22 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, type TestContext, test } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
+import { openBatchChain } from '../../../storage/leveldb/batch-chain.ts'
 import { DatabaseDirectory } from '../../../storage/leveldb/database-directory.ts'
 import { checkTable } from '../../../storage/leveldb/files/check-table.ts'
 import { readLevelManifest } from '../../../storage/leveldb/files/manifest.ts'
-import { openFiles } from '../../../storage/leveldb/level.ts'
+import { openSyncedFile } from '../../../storage/leveldb/files/synced-file.ts'
+import { openFiles, openLevel } from '../../../storage/leveldb/level.ts'
 import { salvageDatabase } from '../../../storage/leveldb/salvage/salvage-database.ts'
 import { areFilesDamaged } from '../../../storage/rows/damage.ts'
 import type { Database } from '../../../storage/rows/database.ts'
+import { decodeSealed, encodeSealed } from '../../../storage/rows/row-codec.ts'
 import { silentLog } from '../../support/silent-log.ts'
 import { levelOptions } from '../damaged-level.ts'
 
 const ballot = 'a ballot'
-const put = (database: Database, key: string, bytes: number, sync = true) =>
-  database.batch([{ type: 'put', key: Buffer.from(key), value: randomBytes(bytes) }], { sync })
+const put = (database: Database, key: string, bytes: number) =>
+  database.batch([{ type: 'put', key: Buffer.from(key), value: randomBytes(bytes) }])
 const flush = ({ levels }: Database) =>
   levels?.compact({ from: Buffer.of(0), to: Buffer.of(0) }, Infinity)
 const has = async (database: Database, key: string) =>
@@ -30,13 +33,41 @@ const flip = (path: string, at: number) =>
   edit(path, (bytes) => bytes.with(at, bytes.readUInt8(at) ^ 1))
 const zero = (path: string, at: number) => edit(path, (bytes) => bytes.fill(0, at, at + 4096))
 
+/** Opens a database whose links and mark, after `stopSyncing`, are those that 0.4.0 wrote with `durability: os`. */
+async function openAsEarlierRelease(data: string, directory: string) {
+  const level = await openLevel(directory, levelOptions)
+  const file = await openSyncedFile(data, silentLog)
+  let [synced, isSyncing] = [0, true]
+  const record = (number: number) => {
+    if (isSyncing) synced = number
+    file.record(synced)
+  }
+  const batch: Database['batch'] = (operations) => {
+    const link = operations.at(-1)
+    if (isSyncing || link?.type !== 'put') return level.batch(operations)
+    // The content of a link begins with the number of the last synced batch.
+    const value = encodeSealed(link.key, decodeSealed(link.key, link.value).with(0, synced))
+    return level.batch(operations.with(-1, { ...link, value }))
+  }
+  const close = () => level.close().then(file.close)
+  const { database } = await openBatchChain(
+    { ...level, batch, close },
+    { number: 0, record },
+    silentLog
+  )
+  const stopSyncing = () => {
+    isSyncing = false
+  }
+  return { database, stopSyncing }
+}
+
 /** A closed database with a ballot row in a table. Its log has synced and then unsynced batches, each over several blocks. */
 async function written(t: TestContext) {
   const data = await mkdtemp(join(tmpdir(), 'anneal-files-'))
   t.after(() => rm(data, { recursive: true }))
   const files = new DatabaseDirectory(data, levelOptions, silentLog)
   const { directory } = files
-  const { database } = await files.open()
+  const { database, stopSyncing } = await openAsEarlierRelease(data, directory)
   await put(database, ballot, 8)
   await put(database, 'o in a table', 8)
   const oldManifestBytes = (await readLevelManifest(directory)).intactBytes
@@ -45,7 +76,8 @@ async function written(t: TestContext) {
   const log = join(directory, logName ?? '')
   for (const key of ['o 1', 'o 2', 'o synced']) await put(database, key, 70_000)
   const syncedBytes = (await stat(log)).size
-  for (const key of ['o 4', 'o 5', 'o 6']) await put(database, key, 70_000, false)
+  stopSyncing()
+  for (const key of ['o 4', 'o 5', 'o 6']) await put(database, key, 70_000)
   await database.close()
   const table = join(directory, [...tables.keys()].at(-1) ?? '')
   return {
@@ -139,7 +171,7 @@ test('large tables and a long manifest pass the check, also while LevelDB compac
   const { files, directory } = await written(t)
   const { database } = await files.open()
   for (let table = 0; table < 12; table++) {
-    for (let i = 0; i < 80; i++) await put(database, `o ${'long '.repeat(600)} ${i}`, 9000, false)
+    for (let i = 0; i < 80; i++) await put(database, `o ${'long '.repeat(600)} ${i}`, 9000)
     await Promise.all([flush(database), database.levels?.checkTables(0.7)])
   }
   await database.close()

@@ -27,7 +27,7 @@ describe('a LevelDB', () => {
     const database = await openLevel(directory, options)
     const rows = [[0], [0x7f], [0x7f, 0], [0x80], [0xff]].map((row) => Buffer.from(row))
     const operations = [...rows].reverse().map((key) => ({ type: 'put' as const, key, value: key }))
-    await database.batch(operations, { sync: true })
+    await database.batch(operations)
     await database.close()
 
     const again = await openLevel(directory, options)
@@ -50,14 +50,11 @@ describe('a LevelDB', () => {
   test('applies the operations of a batch in order', async (t) => {
     const { database } = await temporaryLevel(t)
     const key = Buffer.of(1)
-    await database.batch(
-      [
-        { type: 'put', key, value: Buffer.of(1) },
-        { type: 'del', key },
-        { type: 'put', key, value: Buffer.of(2) }
-      ],
-      { sync: true }
-    )
+    await database.batch([
+      { type: 'put', key, value: Buffer.of(1) },
+      { type: 'del', key },
+      { type: 'put', key, value: Buffer.of(2) }
+    ])
     assert.deepEqual((await database.getMany([key]))[0], Buffer.of(2))
   })
 
@@ -66,12 +63,12 @@ describe('a LevelDB', () => {
     // More incompressible data than the first level holds.
     const rows = 5000
     const name = { type: 'put', key: metaRowKey('name'), value: Buffer.of(1) } as const
-    await database.batch([name], { sync: false })
+    await database.batch([name])
     for (let i = 0; i < rows; i++) {
       const ringPosition = Buffer.alloc(8)
       ringPosition.writeUInt32BE(i * 800_000)
       const key = makeObjectKey(ringPosition, Buffer.from('b'), Buffer.from(`${i}`)).row
-      await database.batch([{ type: 'put', key, value: randomBytes(4000) }], { sync: false })
+      await database.batch([{ type: 'put', key, value: randomBytes(4000) }])
     }
     await database.close()
     const log = await readFile(join(directory, 'LOG'), 'utf8')
@@ -83,7 +80,7 @@ describe('a LevelDB', () => {
     const { directory, database } = await temporaryLevel(t, 64 * 1024)
     const value = Buffer.alloc(1000, 1)
     for (let i = 0; i < 100; i++) {
-      await database.batch([{ type: 'put', key: Buffer.of(1, i), value }], { sync: true })
+      await database.batch([{ type: 'put', key: Buffer.of(1, i), value }])
     }
     // A closed database creates and deletes no tables.
     await database.close()
@@ -189,10 +186,7 @@ test('fences stop scans of objects and tombstones before the deleted values', as
       const [row] = await database.slice(end, Buffer.of(0xff), 1)
       assert.deepEqual(row?.[0], end, name)
     }
-    await database.batch(
-      ends.map((key) => ({ type: 'del', key })),
-      { sync: true }
-    )
+    await database.batch(ends.map((key) => ({ type: 'del', key })))
     await store.close()
   }
 })
@@ -201,7 +195,7 @@ describe('the statistics of the levels', () => {
   test('count the tables that were written', async (t) => {
     const { database } = await temporaryLevel(t, 8 * 1024 * 1024)
     const value = randomBytes(3 * 1024 * 1024)
-    await database.batch([{ type: 'put', key: Buffer.from('a'), value }], { sync: false })
+    await database.batch([{ type: 'put', key: Buffer.from('a'), value }])
     assert.equal(database.levels?.stats().writtenBytes, 0)
     await database.levels?.compact(
       { from: Buffer.of(0), to: Buffer.of(0) },
@@ -215,7 +209,7 @@ describe('the statistics of the levels', () => {
   test('leave out the log of the previous run, which a start writes as a table', async (t) => {
     const { directory, database } = await temporaryLevel(t, 8 * 1024 * 1024)
     const value = randomBytes(3 * 1024 * 1024)
-    await database.batch([{ type: 'put', key: Buffer.from('a'), value }], { sync: false })
+    await database.batch([{ type: 'put', key: Buffer.from('a'), value }])
     await database.close()
     const reopened = await openLevel(directory, options)
     const stats = reopened.levels?.stats()

@@ -57,9 +57,8 @@ test('the thread reads intact rows, large values and index entries alone', async
 test('lost, reverted and damaged rows and damaged values are found', async (t) => {
   const { world, database } = await openThreadWorld(t)
   const stored = (row: Buffer) => Buffer.from(database.getSync(row) ?? assert.fail())
-  const replace = (row: Buffer, value: Buffer) =>
-    database.batch([{ type: 'put', key: row, value }], { sync: false })
-  const lose = (row: Buffer) => database.batch([{ type: 'del', key: row }], { sync: false })
+  const replace = (row: Buffer, value: Buffer) => database.batch([{ type: 'put', key: row, value }])
+  const lose = (row: Buffer) => database.batch([{ type: 'del', key: row }])
   const flip = (row: Buffer) => replace(row, stored(row).fill(0xff, 10, 11).fill(0, 11, 14))
   const largeValue = (leaf: number) =>
     valueRowKey(key(leaf), world.store.read(key(leaf))?.versions[0]?.dot ?? assert.fail())

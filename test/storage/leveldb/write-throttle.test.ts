@@ -69,7 +69,7 @@ test('a writer at full speed is slowed evenly, and level 0 never fills up', asyn
     while (seconds() < 40) {
       assert.ok(throttle.pendingBytesMax > 0, `writes are refused after ${seconds()} s`)
       const startedMs = time.clock.monotonic()
-      await throttle.batch([put], { sync: true })
+      await throttle.batch([put])
       waitsMs.push(time.clock.monotonic() - startedMs)
     }
   }
@@ -92,9 +92,9 @@ class IndebtedCluster extends SimCluster {
         return {
           ...database,
           levels: levelsWith(() => this.stats.get(id) ?? statsOf(0, [])),
-          batch: async (operations, options) => {
+          batch: async (operations) => {
             while (this.stalled.has(id)) await new Promise<void>((end) => timers.set(end, 100))
-            return database.batch(operations, options)
+            return database.batch(operations)
           }
         }
       }

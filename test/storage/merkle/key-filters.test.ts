@@ -129,7 +129,7 @@ describe('a row is always found', () => {
     const [value] = await other.inner.getMany([key.row])
     assert.ok(value)
     const world = await disk.start()
-    await disk.inner.batch([{ type: 'put', key: key.row, value }], { sync: true })
+    await disk.inner.batch([{ type: 'put', key: key.row, value }])
     const { partition, leaf } = world.trees.leafOf(key)
     await world.keeper.listAll(partition, [leaf])
     assert.equal(await countFound(world, [key]), 1)

@@ -140,7 +140,7 @@ test('whatever bytes its pages have, the log opens, takes keys and empties', asy
       key,
       value: isSealed ? encodeSealed(key, content) : Buffer.from(content)
     }))
-    await database.batch(puts, { sync: true })
+    await database.batch(puts)
     const { log, note, keysSince } = await openLog(database)
     for (let name = 0; name < 30; name++) note(keyIn(0, 0, name))
     const [found = []] = await keysSince('n2', 0)

@@ -56,7 +56,7 @@ async function filledWorld(database: Database): Promise<TreeWorld> {
 async function flip(database: Database, row: Buffer): Promise<void> {
   const value = Buffer.from(database.getSync(row) ?? [])
   value.writeUInt8(value.readUInt8(10) ^ 1, 10)
-  await database.batch([{ type: 'put', key: row, value }], { sync: true })
+  await database.batch([{ type: 'put', key: row, value }])
 }
 
 async function scrubRound({ keeper }: TreeWorld, rowsMax = 3): Promise<number> {
@@ -79,7 +79,7 @@ describe('a scrub', () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
     const { incarnation } = world.store.dotGenerator
-    await database.batch([{ type: 'del', key: key(5).row }], { sync: true })
+    await database.batch([{ type: 'del', key: key(5).row }])
     assert.equal(await scrubRound(world), 1)
     assert.deepEqual(world.mismatches, [placeOf(world, 5)])
     assert.notEqual(world.store.dotGenerator.incarnation, incarnation)
@@ -93,7 +93,7 @@ describe('a scrub', () => {
     const old = Buffer.from(database.getSync(key(6).row) ?? [])
     put(world.store, key(6), writeOf('new'))
     await untilIdle(world)
-    await database.batch([{ type: 'put', key: key(6).row, value: old }], { sync: true })
+    await database.batch([{ type: 'put', key: key(6).row, value: old }])
     assert.equal(await scrubRound(world), 1)
     assert.deepEqual(world.mismatches, [placeOf(world, 6)])
     await assertExact(world)
@@ -129,7 +129,7 @@ describe('a scrub', () => {
     const world = await filledWorld(database)
     for (const i of [5, 6, 7]) put(world.store, key(i), writeOf('y'.repeat(5000)))
     await untilIdle(world)
-    await database.batch([{ type: 'del', key: key(5).row }], { sync: true })
+    await database.batch([{ type: 'del', key: key(5).row }])
     await flip(database, key(6).row)
     const valueRows = async () => (await rowsUnder(database, 'v')).length
     await scrubRound(world)
@@ -172,7 +172,7 @@ describe('a scrub', () => {
     await untilIdle(world)
     const entry = dueRowKey({ kind: 'tombstone', timeMs: 1_000_000, key: key(9) })
     assert.notEqual(world.store.readSystemRow(entry), null)
-    await database.batch([{ type: 'del', key: entry }], { sync: true })
+    await database.batch([{ type: 'del', key: entry }])
     await scrubRound(world)
     assert.notEqual(world.store.readSystemRow(entry), null)
   })
@@ -203,7 +203,7 @@ describe('a check of the rows around a key', () => {
     slices = 0
     assert.equal(await world.keeper.check(key(4)), true)
     assert.equal(slices, 0, 'LevelDB would go past everything that was deleted')
-    await memory.batch([{ type: 'del', key: key(5).row }], { sync: true })
+    await memory.batch([{ type: 'del', key: key(5).row }])
     await world.keeper.check(key(5))
     assert.deepEqual(world.mismatches, [placeOf(world, 5)])
   })
@@ -256,7 +256,7 @@ describe('a verification', () => {
       return memory.slice(from, to, limit)
     }
     const world = await filledWorld({ ...slowSlices(memory), slice })
-    const lose = (i: number) => memory.batch([{ type: 'del', key: key(i).row }], { sync: true })
+    const lose = (i: number) => memory.batch([{ type: 'del', key: key(i).row }])
     await lose(0)
     slices = 0
     await world.keeper.verify(0)
@@ -372,7 +372,7 @@ describe('damage', () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
     await world.keeper.checkpoints.writeAll()
-    await disk.batch([{ type: 'del', key: key(4).row }], { sync: true })
+    await disk.batch([{ type: 'del', key: key(4).row }])
     assert.equal((await world.keeper.verify(1)).length, 1)
     await world.store.drained()
     const next = await openWorld(await disk.afterCrash(0))
@@ -384,7 +384,7 @@ describe('damage', () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
     const { partition, leaf } = world.trees.leafOf(key(8))
-    await database.batch([{ type: 'del', key: key(8).row }], { sync: true })
+    await database.batch([{ type: 'del', key: key(8).row }])
     assert.equal((await world.keeper.listAll(partition, [leaf]))[0]?.agrees, false)
     assert.deepEqual(world.mismatches, [placeOf(world, 8)])
     assert.equal((await world.keeper.listAll(partition, [leaf]))[0]?.agrees, true)
@@ -421,7 +421,7 @@ describe('damage', () => {
   test('is returned by verify', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
-    await database.batch([{ type: 'del', key: key(4).row }], { sync: true })
+    await database.batch([{ type: 'del', key: key(4).row }])
     await flip(database, key(6).row)
     const leaves = [4, 6].map((i) => world.trees.leafOf(key(i)).leaf)
     assert.deepEqual(await world.keeper.verify(1), leaves)
@@ -469,14 +469,12 @@ describe('checkpoints', () => {
     const world = await filledWorld(disk)
     await world.keeper.checkpoints.writeAll()
     await writeBatches(world, 20, 50)
-    for (const lost of [0, 7]) {
-      const { database, slices } = counting(await disk.afterCrash(lost))
-      const next = await openWorld(database)
-      assert.ok([0, 1, 2, 3].every((p) => next.keeper.isReady(p)))
-      assert.equal(slices(), 0)
-      assert.equal(next.trees.keysIn(0) > 100, true)
-      await assertExact(next)
-    }
+    const { database, slices } = counting(await disk.afterCrash(0))
+    const next = await openWorld(database)
+    assert.ok([0, 1, 2, 3].every((p) => next.keeper.isReady(p)))
+    assert.equal(slices(), 0)
+    assert.equal(next.trees.keysIn(0) > 100, true)
+    await assertExact(next)
   })
 
   test('reveal a row that was lost along with a crash', async () => {
@@ -484,7 +482,7 @@ describe('checkpoints', () => {
     const world = await filledWorld(disk)
     await world.keeper.checkpoints.writeAll()
     await put(world.store, key(9), writeOf('since the checkpoint')).durable
-    await disk.batch([{ type: 'del', key: key(9).row }], { sync: true })
+    await disk.batch([{ type: 'del', key: key(9).row }])
     const next = await openWorld(await disk.afterCrash(0))
     await next.keeper.check(key(9))
     assert.deepEqual(next.mismatches, [placeOf(next, 9)])
@@ -495,7 +493,7 @@ describe('checkpoints', () => {
     const world = await filledWorld(disk)
     await world.keeper.checkpoints.writeAll()
     await writeBatches(world, 5)
-    await disk.batch([{ type: 'del', key: journalRowKey(2) }], { sync: true })
+    await disk.batch([{ type: 'del', key: journalRowKey(2) }])
     const crashed = await disk.afterCrash(0)
     const next = await openWorld(crashed)
     assert.ok([0, 1, 2, 3].every((p) => next.trees.of(p).unconfirmed.size === 1024))
@@ -508,7 +506,7 @@ describe('checkpoints', () => {
     await assertExact(last)
   })
 
-  test('are dropped if a power cut loses a write but keeps the remnant of its value', async () => {
+  test('are dropped if a damaged log loses a write but keeps the remnant of its value', async () => {
     const disk = await JournaledDatabase.open()
     const { store, keeper } = await filledWorld(disk)
     await keeper.checkpoints.writeAll()
@@ -516,9 +514,7 @@ describe('checkpoints', () => {
     await durable
     const versions = withoutExpiredValues(result.versions, Number.POSITIVE_INFINITY)
     await take(store, keyAtPosition(1, 'brief'), versions).durable
-    for (const journal of [...disk.powerCuts()].slice(-4)) {
-      await assertExact(await openWorld(await JournaledDatabase.open(journal)))
-    }
+    await assertExact(await openWorld(await disk.withoutBatch(-2)))
   })
 
   test('keep the journal short, even while a leaf is unconfirmed', async () => {

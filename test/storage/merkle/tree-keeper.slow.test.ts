@@ -148,7 +148,7 @@ class Life {
       how === 'lost'
         ? ({ type: 'del', key } as const)
         : ({ type: 'put', key, value: flipped } as const)
-    await this.database.batch([operation], { sync: true })
+    await this.database.batch([operation])
   }
 
   #beside(work: Promise<unknown>): void {

@@ -33,7 +33,7 @@ export async function openWorld(
     atEndOfTick: (callback: () => void) => void setImmediate(callback)
   }
   const clock = { now: () => 0, monotonic: () => 0 }
-  const opened = await openStore(database, { trees, timers, durability: 'os' })
+  const opened = await openStore(database, { trees, timers })
   const mismatches: string[] = []
   const warnings: object[] = []
   const keeper = await TreeKeeper.open({
@@ -115,43 +115,34 @@ export function slowSlices(database: Database): Database {
   }
 }
 
-/** A database that remembers its batches, so that a power failure can take the last ones away. */
+/** A database that remembers its batches, so that a power failure or damage can take one away. */
 export class JournaledDatabase extends ForwardingDatabase {
   readonly #journal: (readonly DatabaseOperation[])[] = []
-  /** Indexes of the batches that were synced. */
-  readonly #barriers = new Set<number>()
-  readonly durability: { synced: number } = { synced: 0 }
+  #synced = 0
 
   private constructor(database: Database, journal: readonly (readonly DatabaseOperation[])[]) {
     super(database)
     this.#journal.push(...journal)
-    this.durability.synced = journal.length
+    this.#synced = journal.length
   }
 
   static async open(
     journal: readonly (readonly DatabaseOperation[])[] = []
   ): Promise<JournaledDatabase> {
     const database = await memoryDatabase()
-    for (const operations of journal) await database.batch([...operations], { sync: true })
+    for (const operations of journal) await database.batch([...operations])
     return new JournaledDatabase(database, journal)
   }
 
   /** The database after a power failure that took the last `lost` batches, as far as they were not synced. */
   afterCrash(lost: number): Promise<JournaledDatabase> {
-    const kept = Math.max(this.durability.synced, this.#journal.length - lost)
+    const kept = Math.max(this.#synced, this.#journal.length - lost)
     return JournaledDatabase.open(this.#journal.slice(0, kept))
   }
 
-  /** Every journal that a power cut could have left: all up to a synced batch, and any of the unsynced batches after it. */
-  *powerCuts(): Generator<(readonly DatabaseOperation[])[]> {
-    let journals: (readonly DatabaseOperation[])[][] = [[]]
-    for (const [index, batch] of this.#journal.entries()) {
-      if (this.#barriers.has(index)) {
-        yield* journals
-        journals = [this.#journal.slice(0, index + 1)]
-      } else journals = journals.flatMap((journal) => [journal, [...journal, batch]])
-    }
-    yield* journals
+  /** The database after damage to its log has taken one batch. A negative index counts from the end. */
+  withoutBatch(index: number): Promise<JournaledDatabase> {
+    return JournaledDatabase.open(this.#journal.toSpliced(index, 1))
   }
 
   get length(): number {
@@ -159,15 +150,11 @@ export class JournaledDatabase extends ForwardingDatabase {
   }
 
   /** A batch is in the journal from the moment in which it was handed over. */
-  override async batch(
-    operations: DatabaseOperation[],
-    { sync }: { sync: boolean }
-  ): Promise<void> {
-    if (sync) this.#barriers.add(this.#journal.length)
+  override async batch(operations: DatabaseOperation[]): Promise<void> {
     this.#journal.push([...operations])
     const length = this.#journal.length
-    await this.inner.batch(operations, { sync })
-    if (sync) this.durability.synced = Math.max(this.durability.synced, length)
+    await this.inner.batch(operations)
+    this.#synced = Math.max(this.#synced, length)
   }
 
   override slice(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]> {

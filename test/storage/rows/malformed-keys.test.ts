@@ -82,7 +82,7 @@ describe('a key in which bits have flipped', () => {
       }
       await first.keeper.close()
       await first.settle()
-      await database.batch([{ type: 'put', key: row, value: Buffer.alloc(40, 1) }], { sync: true })
+      await database.batch([{ type: 'put', key: row, value: Buffer.alloc(40, 1) }])
 
       const { store, trees, keeper, settle } = await openWorld(database, { partitions: 2 })
       for (const partition of [0, 1]) {
@@ -118,7 +118,7 @@ describe('a key in which bits have flipped', () => {
     put(store, keyAtPosition(0, 'generated'), writeOf('value'))
     const [row] = malformed
     assert.ok(row !== undefined)
-    await database.batch([{ type: 'put', key: row, value: Buffer.alloc(40, 1) }], { sync: true })
+    await database.batch([{ type: 'put', key: row, value: Buffer.alloc(40, 1) }])
     const before = told.incarnations
     const range = { from: Buffer.from('o'), to: Buffer.from('p') }
     const { rows } = await store.scan(range, 100)

@@ -40,7 +40,7 @@ test('a damaged entry is deleted and no longer counted', async () => {
     const [key, row] = (await rowsUnder(database, 'q'))[at] ?? []
     assert.ok(key !== undefined && row !== undefined)
     row.writeUInt8(row.readUInt8(row.length - 1) ^ 1, row.length - 1)
-    await database.batch([{ type: 'put', key, value: row }], { sync: true })
+    await database.batch([{ type: 'put', key, value: row }])
   }
   await damage(0)
   assert.equal((await quarantine.list(20)).length, 1)

@@ -165,9 +165,9 @@ describe('a store with a row cache', () => {
   test('shows no row of a failed batch', async () => {
     const { database, asked } = await counted()
     let isFull = false
-    const batch: Database['batch'] = async (operations, options) => {
+    const batch: Database['batch'] = async (operations) => {
       if (isFull) throw new Error('no space left on device')
-      await database.batch(operations, options)
+      await database.batch(operations)
     }
     const node = await openCached(1024, { database: { ...database, batch }, asked })
     await node.write(1, 'one')

@@ -33,9 +33,9 @@ async function openCold(rows: Record<string, string[]>, options: Partial<StoreOp
       if (isUnreadable) throw new Error('Corruption: bad block')
       return found
     },
-    async batch(operations, batchOptions) {
+    async batch(operations) {
       if (faults.failsBatches) throw new Error('input/output error')
-      return memory.batch(operations, batchOptions)
+      return memory.batch(operations)
     }
   }
   const { store, told } = await openStore(disk, {

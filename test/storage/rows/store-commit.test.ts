@@ -15,20 +15,19 @@ import {
 
 const key = keyOf('key')
 
-async function openHeld(durability: 'fsync' | 'os' = 'fsync', pendingBytesMax = 2 ** 20) {
+async function openHeld(pendingBytesMax = 2 ** 20) {
   const database = new HeldDatabase(await memoryDatabase())
-  const opened = await openStore(database, { durability, pendingBytesMax })
+  const opened = await openStore(database, { pendingBytesMax })
   database.holding = true
   return { database, ...opened }
 }
 
-/** Like `openHeld`, after the incarnation's first write, whose batch also syncs the identity row. */
-async function openAfterFirstWrite(durability: 'fsync' | 'os' = 'fsync') {
-  const opened = await openHeld(durability)
+/** Like `openHeld`, after the incarnation's first write, whose batch also writes the identity row. */
+async function openAfterFirstWrite() {
+  const opened = await openHeld()
   put(opened.store, keyOf('first'), writeOf('first'))
   opened.endTick()
   const batch = opened.database.next()
-  assert.equal(batch.sync, true)
   await batch.release()
   await opened.store.drained()
   return opened
@@ -142,15 +141,6 @@ describe('group commit', () => {
     assert.deepEqual(settled, ['0 resolved'])
   })
 
-  test('puts are synced only with `fsync`', async () => {
-    for (const durability of ['fsync', 'os'] as const) {
-      const { store, database, endTick } = await openAfterFirstWrite(durability)
-      put(store, key, writeOf('one'))
-      endTick()
-      assert.equal(database.next().sync, durability === 'fsync')
-    }
-  })
-
   test('an error of `change` propagates and changes nothing', async () => {
     const { store, database, endTick } = await openAfterFirstWrite()
     put(store, key, writeOf('one'))
@@ -222,7 +212,7 @@ describe('a batch that fails', () => {
 })
 
 test('writes that outrun the disk are refused as overloaded, and taken again later', async () => {
-  const { store, database, endTick } = await openHeld('fsync', 10_000)
+  const { store, database, endTick } = await openHeld(10_000)
   let taken = 0
   const write = () => put(store, keyOf(`${taken}`), writeOf('x'.repeat(1000)))
   assert.throws(
@@ -250,6 +240,6 @@ test('meta rows round-trip, and a damaged one counts as missing', async () => {
   assert.deepEqual(store.readMeta('name'), Buffer.from('content'))
   assert.equal(store.readMeta('other'), null)
   const rowKey = Buffer.from('mname')
-  await database.batch([{ type: 'put', key: rowKey, value: Buffer.alloc(20, 1) }], { sync: true })
+  await database.batch([{ type: 'put', key: rowKey, value: Buffer.alloc(20, 1) }])
   assert.equal((await openStore(database)).store.readMeta('name'), null)
 })

@@ -27,7 +27,7 @@ async function openDamaged() {
   await opened.settle()
   const row = Buffer.from(database.getSync(key.row) ?? [])
   row.writeUInt8(row.readUInt8(row.length - 1) ^ 1, row.length - 1)
-  await database.batch([{ type: 'put', key: key.row, value: row }], { sync: true })
+  await database.batch([{ type: 'put', key: key.row, value: row }])
   return { database, ...opened, version, incarnation: opened.store.dotGenerator.incarnation }
 }
 
@@ -103,7 +103,7 @@ describe('a damaged large value', () => {
     const { version: lost } = put(store, key, writeOf(large)).result
     put(store, key, writeOf('sibling'))
     await settle()
-    await database.batch([{ type: 'del', key: valueRowKey(key, lost.dot) }], { sync: true })
+    await database.batch([{ type: 'del', key: valueRowKey(key, lost.dot) }])
     assert.throws(() => store.withValues(key, store.read(key)?.versions ?? []), DamagedRowError)
     assert.throws(() => store.read(key), DamagedRowError)
     store.mutate(key, () => ({ next: null, result: null }))
@@ -130,7 +130,7 @@ describe('a damaged large value', () => {
       DamagedRowError
     )
     isFailing = false
-    await database.batch([{ type: 'del', key: valueRowKey(key, lost.dot) }], { sync: true })
+    await database.batch([{ type: 'del', key: valueRowKey(key, lost.dot) }])
     assert.throws(() => store.withValues(key, [{ ...lost, value: null }]), DamagedRowError)
     store.mutate(key, (current) => {
       assert.equal(current, null, 'a version without its value is left out')

@@ -36,22 +36,10 @@ describe('an incarnation', () => {
     await nextTick()
     assert.equal(opened, false)
     const batch = held.next()
-    assert.equal(batch.sync, true)
     await batch.release()
     const { store } = await opening
     assert.equal(identityOn(held).incarnation, store.dotGenerator.incarnation)
     assert.equal(identityOn(held).clean, false)
-  })
-
-  test('is synced before the store is open even if writes are not', async () => {
-    const held = new HeldDatabase(await memoryDatabase())
-    held.holding = true
-    const opening = openStore(held, { durability: 'os' })
-    await nextTick()
-    const batch = held.next()
-    assert.equal(batch.sync, true)
-    await batch.release()
-    await opening
   })
 
   test('ends even at a clean stop, because the disk may be an old copy', async () => {
@@ -86,7 +74,7 @@ describe('an incarnation', () => {
     await first.store.close()
     const row = Buffer.from(database.getSync(identityKey) ?? [])
     row.writeUInt8(row.readUInt8(12) ^ 1, 12)
-    await database.batch([{ type: 'put', key: identityKey, value: row }], { sync: true })
+    await database.batch([{ type: 'put', key: identityKey, value: row }])
     const { store } = await openStore(database)
     assert.notEqual(store.dotGenerator.incarnation, first.store.dotGenerator.incarnation)
   })
@@ -120,9 +108,7 @@ describe('an incarnation', () => {
       for (const each of keys.slice(from, to)) assert.throws(() => store.read(each))
     }
     for (const each of keys) {
-      await database.batch([{ type: 'put', key: each.row, value: Buffer.alloc(20) }], {
-        sync: true
-      })
+      await database.batch([{ type: 'put', key: each.row, value: Buffer.alloc(20) }])
     }
     read(0, 50)
     assert.equal(store.dotGenerator.ended.length, 1)

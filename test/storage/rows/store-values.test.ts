@@ -35,7 +35,7 @@ async function damageValueRows(database: Database, at = 100): Promise<void> {
   for (const [rowKey, row] of await rowsUnder(database, 'v')) {
     const value = Buffer.from(row)
     value.writeUInt8(value.readUInt8(at) ^ 4, at)
-    await database.batch([{ type: 'put', key: rowKey, value }], { sync: true })
+    await database.batch([{ type: 'put', key: rowKey, value }])
   }
 }
 
@@ -111,7 +111,7 @@ describe('damage in a large value', () => {
   test('a value that is missing is damage, too', async () => {
     const { database, store } = await openWith(large)
     for (const [rowKey] of await rowsUnder(database, 'v')) {
-      await database.batch([{ type: 'del', key: rowKey }], { sync: true })
+      await database.batch([{ type: 'del', key: rowKey }])
     }
     assert.throws(() => readValue(store), DamagedRowError)
   })

@@ -158,7 +158,7 @@ describe('a system row', () => {
     await settle()
     const bytes = Buffer.from(database.getSync(rowKey('a')) ?? [])
     bytes.writeUInt8(bytes.readUInt8(9) ^ 1, 9)
-    await database.batch([{ type: 'put', key: rowKey('a'), value: bytes }], { sync: true })
+    await database.batch([{ type: 'put', key: rowKey('a'), value: bytes }])
     const before = told.incarnations
     assert.equal(store.readSystemRow(rowKey('a')), null)
     assert.deepEqual(shown((await store.scanSystemRows(range, 10)).rows), [
@@ -179,7 +179,7 @@ describe('a system row', () => {
     await settle()
     const entry = dueRowKey({ kind: 'tombstone', timeMs: 1_000_000, key: keyOf('b') })
     for (const row of [keyOf('a').row, entry]) {
-      await database.batch([{ type: 'put', key: row, value: Buffer.alloc(20) }], { sync: true })
+      await database.batch([{ type: 'put', key: row, value: Buffer.alloc(20) }])
     }
     assert.equal(store.readSystemRow(entry), null)
     assert.throws(() => store.read(keyOf('a')))
@@ -212,39 +212,14 @@ describe('the due indexes', () => {
   })
 })
 
-describe('sync', () => {
-  test('with `os` writes a synced batch after all staged ones', async () => {
-    const database = new HeldDatabase(await memoryDatabase())
-    const { store, endTick, settle } = await openStore(database, { durability: 'os' })
-    // An incarnation's first write is always synced, together with the identity row.
-    put(store, keyOf('first'), writeOf('first'))
-    await settle()
-    database.holding = true
-    put(store, keyOf('a'), writeOf('one'))
-    endTick()
-    let isSynced = false
-    const synced = store.sync().then(() => {
-      isSynced = true
-    })
-    const first = database.next()
-    assert.equal(first.sync, false)
-    await first.release()
-    await new Promise((resolve) => setImmediate(resolve))
-    assert.equal(isSynced, false)
-    const second = database.next()
-    assert.equal(second.sync, true)
-    assert.ok(second.operations.length > 0, 'LevelDB does not sync for an empty batch')
-    await second.release()
-    await synced
-  })
-
-  test('with `fsync` waits only for earlier changes', async () => {
+describe('written', () => {
+  test('waits only for earlier changes', async () => {
     const database = new HeldDatabase(await memoryDatabase())
     const { store, endTick } = await openStore(database)
     database.holding = true
     put(store, keyOf('a'), writeOf('one'))
     endTick()
-    const synced = store.sync()
+    const synced = store.written()
     put(store, keyOf('b'), writeOf('later'))
     await database.next().release()
     await synced

@@ -36,7 +36,7 @@ test('damage is found once, and not by each start', async () => {
   assert.equal(rows.length, 2)
   for (const [key, row] of rows) {
     row.writeUInt8(row.readUInt8(row.length - 1) ^ 1, row.length - 1)
-    await database.batch([{ type: 'put', key, value: row }], { sync: true })
+    await database.batch([{ type: 'put', key, value: row }])
   }
   const found: number[] = []
   for (let starts = 0; starts < 2; starts++) {

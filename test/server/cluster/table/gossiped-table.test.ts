@@ -9,7 +9,6 @@ import { GossipedTable } from '../../../../server/cluster/table/gossiped-table.t
 import type { EncodedRecord } from '../../../../server/cluster/table/records.ts'
 import { openTable } from '../../../../server/cluster/table/table-rows.ts'
 import { tableRowKey } from '../../../../storage/rows/keys.ts'
-import { needsBarrier } from '../../../../storage/rows/write-barriers.ts'
 import { bucketRecords } from '../../../ring/arbitraries.ts'
 import { memoryDatabase, openStore } from '../../../storage/open-store.ts'
 import { memoryTable } from './memory-table.ts'
@@ -145,7 +144,7 @@ describe('the rows of a table', () => {
     return { ...opened, table, buckets: table.register(bucketKind) }
   }
 
-  it('are read back, and a change writes one row as a write barrier', async () => {
+  it('are read back, and a change writes one row', async () => {
     const database = await memoryDatabase()
     const { table, buckets, settle, told } = await open(database)
     buckets.merge(many(1000))
@@ -157,7 +156,6 @@ describe('the rows of a table', () => {
       told.batches.map(({ operations }) => operations),
       [1]
     )
-    assert.ok(needsBarrier({ type: 'del', key: tableRowKey('bucket/größer/7') }))
     const again = await open(database)
     assert.deepEqual([...again.buckets], [...buckets])
     assert.deepEqual(again.table.digest, table.digest)
@@ -172,7 +170,7 @@ describe('the rows of a table', () => {
     first.buckets.merge(many(1000))
     await first.settle()
     const key = tableRowKey('bucket/größer/7')
-    await database.batch([{ type: 'put', key, value: Buffer.from('rotten') }], { sync: true })
+    await database.batch([{ type: 'put', key, value: Buffer.from('rotten') }])
     const { buckets, told } = await open(database)
     assert.deepEqual([buckets.size, buckets.get('größer/7')], [999, undefined])
     assert.deepEqual(told.systemRowDamage, [key])

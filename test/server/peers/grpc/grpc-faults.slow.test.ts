@@ -173,7 +173,7 @@ test(
       kind: 'replicate',
       ...names,
       object: Buffer.alloc(300_000),
-      synced: false,
+      isHint: false,
       sender: ''
     } as const
     const ask = (cancellation = new Cancellation()) =>

@@ -16,7 +16,7 @@ import { VirtualTime } from '../../../simulator/world/virtual-time.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
 import { ampleMemory } from '../../../support/request-memory.ts'
 
-const object = { bucket: noBytes, key: noBytes, object: noBytes, synced: true }
+const object = { bucket: noBytes, key: noBytes, object: noBytes, isHint: true }
 const acknowledged = { kind: 'acknowledged', quarantined: noBytes } as const
 const lost: Outcome = { kind: 'noResponse', reason: 'lost' }
 const receivers = ['us1', 'us2', 'us3'].map(replicaReceiver)
@@ -126,7 +126,7 @@ describe('the relay', () => {
     return { ...script, response }
   }
 
-  it('names the node that the object came from, and asks for a sync if that node did', () => {
+  it('names the node that the object came from, and says whether it is a hint', () => {
     const expected = { kind: 'replicate', ...object, sender: 'eu1' }
     assert.deepEqual(
       relay().sent.map(({ body }) => body),

@@ -14,14 +14,14 @@ test('the status warns of settings that differ between members and should not', 
   const { findings, health } = describeCluster(
     fakeView([
       memberWith('log.level=debug', 'storage.memory=1 GiB'),
-      memberWith('durability=os'),
+      memberWith('readRepair.mode=off'),
       memberWith('limits.maxValueBytes=4 MiB')
     ])
   ).overview
   assert.deepEqual(
     findings.filter(({ kind }) => kind === 'settings').map(({ text }) => text),
     [
-      'durability differs between members: fsync on n1 and n3; os on n2',
+      'readRepair.mode differs between members: async on n1 and n3; off on n2',
       'limits.maxValueBytes differs between members: 1 MiB on n1 and n2; 4 MiB on n3'
     ]
   )

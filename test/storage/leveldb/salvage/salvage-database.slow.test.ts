@@ -34,7 +34,7 @@ async function markedDamaged(t: TestContext) {
   const database = new DatabaseDirectory(data, options, silentLog)
   const { database: level } = await database.open()
   const operations = [key, known].map((k) => ({ type: 'put', key: k, value: k }) as const)
-  await level.batch([...operations], { sync: true })
+  await level.batch([...operations])
   await level.close()
   await database.markDamaged(damage)
   return { data, database }
@@ -58,7 +58,7 @@ const salvage = async (data: string) => (await salvageDatabase(data)).kind
 
 async function putRow(database: DatabaseDirectory, name: string): Promise<void> {
   const { database: level } = await database.open()
-  await level.batch([{ type: 'put', key: Buffer.from(name), value: key }], { sync: true })
+  await level.batch([{ type: 'put', key: Buffer.from(name), value: key }])
   await level.close()
 }
 
@@ -154,7 +154,7 @@ async function withDamagedLog(t: TestContext) {
   const sound = await database.open()
   assert.equal(sound.isSalvaged, false)
   const late = Buffer.from('m late')
-  await sound.database.batch([{ type: 'put', key: late, value: late }], { sync: true })
+  await sound.database.batch([{ type: 'put', key: late, value: late }])
   await sound.database.close()
   const [name = ''] = (await readdir(join(data, 'db'))).filter((file) => file.endsWith('.log'))
   const log = join(data, 'db', name)
@@ -184,7 +184,7 @@ for (const deaths of [0, 2]) {
     const damaged = await database.open()
     assert.equal(damaged.isSalvaged, true)
     damaged.onStarted()
-    await damaged.database.batch([], { sync: true })
+    await damaged.database.batch([])
     await damaged.database.close()
     assert.deepEqual(await rowsIn(database), [String(key)])
     const again = await database.open()
@@ -246,8 +246,7 @@ async function outOfOrder(t: TestContext, hasBrokenBlock = false) {
     const names = Array.from({ length: 50 }, (_, i) => `m ${100 + i} ${table}`)
     // Nineteen of these rows fill a block.
     await level.batch(
-      names.map((name) => ({ type: 'put', key: Buffer.from(name), value: randomBytes(420) })),
-      { sync: true }
+      names.map((name) => ({ type: 'put', key: Buffer.from(name), value: randomBytes(420) }))
     )
     await level.close()
   }
@@ -281,9 +280,7 @@ describe('a database that crashes LevelDB', () => {
     assert.equal(await salvage(data), 'salvaged')
     for (const name of ['m 100', 'm 101']) {
       const { database: level } = await database.open()
-      await level.batch([{ type: 'put', key: Buffer.from(name), value: randomBytes(200) }], {
-        sync: true
-      })
+      await level.batch([{ type: 'put', key: Buffer.from(name), value: randomBytes(200) }])
       await level.close()
     }
     await rowsIn(database)
