@@ -190,7 +190,6 @@ export async function openFiles(
 /** Adapts an abstract-level database with buffer encodings. */
 export function adaptLevel(level: AnyLevel): Database {
   return {
-    getSync: () => undefined,
     levels: null,
     throttle: null,
     getMany: (keys) => level.getMany(keys),

@@ -3,12 +3,10 @@ import { sumOf } from '../../core/lists.ts'
 import { throwIfTransient } from './damage.ts'
 import { fenceRowKeys, type RowRange, rowAfter } from './keys.ts'
 
-/** An ordered key-value database. No method reads the disk synchronously. `storage/leveldb/level.ts` opens the real one. */
+/** An ordered key-value database. Every read is asynchronous. `storage/leveldb/level.ts` opens the real one. */
 export interface Database {
   /** Reads rows on one thread of the pool. A missing row is undefined. Rejects if any of them is unreadable. */
   getMany(keys: Buffer[]): Promise<(Buffer | undefined)[]>
-  /** Reads a row at once, if the database lies in memory. Null means missing, and undefined that only `getMany` can tell. */
-  getSync(key: Buffer): Buffer | null | undefined
   /** Writes all operations or none. Resolves once they are synced to the disk. */
   batch(operations: DatabaseOperation[]): Promise<void>
   /**

@@ -5,7 +5,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { batchBytesMax, mebi } from '../../core/limits.ts'
 import { getOrCreate } from '../../core/maps.ts'
 import type { Versions } from '../versions/version.ts'
-import type { Database, DatabaseOperation } from './database.ts'
+import type { DatabaseOperation } from './database.ts'
 import type { DiskReads, RowReadResult } from './disk-reads.ts'
 import { isObjectRowKey, type ObjectKey } from './keys.ts'
 import type { RowCache } from './row-cache.ts'
@@ -51,7 +51,6 @@ export interface LoadedRow {
 }
 
 export interface RowLoaderOptions {
-  readonly database: Database
   /** Null if no rows are cached. It holds only object rows that this node has encoded or verified, so a hit needs no checksum. */
   readonly cache: RowCache | null
   readonly reads: DiskReads
@@ -199,13 +198,11 @@ export class RowLoader {
     if (this.#pinned?.id === id) return this.#pinned
     const fetched = this.#many?.get(id) ?? this.#fetches.get(id)?.loaded
     if (fetched) return fetched
-    const { isAbsent, database, cache } = this.#options
+    const { isAbsent, cache } = this.#options
     // The cache holds only rows that have passed their checksum.
     const checked = isObjectRowKey(rowKey) ? cache?.get(rowKey) : undefined
     if (checked !== undefined)
       return { id, result: checked, row: decodeCheckedRow(checked), value: null }
-    const stored = database.getSync(rowKey)
-    if (stored !== undefined) return { id, result: stored, row: null, value: null }
     return isAbsent(rowKey) ? { id, result: null, row: null, value: null } : undefined
   }
 

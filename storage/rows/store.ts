@@ -103,7 +103,6 @@ export class Store {
     const reads = new DiskReads(database, options.readRounds, options.readsInFlightMax)
     const staged = new StagedRows({ database, reads, damage, onMalformed })
     const loader = new RowLoader({
-      database,
       cache: options.rowCacheBytes === 0 ? null : new RowCache(options.rowCacheBytes),
       reads,
       waitingBytesMax: options.pendingBytesMax,

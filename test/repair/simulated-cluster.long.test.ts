@@ -7,7 +7,7 @@ import type { Node } from '../../server/node/node.ts'
 import { partitionsHeld } from '../../storage/merkle/trees-report.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import { SimCluster } from '../simulator/world/sim-cluster.ts'
-import { atOnce } from '../simulator/world/sim-disk.ts'
+import { storedRow } from '../simulator/world/stored-row.ts'
 
 const settings = [
   'hints.enabled=false',
@@ -309,7 +309,7 @@ describe('repair in a simulated cluster', () => {
       cluster.nodeAt(0).requests.reads.repairKey(keyOf(Buffer.from('b'), Buffer.from('key0')))
     )
     assert.equal(
-      atOnce(() => (damaged.node as Node).store.read(keyOf(Buffer.from('b'), Buffer.from('key0'))))
+      storedRow((damaged.node as Node).store, keyOf(Buffer.from('b'), Buffer.from('key0')))
         ?.versions.length,
       1
     )

@@ -2,7 +2,7 @@ import type { Database } from '../../storage/rows/database.ts'
 import { isObjectRowKey } from '../../storage/rows/keys.ts'
 import { memoryDatabase } from './open-store.ts'
 
-/** A database that has no row in memory, and counts the rows that are fetched. */
+/** A database that counts the rows that are fetched. */
 export async function counted(): Promise<{
   database: Database
   asked: { rows: number; others: number }
@@ -13,5 +13,5 @@ export async function counted(): Promise<{
     for (const key of keys) asked[isObjectRowKey(key) ? 'rows' : 'others']++
     return database.getMany(keys)
   }
-  return { database: { ...database, getSync: () => undefined, getMany }, asked }
+  return { database: { ...database, getMany }, asked }
 }

@@ -23,9 +23,12 @@ export interface DamagedLevel {
 export async function damagedLevel(t: TestContext): Promise<DamagedLevel> {
   const { directory, database } = await temporaryLevel(t)
   const world = await openWorld(database)
-  for (const key of keys) put(world.store, key, writeOf('value '.repeat(60)))
+  const write = writeOf('value '.repeat(60))
+  // One batch gives one large table.
+  const putAll = () =>
+    keys.map((key) => [key.id, put(world.store, key, write).result.versions] as const)
+  const objects = new Map(await world.store.withManyRows(keys, 'transfer', putAll))
   await world.store.drained()
-  const objects = new Map(keys.map((key) => [key.id, world.store.read(key)?.versions ?? []]))
   await world.keeper.close()
   // Moves the rows from the log into tables.
   await database.levels?.compact({ from: Buffer.of(0), to: Buffer.of(0) }, Number.POSITIVE_INFINITY)

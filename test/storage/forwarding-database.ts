@@ -14,10 +14,6 @@ export class ForwardingDatabase implements Database {
     return this.inner.getMany(keys)
   }
 
-  getSync(key: Buffer): Buffer | null | undefined {
-    return this.inner.getSync(key)
-  }
-
   batch(operations: DatabaseOperation[]): Promise<void> {
     return this.inner.batch(operations)
   }

@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict'
 import { setImmediate as nextTick } from 'node:timers/promises'
 import { MemoryLevel } from 'memory-level'
 import type { AnnealError } from '../../core/errors.ts'
@@ -53,6 +54,7 @@ export const withoutTrees: Pick<StoreOptions, 'trees' | 'keyOf'> = {
   keyOf: (key) => key
 }
 
+/** Opens a store. Unless `options` has trees, a new key of a new database needs no read, as with the filter of a node. */
 export async function openStore(
   database: Database,
   options: Partial<StoreOptions> = {},
@@ -65,16 +67,22 @@ export async function openStore(
     clear() {},
     atEndOfTick: (callback) => tick.push(callback)
   }
-  const store = await Store.open({
+  const written = new Set<string>()
+  const store: Store = await Store.open({
     database,
     rowCacheBytes: 0,
     timers,
-    readRounds: new ReadRounds(timers),
+    readRounds: new ReadRounds(options.timers ?? { ...timers, atEndOfTick: queueMicrotask }),
     random: seededRandom(++lastSeed),
     log: silentLog,
     pendingBytesMax: 64 * 1024 * 1024,
     readsInFlightMax: 3,
     ...withoutTrees,
+    trees: {
+      ...withoutTrees.trees,
+      change: (key) => written.add(key.id),
+      mayHold: (row) => !store.isNew || written.has(row.toString('latin1'))
+    },
     events: {
       onUnreadable() {},
       onWrite() {},
@@ -100,21 +108,20 @@ export async function openStore(
   return { store, told, endTick, settle }
 }
 
-/** A database that has all its rows in memory, so that a store on it never waits for a read. */
+/** A database that lies in memory. */
 export async function memoryDatabase(): Promise<Database> {
   const level = new MemoryLevel<Buffer, Buffer>({ keyEncoding: 'buffer', valueEncoding: 'buffer' })
   await level.open()
-  return { ...adaptLevel(level), getSync: (key) => level.getSync(key) ?? null }
+  return adaptLevel(level)
 }
 
-/** Makes the point reads for which `errorOf` returns a message go to the disk, and fail there. */
+/** Makes the point reads for which `errorOf` returns a message fail. */
 export function withFailingReads(
   database: Database,
   errorOf: (key: Buffer) => string | false
 ): Database {
   return {
     ...database,
-    getSync: (key) => (errorOf(key) ? undefined : database.getSync(key)),
     async getMany(keys) {
       const message = keys.map(errorOf).find(Boolean)
       if (message) throw new Error(message)
@@ -131,6 +138,22 @@ export function whenLoaded<T>(
 ): Promise<T> {
   const result = Promise.resolve().then(() => opened.store.withRows(key, wholeRow, use))
   return whenSettled(opened, result)
+}
+
+/** Calls `use` once the row and its large values are loaded. Unlike `whenLoaded`, it ends no tick, so nothing is written meanwhile. */
+export async function loaded<T>(store: Store, key: ObjectKey, use: () => T): Promise<Awaited<T>> {
+  return await store.withRows(key, wholeRow, use)
+}
+
+export const loadRow = (store: Store, key: ObjectKey) => loaded(store, key, () => store.read(key))
+export const loadValues = (store: Store, key: ObjectKey) =>
+  loaded(store, key, () => valuesOf(store, key))
+export const loadAndPut = (...[store, key, ...rest]: Parameters<typeof put>) =>
+  loaded(store, key, () => put(store, key, ...rest))
+
+export async function loadSystemRow(store: Store, key: Buffer): Promise<Buffer | null> {
+  const needs = { row: false, systemRows: () => [{ key }] }
+  return store.withRows(keyOf('any'), needs, () => store.readSystemRow(key))
 }
 
 /** Ends the store's ticks until a promise has settled. */
@@ -231,6 +254,12 @@ export function valuesOf(store: Store, key: ObjectKey): (string | null)[] {
   const row = store.read(key)
   const versions = row === null ? [] : store.withValues(key, row.versions)
   return versions.map(({ value }) => (value === null ? null : Buffer.from(value).toString())).sort()
+}
+
+/** The stored bytes of a row, as a copy that a test may change. */
+export async function bytesOf(database: Database, key: Buffer): Promise<Buffer> {
+  const [bytes] = await database.getMany([key])
+  return Buffer.from(bytes ?? assert.fail('the row is missing'))
 }
 
 /** Every row of the database under a prefix. */

@@ -28,24 +28,7 @@ export async function temporaryLevel(
     await database.close()
     await rm(directory, { recursive: true, force: true })
   })
-  return { directory, database: withCopyInMemory(database) }
-}
-
-/** Keeps a copy of all rows of an empty database, so that a store on it never waits for a point read. */
-function withCopyInMemory(database: Database): Database {
-  const rows = new Map<string, Buffer>()
-  return {
-    ...database,
-    getSync: (key) => rows.get(key.toString('latin1')) ?? null,
-    async batch(operations) {
-      await database.batch(operations)
-      for (const operation of operations) {
-        const id = operation.key.toString('latin1')
-        if (operation.type === 'put') rows.set(id, operation.value)
-        else rows.delete(id)
-      }
-    }
-  }
+  return { directory, database }
 }
 
 /** The options of a store that runs on the real event loop. */

@@ -4,6 +4,7 @@ import type { Timers } from '../../../core/ports.ts'
 import { DamagedRowError } from '../../../storage/rows/damage.ts'
 import { makeObjectKey } from '../../../storage/rows/keys.ts'
 import { ReadRounds } from '../../../storage/rows/read-rounds.ts'
+import { wholeRow } from '../../../storage/rows/row-loader.ts'
 import { Store } from '../../../storage/rows/store.ts'
 import { type AppliedWrite, applyWrite } from '../../../storage/versions/apply-write.ts'
 import { merge } from '../../../storage/versions/merge.ts'
@@ -50,6 +51,8 @@ interface Process {
   readonly disk: SimulatedDisk
   readonly store: Store
   readonly tick: Tick
+  /** Releases the rows that `load` keeps in memory. */
+  release: () => void
 }
 
 /** The store's end-of-tick callbacks. While the tick is ending, they run at once. */
@@ -80,7 +83,7 @@ export class ReplicaNode {
   /** Applies a write whose writer has seen `seen`. Returns null if the row does not know its context. */
   coordinate(write: PlainWrite, seen: ReadonlySet<WriteId>, nowMs: number): Generated | null {
     try {
-      return this.#coordinate(write, seen, nowMs)
+      return this.#withRow(() => this.#coordinate(write, seen, nowMs))
     } catch (thrown) {
       if (thrown instanceof AnnealError && thrown.code === 'stale') return null
       throw thrown
@@ -117,6 +120,10 @@ export class ReplicaNode {
 
   /** Merges an object from a peer. Resolves when this node may acknowledge it. */
   receive(object: Uint8Array): Promise<void> {
+    return this.#withRow(() => this.#receive(object))
+  }
+
+  #receive(object: Uint8Array): Promise<void> {
     const { mode, history } = this.#options
     const { store } = this.#session
     const arrived = decodeForeignObject(object)
@@ -133,6 +140,10 @@ export class ReplicaNode {
 
   /** Reads the row with its values, and drops damaged parts. */
   held(): Versions {
+    return this.#withRow(() => this.#held())
+  }
+
+  #held(): Versions {
     const { store } = this.#session
     for (let damaged = 0; damaged < damagedValuesMax; damaged++) {
       try {
@@ -160,12 +171,13 @@ export class ReplicaNode {
     const now = this.message()
     if (now === null || !equalBytes(now, message)) return
     const gone = { versions: [], localActor: null }
-    this.#session.store.mutate(key, () => ({ next: gone, result: null }))
+    this.#withRow(() => this.#session.store.mutate(key, () => ({ next: gone, result: null })))
   }
 
   /** Ends the tick and writes everything that is staged. */
   async settle(): Promise<void> {
     const { tick, store } = this.#session
+    if (tick.waiting.length === 0) return
     while (tick.waiting.length > 0) {
       for (const callback of tick.waiting.splice(0)) callback()
       // Cleanup after damage stages further batches, and `drained` waits for those too.
@@ -173,6 +185,7 @@ export class ReplicaNode {
       await store.drained()
       tick.isEnding = false
     }
+    await load(this.#session)
   }
 
   async crash(): Promise<void> {
@@ -222,7 +235,7 @@ export class ReplicaNode {
   /** Silently deletes the row from the disk. */
   async forget(): Promise<void> {
     await this.settle()
-    await this.#session.disk.tamper(key.row, () => null)
+    await this.#tamper(key.row, () => null)
   }
 
   /** Silently reverts the row to its state at the previous call. */
@@ -230,8 +243,8 @@ export class ReplicaNode {
     await this.settle()
     const { disk } = this.#session
     const old = this.#oldRow
-    this.#oldRow = disk.getSync(key.row) ?? null
-    if (old !== null) await disk.tamper(key.row, () => old)
+    this.#oldRow = disk.image.get(key.id) ?? null
+    if (old !== null) await this.#tamper(key.row, () => old)
   }
 
   /** Flips a bit in the row or in its large values. */
@@ -243,7 +256,30 @@ export class ReplicaNode {
       value.writeUInt8(value.readUInt8(at) ^ (1 << random.below(8)), at)
       return value
     }
-    await this.#session.disk.tamper(random.below(2) === 0 ? key.row : valueRows, flipped)
+    await this.#tamper(random.below(2) === 0 ? key.row : valueRows, flipped)
+  }
+
+  async #tamper(prefix: Buffer, change: (value: Buffer) => Buffer | null): Promise<void> {
+    await this.#session.disk.tamper(prefix, change)
+    await load(this.#session)
+  }
+
+  /** Runs an operation on the rows that `load` keeps. */
+  #withRow<T>(use: () => T): T {
+    let outcome = (): T => {
+      throw new Error('the rows of the key are not in memory')
+    }
+    void this.#session.store.withRows(key, wholeRow, () => {
+      try {
+        const result = use()
+        outcome = () => result
+      } catch (thrown) {
+        outcome = () => {
+          throw thrown
+        }
+      }
+    })
+    return outcome()
   }
 
   #confirmed(durable: Promise<void>): Promise<void> {
@@ -275,7 +311,7 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Proc
     database: disk,
     rowCacheBytes: 0,
     timers,
-    readRounds: new ReadRounds({ ...timers, set: () => ({}) }),
+    readRounds: new ReadRounds({ ...timers, set: () => ({}), atEndOfTick: queueMicrotask }),
     random: options.random,
     log: silentLog,
     pendingBytesMax: Number.MAX_SAFE_INTEGER,
@@ -295,7 +331,16 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Proc
       }
     }
   })
-  return { disk, store, tick }
+  const session = { disk, store, tick, release() {} }
+  await load(session)
+  return session
+}
+
+/** Reads the row and its values from the disk, and keeps them in memory, so that a step of the model need not wait. */
+async function load(session: Process): Promise<void> {
+  const { store } = session
+  session.release()
+  session.release = await store.withRows(key, wholeRow, () => store.keepRows(key))
 }
 
 function isOf(actor: Actor | null, incarnation: string): boolean {

@@ -26,10 +26,7 @@ export class SimulatedDisk extends ForwardingDatabase {
       valueEncoding: 'buffer'
     })
     await level.open()
-    const disk = new SimulatedDisk(
-      { ...adaptLevel(level), getSync: (key) => level.getSync(key) ?? null },
-      image
-    )
+    const disk = new SimulatedDisk(adaptLevel(level), image)
     await disk.inner.batch(
       [...image].map(([key, value]) => ({ type: 'put', key: Buffer.from(key, 'latin1'), value }))
     )

@@ -138,7 +138,7 @@ test('the pages of a fill have each large value once, and read those of a page t
     if (!keys.every(isObjectRowKey)) readsOfValues++
     return database.getMany(keys)
   }
-  const { replica, side } = await openSide({}, { ...database, getSync: () => undefined, getMany })
+  const { replica, side } = await openSide({}, { ...database, getMany })
   const written = new Map<string, Uint8Array>()
   for (let i = 0; i < 50; i++) {
     const key = keyOf(`large ${i}`)

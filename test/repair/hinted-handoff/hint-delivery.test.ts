@@ -127,7 +127,8 @@ class Bench {
 
   keep(target: string, name: string): Versions {
     const versions = this.#generateDot(name)
-    this.hints.put(target, keyOf(name), versions)
+    const key = keyOf(name)
+    void this.hints.withHints([target], key, () => this.hints.put(target, key, versions))
     return versions
   }
 
@@ -293,6 +294,7 @@ describe('hints are delivered', () => {
     bench.delivery.close()
     const other = await Bench.open()
     other.keep('n2', 'k')
+    for (const each of [bench, other]) await each.time.runUntil(() => each.left === 1, 10)
     other.able.add('n2')
     const before = other.time.nowMs
     let flushed = false

@@ -4,8 +4,8 @@ import type { WriteReply } from '../../../server/data/data-request.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
 import type { SimNode } from '../../simulator/world/sim-node.ts'
+import { storedRow } from '../../simulator/world/stored-row.ts'
 
 const put = { contentType: 'text/plain', meta: [] }
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
@@ -96,9 +96,7 @@ async function read({ cluster }: Ready, at: SimNode | undefined, options = {}) {
 function held({ replicas }: Ready): string[] {
   return replicas.map((replica) => {
     const { store } = up(replica)
-    return (atOnce(() => store.read(objectKey))?.versions ?? [])
-      .map(({ value }) => String(value))
-      .join()
+    return (storedRow(store, objectKey)?.versions ?? []).map(({ value }) => String(value)).join()
   })
 }
 
@@ -225,7 +223,7 @@ describe('hinted handoff', () => {
     await back(at, at.replicas)
     await drained(at)
     for (const replica of at.replicas) {
-      const versions = atOnce(() => up(replica).store.read(objectKey))?.versions ?? []
+      const versions = storedRow(up(replica).store, objectKey)?.versions ?? []
       assert.deepEqual(
         versions.map(({ tombstone }) => tombstone),
         [true]
@@ -244,7 +242,7 @@ describe('hinted handoff', () => {
     const others = at.cluster.nodes.filter((node) => node !== third)
     const isKept = () => others.flatMap(backlogOf).some(([target]) => target === third.id)
     assert.equal(await at.cluster.time.runUntil(isKept, 30_000), true)
-    assert.equal(atOnce(() => up(second).store.read(objectKey))?.versions.length, 1)
+    assert.equal(storedRow(up(second).store, objectKey)?.versions.length, 1)
     await back(at, [third])
     await drained(at)
     assert.deepEqual(held(at), ['x', 'x', 'x'])
@@ -262,10 +260,7 @@ describe('hinted handoff', () => {
       await assert.rejects(read(at, node, { sloppy: false }), { code: 'quorum_unavailable' })
     }
     for (const node of [at.replicas[0], ...at.others]) assert.deepEqual(backlogOf(node), [])
-    assert.equal(
-      atOnce(() => up(at.replicas[0]).store.read(objectKey)),
-      null
-    )
+    assert.equal(storedRow(up(at.replicas[0]).store, objectKey), null)
     await back(at, at.replicas.slice(1))
     await stop(at)
   })
@@ -354,7 +349,7 @@ describe('hinted handoff', () => {
       0
     )
     assert.equal(expired, 1)
-    assert.deepEqual(atOnce(() => up(second).store.read(objectKey))?.versions.length, 1)
+    assert.deepEqual(storedRow(up(second).store, objectKey)?.versions.length, 1)
     await back(at, [third])
     await drained(at)
     await stop(at)

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
 import type { SimNode } from '../../simulator/world/sim-node.ts'
+import { storedRow } from '../../simulator/world/stored-row.ts'
 
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
 const put = { contentType: 'text/plain', meta: [], value: Buffer.from('x'), w: 1 }
@@ -37,20 +37,14 @@ describe('a hint from an old disk for a deleted version', () => {
       assert.equal(await cluster.untilReady(60_000), true)
       assert.equal(await comesTrue(keepsNone), true)
       await cluster.settle(up(away).data.delete('b', 'k', {}))
-      assert.equal(
-        await comesTrue(() => atOnce(() => up(away).store.read(objectKey)) === null),
-        true
-      )
+      assert.equal(await comesTrue(() => storedRow(up(away).store, objectKey) === null), true)
 
       await cluster.settle(holder.stop())
       holder.replaceDisk(old)
       void holder.start()
       assert.equal(await cluster.untilReady(60_000), true)
       assert.equal(await comesTrue(keepsNone), true, 'it is not kept for ever')
-      assert.equal(
-        atOnce(() => up(away).store.read(objectKey)),
-        null
-      )
+      assert.equal(storedRow(up(away).store, objectKey), null)
       assert.equal(up(away).replica.quarantine.count, 1)
       for (const node of cluster.nodes) await cluster.settle(node.stop())
     })

@@ -16,10 +16,12 @@ import type { Versions } from '../../../storage/versions/version.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
 import {
   keyOf,
+  loaded,
+  loadRow,
+  loadValues,
   memoryDatabase,
   openStore,
   put,
-  valuesOf,
   writeOf
 } from '../../storage/open-store.ts'
 import { causalHistories, statesOf } from '../../storage/versions/causal-history.ts'
@@ -37,6 +39,14 @@ async function writtenElsewhere(...values: (string | null)[]): Promise<Versions>
   return versions
 }
 
+/** Ingests an object once its row is loaded. */
+function receive(
+  { store, ingest }: OpenedReplica,
+  ...object: Parameters<OpenedReplica['ingest']['receive']>
+) {
+  return loaded(store, object[0], () => ingest.receive(...object))
+}
+
 /** Raises the watermark above all writes of these versions' incarnations. */
 function prove({ watermarks }: OpenedReplica, versions: Versions): ReportTable {
   const incarnations = versions.map(({ dot }) => incarnationOf(dot.actor))
@@ -51,13 +61,14 @@ function prove({ watermarks }: OpenedReplica, versions: Versions): ReportTable {
 
 test('a session proves nothing if an empty replica takes an old version from elsewhere meanwhile', async (t) => {
   expectMarks(t, 'an unchecked version voids the running sessions')
-  const { watermarks, ingest } = await openReplica(await memoryDatabase())
+  const replica = await openReplica(await memoryDatabase())
+  const { watermarks } = replica
   const [deleted, fresh] = [await writtenElsewhere('deleted'), await writtenElsewhere('fresh')]
   watermarks.ofPeers.hear(0, new Map(deleted.map(({ dot }) => [incarnationOf(dot.actor), ended])))
   const facts = new WatermarkFacts(watermarks)
   const provenAround = async (arriving: Versions) => {
     const table = facts.offers([0], 'n2')[0]?.name ?? ''
-    await ingest.receive(key, arriving, 'n9')
+    await receive(replica, key, arriving, 'n9')
     return facts.prepareProof({ peer: 'n2', isOneWay: false, partitions: [0], table })
   }
   assert.deepEqual(await provenAround(fresh), [0], 'a new write')
@@ -77,9 +88,9 @@ describe('a proven version that the replica lacks', () => {
   test('is quarantined if the other replicas lack it too, and the sender is told', async () => {
     const { replica, versions, floor } = await prepared()
     replica.answers.set('n3', { vote: 'lacks', floor })
-    const outcome = await replica.ingest.receive(key, versions, 'n2')
+    const outcome = await receive(replica, key, versions, 'n2')
     assert.deepEqual(outcome, { kind: 'quarantined', dots: versions.map(({ dot }) => dot) })
-    assert.equal(replica.store.read(key), null)
+    assert.equal(await loadRow(replica.store, key), null)
     const [entry] = await replica.quarantine.list(10)
     assert.equal(
       String((await replica.quarantine.get(entry?.id ?? ''))?.version.value),
@@ -94,7 +105,7 @@ describe('a proven version that the replica lacks', () => {
     const { replica, versions, floor } = await prepared()
     replica.answers.set('n3', { vote: 'lacks', floor })
     const binaryKey = makeObjectKey(Buffer.alloc(8), Buffer.from('bucket'), Buffer.of(0x6b, 0xff))
-    await replica.ingest.receive(binaryKey, versions, 'n2')
+    await receive(replica, binaryKey, versions, 'n2')
     assert.partialDeepStrictEqual(warn.mock.calls.at(-1)?.arguments[0], { key: 'k\udcff' })
   })
 
@@ -102,7 +113,7 @@ describe('a proven version that the replica lacks', () => {
     const { replica, versions, floor } = await prepared()
     replica.answers.set('n3', { vote: 'lacks', floor })
     for (let i = 0; i < 3; i++) {
-      const { kind } = await replica.ingest.receive(key, versions, 'n2')
+      const { kind } = await receive(replica, key, versions, 'n2')
       assert.equal(kind, 'quarantined')
     }
     assert.equal(replica.ingest.counters.resurrections, 1)
@@ -111,23 +122,23 @@ describe('a proven version that the replica lacks', () => {
   test('is recovered if another replica holds it', async () => {
     const { replica, versions, floor } = await prepared()
     replica.answers.set('n3', { vote: 'has', floor })
-    assert.deepEqual(await replica.ingest.receive(key, versions, 'n2'), { kind: 'taken' })
-    assert.deepEqual(valuesOf(replica.store, key), ['resurrected'])
+    assert.deepEqual(await receive(replica, key, versions, 'n2'), { kind: 'taken' })
+    assert.deepEqual(await loadValues(replica.store, key), ['resurrected'])
     assert.equal(replica.ingest.counters.regained, 1)
   })
 
   test('is not accepted on the vote of a replica with an old disk', async () => {
     const { replica, versions } = await prepared()
     replica.answers.set('n3', { vote: 'has', floor: new Map() })
-    const outcome = await replica.ingest.receive(key, versions, 'n2')
+    const outcome = await receive(replica, key, versions, 'n2')
     assert.equal(outcome.kind, 'refused')
-    assert.equal(replica.store.read(key), null)
+    assert.equal(await loadRow(replica.store, key), null)
   })
 
   test('is refused while a replica is unreachable', async () => {
     const { replica, versions, floor } = await prepared()
     replica.answers.set('n3', { vote: 'lacks', floor })
-    assert.equal((await replica.ingest.receive(key, versions, null)).kind, 'refused')
+    assert.equal((await receive(replica, key, versions, null)).kind, 'refused')
     assert.equal(replica.quarantine.count, 0)
   })
 
@@ -136,7 +147,7 @@ describe('a proven version that the replica lacks', () => {
     const versions = await writtenElsewhere('resurrected')
     prove(replica, versions)
     replica.answers.set('n3', { vote: 'lacks', floor: replica.watermarks.vector(0) })
-    const outcome = await replica.ingest.receive(key, versions, 'n2')
+    const outcome = await receive(replica, key, versions, 'n2')
     assert.equal(outcome.kind, 'refused')
     assert.match(outcome.kind === 'refused' ? outcome.reason : '', /quarantine is full/)
   })
@@ -148,7 +159,7 @@ describe('a proven version that the replica lacks', () => {
     replica.answers.set('n3', { vote: 'lacks', floor: replica.watermarks.vector(0) })
     // The sender may have crashed before it got the first answer.
     for (let i = 0; i < 2; i++) {
-      const outcome = await replica.ingest.receive(key, versions, 'n2')
+      const outcome = await receive(replica, key, versions, 'n2')
       assert.deepEqual(outcome, { kind: 'quarantined', dots: versions.map(({ dot }) => dot) })
     }
   })
@@ -156,11 +167,11 @@ describe('a proven version that the replica lacks', () => {
   test('leaves the row of the sender, and the rest stays', async () => {
     const replica = await openReplica(await memoryDatabase())
     const versions = await writtenElsewhere('resurrected', 'sibling')
-    await replica.ingest.receive(key, versions, null)
+    await receive(replica, key, versions, null)
     const resurrections = versions.filter(({ value }) => String(value) === 'resurrected')
     const dots = resurrections.map(({ dot }) => dot)
     await replica.ingest.quarantine(key, dots)
-    assert.deepEqual(valuesOf(replica.store, key), ['sibling'])
+    assert.deepEqual(await loadValues(replica.store, key), ['sibling'])
     const [quarantined] = await replica.quarantine.list(10, '')
     assert.equal(quarantined?.from, 'n1', 'this node is the one that still had it')
   })
@@ -168,13 +179,14 @@ describe('a proven version that the replica lacks', () => {
 
 describe('the row of an encoded object', () => {
   const rowOf = async (objects: readonly Versions[], inBytes: boolean): Promise<Row | null> => {
-    const { ingest, store, settle } = await openReplica(await memoryDatabase())
+    const replica = await openReplica(await memoryDatabase())
+    const { store, settle } = replica
     for (const versions of objects) {
       const bytes = inBytes ? encodeObject(versions, 'whole') : null
-      await ingest.receive(key, bytes === null ? versions : decodeObject(bytes), 'n2', bytes)
+      await receive(replica, key, bytes === null ? versions : decodeObject(bytes), 'n2', bytes)
     }
     await settle()
-    return store.read(key)
+    return await loadRow(store, key)
   }
 
   test('equals the encoding of the merged versions', async () => {
@@ -260,7 +272,7 @@ describe('a restarted node', () => {
     const versions = await writtenElsewhere('resurrected')
     const table = prove(before, versions)
     before.answers.set('n3', { vote: 'lacks', floor: before.watermarks.vector(0) })
-    await before.ingest.receive(key, versions, 'n2')
+    await receive(before, key, versions, 'n2')
     await before.settle()
     const after = await openReplica(database)
     const [version] = versions
@@ -300,7 +312,7 @@ describe('collection', () => {
     const { replica, collection } = await open()
     const versions = await writtenElsewhere('value', null)
     assert.equal(versions.length, 2, 'a blind delete stands beside the value')
-    await replica.ingest.receive(key, versions, null)
+    await receive(replica, key, versions, null)
     await collection.collectSome(Infinity)
     const { held, notProven, waitingForGrace } = collection.counts
     assert.deepEqual([held, notProven, waitingForGrace], [1, 0, 1])
@@ -309,7 +321,7 @@ describe('collection', () => {
     assert.deepEqual([collection.counts.held, collection.counts.notProven], [1, 1])
     prove(replica, versions)
     await collection.collectSome(Infinity)
-    assert.deepEqual(valuesOf(replica.store, key), ['value'])
+    assert.deepEqual(await loadValues(replica.store, key), ['value'])
     assert.deepEqual([collection.counts.held, collection.counts.collected], [0, 1])
   })
 
@@ -318,13 +330,13 @@ describe('collection', () => {
     // The node crashes before the end of the tick in which its watermark rises.
     const { replica, collection } = await open(database, () => {})
     const versions = await writtenElsewhere(null)
-    await replica.ingest.receive(key, versions, null)
+    await receive(replica, key, versions, null)
     replica.clock.nowMs += 1000
     prove(replica, versions)
     await collection.collectSome(Infinity)
     await replica.settle()
     const { store, watermarks } = await openReplica(database)
-    assert.equal(store.read(key), null)
+    assert.equal(await loadRow(store, key), null)
     assert.ok(versions.every(({ dot }) => watermarks.atOrBelow(0, dot)))
   })
 
@@ -339,14 +351,14 @@ describe('collection', () => {
           : database.slice(from, to, limit)
     })
     const versions = await writtenElsewhere(null)
-    await replica.ingest.receive(key, versions, null)
+    await receive(replica, key, versions, null)
     prove(replica, versions)
     replica.clock.nowMs += 1000
     put(replica.store, keyOf('another'), writeOf('written'))
     await replica.settle()
     const { incarnation } = replica.store.dotGenerator
     await collection.collectSome(Infinity)
-    assert.equal(replica.store.read(key), null)
+    assert.equal(await loadRow(replica.store, key), null)
     assert.notEqual(
       replica.store.dotGenerator.incarnation,
       incarnation,
@@ -357,7 +369,7 @@ describe('collection', () => {
   test('counts each row once even if one meets backpressure', async ({ mock }) => {
     const { replica, collection } = await open()
     for (const name of ['one', 'two', 'three']) {
-      await replica.ingest.receive(keyOf(name), await writtenElsewhere(null), null)
+      await receive(replica, keyOf(name), await writtenElsewhere(null), null)
     }
     replica.clock.nowMs += 1000
     const shrink = mock.method(replica.store, 'shrink')
@@ -373,10 +385,10 @@ describe('collection', () => {
   test('deletes a row with its last version', async () => {
     const { replica, collection } = await open()
     const versions = await writtenElsewhere(null)
-    await replica.ingest.receive(key, versions, null)
+    await receive(replica, key, versions, null)
     prove(replica, versions)
     replica.clock.nowMs += 1000
     await collection.collectSome(Infinity)
-    assert.equal(replica.store.read(key), null)
+    assert.equal(await loadRow(replica.store, key), null)
   })
 })

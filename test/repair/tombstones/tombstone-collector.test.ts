@@ -17,12 +17,14 @@ import {
 import { keyAtPosition } from '../../storage/merkle/tree-world.ts'
 import {
   keyOf,
+  loaded,
+  loadRow,
+  loadValues,
   memoryDatabase,
   openStore,
   put,
   rowsUnder,
   take,
-  valuesOf,
   writeOf
 } from '../../storage/open-store.ts'
 import { noReports } from '../open-replica.ts'
@@ -129,10 +131,10 @@ test('an expired value gives up its bytes before the proof, and keeps its digest
   const { result, row } = put(store, key, writeOf('v'.repeat(20_000), { ttlMs: 1000 }))
   await collectionOf(store, { graceMs: Date.now() }).collectSome(Infinity)
   // A replica that still has the value sends it again.
-  take(store, key, result.versions)
+  await loaded(store, key, () => take(store, key, result.versions))
   await settle()
   assert.deepEqual(await rowsUnder(database, 'v'), [])
-  const reduced = store.read(key)
+  const reduced = await loadRow(store, key)
   assert.ok(reduced && row)
   assert.deepEqual(Buffer.from(reduced.objectHash), Buffer.from(row.objectHash))
   const other = await open()
@@ -165,41 +167,44 @@ test('a damaged expiring value returns to the index when it is repaired', async 
   const [[rowKey] = []] = await rowsUnder(database, 'v')
   assert.ok(rowKey)
   await database.batch([{ type: 'put', key: rowKey, value: Buffer.from('rotten') }])
-  assert.throws(() => store.withValues(key, store.read(key)?.versions ?? []), DamagedRowError)
+  await assert.rejects(
+    loaded(store, key, () => store.withValues(key, store.read(key)?.versions ?? [])),
+    DamagedRowError
+  )
   let nowMs = 0
   const collection = collectionOf(store, {
     watermarks: proving(() => true),
     agreedMs: () => nowMs
   })
   await collection.collectSome(Infinity)
-  take(store, key, versions)
+  await loaded(store, key, () => take(store, key, versions))
   nowMs = Date.now() + 3_600_000
   await collection.collectSome(Infinity)
-  assert.deepEqual(valuesOf(store, key), [])
+  assert.deepEqual(await loadValues(store, key), [])
 })
 
 test('collecting an expired value does not resurrect the value that it superseded', async () => {
   const key = keyOf('key')
   const [a, b, c] = [await open(), await open(), await open()]
   const { version: old } = put(b, key, writeOf('old')).result
-  for (const store of [a, c]) take(store, key, [old])
+  for (const store of [a, c]) await loaded(store, key, () => take(store, key, [old]))
   put(a, key, writeOf('first'))
   put(a, key, writeOf('brief', { context: seen(old), ttlMs: 1000 }))
-  take(c, key, put(a, key, writeOf('last')).result.versions)
+  await loaded(c, key, () => take(c, key, put(a, key, writeOf('last')).result.versions))
   const nowMs = Date.now() + 3_600_000
   const collection = collectionOf(a, {
     watermarks: proving(() => true),
     agreedMs: () => nowMs
   })
   await collection.collectSome(Infinity)
-  assert.deepEqual(valuesOf(a, key), ['first', 'last'])
+  assert.deepEqual(await loadValues(a, key), ['first', 'last'])
   // A client merges these two. Then a late copy of the value that `brief` superseded reaches another replica.
   const shown = (a.read(key)?.versions ?? []).map(seen)
   const context = new Map(shown.flatMap((vector) => [...vector]))
   const merged = put(a, key, writeOf('merged', { context }), 64, nowMs)
-  take(c, key, merged.result.versions)
-  take(c, key, [old])
-  assert.ok(!valuesOf(c, key).includes('old'), `${valuesOf(c, key)}`)
+  await loaded(c, key, () => take(c, key, merged.result.versions))
+  await loaded(c, key, () => take(c, key, [old]))
+  assert.ok(!(await loadValues(c, key)).includes('old'), `${await loadValues(c, key)}`)
 })
 
 async function open() {

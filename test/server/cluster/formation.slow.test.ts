@@ -8,7 +8,7 @@ import {
 } from '../../../server/cluster/buckets/bucket-record.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
+import { storedRow } from '../../simulator/world/stored-row.ts'
 
 // A node that reaches no peer for 1.5 s announces itself and refreshes its links. At some of these latencies only one
 // of the two links to a peer is open by then.
@@ -82,7 +82,7 @@ describe('a name with several nodes behind it', () => {
     const { answered } = await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', write))
     assert.equal(answered, 3)
     assert.ok(
-      atOnce(() => cluster.nodeAt(2).store.read(key)),
+      storedRow(cluster.nodeAt(2).store, key),
       'every node reported to hold the write holds it'
     )
   })

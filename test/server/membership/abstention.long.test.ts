@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
+import { storedRow } from '../../simulator/world/stored-row.ts'
 import { expectMarks } from '../../support/expect-marks.ts'
 import { key, partition, ScriptedCluster } from './scripted-cluster.ts'
 
@@ -39,7 +39,7 @@ it('a replica that is not filled does not keep the others from deciding that a v
   const [first = '', , , last = ''] = ring.preferenceList(partition)
   const others = ids.filter((id) => id !== last)
   await cluster.write(first, 'x', 'all')
-  const versions = atOnce(() => cluster.node(first).store.read(key))?.versions ?? assert.fail()
+  const versions = storedRow(cluster.node(first).store, key)?.versions ?? assert.fail()
   await deleteAndCollect(cluster)
   await cluster.cut([last], others)
   await cluster.change(first, { replicas: 4 })
@@ -50,9 +50,7 @@ it('a replica that is not filled does not keep the others from deciding that a v
   await cluster.sim.time.advance(5000)
   assert.equal(cluster.node(last).replica.filled.has(partition), false)
   // As if an old hint arrived.
-  await cluster.sim.settle(
-    atOnce(() => cluster.node(first).replica.ingest.receive(key, versions, null))
-  )
+  await cluster.sim.settle(cluster.node(first).replica.local.receive(key, versions, null))
   assert.equal(cluster.node(first).replica.quarantine.count, 1)
 })
 
@@ -60,7 +58,7 @@ for (const standing of ['trusted', 'damaged']) {
   it(`a new replica does not keep a deleted value that its ${standing} source lacks`, async () => {
     const cluster = await ScriptedCluster.open(3, 1, [])
     await cluster.write('n1', 'x', 'all')
-    const versions = atOnce(() => cluster.node('n1').store.read(key))?.versions ?? assert.fail()
+    const versions = storedRow(cluster.node('n1').store, key)?.versions ?? assert.fail()
     await deleteAndCollect(cluster)
     for (const { repair } of cluster.running) await cluster.sim.settle(repair.service.pause())
     if (standing === 'damaged') cluster.node('n1').replica.watermarks.markDamaged(partition)
@@ -70,14 +68,11 @@ for (const standing of ['trusted', 'damaged']) {
     await cluster.cut(['n4'], ['n2', 'n3'])
     const { replica, store } = cluster.node('n4')
     // As if an old hint arrived.
-    await cluster.sim.settle(atOnce(() => replica.ingest.receive(key, versions, null)))
+    await cluster.sim.settle(replica.local.receive(key, versions, null))
     assert.deepEqual(cluster.holders, ['n4'])
     cluster.host('n4').disk.empty()
     await cluster.until('n4 is filled', () => replica.filled.has(partition))
-    assert.equal(
-      atOnce(() => store.read(key)),
-      null
-    )
+    assert.equal(storedRow(store, key), null)
   })
 }
 

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { applyWrite, type Held, type WriteRules } from '../../../storage/versions/apply-write.ts'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
-import { writeOf } from '../../storage/open-store.ts'
+import { loaded, writeOf } from '../../storage/open-store.ts'
 import { OperatedCluster } from './operated-cluster.ts'
 
 test('a node leaves under writes, ends empty, and joins again', async () => {
@@ -195,7 +194,9 @@ test('rows on a node that is not their replica are handed over without any chang
       expiryMs: () => 1
     }
     const create = (held: Held) => applyWrite(key, held, write, node.store.dotGenerator, rules)
-    atOnce(() => node.replica.local.applyWrite(key, create))
+    await cluster.sim.settle(
+      loaded(node.store, key, () => node.replica.local.applyWrite(key, create))
+    )
   }
   cluster.keys.push(...names)
   await cluster.assertComplete()

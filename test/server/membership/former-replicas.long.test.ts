@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { isAtOrBelow } from '../../../repair/tombstones/watermark-vector.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
+import { storedRow } from '../../simulator/world/stored-row.ts'
+import { loaded } from '../../storage/open-store.ts'
 import { expectMarks } from '../../support/expect-marks.ts'
 import { key, noRepair, partition, ScriptedCluster } from './scripted-cluster.ts'
 
@@ -17,7 +18,7 @@ async function withLastCopyOnFormerReplica() {
   await setRepair('pause', ['n1', 'n2', 'n3'])
   await cluster.cut(['n1'], ['n2', 'n3'])
   assert.equal(await cluster.write('n1', 'x', 1), 'n1')
-  const dot = atOnce(() => cluster.node('n1').store.read(key))?.versions[0]?.dot ?? assert.fail()
+  const dot = storedRow(cluster.node('n1').store, key)?.versions[0]?.dot ?? assert.fail()
   cluster.sim.network.healAll()
   const hasReport = (id: string) =>
     (cluster.node(id).replica.watermarks.reports.upTo(incarnationOf(dot.actor)) ?? 0) >= dot.counter
@@ -70,10 +71,14 @@ it('a row that only one of the replicas has is sent to the others before it is d
   const { store } = cluster.node('n1')
   await cluster.cut(['n2'], ['n3', 'n4'])
   await cluster.write('n2', 'x', 1)
-  const versions = atOnce(() => cluster.node('n2').store.read(key))?.versions ?? assert.fail()
+  const versions = storedRow(cluster.node('n2').store, key)?.versions ?? assert.fail()
   await cluster.sim.settle(
-    atOnce(() => store.mutate(key, () => ({ next: { versions, localActor: null }, result: null })))
-      .durable
+    loaded(
+      store,
+      key,
+      () =>
+        store.mutate(key, () => ({ next: { versions, localActor: null }, result: null })).durable
+    )
   )
   cluster.sim.network.healAll()
   await cluster.until('n1 is empty', () => !cluster.holders.includes('n1'))

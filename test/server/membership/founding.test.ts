@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { metadataId } from '../../../server/cluster/table/gossiped-table.ts'
 import { tableRowKey } from '../../../storage/rows/keys.ts'
 import { SimCluster, type SimClusterOptions } from '../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
+import { storedRow } from '../../simulator/world/stored-row.ts'
 
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [], w: 'all' } as const
 const idsOf = ({ nodes }: SimCluster) => nodes.map(({ node }) => node?.cluster.id ?? null)
@@ -100,7 +100,7 @@ test('wiped nodes found no second cluster while a seed is unreachable, and rejoi
   assert.ok(await cluster.startAfterLoss())
   assert.deepEqual(idsOf(cluster), before)
   const key = cluster.nodeAt(0).data.checkKey('b', 'k')
-  const isFilled = () => cluster.nodes.every(({ node }) => atOnce(() => node?.store.read(key)))
+  const isFilled = () => cluster.nodes.every(({ node }) => storedRow(node?.store, key))
   assert.ok(await cluster.time.runUntil(isFilled, 300_000))
 })
 

@@ -5,7 +5,7 @@ import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { StageRequest } from '../../../server/membership/membership-admin.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
+import { storedRow } from '../../simulator/world/stored-row.ts'
 import { OperatedCluster } from './operated-cluster.ts'
 
 const partitions = 8
@@ -98,8 +98,7 @@ export class ScriptedCluster extends OperatedCluster {
   get holders(): string[] {
     return this.running
       .filter(
-        ({ store, handoff }) =>
-          atOnce(() => store.read(key)) !== null || handoff.store.backlog().length > 0
+        ({ store, handoff }) => storedRow(store, key) !== null || handoff.store.backlog().length > 0
       )
       .map(({ id }) => id)
   }

@@ -8,7 +8,14 @@ import { type NodeStorage, openNodeStorage } from '../../../server/node/open-sto
 import type { Database } from '../../../storage/rows/database.ts'
 import { filtersRange, isObjectRowKey } from '../../../storage/rows/keys.ts'
 import { noBallots } from '../../repair/no-ballots.ts'
-import { keyOf, memoryDatabase, put, rowsUnder, writeOf } from '../../storage/open-store.ts'
+import {
+  keyOf,
+  loadAndPut,
+  loadSystemRow,
+  memoryDatabase,
+  rowsUnder,
+  writeOf
+} from '../../storage/open-store.ts'
 import { seededRandom } from '../../support/seeded-random.ts'
 import { silentLog } from '../../support/silent-log.ts'
 
@@ -91,7 +98,7 @@ test('damaged system rows are counted', async () => {
   await store.changeSystemRows([{ type: 'put', key: row, content: Buffer.from('content') }])
   await store.written()
   await database.batch([{ type: 'put', key: row, value: Buffer.from('rotten') }])
-  assert.equal(store.readSystemRow(row), null)
+  assert.equal(await loadSystemRow(store, row), null)
   const { values } = await metrics.damagedRows.get()
   assert.deepEqual(
     values.map(({ value }) => value),
@@ -103,7 +110,8 @@ test('damaged system rows are counted', async () => {
 test('values orphaned by a salvage are deleted', async () => {
   const database = { ...(await memoryDatabase()), close: async () => {} }
   const { store } = await open(database, {})
-  for (const name of ['kept', 'lost']) put(store, keyOf(name), writeOf(name.repeat(2000)))
+  for (const name of ['kept', 'lost'])
+    await loadAndPut(store, keyOf(name), writeOf(name.repeat(2000)))
   await store.close()
   await database.batch([{ type: 'del', key: keyOf('lost').row }])
   const salvaged = await open(database, { isSalvaged: true })

@@ -4,7 +4,7 @@ import { allPartitions } from '../../../ring/ring.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { measureBackground, totalsOf } from '../../bench/background.ts'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
+import { loaded } from '../../storage/open-store.ts'
 import { OperatedCluster } from '../membership/operated-cluster.ts'
 
 const value = { value: Buffer.from('value'), contentType: 'text/plain', meta: [] }
@@ -158,7 +158,13 @@ describe('a large cluster', () => {
     // The replica that coordinates has lost the value, so only its read can tell it what to delete.
     const { store } = cluster.node(replicas[0] ?? '')
     const remove = () => ({ next: { versions: [], localActor: null }, result: null })
-    await sim.settle(atOnce(() => store.mutate(data.checkKey('b', key), remove)).durable)
+    await sim.settle(
+      loaded(
+        store,
+        data.checkKey('b', key),
+        () => store.mutate(data.checkKey('b', key), remove).durable
+      )
+    )
     const { coordinator } = await sim.settle(data.delete('b', key, {}))
     assert.deepEqual(
       [coordinator, sent],

@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
 import type { SimNode } from '../../simulator/world/sim-node.ts'
+import { storedRow } from '../../simulator/world/stored-row.ts'
 
 const request = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
 const settings = ['repair.intervalMs=2000', 'hints.enabled=false', 'readRepair.mode=off']
@@ -57,7 +57,7 @@ describe('a disk that another program has filled completely', () => {
     await cluster.begin()
     const key = keyOf(Buffer.from('b'), Buffer.from('k'))
     for (const { node } of cluster.nodes) {
-      const dots = atOnce(() => node?.store.read(key))?.versions.map(({ dot }) => dot) ?? []
+      const dots = storedRow(node?.store, key)?.versions.map(({ dot }) => dot) ?? []
       await cluster.settle(node?.replica.ingest.quarantine(key, dots) ?? Promise.resolve())
     }
     await cluster.fill()

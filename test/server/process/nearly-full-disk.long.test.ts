@@ -4,8 +4,8 @@ import { AnnealError } from '../../../core/errors.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
 import type { SimNode } from '../../simulator/world/sim-node.ts'
+import { storedRow } from '../../simulator/world/stored-row.ts'
 
 const mebi = 1024 * 1024
 /** Less than the 256 MiB that values need, and enough for deletes. */
@@ -55,7 +55,7 @@ class Filling extends SimCluster {
 const objectKey = (key: string) => keyOf(Buffer.from('x'), Buffer.from(key))
 
 function holdsValue(node: Node | null, key: string): boolean {
-  const versions = atOnce(() => node?.store.read(objectKey(key)))?.versions ?? []
+  const versions = storedRow(node?.store, objectKey(key))?.versions ?? []
   return versions.some(({ tombstone }) => !tombstone)
 }
 

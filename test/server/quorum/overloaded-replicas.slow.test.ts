@@ -4,8 +4,9 @@ import { linkRequestsInFlightMax } from '../../../core/limits.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
 import type { SimNode } from '../../simulator/world/sim-node.ts'
+import { storedRow } from '../../simulator/world/stored-row.ts'
+import { loaded } from '../../storage/open-store.ts'
 
 const settings = ['repair.enabled=false', 'readRepair.mode=off']
 const put = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }
@@ -60,7 +61,7 @@ describe('an overloaded replica gets no fallback', () => {
     cluster.stalled.clear()
     const isDelivered = () => up(second).handoff.store.backlog().length === 0
     assert.ok(await cluster.time.runUntil(isDelivered, 60_000))
-    for (const replica of cluster.replicas) assert.ok(atOnce(() => up(replica).store.read(key)))
+    for (const replica of cluster.replicas) assert.ok(storedRow(up(replica).store, key))
   })
 
   it('for a read, because the fallback holds nothing', async () => {
@@ -74,8 +75,10 @@ describe('an overloaded replica gets no fallback', () => {
     const hasNoHints = ({ id }: SimNode) => peers.hintHolders(id, partition).length === 0
     assert.ok(await cluster.time.runUntil(() => cluster.replicas.every(hasNoHints), 5000))
     // Simulates a missed write.
-    atOnce(() =>
-      store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+    await cluster.settle(
+      loaded(store, key, () =>
+        store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+      )
     )
     for (const busy of [first, third]) {
       for (let i = 0; i < linkRequestsInFlightMax; i++) {

@@ -6,8 +6,8 @@ import type { Node } from '../../../server/node/node.ts'
 import type { PeerRequestKind } from '../../../server/peers/requests.ts'
 import { failuresWhileSilent, silences } from '../../simulator/faults/silent-node.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
 import type { SimNode } from '../../simulator/world/sim-node.ts'
+import { storedRow } from '../../simulator/world/stored-row.ts'
 
 const putOf = (text: string) => ({ contentType: 'text/plain', meta: [], value: Buffer.from(text) })
 const nodeOf = (host: SimNode | undefined) => host?.node ?? assert.fail('the node is down')
@@ -99,10 +99,7 @@ describe('a write whose first coordinator stores it and cannot say so', () => {
     })
     const reply = await cluster.settle(outsider.data.put('b', 'k', putOf('one')))
     assert.notEqual(reply.coordinator, first.id)
-    assert.notEqual(
-      atOnce(() => nodeOf(first).store.read(key)),
-      null
-    )
+    assert.notEqual(storedRow(nodeOf(first).store, key), null)
     const heal = async (ms = 10_000) => {
       cluster.network.healAll()
       await cluster.time.advance(ms)
@@ -143,8 +140,7 @@ describe('a write whose first coordinator stores it and cannot say so', () => {
     await cluster.settle(outsider.data.delete('b', 'k', {}))
     await heal()
     assert.deepEqual(await values(), [])
-    const isCollected = () =>
-      replicas.every((host) => atOnce(() => nodeOf(host).store.read(key)) === null)
+    const isCollected = () => replicas.every((host) => storedRow(nodeOf(host).store, key) === null)
     assert.ok(await cluster.time.runUntil(isCollected, 600_000))
     assert.deepEqual(await values(), [])
     assert.ok(replicas.every((host) => nodeOf(host).replica.quarantine.count === 0))

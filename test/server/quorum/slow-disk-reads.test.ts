@@ -4,7 +4,7 @@ import { batchBytesMax } from '../../../core/limits.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
+import { storedRow } from '../../simulator/world/stored-row.ts'
 
 const body = { value: Buffer.from('x'), contentType: 'text/plain', meta: [], w: 'all' } as const
 const key = keyOf(Buffer.from('b'), Buffer.from('cached'))
@@ -85,7 +85,7 @@ describe('while the disk answers reads slowly', () => {
     const writing = data.put('b', 'cold', { ...body, timeoutMs: 100 })
     await cluster.settle(assert.rejects(writing, { code: 'timeout', details: { stored: false } }))
     await cluster.time.advance(2 * stallMs)
-    const row = atOnce(() => store.read(data.checkKey('b', 'cold')))
+    const row = storedRow(store, data.checkKey('b', 'cold'))
     assert.deepEqual(
       row?.versions.map(({ value }) => String(value)),
       ['old']
@@ -95,7 +95,7 @@ describe('while the disk answers reads slowly', () => {
   test('a hint that waits to be stored already holds the watermark back', async () => {
     const cluster = await started(3)
     const { store, handoff } = cluster.nodeAt(0)
-    const versions = atOnce(() => store.read(key))?.versions ?? assert.fail()
+    const versions = storedRow(store, key)?.versions ?? assert.fail()
     const incarnations = new Set(versions.map(({ dot }) => incarnationOf(dot.actor)))
     stallReads(cluster)
     handoff.local?.keep('n2', key, versions)

@@ -16,10 +16,11 @@ import type { ReplicaCounts } from '../../../server/quorum/quorum.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
+import { hintOnDisk } from '../../simulator/checks/disk-inspection.ts'
 import { bodiesIn } from '../../simulator/world/sent-messages.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../simulator/world/sim-disk.ts'
 import type { SimNode } from '../../simulator/world/sim-node.ts'
+import { storedRow } from '../../simulator/world/stored-row.ts'
 import { type CommandInput, runTranscript } from '../../support/transcript.ts'
 
 const bucket = 'shop'
@@ -111,13 +112,13 @@ class Story {
   }
 
   show(): string[] {
-    return this.#cluster.nodes.map(({ id, node }) => {
+    return this.#cluster.nodes.map(({ id, node, disk }) => {
       if (node === null) return `${id}: down`
-      const row = atOnce(() => node.store.read(node.data.checkKey(bucket, name)))
-      const held = row === null ? [] : [`row ${showVersions(row.versions)}`]
+      const row = storedRow(node.store, node.data.checkKey(bucket, name))
+      const held = !row ? [] : [`row ${showVersions(row.versions)}`]
       for (const target of node.handoff.store.targets) {
-        const hint = atOnce(() => node.handoff.store.get(target, key))
-        if (hint !== null) held.push(`hint for ${target} ${showVersions(hint.versions)}`)
+        const hint = hintOnDisk(disk, target, key)
+        if (hint.length > 0) held.push(`hint for ${target} ${showVersions(hint)}`)
       }
       return `${id}: ${held.join(', ') || '-'}`
     })

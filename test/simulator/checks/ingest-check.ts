@@ -2,7 +2,7 @@ import type { Node } from '../../../server/node/node.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { ConflictMode, Versions } from '../../../storage/versions/version.ts'
 import { formatDot } from '../../../storage/versions/version-vector.ts'
-import { atOnce } from '../world/sim-disk.ts'
+import { storedRow } from '../world/stored-row.ts'
 import { hasSeen } from './watermark-check.ts'
 
 export interface IngestCheckOptions {
@@ -47,7 +47,7 @@ export function watchIngest(node: Node, options: IngestCheckOptions): void {
 /** Returns null if the row cannot be read. */
 function heldBy({ store }: Node, key: ObjectKey): Versions | null {
   try {
-    return atOnce(() => store.read(key))?.versions ?? []
+    return storedRow(store, key)?.versions ?? []
   } catch {
     return null
   }

@@ -2,7 +2,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { bucket, idOf } from '../workload/written-values.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
-import { atOnce } from '../world/sim-disk.ts'
+import { storedRow } from '../world/stored-row.ts'
 import type { WriteId } from './key-history.ts'
 
 export interface Emptied {
@@ -25,7 +25,7 @@ export async function quarantineKey(cluster: SimCluster, name: string): Promise<
   const key = cluster.present[0]?.node?.data.checkKey(bucket, name)
   if (key === undefined) return
   const holders = cluster.nodes.flatMap(({ node }) => {
-    const dots = atOnce(() => node?.store.read(key))?.versions.map(({ dot }) => dot) ?? []
+    const dots = storedRow(node?.store, key)?.versions.map(({ dot }) => dot) ?? []
     return node === null || dots.length === 0 ? [] : [{ node, dots }]
   })
   if (holders.every(({ node, dots }) => dots.length > node.config.limits.maxSiblings)) return

@@ -25,19 +25,6 @@ const slowReadFactor = 10
 const keptBySalvage = 0.8
 const flipsInKeys = 0.25
 
-let isInspecting = false
-
-/** Calls `inspect` while all simulated disks answer from memory, so that a test can read or change a row without waiting. */
-export function atOnce<T>(inspect: () => T): T {
-  const outer = isInspecting
-  isInspecting = true
-  try {
-    return inspect()
-  } finally {
-    isInspecting = outer
-  }
-}
-
 /**
  * A simulated disk: the rows that the node reads, plus the image that would survive a power failure. Batches take virtual
  * time, and the one in flight may be lost. After a write error no later batch becomes durable, because recovery stops at a
@@ -103,7 +90,6 @@ export class SimDisk {
     return {
       levels: null,
       throttle: null,
-      getSync: (key) => (isInspecting ? (rows.get(key.toString('latin1')) ?? null) : undefined),
       getMany: (keys) => {
         const found = keys.map((key) => rows.get(key.toString('latin1')))
         return this.#read(session, timers, found, this.readStallMs)

@@ -10,6 +10,7 @@ import { NodeTime } from './node-time.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import type { DiskImage, SimDisk } from './sim-disk.ts'
 import type { SimNetwork } from './sim-network.ts'
+import { diskOfStore } from './stored-row.ts'
 import type { VirtualTime } from './virtual-time.ts'
 
 export interface SimNodeOptions {
@@ -140,6 +141,7 @@ export class SimNode {
       })
       if (life !== this.#lives) return
       this.#node = node
+      diskOfStore.set(node.store, this.disk)
       await startNode(node)
       if (life !== this.#lives) return
       onStarted()

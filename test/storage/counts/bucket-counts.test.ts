@@ -7,8 +7,8 @@ import { keyOf } from '../../../storage/rows/object-key.ts'
 import { encodeSealed } from '../../../storage/rows/row-codec.ts'
 import { derivedErrors } from '../../simulator/checks/index-and-counts.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
-import { atOnce, type DiskImage } from '../../simulator/world/sim-disk.ts'
-import { put, writeOf } from '../open-store.ts'
+import type { DiskImage } from '../../simulator/world/sim-disk.ts'
+import { loadAndPut, writeOf } from '../open-store.ts'
 
 const keyIn = (bucket: string, key: string) => keyOf(Buffer.from(bucket), Buffer.from(key))
 
@@ -19,9 +19,10 @@ async function startWith(buckets: readonly string[]) {
   const host = cluster.nodes[0] ?? assert.fail()
   const write = (names: readonly string[], value: string) => {
     const { store } = cluster.nodeAt(0)
-    for (const name of names)
-      atOnce(() => put(store, keyIn(name, 'key'), writeOf(value, { coversAllHeld: true })))
-    return cluster.settle(store.written())
+    const writes = names.map((name) =>
+      loadAndPut(store, keyIn(name, 'key'), writeOf(value, { coversAllHeld: true }))
+    )
+    return cluster.settle(Promise.all(writes).then(() => store.written()))
   }
   const restart = async (end: 'crash' | 'stop', change: (image: DiskImage) => void = () => {}) => {
     if (end === 'crash') host.crash()

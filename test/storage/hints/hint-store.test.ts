@@ -13,7 +13,15 @@ import { covers, formatDot, incarnationOf } from '../../../storage/versions/vers
 import { lawRuns } from '../../core/law-runs.ts'
 import { silentLog } from '../../support/silent-log.ts'
 import { HeldDatabase } from '../held-database.ts'
-import { keyOf, memoryDatabase, openStore, put, withFailingReads, writeOf } from '../open-store.ts'
+import {
+  bytesOf,
+  keyOf,
+  memoryDatabase,
+  openStore,
+  put,
+  withFailingReads,
+  writeOf
+} from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 import { causalHistories, dotsOf } from '../versions/causal-history.ts'
 
@@ -158,10 +166,15 @@ test('every scan reports unreadable hint files', async () => {
   assert.deepEqual(unreadable, [corrupt])
 })
 
-function assertHolds(hints: HintStore, owed: ReadonlyMap<string, Versions>, message: string): void {
+async function assertHolds(
+  hints: HintStore,
+  owed: ReadonlyMap<string, Versions>,
+  message: string
+): Promise<void> {
   for (const target of targets) {
     for (const key of keys) {
-      const held = hints.get(target, key)?.versions ?? []
+      const held =
+        (await hints.withHints([target], key, () => hints.get(target, key)))?.versions ?? []
       const wanted = owed.get(idOf(target, key)) ?? []
       for (const version of wanted) assert.ok(isKnownTo(held, version), message)
     }
@@ -186,7 +199,9 @@ describe('hints', () => {
         const id = idOf(target, key)
         const versions = states[step.state % states.length] ?? []
         if (step.kind === 'put') {
-          const stored = at.hints.put(target, key, versions)
+          const stored = await at.hints.withHints([target], key, () =>
+            at.hints.put(target, key, versions)
+          )
           assert.ok(stored.kind === 'stored')
           const owe = () => {
             if ((acknowledgedAt.get(id) ?? -1) > now) return
@@ -194,10 +209,12 @@ describe('hints', () => {
           }
           stored.durable.then(owe, () => {})
         } else if (step.kind === 'acknowledge' || step.kind === 'late') {
-          const held = at.hints.get(target, key)
+          const held = await at.hints.withHints([target], key, () => at.hints.get(target, key))
           const object = step.kind === 'late' ? versions : (held?.versions ?? [])
           const same = held !== null && Buffer.compare(hashObject(object), held.objectHash) === 0
-          const answer = at.hints.deleteIfUnchanged(target, key, hashObject(object))
+          const answer = await at.hints.withHints([target], key, () =>
+            at.hints.deleteIfUnchanged(target, key, hashObject(object))
+          )
           assert.equal(answer, held === null ? 'gone' : same ? 'deleted' : 'changed')
           if (same) owed.delete(id)
           if (same) acknowledgedAt.set(id, now)
@@ -216,7 +233,7 @@ describe('hints', () => {
           at = await open(database)
           database.holding = true
         }
-        assertHolds(at.hints, owed, step.kind)
+        await assertHolds(at.hints, owed, step.kind)
         assert.ok(at.hints.isReady)
       }
       const incarnations = new Set(history.states.flat().map(({ dot }) => incarnationOf(dot.actor)))
@@ -231,18 +248,23 @@ describe('hints', () => {
       if (states.length === 0) return
       const disk = await memoryDatabase()
       const before = await open(disk)
-      const apply = (hints: HintStore, from: number, to: number) => {
+      const apply = async (hints: HintStore, from: number, to: number) => {
         for (const { kind, target, key, state } of list.slice(from, to)) {
           const name = targets[target] ?? ''
           const objectKey = keys[key] ?? keyOf('a')
-          const held = hints.get(name, objectKey)
+          const held = await hints.withHints([name], objectKey, () => hints.get(name, objectKey))
           if (kind === 'acknowledge' && held !== null) {
-            hints.deleteIfUnchanged(name, objectKey, held.objectHash)
-          } else hints.put(name, objectKey, states[state % states.length] ?? [])
+            await hints.withHints([name], objectKey, () =>
+              hints.deleteIfUnchanged(name, objectKey, held.objectHash)
+            )
+          } else
+            await hints.withHints([name], objectKey, () =>
+              hints.put(name, objectKey, states[state % states.length] ?? [])
+            )
         }
       }
       const half = list.length >> 1
-      apply(before.hints, 0, half)
+      await apply(before.hints, 0, half)
       await before.settle()
       const { store, endTick } = await openStore(disk)
       const hints = await HintStore.open({
@@ -256,7 +278,7 @@ describe('hints', () => {
         followDamage() {}
       })
       for (let at = half; at < list.length; at++) {
-        apply(hints, at, at + 1)
+        await apply(hints, at, at + 1)
         if (at % 3 === 0) endTick()
         await Promise.resolve()
       }
@@ -271,7 +293,8 @@ describe('hints', () => {
     const disk = await memoryDatabase()
     const before = await open(disk)
     const [first, second] = await twoObjects()
-    for (const key of keys) before.hints.put('n1', key, first)
+    for (const key of keys)
+      await before.hints.withHints(['n1'], key, () => before.hints.put('n1', key, first))
     await before.settle()
     const { store } = await openStore(disk)
     let hints: HintStore | null = null
@@ -286,10 +309,15 @@ describe('hints', () => {
           const slice = await store.scanSystemRows(range, limit)
           if (hints !== null && !changed) {
             changed = true
-            const held = hints.get('n1', keyOf('a'))
-            hints.deleteIfUnchanged('n1', keyOf('a'), held?.objectHash ?? Buffer.alloc(0))
-            hints.put('n1', keyOf('b'), second)
-            hints.put('n2', keyOf('b'), second)
+            const known = hints
+            const held = await known.withHints(['n1'], keyOf('a'), () =>
+              known.get('n1', keyOf('a'))
+            )
+            await known.withHints(['n1'], keyOf('a'), () =>
+              known.deleteIfUnchanged('n1', keyOf('a'), held?.objectHash ?? Buffer.alloc(0))
+            )
+            await known.withHints(['n1'], keyOf('b'), () => known.put('n1', keyOf('b'), second))
+            await known.withHints(['n2'], keyOf('b'), () => known.put('n2', keyOf('b'), second))
           }
           return slice
         }
@@ -315,8 +343,14 @@ describe('hints', () => {
     const [small] = await twoObjects()
     const value = Buffer.alloc(512 * 1024)
     const huge = small.map((version) => ({ ...version, value, size: value.length }))
-    for (let i = 0; i < 300; i++) before.hints.put('n1', keyOf(`${i}`), small)
-    for (let i = 0; i < 60; i++) before.hints.put('n2', keyOf(`${i}`), huge)
+    for (let i = 0; i < 300; i++)
+      await before.hints.withHints(['n1'], keyOf(`${i}`), () =>
+        before.hints.put('n1', keyOf(`${i}`), small)
+      )
+    for (let i = 0; i < 60; i++)
+      await before.hints.withHints(['n2'], keyOf(`${i}`), () =>
+        before.hints.put('n2', keyOf(`${i}`), huge)
+      )
     await before.settle()
     const slices: number[] = []
     const measured: Database = {
@@ -355,7 +389,9 @@ describe('hints', () => {
     }
     const before = await open(flooded)
     const [first] = await twoObjects()
-    before.hints.put('n1', keyOf('a'), first)
+    await before.hints.withHints(['n1'], keyOf('a'), () =>
+      before.hints.put('n1', keyOf('a'), first)
+    )
     await before.settle()
     isFlooded = true
     const reading = before.hints.withAllHints(keyOf('a'), () => before.hints.heldFor(keyOf('a')))
@@ -369,27 +405,56 @@ describe('hints', () => {
     assert.equal(after.hints.ownDotsByPartition(incarnations), null)
     await after.hints.ready
     assert.deepEqual(sumsOf(after.hints, incarnations), await recount(after.hints))
-    assert.equal(after.hints.get('n1', keyOf('a'))?.versions.length, first.length)
+    assert.equal(
+      (await after.hints.withHints(['n1'], keyOf('a'), () => after.hints.get('n1', keyOf('a'))))
+        ?.versions.length,
+      first.length
+    )
     assert.deepEqual([...before.missed, ...after.missed], [])
   })
 
   it('are limited per target, without eviction', async () => {
     const at = await open(await memoryDatabase(), { bytesPerTargetMax: 400 })
     const [first, second] = await twoObjects()
-    assert.equal(at.hints.put('n1', keyOf('a'), first).kind, 'stored')
-    assert.equal(at.hints.put('n1', keyOf('b'), large(second)).kind, 'overflow')
+    assert.equal(
+      (await at.hints.withHints(['n1'], keyOf('a'), () => at.hints.put('n1', keyOf('a'), first)))
+        .kind,
+      'stored'
+    )
+    assert.equal(
+      (
+        await at.hints.withHints(['n1'], keyOf('b'), () =>
+          at.hints.put('n1', keyOf('b'), large(second))
+        )
+      ).kind,
+      'overflow'
+    )
     assert.equal(at.hints.counters.overflowed, 1)
-    assert.equal(at.hints.get('n1', keyOf('b')), null)
-    assert.deepEqual(dotsOf(at.hints.get('n1', keyOf('a'))?.versions ?? []), dotsOf(first))
-    assert.equal(at.hints.put('n2', keyOf('b'), first).kind, 'stored', 'another target has room')
+    assert.equal(
+      await at.hints.withHints(['n1'], keyOf('b'), () => at.hints.get('n1', keyOf('b'))),
+      null
+    )
+    assert.deepEqual(
+      dotsOf(
+        (await at.hints.withHints(['n1'], keyOf('a'), () => at.hints.get('n1', keyOf('a'))))
+          ?.versions ?? []
+      ),
+      dotsOf(first)
+    )
+    assert.equal(
+      (await at.hints.withHints(['n2'], keyOf('b'), () => at.hints.put('n2', keyOf('b'), first)))
+        .kind,
+      'stored',
+      'another target has room'
+    )
   })
 
   it('keep the time of the first missed write', async () => {
     const at = await open(await memoryDatabase())
     const [first, second] = await twoObjects()
-    at.hints.put('n1', keyOf('a'), first)
+    await at.hints.withHints(['n1'], keyOf('a'), () => at.hints.put('n1', keyOf('a'), first))
     at.nowMs = 5000
-    at.hints.put('n1', keyOf('a'), second)
+    await at.hints.withHints(['n1'], keyOf('a'), () => at.hints.put('n1', keyOf('a'), second))
     assert.equal(at.hints.oldestMs('n1'), 4000)
     at.nowMs = 10
     assert.equal(at.hints.oldestMs('n1'), 0, 'a clock that went back')
@@ -398,22 +463,35 @@ describe('hints', () => {
   it('are merged across targets for reads', async () => {
     const at = await open(await memoryDatabase())
     const [first, second] = await twoObjects()
-    at.hints.put('n1', keyOf('a'), first)
-    at.hints.put('n2', keyOf('a'), second)
-    at.hints.put('n2', keyOf('b'), second)
-    assert.deepEqual(dotsOf(at.hints.heldFor(keyOf('a'))), dotsOf(merge(first, second, 'siblings')))
-    assert.deepEqual(at.hints.heldFor(keyOf('c')), [])
+    await at.hints.withHints(['n1'], keyOf('a'), () => at.hints.put('n1', keyOf('a'), first))
+    await at.hints.withHints(['n2'], keyOf('a'), () => at.hints.put('n2', keyOf('a'), second))
+    await at.hints.withHints(['n2'], keyOf('b'), () => at.hints.put('n2', keyOf('b'), second))
+    assert.deepEqual(
+      dotsOf(await at.hints.withAllHints(keyOf('a'), () => at.hints.heldFor(keyOf('a')))),
+      dotsOf(merge(first, second, 'siblings'))
+    )
+    assert.deepEqual(
+      await at.hints.withAllHints(keyOf('c'), () => at.hints.heldFor(keyOf('c'))),
+      []
+    )
   })
 
   it('that are damaged are counted, dropped, and their partition is marked', async () => {
     const disk = await memoryDatabase()
     const before = await open(disk)
     const [first, second] = await twoObjects()
-    before.hints.put('n1', keyOf('a'), first)
-    before.hints.put('n1', keyOf('b'), second)
+    await before.hints.withHints(['n1'], keyOf('a'), () =>
+      before.hints.put('n1', keyOf('a'), first)
+    )
+    await before.hints.withHints(['n1'], keyOf('b'), () =>
+      before.hints.put('n1', keyOf('b'), second)
+    )
     await before.settle()
     await spoil(disk, hintRowKey('n1', keyOf('a')))
-    assert.equal(before.hints.get('n1', keyOf('a')), null)
+    assert.equal(
+      await before.hints.withHints(['n1'], keyOf('a'), () => before.hints.get('n1', keyOf('a'))),
+      null
+    )
     await before.settle()
     await before.hints.ready
     assert.equal(before.hints.counters.damaged, 1)
@@ -426,9 +504,15 @@ describe('hints', () => {
     const disk = await memoryDatabase()
     const before = await open(disk)
     const [first, second] = await twoObjects()
-    before.hints.put('n1', keyOf('a'), first)
-    before.hints.put('n1', keyOf('b'), second)
-    before.hints.put('n2', keyOf('c'), second)
+    await before.hints.withHints(['n1'], keyOf('a'), () =>
+      before.hints.put('n1', keyOf('a'), first)
+    )
+    await before.hints.withHints(['n1'], keyOf('b'), () =>
+      before.hints.put('n1', keyOf('b'), second)
+    )
+    await before.hints.withHints(['n2'], keyOf('c'), () =>
+      before.hints.put('n2', keyOf('c'), second)
+    )
     await before.settle()
     for (const row of [hintRowKey('n1', keyOf('a')), hintRowKey('n2', keyOf('c'))]) {
       await spoil(disk, row)
@@ -450,7 +534,8 @@ describe('hints', () => {
     const at = await open(disk)
     const [first] = await twoObjects()
     const names = ['n', 'nn', '\u00ff', 'n\u0000', 'x'.repeat(255)]
-    for (const name of names) at.hints.put(name, keyOf('a'), first)
+    for (const name of names)
+      await at.hints.withHints([name], keyOf('a'), () => at.hints.put(name, keyOf('a'), first))
     await at.settle()
     for (const name of names) {
       const { hints, next } = await at.hints.scan(name, null, 10)
@@ -463,9 +548,7 @@ describe('hints', () => {
 })
 
 async function spoil(disk: Database, row: Buffer): Promise<void> {
-  const bytes = disk.getSync(row)
-  assert.ok(bytes)
-  const corrupt = Buffer.from(bytes)
+  const corrupt = await bytesOf(disk, row)
   corrupt[corrupt.length - 1] = (corrupt[corrupt.length - 1] ?? 0) ^ 1
   await disk.batch([{ type: 'put', key: row, value: corrupt }])
 }

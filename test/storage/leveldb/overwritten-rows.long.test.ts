@@ -4,7 +4,7 @@ import { partitionRange, rowAfter } from '../../../storage/rows/keys.ts'
 import { rowOnly } from '../../../storage/rows/row-loader.ts'
 import type { Store } from '../../../storage/rows/store.ts'
 import { seededRandom } from '../../support/seeded-random.ts'
-import { keyOf, openStore, put, writeOf } from '../open-store.ts'
+import { keyOf, openStore, put, withoutTrees, writeOf } from '../open-store.ts'
 import { onEventLoop, temporaryLevel } from '../temporary-level.ts'
 
 /**
@@ -33,7 +33,7 @@ function readNumber(store: Store, key: (typeof keys)[number]): number {
 
 test(`${overwrites} overwrites beside a scan: every read gives what was last written`, async (t) => {
   const { database } = await temporaryLevel(t, 4 * 1024 * 1024)
-  const { store } = await openStore({ ...database, getSync: () => undefined }, onEventLoop)
+  const { store } = await openStore(database, { ...onEventLoop, ...withoutTrees })
   const random = seededRandom(320)
   // Compressible values would never fill the levels.
   const noise = Buffer.from(random.bytes(64 * 1024))

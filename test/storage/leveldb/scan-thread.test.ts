@@ -9,7 +9,7 @@ import { ScanThread } from '../../../storage/leveldb/scan-thread.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import { dueRowKey, isObjectRowKey, valueRowKey } from '../../../storage/rows/keys.ts'
 import { keyAtPosition, openWorld, treeKey, untilIdle } from '../merkle/tree-world.ts'
-import { put, writeOf } from '../open-store.ts'
+import { bytesOf, loadAndPut, loadRow, loadSystemRow, writeOf } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 
 const options = { cacheBytes: 2 ** 20, writeBufferBytes: 2 ** 20, tableBytes: 0, maxOpenTables: 64 }
@@ -34,7 +34,11 @@ async function openThreadWorld(t: TestContext) {
   await untilIdle(world)
   for (let i = 0; i < rowCount; i++) {
     const value = i % 100 === 3 ? 'x'.repeat(5000) : 'v'
-    put(world.store, key(i), writeOf(i % 100 === 4 ? null : value, { ttlMs: i % 2 ? 60_000 : 0 }))
+    await loadAndPut(
+      world.store,
+      key(i),
+      writeOf(i % 100 === 4 ? null : value, { ttlMs: i % 2 ? 60_000 : 0 })
+    )
   }
   await untilIdle(world)
   onLoop.rows = 0
@@ -56,20 +60,24 @@ test('the thread reads intact rows, large values and index entries alone', async
 
 test('lost, reverted and damaged rows and damaged values are found', async (t) => {
   const { world, database } = await openThreadWorld(t)
-  const stored = (row: Buffer) => Buffer.from(database.getSync(row) ?? assert.fail())
+  const stored = (row: Buffer) => bytesOf(database, row)
   const replace = (row: Buffer, value: Buffer) => database.batch([{ type: 'put', key: row, value }])
   const lose = (row: Buffer) => database.batch([{ type: 'del', key: row }])
-  const flip = (row: Buffer) => replace(row, stored(row).fill(0xff, 10, 11).fill(0, 11, 14))
-  const largeValue = (leaf: number) =>
-    valueRowKey(key(leaf), world.store.read(key(leaf))?.versions[0]?.dot ?? assert.fail())
-  const old = stored(key(20).row)
-  put(world.store, key(20), writeOf('new'))
+  const flip = async (row: Buffer) =>
+    replace(row, (await stored(row)).fill(0xff, 10, 11).fill(0, 11, 14))
+  const largeValue = async (leaf: number) =>
+    valueRowKey(
+      key(leaf),
+      (await loadRow(world.store, key(leaf)))?.versions[0]?.dot ?? assert.fail()
+    )
+  const old = await stored(key(20).row)
+  await loadAndPut(world.store, key(20), writeOf('new'))
   await untilIdle(world)
   // One at a time, because the recount after a finding would cover the later leaves too.
   for (const [leaf, damage] of [
     [500, () => lose(key(500).row)],
-    [403, () => lose(largeValue(403))],
-    [303, () => flip(largeValue(303))],
+    [403, async () => lose(await largeValue(403))],
+    [303, async () => flip(await largeValue(303))],
     [200, () => flip(key(200).row)],
     [20, () => replace(key(20).row, old)]
   ] as const) {
@@ -79,7 +87,7 @@ test('lost, reverted and damaged rows and damaged values are found', async (t) =
   const entry = dueRowKey({ kind: 'tombstone', timeMs: 1_000_000, key: key(4) })
   await lose(entry)
   await world.keeper.verify(0)
-  assert.notEqual(world.store.readSystemRow(entry), null)
+  assert.notEqual(await loadSystemRow(world.store, entry), null)
 })
 
 test('writes during a scan cause no alarm, and only the rows around them reach the event loop', async (t) => {
@@ -89,7 +97,7 @@ test('writes during a scan cause no alarm, and only the rows around them reach t
     isScanning = false
   })
   for (let i = 0; isScanning; i++) {
-    put(world.store, key(100 * (i % 3)), writeOf(`${i}`, { coversAllHeld: true }))
+    await loadAndPut(world.store, key(100 * (i % 3)), writeOf(`${i}`, { coversAllHeld: true }))
     await nextTick()
   }
   assert.deepEqual([await verified, world.mismatches], [[], []])

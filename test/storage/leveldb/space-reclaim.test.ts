@@ -11,7 +11,7 @@ import { SpaceCounters } from '../../../storage/leveldb/space-counters.ts'
 import { SpaceReclaim } from '../../../storage/leveldb/space-reclaim.ts'
 import { indexRowKey } from '../../../storage/rows/key-index.ts'
 import { makeObjectKey, type RowRange } from '../../../storage/rows/keys.ts'
-import { openStore, put, writeOf } from '../open-store.ts'
+import { loaded, openStore, put, writeOf } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 
 const mebi = 1024 * 1024
@@ -57,7 +57,8 @@ async function setUp(t: TestContext) {
     ...{ counters, budget, throttle, disk, start, database },
     async remove(count: number) {
       const next = { versions: [], localActor: null }
-      for (const key of keys.slice(0, count)) store.mutate(key, () => ({ next, result: null }))
+      for (const key of keys.slice(0, count))
+        await loaded(store, key, () => store.mutate(key, () => ({ next, result: null })))
       await store.drained()
     },
     async somePolls() {

@@ -21,7 +21,6 @@ async function openDisk() {
     lookups: 0,
     async start(options: Partial<MerkleTreesOptions> = {}, more: Partial<Database> = {}) {
       const database = overriding(inner, {
-        getSync: () => undefined,
         getMany(rowKeys) {
           disk.lookups += rowKeys.filter(isObjectRowKey).length
           return inner.getMany(rowKeys)

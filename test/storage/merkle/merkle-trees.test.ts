@@ -6,7 +6,7 @@ import { type LeafListing, listLeaves } from '../../../storage/merkle/leaf-listi
 import { MerkleTrees } from '../../../storage/merkle/merkle-trees.ts'
 import type { TreeSnapshot } from '../../../storage/merkle/tree-snapshot.ts'
 import { lawRuns } from '../../core/law-runs.ts'
-import { memoryDatabase, put, take, writeOf } from '../open-store.ts'
+import { loadAndPut, loaded, memoryDatabase, take, writeOf } from '../open-store.ts'
 import { hasher, keyAtPosition, openWorld, slowSlices, untilIdle } from './tree-world.ts'
 
 const partitions = 2
@@ -84,17 +84,20 @@ describe('the root of a hash tree', () => {
     const a = await openWorld(await memoryDatabase())
     const b = await openWorld(await memoryDatabase())
     const key = keyAtPosition(7, 'key')
-    const first = put(a.store, key, writeOf('one')).result
-    const second = put(a.store, key, writeOf('two', { context: first.context })).result
-    take(b.store, key, second.versions)
+    const first = (await loadAndPut(a.store, key, writeOf('one'))).result
+    const second = (await loadAndPut(a.store, key, writeOf('two', { context: first.context })))
+      .result
+    await loaded(b.store, key, () => take(b.store, key, second.versions))
     assert.deepEqual(b.trees.root(0), a.trees.root(0))
-    b.store.mutate(key, (row) => {
-      const versions = (row?.versions ?? []).map((version) => ({
-        ...version,
-        causalContext: new Map()
-      }))
-      return { next: { versions, localActor: null }, result: null }
-    })
+    await loaded(b.store, key, () =>
+      b.store.mutate(key, (row) => {
+        const versions = (row?.versions ?? []).map((version) => ({
+          ...version,
+          causalContext: new Map()
+        }))
+        return { next: { versions, localActor: null }, result: null }
+      })
+    )
     assert.deepEqual(b.trees.root(0), a.trees.root(0))
   })
 })
@@ -162,7 +165,7 @@ describe('a listing', () => {
     const world = await openWorld(slowSlices(await memoryDatabase()))
     const { store, trees } = world
     const { partition, leaf } = trees.leafOf(key(0))
-    for (let i = 0; i < 900; i++) put(store, key(i), writeOf('before'))
+    for (let i = 0; i < 900; i++) await loadAndPut(store, key(i), writeOf('before'))
     await untilIdle(world)
     let listing: LeafListing | null = null
     const listed = listLeaves(store, trees, partition, [leaf]).then(([result]) => {
@@ -172,8 +175,11 @@ describe('a listing', () => {
     for (; listing === null; ticks++) {
       // Half of the changes are far behind the cursor.
       const i = ticks % 2 === 0 ? (ticks * 7) % 200 : (ticks * 101) % 1200
-      if (ticks % 3 === 0) store.mutate(key(i), () => ({ next: none, result: null }))
-      else put(store, key(i), writeOf(`${ticks}`, { coversAllHeld: true }))
+      if (ticks % 3 === 0)
+        await loaded(store, key(i), () =>
+          store.mutate(key(i), () => ({ next: none, result: null }))
+        )
+      else await loadAndPut(store, key(i), writeOf(`${ticks}`, { coversAllHeld: true }))
       await new Promise((resolve) => setImmediate(resolve))
     }
     await listed
@@ -189,9 +195,9 @@ describe('a listing', () => {
   test('includes tombstones', async () => {
     const { store, trees, keeper } = await openWorld(await memoryDatabase())
     const { partition, leaf } = trees.leafOf(key(0))
-    put(store, key(0), writeOf('x'.repeat(5000)))
+    await loadAndPut(store, key(0), writeOf('x'.repeat(5000)))
     await store.drained()
-    put(store, key(1), writeOf(null))
+    await loadAndPut(store, key(1), writeOf(null))
     const [listing] = await keeper.listAll(partition, [leaf])
     assert.ok(listing)
     assert.deepEqual(

@@ -17,8 +17,12 @@ import type { Row } from '../../../storage/rows/row-codec.ts'
 import { withoutExpiredValues } from '../../../storage/versions/version.ts'
 import { overriding } from '../forwarding-database.ts'
 import {
+  bytesOf,
+  loadAndPut,
+  loaded,
+  loadRow,
+  loadSystemRow,
   memoryDatabase,
-  put,
   rowsUnder,
   take,
   whenLoaded,
@@ -48,13 +52,14 @@ const placeOf = ({ trees }: TreeWorld, i: number) => {
 
 async function filledWorld(database: Database): Promise<TreeWorld> {
   const world = await openWorld(database)
-  for (let i = 0; i < 16; i++) put(world.store, key(i), writeOf(i === 3 ? 'x'.repeat(5000) : 'v'))
+  for (let i = 0; i < 16; i++)
+    await loadAndPut(world.store, key(i), writeOf(i === 3 ? 'x'.repeat(5000) : 'v'))
   await untilIdle(world)
   return world
 }
 
 async function flip(database: Database, row: Buffer): Promise<void> {
-  const value = Buffer.from(database.getSync(row) ?? [])
+  const value = await bytesOf(database, row)
   value.writeUInt8(value.readUInt8(10) ^ 1, 10)
   await database.batch([{ type: 'put', key: row, value }])
 }
@@ -90,8 +95,8 @@ describe('a scrub', () => {
   test('finds a reverted row', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
-    const old = Buffer.from(database.getSync(key(6).row) ?? [])
-    put(world.store, key(6), writeOf('new'))
+    const old = await bytesOf(database, key(6).row)
+    await loadAndPut(world.store, key(6), writeOf('new'))
     await untilIdle(world)
     await database.batch([{ type: 'put', key: key(6).row, value: old }])
     assert.equal(await scrubRound(world), 1)
@@ -102,7 +107,7 @@ describe('a scrub', () => {
   test('finds damage in rows and large values', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
-    const [version] = world.store.read(key(3))?.versions ?? []
+    const [version] = (await loadRow(world.store, key(3)))?.versions ?? []
     assert.ok(version !== undefined)
     await flip(database, key(2).row)
     await flip(database, valueRowKey(key(3), version.dot))
@@ -118,7 +123,9 @@ describe('a scrub', () => {
     // Another replica's copy restores the rows and the trees.
     const healthy = await filledWorld(await memoryDatabase())
     assert.equal(healthy.trees.keysIn(0), 4)
-    take(world.store, key(3), [{ ...version, value: Buffer.from('x'.repeat(5000)) }])
+    await loaded(world.store, key(3), () =>
+      take(world.store, key(3), [{ ...version, value: Buffer.from('x'.repeat(5000)) }])
+    )
     assert.equal(world.trees.keysIn(0), 3)
     await assertExact(world)
     assert.notEqual(Buffer.from(world.trees.root(0)).toString('hex'), roots[0])
@@ -127,7 +134,7 @@ describe('a scrub', () => {
   test('leaves no values behind whose rows have rotted or vanished', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
-    for (const i of [5, 6, 7]) put(world.store, key(i), writeOf('y'.repeat(5000)))
+    for (const i of [5, 6, 7]) await loadAndPut(world.store, key(i), writeOf('y'.repeat(5000)))
     await untilIdle(world)
     await database.batch([{ type: 'del', key: key(5).row }])
     await flip(database, key(6).row)
@@ -135,18 +142,22 @@ describe('a scrub', () => {
     await scrubRound(world)
     await untilIdle(world)
     assert.equal(await valueRows(), 3, 'a damaged row keeps its values')
-    put(world.store, key(6), writeOf('small'))
+    await loadAndPut(world.store, key(6), writeOf('small'))
     await untilIdle(world)
     assert.equal(await valueRows(), 2)
     for (const i of [3, 7]) {
-      const { versions } = world.store.read(key(i)) ?? { versions: [] }
-      assert.equal(world.store.withValues(key(i), versions).at(-1)?.value?.length, 5000)
+      const { versions } = (await loadRow(world.store, key(i))) ?? { versions: [] }
+      const filled = await loaded(world.store, key(i), () =>
+        world.store.withValues(key(i), versions)
+      )
+      assert.equal(filled.at(-1)?.value?.length, 5000)
     }
   })
 
   test('never reports a concurrent write', async () => {
     const world = await filledWorld(slowSlices(await memoryDatabase()))
-    for (let i = 0; i < 600; i++) put(world.store, keyAtPosition(i, `many ${i}`), writeOf('v'))
+    for (let i = 0; i < 600; i++)
+      await loadAndPut(world.store, keyAtPosition(i, `many ${i}`), writeOf('v'))
     await untilIdle(world)
     const { incarnation } = world.store.dotGenerator
     let scrubbing = true
@@ -154,9 +165,15 @@ describe('a scrub', () => {
       scrubbing = false
     })
     for (let i = 0; scrubbing; i++) {
-      put(world.store, keyAtPosition((i * 37) % 600, `many ${(i * 37) % 600}`), writeOf(`${i}`))
+      await loadAndPut(
+        world.store,
+        keyAtPosition((i * 37) % 600, `many ${(i * 37) % 600}`),
+        writeOf(`${i}`)
+      )
       const gone = keyAtPosition((i * 11) % 600, `many ${(i * 11) % 600}`)
-      world.store.mutate(gone, () => ({ next: { versions: [], localActor: null }, result: null }))
+      await loaded(world.store, gone, () =>
+        world.store.mutate(gone, () => ({ next: { versions: [], localActor: null }, result: null }))
+      )
       await nextTick()
     }
     assert.deepEqual(await scrubbed, [0, []])
@@ -168,13 +185,13 @@ describe('a scrub', () => {
   test('restores missing entries of the tombstone index', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
-    put(world.store, key(9), writeOf(null))
+    await loadAndPut(world.store, key(9), writeOf(null))
     await untilIdle(world)
     const entry = dueRowKey({ kind: 'tombstone', timeMs: 1_000_000, key: key(9) })
-    assert.notEqual(world.store.readSystemRow(entry), null)
+    assert.notEqual(await loadSystemRow(world.store, entry), null)
     await database.batch([{ type: 'del', key: entry }])
     await scrubRound(world)
-    assert.notEqual(world.store.readSystemRow(entry), null)
+    assert.notEqual(await loadSystemRow(world.store, entry), null)
   })
 
   test('reads each row once, in steps of the given size', async () => {
@@ -198,7 +215,9 @@ describe('a check of the rows around a key', () => {
       return memory.slice(from, to, limit)
     }
     const world = await filledWorld({ ...memory, slice })
-    world.store.mutate(key(4), () => ({ next: { versions: [], localActor: null }, result: null }))
+    await loaded(world.store, key(4), () =>
+      world.store.mutate(key(4), () => ({ next: { versions: [], localActor: null }, result: null }))
+    )
     await untilIdle(world)
     slices = 0
     assert.equal(await world.keeper.check(key(4)), true)
@@ -213,7 +232,8 @@ describe('a verification', () => {
   test('gives way between steps of bounded size, and ends if that fails', async () => {
     const world = await openWorld(await memoryDatabase())
     const large = writeOf(Buffer.alloc(2 ** 20))
-    for (let i = 0; i < 20; i++) put(world.store, keyAtPosition(i * 2 ** 20, 'large'), large)
+    for (let i = 0; i < 20; i++)
+      await loadAndPut(world.store, keyAtPosition(i * 2 ** 20, 'large'), large)
     await untilIdle(world)
     let pauses = 0
     const found = await world.keeper.verifyInSteps(0, async () => void pauses++)
@@ -233,10 +253,11 @@ describe('a verification', () => {
     const world = await openWorld(database, {}, async (request) => {
       const scan = await scanLeaves(database, hasher, request)
       scannedFrom.push(request.first)
-      if (scannedFrom.length === 1) world.store.mutate(many(0), flag)
+      if (scannedFrom.length === 1)
+        await loaded(world.store, many(0), () => world.store.mutate(many(0), flag))
       return scan
     })
-    for (let i = 0; i < 300; i++) put(world.store, many(i), writeOf('v'))
+    for (let i = 0; i < 300; i++) await loadAndPut(world.store, many(i), writeOf('v'))
     await untilIdle(world)
     let liveKeys = 0
     world.trees.followers.add({
@@ -278,7 +299,7 @@ describe('damage', () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
     await flip(database, key(7).row)
-    assert.throws(() => world.store.read(key(7)))
+    await assert.rejects(loadRow(world.store, key(7)))
     assert.equal(world.keeper.isReady(1), false)
     const snapshot = await trustedSnapshot(world, 1)
     assert.equal(snapshot.keys, 3)
@@ -302,11 +323,11 @@ describe('damage', () => {
       assert.equal(world.trees.keysIn(1), 3)
     }
     await fail()
-    assert.notEqual(world.store.read(key(7)), null)
+    assert.notEqual(await loadRow(world.store, key(7)), null)
     assert.deepEqual(world.store.nextDamagedKeys(16), [])
     await assertExact(world)
     await fail()
-    put(world.store, key(7), writeOf('new'))
+    await loadAndPut(world.store, key(7), writeOf('new'))
     await assertExact(world)
     assert.equal(await scrubRound(world), 0)
     assert.deepEqual(world.mismatches, [])
@@ -317,7 +338,7 @@ describe('damage', () => {
     const world = await filledWorld(disk)
     await world.keeper.checkpoints.writeAll()
     await flip(disk, key(7).row)
-    assert.throws(() => world.store.read(key(7)))
+    await assert.rejects(loadRow(world.store, key(7)))
     invalidate(world, 0, 5)
     await world.store.drained()
     const next = await openWorld(await disk.afterCrash(0))
@@ -334,11 +355,11 @@ describe('damage', () => {
       await world.keeper.checkpoints.writeAll()
     }
     await checkpoints()
-    const [version] = world.store.read(key(3))?.versions ?? []
+    const [version] = (await loadRow(world.store, key(3)))?.versions ?? []
     assert.ok(version !== undefined)
     await flip(database, valueRowKey(key(3), version.dot))
     assert.equal(await scrubRound(world), 1)
-    put(world.store, key(12), writeOf('elsewhere'))
+    await loadAndPut(world.store, key(12), writeOf('elsewhere'))
     await assertExact(world)
     await checkpoints()
     assert.equal(world.trees.of(0).dirty.size > 0, true)
@@ -349,7 +370,9 @@ describe('damage', () => {
     await assertExact(next)
     assert.equal(next.trees.keysIn(0), 4)
 
-    take(world.store, key(3), [{ ...version, value: Buffer.from('x'.repeat(5000)) }])
+    await loaded(world.store, key(3), () =>
+      take(world.store, key(3), [{ ...version, value: Buffer.from('x'.repeat(5000)) }])
+    )
     await checkpoints()
     assert.equal(world.trees.of(0).dirty.size > 0, false)
   })
@@ -357,12 +380,13 @@ describe('damage', () => {
   test('behind the cursor of a recount has the leaf counted again', async () => {
     const database = await memoryDatabase()
     const world = await openWorld(slowSlices(database))
-    for (let i = 0; i < 600; i++) put(world.store, keyAtPosition(i, `many ${i}`), writeOf('v'))
+    for (let i = 0; i < 600; i++)
+      await loadAndPut(world.store, keyAtPosition(i, `many ${i}`), writeOf('v'))
     await untilIdle(world)
     const verified = world.keeper.verify(0)
     for (let ticks = 0; ticks < 4; ticks++) await nextTick()
     await flip(database, keyAtPosition(0, 'many 0').row)
-    assert.throws(() => world.store.read(keyAtPosition(0, 'many 0')))
+    await assert.rejects(loadRow(world.store, keyAtPosition(0, 'many 0')))
     assert.deepEqual(await verified, [0])
     assert.equal(world.trees.keysIn(0), 599)
     await assertExact(world)
@@ -459,7 +483,11 @@ describe('checkpoints', () => {
   /** Changes leaves all over the ring, in `count` batches. */
   async function writeBatches({ store }: TreeWorld, count: number, keysEach = 1): Promise<void> {
     for (let i = 0; i < count * keysEach; i++) {
-      put(store, keyAtPosition(i * 2654435761, `later ${i}`), writeOf('v', { coversAllHeld: true }))
+      await loadAndPut(
+        store,
+        keyAtPosition(i * 2654435761, `later ${i}`),
+        writeOf('v', { coversAllHeld: true })
+      )
       if ((i + 1) % keysEach === 0) await store.drained()
     }
   }
@@ -481,7 +509,7 @@ describe('checkpoints', () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
     await world.keeper.checkpoints.writeAll()
-    await put(world.store, key(9), writeOf('since the checkpoint')).durable
+    await (await loadAndPut(world.store, key(9), writeOf('since the checkpoint'))).durable
     await disk.batch([{ type: 'del', key: key(9).row }])
     const next = await openWorld(await disk.afterCrash(0))
     await next.keeper.check(key(9))
@@ -510,10 +538,18 @@ describe('checkpoints', () => {
     const disk = await JournaledDatabase.open()
     const { store, keeper } = await filledWorld(disk)
     await keeper.checkpoints.writeAll()
-    const { result, durable } = put(store, keyAtPosition(1, 'brief'), writeOf('v', { ttlMs: 1 }))
+    const { result, durable } = await loadAndPut(
+      store,
+      keyAtPosition(1, 'brief'),
+      writeOf('v', { ttlMs: 1 })
+    )
     await durable
     const versions = withoutExpiredValues(result.versions, Number.POSITIVE_INFINITY)
-    await take(store, keyAtPosition(1, 'brief'), versions).durable
+    await (
+      await loaded(store, keyAtPosition(1, 'brief'), () =>
+        take(store, keyAtPosition(1, 'brief'), versions)
+      )
+    ).durable
     await assertExact(await openWorld(await disk.withoutBatch(-2)))
   })
 
@@ -567,7 +603,9 @@ describe('checkpoints', () => {
     await world.store.drained()
     const next = await openWorld(await disk.afterCrash(0))
     const { partition } = next.trees.leafOf(key(9))
-    next.store.mutate(key(9), () => ({ next: { versions: [], localActor: null }, result: null }))
+    await loaded(next.store, key(9), () =>
+      next.store.mutate(key(9), () => ({ next: { versions: [], localActor: null }, result: null }))
+    )
     await untilIdle(next)
     const counted = [...leavesOfTrees(next.trees)].filter(([leaf]) =>
       leaf.startsWith(`${partition}/`)
@@ -608,7 +646,7 @@ test('a checkpoint of another secret stays invalid when that secret returns', as
   const otherHasher = (await deriveKeys('trees', 'another secret')).tree
   const otherDisk = await disk.afterCrash(0)
   const other = await openWorld(otherDisk, { hasher: otherHasher })
-  put(other.store, key(9), writeOf('meanwhile'))
+  await loadAndPut(other.store, key(9), writeOf('meanwhile'))
   await other.store.drained()
   await assertExact(await openWorld(await otherDisk.afterCrash(0)))
 })
@@ -618,7 +656,11 @@ test('the trees match the rows on a real LevelDB', async (t) => {
   const world = await openWorld(database, { partitions: 8 })
   const many = (i: number) => keyAtPosition(((i % 3000) * 2654435761) % 2 ** 32, `key ${i % 3000}`)
   for (let i = 0; i < 9000; i++) {
-    put(world.store, many(i * 7), writeOf(i % 10 === 0 ? null : `${i}`, { coversAllHeld: true }))
+    await loadAndPut(
+      world.store,
+      many(i * 7),
+      writeOf(i % 10 === 0 ? null : `${i}`, { coversAllHeld: true })
+    )
     if (i % 500 === 0) await world.store.drained()
     if (i % 2000 === 0) void world.keeper.verify((i / 2000) % 8)
     if (i % 1500 === 0) await world.keeper.checkpoints.writeAll()
@@ -649,7 +691,7 @@ test('trees are recounted after a shortage of file descriptors', async () => {
     })
     if (isDamaged) {
       await flip(memory, key(1).row)
-      assert.throws(() => world.store.read(key(1)))
+      await assert.rejects(loadRow(world.store, key(1)))
       await untilIdle(world)
     }
     isFlooded = true

@@ -7,7 +7,7 @@ import { dueTimeOf } from '../../../storage/rows/due-index.ts'
 import { dueKinds, dueRange, dueRowKey, valueRowKey } from '../../../storage/rows/keys.ts'
 import { isLargeValue } from '../../../storage/versions/object-codec.ts'
 import { lawRuns } from '../../core/law-runs.ts'
-import { put, writeOf } from '../open-store.ts'
+import { loaded, loadRow, loadValues, put, writeOf } from '../open-store.ts'
 import {
   invalidate,
   JournaledDatabase,
@@ -109,30 +109,31 @@ class Life {
     const { store, keeper, trees } = this.world
     const key = keyAt(i)
     const { partition, leaf } = trees.leafOf(key)
-    if (kind === 'put') put(store, key, writeOf(`value ${this.database.length}`))
-    if (kind === 'expiring') put(store, key, writeOf('short', { ttlMs: 5 }))
-    if (kind === 'large') put(store, key, writeOf('x'.repeat(5000), { coversAllHeld: true }))
-    if (kind === 'delete') put(store, key, writeOf(null, { coversAllHeld: true }))
-    if (kind === 'remove') {
-      store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
-    }
+    await loaded(store, key, () => {
+      if (kind === 'put') put(store, key, writeOf(`value ${this.database.length}`))
+      if (kind === 'expiring') put(store, key, writeOf('short', { ttlMs: 5 }))
+      if (kind === 'large') put(store, key, writeOf('x'.repeat(5000), { coversAllHeld: true }))
+      if (kind === 'delete') put(store, key, writeOf(null, { coversAllHeld: true }))
+      if (kind === 'remove') {
+        store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+      }
+    })
     if (kind === 'invalidate') invalidate(this.world, partition, leaf)
     if (kind === 'verify') this.#beside(keeper.verify(partition))
     if (kind === 'list') this.#beside(keeper.listAll(partition, [leaf]))
-    if (kind === 'read') this.#read(i)
+    if (kind === 'read') await this.#read(i)
     if (kind === 'loseRow') await this.#overwrite(key.row, 'lost')
     if (kind === 'flipRow') await this.#overwrite(key.row, 'flipped')
     if (kind === 'flipValue') {
-      const apart = (this.#read(i)?.versions ?? []).find(isLargeValue)
+      const apart = ((await this.#read(i))?.versions ?? []).find(isLargeValue)
       if (apart !== undefined) await this.#overwrite(valueRowKey(key, apart.dot), 'flipped')
     }
   }
 
-  #read(i: number) {
+  async #read(i: number) {
     try {
-      const row = this.world.store.read(keyAt(i))
-      if (row !== null) this.world.store.withValues(keyAt(i), row.versions)
-      return row
+      await loadValues(this.world.store, keyAt(i))
+      return await loadRow(this.world.store, keyAt(i))
     } catch (thrown) {
       if (thrown instanceof DamagedRowError) return null
       throw thrown
@@ -140,7 +141,7 @@ class Life {
   }
 
   async #overwrite(key: Buffer, how: 'lost' | 'flipped'): Promise<void> {
-    const bytes = this.database.getSync(key)
+    const [bytes] = await this.database.getMany([key])
     if (!bytes) return
     const flipped = Buffer.from(bytes)
     flipped.writeUInt8(flipped.readUInt8(9) ^ 4, 9)
@@ -189,8 +190,9 @@ async function checkTrees({ world }: Life): Promise<void> {
 async function checkIndex({ world: { store, trees } }: Life): Promise<void> {
   for (const kind of dueKinds) {
     const { rows } = await store.scanSystemRows(dueRange(kind), 1000)
-    const wanted = keys.flatMap((key) => {
-      const timeMs = dueTimeOf(kind, store.read(key))
+    const stored = await Promise.all(keys.map((key) => loadRow(store, key)))
+    const wanted = keys.flatMap((key, i) => {
+      const timeMs = dueTimeOf(kind, stored[i] ?? null)
       return timeMs === null ? [] : dueRowKey({ kind, timeMs, key }).toString('hex')
     })
     assert.deepEqual(

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { type KeyRange, keysWithPrefix, scanIndex } from '../../../storage/rows/key-index.ts'
 import type { Store } from '../../../storage/rows/store.ts'
-import { keyOf, memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
+import { keyOf, loaded, memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
 
 const bucket = Buffer.from('bucket')
 
@@ -21,7 +21,9 @@ test('the index has the written and the staged rows, in both directions', async 
   for (const name of ['b3', 'a', 'b', 'b1', 'c', 'b5']) put(store, keyOf(name), writeOf('value'))
   await settle()
   put(store, keyOf('b2'), writeOf(null))
-  store.mutate(keyOf('b3'), () => ({ next: { versions: [], localActor: null }, result: null }))
+  await loaded(store, keyOf('b3'), () =>
+    store.mutate(keyOf('b3'), () => ({ next: { versions: [], localActor: null }, result: null }))
+  )
   const range = keysWithPrefix(bucket, Buffer.from('b'))
   for (const state of ['staged', 'written']) {
     assert.deepEqual(await keysIn(store, range), ['b', 'b1', 'b2', 'b5'], state)

@@ -15,7 +15,7 @@ import {
 } from '../../../storage/rows/keys.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { keyAtPosition, leavesOfRows, leavesOfTrees, openWorld } from '../merkle/tree-world.ts'
-import { memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
+import { loadAndPut, memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
 
 const parsers = new Map<number, (row: Buffer) => unknown>([
   [0x6f, parseObjectKey],
@@ -74,7 +74,7 @@ describe('a key in which bits have flipped', () => {
       const database = await memoryDatabase()
       const first = await openWorld(database, { partitions: 2 })
       for (let i = 0; i < 40; i++) {
-        put(
+        await loadAndPut(
           first.store,
           keyAtPosition(i * 0x0600_0000, `key ${i}`),
           writeOf(i % 3 ? 'value' : null)

@@ -2,7 +2,15 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database } from '../../../storage/rows/database.ts'
 import { rowOnly } from '../../../storage/rows/row-loader.ts'
-import { keyOf, memoryDatabase, openStore, put, valuesOf, writeOf } from '../open-store.ts'
+import {
+  keyOf,
+  memoryDatabase,
+  openStore,
+  put,
+  valuesOf,
+  withoutTrees,
+  writeOf
+} from '../open-store.ts'
 
 const timers = { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask }
 const [a, b] = [keyOf('a'), keyOf('b')]
@@ -18,7 +26,7 @@ async function openSlowStore() {
     if (keys.length > 1) await answered.promise
     return rows
   }
-  const { store } = await openStore({ ...database, getSync: () => undefined, getMany }, { timers })
+  const { store } = await openStore({ ...database, getMany }, { timers, ...withoutTrees })
   const write = async (key: typeof a, value: string) => {
     const change = () => put(store, key, writeOf(value, { coversAllHeld: true })).durable
     await store.withRows(key, rowOnly, change)

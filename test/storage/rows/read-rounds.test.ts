@@ -4,7 +4,7 @@ import type { Database } from '../../../storage/rows/database.ts'
 import { keysPerCallMax, ReadRounds } from '../../../storage/rows/read-rounds.ts'
 import { rowOnly, rowUncached } from '../../../storage/rows/row-loader.ts'
 import { StillTime } from '../../repair/anti-entropy/still-time.ts'
-import { keyOf, memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
+import { keyOf, memoryDatabase, openStore, put, withoutTrees, writeOf } from '../open-store.ts'
 
 /** Opens a store on a virtual clock. Only the keys whose names contain "cold" are read from its disk. */
 async function openOnDisk(msPerKey: number) {
@@ -13,7 +13,6 @@ async function openOnDisk(msPerKey: number) {
   const disk = { msPerKey, callSizes: [] as number[] }
   const database: Database = {
     ...memory,
-    getSync: (key) => (key.includes('cold') ? undefined : memory.getSync(key)),
     async getMany(keys) {
       disk.callSizes.push(keys.length)
       await new Promise<void>((done) => time.set(done, keys.length * disk.msPerKey))
@@ -21,8 +20,9 @@ async function openOnDisk(msPerKey: number) {
     }
   }
   const readRounds = new ReadRounds(time)
+  const trees = { ...withoutTrees.trees, mayHold: (row: Buffer) => row.includes('cold') }
   const timers = readRounds.timersAfterReads
-  const { store, told } = await time.until(openStore(database, { timers, readRounds }))
+  const { store, told } = await time.until(openStore(database, { timers, readRounds, trees }))
   const load = (name: string, needs = rowOnly) => store.withRows(keyOf(name), needs, () => {})
   /** Writes a key, and returns the milliseconds until it is durable. */
   const write = async (name: string) => {

@@ -7,7 +7,15 @@ import { RowCache } from '../../../storage/rows/row-cache.ts'
 import { rowUncached } from '../../../storage/rows/row-loader.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { counted } from '../counted-database.ts'
-import { openStore, put, valuesOf, whenLoaded, whenSettled, writeOf } from '../open-store.ts'
+import {
+  openStore,
+  put,
+  valuesOf,
+  whenLoaded,
+  whenSettled,
+  withoutTrees,
+  writeOf
+} from '../open-store.ts'
 
 /** Keys with colliding ring positions. */
 function rowKey(number: number): Buffer {
@@ -191,7 +199,7 @@ describe('a store with a row cache', () => {
 /** Opens a store whose keys are numbers. A write of null removes the row. */
 async function openCached(rowCacheBytes: number, disk?: Awaited<ReturnType<typeof counted>>) {
   const { database, asked } = disk ?? (await counted())
-  const opened = await openStore(database, { rowCacheBytes })
+  const opened = await openStore(database, { rowCacheBytes, ...withoutTrees })
   const { store } = opened
   const removal = { next: { versions: [], localActor: null }, result: null }
   return {

@@ -7,7 +7,15 @@ import { readsInFlightMaxOf } from '../../../storage/rows/disk-reads.ts'
 import { type ObjectKey, objectsRange } from '../../../storage/rows/keys.ts'
 import { rowOnly, wholeRow } from '../../../storage/rows/row-loader.ts'
 import type { StoreOptions } from '../../../storage/rows/store-options.ts'
-import { keyOf, memoryDatabase, openStore, put, valuesOf, writeOf } from '../open-store.ts'
+import {
+  keyOf,
+  memoryDatabase,
+  openStore,
+  put,
+  valuesOf,
+  withoutTrees,
+  writeOf
+} from '../open-store.ts'
 import { onEventLoop } from '../temporary-level.ts'
 
 const [a, b] = [keyOf('a'), keyOf('b')]
@@ -25,7 +33,6 @@ async function openCold(rows: Record<string, string[]>, options: Partial<StoreOp
   const faults = { unreadable: new Set<string>(), failsBatches: false }
   const disk: Database = {
     ...memory,
-    getSync: () => undefined,
     async getMany(keys) {
       const found = await memory.getMany(keys)
       await new Promise<void>((answer) => calls.push({ keys, answer }))
@@ -41,6 +48,7 @@ async function openCold(rows: Record<string, string[]>, options: Partial<StoreOp
   const { store, told } = await openStore(disk, {
     rowCacheBytes: 65_536,
     ...onEventLoop,
+    ...withoutTrees,
     ...options
   })
   const idle = async () => {

@@ -5,6 +5,9 @@ import { AnnealError } from '../../../core/errors.ts'
 import { HeldDatabase } from '../held-database.ts'
 import {
   keyOf,
+  loaded,
+  loadRow,
+  loadValues,
   memoryDatabase,
   openStore,
   put,
@@ -58,7 +61,7 @@ describe('group commit', () => {
     await database.next().release()
     await Promise.all([first.durable, second.durable])
     assert.equal(told.batches.length, 1)
-    assert.deepEqual(valuesOf(store, key), ['one', 'two'])
+    assert.deepEqual(await loadValues(store, key), ['one', 'two'])
     assert.equal(database.held.length, 0)
   })
 
@@ -105,7 +108,7 @@ describe('group commit', () => {
     assert.deepEqual(valuesOf(store, key), ['one', 'two'])
     await database.next().release()
     await store.drained()
-    assert.deepEqual(valuesOf(store, key), ['one', 'two'])
+    assert.deepEqual(await loadValues(store, key), ['one', 'two'])
   })
 
   test('a removed row is gone at once, and from the database with its batch', async () => {
@@ -113,17 +116,19 @@ describe('group commit', () => {
     put(store, key, writeOf('one'))
     endTick()
     await database.next().release()
-    const removed = store.mutate(key, () => ({
-      next: { versions: [], localActor: null },
-      result: 'handed off'
-    }))
+    const removed = await loaded(store, key, () =>
+      store.mutate(key, () => ({
+        next: { versions: [], localActor: null },
+        result: 'handed off'
+      }))
+    )
     assert.equal(removed.result, 'handed off')
     assert.equal(removed.row, null)
-    assert.equal(store.read(key), null)
+    assert.equal(await loadRow(store, key), null)
     endTick()
     await database.next().release()
     await removed.durable
-    assert.equal(store.read(key), null)
+    assert.equal(await loadRow(store, key), null)
     assert.equal((await rowsUnder(database, 'o')).length, 0)
   })
 

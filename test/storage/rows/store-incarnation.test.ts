@@ -8,14 +8,23 @@ import { decodeIdentity, type Identity } from '../../../storage/versions/dot-gen
 import { contextOf, type Versions } from '../../../storage/versions/version.ts'
 import { isOfIncarnation, makeActor } from '../../../storage/versions/version-vector.ts'
 import { HeldDatabase } from '../held-database.ts'
-import { keyOf, memoryDatabase, newRow, openStore, put, writeOf } from '../open-store.ts'
+import {
+  bytesOf,
+  keyOf,
+  loadAndPut,
+  loadRow,
+  memoryDatabase,
+  newRow,
+  openStore,
+  put,
+  writeOf
+} from '../open-store.ts'
 
 const key = keyOf('key')
 const identityKey = metaRowKey('identity')
 
-function identityOn(database: Database): Identity {
-  const row = database.getSync(identityKey)
-  assert.ok(row)
+async function identityOn(database: Database): Promise<Identity> {
+  const row = await bytesOf(database, identityKey)
   return decodeIdentity(decodeSealed(identityKey, row))
 }
 
@@ -38,8 +47,8 @@ describe('an incarnation', () => {
     const batch = held.next()
     await batch.release()
     const { store } = await opening
-    assert.equal(identityOn(held).incarnation, store.dotGenerator.incarnation)
-    assert.equal(identityOn(held).clean, false)
+    assert.equal((await identityOn(held)).incarnation, store.dotGenerator.incarnation)
+    assert.equal((await identityOn(held)).clean, false)
   })
 
   test('ends even at a clean stop, because the disk may be an old copy', async () => {
@@ -48,12 +57,12 @@ describe('an incarnation', () => {
     put(first.store, key, writeOf('one'))
     await first.settle()
     await first.store.close()
-    assert.equal(identityOn(database).clean, true)
+    assert.equal((await identityOn(database)).clean, true)
 
     const { store } = await openStore(database)
     assert.notEqual(store.dotGenerator.incarnation, first.store.dotGenerator.incarnation)
-    assert.deepEqual(identityOn(database).writers, [first.store.dotGenerator.incarnation])
-    assert.equal(identityOn(database).clean, false, 'running: a crash now is no clean stop')
+    assert.deepEqual((await identityOn(database)).writers, [first.store.dotGenerator.incarnation])
+    assert.equal((await identityOn(database)).clean, false, 'running: a crash now is no clean stop')
   })
 
   test('ends with anything but a clean stop', async () => {
@@ -63,8 +72,8 @@ describe('an incarnation', () => {
     await first.settle()
     const { store } = await openStore(database)
     assert.notEqual(store.dotGenerator.incarnation, first.store.dotGenerator.incarnation)
-    assert.deepEqual(identityOn(database).writers, [first.store.dotGenerator.incarnation])
-    const { dot } = put(store, key, writeOf('two')).result.version
+    assert.deepEqual((await identityOn(database)).writers, [first.store.dotGenerator.incarnation])
+    const { dot } = (await loadAndPut(store, key, writeOf('two'))).result.version
     assert.ok(isOfIncarnation(dot.actor, store.dotGenerator.incarnation))
   })
 
@@ -72,7 +81,7 @@ describe('an incarnation', () => {
     const database = await lastingDatabase()
     const first = await openStore(database)
     await first.store.close()
-    const row = Buffer.from(database.getSync(identityKey) ?? [])
+    const row = await bytesOf(database, identityKey)
     row.writeUInt8(row.readUInt8(12) ^ 1, 12)
     await database.batch([{ type: 'put', key: identityKey, value: row }])
     const { store } = await openStore(database)
@@ -104,16 +113,16 @@ describe('an incarnation', () => {
     const keys = Array.from({ length: 100 }, (_, i) => keyOf(`key ${i}`))
     for (const each of keys) put(store, each, writeOf('value'))
     await settle()
-    const read = (from: number, to: number) => {
-      for (const each of keys.slice(from, to)) assert.throws(() => store.read(each))
+    const read = async (from: number, to: number) => {
+      for (const each of keys.slice(from, to)) await assert.rejects(loadRow(store, each))
     }
     for (const each of keys) {
       await database.batch([{ type: 'put', key: each.row, value: Buffer.alloc(20) }])
     }
-    read(0, 50)
+    await read(0, 50)
     assert.equal(store.dotGenerator.ended.length, 1)
     put(store, key, writeOf('another'))
-    read(50, 100)
+    await read(50, 100)
     assert.equal(store.dotGenerator.ended.length, 2)
   })
 
@@ -125,8 +134,8 @@ describe('an incarnation', () => {
     const { durable } = put(store, key, writeOf('one'))
     await settle()
     await durable
-    assert.equal(identityOn(database).incarnation, store.dotGenerator.incarnation)
-    assert.deepEqual(identityOn(database).writers, [store.dotGenerator.incarnation])
+    assert.equal((await identityOn(database)).incarnation, store.dotGenerator.incarnation)
+    assert.deepEqual((await identityOn(database)).writers, [store.dotGenerator.incarnation])
   })
 
   test('is recorded only if it writes, and the record has a bounded size', async () => {
@@ -136,7 +145,7 @@ describe('an incarnation', () => {
       const { store, settle } = await openStore(database)
       assert.deepEqual(store.dotGenerator.ended, writers.slice(-16))
       if (start % 2 === 0) {
-        put(store, keyOf(`key ${start}`), writeOf('value'))
+        await loadAndPut(store, keyOf(`key ${start}`), writeOf('value'))
         writers.push(store.dotGenerator.incarnation)
       }
       await settle()
@@ -154,8 +163,10 @@ describe('a store that is closing', () => {
     endTick()
     await closing
     await durable
-    assert.ok(database.getSync(key.row))
-    assert.deepEqual(identityOn(database), { ...store.dotGenerator.recordIdentity('stopped') })
+    assert.ok(await bytesOf(database, key.row))
+    assert.deepEqual(await identityOn(database), {
+      ...store.dotGenerator.recordIdentity('stopped')
+    })
   })
 
   test('generates no dot after the mark of a clean stop', async () => {
@@ -175,7 +186,7 @@ describe('a store that is closing', () => {
     await held.next().release()
     await closing
     const next = await openStore(database)
-    const { counter } = put(next.store, key, writeOf('next')).result.version.dot
+    const { counter } = (await loadAndPut(next.store, key, writeOf('next'))).result.version.dot
     const sameIncarnation = next.store.dotGenerator.incarnation === store.dotGenerator.incarnation
     assert.ok(
       !sameIncarnation || counter > generated,

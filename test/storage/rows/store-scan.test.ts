@@ -5,7 +5,17 @@ import { makeObjectKey, type ObjectKey, partitionRange } from '../../../storage/
 import type { Store } from '../../../storage/rows/store.ts'
 import { seededRandom } from '../../support/seeded-random.ts'
 import { HeldDatabase } from '../held-database.ts'
-import { keyOf, memoryDatabase, openStore, put, take, valuesOf, writeOf } from '../open-store.ts'
+import {
+  keyOf,
+  loadAndPut,
+  loaded,
+  loadValues,
+  memoryDatabase,
+  openStore,
+  put,
+  take,
+  writeOf
+} from '../open-store.ts'
 import { temporaryStore } from '../temporary-level.ts'
 
 const everything = partitionRange(0, 1)
@@ -20,7 +30,7 @@ const remove = (store: Store, key: ObjectKey) =>
 async function scanAll(
   store: Store,
   limit: number,
-  between: () => void = () => {}
+  between: () => unknown = () => {}
 ): Promise<string[]> {
   const names: string[] = []
   let { from } = everything
@@ -31,7 +41,7 @@ async function scanAll(
       assert.ok(row !== null)
       names.push(nameOf(key))
     }
-    between()
+    await between()
     if (next === null) return names
     from = next
   }
@@ -72,8 +82,8 @@ describe('a scan', () => {
     for (let i = 0; i < 4; i++) put(store, numbered(i), writeOf('old'))
     await settle()
     database.holding = true
-    put(store, numbered(1), writeOf('new'))
-    remove(store, numbered(2))
+    await loadAndPut(store, numbered(1), writeOf('new'))
+    await loaded(store, numbered(2), () => remove(store, numbered(2)))
     endTick()
     const { rows } = await store.scan(everything, 10)
     assert.deepEqual(
@@ -111,13 +121,15 @@ describe('a scan under concurrent writes', () => {
     for (let i = 0; i < total; i += 2) put(store, numbered(i), writeOf('lasting'))
     await settle()
     for (let round = 0; round < 4; round++) {
-      const names = await scanAll(store, 1 + random.below(40), () => {
+      const names = await scanAll(store, 1 + random.below(40), async () => {
         for (let change = 0; change < 5; change++) {
           const i = random.below(total)
           // Even keys are overwritten, odd ones come and go.
-          const row = store.read(numbered(i))
-          if (i % 2 === 1 && row !== null) remove(store, numbered(i))
-          else put(store, numbered(i), writeOf(`${round}`, { coversAllHeld: true }))
+          await loaded(store, numbered(i), () => {
+            const row = store.read(numbered(i))
+            if (i % 2 === 1 && row !== null) remove(store, numbered(i))
+            else put(store, numbered(i), writeOf(`${round}`, { coversAllHeld: true }))
+          })
         }
       })
       assert.deepEqual(names, [...new Set(names)].sort(), 'in order, each once')
@@ -165,7 +177,7 @@ test('a scan does not read large values', async () => {
   const { rows } = await store.scan(everything, 10)
   assert.equal(rows.length, 1)
   assert.equal(rows[0]?.row?.versions[0]?.value, null)
-  assert.deepEqual(valuesOf(store, numbered(1)), ['x'.repeat(9000)])
+  assert.deepEqual(await loadValues(store, numbered(1)), ['x'.repeat(9000)])
 })
 
 describe('withAbsentRows', () => {

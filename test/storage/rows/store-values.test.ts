@@ -7,12 +7,15 @@ import type { Store } from '../../../storage/rows/store.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import {
   keyOf,
+  loadAndPut,
+  loaded,
+  loadRow,
+  loadValues,
   memoryDatabase,
   openStore,
   put,
   rowsUnder,
   take,
-  valuesOf,
   writeOf
 } from '../open-store.ts'
 
@@ -45,20 +48,22 @@ describe('values above the inline limit', () => {
     assert.equal(await valueRowCount(database), 2)
     const [object] = await rowsUnder(database, 'o')
     assert.ok(object !== undefined && object[1].length < 1000)
-    assert.deepEqual(valuesOf(store, key), [large, larger, 'small'])
+    assert.deepEqual(await loadValues(store, key), [large, larger, 'small'])
   })
 
   test('are inline up to the limit', async () => {
     const { database, store } = await openWith('x'.repeat(inlineValueBytesMax))
     assert.equal(await valueRowCount(database), 0)
-    assert.equal(valuesOf(store, key)[0]?.length, inlineValueBytesMax)
+    assert.equal((await loadValues(store, key))[0]?.length, inlineValueBytesMax)
   })
 
   test('travel with the object', async () => {
     const { store, versions } = await openWith(large, 'small')
-    const row = store.read(key)
+    const row = await loadRow(store, key)
     assert.ok(row !== null)
-    const received = decodeForeignObject(store.wholeObject(key, row))
+    const received = decodeForeignObject(
+      await loaded(store, key, () => store.wholeObject(key, row))
+    )
     assert.deepEqual(
       new Set(received.map(({ value }) => String(value))),
       new Set(versions.map(({ value }) => String(value)))
@@ -67,42 +72,44 @@ describe('values above the inline limit', () => {
 
   test('are removed when they are overwritten, and with the row', async () => {
     const { database, store, settle, context } = await openWith(large)
-    put(store, key, writeOf(larger, { context }))
+    await loadAndPut(store, key, writeOf(larger, { context }))
     await settle()
     assert.equal(await valueRowCount(database), 1)
-    assert.deepEqual(valuesOf(store, key), [larger])
-    store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+    assert.deepEqual(await loadValues(store, key), [larger])
+    await loaded(store, key, () =>
+      store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+    )
     await settle()
     assert.equal(await valueRowCount(database), 0)
   })
 
   test('survive a new sibling and a repeated merge', async () => {
     const { database, store, settle, versions } = await openWith(large)
-    put(store, key, writeOf('beside'))
-    take(store, key, versions)
+    await loadAndPut(store, key, writeOf('beside'))
+    await loaded(store, key, () => take(store, key, versions))
     await settle()
     assert.equal(await valueRowCount(database), 1)
-    assert.deepEqual(valuesOf(store, key), [large, 'beside'])
+    assert.deepEqual(await loadValues(store, key), [large, 'beside'])
   })
 
   test('that were overwritten within one batch leave nothing behind', async () => {
     const { database, store, settle } = await openWith()
-    const { context } = put(store, key, writeOf(large)).result
-    put(store, key, writeOf('small', { context }))
+    const { context } = (await loadAndPut(store, key, writeOf(large))).result
+    await loadAndPut(store, key, writeOf('small', { context }))
     await settle()
     assert.equal(await valueRowCount(database), 0)
-    assert.deepEqual(valuesOf(store, key), ['small'])
+    assert.deepEqual(await loadValues(store, key), ['small'])
   })
 })
 
 describe('damage in a large value', () => {
-  const readValue = (store: Store): unknown => valuesOf(store, key)
+  const readValue = (store: Store) => loadValues(store, key)
 
   test('is reported and ends the incarnation', async () => {
     const { database, store, told } = await openWith(large)
     const { incarnation } = store.dotGenerator
     await damageValueRows(database)
-    assert.throws(() => readValue(store), DamagedRowError)
+    await assert.rejects(readValue(store), DamagedRowError)
     assert.equal(told.damage.length, 1)
     assert.equal(told.damage[0]?.key.id, key.id)
     assert.notEqual(store.dotGenerator.incarnation, incarnation)
@@ -113,49 +120,54 @@ describe('damage in a large value', () => {
     for (const [rowKey] of await rowsUnder(database, 'v')) {
       await database.batch([{ type: 'del', key: rowKey }])
     }
-    assert.throws(() => readValue(store), DamagedRowError)
+    await assert.rejects(readValue(store), DamagedRowError)
   })
 
   test('is healed by the next merge that brings the version', async () => {
     const { database, store, settle, versions } = await openWith(large, 'small')
     await damageValueRows(database)
-    assert.throws(() => readValue(store), DamagedRowError)
-    take(
-      store,
-      key,
-      versions.filter(({ size }) => size === large.length)
+    await assert.rejects(readValue(store), DamagedRowError)
+    await loaded(store, key, () =>
+      take(
+        store,
+        key,
+        versions.filter(({ size }) => size === large.length)
+      )
     )
-    assert.deepEqual(readValue(store), [large, 'small'])
+    assert.deepEqual(await readValue(store), [large, 'small'])
     await settle()
-    assert.deepEqual(readValue(store), [large, 'small'])
+    assert.deepEqual(await readValue(store), [large, 'small'])
   })
 
   test('fails reads of the whole row until it is healed', async () => {
     const { database, store } = await openWith(large, 'small')
     await damageValueRows(database)
-    assert.throws(() => readValue(store), DamagedRowError)
+    await assert.rejects(readValue(store), DamagedRowError)
     // A partial row would count towards a quorum that may have no other copy of the value.
-    assert.throws(() => store.read(key), DamagedRowError)
+    await assert.rejects(loadRow(store, key), DamagedRowError)
   })
 
   test('leaves nothing behind once the version is overwritten', async () => {
     const { database, store, settle, context } = await openWith(large)
     await damageValueRows(database)
-    assert.throws(() => readValue(store), DamagedRowError)
-    put(store, key, writeOf('small', { context }))
+    await assert.rejects(readValue(store), DamagedRowError)
+    await loadAndPut(store, key, writeOf('small', { context }))
     await settle()
-    assert.deepEqual(readValue(store), ['small'])
+    assert.deepEqual(await readValue(store), ['small'])
     assert.equal(await valueRowCount(database), 0)
   })
 
   test('is not reported for a value that was superseded during a read', async () => {
     const { store, settle, told, context } = await openWith(large)
-    const old = store.read(key)
+    const old = await loadRow(store, key)
     assert.ok(old !== null)
     const { incarnation } = store.dotGenerator
-    put(store, key, writeOf('small', { context }))
+    await loadAndPut(store, key, writeOf('small', { context }))
     await settle()
-    assert.throws(() => store.withValues(key, old.versions), 'the value is gone')
+    await assert.rejects(
+      loaded(store, key, () => store.withValues(key, old.versions)),
+      'the value is gone'
+    )
     assert.equal(told.damage.length, 0, 'the value was deleted with its version')
     assert.equal(store.dotGenerator.incarnation, incarnation)
   })

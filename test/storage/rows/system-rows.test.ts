@@ -4,7 +4,18 @@ import { type DueKind, dueRange, dueRowKey, parseDueRowKey } from '../../../stor
 import type { Slice } from '../../../storage/rows/staged-rows.ts'
 import type { SystemRow, SystemRowChange } from '../../../storage/rows/system-rows.ts'
 import { HeldDatabase } from '../held-database.ts'
-import { keyOf, memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
+import {
+  bytesOf,
+  keyOf,
+  loadAndPut,
+  loaded,
+  loadRow,
+  loadSystemRow,
+  memoryDatabase,
+  openStore,
+  put,
+  writeOf
+} from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 
 const rowKey = (name: string) => Buffer.from(`Z${name}`)
@@ -21,17 +32,17 @@ const shown = (rows: readonly { readonly key: Buffer; readonly content: Buffer |
 describe('a system row', () => {
   test('is read back as it is staged, before and after it is written', async () => {
     const { store, settle } = await openStore(await memoryDatabase())
-    assert.equal(store.readSystemRow(rowKey('a')), null)
+    assert.equal(await loadSystemRow(store, rowKey('a')), null)
     const content = Buffer.from('one')
     void store.changeSystemRows([{ type: 'put', key: rowKey('a'), content }])
     content.fill(0)
-    assert.equal(store.readSystemRow(rowKey('a'))?.toString(), 'one')
+    assert.equal((await loadSystemRow(store, rowKey('a')))?.toString(), 'one')
     await settle()
-    assert.equal(store.readSystemRow(rowKey('a'))?.toString(), 'one')
+    assert.equal((await loadSystemRow(store, rowKey('a')))?.toString(), 'one')
     void store.changeSystemRows([del('a')])
-    assert.equal(store.readSystemRow(rowKey('a')), null)
+    assert.equal(await loadSystemRow(store, rowKey('a')), null)
     await settle()
-    assert.equal(store.readSystemRow(rowKey('a')), null)
+    assert.equal(await loadSystemRow(store, rowKey('a')), null)
   })
 
   test('can be compared and changed atomically', async () => {
@@ -44,7 +55,7 @@ describe('a system row', () => {
     endTick()
     // The batch in progress is already visible.
     assert.equal(store.readSystemRow(rowKey('a'))?.toString(), 'new')
-    assert.equal(database.getSync(rowKey('a'))?.toString().includes('old'), true)
+    assert.equal((await bytesOf(database, rowKey('a'))).toString().includes('old'), true)
     void store.changeSystemRows([putSystemRow('a', 'newer')])
     await database.next().release()
     await isWritten
@@ -156,11 +167,11 @@ describe('a system row', () => {
     put(store, keyOf('key'), writeOf('generated'))
     void store.changeSystemRows([putSystemRow('a', 'one'), putSystemRow('b', 'two')])
     await settle()
-    const bytes = Buffer.from(database.getSync(rowKey('a')) ?? [])
+    const bytes = await bytesOf(database, rowKey('a'))
     bytes.writeUInt8(bytes.readUInt8(9) ^ 1, 9)
     await database.batch([{ type: 'put', key: rowKey('a'), value: bytes }])
     const before = told.incarnations
-    assert.equal(store.readSystemRow(rowKey('a')), null)
+    assert.equal(await loadSystemRow(store, rowKey('a')), null)
     assert.deepEqual(shown((await store.scanSystemRows(range, 10)).rows), [
       ['Za', null],
       ['Zb', 'two']
@@ -168,7 +179,7 @@ describe('a system row', () => {
     assert.equal(told.incarnations, before + 1)
     void store.changeSystemRows([putSystemRow('a', 'again')])
     await settle()
-    assert.equal(store.readSystemRow(rowKey('a'))?.toString(), 'again')
+    assert.equal((await loadSystemRow(store, rowKey('a')))?.toString(), 'again')
   })
 
   test('that is damaged is not fetched from other replicas', async () => {
@@ -181,8 +192,8 @@ describe('a system row', () => {
     for (const row of [keyOf('a').row, entry]) {
       await database.batch([{ type: 'put', key: row, value: Buffer.alloc(20) }])
     }
-    assert.equal(store.readSystemRow(entry), null)
-    assert.throws(() => store.read(keyOf('a')))
+    assert.equal(await loadSystemRow(store, entry), null)
+    await assert.rejects(loadRow(store, keyOf('a')))
     assert.deepEqual(store.nextDamagedKeys(16), [keyOf('a')])
   })
 })
@@ -203,10 +214,12 @@ describe('the due indexes', () => {
     assert.deepEqual(await indexed('expiry'), ['c 1', 'b 9'])
     assert.deepEqual(await indexed('tombstone'), ['b 0'])
     assert.equal((await openStore(database)).store.dueIndex.tombstones, 1)
-    put(store, keyOf('c'), writeOf('longer', { ttlMs: 20, coversAllHeld: true }))
+    await loadAndPut(store, keyOf('c'), writeOf('longer', { ttlMs: 20, coversAllHeld: true }))
     assert.deepEqual(await indexed('expiry'), ['b 9', 'c 20'])
-    put(store, keyOf('c'), writeOf('lasting', { coversAllHeld: true }))
-    store.mutate(keyOf('b'), () => ({ next: { versions: [], localActor: null }, result: null }))
+    await loadAndPut(store, keyOf('c'), writeOf('lasting', { coversAllHeld: true }))
+    await loaded(store, keyOf('b'), () =>
+      store.mutate(keyOf('b'), () => ({ next: { versions: [], localActor: null }, result: null }))
+    )
     assert.deepEqual([await indexed('expiry'), await indexed('tombstone')], [[], []])
     assert.equal(store.dueIndex.tombstones, 0)
   })

@@ -3,7 +3,7 @@ import { it } from 'node:test'
 import { toHex } from '../../../../core/bytes.ts'
 import { methods } from '../../../../server/peers/requests.ts'
 import { decodeSent } from '../../../simulator/world/sent-messages.ts'
-import { atOnce } from '../../../simulator/world/sim-disk.ts'
+import { loaded } from '../../../storage/open-store.ts'
 import { FarCluster } from './far-cluster.ts'
 
 const regions = ['eu', 'us', 'ap']
@@ -47,13 +47,15 @@ class Clients {
   }
 
   /** Checks the row of every replica, without a read that could repair it. */
-  assertStored(): void {
+  async assertStored(): Promise<void> {
     for (const [name, values] of this.expected) {
       const replicas = this.#cluster.replicasOf(name)
       assert.equal(replicas.length, 9)
       for (const { store, data, id } of replicas.map((id) => this.#cluster.node(id))) {
         const key = data.checkKey('b', name)
-        const versions = atOnce(() => store.withValues(key, store.read(key)?.versions ?? []))
+        const versions = await this.#cluster.sim.settle(
+          loaded(store, key, () => store.withValues(key, store.read(key)?.versions ?? []))
+        )
         const found = versions.flatMap(({ value, tombstone }) =>
           tombstone || !value ? [] : [toHex(value)]
         )
@@ -104,7 +106,7 @@ it('twelve nodes become equal after a cut of minutes, a restart and a replacemen
   t.diagnostic(
     `equal after ${Math.round(time.nowMs - healedMs)} ms; for each byte missed, ${hints.toFixed(2)} crossed as hints and ${all.toFixed(2)} in all`
   )
-  clients.assertStored()
+  await clients.assertStored()
   // A hint for the replaced node goes to the replicas of all regions. Every other row crosses once, not three times.
   assert.ok(hints < 1.75, `${hints} bytes of hints crossed for each byte that was missed`)
   // The rest is the end of the replacement, and does not grow with the data.
@@ -112,7 +114,7 @@ it('twelve nodes become equal after a cut of minutes, a restart and a replacemen
 
   const isCollected = () => old.every((key) => cluster.holdersOf(key).length === 0)
   await cluster.until('the tombstones are collected', isCollected)
-  clients.assertStored()
+  await clients.assertStored()
   assert.deepEqual(
     cluster.running.filter(({ replica }) => replica.quarantine.count > 0).map(({ id }) => id),
     []

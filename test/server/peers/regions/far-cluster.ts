@@ -3,7 +3,7 @@ import { toHex } from '../../../../core/bytes.ts'
 import { partitionOf } from '../../../../ring/ring-position.ts'
 import type { PutRequest } from '../../../../server/data/data-request.ts'
 import type { Cause } from '../../../../server/peers/requests.ts'
-import { atOnce } from '../../../simulator/world/sim-disk.ts'
+import { storedRow } from '../../../simulator/world/stored-row.ts'
 import { OperatedCluster } from '../../membership/operated-cluster.ts'
 
 interface Options {
@@ -63,7 +63,7 @@ export class FarCluster extends OperatedCluster {
   /** The running nodes that have a row for the key. */
   holdersOf(key: string): string[] {
     const holders = this.running.filter(({ store, data }) =>
-      atOnce(() => store.read(data.checkKey('b', key)))
+      storedRow(store, data.checkKey('b', key))
     )
     return holders.map(({ id }) => id)
   }

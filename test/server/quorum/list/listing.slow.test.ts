@@ -4,8 +4,7 @@ import { noBytes } from '../../../../core/bytes.ts'
 import type { Outcome, Request } from '../../../../server/peers/requests.ts'
 import { keyOf } from '../../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../../simulator/world/sim-disk.ts'
-import { put as putRow, writeOf } from '../../../storage/open-store.ts'
+import { loadAndPut, loaded, writeOf } from '../../../storage/open-store.ts'
 import { type ListedPage, listPage, type PageQuery } from '../../../support/list-page.ts'
 
 const settings = ['hints.enabled=false', 'repair.enabled=false', 'readRepair.mode=off']
@@ -27,7 +26,7 @@ async function lose(cluster: SimCluster, index: number, keys: readonly string[])
   for (const key of keys) {
     const row = keyOf(bucket, Buffer.from(key))
     await cluster.settle(
-      atOnce(() => store.mutate(row, () => ({ next: nothing, result: null }))).durable
+      loaded(store, row, () => store.mutate(row, () => ({ next: nothing, result: null })).durable)
     )
   }
 }
@@ -258,8 +257,11 @@ describe('a listing in a simulated cluster', () => {
     assert.equal(await cluster.start(), true)
     const node = cluster.nodeAt(0)
     const dead = Array.from({ length: 4200 }, (_, i) => keyOf(bucket, Buffer.from(`dead ${i}`)))
-    for (const key of dead)
-      atOnce(() => putRow(node.store, key, writeOf(null), 64, node.clock.now()))
+    await cluster.settle(
+      Promise.all(
+        dead.map((key) => loadAndPut(node.store, key, writeOf(null), 64, node.clock.now()))
+      )
+    )
     const value = { contentType: 'text/plain', meta: [], w: 1, value: Buffer.from('v') } as const
     for (const key of ['a', 'z']) await cluster.settle(node.data.put('bucket', key, value))
     for (const reverse of [false, true]) {

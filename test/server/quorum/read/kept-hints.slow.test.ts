@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { atOnce } from '../../../simulator/world/sim-disk.ts'
+import { storedRow } from '../../../simulator/world/stored-row.ts'
 import { key, partition, ScriptedCluster } from '../../membership/scripted-cluster.ts'
 
 test('a write survives the death of its fallback in reads, while a replica has it', async () => {
@@ -17,9 +17,6 @@ test('a write survives the death of its fallback in reads, while a replica has i
   cluster.sim.network.cut(a, c)
   for (const id of [b, c]) await cluster.restart(id)
   await cluster.sim.time.advance(5000)
-  assert.equal(
-    atOnce(() => cluster.node(b).store.read(key)),
-    null
-  )
+  assert.equal(storedRow(cluster.node(b).store, key), null)
   assert.equal(await cluster.read(b), 'x')
 })

@@ -6,8 +6,9 @@ import type { ObjectKey } from '../../../../storage/rows/keys.ts'
 import { keyOf } from '../../../../storage/rows/object-key.ts'
 import { hashContent, type Version } from '../../../../storage/versions/version.ts'
 import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../../simulator/world/sim-disk.ts'
 import type { SimNode } from '../../../simulator/world/sim-node.ts'
+import { storedRow } from '../../../simulator/world/stored-row.ts'
+import { loaded } from '../../../storage/open-store.ts'
 
 const settings = ['hints.enabled=false', 'repair.intervalMs=2000', 'tombstones.graceMs=1000']
 const put = { contentType: 'text/plain', meta: [], w: 'all' } as const
@@ -38,16 +39,18 @@ async function compareAll(cluster: SimCluster, { repair }: Node): Promise<void> 
 }
 
 /** Gives the node a different value under the same dots, with a valid checksum. */
-function contradict({ store }: Node, key: ObjectKey): void {
+async function contradict(cluster: SimCluster, { store }: Node, key: ObjectKey): Promise<void> {
   const forge = (version: Version): Version => {
     const forged = { ...version, value: Buffer.from('other') }
     return { ...forged, contentHash: hashContent(version.dot, forged) }
   }
-  atOnce(() =>
-    store.mutate(key, (row) => {
-      const next = row && { versions: row.versions.map(forge), localActor: null }
-      return { next, result: null }
-    })
+  await cluster.settle(
+    loaded(store, key, () =>
+      store.mutate(key, (row) => {
+        const next = row && { versions: row.versions.map(forge), localActor: null }
+        return { next, result: null }
+      })
+    )
   )
 }
 
@@ -88,14 +91,19 @@ describe('reads in a simulated cluster', () => {
         reader.data.put('bucket', 'key', { ...put, context, value: Buffer.from(value) })
       )
     const { context } = await write('old')
-    const old = atOnce(() => reader.store.read(key))?.versions ?? []
+    const old = storedRow(reader.store, key)?.versions ?? []
     await write('new', context)
     for (const stale of [reader, slow]) {
-      atOnce(() =>
-        stale.store.mutate(key, () => ({ next: { versions: old, localActor: null }, result: null }))
+      await cluster.settle(
+        loaded(stale.store, key, () =>
+          stale.store.mutate(key, () => ({
+            next: { versions: old, localActor: null },
+            result: null
+          }))
+        )
       )
       await cluster.settle(reader.data.get('bucket', 'key', {}))
-      const held = atOnce(() => stale.store.read(key))?.versions
+      const held = storedRow(stale.store, key)?.versions
       assert.equal(String(held?.[0]?.value), 'new', `${stale.id} was stale`)
     }
     await stop(cluster)
@@ -120,11 +128,13 @@ describe('reads in a simulated cluster', () => {
       assert.ok(reader?.node && down)
       // Simulates a write that only the other two replicas received.
       const { store } = reader.node
-      atOnce(() =>
-        store.mutate(key, () => ({
-          next: { versions: [], localActor: null },
-          result: null
-        }))
+      await cluster.settle(
+        loaded(store, key, () =>
+          store.mutate(key, () => ({
+            next: { versions: [], localActor: null },
+            result: null
+          }))
+        )
       )
       down.crash()
       const { peers, data } = reader.node
@@ -163,7 +173,7 @@ describe('reads in a simulated cluster', () => {
     const [first, second] = nodesOf(cluster)
     assert.ok(first && second)
     await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
-    contradict(second, keyOf(Buffer.from('bucket'), Buffer.from('key')))
+    await contradict(cluster, second, keyOf(Buffer.from('bucket'), Buffer.from('key')))
     for (const { data } of nodesOf(cluster)) {
       // An uncaught exception would end the process. Here it ends the wait.
       const read = data.get('bucket', 'key', { r: 'all' }).then(() => '', String)
@@ -182,10 +192,15 @@ describe('reads in a simulated cluster', () => {
       await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
       for (const node of nodesOf(cluster)) await compareAll(cluster, node)
       const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
-      atOnce(() =>
-        first.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+      await cluster.settle(
+        loaded(first.store, key, () =>
+          first.store.mutate(key, () => ({
+            next: { versions: [], localActor: null },
+            result: null
+          }))
+        )
       )
-      contradict(third, key)
+      await contradict(cluster, third, key)
       const read = first.data.get('bucket', 'key', { r: 2 }).then(({ state }) => state, String)
       assert.match(await cluster.settle(read), /^found$|two different payloads/)
       await stop(cluster)
@@ -199,8 +214,10 @@ describe('reads in a simulated cluster', () => {
     await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
     for (const node of nodesOf(cluster)) await compareAll(cluster, node)
     const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
-    atOnce(() =>
-      first.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+    await cluster.settle(
+      loaded(first.store, key, () =>
+        first.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+      )
     )
     const { peers } = first
     const request = peers.request.bind(peers)
@@ -275,13 +292,15 @@ describe('reads in a simulated cluster', () => {
     for (const node of nodesOf(cluster)) await compareAll(cluster, node)
     for (const { repair } of nodesOf(cluster)) await cluster.settle(repair.service.pause())
     const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
-    atOnce(() =>
-      first.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+    await cluster.settle(
+      loaded(first.store, key, () =>
+        first.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+      )
     )
     const { state } = await cluster.settle(first.data.get('bucket', 'key', {}))
     assert.equal(state, 'found')
     await cluster.time.advance(1000)
-    assert.equal(atOnce(() => first.store.read(key))?.versions.length, 1)
+    assert.equal(storedRow(first.store, key)?.versions.length, 1)
     await stop(cluster)
   })
 
@@ -293,18 +312,19 @@ describe('reads in a simulated cluster', () => {
       first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') })
     )
     const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
-    const before = atOnce(() => third.store.read(key))
+    const before = storedRow(third.store, key)
     assert.ok(before)
     const seen = await cluster.settle(first.data.delete('bucket', 'key', { context }))
-    const allGone = () =>
-      nodesOf(cluster).every(({ store }) => atOnce(() => store.read(key)) === null)
+    const allGone = () => nodesOf(cluster).every(({ store }) => storedRow(store, key) === null)
     assert.equal(await cluster.time.runUntil(allGone, waitMs), true, 'the tombstone is collected')
     // Reverts the row to an older state with a valid checksum.
-    atOnce(() =>
-      third.store.mutate(key, () => ({
-        next: { versions: before.versions, localActor: null },
-        result: null
-      }))
+    await cluster.settle(
+      loaded(third.store, key, () =>
+        third.store.mutate(key, () => ({
+          next: { versions: before.versions, localActor: null },
+          result: null
+        }))
+      )
     )
     const read = first.data.get('bucket', 'key', { r: 1, context: seen.context })
     const answers = await cluster.settle(Promise.allSettled([read]))
@@ -312,14 +332,8 @@ describe('reads in a simulated cluster', () => {
       if (answer.status === 'fulfilled') assert.equal(answer.value.state, 'none')
     }
     await cluster.time.advance(1000)
-    assert.equal(
-      atOnce(() => first.store.read(key)),
-      null
-    )
-    assert.equal(
-      atOnce(() => second.store.read(key)),
-      null
-    )
+    assert.equal(storedRow(first.store, key), null)
+    assert.equal(storedRow(second.store, key), null)
     await stop(cluster)
   })
 
@@ -331,18 +345,19 @@ describe('reads in a simulated cluster', () => {
       first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') })
     )
     const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
-    const before = atOnce(() => third.store.read(key))
+    const before = storedRow(third.store, key)
     assert.ok(before)
     await cluster.settle(first.data.delete('bucket', 'key', { context }))
-    const allGone = () =>
-      nodesOf(cluster).every(({ store }) => atOnce(() => store.read(key)) === null)
+    const allGone = () => nodesOf(cluster).every(({ store }) => storedRow(store, key) === null)
     assert.equal(await cluster.time.runUntil(allGone, waitMs), true, 'the tombstone is collected')
     for (const { data } of nodesOf(cluster)) {
-      atOnce(() =>
-        third.store.mutate(key, () => ({
-          next: { versions: before.versions, localActor: null },
-          result: null
-        }))
+      await cluster.settle(
+        loaded(third.store, key, () =>
+          third.store.mutate(key, () => ({
+            next: { versions: before.versions, localActor: null },
+            result: null
+          }))
+        )
       )
       const { state } = await cluster.settle(data.get('bucket', 'key', { r: 2, context }))
       assert.equal(state, 'none')
@@ -408,11 +423,15 @@ describe('writes in a simulated cluster', () => {
     const write = (text: string, context?: string) =>
       cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from(text), context }))
     const one = await write('one')
-    const before = atOnce(() => first.store.read(key))
+    const before = storedRow(first.store, key)
     assert.ok(before)
     await write('two', one.context)
     // Reverts the row to an older state with a valid checksum.
-    atOnce(() => first.store.mutate(key, () => ({ next: before, result: null })))
+    await cluster.settle(
+      loaded(first.store, key, () =>
+        first.store.mutate(key, () => ({ next: before, result: null }))
+      )
+    )
     const three = await write('three', one.context)
     await write('four', three.context)
     const second = cluster.nodeAt(1)

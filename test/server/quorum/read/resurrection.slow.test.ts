@@ -5,7 +5,8 @@ import { keyOf } from '../../../../storage/rows/object-key.ts'
 import { merge } from '../../../../storage/versions/merge.ts'
 import type { Versions } from '../../../../storage/versions/version.ts'
 import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../../simulator/world/sim-disk.ts'
+import { storedRow } from '../../../simulator/world/stored-row.ts'
+import { loaded } from '../../../storage/open-store.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
 
 const key = keyOf(Buffer.from('b'), Buffer.from('k'))
@@ -25,10 +26,10 @@ async function collectedKey() {
     const put = { value: Buffer.from(text), contentType: 'text/plain', meta: [], w: 'all' } as const
     await cluster.settle(data.put('b', 'k', put))
   }
-  const siblings = atOnce(() => store.read(key))?.versions ?? []
+  const siblings = storedRow(store, key)?.versions ?? []
   assert.equal(siblings.length, 2)
   await cluster.settle(data.delete('b', 'k', { w: 'all' }))
-  const tombstones = atOnce(() => store.read(key))?.versions ?? []
+  const tombstones = storedRow(store, key)?.versions ?? []
   assert.ok(await cluster.time.runUntil(() => holdersIn(cluster).length === 0, 120_000))
   return { cluster, siblings, tombstones }
 }
@@ -39,9 +40,11 @@ function holdersIn({ nodes }: SimCluster): string[] {
 
 /** Gives a replica an earlier state of the row, as a faulty disk can. */
 function rollBack({ store }: Node, versions: Versions): Promise<void> {
-  return atOnce(() =>
-    store.mutate(key, () => ({ next: { versions, localActor: null }, result: null }))
-  ).durable
+  return loaded(
+    store,
+    key,
+    () => store.mutate(key, () => ({ next: { versions, localActor: null }, result: null })).durable
+  )
 }
 
 /** Reads a deleted key after n2 and n3 have each resurrected a different sibling. */
@@ -99,7 +102,7 @@ test('a read repairs a damaged row with a tombstone that another replica has col
 test('a stable read spreads a new version that lies beside a resurrected one', async () => {
   const { cluster, siblings } = await collectedKey()
   const { data } = cluster.nodeAt(0)
-  const held = (i: number) => atOnce(() => cluster.nodeAt(i).store.read(key))?.versions ?? []
+  const held = (i: number) => storedRow(cluster.nodeAt(i).store, key)?.versions ?? []
   for (const i of [0, 1, 2]) await cluster.settle(cluster.nodeAt(i).repair.service.pause())
   const put = { value: Buffer.from('new'), contentType: 'text/plain', meta: [], w: 'all' } as const
   await cluster.settle(data.put('b', 'k', put))

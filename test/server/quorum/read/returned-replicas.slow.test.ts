@@ -6,8 +6,8 @@ import type { RequestOptions } from '../../../../server/data/data-request.ts'
 import type { Node } from '../../../../server/node/node.ts'
 import { keyOf } from '../../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../../simulator/world/sim-disk.ts'
 import type { SimNode } from '../../../simulator/world/sim-node.ts'
+import { storedRow } from '../../../simulator/world/stored-row.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
 import { listPage } from '../../../support/list-page.ts'
 
@@ -83,7 +83,7 @@ class Outage {
     }
     assert.equal(await this.cluster.time.runUntil(areBack, 60_000), true)
     const [first] = this.away
-    assert.equal(String(atOnce(() => up(first).store.read(objectKey))?.versions[0]?.value), 'old')
+    assert.equal(String(storedRow(up(first).store, objectKey)?.versions[0]?.value), 'old')
   }
 
   /** Reads through every node and returns the distinct results. */

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import type { AnnealError } from '../../../../core/errors.ts'
 import { partitionOf } from '../../../../ring/ring-position.ts'
 import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../../simulator/world/sim-disk.ts'
+import { loaded } from '../../../storage/open-store.ts'
 
 /** Starts a cluster in which the first replica of b/k has missed the put that the other two hold. */
 async function withStaleReplica(nodes: number) {
@@ -19,7 +19,7 @@ async function withStaleReplica(nodes: number) {
   await cluster.settle(data.get('b', 'k', { r: 'all' }))
   const remove = () => ({ next: { versions: [], localActor: null }, result: null })
   const { store } = stale.node
-  await cluster.settle(atOnce(() => store.mutate(key, remove)).durable)
+  await cluster.settle(loaded(store, key, () => store.mutate(key, remove).durable))
   return { cluster, stale: stale.node, holders }
 }
 

@@ -4,7 +4,7 @@ import { AnnealError } from '../../../../core/errors.ts'
 import type { KeyView } from '../../../../server/data/data-request.ts'
 import { keyOf } from '../../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../../simulator/world/sim-disk.ts'
+import { loaded } from '../../../storage/open-store.ts'
 
 const put = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
 const latencyMs = { minMs: 150, maxMs: 150 }
@@ -73,7 +73,7 @@ describe('a conditional write', () => {
     await cluster.settle(data.put('b', 'k', { ...put, w: 'all' }))
     const nothing = { next: { versions: [], localActor: null }, result: null }
     const row = keyOf(Buffer.from('b'), Buffer.from('k'))
-    await cluster.settle(atOnce(() => store.mutate(row, () => nothing)).durable)
+    await cluster.settle(loaded(store, row, () => store.mutate(row, () => nothing).durable))
     await cluster.settle(data.delete('b', 'k', { conditions: {} }))
     assert.equal((await cluster.settle(data.get('b', 'k', { r: 'all' }))).state, 'deleted')
     for (const node of cluster.nodes) await cluster.settle(node.stop())

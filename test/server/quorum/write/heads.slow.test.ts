@@ -4,8 +4,8 @@ import { partitionOf } from '../../../../ring/ring-position.ts'
 import type { Node } from '../../../../server/node/node.ts'
 import { keyOf } from '../../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../../simulator/world/sim-disk.ts'
 import type { SimNode } from '../../../simulator/world/sim-node.ts'
+import { storedRow } from '../../../simulator/world/stored-row.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
 
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
@@ -32,7 +32,7 @@ function running({ node }: SimNode): Node {
 
 function heldBy(node: SimNode): string[] {
   return (
-    atOnce(() => running(node).store.read(running(node).data.checkKey('b', 'k')))?.versions.map(
+    storedRow(running(node).store, running(node).data.checkKey('b', 'k'))?.versions.map(
       ({ value }) => String(value)
     ) ?? []
   )
@@ -110,8 +110,7 @@ describe('a write whose context is shortened to its heads', () => {
     const { data } = running(first)
     await cluster.settle(data.put('b', 'k', { ...put('old'), w: 'all' }))
     const { context } = await cluster.settle(data.delete('b', 'k', {}))
-    const isGone = () =>
-      replicas.every(({ node }) => atOnce(() => node?.store.read(objectKey)) === null)
+    const isGone = () => replicas.every(({ node }) => storedRow(node?.store, objectKey) === null)
     assert.ok(await cluster.time.runUntil(isGone, 600_000))
     await cluster.time.advance(60_000)
     await cluster.settle(data.put('b', 'k', put('again', context)))

@@ -8,8 +8,8 @@ import { keyOf } from '../../../../storage/rows/object-key.ts'
 import { hashContent, type Version } from '../../../../storage/versions/version.ts'
 import { makeActor } from '../../../../storage/versions/version-vector.ts'
 import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
-import { atOnce } from '../../../simulator/world/sim-disk.ts'
 import type { SimNode } from '../../../simulator/world/sim-node.ts'
+import { storedRow } from '../../../simulator/world/stored-row.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
 
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
@@ -60,9 +60,7 @@ it('a delete without a context works even if the causal context is too large for
   assert.ok(await cluster.start())
   for (const { node } of cluster.nodes) {
     for (const name of ['x', 'y']) {
-      const received = atOnce(() =>
-        node?.replica.ingest.receive(objectKey, [longSibling(name)], null)
-      )
+      const received = node?.replica.local.receive(objectKey, [longSibling(name)], null)
       await cluster.settle(received ?? assert.fail())
     }
   }
@@ -302,7 +300,7 @@ it('a malformed forwarded write leaves no unreadable row', async () => {
     const isTooLong = [content, ...(content.siblings ?? [])].some(({ meta }) => meta === numbered)
     assert.equal(failureReasonOf(outcome), isTooLong ? 'lost' : 'bad_request')
     await cluster.time.advance(3000)
-    assert.equal(String(atOnce(() => store.read(objectKey))?.versions[0]?.value), 'x')
+    assert.equal(String(storedRow(store, objectKey)?.versions[0]?.value), 'x')
   }
   assert.equal(
     (await passedOn({ contentType: 'a/b', meta: numbered.slice(0, 2) })).kind,
