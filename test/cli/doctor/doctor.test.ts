@@ -126,7 +126,7 @@ test('slow fsync: the median decides between a warning and a failure', async (t)
   const slow = await fsync(30)
   assert.equal(slow?.outcome, 'warn')
   assert.match(slow?.finding ?? '', /median 30\.00 ms/)
-  assert.match(slow?.advice ?? '', /every durable write waits for this/)
+  assert.match(slow?.advice ?? '', /every write waits for this/)
   assert.equal((await fsync(300))?.outcome, 'fail')
 })
 

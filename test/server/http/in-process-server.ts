@@ -21,7 +21,8 @@ export async function serve(
   const limits = { ...node.config.limits, maxInFlightBytes }
   const config = { ...node.config, limits, node: { ...node.config.node, http: '127.0.0.1:0' } }
   const memory = new RequestMemory(config, clock, systemTimers)
-  Object.assign(node, { config, memory, data: { get } })
+  Object.assign(node, { config, memory })
+  node.data.get = get
   const gateway = new Gateway(gatewayApiOf(node), 100)
   const server = await startHttpServer(nodeApiOf(node), gateway, { tls: null, supervisor: null })
   t.after(() => server.close(0))
