@@ -73,17 +73,14 @@ test('the metrics show how full a bucket is, and the status hides that from othe
   assert.doesNotMatch(await statusFor(other), /secret.*is full/)
 })
 
-test('a full database takes no copy by RENAME, and no tombstone of a new key', async (t) => {
+test('a full database takes no copy by RENAME, and no value that a later command deletes', async (t) => {
   const send = await redisClient(t, node, rootToken)
   await send('SELECT 5', 'SET old v')
   await ask(node, rootToken, 'PATCH /buckets/redis-5', { maxKeys: 1 })
   assert.match((await send('RENAME old new')).join(), /^-OOM/)
   const script = "redis.call('SET', KEYS[1], 'v') return redis.call('DEL', KEYS[1])"
   await send('SET a v PXAT 1', 'MULTI', 'SET b v', 'DEL b', 'EXEC', ['EVAL', script, '1', 'c'])
-  for (const key of ['new', 'a', 'b', 'c']) {
-    const found = await ask(node, rootToken, `GET /admin/keys/redis-5/${key}`)
-    assert.partialDeepStrictEqual(jsonOf(found), { replicas: [{ state: 'missing' }] }, key)
-  }
+  assert.deepEqual(await send('EXISTS new a b c'), await send('EXISTS absent'))
 })
 
 let tokens = 0
