@@ -93,24 +93,31 @@ export async function harmOfIllness(
   load.increments = 0
   const healthy = await load.send(healthyMs)
   const cure = illness.begin(cluster, sick)
-  const onset = await load.send(onsetMs + first.config.cluster.heartbeatMs - 1000)
+  const onset = await load.send(
+    (illness.noticeMs ?? onsetMs) + first.config.cluster.heartbeatMs - 1000
+  )
   const later = await load.send(sickMs)
   const phases = await cluster.settle(Promise.all([healthy.samples, onset.samples, later.samples]))
   const misjudgement = misjudgementOf(nodes, sick, illness)
   const added = (await sumOfCounters(cluster, first)) - before
   cure()
   const miscount = added === load.increments ? null : `${load.increments} increments added ${added}`
-  return harmIn(...phases) ?? miscount ?? misjudgement
+  return harmIn(...phases, illness.noticeMs) ?? miscount ?? misjudgement
 }
 
-function harmIn(healthy: Sample[], onset: Sample[], later: Sample[]): string | null {
+function harmIn(
+  healthy: Sample[],
+  onset: Sample[],
+  later: Sample[],
+  delayMsMax = onsetDelayMsMax
+): string | null {
   const failed = [...healthy, ...onset, ...later].find(({ error }) => error !== null)
   if (failed !== undefined) return `${failed.what} failed: ${failed.error}`
   // The illness has struck the last requests of the healthy phase, so their maximum is not usual.
   const durationsMs = healthy.map(({ durationMs }) => durationMs).sort((a, b) => a - b)
   const usualMs = 2 * (durationsMs[Math.floor(0.9 * durationsMs.length)] ?? 0) + marginMs
   const late =
-    [...healthy, ...onset].find(({ durationMs }) => durationMs > usualMs + onsetDelayMsMax) ??
+    [...healthy, ...onset].find(({ durationMs }) => durationMs > usualMs + delayMsMax) ??
     later.find(({ durationMs }) => durationMs > usualMs)
   return late === undefined ? null : `${late.what} took ${Math.round(late.durationMs)} ms`
 }

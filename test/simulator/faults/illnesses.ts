@@ -7,6 +7,8 @@ import type { LatencyRange } from '../world/sim-topology.ts'
 export interface Illness {
   /** How the other nodes must judge the node. */
   readonly verdict: Slowness['symptom'] | 'down'
+  /** The time that the cluster has to notice the illness, if only chance reveals it. A request may be delayed for all of it. */
+  readonly noticeMs?: number
   /** Makes the node sick, and returns the cure. */
   begin(cluster: SimCluster, sick: SimNode): () => void
 }
@@ -16,7 +18,7 @@ const hangMs = 20_000
 
 export const illnesses = {
   'has a slow link': linksWith({ minMs: 145, maxMs: 155 }),
-  'loses packets': linksWith({ minMs: 0.2, maxMs: 1, loss: 0.15 }),
+  'loses packets': { ...linksWith({ minMs: 0.2, maxMs: 1, loss: 0.15 }), noticeMs: 8000 },
   'has a slow disk': { verdict: 'sync', begin: (_, sick) => stall(sick, 400) },
   'has a disk that often stalls': {
     verdict: 'sync',
