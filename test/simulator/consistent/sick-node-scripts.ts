@@ -61,6 +61,18 @@ export const sickNodeScripts = {
   'one of five nodes keeps pausing': harmsNoClient(illnesses['keeps pausing'], 5),
   'one of five nodes is frozen': harmsNoClient(illnesses['is frozen'], 5),
 
+  'a replica whose majority needs a hung disk does not propose': {
+    replicas: 5,
+    async play(s) {
+      s.connect(everyone)
+      s.host('E').disk.stallMs = 600_000
+      await keepAppending(s, 30)
+      for (const name of 'BC') s.cluster.sim.network.cut(s.id('A'), s.id(name))
+      await s.wait(8000)
+      await s.run('D', 'append')
+    }
+  },
+
   'the command of a frozen proposer is repeated within a second': {
     async play(s) {
       s.connect('ABC')

@@ -163,7 +163,7 @@ export const healthMutants: readonly Mutant[] = [
     name: 'proposer-counts-hung-disk',
     rule: 'A replica proposes only if it reaches a majority whose disks do not hang.',
     caughtBy: ['script'],
-    script: 'the status is true if the first of five copies reaches only one other that is well',
+    script: 'a replica whose majority needs a hung disk does not propose',
     edits: [
       {
         file: 'server/paxos/proposer.ts',
