@@ -165,7 +165,7 @@ groups:
           severity: warning
         annotations:
           summary: 'bucket {{ $labels.bucket }} is close to its quota, or has reached it'
-          description: 'It uses {{ $value | humanizePercentage }} of its quota. At 100%, writes that add are refused.'
+          description: 'It uses {{ $value | humanizePercentage }} of its quota. At 100%, every write but a delete is refused.'
           runbook: docs/how-to/alerts.md#annealbucketnearlyfull
 
       - alert: AnnealDivergenceGrowing

@@ -153,7 +153,7 @@ tests:
           - exp_labels: { severity: warning, job: anneal, bucket: carts }
             exp_annotations:
               summary: 'bucket carts is close to its quota, or has reached it'
-              description: 'It uses 95% of its quota. At 100%, writes that add are refused.'
+              description: 'It uses 95% of its quota. At 100%, every write but a delete is refused.'
               runbook: docs/how-to/alerts.md#annealbucketnearlyfull
 
   - interval: 1m

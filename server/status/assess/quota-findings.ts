@@ -27,6 +27,6 @@ export function quotaFindings(uses: readonly QuotaUse[]): Finding[] {
 
 function describeUse({ bucket, quota, used, limit }: QuotaUse): string {
   const show = (size: number) => (quota === 'maxKeys' ? amount(size, 'key') : showSize(size))
-  const state = used >= limit ? 'is full, and refuses writes that add' : 'is nearly full'
+  const state = used >= limit ? 'is full, and refuses every write but a delete' : 'is nearly full'
   return `bucket ${JSON.stringify(bucket)} ${state}: it has ${show(used)}, and its quota is ${show(limit)}`
 }
