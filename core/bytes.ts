@@ -184,6 +184,10 @@ export class ByteReader {
     return this.#buffer.subarray(at, at + length)
   }
 
+  skip(length: number): void {
+    this.#take(length)
+  }
+
   lengthPrefixed(): Buffer {
     return this.bytes(this.varint())
   }

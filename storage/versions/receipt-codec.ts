@@ -83,11 +83,21 @@ export function decodeReceipt(content: Uint8Array): { fingerprint: number; recei
  */
 export function mayShowValue({ bytes }: StoredReceipts): boolean {
   try {
-    return decodeReceiptList(bytes).entries.some(({ content }) => {
-      const { result } = decodeReceipt(content).receipt
-      const isOfPut = result.length === putResultBytes && result[0] === 0
-      return result.length > statusBytesMax && !isOfPut
-    })
+    // Every replica asks this for every write, so the receipts are skipped and not decoded.
+    const reader = new ByteReader(bytes)
+    for (reader.varint(); reader.remaining > 0; ) {
+      reader.skip(commandIdBytes)
+      const end = reader.varint() + reader.offset
+      reader.uint32()
+      reader.varint()
+      reader.uint32()
+      reader.varint()
+      const resultBytes = end - reader.offset
+      const isOfPut = resultBytes === putResultBytes && bytes[reader.offset] === 0
+      if (resultBytes > statusBytesMax && !isOfPut) return true
+      reader.skip(Math.max(0, resultBytes))
+    }
+    return false
   } catch (thrown) {
     // The row of a peer's malformed version must remain replaceable.
     if (thrown instanceof DecodeError) return false
