@@ -148,7 +148,9 @@ function consistentHandlersOf(
     | 'repair'
     | 'foreground'
   >
-): HandlersOf<'propose' | 'resign' | 'prepare' | 'readAccepted' | 'accept' | 'askBallots'> {
+): HandlersOf<
+  'propose' | 'resign' | 'prepare' | 'readAccepted' | 'confirm' | 'accept' | 'askBallots'
+> {
   const { cluster, store, storageState, replica, repair, foreground } = parts
   const { commands } = parts.requests
   const acceptor = new Acceptor({
@@ -169,6 +171,10 @@ function consistentHandlersOf(
     readAccepted(request, { nodeId }) {
       foreground.served()
       return acceptor.read(request, nodeId)
+    },
+    confirm(request, { nodeId }) {
+      foreground.served()
+      return acceptor.confirm(request, nodeId)
     },
     accept(request, { nodeId, trace }) {
       foreground.served()

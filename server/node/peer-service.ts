@@ -59,6 +59,7 @@ const keyRequests = new Set<PeerRequestKind>([
   'read',
   'listKeys',
   'readAccepted',
+  'confirm',
   'replicate',
   'relay',
   'stamp',

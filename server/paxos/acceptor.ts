@@ -35,7 +35,7 @@ interface Origin {
 }
 
 /**
- * Answers the three requests of a proposer: the acceptor of CASPaxos (Rystsov, 2018), with one promise for a whole
+ * Answers the requests of a proposer: the acceptor of CASPaxos (Rystsov, 2018), with one promise for a whole
  * partition. It sends a vote only after the promise and the version are synced.
  *
  * Errors: methods throw or reject with DecodeError, `overloaded`, `disk_full` or the store's failure.
@@ -82,6 +82,20 @@ export class Acceptor {
         )
       }
     )
+  }
+
+  /** Tells whether all the ballots still hold. It reads no row. */
+  confirm(
+    { partitions, ballots, starts }: Body<'confirm'>,
+    sender: string
+  ): Body<'vote'> | Promise<Body<'vote'>> {
+    const [first] = partitions
+    checkInput(first !== undefined && ballots.length === partitions.length, 'a ballot is missing')
+    const { start } = this.#originOf(first, starts, sender)
+    const holds = (partition: number, i: number) =>
+      this.#parts.ring().replicas(partition).includes(sender) &&
+      this.#judge({ partition, sender, start }, ballots[i] ?? 0) === 'granted'
+    return this.#onceSynced(this.voteOf(first, partitions.every(holds) ? 'granted' : 'refused'))
   }
 
   /** Stores a version, unless its ballot is below the promise. A replica that does not vote stores it too, as it would from repair. */

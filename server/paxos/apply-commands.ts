@@ -51,6 +51,8 @@ export interface AppliedCommands {
   readonly receipts: StoredReceipts | undefined
   /** Whether the state or the receipts differ from those that the round has read. */
   readonly hasChanged: boolean
+  /** Whether a command has set an expiry, has evicted receipts for their age, or was refused for the time in its id. */
+  readonly restsOnTime: boolean
   /** The number of revisions that were used. */
   readonly writes: number
   /** One for each command that was applied. The round may have had no time for the last ones. */
@@ -74,9 +76,9 @@ export async function applyCommands(
     results.push(await key.apply(command))
     if (clock.monotonic() >= untilMs) break
   }
-  const { state, writes, receipts } = key
+  const { state, writes, receipts, restsOnTime } = key
   const hasChanged = writes > 0 || results.some(({ hasWritten }) => hasWritten)
-  return { state, receipts: receipts.encode(), hasChanged, writes, results }
+  return { state, receipts: receipts.encode(), hasChanged, restsOnTime, writes, results }
 }
 
 /** A key while the commands of a round are applied to it. */
@@ -84,6 +86,7 @@ class ChangingKey {
   state: KeyState
   /** The number of revisions that were used. */
   writes = 0
+  restsOnTime = false
   readonly receipts: Receipts
   readonly #round: KeyCommands
   readonly #nowMs: number
@@ -105,6 +108,7 @@ class ChangingKey {
       return await this.#run(command)
     } catch (thrown) {
       const result = notApplied(thrown)
+      this.restsOnTime ||= result.code === 'idempotency_key_expired'
       return { command, result, ...this.#position, hasWritten: false, hasReceipt: false }
     }
   }
@@ -114,7 +118,13 @@ class ChangingKey {
     const { value, revision, timeMs: modifiedMs } = this.state
     const current = value && { ...value, revision }
     const circumstances = { nowMs: this.#nowMs, key: this.#round.key.key, revision, modifiedMs }
-    const { next, result = noBytes } = await change.apply(current, argument, circumstances)
+    const {
+      next,
+      result = noBytes,
+      restsOnTime
+    } = await change.apply(current, argument, circumstances)
+    this.restsOnTime ||=
+      restsOnTime || Boolean(next?.expiresAtMs) || change === evictReceipts.change
     // Rule 2 of receipts: a repeat leaves a receipt even if it changes nothing, because the first attempt may still arrive.
     const isRepeat = identity?.isFirstAttempt === false && !change.isReadOnly
     const evicts = change === evictReceipts.change && this.receipts.evictOld()

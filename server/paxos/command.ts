@@ -30,6 +30,8 @@ export interface Effect {
   /** The new value, or null to delete the key. Without this field, the key stays as it is. */
   readonly next?: Value | null
   readonly result?: Uint8Array
+  /** The function has compared an expiry with the time. It need not say so if `next` has an expiry. */
+  readonly restsOnTime?: boolean
 }
 
 /**

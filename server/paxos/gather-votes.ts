@@ -15,13 +15,15 @@ export interface VoteRequest {
   /** Monotonic. */
   readonly deadlineMs: number
   /** Builds the message from the start counters that this node knows when it sends it (rule 12). */
-  readonly body: (starts: Uint8Array) => Body<'prepare'> | Body<'readAccepted'> | Body<'accept'>
+  readonly body: (starts: Uint8Array) => Body<'prepare' | 'readAccepted' | 'confirm' | 'accept'>
   /** This node's own vote counts once this has resolved. Null if it counts at once. */
   readonly ownVote: Promise<unknown> | null
   /** The commands that wait for the request. The first sampled one gets its spans. */
   readonly commands: readonly { readonly trace?: Trace | undefined }[]
   /** The request fails as soon as this is false. It must be false once this node has stopped voting. */
   readonly isWanted: () => boolean
+  /** The request goes to the nearest majority, and to the other replicas only when it is resent. */
+  readonly asksMajorityFirst?: boolean | undefined
   /** Only a read has this function. It receives the answer of each replica within reach, even of one that does not vote. */
   readonly onRow?: ((replica: string, vote: Body<'vote'>) => void) | undefined
 }
@@ -32,6 +34,8 @@ const reachMs = 1000
 const promptMs = reachMs / 4
 /** A replica that is starting was down a moment ago. A read that has its majority waits only this much longer for it. */
 const startingMs = 30
+/** A request that has gone to a bare majority goes to the other replicas after this time. */
+const hedgeMs = 40
 const resend = { minMs: 20, maxMs: 200 }
 
 /** Sends a request, and resends it unchanged, until a majority has granted it. Resolves with null if it ends without a majority. */
@@ -70,7 +74,7 @@ class VoteGathering {
 
   /** Asks every replica whose vote is still missing and that has no open request. */
   send(): void {
-    const { selfId, cluster, clock } = this.#context
+    const { selfId, cluster, clock, timers } = this.#context
     const { deadlineMs, isWanted } = this.#request
     const leftMs = deadlineMs - clock.monotonic()
     this.#timer = null
@@ -79,11 +83,25 @@ class VoteGathering {
     // Rule 13: votes of two ring epochs make no majority.
     if (this.#tally.ring !== cluster.ring) this.#tally = this.#newTally()
     const tally = this.#tally
-    const { unasked } = tally
+    const isSparing = this.#sends === 0 && this.#request.asksMajorityFirst === true
+    const unasked = isSparing ? this.#nearestMajority(tally) : tally.unasked
     if (unasked.length === 0) return this.#decide()
     for (const id of unasked) tally.ask(id)
+    if (isSparing) this.#timer = timers.set(() => this.send(), hedgeMs)
     this.#askPeers(tally, except(unasked, selfId), leftMs)
     if (unasked.includes(selfId)) this.#voteHere(tally)
+  }
+
+  /** Returns this node, and the healthiest and nearest peers that it needs for a majority. */
+  #nearestMajority(tally: VoteTally): string[] {
+    const { selfId, health, peers } = this.#context
+    const roundTripMs = (id: string) => peers.roundTripTo(id).smoothedMs
+    const others = except(tally.replicas, selfId).sort(
+      (a, b) => health.rankOf(a) - health.rankOf(b) || roundTripMs(a) - roundTripMs(b)
+    )
+    const chosen = [selfId]
+    for (const id of others) if (!tally.isMajority((one) => chosen.includes(one))) chosen.push(id)
+    return chosen
   }
 
   #askPeers(tally: VoteTally, others: readonly string[], leftMs: number): void {

@@ -8,7 +8,9 @@ import { isVotingMajority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { outOfReach } from '../health/health.ts'
 import { thisNode } from '../process/request-memory.ts'
+import { ChosenVersions } from './chosen-versions.ts'
 import { type Command, type CommandOutcome, outcomeUnknown } from './command.ts'
+import { Confirmations } from './confirmations.ts'
 import { gatherVotes } from './gather-votes.ts'
 import type { PaxosContext } from './paxos-context.ts'
 import { runRound } from './round.ts'
@@ -43,11 +45,14 @@ const rivalry = { minMs: 50, maxMs: 500 }
 export class Proposer {
   /** Since the node started. */
   readonly counters = { takeovers: 0, rounds: 0, commands: 0 }
+  readonly chosen = new ChosenVersions()
   readonly #context: PaxosContext
+  readonly #confirmations: Confirmations
   readonly #leaderships = new Map<number, Leadership>()
 
   constructor(context: PaxosContext) {
     this.#context = context
+    this.#confirmations = new Confirmations(context)
   }
 
   /** Whether this node knows the cluster's time, votes in the partition, and reaches a majority of replicas whose disks do not hang. */
@@ -122,7 +127,12 @@ export class Proposer {
     if (!this.mayPropose(partition) || this.#context.clock.monotonic() < (former?.nextTermMs ?? 0))
       return null
     const term = new Term(this.#context, partition)
-    const leadership = { term, queues: new Map(), failures: former?.failures ?? 0, nextTermMs: 0 }
+    const leadership = {
+      term,
+      queues: new Map(),
+      failures: former?.failures ?? 0,
+      nextTermMs: 0
+    }
     this.#leaderships.set(partition, leadership)
     void this.#takeOver(leadership, former)
     return leadership
@@ -193,7 +203,15 @@ export class Proposer {
       this.counters.rounds++
       this.counters.commands += commands.length
       const memory = this.#context.memory.rounds.hold(thisNode)
-      await runRound({ context: this.#context, term, key, commands, memory })
+      await runRound({
+        context: this.#context,
+        term,
+        key,
+        commands,
+        memory,
+        chosen: this.chosen,
+        confirmations: this.#confirmations
+      })
       memory.release()
     }
     queues.delete(key.id)

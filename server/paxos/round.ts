@@ -1,6 +1,6 @@
 /**
  * One round of CASPaxos: read the key from the replicas, apply the commands, have a majority accept the new version, and
- * answer. The term has done the prepare phase for all its rounds. The rules are those of docs/internals/consistent.md.
+ * answer. A key that the proposer remembers needs no read. The term has done the prepare phase for all its rounds. The rules are those of docs/internals/consistent.md.
  */
 
 import { assert } from '../../core/assert.ts'
@@ -30,7 +30,9 @@ import {
   type KeyCommands,
   versionOf
 } from './apply-commands.ts'
+import type { ChosenVersions } from './chosen-versions.ts'
 import { type CommandOutcome, notApplied, outcomeUnknown, readVersion } from './command.ts'
+import type { Confirmations } from './confirmations.ts'
 import { gatherVotes, type VoteRequest } from './gather-votes.ts'
 import type { PaxosContext } from './paxos-context.ts'
 import { lacksRoom, withheldResult } from './reserved-read.ts'
@@ -40,6 +42,8 @@ import type { VoteTally } from './vote-tally.ts'
 
 interface Round extends KeyCommands {
   readonly memory: Hold
+  readonly chosen: ChosenVersions
+  readonly confirmations: Confirmations
 }
 
 /** A version of the key, or null if it has no row, and the votes that a majority has granted for it. */
@@ -48,11 +52,15 @@ interface VotedVersion {
   readonly votes: VoteTally
 }
 
-/** The latest version that a read has found, and the version of each other replica. */
-interface RoundRead extends VotedVersion {
-  readonly found: FoundVersions
-  /** The cluster's time at the read. See `timeOfVotes`. */
+/** The version to which a round applies its commands, and the cluster's time for them. */
+interface Basis {
+  readonly version: Version | null
   readonly nowMs: number
+}
+
+/** The latest version that a read has found, and the version of each other replica. Its time is that of `timeOfVotes`. */
+interface RoundRead extends Basis, VotedVersion {
+  readonly found: FoundVersions
 }
 
 /** The version that each other replica has returned for a read, or null if it has no row. */
@@ -75,25 +83,50 @@ export async function runRound(round: Round): Promise<void> {
 }
 
 /** If a step fails, the commands stay unanswered. */
-async function decide(round: Round): Promise<void> {
-  // 1. Read. A command that has no room for this node's value gets only its size.
-  const latest = await withOwnVersion(round, (own) => (mayGoOn(round) ? read(round, own) : null))
-  // Null: the term has ended, no command waits, or the replicas could not tell the latest version.
-  if (latest === null || !round.term.lasts()) return
+async function decide(round: Round, mayRecall = true): Promise<void> {
+  const { term, key } = round
 
-  // 2. Apply.
+  // 1. Read, unless the term has chosen this node's row (rule 16). A command that has no room for the value gets only its size.
+  const latest = await withOwnVersion<Basis | RoundRead | null>(round, (own) => {
+    if (!mayGoOn(round)) return null
+    const isRemembered = mayRecall && own !== null && round.chosen.has(term, key, own)
+    return isRemembered ? recall(round, own) : read(round, own)
+  })
+  // Null: the term has ended, no command waits, or the replicas could not tell the latest version.
+  if (latest === null || !term.lasts()) return
+
+  // 2. Apply. Rule 17: results that rest on the time are computed again with that of the voters.
   const applied = await apply(round, latest)
+  const wasRead = 'found' in latest
+  if (!wasRead && applied.restsOnTime) return decide(round, false)
+
+  // Rule 16: a round with neither a read nor a write needs a majority's word that no other proposer has taken over.
+  if (!wasRead && !applied.hasChanged) {
+    const votes = await round.confirmations.confirm(term, key.bucket, round.commands)
+    if (votes === null) return decide(round, false)
+    return answer(round, applied, { version: latest.version, votes })
+  }
 
   // 3. Accept. No other change of this node's row comes between the checks and the new version.
   const chosen = await withOwnVersion(round, (own) => {
     if (!mayGoOn(round) || areResultsVoid(round, latest.version, applied, own)) return null
     // Rule 3: a round without a write skips the accept phase, unless a later round could still miss the version.
-    if (!applied.hasChanged && isChosen(round, latest, own)) return latest
+    if (wasRead && !applied.hasChanged && isChosen(round, latest, own)) return latest
     return accept(round, applied)
   })
 
   // 4. Answer, unless the round has stopped, its results were void, or no majority has accepted them.
-  if (chosen !== null) answer(round, applied, chosen)
+  if (chosen === null) return
+  round.chosen.note(term, key, chosen.version)
+  answer(round, applied, chosen)
+}
+
+/**
+ * Takes the proposer's own version and time. The time is not before the version's. Otherwise a clock that is behind would let an
+ * old command be repeated after its receipt was collected with a tombstone.
+ */
+function recall({ context }: Round, own: Version): Basis {
+  return { version: own, nowMs: Math.max(Math.floor(context.clock.now()), own.timeMs) }
 }
 
 /** Reads the key from every replica within reach (rule 2). Resolves with null unless a majority still honours the ballot. */
@@ -134,7 +167,7 @@ function timeOfVotes(ownMs: number, othersMs: readonly number[]): number | null 
 }
 
 /** Applies the commands to the version that was read, and not to this node's row, which may vanish or revert at any time. */
-async function apply(round: Round, latest: RoundRead): Promise<AppliedCommands> {
+async function apply(round: Round, latest: Basis): Promise<AppliedCommands> {
   const { commands, memory } = round
   for (const command of commands) if (!isInTime(round, command)) command.answer('declined')
   const applied = await applyCommands(round, latest.version, latest.nowMs)

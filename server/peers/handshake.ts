@@ -30,7 +30,7 @@ import { checkClock } from './request-codec.ts'
  * What this program speaks. Nodes with different protocol versions refuse each other, so an addition to the protocol gets a
  * new feature level instead. See docs/internals/membership.md#the-peer-protocol.
  */
-export const spokenVersions = { protocolVersion: 17, featureLevelMax: latestFeatureLevel }
+export const spokenVersions = { protocolVersion: 18, featureLevelMax: latestFeatureLevel }
 
 export const handshakeTimeoutMs = 5000
 export const unknownProtocol =

@@ -54,6 +54,9 @@ export interface PeerMeshOptions {
   readonly keys: ClusterKeys
 }
 
+/** The requests with which a coordinator or a proposer reaches the replicas of a key. */
+const ofCoordinators = new Set(['read', 'replicate', 'readAccepted', 'confirm', 'accept'])
+
 /** The local node, as the links see it. */
 export interface PeerHandler {
   readonly handle: RequestHandler
@@ -236,8 +239,7 @@ export class PeerMesh {
       serveProbes: (stream) => responder.serve(stream, route),
       handle: (calls) => {
         const kind = calls[0]?.request.kind
-        if (kind === 'read' || kind === 'replicate' || kind === 'readAccepted')
-          this.heartbeats.useRegion()
+        if (kind !== undefined && ofCoordinators.has(kind)) this.heartbeats.useRegion()
         if (kind === 'ping' && !wasPinged) {
           this.discovery.noteFirstPing(peer, connection)
           this.#closeReplaced(connection, peer)

@@ -86,6 +86,7 @@ export const requestTable = {
   resign:         { channel: 'small',  epoch: 'onArrival',  repeat: false, cause: 'consistent' },
   prepare:        { channel: 'small',  epoch: 'throughout', repeat: false, cause: 'consistent' },
   readAccepted:   { channel: 'small',  epoch: 'throughout', repeat: true,  cause: 'consistent' },
+  confirm:        { channel: 'small',  epoch: 'throughout', repeat: true,  cause: 'consistent' },
   accept:         { channel: 'either', epoch: 'throughout', repeat: false, cause: 'consistent' },
   askBallots:     { channel: 'small',  epoch: 'throughout', repeat: false, cause: 'consistent' },
   acceptLoss:     { channel: 'small',  epoch: 'any',        repeat: false, cause: 'admin' },

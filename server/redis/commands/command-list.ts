@@ -220,6 +220,7 @@ class RunningList {
   readonly #replies = new ByteWriter().uint8(resultKind.replies)
   #scriptMs = 0
   #hasWrite = false
+  #restsOnTime = false
   #hasDeferredRead = false
 
   constructor(header: ListHeader, value: Value | null, nowMs: number) {
@@ -288,7 +289,7 @@ class RunningList {
     if (isTransaction && reachedQuota !== null && next)
       throw quotaExceeded('this database', reachedQuota)
     if (this.#scriptMs > pipelineCostMax.scriptMs) result[0] = resultKind.repliesOfSlowScripts
-    return next === undefined ? { result } : { next, result }
+    return next === undefined ? { result } : { next, result, restsOnTime: this.#restsOnTime }
   }
 
   /** Returns the key for the next command. In a full database a command outside a transaction gets a copy, which can be discarded. */
@@ -300,6 +301,7 @@ class RunningList {
 
   /** Adds the reply of a command that has run on `target`. If that is a copy with a new value, the command is refused instead. */
   #addReply(target: OpenKey, reply: Uint8Array, isWrite: boolean): void {
+    this.#restsOnTime ||= target.hasSetExpiry
     if (isWrite) this.#hasWrite = true
     else if (this.#hasWrite && !this.hasRoomForWrite(reply.length)) {
       // The read has had no effect, so it can run again in the next list.
@@ -349,7 +351,11 @@ async function runInWorker(
   protocol: Protocol,
   sender: ScriptSender
 ): Promise<Uint8Array> {
-  const { reply, next } = await scriptRunner.run({
+  const {
+    reply,
+    next,
+    hasSetExpiry = false
+  } = await scriptRunner.run({
     sender,
     mode: isWrite ? 'write' : 'read',
     args: words.slice(1),
@@ -359,5 +365,6 @@ async function runInWorker(
     protocol
   })
   if (next !== undefined) key.setValue(next)
+  key.hasSetExpiry ||= hasSetExpiry
   return reply
 }

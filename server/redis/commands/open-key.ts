@@ -30,6 +30,8 @@ export class OpenKey {
   readonly valueBytesMax: number
   /** An estimate of the work so far, in steps of a few nanoseconds. Commands block the event loop, so it limits a list. */
   steps = 0
+  /** Whether a command has set an expiry, which may have deleted the key at once. */
+  hasSetExpiry = false
   /** The value as it was last encoded. After a change, only its content type and metadata are still valid. */
   #stored: Value | null
   /** The decoded value with all changes. Null for a missing key, and until the stored value is decoded. */
@@ -124,6 +126,7 @@ export class OpenKey {
   expireAt(atMs: bigint | null): void {
     this.#expiresAtMs = atMs
     this.#isChanged = true
+    this.hasSetExpiry ||= atMs !== null
     if (atMs !== null && atMs <= this.nowMs) this.delete()
   }
 

@@ -32,7 +32,11 @@ export function evaluateScript(sandbox: LuaSandbox, job: ScriptJob): ScriptResul
   }
   const key = new OpenKey(job.value, job.nowMs, job.valueBytesMax)
   const reply = execute(writes('eval', -3, run), key, ['eval', ...job.args])
-  return { reply: encodeReply(reply, job.protocol), next: key.close() }
+  return {
+    reply: encodeReply(reply, job.protocol),
+    next: key.close(),
+    hasSetExpiry: key.hasSetExpiry
+  }
 }
 
 const keylessCommands = new Map(

@@ -30,6 +30,8 @@ export interface ScriptResult {
   readonly reply: Uint8Array
   /** The key's new value, null if the script has deleted the key, or undefined if it has changed nothing. */
   readonly next?: Value | null | undefined
+  /** See `OpenKey.hasSetExpiry`. */
+  readonly hasSetExpiry?: boolean
 }
 
 /** Returns the result of a script that has exceeded a limit. */

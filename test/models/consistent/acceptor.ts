@@ -5,7 +5,7 @@ import type { Node } from './node.ts'
 import type { World } from './world.ts'
 
 type Request = { readonly ballot: number } & (
-  | { readonly kind: 'prepare' }
+  | { readonly kind: 'prepare' | 'confirm' }
   | { readonly kind: 'read'; readonly key: Key; readonly onRow: (peer: Node, row: Row) => void }
   | { readonly kind: 'accept'; readonly key: Key; readonly version: Version }
 )

@@ -5,6 +5,7 @@ import { damageRow, mayFail, revertRow } from './faults.ts'
 import { announceLayout } from './membership.ts'
 import type { Node } from './node.ts'
 import { submit } from './proposer.ts'
+import { leaseTicks } from './round.ts'
 import type { Rules } from './rules.ts'
 import { choresOf, troublesOf, whyNotHealed } from './upkeep.ts'
 import { phaseOf, World } from './world.ts'
@@ -38,6 +39,7 @@ const heldKinds = [
   'accept',
   'accept answer',
   'read answer',
+  'confirm answer',
   'session',
   'session answer',
   'watermark'
@@ -91,6 +93,7 @@ class RandomSchedule {
       this.#command,
       this.#partialWrite,
       this.#hold,
+      this.#leap,
       () => world.release(),
       repair,
       settle,
@@ -133,6 +136,11 @@ class RandomSchedule {
     world.isCut = (from, to) => apart.includes(from) !== apart.includes(to)
     const others = world.replicas().filter((node) => !apart.includes(node))
     if (others.length > 0 && random.chance(0.7)) this.#proposer = random.pick(others)
+  }
+
+  readonly #leap = (): void => {
+    for (const node of this.#world.nodes) node.leap = 0
+    this.#proposer.leap = this.#random.pick([-1, 1]) * leaseTicks
   }
 
   readonly #hold = (): void => {

@@ -1,5 +1,5 @@
 import type { Operation } from '../../simulator/consistent/linearizability.ts'
-import { type Disk, emptyDisk, joinVectors, type Key, type Rows } from './disk.ts'
+import { type Disk, emptyDisk, joinVectors, type Key, type Rows, type Version } from './disk.ts'
 
 export interface Term {
   readonly ballot: number
@@ -8,6 +8,8 @@ export interface Term {
   writes: number
   /** The keys with a round in flight. */
   readonly busy: Set<Key>
+  /** The version that the term has last chosen for each key, unless it has forgotten it (rule 16). */
+  readonly chosen: Map<Key, Version>
 }
 
 /** The memory of one process. A crash loses it. */
@@ -40,6 +42,8 @@ export class Node {
   readonly name: string
   /** How far its estimate of the cluster's time is ahead. */
   skew: number
+  /** How far its clocks have leapt beside that. The voters of a read outvote the leap, so only a round without a read sees it. */
+  leap = 0
   disk: Disk = { ...emptyDisk }
   isUp = false
   process = new Process(-1, 0)

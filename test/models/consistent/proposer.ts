@@ -49,7 +49,15 @@ function takeOver(world: World, node: Node): void {
     ? Math.floor((world.now + node.skew) / ticksPerBallot)
     : 0
   const ballot = Math.max(disk.promise + 1, byTime)
-  const term: Term = { ballot, isPreparing: true, isCatchingUp: false, writes: 0, busy: new Set() }
+  const chosen = new Map(world.rules.memoryEndsWithTerm ? [] : process.term?.chosen)
+  const term: Term = {
+    ballot,
+    isPreparing: true,
+    isCatchingUp: false,
+    writes: 0,
+    busy: new Set(),
+    chosen
+  }
   disk.promise = ballot
   process.term = term
   gather(world, node, {

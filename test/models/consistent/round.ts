@@ -4,7 +4,16 @@ import {
   type Operation
 } from '../../simulator/consistent/linearizability.ts'
 import { requestOf } from './acceptor.ts'
-import { type Content, covers, isDead, isLater, type Key, type Row, setRow } from './disk.ts'
+import {
+  type Content,
+  covers,
+  isDead,
+  isLater,
+  type Key,
+  type Row,
+  setRow,
+  type Version
+} from './disk.ts'
 import { checkLoneValue, ingest } from './ingest.ts'
 import { gather, resendTicks } from './messages.ts'
 import type { Node, Term } from './node.ts'
@@ -34,6 +43,7 @@ export class Round {
   /** The rows that the other replicas have returned. */
   readonly #found = new Map<Node, Row>()
   readonly #results = new Map<Operation, Omit<Answer, 'endMs'>>()
+  #hasSetExpiry = false
 
   constructor(world: World, node: Node, term: Term, key: Key, end: () => void) {
     this.#world = world
@@ -44,8 +54,31 @@ export class Round {
     this.#end = end
   }
 
-  /** Rule 2. */
+  /** Rules 16 and 17. */
   run(): void {
+    const { rules } = this.#world
+    const own = this.#node.disk.rows[this.#key]
+    const chosen = this.#term.chosen.get(this.#key)
+    if (chosen === undefined || (chosen !== own && rules.memoryNeedsSameRow)) return this.#read()
+    const next = this.#apply(own, this.#node.leap)
+    if (this.#hasSetExpiry && rules.newExpiryNeedsVoters) this.#read()
+    else if (next === (own ?? absent)) this.#confirm(chosen)
+    else this.#write(next)
+  }
+
+  #confirm(chosen: Version): void {
+    const [world, node] = [this.#world, this.#node]
+    if (!world.rules.readsConfirmBallot) return this.#answer(chosen)
+    gather(world, node, {
+      send: requestOf(world, node, { kind: 'confirm', ballot: this.#term.ballot }),
+      isEnough: (votes) => this.#isMajority((peer) => votes.has(peer)),
+      isWanted: () => lasts(world, node, this.#term),
+      end: (votes) => (votes === null ? this.#end() : this.#answer(chosen))
+    })
+  }
+
+  /** Rule 2. */
+  #read(): void {
     const [world, node, key] = [this.#world, this.#node, this.#key]
     const { rules, now: sentAt } = world
     const { ballot } = this.#term
@@ -76,7 +109,7 @@ export class Round {
     this.#found.set(node, held)
     const base = world.rules.applyToWhatWasRead ? latest : held
     const next = this.#apply(base)
-    if (next === (base ?? absent) && this.#isChosen(latest, hasGranted)) this.#answer()
+    if (next === (base ?? absent) && this.#isChosen(latest, hasGranted)) this.#answer(latest)
     else this.#write(next)
   }
 
@@ -117,11 +150,12 @@ export class Round {
   }
 
   /** Returns the content after all commands. It is the same object if nothing has to be written. */
-  #apply(row: Row): Content {
+  #apply(row: Row, leap = 0): Content {
     const [{ rules }, term] = [this.#world, this.#term]
-    const now = this.#world.now + this.#node.skew
+    const now = this.#world.now + this.#node.skew + leap
     let content = row ?? absent
     const write = (value: string, expiresAt = absent.expiresAt) => {
+      this.#hasSetExpiry ||= expiresAt !== absent.expiresAt && expiresAt !== row?.expiresAt
       // Rule 6.
       const inTerm = (BigInt(term.ballot) << 24n) + BigInt(++term.writes)
       content = {
@@ -165,7 +199,7 @@ export class Round {
       isWanted: () => mayPropose(world, node),
       end: (votes) => {
         process.inFlight.delete(version.counter)
-        if (votes !== null) return this.#answer()
+        if (votes !== null) return this.#answer(version)
         if (world.rules.failedRoundEndsTerm && process.term === this.#term) process.term = null
         if (!world.rules.neverApplyTwice) process.queues[key].push(...this.#commands)
         this.#end()
@@ -173,7 +207,14 @@ export class Round {
     })
   }
 
-  #answer(): void {
+  #answer(chosen: Row): void {
+    const [{ rules }, term] = [this.#world, this.#term]
+    if (
+      chosen !== null &&
+      (chosen.expiresAt === absent.expiresAt || !rules.expiringIsNotRemembered)
+    )
+      term.chosen.set(this.#key, chosen)
+    else if (rules.memoryFollowsWrites) term.chosen.delete(this.#key)
     for (const [command, result] of this.#results)
       command.outcome = { ...result, endMs: this.#world.now }
     this.#world.activity.answers += this.#results.size

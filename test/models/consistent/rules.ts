@@ -33,7 +33,13 @@ export const ruleNumbers = {
   completeByMajority: 13,
   copiesMerge: 14,
   copiesWaitForAll: 14,
-  operatorAcceptsLoss: 15
+  operatorAcceptsLoss: 15,
+  memoryNeedsSameRow: 16,
+  memoryEndsWithTerm: 16,
+  memoryFollowsWrites: 16,
+  readsConfirmBallot: 16,
+  expiringIsNotRemembered: 17,
+  newExpiryNeedsVoters: 17
 } as const
 
 export type Rule = keyof typeof ruleNumbers

@@ -2,6 +2,7 @@ import { emptyDisk } from './disk.ts'
 import { damageRow } from './faults.ts'
 import { announceLayout } from './membership.ts'
 import { ticksPerBallot } from './proposer.ts'
+import { leaseTicks } from './round.ts'
 import type { Rule } from './rules.ts'
 import { beginProofs } from './sessions.ts'
 import type { Stage } from './stage.ts'
@@ -65,6 +66,12 @@ function restoreAll(s: Stage): void {
   s.expect((s.run('ABC', 'append') ?? 0n) > lost, 'a write gets a new revision')
 }
 
+/** Ends soon enough for the next command to find the lease held, whatever the skew. */
+function takeLease(s: Stage): void {
+  s.send('A', 'lease')
+  s.world.run(2)
+}
+
 /** The scripts of these rules need five replicas. */
 export const rulesOfFive: readonly Rule[] = [
   'lowBoundFromAll',
@@ -112,8 +119,51 @@ export const scripts: Partial<Record<Rule, (s: Stage) => void>> = {
     s.run('ABC', 'append')
   },
 
+  memoryNeedsSameRow(s) {
+    s.run('ABC', 'put')
+    const value = s.rowOn('A')
+    s.run('ABC', 'append')
+    s.revert('A', value)
+    s.run('ABC', 'append')
+  },
+
+  memoryEndsWithTerm(s) {
+    s.run('ABC', 'put')
+    s.run('BC', 'append')
+    s.run('BA', 'get', 'l')
+    s.run('AC', 'append')
+  },
+
+  memoryFollowsWrites(s) {
+    s.run('ABC', 'delete')
+    const tombstone = s.rowOn('A')
+    takeLease(s)
+    s.revert('A', tombstone)
+    s.run('ABC', 'get')
+  },
+
+  readsConfirmBallot(s) {
+    s.run('ABC', 'put')
+    s.run('BC', 'append')
+    s.run('A', 'get')
+  },
+
+  expiringIsNotRemembered(s) {
+    takeLease(s)
+    s.node('A').leap = leaseTicks
+    s.run('ABC', 'get')
+  },
+
+  newExpiryNeedsVoters(s) {
+    s.run('ABC', 'delete')
+    s.node('A').leap = -leaseTicks
+    takeLease(s)
+    s.run('ABC', 'get')
+  },
+
   applyToWhatWasRead(s) {
     s.run('ABC', 'put')
+    s.forget('A')
     s.send('A', 'append')
     s.revert('A', null)
     s.world.run(2)
@@ -132,12 +182,13 @@ export const scripts: Partial<Record<Rule, (s: Stage) => void>> = {
     s.only('AB')
     s.repair('A', 'B')
     s.run('BA', 'get')
-    s.run('BC', 'get')
+    s.run('CB', 'get')
   },
 
   chosenNeedsMajority(s) {
     s.run('AB', 'put')
     s.revert('B', null)
+    s.forget('A')
     s.run('ABC', 'get')
     s.expect(s.rowOn('B') !== null, 'the read has restored the second copy')
   },
@@ -155,6 +206,7 @@ export const scripts: Partial<Record<Rule, (s: Stage) => void>> = {
     for (const { name, rows } of rivals) s.node(name).disk.rows = rows
     // No confirmed write is lost, so the reads are within the promise.
     s.node('A').fault = 'none'
+    s.forget('A')
     s.run('AB', 'get')
     s.run('BC', 'get')
   },

@@ -83,6 +83,11 @@ export class Stage {
     revertRow(this.world, this.node(name), 'k', row)
   }
 
+  /** The proposer's memory is bounded, so it may forget at any time what it has chosen. */
+  forget(name: string): void {
+    this.node(name).process.term?.chosen.clear()
+  }
+
   repair(from: string, to: string): void {
     this.each(from, (world, node) => repair(world, node, this.node(to)))
   }

@@ -10,6 +10,7 @@ export type NodeTest = (node: Node) => boolean
 export type RequestKind =
   | 'prepare'
   | 'read'
+  | 'confirm'
   | 'accept'
   | 'ballots'
   | 'session'

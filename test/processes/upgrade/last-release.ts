@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../../deploy/release/manifest.ts'
 
-/** The commit of the last release. The present code must be able to take over its cluster. */
+/** The commit of the last release. The present code must be able to take over its directories. */
 export const releaseCommit = 'fc217ce179e41e81cf1cfab32ef26eb1e413bf74'
 
 /** The commit of release 0.3.0, which speaks another peer protocol than all later ones. */

@@ -159,50 +159,45 @@ const skip =
   'UPGRADE NOT TESTED: this clone lacks the commits of the releases; run `git fetch --unshallow`'
 if (skip) console.error(skip)
 
-test('a cluster of the last release is upgraded under load, and loses nothing', {
-  skip
-}, async (t) => {
-  await assertUpgradesUnderLoad(t, await buildRelease(releaseCommit, temporaryTarget(t)), program)
-})
+/** The releases that speak another peer protocol, and what a node of this one says about their nodes. */
+const earlierReleases = [
+  { name: '0.3.0', commit: firstReleaseCommit, reason: /runs release 0\.3\.0 or earlier/ },
+  { name: '0.4.0', commit: releaseCommit, reason: /speaks version 17 of the peer protocol/ }
+]
 
-test('a cluster of 0.3.0 is stopped and upgraded, and loses nothing', { skip }, async (t) => {
-  const cluster = await startWithBuckets(
-    t,
-    await buildRelease(firstReleaseCommit, temporaryTarget(t))
-  )
-  const writers = cluster.nodes.map((node) => new Writer(node))
-  const writeSomeRounds = () =>
-    underLoad(writers, Promise.all(writers.map((writer) => writer.progressed())))
-  await writeSomeRounds()
-  for (const node of cluster.nodes) {
-    assert.equal(await node.end('SIGTERM'), 0, node.lastLines())
-    node.program = program
-  }
-  await Promise.all(cluster.nodes.map((node) => node.start()))
-  await cluster.settled()
-  await writeSomeRounds()
-  for (const node of cluster.nodes) await assertRepairs(node)
-  await assertNothingLost(cluster, writers)
-})
+for (const { name, commit, reason } of earlierReleases) {
+  test(`a cluster of ${name} is stopped and upgraded, and loses nothing`, { skip }, async (t) => {
+    const cluster = await startWithBuckets(t, await buildRelease(commit, temporaryTarget(t)))
+    const writers = cluster.nodes.map((node) => new Writer(node))
+    const writeSomeRounds = () =>
+      underLoad(writers, Promise.all(writers.map((writer) => writer.progressed())))
+    await writeSomeRounds()
+    for (const node of cluster.nodes) {
+      assert.equal(await node.end('SIGTERM'), 0, node.lastLines())
+      node.program = program
+    }
+    await Promise.all(cluster.nodes.map((node) => node.start()))
+    await cluster.settled()
+    await writeSomeRounds()
+    for (const node of cluster.nodes) await assertRepairs(node)
+    await assertNothingLost(cluster, writers)
+  })
 
-test('a node that is upgraded alone says why it refuses the nodes of 0.3.0, which serve without it', {
-  skip
-}, async (t) => {
-  const cluster = await startWithBuckets(
-    t,
-    await buildRelease(firstReleaseCommit, temporaryTarget(t))
-  )
-  const [old, upgraded] = [cluster.node(1), cluster.node(3)]
-  const put = (node: ServerProcess, key: string) =>
-    new AnnealClient({ nodes: [node.url], ringAware: false }).put('consistent', key, key)
-  assert.equal(await upgraded.end('SIGTERM'), 0, upgraded.lastLines())
-  upgraded.program = program
-  upgraded.spawn()
-  const refusal = await upgraded.logged(/peer refused/)
-  assert.match(JSON.stringify(refusal), /runs release 0\.3\.0 or earlier/)
-  await put(old, 'majority')
-  await assert.rejects(put(upgraded, 'minority'), { isTransient: true })
-})
+  test(`a node that is upgraded alone says why it refuses the nodes of ${name}, which serve without it`, {
+    skip
+  }, async (t) => {
+    const cluster = await startWithBuckets(t, await buildRelease(commit, temporaryTarget(t)))
+    const [old, upgraded] = [cluster.node(1), cluster.node(3)]
+    const put = (node: ServerProcess, key: string) =>
+      new AnnealClient({ nodes: [node.url], ringAware: false }).put('consistent', key, key)
+    assert.equal(await upgraded.end('SIGTERM'), 0, upgraded.lastLines())
+    upgraded.program = program
+    upgraded.spawn()
+    assert.match(JSON.stringify(await upgraded.logged(/peer refused/)), reason)
+    await put(old, 'majority')
+    await assert.rejects(put(upgraded, 'minority'), { isTransient: true })
+  })
+}
 
 test('0.3.0 refuses a directory and a backup of this release', { skip }, async (t) => {
   const oldProgram = await buildRelease(firstReleaseCommit, temporaryTarget(t))

@@ -72,6 +72,16 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     plain
   ),
   fc.record(
+    {
+      kind: kind('confirm'),
+      bucket: bytes,
+      partitions: fc.array(uint32),
+      ballots: fc.array(uint32),
+      starts: bytes
+    },
+    plain
+  ),
+  fc.record(
     { kind: kind('accept'), bucket: bytes, key: bytes, starts: bytes, object: bytes },
     plain
   ),

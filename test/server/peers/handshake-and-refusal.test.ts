@@ -213,7 +213,7 @@ describe('a recorded greeting of another version of the protocol is refused', ()
   test('with both versions, if it names the secret', () => {
     const hello =
       '0a910108031206616e6e65616c18800222036f6c642a05302e322e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e203348075a20313131313131313131313131313131313131313131313131313131313131313160016a086f6c643a39383031e20310e534935ba63d97c283970d4763ebcb32'
-    assert.match(refusalOf(hello), /speaks version 3 .* speaks version 17 .*: upgrade node old$/)
+    assert.match(refusalOf(hello), /speaks version 3 .* speaks version 18 .*: upgrade node old$/)
   })
 
   test('without a word about this node, if it names none', () => {

@@ -193,6 +193,8 @@ function showMessage(body: Request | Response): string | null {
     case 'prepare':
     case 'readAccepted':
       return `${body.kind} ballot ${body.ballot}`
+    case 'confirm':
+      return `confirm ballot ${body.ballots.join(' ')}`
     case 'accept':
       return `accept ${showObject(body.object)}`
     case 'vote': {

@@ -12,6 +12,7 @@ import { plainScripts } from './plain-scripts.ts'
 import { plainWriteScripts } from './plain-write-scripts.ts'
 import { receiptScripts } from './receipt-scripts.ts'
 import { restoreScripts } from './restore-scripts.ts'
+import { roundScripts } from './round-scripts.ts'
 import { ruleScripts } from './rule-scripts.ts'
 import { sickNodeScripts } from './sick-node-scripts.ts'
 import { sickRepairScripts } from './sick-repair-scripts.ts'
@@ -28,6 +29,7 @@ export type ScriptName =
   | keyof typeof documentScripts
   | keyof typeof clockScripts
   | keyof typeof ruleScripts
+  | keyof typeof roundScripts
   | keyof typeof operationScripts
   | keyof typeof silentDiskScripts
   | keyof typeof restoreScripts
@@ -45,6 +47,7 @@ export const scripts: Readonly<Record<string, Script>> = {
   ...documentScripts,
   ...clockScripts,
   ...ruleScripts,
+  ...roundScripts,
   ...logScripts,
   ...keyLogScripts,
   ...operationScripts,

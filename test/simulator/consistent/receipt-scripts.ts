@@ -161,6 +161,20 @@ export const receiptScripts = {
     }
   },
 
+  'a proposer whose time is behind repeats no command whose receipt was collected': {
+    async play(s) {
+      const client = new RepeatingClient(s)
+      const startMs = s.cluster.sim.time.nowMs
+      await client.increment('A', 'first')
+      await remove(s)
+      await s.repair('ABC')
+      assert.equal(s.host('A').disk.peek(s.l.key.id), undefined, 'the tombstone is collected')
+      await crowd(s, 1)
+      s.host('A').skewTime(startMs - s.cluster.sim.time.nowMs)
+      assert.equal(await client.increment('A', 'repeat'), 'idempotency_key_expired')
+    }
+  },
+
   'an id from the future is refused': {
     async play(s) {
       const client = new RepeatingClient(s, 3_600_000)

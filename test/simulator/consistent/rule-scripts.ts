@@ -121,6 +121,7 @@ export const ruleScripts = {
       await s.repair('AB')
       await s.run('B', 'get')
       s.only('BC')
+      s.forget('B')
       await s.run('B', 'get')
     }
   },
@@ -140,6 +141,7 @@ export const ruleScripts = {
       }
       for (const { holder, version } of rivals) await deliver(s, version, 'A', holder)
       s.only('AB')
+      s.forget('A')
       await s.run('A', 'get')
       s.only('BC')
       await s.run('B', 'get')

@@ -117,8 +117,10 @@ export const sickNodeScripts = {
       s.connect('ABC')
       await s.run('A', 'put')
       const stateOfC = () => s.node('A').health.stateOf(s.id('C'))
-      const appendPromptly = () =>
-        s.cluster.sim.settle(s.k.run(s.node('A'), { kind: 'append', timeoutMs: 200 }))
+      const appendPromptly = () => {
+        s.forget('A')
+        return s.cluster.sim.settle(s.k.run(s.node('A'), { kind: 'append', timeoutMs: 200 }))
+      }
       s.hold((from, to, kind) =>
         to === 'C' ? kind === 'readAccepted' : from === 'C' && kind === 'askBallots'
       )
@@ -174,7 +176,9 @@ export const sickNodeScripts = {
     async play(s) {
       await s.run('A', 'put')
       s.hold((_from, to, kind) => to === 'C' && kind === 'readAccepted')
+      s.forget('A')
       await s.run('A', 'append')
+      s.forget('A')
       assert.equal(s.node('A').health.slownessOf(s.id('C'))?.symptom, 'answers')
       const answer = s.k.run(s.node('A'), { kind: 'append', timeoutMs: 200 })
       assert.equal(await s.cluster.sim.settle(answer), null, 'the append is prompt')

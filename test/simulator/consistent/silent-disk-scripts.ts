@@ -69,6 +69,7 @@ export const silentDiskScripts = {
   'a row vanishes between the read and the write': {
     async play(s) {
       await s.run('A', 'put')
+      s.forget('A')
       s.hold((_from, _to, kind) => kind === 'readAccepted')
       const answer = s.k.run(s.node('A'), { kind: 'append', timeoutMs: 5000 })
       await s.wait(100)
@@ -82,6 +83,7 @@ export const silentDiskScripts = {
     async play(s) {
       await writeWithoutC(s)
       s.revertRow('B')
+      s.forget('A')
       await s.run('A', 'get')
       s.only('BC')
       await s.run('C', 'get')

@@ -20,6 +20,8 @@ export interface Script {
   /** As many as replicas by default. */
   readonly members?: number
   readonly settings?: readonly string[]
+  /** By default every row is read from the disk, so that a silent fault shows at once. */
+  readonly cachesRows?: boolean
   /** Nodes that wait to join. */
   readonly spares?: number
   /** By default the ballots count up by one, as they do while they are ahead of the time. No rule may depend on a clock. */
@@ -76,7 +78,7 @@ export class Stage {
       'repair.intervalMs=2000',
       // The scrub would find a silent fault at a random time.
       'repair.scrubPeriodMs=0',
-      'storage.rowCacheBytes=0',
+      `storage.rowCacheBytes=${script.cachesRows ? 2 ** 20 : 0}`,
       ...(script.settings ?? [])
     ]
     const cluster = await ScriptedCluster.open(
@@ -162,6 +164,13 @@ export class Stage {
     // A key filter that was built after a collection would hide the row.
     this.node(name).trees.filters.discard(this.k.partition)
     this.host(name).disk.corrupt(this.k.key.id, earlier ? 'old' : 'forget', earlier)
+  }
+
+  /** Lets a proposer forget what it has chosen for `k`, as it does when other keys need the room. */
+  forget(name: string): void {
+    const { proposer } = this.node(name).requests.commands
+    const term = proposer.activeIn(this.k.partition)
+    if (term !== null) proposer.chosen.note(term, this.k.key, null)
   }
 
   /** Flips a bit in a node's row of `k`, and lets the node find it. */

@@ -12,6 +12,7 @@ import { receiptMutants } from './receipt-mutants.ts'
 import { redisMutants } from './redis-mutants.ts'
 import { repairMutants } from './repair-mutants.ts'
 import { restoreMutants } from './restore-mutants.ts'
+import { roundMutants } from './round-mutants.ts'
 import { serverMutants } from './server-mutants.ts'
 import { storageMutants } from './storage-mutants.ts'
 
@@ -28,6 +29,7 @@ export const mutants: readonly Mutant[] = [
   ...repairMutants,
   ...restoreMutants,
   ...consistentMutants,
+  ...roundMutants,
   ...receiptMutants,
   ...healthMutants,
   ...fillMutants,

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/paxos.proto.
  */
 export const file_anneal_peer_v1_paxos: GenFile = /*@__PURE__*/
-  fileDesc("Chphbm5lYWwvcGVlci92MS9wYXhvcy5wcm90bxIOYW5uZWFsLnBlZXIudjEipwEKB1Byb3Bvc2USDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIQCghmdW5jdGlvbhgDIAEoCRIUCgxub3RfYWZ0ZXJfbXMYBCABKAESDAoEaG9wcxgFIAEoDRIOCgZvYmplY3QYBiABKAwSCgoCaWQYByABKAwSEwoLZmluZ2VycHJpbnQYCCABKA0SGAoQaXNfZmlyc3RfYXR0ZW1wdBgJIAEoCCKyAQoIUHJvcG9zZWQSEAoIcHJvcG9zZXIYASABKAkSEAoIcmV2aXNpb24YAiABKAYSFQoNZXhwaXJlc19hdF9tcxgDIAEoARIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwSEwoLaGFzX3JlY2VpcHQYByABKAgSEgoKd2FpdGVkX2ZvchgIIAEoCRIRCgl3YWl0ZWRfbXMYCSABKAEiGwoGUmVzaWduEhEKCXBhcnRpdGlvbhgBIAEoDSI8CgdQcmVwYXJlEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZiYWxsb3QYAiABKAESDgoGc3RhcnRzGAMgASgMImAKDFJlYWRBY2NlcHRlZBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBmJhbGxvdBgDIAEoARIOCgZzdGFydHMYBCABKAwSEwoLb2JqZWN0X2hhc2gYBSABKAwiRQoGQWNjZXB0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGc3RhcnRzGAMgASgMEg4KBm9iamVjdBgEIAEoDCJ4CgRWb3RlEg8KB2dyYW50ZWQYASABKAgSDwoHcmVmdXNlZBgCIAEoCBIPCgdwcm9taXNlGAMgASgBEg4KBnN0YXJ0cxgEIAEoDBIMCgRzYW1lGAUgASgIEg4KBm9iamVjdBgGIAEoDBIPCgd0aW1lX21zGAcgASgBIm8KEUFza0JhbGxvdHNSZXF1ZXN0EhIKCnBhcnRpdGlvbnMYASADKA0SEAoIcHJvbWlzZXMYAiADKAESNAoOc3RhcnRfY291bnRlcnMYAyADKAsyHC5hbm5lYWwucGVlci52MS5TdGFydENvdW50ZXIifwoHQmFsbG90cxIrCgZzdGF0ZXMYASADKAsyGy5hbm5lYWwucGVlci52MS5CYWxsb3RTdGF0ZRI0Cg5zdGFydF9jb3VudGVycxgCIAMoCzIcLmFubmVhbC5wZWVyLnYxLlN0YXJ0Q291bnRlchIRCglpc19pbl91c2UYAyABKAgiiQEKC0JhbGxvdFN0YXRlEg8KB3Byb21pc2UYASABKAESEQoJbG93X2JvdW5kGAIgASgBEhAKCGlzX3NvdW5kGAMgASgIEhIKCmlzX2RhbWFnZWQYBCABKAgSDQoFdm90ZXMYBSABKAgSEAoIcHJvcG9zZXMYBiABKAgSDwoHaXNfY29weRgHIAEoCCIrCgxTdGFydENvdW50ZXISDAoEbm9kZRgBIAEoCRINCgVzdGFydBgCIAEoASI3ChFBY2NlcHRMb3NzUmVxdWVzdBISCgpwYXJ0aXRpb25zGAEgAygNEg4KBmFic2VudBgCIAMoCSJ0CgxQcm9wb3NlQmF0Y2gSKwoGaGVhZGVyGAEgASgLMhsuYW5uZWFsLnBlZXIudjEuQmF0Y2hIZWFkZXISKAoHZW50cmllcxgCIAMoCzIXLmFubmVhbC5wZWVyLnYxLlByb3Bvc2USDQoFY2h1bmsYDyABKAwidgoNUHJvcG9zZWRCYXRjaBIrCgZoZWFkZXIYASABKAsyGy5hbm5lYWwucGVlci52MS5CYXRjaEhlYWRlchIpCgdlbnRyaWVzGAIgAygLMhguYW5uZWFsLnBlZXIudjEuUHJvcG9zZWQSDQoFY2h1bmsYDyABKAwicgoLUmVzaWduQmF0Y2gSKwoGaGVhZGVyGAEgASgLMhsuYW5uZWFsLnBlZXIudjEuQmF0Y2hIZWFkZXISJwoHZW50cmllcxgCIAMoCzIWLmFubmVhbC5wZWVyLnYxLlJlc2lnbhINCgVjaHVuaxgPIAEoDCJ0CgxQcmVwYXJlQmF0Y2gSKwoGaGVhZGVyGAEgASgLMhsuYW5uZWFsLnBlZXIudjEuQmF0Y2hIZWFkZXISKAoHZW50cmllcxgCIAMoCzIXLmFubmVhbC5wZWVyLnYxLlByZXBhcmUSDQoFY2h1bmsYDyABKAwifgoRUmVhZEFjY2VwdGVkQmF0Y2gSKwoGaGVhZGVyGAEgASgLMhsuYW5uZWFsLnBlZXIudjEuQmF0Y2hIZWFkZXISLQoHZW50cmllcxgCIAMoCzIcLmFubmVhbC5wZWVyLnYxLlJlYWRBY2NlcHRlZBINCgVjaHVuaxgPIAEoDCJyCgtBY2NlcHRCYXRjaBIrCgZoZWFkZXIYASABKAsyGy5hbm5lYWwucGVlci52MS5CYXRjaEhlYWRlchInCgdlbnRyaWVzGAIgAygLMhYuYW5uZWFsLnBlZXIudjEuQWNjZXB0Eg0KBWNodW5rGA8gASgMIm4KCVZvdGVCYXRjaBIrCgZoZWFkZXIYASABKAsyGy5hbm5lYWwucGVlci52MS5CYXRjaEhlYWRlchIlCgdlbnRyaWVzGAIgAygLMhQuYW5uZWFsLnBlZXIudjEuVm90ZRINCgVjaHVuaxgPIAEoDDKSBAoFUGF4b3MSSgoHUHJvcG9zZRIcLmFubmVhbC5wZWVyLnYxLlByb3Bvc2VCYXRjaBodLmFubmVhbC5wZWVyLnYxLlByb3Bvc2VkQmF0Y2goATABEkQKBlJlc2lnbhIbLmFubmVhbC5wZWVyLnYxLlJlc2lnbkJhdGNoGhkuYW5uZWFsLnBlZXIudjEuVm90ZUJhdGNoKAEwARJGCgdQcmVwYXJlEhwuYW5uZWFsLnBlZXIudjEuUHJlcGFyZUJhdGNoGhkuYW5uZWFsLnBlZXIudjEuVm90ZUJhdGNoKAEwARJQCgxSZWFkQWNjZXB0ZWQSIS5hbm5lYWwucGVlci52MS5SZWFkQWNjZXB0ZWRCYXRjaBoZLmFubmVhbC5wZWVyLnYxLlZvdGVCYXRjaCgBMAESRAoGQWNjZXB0EhsuYW5uZWFsLnBlZXIudjEuQWNjZXB0QmF0Y2gaGS5hbm5lYWwucGVlci52MS5Wb3RlQmF0Y2goATABEkgKCkFza0JhbGxvdHMSIS5hbm5lYWwucGVlci52MS5Bc2tCYWxsb3RzUmVxdWVzdBoXLmFubmVhbC5wZWVyLnYxLkJhbGxvdHMSTQoKQWNjZXB0TG9zcxIhLmFubmVhbC5wZWVyLnYxLkFjY2VwdExvc3NSZXF1ZXN0GhwuYW5uZWFsLnBlZXIudjEuQWNrbm93bGVkZ2VkYgZwcm90bzM", [file_anneal_peer_v1_common]);
+  fileDesc("Chphbm5lYWwvcGVlci92MS9wYXhvcy5wcm90bxIOYW5uZWFsLnBlZXIudjEipwEKB1Byb3Bvc2USDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIQCghmdW5jdGlvbhgDIAEoCRIUCgxub3RfYWZ0ZXJfbXMYBCABKAESDAoEaG9wcxgFIAEoDRIOCgZvYmplY3QYBiABKAwSCgoCaWQYByABKAwSEwoLZmluZ2VycHJpbnQYCCABKA0SGAoQaXNfZmlyc3RfYXR0ZW1wdBgJIAEoCCKyAQoIUHJvcG9zZWQSEAoIcHJvcG9zZXIYASABKAkSEAoIcmV2aXNpb24YAiABKAYSFQoNZXhwaXJlc19hdF9tcxgDIAEoARIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwSEwoLaGFzX3JlY2VpcHQYByABKAgSEgoKd2FpdGVkX2ZvchgIIAEoCRIRCgl3YWl0ZWRfbXMYCSABKAEiGwoGUmVzaWduEhEKCXBhcnRpdGlvbhgBIAEoDSI8CgdQcmVwYXJlEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZiYWxsb3QYAiABKAESDgoGc3RhcnRzGAMgASgMImAKDFJlYWRBY2NlcHRlZBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBmJhbGxvdBgDIAEoARIOCgZzdGFydHMYBCABKAwSEwoLb2JqZWN0X2hhc2gYBSABKAwiTgoHQ29uZmlybRIOCgZidWNrZXQYASABKAwSEgoKcGFydGl0aW9ucxgCIAMoDRIPCgdiYWxsb3RzGAMgAygBEg4KBnN0YXJ0cxgEIAEoDCJFCgZBY2NlcHQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZzdGFydHMYAyABKAwSDgoGb2JqZWN0GAQgASgMIngKBFZvdGUSDwoHZ3JhbnRlZBgBIAEoCBIPCgdyZWZ1c2VkGAIgASgIEg8KB3Byb21pc2UYAyABKAESDgoGc3RhcnRzGAQgASgMEgwKBHNhbWUYBSABKAgSDgoGb2JqZWN0GAYgASgMEg8KB3RpbWVfbXMYByABKAEibwoRQXNrQmFsbG90c1JlcXVlc3QSEgoKcGFydGl0aW9ucxgBIAMoDRIQCghwcm9taXNlcxgCIAMoARI0Cg5zdGFydF9jb3VudGVycxgDIAMoCzIcLmFubmVhbC5wZWVyLnYxLlN0YXJ0Q291bnRlciJ/CgdCYWxsb3RzEisKBnN0YXRlcxgBIAMoCzIbLmFubmVhbC5wZWVyLnYxLkJhbGxvdFN0YXRlEjQKDnN0YXJ0X2NvdW50ZXJzGAIgAygLMhwuYW5uZWFsLnBlZXIudjEuU3RhcnRDb3VudGVyEhEKCWlzX2luX3VzZRgDIAEoCCKJAQoLQmFsbG90U3RhdGUSDwoHcHJvbWlzZRgBIAEoARIRCglsb3dfYm91bmQYAiABKAESEAoIaXNfc291bmQYAyABKAgSEgoKaXNfZGFtYWdlZBgEIAEoCBINCgV2b3RlcxgFIAEoCBIQCghwcm9wb3NlcxgGIAEoCBIPCgdpc19jb3B5GAcgASgIIisKDFN0YXJ0Q291bnRlchIMCgRub2RlGAEgASgJEg0KBXN0YXJ0GAIgASgBIjcKEUFjY2VwdExvc3NSZXF1ZXN0EhIKCnBhcnRpdGlvbnMYASADKA0SDgoGYWJzZW50GAIgAygJInQKDFByb3Bvc2VCYXRjaBIrCgZoZWFkZXIYASABKAsyGy5hbm5lYWwucGVlci52MS5CYXRjaEhlYWRlchIoCgdlbnRyaWVzGAIgAygLMhcuYW5uZWFsLnBlZXIudjEuUHJvcG9zZRINCgVjaHVuaxgPIAEoDCJ2Cg1Qcm9wb3NlZEJhdGNoEisKBmhlYWRlchgBIAEoCzIbLmFubmVhbC5wZWVyLnYxLkJhdGNoSGVhZGVyEikKB2VudHJpZXMYAiADKAsyGC5hbm5lYWwucGVlci52MS5Qcm9wb3NlZBINCgVjaHVuaxgPIAEoDCJyCgtSZXNpZ25CYXRjaBIrCgZoZWFkZXIYASABKAsyGy5hbm5lYWwucGVlci52MS5CYXRjaEhlYWRlchInCgdlbnRyaWVzGAIgAygLMhYuYW5uZWFsLnBlZXIudjEuUmVzaWduEg0KBWNodW5rGA8gASgMInQKDFByZXBhcmVCYXRjaBIrCgZoZWFkZXIYASABKAsyGy5hbm5lYWwucGVlci52MS5CYXRjaEhlYWRlchIoCgdlbnRyaWVzGAIgAygLMhcuYW5uZWFsLnBlZXIudjEuUHJlcGFyZRINCgVjaHVuaxgPIAEoDCJ+ChFSZWFkQWNjZXB0ZWRCYXRjaBIrCgZoZWFkZXIYASABKAsyGy5hbm5lYWwucGVlci52MS5CYXRjaEhlYWRlchItCgdlbnRyaWVzGAIgAygLMhwuYW5uZWFsLnBlZXIudjEuUmVhZEFjY2VwdGVkEg0KBWNodW5rGA8gASgMInQKDENvbmZpcm1CYXRjaBIrCgZoZWFkZXIYASABKAsyGy5hbm5lYWwucGVlci52MS5CYXRjaEhlYWRlchIoCgdlbnRyaWVzGAIgAygLMhcuYW5uZWFsLnBlZXIudjEuQ29uZmlybRINCgVjaHVuaxgPIAEoDCJyCgtBY2NlcHRCYXRjaBIrCgZoZWFkZXIYASABKAsyGy5hbm5lYWwucGVlci52MS5CYXRjaEhlYWRlchInCgdlbnRyaWVzGAIgAygLMhYuYW5uZWFsLnBlZXIudjEuQWNjZXB0Eg0KBWNodW5rGA8gASgMIm4KCVZvdGVCYXRjaBIrCgZoZWFkZXIYASABKAsyGy5hbm5lYWwucGVlci52MS5CYXRjaEhlYWRlchIlCgdlbnRyaWVzGAIgAygLMhQuYW5uZWFsLnBlZXIudjEuVm90ZRINCgVjaHVuaxgPIAEoDDLaBAoFUGF4b3MSSgoHUHJvcG9zZRIcLmFubmVhbC5wZWVyLnYxLlByb3Bvc2VCYXRjaBodLmFubmVhbC5wZWVyLnYxLlByb3Bvc2VkQmF0Y2goATABEkQKBlJlc2lnbhIbLmFubmVhbC5wZWVyLnYxLlJlc2lnbkJhdGNoGhkuYW5uZWFsLnBlZXIudjEuVm90ZUJhdGNoKAEwARJGCgdQcmVwYXJlEhwuYW5uZWFsLnBlZXIudjEuUHJlcGFyZUJhdGNoGhkuYW5uZWFsLnBlZXIudjEuVm90ZUJhdGNoKAEwARJQCgxSZWFkQWNjZXB0ZWQSIS5hbm5lYWwucGVlci52MS5SZWFkQWNjZXB0ZWRCYXRjaBoZLmFubmVhbC5wZWVyLnYxLlZvdGVCYXRjaCgBMAESRgoHQ29uZmlybRIcLmFubmVhbC5wZWVyLnYxLkNvbmZpcm1CYXRjaBoZLmFubmVhbC5wZWVyLnYxLlZvdGVCYXRjaCgBMAESRAoGQWNjZXB0EhsuYW5uZWFsLnBlZXIudjEuQWNjZXB0QmF0Y2gaGS5hbm5lYWwucGVlci52MS5Wb3RlQmF0Y2goATABEkgKCkFza0JhbGxvdHMSIS5hbm5lYWwucGVlci52MS5Bc2tCYWxsb3RzUmVxdWVzdBoXLmFubmVhbC5wZWVyLnYxLkJhbGxvdHMSTQoKQWNjZXB0TG9zcxIhLmFubmVhbC5wZWVyLnYxLkFjY2VwdExvc3NSZXF1ZXN0GhwuYW5uZWFsLnBlZXIudjEuQWNrbm93bGVkZ2VkYgZwcm90bzM", [file_anneal_peer_v1_common]);
 
 /**
  * Forwards a command to the proposer of its key. A Failure without the detail `applied` has declined the command.
@@ -242,6 +242,43 @@ export const ReadAcceptedSchema: GenMessage<ReadAccepted> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_paxos, 4);
 
 /**
+ * Asks whether ballots still hold, and whether the replica still serves this generation of the bucket. The replica refuses
+ * unless it grants all of them. The partitions have the same replicas. `starts` and the Vote refer to the first.
+ *
+ * @generated from message anneal.peer.v1.Confirm
+ */
+export type Confirm = Message<"anneal.peer.v1.Confirm"> & {
+  /**
+   * @generated from field: bytes bucket = 1;
+   */
+  bucket: Uint8Array;
+
+  /**
+   * @generated from field: repeated uint32 partitions = 2;
+   */
+  partitions: number[];
+
+  /**
+   * One for each partition.
+   *
+   * @generated from field: repeated double ballots = 3;
+   */
+  ballots: number[];
+
+  /**
+   * @generated from field: bytes starts = 4;
+   */
+  starts: Uint8Array;
+};
+
+/**
+ * Describes the message anneal.peer.v1.Confirm.
+ * Use `create(ConfirmSchema)` to create a new message.
+ */
+export const ConfirmSchema: GenMessage<Confirm> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_paxos, 5);
+
+/**
  * Asks the replica to store a version. The ballot is part of the version.
  *
  * @generated from message anneal.peer.v1.Accept
@@ -273,7 +310,7 @@ export type Accept = Message<"anneal.peer.v1.Accept"> & {
  * Use `create(AcceptSchema)` to create a new message.
  */
 export const AcceptSchema: GenMessage<Accept> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_paxos, 5);
+  messageDesc(file_anneal_peer_v1_paxos, 6);
 
 /**
  * A replica that neither grants nor refuses does not vote at present.
@@ -328,7 +365,7 @@ export type Vote = Message<"anneal.peer.v1.Vote"> & {
  * Use `create(VoteSchema)` to create a new message.
  */
 export const VoteSchema: GenMessage<Vote> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_paxos, 6);
+  messageDesc(file_anneal_peer_v1_paxos, 7);
 
 /**
  * Exchanges promises and start counters before and after a catch-up. The receiver stores them before it answers.
@@ -359,7 +396,7 @@ export type AskBallotsRequest = Message<"anneal.peer.v1.AskBallotsRequest"> & {
  * Use `create(AskBallotsRequestSchema)` to create a new message.
  */
 export const AskBallotsRequestSchema: GenMessage<AskBallotsRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_paxos, 7);
+  messageDesc(file_anneal_peer_v1_paxos, 8);
 
 /**
  * @generated from message anneal.peer.v1.Ballots
@@ -390,7 +427,7 @@ export type Ballots = Message<"anneal.peer.v1.Ballots"> & {
  * Use `create(BallotsSchema)` to create a new message.
  */
 export const BallotsSchema: GenMessage<Ballots> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_paxos, 8);
+  messageDesc(file_anneal_peer_v1_paxos, 9);
 
 /**
  * @generated from message anneal.peer.v1.BallotState
@@ -441,7 +478,7 @@ export type BallotState = Message<"anneal.peer.v1.BallotState"> & {
  * Use `create(BallotStateSchema)` to create a new message.
  */
 export const BallotStateSchema: GenMessage<BallotState> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_paxos, 9);
+  messageDesc(file_anneal_peer_v1_paxos, 10);
 
 /**
  * @generated from message anneal.peer.v1.StartCounter
@@ -463,7 +500,7 @@ export type StartCounter = Message<"anneal.peer.v1.StartCounter"> & {
  * Use `create(StartCounterSchema)` to create a new message.
  */
 export const StartCounterSchema: GenMessage<StartCounter> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_paxos, 10);
+  messageDesc(file_anneal_peer_v1_paxos, 11);
 
 /**
  * An operator has accepted that these partitions go on without a majority of intact disks.
@@ -489,7 +526,7 @@ export type AcceptLossRequest = Message<"anneal.peer.v1.AcceptLossRequest"> & {
  * Use `create(AcceptLossRequestSchema)` to create a new message.
  */
 export const AcceptLossRequestSchema: GenMessage<AcceptLossRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_paxos, 11);
+  messageDesc(file_anneal_peer_v1_paxos, 12);
 
 /**
  * @generated from message anneal.peer.v1.ProposeBatch
@@ -516,7 +553,7 @@ export type ProposeBatch = Message<"anneal.peer.v1.ProposeBatch"> & {
  * Use `create(ProposeBatchSchema)` to create a new message.
  */
 export const ProposeBatchSchema: GenMessage<ProposeBatch> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_paxos, 12);
+  messageDesc(file_anneal_peer_v1_paxos, 13);
 
 /**
  * @generated from message anneal.peer.v1.ProposedBatch
@@ -543,7 +580,7 @@ export type ProposedBatch = Message<"anneal.peer.v1.ProposedBatch"> & {
  * Use `create(ProposedBatchSchema)` to create a new message.
  */
 export const ProposedBatchSchema: GenMessage<ProposedBatch> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_paxos, 13);
+  messageDesc(file_anneal_peer_v1_paxos, 14);
 
 /**
  * @generated from message anneal.peer.v1.ResignBatch
@@ -570,7 +607,7 @@ export type ResignBatch = Message<"anneal.peer.v1.ResignBatch"> & {
  * Use `create(ResignBatchSchema)` to create a new message.
  */
 export const ResignBatchSchema: GenMessage<ResignBatch> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_paxos, 14);
+  messageDesc(file_anneal_peer_v1_paxos, 15);
 
 /**
  * @generated from message anneal.peer.v1.PrepareBatch
@@ -597,7 +634,7 @@ export type PrepareBatch = Message<"anneal.peer.v1.PrepareBatch"> & {
  * Use `create(PrepareBatchSchema)` to create a new message.
  */
 export const PrepareBatchSchema: GenMessage<PrepareBatch> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_paxos, 15);
+  messageDesc(file_anneal_peer_v1_paxos, 16);
 
 /**
  * @generated from message anneal.peer.v1.ReadAcceptedBatch
@@ -624,7 +661,34 @@ export type ReadAcceptedBatch = Message<"anneal.peer.v1.ReadAcceptedBatch"> & {
  * Use `create(ReadAcceptedBatchSchema)` to create a new message.
  */
 export const ReadAcceptedBatchSchema: GenMessage<ReadAcceptedBatch> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_paxos, 16);
+  messageDesc(file_anneal_peer_v1_paxos, 17);
+
+/**
+ * @generated from message anneal.peer.v1.ConfirmBatch
+ */
+export type ConfirmBatch = Message<"anneal.peer.v1.ConfirmBatch"> & {
+  /**
+   * @generated from field: anneal.peer.v1.BatchHeader header = 1;
+   */
+  header?: BatchHeader | undefined;
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Confirm entries = 2;
+   */
+  entries: Confirm[];
+
+  /**
+   * @generated from field: bytes chunk = 15;
+   */
+  chunk: Uint8Array;
+};
+
+/**
+ * Describes the message anneal.peer.v1.ConfirmBatch.
+ * Use `create(ConfirmBatchSchema)` to create a new message.
+ */
+export const ConfirmBatchSchema: GenMessage<ConfirmBatch> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_paxos, 18);
 
 /**
  * @generated from message anneal.peer.v1.AcceptBatch
@@ -651,7 +715,7 @@ export type AcceptBatch = Message<"anneal.peer.v1.AcceptBatch"> & {
  * Use `create(AcceptBatchSchema)` to create a new message.
  */
 export const AcceptBatchSchema: GenMessage<AcceptBatch> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_paxos, 17);
+  messageDesc(file_anneal_peer_v1_paxos, 19);
 
 /**
  * @generated from message anneal.peer.v1.VoteBatch
@@ -678,7 +742,7 @@ export type VoteBatch = Message<"anneal.peer.v1.VoteBatch"> & {
  * Use `create(VoteBatchSchema)` to create a new message.
  */
 export const VoteBatchSchema: GenMessage<VoteBatch> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_paxos, 18);
+  messageDesc(file_anneal_peer_v1_paxos, 20);
 
 /**
  * Decides the versions of consistent keys. docs/internals/consistent.md explains the protocol and numbers its rules.
@@ -719,6 +783,14 @@ export const Paxos: GenService<{
   readAccepted: {
     methodKind: "bidi_streaming";
     input: typeof ReadAcceptedBatchSchema;
+    output: typeof VoteBatchSchema;
+  },
+  /**
+   * @generated from rpc anneal.peer.v1.Paxos.Confirm
+   */
+  confirm: {
+    methodKind: "bidi_streaming";
+    input: typeof ConfirmBatchSchema;
     output: typeof VoteBatchSchema;
   },
   /**
