@@ -39,6 +39,8 @@ interface RoutedCommand {
   /** How often it has been forwarded, and by which node. */
   readonly hops: number
   readonly sender: string | null
+  /** See `Propose.is_detour` in paxos.proto. */
+  readonly isDetour: boolean
   readonly trace: Trace | undefined
 }
 
@@ -115,6 +117,7 @@ export class CommandRouter {
         deadlineMs: deadline.atMs,
         hops: 0,
         sender: null,
+        isDetour: false,
         trace
       })
     const needsIdentity = !command.change.isReadOnly && command.identity === undefined
@@ -155,6 +158,7 @@ export class CommandRouter {
       deadlineMs,
       hops: request.hops,
       sender,
+      isDetour: request.isDetour,
       trace
     })
     if (outcome === 'declined') throw notReady(`node ${selfId} does not propose now`)
@@ -185,7 +189,7 @@ export class CommandRouter {
     const deadlineMs = clock.monotonic() + eviction.timeoutMs
     return forEachAtOnce(keys.values(), eviction.keysAtOnce, async (key) => {
       if (clock.monotonic() >= deadlineMs || cluster.generations.isDropped(key.bucket)) return
-      const route = { partition: partitionOf(key), hops: 0, sender: null }
+      const route = { partition: partitionOf(key), hops: 0, sender: null, isDetour: false }
       if (this.#choose(route, new Set()) === selfId)
         await this.proposer.submit(key, evictReceipts, deadlineMs)
     })
@@ -213,9 +217,12 @@ export class CommandRouter {
       if (cluster.generations.isDropped(key.bucket))
         return open ?? notApplied(bucketDropped(bucketNameOf(key.bucket)))
       if (sender !== null && !this.proposer.mayPropose(partition)) break
-      const chosen = this.#choose(routed, passed)
+      const best = this.#choose(routed, passed)
+      if (best !== null && best === sender) break
+      const chosen = best === selfId ? (this.#detour(routed, passed) ?? selfId) : best
       if (chosen === null && !isVotingMajority(cluster.ring, partition, isRunning)) break
-      const outcome = chosen === null ? 'declined' : await this.#attempt(routed, chosen, lost)
+      const outcome =
+        chosen === null ? 'declined' : await this.#attempt(routed, chosen, lost, chosen !== best)
       if (chosen === null || outcome === 'declined') {
         passed.clear()
         await pause(timers, pauseMs)
@@ -241,7 +248,12 @@ export class CommandRouter {
 
   /** Returns the first of the healthiest replicas that may propose, or null if there is none. A silent one is never asked. */
   #choose(
-    { partition, hops, sender }: Pick<RoutedCommand, 'partition' | 'hops' | 'sender'>,
+    {
+      partition,
+      hops,
+      sender,
+      isDetour
+    }: Pick<RoutedCommand, 'partition' | 'hops' | 'sender' | 'isDetour'>,
     passed: ReadonlySet<string>
   ): string | null {
     const { selfId, cluster, health } = this.#context
@@ -249,7 +261,8 @@ export class CommandRouter {
     let best: string | null = null
     for (const id of cluster.ring.replicas(partition)) {
       const state = health.stateOf(id)
-      if (id === sender || passed.has(id) || state === 'silent' || state === 'down') continue
+      if ((id === sender && !isDetour) || passed.has(id) || state === 'silent' || state === 'down')
+        continue
       if (id === selfId && !this.proposer.mayPropose(partition)) continue
       if (state === 'healthy') return id
       if (best === null || health.rankOf(id) < health.rankOf(best)) best = id
@@ -257,11 +270,27 @@ export class CommandRouter {
     return best
   }
 
+  /**
+   * Returns a replica that may pass a command on to a proposer that this node cannot reach, or null if this node should propose.
+   * The sign of such a proposer is that this node's term was displaced, although it has not heard an earlier replica since that term
+   * began. Without the detour, the two would keep taking the partition from each other.
+   */
+  #detour(routed: RoutedCommand, passed: ReadonlySet<string>): string | null {
+    const { selfId, cluster, peers } = this.#context
+    const termBeganMs = this.proposer.displacedTermBeganMs(routed.partition)
+    if (termBeganMs === null || routed.hops >= hopsMax - 1) return null
+    const replicas = cluster.ring.replicas(routed.partition)
+    const earlier = replicas.slice(0, replicas.indexOf(selfId))
+    if (earlier.every((id) => peers.hasHeardAfter(id, termBeganMs))) return null
+    return this.#choose(routed, new Set([...passed, selfId]))
+  }
+
   /** Gives a command to one proposer. It stops waiting if that proposer falls ill, and the command can go to a healthier one. */
   async #attempt(
     routed: RoutedCommand,
     proposer: string,
-    lost: ReadonlySet<string>
+    lost: ReadonlySet<string>,
+    isDetour: boolean
   ): Promise<AttemptOutcome> {
     const { selfId, health, clock } = this.#context
     const { key, command, deadlineMs, trace } = routed
@@ -269,7 +298,7 @@ export class CommandRouter {
     const answer =
       proposer === selfId
         ? this.proposer.submit(key, command, deadlineMs, trace)
-        : forwardCommand(this.#context, routed, proposer)
+        : forwardCommand(this.#context, routed, proposer, isDetour)
     const mayMoveOn = isRepeatable(command) && new Set([...lost, proposer]).size < lostProposersMax
     if (!mayMoveOn) return answer
     const givenMs = clock.monotonic()
@@ -316,7 +345,8 @@ function lostProposerError(proposer: string, { isReadOnly }: ChangeFunction): An
 async function forwardCommand(
   context: PaxosContext,
   routed: RoutedCommand,
-  peer: string
+  peer: string,
+  isDetour: boolean
 ): Promise<AttemptOutcome> {
   const { peers, clock } = context
   const { change, argument: object, identity } = routed.command
@@ -328,6 +358,7 @@ async function forwardCommand(
     function: change.name,
     notAfterMs: peers.clockOf(peer) + leftMs,
     hops: routed.hops + 1,
+    isDetour,
     object,
     id: identity?.id ?? noBytes,
     fingerprint: identity?.fingerprint ?? 0,

@@ -28,6 +28,8 @@ interface KeyQueue {
 /** The latest term of this node in a partition, and its work. */
 interface Leadership {
   readonly term: Term
+  /** Monotonic. */
+  readonly beganMs: number
   /** By the id of the key. */
   readonly queues: Map<string, KeyQueue>
   /** The number of terms in a row that were lost before they began. */
@@ -79,6 +81,14 @@ export class Proposer {
     return term?.state === 'active' && term.lasts() ? term : null
   }
 
+  /** The monotonic time at which this node's latest term began, if a higher ballot has displaced it. Otherwise null. */
+  displacedTermBeganMs(partition: number): number | null {
+    const leadership = this.#leaderships.get(partition)
+    if (leadership === undefined || leadership.term.ballot === 0) return null
+    const { promise } = this.#context.ballots.rowOf(partition)
+    return promise > leadership.term.ballot ? leadership.beganMs : null
+  }
+
   /** Resolves with the outcome of the command, by `deadlineMs` of the monotonic clock. */
   async submit(
     key: ObjectKey,
@@ -127,8 +137,10 @@ export class Proposer {
     if (!this.mayPropose(partition) || this.#context.clock.monotonic() < (former?.nextTermMs ?? 0))
       return null
     const term = new Term(this.#context, partition)
+    const beganMs = this.#context.clock.monotonic()
     const leadership = {
       term,
+      beganMs,
       queues: new Map(),
       failures: former?.failures ?? 0,
       nextTermMs: 0

@@ -208,6 +208,11 @@ export class Peers {
   /** Whether the node is this one, or a peer that is up. */
   readonly isRunning = (id: string): boolean => id === this.#options.self.nodeId || this.isUp(id)
 
+  /** Whether the peer has answered this node after that monotonic time. It may be down by now. */
+  hasHeardAfter(id: string, sinceMs: number): boolean {
+    return this.#linked.get(id)?.detector.hasHeardAfter(sinceMs) === true
+  }
+
   /** How long the peer has been up without a break; 0 if it is down. */
   upForMs(id: string): number {
     const remote = this.#mesh.ifUp(id)

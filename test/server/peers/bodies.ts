@@ -41,6 +41,7 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       id: bytes,
       fingerprint: uint32,
       isFirstAttempt: bool,
+      isDetour: bool,
       object: bytes
     },
     plain

@@ -1,5 +1,6 @@
 /** Scripts for the versions that a proposer remembers, and for the detour around a cut link. */
 import assert from 'node:assert/strict'
+import { sumOf } from '../../../core/lists.ts'
 import { changeBucket, dropBucket } from '../../../server/data/change-bucket.ts'
 import { CommandHistory } from './command-history.ts'
 import type { Script, Stage } from './stage.ts'
@@ -19,6 +20,18 @@ async function questionsOf(s: Stage, work: () => Promise<unknown>): Promise<stri
   })
   await work()
   return questions.splice(0)
+}
+
+const takeoversOf = (s: Stage) =>
+  sumOf(s.cluster.running, ({ requests }) => requests.commands.proposer.counters.takeovers)
+
+/** Cuts the link between A and B, and lets the nodes take turns with commands until B has been displaced. */
+async function cutAndDisplace(s: Stage): Promise<void> {
+  s.connect('ABC')
+  await s.run('A', 'put')
+  s.cluster.sim.network.cut(s.id('A'), s.id('B'))
+  await s.wait(8000)
+  for (const name of 'BABA') await s.run(name, 'append')
 }
 
 export const roundScripts = {
@@ -157,6 +170,26 @@ export const roundScripts = {
       const repeat = { afterMs: 1000, through: () => undefined }
       const answer = s.k.run(s.node('A'), { kind: 'append', timeoutMs: 1000, repeat })
       assert.equal(await s.cluster.sim.settle(answer), null)
+    }
+  },
+
+  'a cut link does not make two proposers compete': {
+    async play(s) {
+      await cutAndDisplace(s)
+      const before = takeoversOf(s)
+      for (const name of 'BAC'.repeat(20)) await s.run(name, 'append')
+      assert.equal(takeoversOf(s), before)
+    }
+  },
+
+  'a detour ends when the proposer behind it dies': {
+    async play(s) {
+      await cutAndDisplace(s)
+      s.host('A').crash()
+      await s.run('B', 'append')
+      const before = takeoversOf(s)
+      for (const name of 'CB'.repeat(5)) await s.run(name, 'append')
+      assert.equal(takeoversOf(s), before)
     }
   }
 } satisfies Record<string, Script>

@@ -5,6 +5,7 @@ const apply = 'server/paxos/apply-commands.ts'
 const chosen = 'server/paxos/chosen-versions.ts'
 const confirmations = 'server/paxos/confirmations.ts'
 const round = 'server/paxos/round.ts'
+const router = 'server/paxos/command-router.ts'
 
 /** Each mutant drops a part of the rules 16 and 17 of docs/internals/consistent.md, or of the detour. */
 export const roundMutants: readonly Mutant[] = [
@@ -102,5 +103,19 @@ export const roundMutants: readonly Mutant[] = [
     caughtBy: ['script'],
     script: 'a proposer whose time is behind repeats no command whose receipt was collected',
     edits: [{ file: round, find: ', own.timeMs)', replace: ')' }]
+  },
+  {
+    name: 'no-detour',
+    rule: 'A replica that a proposer out of its reach has displaced passes its commands on.',
+    caughtBy: ['script'],
+    script: 'a cut link does not make two proposers compete',
+    edits: [{ file: router, find: 'termBeganMs === null ||', replace: 'true ||' }]
+  },
+  {
+    name: 'detour-never-declined',
+    rule: 'A replica declines a detour if it would choose the sender.',
+    caughtBy: ['script'],
+    script: 'a detour ends when the proposer behind it dies',
+    edits: [{ file: router, find: 'isDetour: request.isDetour', replace: 'isDetour: false' }]
   }
 ]
