@@ -145,7 +145,7 @@ class VoteGathering {
     const grant = () => {
       // This node knows when it forgets a vote, so its start counter does not matter.
       tally.grant(this.#context.selfId, Infinity)
-      if (tally.result === 'won') this.#noteWait(this.#context.selfId)
+      if (tally.isMajority(tally.hasGranted)) this.#noteWait(this.#context.selfId)
       this.#decide()
     }
     if (ownVote === null) grant()
@@ -164,7 +164,7 @@ class VoteGathering {
       logIfBug(this.#context.log, thrown)
       tally.abstain(replica)
     }
-    if (tally.result === 'won') this.#noteWait(replica)
+    if (tally.isMajority(tally.hasGranted)) this.#noteWait(replica)
     this.#decide()
   }
 
@@ -205,15 +205,15 @@ class VoteGathering {
 
   /** Ends the request if its outcome is known. Otherwise it waits for the open requests, or sets the timer for the next send. */
   #decide(): void {
-    const { cluster, timers, random } = this.#context
+    const { selfId, cluster, health, timers, random } = this.#context
     if (this.#resolve === null) return
     if (!this.#request.isWanted()) return this.#end(null)
     const tally = this.#tally
     if (tally.ring === cluster.ring) {
-      const { result } = tally
+      const result = tally.result((id) => id === selfId || health.isWithinReach(id))
       if (result === 'lost') return this.#end(null)
       if (result === 'won' && !this.#waitsForRows()) return this.#end(tally)
-      if (result === 'pending' && tally.unasked.length === 0) return
+      if (result === 'pending' && tally.unasked.length === 0 && !tally.isRefused) return
     }
     this.#timer ??= timers.set(() => this.send(), backoffMs(this.#sends, resend, random))
   }

@@ -17,10 +17,11 @@ type ReplicaAnswer =
 export class VoteTally {
   readonly ring: Ring
   readonly replicas: readonly string[]
+  /** Another proposer is at work. */
+  isRefused = false
   readonly #quorum: Quorum
   readonly #startOf: (replica: string) => number
   readonly #answers = new Map<string, ReplicaAnswer>()
-  #isRefused = false
 
   /** `startOf` returns the latest start counter of a replica that this node knows. */
   constructor(ring: Ring, partition: number, startOf: (replica: string) => number) {
@@ -54,7 +55,7 @@ export class VoteTally {
   }
 
   refuse(replica: string): void {
-    this.#isRefused = true
+    this.isRefused = true
     this.#answers.set(replica, { kind: 'refused' })
   }
 
@@ -67,10 +68,10 @@ export class VoteTally {
     return isMetBy(this.#quorum, counts)
   }
 
-  /** After a refusal, another proposer is at work, and only the open requests are worth waiting for. */
-  get result(): VoteResult {
+  /** After a refusal, only the open requests to replicas within reach are worth waiting for. */
+  result(isWithinReach: ReplicaFilter): VoteResult {
     const isOutstanding = (id: string) =>
-      !this.#isRefused || this.#answers.get(id)?.kind === 'asked'
+      !this.isRefused || (this.#answers.get(id)?.kind === 'asked' && isWithinReach(id))
     return voteResult(this.#quorum, this.hasGranted, isOutstanding)
   }
 }

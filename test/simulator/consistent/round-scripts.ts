@@ -182,6 +182,18 @@ export const roundScripts = {
     }
   },
 
+  'a displaced proposer does not wait for a vote across a cut link': {
+    async play(s) {
+      await s.run('A', 'put')
+      s.only('BC')
+      await s.run('B', 'append')
+      s.connect('ABC', 'askBallots', 'reconcile')
+      s.cluster.sim.network.cut(s.id('A'), s.id('B'))
+      const answer = s.k.run(s.node('A'), { kind: 'append', timeoutMs: 1500 })
+      assert.equal(await s.cluster.sim.settle(answer), null)
+    }
+  },
+
   'a detour ends when the proposer behind it dies': {
     async play(s) {
       await cutAndDisplace(s)

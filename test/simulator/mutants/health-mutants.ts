@@ -22,8 +22,8 @@ export const healthMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/paxos/gather-votes.ts',
-        find: 'health.isWithinReach(id)',
-        replace: 'peers.isUp(id)'
+        find: 'health.isWithinReach(id) &&',
+        replace: 'peers.isUp(id) &&'
       }
     ]
   },

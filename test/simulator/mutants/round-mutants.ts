@@ -105,6 +105,13 @@ export const roundMutants: readonly Mutant[] = [
     edits: [{ file: round, find: ', own.timeMs)', replace: ')' }]
   },
   {
+    name: 'refused-round-waits-for-a-silent-replica',
+    rule: 'After a refusal, a round waits only for the replicas within reach.',
+    caughtBy: ['script'],
+    script: 'a displaced proposer does not wait for a vote across a cut link',
+    edits: [{ file: 'server/paxos/vote-tally.ts', find: '&& isWithinReach(id)', replace: '' }]
+  },
+  {
     name: 'no-detour',
     rule: 'A replica that a proposer out of its reach has displaced passes its commands on.',
     caughtBy: ['script'],
