@@ -1,8 +1,8 @@
 import type { TimerHandle, Timers } from './ports.ts'
 
 /** The shortest delay that counts as a poll. A timer with a shorter delay belongs to work in progress. */
-const pollMsMin = 500
-const idlePollMs = 10_000
+export const pollMsMin = 500
+export const idlePollMs = 10_000
 
 class HeldPoll {
   readonly callback: () => void

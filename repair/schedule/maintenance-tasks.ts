@@ -1,4 +1,5 @@
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
+import { idlePollMs, pollMsMin } from '../../core/poll-timers.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { BucketCounts } from '../../storage/counts/bucket-counts.ts'
 import type { IndexCheck } from '../../storage/merkle/index-check.ts'
@@ -185,7 +186,10 @@ function collectionTask({
     const allowed = Math.max(collectedAtOnceMin, Math.ceil(sliceRowsMax * budget.rateFraction))
     const sinceMs = clock.monotonic()
     addedBefore = null
-    if (await tombstoneCollector.collectSome(Math.max(allowed, owed))) return pollMs
+    if (await tombstoneCollector.collectSome(Math.max(allowed, owed))) {
+      // An idle node holds its polls back, and a deleted value must not stay in a receipt for that long.
+      return tombstoneCollector.hasReceiptsDueWithin(idlePollMs) ? pollMsMin / 2 : pollMs
+    }
     addedBefore = added
     if (owed > allowed) return 0
     budget.worked(sinceMs)

@@ -138,6 +138,12 @@ export class TombstoneCollector {
     return this.#round?.queue.kind === 'expiry' ? Math.min(waitingMs, this.#roundFromMs) : waitingMs
   }
 
+  /** Whether the receipts of some key fall due within `ms` of now. */
+  hasReceiptsDueWithin(ms: number): boolean {
+    const { nextMs } = this.#queues.receipts
+    return nextMs > 0 && Math.abs(nextMs - this.#options.agreedMs()) <= ms
+  }
+
   /**
    * Handles up to `entriesMax` due entries, and resolves with whether the round is finished. Calls must not overlap.
    * Errors: `overloaded`, or the store's failure. The next round then visits the omitted entries.

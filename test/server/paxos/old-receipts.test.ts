@@ -10,7 +10,7 @@ import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 import type { SimNode } from '../../simulator/world/sim-node.ts'
 
 const secret = 's3cr3t'
-const afterWindowMs = receiptWindowMs + 5000
+const afterWindowMs = receiptWindowMs + 3000
 const options = { protocol: 2, valueBytesMax: 1000, isTransaction: true } as const
 
 /** The commands on each key. Every command but the first has a reply that shows the secret, and removes it. */
