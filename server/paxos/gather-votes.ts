@@ -55,6 +55,8 @@ class VoteGathering {
   #timer: TimerHandle | null = null
   readonly #startedMs: number
   #sends = 0
+  /** The peers of the nearest majority, if the request has gone to them first. */
+  #askedFirst: readonly string[] = []
   /** The peers whose rows a read still waits for, and the monotonic time since which it has waited. */
   #unheard = { peers: new Set<string>(), sinceMs: 0 }
   /** When a majority had granted a read; null before that. */
@@ -87,8 +89,12 @@ class VoteGathering {
     const unasked = isSparing ? this.#nearestMajority(tally) : tally.unasked
     if (unasked.length === 0) return this.#decide()
     for (const id of unasked) tally.ask(id)
-    if (isSparing) this.#timer = timers.set(() => this.send(), hedgeMs)
-    this.#askPeers(tally, except(unasked, selfId), leftMs)
+    const others = except(unasked, selfId)
+    if (isSparing) {
+      this.#askedFirst = others
+      this.#timer = timers.set(() => this.send(), hedgeMs)
+    }
+    this.#askPeers(tally, others, leftMs)
     if (unasked.includes(selfId)) this.#voteHere(tally)
   }
 
@@ -164,7 +170,10 @@ class VoteGathering {
       logIfBug(this.#context.log, thrown)
       tally.abstain(replica)
     }
-    if (tally.isMajority(tally.hasGranted)) this.#noteWait(replica)
+    if (tally.isMajority(tally.hasGranted)) {
+      // A replica that has stepped in is not the cause of the wait.
+      this.#noteWait(this.#askedFirst.find((id) => !tally.hasGranted(id)) ?? replica)
+    }
     this.#decide()
   }
 
