@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { noBytes } from '../../../core/bytes.ts'
+import type { AnnealError } from '../../../core/errors.ts'
 import { changeBucket, dropBucket } from '../../../server/data/change-bucket.ts'
 import { watermarkReportOf } from '../../../server/node/node-api.ts'
 import type { ChangeFunction } from '../../../server/paxos/command.ts'
@@ -18,8 +19,8 @@ const append: ChangeFunction = {
 }
 const loss = /confirmed writes may be lost/
 
-/** Appends to keys in all partitions, and returns their distinct lengths or errors. */
-async function appendToAll(cluster: OperatedCluster) {
+/** Appends to keys in all partitions. Returns the new length of each, or what its error says about the outcome. */
+function appendToEach(cluster: OperatedCluster) {
   const { data, requests, clock } = cluster.node('n1')
   const outcomes = Array.from({ length: 64 }, (_, i) =>
     requests.commands
@@ -30,10 +31,14 @@ async function appendToAll(cluster: OperatedCluster) {
       )
       .then(
         ({ result }) => result.length,
-        () => 'failed'
+        ({ details }: AnnealError) => (details['applied'] === false ? 'not applied' : 'unknown')
       )
   )
-  return [...new Set(await cluster.sim.settle(Promise.all(outcomes)))]
+  return cluster.sim.settle(Promise.all(outcomes))
+}
+
+async function appendToAll(cluster: OperatedCluster) {
+  return [...new Set(await appendToEach(cluster))]
 }
 
 async function startCluster(initialMembers = 3): Promise<OperatedCluster> {
@@ -78,7 +83,8 @@ for (const { dead, wiped, cause } of disasters) {
       assert.equal(watermarkReportOf(cluster.node('n3')).awaitingBallots, 8)
       const metrics = await cluster.node('n3').metrics.scrape().metrics()
       assert.match(metrics, /^anneal_consistent_partitions_abstaining 8$/m)
-      assert.deepEqual(await appendToAll(cluster), ['failed'])
+      const failures = await appendToEach(cluster)
+      assert.ok(failures.every((outcome) => typeof outcome === 'string'))
 
       await cluster.kill('n2')
       await cluster.startNodes('n4')
@@ -87,7 +93,8 @@ for (const { dead, wiped, cause } of disasters) {
       await cluster.settled()
       await wait(cluster, 1000)
       assert.equal((await votesOf(cluster)).finding, undefined)
-      assert.deepEqual(await appendToAll(cluster), [2])
+      for (const [i, length] of (await appendToEach(cluster)).entries())
+        assert.ok(length === 2 || (length === 3 && failures[i] === 'unknown'), `k${i}: ${length}`)
     })
   }
 }
