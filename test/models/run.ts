@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 
-const models = ['versions', 'membership', 'consistent']
+const models = ['versions', 'membership', 'consistent', 'atomic']
 const usageCode = 2
 const usage = `Runs lives of the models, which specify the protocols.
 
