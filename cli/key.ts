@@ -36,7 +36,7 @@ function formatKey(name: string, { partition, leaf, replicas }: KeyStatus, paint
   ]
   const head = ['', ...replicas.map(({ node }) => printable(node))]
   const heading = `${printable(name)}: partition ${partition}, leaf ${leaf}`
-  return `${heading}\n\n${table(head, rows)}\n${showVectors(replicas)}${verdict(replicas)}\n`
+  return `${heading}\n\n${table(head, rows)}\n${showVectors(replicas)}${showIntents(replicas)}${verdict(replicas)}\n`
 }
 
 /** Shows the dot and the version vector of each version. Ballots order the versions of a consistent key instead. */
@@ -54,6 +54,26 @@ function showVectors(replicas: readonly Replica[]): string {
     )
   })
   return rows.length === 0 ? '' : `${table(['version', 'is the write', 'and replaces'], rows)}\n`
+}
+
+/** Shows the locks of atomic writes that the replicas have. */
+function showIntents(replicas: readonly Replica[]): string {
+  const lines = replicas.flatMap(({ node, versions }) => {
+    const intent = versions?.[0]?.intent
+    if (intent === undefined) return []
+    const { anchor, otherKeys, committed, op, bytes, since } = intent
+    const what = op === 'put' ? `put ${showCount(bytes, 'byte')}` : op
+    const decision = committed
+      ? 'It has committed'
+      : `Its anchor ${JSON.stringify(anchor)} decides whether it commits`
+    const names = otherKeys.map((key) => JSON.stringify(key)).join(', ')
+    const others = names === '' ? '' : `, and it has also locked ${names}`
+    return printable(
+      `${node} has an intent to ${what}, from an atomic write at ${since}. ${decision}${others}.`
+    )
+  })
+  if (lines.length === 0) return ''
+  return `${lines.join('\n')}\nThe next command on the key resolves the intent, or else a sweep within seconds.\n\n`
 }
 
 function cell({ versions }: Replica, etag: string): string {

@@ -16,6 +16,7 @@ export const errorStatus = {
   request_timeout: 408,
   wrong_type: 409,
   too_many_siblings: 409,
+  conflict: 409,
   cluster_exists: 409,
   impossible_change: 409,
   plan_changed: 409,

@@ -16,8 +16,8 @@ import { compress, decompress } from './compression.ts'
 import { KeyMismatch } from './encryption.ts'
 import { type PackFile, packBytesMax, packNamePattern } from './pack.ts'
 
-/** The version of the format of manifests and packs, and of the objects in them. Format 3 has objects with receipts. */
-export const backupFormat = 3
+/** The version of the format of manifests and packs, and of the objects in them. Format 3 has objects with receipts, and format 4 with intents. */
+export const backupFormat = 4
 /** The format of releases 0.3.0 and 0.4.0. This release reads all formats from this one on. */
 const oldestFormat = 2
 const partitionsMax = 4096

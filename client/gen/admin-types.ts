@@ -664,6 +664,35 @@ export interface ReplicaVersion {
    * In a consistent bucket: as X-Revision
    */
   readonly revision?: string | undefined
+  /**
+   * An atomic write has locked the key, and has not been released yet
+   */
+  readonly intent?:
+    | {
+        /**
+         * The key that decides the transaction
+         */
+        readonly anchor: string
+        /**
+         * Tells the transactions of one anchor apart
+         */
+        readonly transaction: string
+        /**
+         * On the anchor: the other keys
+         */
+        readonly otherKeys: readonly string[]
+        /**
+         * On the anchor: the transaction has committed. False on the other keys
+         */
+        readonly committed: boolean
+        readonly op: 'put' | 'delete' | 'check'
+        /**
+         * The size of the value of a put
+         */
+        readonly bytes: number
+        readonly since: string
+      }
+    | undefined
   readonly tombstone: boolean
   readonly lastModified: string
   readonly expires: string | null

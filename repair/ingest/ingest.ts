@@ -15,7 +15,7 @@ import { merge } from '../../storage/versions/merge.ts'
 import { isLargeValue } from '../../storage/versions/object-codec.ts'
 import {
   hasDot,
-  isLive,
+  isDead,
   sameVersions,
   type Version,
   type Versions
@@ -240,7 +240,7 @@ export class Ingest {
   #isValueWithoutRow(key: ObjectKey, suspects: Versions): boolean {
     const { store, clock } = this.#options
     const row = unlessDamaged(() => store.read(key))
-    return row === null && suspects.some((version) => isLive(version, clock.now()))
+    return row === null && suspects.some((version) => !isDead(version, clock.now()))
   }
 
   /** Counts the versions that a peer check has brought back, and returns the outcome for the sender. */

@@ -3,7 +3,7 @@ import {
   type ConflictMode,
   deadForMs,
   hasDot,
-  isLive,
+  isDead,
   type Version,
   type Versions
 } from '../../storage/versions/version.ts'
@@ -114,7 +114,7 @@ function judgeVersion(
   conclusions: Conclusions
 ): Conclusion | 'askPeers' | 'dropped' {
   // A damaged partition may have lost a tombstone, and a dead version brings no value back.
-  if (rules.inDoubt === true && !isLive(version, rules.nowMs)) return 'take'
+  if (rules.inDoubt === true && isDead(version, rules.nowMs)) return 'take'
   if (!wasHere(version, rules) || isKnown(held, version, rules.mode)) return 'take'
   const dead = classifyDead(held, version, rules)
   if (dead === 'kept') return 'take'
@@ -135,7 +135,7 @@ function classifyDead(
   version: Version,
   { mode, watermark, nowMs, graceMs }: IngestRules
 ): 'gone' | 'kept' | null {
-  if (isLive(version, nowMs) || !coversVersion(watermark, version)) return null
+  if (!isDead(version, nowMs) || !coversVersion(watermark, version)) return null
   const supersedes =
     mode === 'lww' ? held.length > 0 : held.some(({ dot }) => covers(version.causalContext, dot))
   if (supersedes) return null

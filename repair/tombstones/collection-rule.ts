@@ -1,6 +1,6 @@
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { typeOf } from '../../storage/rows/stored-bucket.ts'
-import { deadSinceMs, isLive, type Version } from '../../storage/versions/version.ts'
+import { deadSinceMs, isDead, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { Watermarks } from './watermarks.ts'
 
@@ -26,7 +26,7 @@ export function collectionVerdict(
   version: Version,
   nowMs: number
 ): CollectionVerdict {
-  if (isLive(version, nowMs)) return { kind: 'live' }
+  if (!isDead(version, nowMs)) return { kind: 'live' }
   const untilMs = deadSinceMs(version) + graceMs
   if (nowMs < untilMs) return { kind: 'awaitsGrace', untilMs }
   if (!watermarks.collectable(partition, version, nowMs)) {

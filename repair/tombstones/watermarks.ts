@@ -1,7 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import { getOrCreate, increaseCount } from '../../core/maps.ts'
-import { isLive, type Version } from '../../storage/versions/version.ts'
+import { isDead, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import { IncarnationArchives } from './incarnation-archives.ts'
 import { KnownReports } from './known-reports.ts'
@@ -102,7 +102,7 @@ export class Watermarks {
 
   /** Whether the version is dead, and has reached all replicas along with all that it supersedes. */
   collectable(partition: number, version: Version, nowMs: number): boolean {
-    return !isLive(version, nowMs) && coversVersion(this.vector(partition), version)
+    return isDead(version, nowMs) && coversVersion(this.vector(partition), version)
   }
 
   /**

@@ -1,11 +1,13 @@
 import { latin1Bytes, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
+import { keyText } from '../../core/key-text.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
 import { isoTime, optionalIsoTime } from '../../core/wording.ts'
 import type { KnownReports } from '../../repair/tombstones/known-reports.ts'
 import { leafOf, partitionOf } from '../../ring/ring-position.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { StoredIntent } from '../../storage/versions/acceptance.ts'
 import { decodeObject } from '../../storage/versions/object-codec.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import { hashObject, type Version } from '../../storage/versions/version.ts'
@@ -16,6 +18,7 @@ import {
   formatDot,
   incarnationOf
 } from '../../storage/versions/version-vector.ts'
+import { decodeIntent } from '../atomic/intent-codec.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { etagOf } from '../data/data-request.ts'
 import type { Peers } from '../peers/peers.ts'
@@ -101,6 +104,26 @@ function describeVersion(version: Version, nowMs: number, writerOf: WriterOf) {
     lastModified: isoTime(lastModifiedMs(timeMs, nowMs)),
     expires: optionalIsoTime(expiresAtMs),
     bytes: size,
-    ...(acceptance && { ballot: acceptance.ballot, revision: String(acceptance.revision) })
+    ...(acceptance && { ballot: acceptance.ballot, revision: etagOf(version) }),
+    ...(acceptance?.intent && { intent: describeIntent(acceptance.intent) })
+  }
+}
+
+/** Only the anchor knows whether the transaction has committed. The value of an intent is not shown. */
+function describeIntent({ bytes, sinceMs }: StoredIntent) {
+  const { anchor, transaction, others, committed, next } = decodeIntent(bytes)
+  return {
+    anchor: keyText(anchor),
+    transaction: String(transaction),
+    otherKeys: others.map(keyText),
+    committed: committed !== null,
+    op:
+      next === undefined
+        ? ('check' as const)
+        : next === null
+          ? ('delete' as const)
+          : ('put' as const),
+    bytes: next?.bytes.length ?? 0,
+    since: isoTime(sinceMs)
   }
 }

@@ -1,4 +1,5 @@
 import type { Count } from '../../storage/counts/count-table.ts'
+import type { AtomicPart, AtomicWrites } from '../atomic/atomic-writes.ts'
 import type { Grant } from '../cluster/access/permissions.ts'
 import type { BucketProperties } from '../cluster/buckets/bucket-record.ts'
 import type { DataService } from '../data/data-service.ts'
@@ -11,6 +12,10 @@ export type KeysApi = Pick<
   DataService,
   'get' | 'put' | 'delete' | 'patch' | 'increment' | 'touch' | 'set' | 'typeOf'
 >
+
+/** Checks and writes several consistent keys, all or nothing. */
+export type AtomicApi = Pick<AtomicWrites, 'write'>
+export type { AtomicPart }
 
 /** Lists one page of keys and passes it to `show`, which may read their values and shorten the page. See `listKeys`. */
 export type ListKeys = <Shown extends Pick<ListedPage, 'last'>>(

@@ -1,6 +1,6 @@
 import type { BackupsApi } from './backups-api.ts'
 import type { FoundingApi, MemberActionsApi, MembershipApi } from './cluster-api.ts'
-import type { BucketsApi, KeysApi, ListKeys, WatchesApi } from './data-api.ts'
+import type { AtomicApi, BucketsApi, KeysApi, ListKeys, WatchesApi } from './data-api.ts'
 import type { HealthApi } from './health-api.ts'
 import type { QuarantineApi, RepairApi, StorageApi } from './repair-api.ts'
 import type { StatusApi } from './status-api.ts'
@@ -11,6 +11,7 @@ export interface NodeApi {
   readonly keys: KeysApi
   readonly listKeys: ListKeys
   readonly buckets: BucketsApi
+  readonly atomic: AtomicApi
   readonly watches: WatchesApi
   readonly tokens: TokensApi
   readonly health: HealthApi

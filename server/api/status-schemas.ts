@@ -98,6 +98,20 @@ const version = Type.Object({
   }),
   ballot: Type.Optional(count('In a consistent bucket: the term that wrote this version')),
   revision: Type.Optional(text('In a consistent bucket: as X-Revision')),
+  intent: Type.Optional(
+    Type.Object(
+      {
+        anchor: text('The key that decides the transaction'),
+        transaction: text('Tells the transactions of one anchor apart'),
+        otherKeys: Type.Array(anyText, { description: 'On the anchor: the other keys' }),
+        committed: yesOrNo('On the anchor: the transaction has committed. False on the other keys'),
+        op: Type.Enum(['put', 'delete', 'check']),
+        bytes: count('The size of the value of a put'),
+        since: dateTime
+      },
+      { description: 'An atomic write has locked the key, and has not been released yet' }
+    )
+  ),
   tombstone: anyBoolean,
   lastModified: dateTime,
   expires: nullable(dateTime),

@@ -325,20 +325,30 @@ class BucketCall {
     const { cluster, config, requests } = this.#node
     const timeoutMs = config.http.defaultTimeoutMs
     const stored = cluster.storedBucketOf(this.#bucket)
+    // The values of a committed atomic write may still be in its intents.
+    const orIntent = this.#record.properties.type === 'consistent'
     return requests.listings
-      .hasLiveKey(stored, {
-        r: 'all',
-        sloppy: false,
-        timeoutMs: Math.min(timeoutMs, stragglerWaitMs),
-        without
-      })
-      .catch(() =>
-        requests.listings.hasLiveKey(stored, {
-          r: this.#isUnusedDatabase ? 'quorum' : 'each_quorum',
+      .hasLiveKey(
+        stored,
+        {
+          r: 'all',
           sloppy: false,
-          timeoutMs,
+          timeoutMs: Math.min(timeoutMs, stragglerWaitMs),
           without
-        })
+        },
+        orIntent
+      )
+      .catch(() =>
+        requests.listings.hasLiveKey(
+          stored,
+          {
+            r: this.#isUnusedDatabase ? 'quorum' : 'each_quorum',
+            sloppy: false,
+            timeoutMs,
+            without
+          },
+          orIntent
+        )
       )
   }
 

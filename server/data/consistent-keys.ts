@@ -219,7 +219,7 @@ function fingerprintOf(operation: string, request: CommandRequest): number {
 /** Returns the key as the client sees it. The proposer has decided whether the value has expired, so this node's clock is not consulted. */
 function viewOf({ revision, answered, asked }: CommandReply, versions: Versions): KeyView {
   const siblings = versions.filter(({ tombstone }) => !tombstone)
-  const state = keyStateOf(siblings, versions)
+  const state = revision === 0n ? 'none' : keyStateOf(siblings, versions)
   const etag = state === 'found' ? String(revision) : ''
   return { state, siblings, context: null, etag, revision, answered, asked, hinted: 0 }
 }

@@ -6,6 +6,7 @@ import type { QuorumSpec } from '../../ring/replication.ts'
 import type { PatchOperation } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
+import { revisionIn } from '../../storage/versions/acceptance.ts'
 import type { Meta, Version, Versions } from '../../storage/versions/version.ts'
 import type { Grant } from '../cluster/access/permissions.ts'
 import type { CommandIdentity } from '../paxos/command.ts'
@@ -159,6 +160,6 @@ export function etagOf({
   acceptance
 }: Pick<Version, 'contentHash' | 'acceptance'>): string {
   // The hash changes when a later term writes the value back, and the revision does not.
-  if (acceptance) return String(acceptance.revision)
+  if (acceptance) return String(revisionIn(acceptance))
   return toHex(contentHash.subarray(0, etagBytes))
 }

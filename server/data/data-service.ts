@@ -50,7 +50,7 @@ import { type Quotas, quotaExceeded } from './quotas.ts'
 import type { Tenants } from './tenants.ts'
 
 /** The requests that only one type of bucket serves, as an error names them. */
-const specialties = { crdt: 'documents', consistent: 'increment and touch' }
+const specialties = { crdt: 'documents', consistent: 'increment, touch and atomic writes' }
 /** How often a request starts again because a new generation of its bucket has overtaken it. */
 const generationsPerRequestMax = 4
 
@@ -161,6 +161,24 @@ export class DataService {
     return this.#write('consistent', bucket, name, request, (key) =>
       this.#services.consistent.touch(bucket, key, this.#unlessFull(bucket, request))
     )
+  }
+
+  /**
+   * Runs a write of several consistent keys in the current generation of their bucket. A full bucket refuses it if it `addsValues`.
+   * Errors: those of `run` and `increment`.
+   */
+  writeKeys(
+    bucket: string,
+    names: readonly string[],
+    request: Started<WriteRequest>,
+    addsValues: boolean,
+    run: (keys: ObjectKey[], request: Started<WriteRequest>) => Promise<void>
+  ): Promise<void> {
+    return this.#write('consistent', bucket, names[0] ?? '', request, () => {
+      const keys = names.map((name) => this.checkKey(bucket, name))
+      if (!addsValues) this.#quotas.noteWrite(bucket)
+      return run(keys, addsValues ? this.#unlessFull(bucket, request) : request)
+    })
   }
 
   /**

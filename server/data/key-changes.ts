@@ -164,14 +164,7 @@ function conditional(
     isReadOnly: false,
     apply(current, argument, { nowMs, modifiedMs }) {
       const reader = new ByteReader(argument)
-      const found = current && { etag: String(current.revision), modifiedMs }
-      const bits = reader.uint8()
-      const conditions = {
-        ifMatch: bits & 1 ? reader.string() : undefined,
-        ifNoneMatch: bits & 2 ? reader.string() : undefined,
-        unmodifiedSinceMs: bits & 4 ? Number(reader.string()) : undefined
-      }
-      const unmet = unmetCondition(conditions, found)
+      const unmet = unmetConditionIn(reader, current, modifiedMs)
       return unmet === null
         ? change(current, reader, nowMs)
         : { result: resultOf('precondition_failed', unmet) }
@@ -179,8 +172,27 @@ function conditional(
   }
 }
 
+/** Reads the conditions that `argumentOf` has written, and says which of them does not hold. Returns null if all hold. */
+export function unmetConditionIn(
+  reader: ByteReader,
+  current: CurrentValue | null,
+  modifiedMs: number
+): string | null {
+  const bits = reader.uint8()
+  const conditions = {
+    ifMatch: bits & 1 ? reader.string() : undefined,
+    ifNoneMatch: bits & 2 ? reader.string() : undefined,
+    unmodifiedSinceMs: bits & 4 ? Number(reader.string()) : undefined
+  }
+  return unmetCondition(conditions, current && { etag: String(current.revision), modifiedMs })
+}
+
 /** Starts an argument: one bit for each condition that is given, and then their texts. */
-function argumentOf({ ifMatch, ifNoneMatch, unmodifiedSinceMs }: Conditions = {}): ByteWriter {
+export function argumentOf({
+  ifMatch,
+  ifNoneMatch,
+  unmodifiedSinceMs
+}: Conditions = {}): ByteWriter {
   const texts = [ifMatch, ifNoneMatch, unmodifiedSinceMs?.toString()]
   const writer = new ByteWriter().uint8(
     texts.reduce((bits, text, i) => (text === undefined ? bits : bits | (1 << i)), 0)

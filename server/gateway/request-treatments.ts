@@ -23,6 +23,7 @@ const table = {
   delete: write,
   increment: write,
   touch: write,
+  atomic: write,
   list: { ...read, turns: 'scans' },
   batch: { ...write, turns: 'batches' },
   redisRead: { ...read, isPipelined: true },

@@ -9,6 +9,7 @@ import type { App, HttpContext } from './http-context.ts'
 import { sendCommandError, sendError } from './problem.ts'
 import { authorizeCall, checkRequest } from './request-checks.ts'
 import { sendLargeBody } from './response.ts'
+import { atomicPath } from './schemas/atomic.ts'
 import { keyPath } from './schemas/keys.ts'
 import { accessOfRoute, type RouteAccess } from './schemas/route-roles.ts'
 
@@ -118,7 +119,7 @@ function rulesOf(method: string, url: string, access: RouteAccess): RouteRules {
     access,
     waitsForCluster: access.role !== 'none' && !url.startsWith('/admin'),
     isAction: access.role === 'admin' && !isRead,
-    refusesIdempotencyKey: !isRead && !url.startsWith(keyPath),
+    refusesIdempotencyKey: !isRead && !url.startsWith(keyPath) && url !== atomicPath,
     showsRecords: method === 'GET' && recordRoutes.test(url)
   }
 }
@@ -135,7 +136,7 @@ function checkHead(request: FastifyRequest, rules: RouteRules): void {
   checkRequest(call)
   if (refusesIdempotencyKey && 'idempotency-key' in call.request.headers) {
     const message =
-      'only a write of one consistent key can honour an Idempotency-Key, so nothing was changed: leave the header out. In a batch, give each operation an idempotencyKey'
+      'only a write of consistent keys can honour an Idempotency-Key, so nothing was changed: leave the header out. In a batch, give each operation an idempotencyKey'
     throw new AnnealError('idempotency_unsupported', message)
   }
   if (role !== 'none') {
@@ -150,7 +151,7 @@ export function refuseUnrouted(http: HttpContext, reply: FastifyReply, error: Er
   const { request } = reply
   request.call = new HttpCall(http, request.id, reply.raw, 'other')
   // The path may be that of a consistent key.
-  const send = request.url.startsWith('/kv/') ? sendCommandError : sendError
+  const send = /^\/(kv|atomic)\//.test(request.url) ? sendCommandError : sendError
   send(reply, authorizeCall(request.call, 'read', noBucket) ?? error)
 }
 

@@ -21,6 +21,7 @@ import type { App, HttpContext } from './http-context.ts'
 import { sendError } from './problem.ts'
 import { validateRequests } from './request-validator.ts'
 import { registerAdminRoutes } from './routes/admin.ts'
+import { registerAtomicRoute } from './routes/atomic.ts'
 import { registerBackupRoutes } from './routes/backups.ts'
 import { registerBatchRoute } from './routes/batch.ts'
 import { registerBucketRoutes } from './routes/buckets.ts'
@@ -164,6 +165,7 @@ async function registerRoutes(app: App, http: HttpContext, api: NodeApi): Promis
   app.setSerializerCompiler(() => (body) => JSON.stringify(body))
   await registerOpenApi(app, release, replicaCount)
   registerKeyRoutes(app, api.keys, api.watches)
+  registerAtomicRoute(app, api.atomic)
   registerListRoutes(app, api)
   registerBatchRoute(app, {
     keys: api.keys,

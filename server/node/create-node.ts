@@ -1,11 +1,12 @@
 import type { Tracer } from '../../core/trace.ts'
 import { deadlinesByTick } from '../../core/waiting.ts'
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
+import { AtomicWrites } from '../atomic/atomic-writes.ts'
 import { openRequests } from '../data/open-requests.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'
 import { RoundTrip } from '../peers/traffic.ts'
 import { DocumentTurns } from '../quorum/document-turns.ts'
-import { consistentMetrics, watchMetrics } from './metrics/client-metrics.ts'
+import { atomicMetrics, consistentMetrics, watchMetrics } from './metrics/client-metrics.ts'
 import {
   clusterMetrics,
   membershipMetrics,
@@ -107,6 +108,7 @@ async function openParts({
     requests,
     history
   })
+  const atomic = new AtomicWrites(context, requests)
   const watches = openWatches(context, requests, () => repair.tombstoneCollector.expiredBeforeMs)
   const operations = openOperations({
     ports,
@@ -122,7 +124,7 @@ async function openParts({
   })
   const { config, settings, release, keys, tls, timers, random, log, auditLog } = ports
   const given = { config, settings, release, keys, tls, timers, random, log, auditLog, metrics }
-  const parts = { id: network.selfId, replica, handoff, requests, history, repair, watches }
+  const parts = { id: network.selfId, replica, handoff, requests, history, repair, watches, atomic }
   const [{ data }, { membership }, { foreground }] = [requests, repair, governor]
   const groups = { ...storage, ...network, ...network.placement, ...operations }
   return { ...given, ...groups, ...parts, data, membership, foreground }
@@ -186,6 +188,7 @@ function exposeMetrics(node: Node, { isSalvaged }: NodePorts): void {
     () => peerMetrics(cluster, peers, requests.reads),
     () => speedMetrics(node.id, node.health),
     () => tlsMetrics(node.tls, clock),
+    () => atomicMetrics(node.atomic),
     () => consistentMetrics(requests.commands, repair.ballots.catchUps),
     () => hintMetrics(node.handoff),
     () => sessionMetrics(repair.service, repair.requestFailures, node.keyLog),

@@ -59,6 +59,7 @@ export function nodeApiOf(node: Node): NodeApi {
     listKeys: (request, show) =>
       listKeys({ cluster, config, keys, data, listings: node.requests.listings }, request, show),
     buckets: bucketsOf(node),
+    atomic: node.atomic,
     watches: node.watches,
     tokens: new TokenAdmin(node),
     health: healthOf(node),

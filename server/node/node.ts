@@ -1,4 +1,5 @@
 import type { ForegroundLatency } from '../../repair/pacing/foreground-latency.ts'
+import type { AtomicWrites } from '../atomic/atomic-writes.ts'
 import type { DataService } from '../data/data-service.ts'
 import type { Requests } from '../data/open-requests.ts'
 import type { MembershipAdmin } from '../membership/membership-admin.ts'
@@ -36,6 +37,7 @@ export interface Node extends GivenParts, NodeStorage, NodeNetwork, KeyPlacement
   /** Plans and drives changes of the members. */
   readonly membership: MembershipAdmin
   readonly watches: Watches
+  readonly atomic: AtomicWrites
 }
 
 /** Dials the peers, joins the cluster and starts the background work. */

@@ -3,18 +3,20 @@ import { AnnealError } from '../../core/errors.ts'
 import { isVotingMajority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'
-import { revisionOf, type StoredReceipts } from '../../storage/versions/acceptance.ts'
+import {
+  revisionIn,
+  revisionOf,
+  type StoredIntent,
+  type StoredReceipts,
+  unwrittenRevision
+} from '../../storage/versions/acceptance.ts'
 import { checkForeignContent } from '../../storage/versions/object-codec.ts'
 import { timeMsMax } from '../../storage/versions/timestamp.ts'
-import {
-  hashContent,
-  isExpiredRemnant,
-  isLive,
-  type Version
-} from '../../storage/versions/version.ts'
+import { hashContent, isExpiredRemnant, type Version } from '../../storage/versions/version.ts'
 import { type Dot, emptyVector } from '../../storage/versions/version-vector.ts'
+import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import { checkValueSize } from '../quorum/write/value-limits.ts'
-import { evictReceipts, notApplied, type Value } from './command.ts'
+import { evictReceipts, KeyLockedError, notApplied, type Value } from './command.ts'
 import type { PaxosContext } from './paxos-context.ts'
 import { Receipts } from './receipts.ts'
 import { type Submission, unanswered } from './submission.ts'
@@ -33,13 +35,14 @@ interface KeyState {
   readonly value: Value | null
   readonly revision: bigint
   readonly timeMs: number
+  readonly intent?: StoredIntent | undefined
 }
 
 /** What one command has done. It holds only if its round succeeds. */
 interface CommandResult {
   readonly command: Submission
   readonly result: Uint8Array | AnnealError
-  /** The command has changed the value, or has left a receipt. */
+  /** The command has changed the value or the intent, or has left a receipt. */
   readonly hasWritten: boolean
   readonly hasReceipt: boolean
   readonly revision: bigint
@@ -96,18 +99,24 @@ class ChangingKey {
     this.receipts = new Receipts(held?.acceptance?.receipts, nowMs, round.context.receiptWindowMs)
     this.#round = round
     this.#nowMs = nowMs
-    // Rule 5: the next proposer may have a slower clock, so an expiry is written like a delete.
-    if (held !== null && hasExpired(held, nowMs)) this.#write(null)
+    if (held !== null && isExpiredRemnant(held)) this.#write(null)
+    this.#expire()
   }
 
   /** An error fails this command alone, and leaves no receipt. */
   async apply(command: Submission): Promise<CommandResult> {
+    const { writes } = this
     try {
       const earlier = command.identity && this.receipts.find(command.identity)
       if (earlier) return { command, ...earlier, hasWritten: false, hasReceipt: true }
-      return await this.#run(command)
+      const { intent } = this.state
+      if (intent === undefined || command.change.passes?.(intent.bytes, command.argument))
+        return await this.#run(command)
+      const result = new KeyLockedError(intent)
+      return { command, result, ...this.#position, hasWritten: false, hasReceipt: false }
     } catch (thrown) {
       const result = notApplied(thrown)
+      this.writes = writes
       this.restsOnTime ||= result.code === 'idempotency_key_expired'
       return { command, result, ...this.#position, hasWritten: false, hasReceipt: false }
     }
@@ -115,24 +124,32 @@ class ChangingKey {
 
   async #run(command: Submission): Promise<CommandResult> {
     const { change, argument, identity } = command
-    const { value, revision, timeMs: modifiedMs } = this.state
+    const { value, revision, timeMs: modifiedMs, intent: held } = this.state
     const current = value && { ...value, revision }
-    const circumstances = { nowMs: this.#nowMs, key: this.#round.key.key, revision, modifiedMs }
-    const {
-      next,
-      result = noBytes,
-      restsOnTime
-    } = await change.apply(current, argument, circumstances)
+    const effect = await change.apply(current, argument, {
+      nowMs: this.#nowMs,
+      key: this.#round.key.key,
+      revision,
+      modifiedMs,
+      intent: held?.bytes ?? null,
+      newToken: this.#newRevision
+    })
+    const { next, intent, result = noBytes, restsOnTime } = effect
     this.restsOnTime ||=
       restsOnTime || Boolean(next?.expiresAtMs) || change === evictReceipts.change
     // Rule 2 of receipts: a repeat leaves a receipt even if it changes nothing, because the first attempt may still arrive.
     const isRepeat = identity?.isFirstAttempt === false && !change.isReadOnly
     const evicts = change === evictReceipts.change && this.receipts.evictOld()
-    const hasWritten = next !== undefined || isRepeat || evicts
-    if (hasWritten) checkWrite(this.#round, evicts ? value : (next ?? null))
+    const hasWritten = next !== undefined || intent !== undefined || isRepeat || evicts
+    // A key must not stay locked for lack of room, or because this node has a lower limit than the one that took the value.
+    if (held !== undefined && hasWritten) checkRoom(this.#round, 'move')
+    else if (intent) checkRoom(this.#round, 'value')
+    else if (hasWritten) checkWrite(this.#round, evicts ? value : (next ?? null))
+    if (intent !== undefined) this.#setIntent(intent)
     if (next !== undefined) this.#write(next)
-    // A key without a row has no version that could carry the receipt.
-    else if (hasWritten && revision === 0n) this.#write(null)
+    // A key that was never written gets a tombstone without a revision, which carries the receipt or the intent.
+    else if (hasWritten && revision === 0n) this.state = { ...this.state, timeMs: this.#nowMs }
+    this.#expire()
     const receipt = { result, ...this.#position }
     const hasReceipt = hasWritten && identity !== undefined
     if (hasReceipt) this.receipts.add(identity, receipt)
@@ -143,21 +160,45 @@ class ChangingKey {
     return { revision: this.state.revision, expiresAtMs: this.state.value?.expiresAtMs ?? 0 }
   }
 
-  #write(value: Value | null): void {
+  readonly #newRevision = (): bigint => {
     const { ballot, writes: writesBefore } = this.#round.term
-    const isOver = value !== null && value.expiresAtMs !== 0 && value.expiresAtMs <= this.#nowMs
-    const revision = revisionOf(ballot, writesBefore + ++this.writes)
-    this.state = { value: isOver ? null : value, revision, timeMs: this.#nowMs }
+    return revisionOf(ballot, writesBefore + ++this.writes)
+  }
+
+  #write(value: Value | null): void {
+    const { intent } = this.state
+    const revision = this.#newRevision()
+    this.state = {
+      value: this.#isOver(value) ? null : value,
+      revision,
+      timeMs: this.#nowMs,
+      intent
+    }
+  }
+
+  #setIntent(bytes: Uint8Array | null): void {
+    const sinceMs = this.state.intent?.sinceMs ?? this.#nowMs
+    this.state = { ...this.state, intent: bytes === null ? undefined : { bytes, sinceMs } }
+  }
+
+  /** Rule 5: the next proposer may have a slower clock, so an expiry is written like a delete. A locked value expires when it is released. */
+  #expire(): void {
+    if (this.state.intent === undefined && this.#isOver(this.state.value)) this.#write(null)
+  }
+
+  #isOver(value: Value | null): boolean {
+    return value !== null && value.expiresAtMs !== 0 && value.expiresAtMs <= this.#nowMs
   }
 }
 
 /** Creates the version that proposes a state. */
 export function versionOf(
-  { value, revision, timeMs }: KeyState,
+  { value, revision: shown, timeMs, intent }: KeyState,
   dot: Dot,
   ballot: number,
   receipts?: StoredReceipts
 ): Version {
+  const revision = shown === 0n ? unwrittenRevision : shown
   const version = {
     dot,
     causalContext: emptyVector,
@@ -169,39 +210,41 @@ export function versionOf(
     size: value?.bytes.length ?? 0,
     value: value?.bytes ?? null,
     contentHash: noBytes as Uint8Array,
-    acceptance: receipts === undefined ? { ballot, revision } : { ballot, revision, receipts }
+    acceptance: { ballot, revision, ...(receipts && { receipts }), ...(intent && { intent }) }
   }
   version.contentHash = hashContent(dot, version)
   return version
 }
 
-/** Refuses a value, or a tombstone, that the replicas would refuse. */
-function checkWrite({ context, term, key }: KeyCommands, next: Value | null): void {
-  const { selfId, config, cluster, peers, health } = context
+/** Refuses a write for which the bucket is fenced, or the replicas have no room. */
+function checkRoom({ context, term, key }: KeyCommands, kind: WriteKind): void {
+  const { selfId, cluster, peers, health } = context
   if (cluster.generations.isFenced(key.bucket, 'newWrites'))
     throw bucketDropped(bucketNameOf(key.bucket))
-  const kind = next === null ? 'delete' : 'value'
   const hasRoom = (id: string) =>
     id === selfId || peers.fullDisk(id) === null || health.accepts(id, kind)
   if (!health.accepts(selfId, kind) || !isVotingMajority(cluster.ring, term.partition, hasRoom)) {
     const message = "the disks of the key's replicas are full: free or add disk space"
     throw new AnnealError('disk_full', message)
   }
+}
+
+/** Refuses a value, or a tombstone, that the replicas would refuse. */
+function checkWrite(round: KeyCommands, next: Value | null): void {
+  checkRoom(round, next === null ? 'delete' : 'value')
   if (next === null) return
-  checkValueSize({ value: next.bytes, contentType: next.contentType }, config.limits)
+  checkValueSize({ value: next.bytes, contentType: next.contentType }, round.context.config.limits)
   checkForeignContent(next)
   if (!Number.isInteger(next.expiresAtMs) || next.expiresAtMs > timeMsMax) {
     throw new AnnealError('bad_parameter', `the expiry ${next.expiresAtMs} is out of range`)
   }
 }
 
-function hasExpired(version: Version, nowMs: number): boolean {
-  return version.tombstone ? isExpiredRemnant(version) : !isLive(version, nowMs)
-}
-
 function stateOf(held: Version | null): KeyState {
   if (held === null) return { value: null, revision: 0n, timeMs: 0 }
   const { value: bytes, contentType, meta, expiresAtMs, timeMs } = held
   const value = bytes === null ? null : { bytes, contentType, meta, expiresAtMs }
-  return { value, revision: held.acceptance?.revision ?? 0n, timeMs }
+  const { acceptance } = held
+  const revision = acceptance ? revisionIn(acceptance) : 0n
+  return { value, revision, timeMs, intent: acceptance?.intent }
 }

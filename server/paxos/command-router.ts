@@ -8,6 +8,7 @@ import { isVotingMajority, majority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import { bucketDropped, bucketNameOf, typeOf } from '../../storage/rows/stored-bucket.ts'
+import type { StoredIntent } from '../../storage/versions/acceptance.ts'
 import { commandIdBytes } from '../../storage/versions/receipt-codec.ts'
 import { outOfReach } from '../health/health.ts'
 import { decodeDetails } from '../peers/failure-details.ts'
@@ -21,6 +22,7 @@ import {
   type CommandReply,
   evictReceipts,
   findReceipt,
+  KeyLockedError,
   notApplied,
   outcomeUnknown,
   readVersion
@@ -52,6 +54,14 @@ interface RoutedCommand {
  */
 type AttemptOutcome = CommandOutcome | 'passed' | 'lost' | 'interrupted'
 
+/** What the router needs of the layer of atomic writes, which alone can resolve an intent. */
+export interface IntentWaits {
+  /** Resolves when the key may be free, or after the timeout. Never rejects. */
+  wait(key: ObjectKey, intent: StoredIntent, timeoutMs: number): Promise<void>
+  /** Called after a command that may pass an intent has run on this node. */
+  noteCommand(key: ObjectKey, change: ChangeFunction): void
+}
+
 /** The second hop reaches a proposer that only the first node cannot reach. Without it, two replicas would compete. */
 const hopsMax = 2
 /** A command that has lost this many proposers may be the cause, so it goes to no further one. */
@@ -76,6 +86,8 @@ export class CommandRouter {
   readonly proposer: Proposer
   /** The commands of this node's clients whose outcome is unknown, since the node started. */
   unknownOutcomes = 0
+  /** The layer of atomic writes sets it before the node listens. */
+  intents: IntentWaits | null = null
   readonly #context: PaxosContext
   readonly #functions = new Map(
     [readVersion, findReceipt].map(({ change }) => [change.name, change])
@@ -120,14 +132,14 @@ export class CommandRouter {
         isDetour: false,
         trace
       })
-    const needsIdentity = !command.change.isReadOnly && command.identity === undefined
+    const needsIdentity = !isHarmlessTwice(command.change) && command.identity === undefined
     let outcome = await route(needsIdentity ? this.#newIdentity() : command.identity)
     // A hot key must not starve a command, so the refusal of this node's own id is followed by one attempt without any.
     const isIdRefused = outcome instanceof AnnealError && outcome.code === 'idempotency_key_expired'
     if (needsIdentity && isIdRefused) outcome = await route(undefined)
     if (outcome === 'declined') throw noVotesError(this.#context, partition, deadline.timeoutMs)
     if (!(outcome instanceof AnnealError)) return outcome
-    if (isUnknown(outcome)) this.unknownOutcomes++
+    if (isUnknown(outcome) && !command.change.isIdempotent) this.unknownOutcomes++
     throw outcome
   }
 
@@ -182,7 +194,8 @@ export class CommandRouter {
 
   /**
    * Evicts the old receipts of those keys whose proposer is this node. Every replica calls it for the same keys, so no command
-   * is forwarded. It reports no failure, because the collector calls again for the rows that have not changed.
+   * is forwarded. Like any command, an eviction resolves the intent that it meets, so this is also the sweep of abandoned intents.
+   * It reports no failure, because the collector calls again for the rows that have not changed.
    */
   evictOldReceipts(keys: readonly ObjectKey[]): Promise<void> {
     const { selfId, clock, cluster, partitionOf } = this.#context
@@ -191,8 +204,30 @@ export class CommandRouter {
       if (clock.monotonic() >= deadlineMs || cluster.generations.isDropped(key.bucket)) return
       const route = { partition: partitionOf(key), hops: 0, sender: null, isDetour: false }
       if (this.#choose(route, new Set()) === selfId)
-        await this.proposer.submit(key, evictReceipts, deadlineMs)
+        await this.#propose(key, evictReceipts, deadlineMs)
     })
+  }
+
+  /** Proposes a command on this node. If the key has an intent, the command waits until that is resolved. */
+  async #propose(
+    key: ObjectKey,
+    command: Command,
+    deadlineMs: number,
+    trace?: Trace
+  ): Promise<CommandOutcome> {
+    const { clock, partitionOf } = this.#context
+    for (;;) {
+      const outcome = await this.proposer.submit(key, command, deadlineMs, trace)
+      if (!(outcome instanceof KeyLockedError) || this.intents === null) {
+        if (command.change.passes) this.intents?.noteCommand(key, command.change)
+        return outcome
+      }
+      const sinceMs = clock.monotonic()
+      await this.intents.wait(key, outcome.intent, deadlineMs - sinceMs)
+      noteWait(trace, 'an atomic write that had locked the key', clock.monotonic() - sinceMs)
+      if (clock.monotonic() + pauseMs >= deadlineMs) return outcome
+      if (!this.proposer.proposes(partitionOf(key))) return 'declined'
+    }
   }
 
   #newIdentity(): CommandIdentity {
@@ -237,7 +272,7 @@ export class CommandRouter {
           passed.add(chosen)
         }
         const error = errorOfAttempt(outcome, chosen, change)
-        if (!change.isReadOnly) open = error
+        if (!isHarmlessTwice(change)) open = error
         if (lost.size >= lostProposersMax || !isRepeatable(first.command)) return error
         const repeat = identity && { ...identity, isFirstAttempt: false }
         routed = { ...first, command: { change, argument, identity: repeat } }
@@ -297,7 +332,7 @@ export class CommandRouter {
     const rank = health.rankOf(proposer)
     const answer =
       proposer === selfId
-        ? this.proposer.submit(key, command, deadlineMs, trace)
+        ? this.#propose(key, command, deadlineMs, trace)
         : forwardCommand(this.#context, routed, proposer, isDetour)
     const mayMoveOn = isRepeatable(command) && new Set([...lost, proposer]).size < lostProposersMax
     if (!mayMoveOn) return answer
@@ -312,8 +347,12 @@ export class CommandRouter {
   }
 }
 
+function isHarmlessTwice({ isReadOnly, isIdempotent }: ChangeFunction): boolean {
+  return isReadOnly || isIdempotent === true
+}
+
 function isRepeatable({ change, identity }: Command): boolean {
-  return change.isReadOnly || identity !== undefined
+  return isHarmlessTwice(change) || identity !== undefined
 }
 
 function isUnknown({ details }: AnnealError): boolean {

@@ -1,5 +1,6 @@
 import { ByteReader, noBytes } from '../../core/bytes.ts'
 import { AnnealError, withDetails } from '../../core/errors.ts'
+import type { StoredIntent } from '../../storage/versions/acceptance.ts'
 import type { Meta } from '../../storage/versions/version.ts'
 
 /** The content of a consistent key. */
@@ -24,11 +25,17 @@ interface Circumstances {
   readonly revision: bigint
   /** The cluster's time at that write. */
   readonly modifiedMs: number
+  /** The key's intent. It is null for a function that passes none. */
+  readonly intent: Uint8Array | null
+  /** Returns a number that no other call for this key returns, and that is not 0. Call it at most once, and only to set an intent. */
+  readonly newToken: () => bigint
 }
 
 export interface Effect {
   /** The new value, or null to delete the key. Without this field, the key stays as it is. */
   readonly next?: Value | null
+  /** The new intent, or null to remove it. Neither changes the revision. */
+  readonly intent?: Uint8Array | null
   readonly result?: Uint8Array
   /** The function has compared an expiry with the time. It need not say so if `next` has an expiry. */
   readonly restsOnTime?: boolean
@@ -42,6 +49,10 @@ export interface ChangeFunction {
   readonly name: string
   /** The function never returns `next`, so its command has had no effect after any failure. */
   readonly isReadOnly: boolean
+  /** A second copy of the command does no harm, however late it comes. So the command is repeated without an id, and leaves no receipt. */
+  readonly isIdempotent?: boolean
+  /** Whether the command runs although the key has this intent. Otherwise it waits until the intent is resolved. */
+  readonly passes?: (intent: Uint8Array, argument: Uint8Array) => boolean
   /**
    * `current` is null for a key that is missing, deleted or expired. The argument may come from a peer. The function may be
    * called several times for one command, so it must have no side effect. If it throws, its command alone fails and changes
@@ -110,7 +121,7 @@ export const readVersion: Command = {
 
 /** Changes nothing, and leaves no receipt. With the identity of another command, its reply is that command's receipt, if there is one. */
 export const findReceipt: Command = {
-  change: { name: 'receipt', isReadOnly: true, apply: () => ({}) },
+  change: { name: 'receipt', isReadOnly: true, passes: () => true, apply: () => ({}) },
   argument: noBytes
 }
 
@@ -118,6 +129,18 @@ export const findReceipt: Command = {
 export const evictReceipts: Command = {
   change: { name: 'evict', isReadOnly: false, apply: () => ({}) },
   argument: noBytes
+}
+
+/** A command has had no effect, because it must wait for an intent. Its client sees this error only if that takes too long. */
+export class KeyLockedError extends AnnealError {
+  readonly intent: StoredIntent
+
+  constructor(intent: StoredIntent) {
+    const message =
+      'an atomic write has locked the key, and could not be finished in time, so nothing was changed: retry, and run `anneal status` if this lasts'
+    super('timeout', message, { applied: false })
+    this.intent = intent
+  }
 }
 
 /** Adds `applied: false` to an error. */

@@ -19,7 +19,7 @@ import {
   encodeObject,
   isLargeValue
 } from '../../storage/versions/object-codec.ts'
-import { isLive, type Version } from '../../storage/versions/version.ts'
+import { hasIntent, isDead, type Version } from '../../storage/versions/version.ts'
 import { isOfIncarnation } from '../../storage/versions/version-vector.ts'
 import type { Hold } from '../process/fair-share.ts'
 import { outOfMemory } from '../process/request-memory.ts'
@@ -112,7 +112,7 @@ async function decide(round: Round, mayRecall = true): Promise<void> {
     if (!mayGoOn(round) || areResultsVoid(round, latest.version, applied, own)) return null
     // Rule 3: a round without a write skips the accept phase, unless a later round could still miss the version.
     if (wasRead && !applied.hasChanged && isChosen(round, latest, own)) return latest
-    return accept(round, applied)
+    return accept(round, applied, latest.version !== null && hasIntent(latest.version))
   })
 
   // 4. Answer, unless the round has stopped, its results were void, or no majority has accepted them.
@@ -171,14 +171,19 @@ async function apply(round: Round, latest: Basis): Promise<AppliedCommands> {
   const { commands, memory } = round
   for (const command of commands) if (!isInTime(round, command)) command.answer('declined')
   const applied = await applyCommands(round, latest.version, latest.nowMs)
-  const bytes = applied.state.value?.bytes.length ?? 0
+  const { value, intent } = applied.state
+  const bytes = (value?.bytes.length ?? 0) + (intent?.bytes.length ?? 0)
   if (hasRoom(round, bytes) || memory.tryReserve(bytes - memory.amount)) return applied
   // The new value must not wait in memory, so it is computed again.
   return makeRoom(round, bytes).then(() => apply(round, latest))
 }
 
 /** Stages the new version, and sends it while this node syncs. Resolves with null unless a majority accepts it. */
-async function accept(round: Round, applied: AppliedCommands): Promise<VotedVersion | null> {
+async function accept(
+  round: Round,
+  applied: AppliedCommands,
+  wasLocked: boolean
+): Promise<VotedVersion | null> {
   const { context, term } = round
   const { store, remoteHints } = context
   const { bucket, key } = round.key
@@ -198,7 +203,7 @@ async function accept(round: Round, applied: AppliedCommands): Promise<VotedVers
   let votes: VoteTally | null = null
   try {
     votes = await askReplicas(round, {
-      body: (starts) => ({ kind: 'accept', bucket, key, starts, object }),
+      body: (starts) => ({ kind: 'accept', bucket, key, starts, object, wasLocked }),
       ownVote: synced,
       isWanted: term.hasVote
     })
@@ -231,7 +236,7 @@ function answer(
   for (const own of results) {
     const { command } = own
     const { result, revision, expiresAtMs, hasReceipt } =
-      command.change === readVersion.change ? ofRead : own
+      command.change === readVersion.change && !(own.result instanceof AnnealError) ? ofRead : own
     if (result instanceof AnnealError) command.answer(result)
     else command.answer({ result, revision, expiresAtMs, hasReceipt, proposer, answered, asked })
   }
@@ -303,7 +308,7 @@ async function latestVersion(
     const { kind } = await context.local.receive(key, [version], holder)
     if (kind !== 'quarantined') return kind === 'taken' ? version : 'undecided'
   }
-  if (own === null || !isLive(own, nowMs)) return own
+  if (own === null || isDead(own, nowMs)) return own
   return (await checkLoneValue(context, key, own, found)) ? own : 'undecided'
 }
 
@@ -324,7 +329,7 @@ function isChosen(
     // A replica without a row may have collected the tombstone.
     return theirs
       ? equalBytes(theirs.contentHash, version.contentHash)
-      : version.tombstone && isProven
+      : version.tombstone && !hasIntent(version) && isProven
   }
   const wasAccepted = isProven || version.acceptance?.ballot === term.ballot
   return wasAccepted && agrees(selfId) && votes.isMajority(agrees)

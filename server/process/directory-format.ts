@@ -9,7 +9,7 @@ import { makeDirectory } from '../../storage/leveldb/level.ts'
  * The number of all stored forms. It rises with any change of a row or a file, so that an older release refuses the directory.
  * `test/processes/upgrade/stored-forms.test.ts` checks that. Format 1 had no format file.
  */
-export const directoryFormat = 9
+export const directoryFormat = 10
 /** The format of releases 0.3.0 and 0.4.0. This release reads all forms from this one on. */
 const oldestFormat = 8
 

@@ -182,7 +182,14 @@ export class Databases {
   /** Answers a command on this node, as the proposer would for a key that was never written. Errors: `forbidden` for a write. */
   async #readMissing(key: Buffer, { change, argument }: Command): Promise<CommandReply> {
     const { nodeId: proposer, clock } = this.#environment
-    const circumstances = { key, nowMs: Math.floor(clock.now()), revision: 0n, modifiedMs: 0 }
+    const circumstances = {
+      key,
+      nowMs: Math.floor(clock.now()),
+      revision: 0n,
+      modifiedMs: 0,
+      intent: null,
+      newToken: () => 0n
+    }
     const { next, result = noBytes } = await change.apply(null, argument, circumstances)
     // The connection may have changed to a read token since it queued the command.
     if (next !== undefined)

@@ -356,7 +356,9 @@ export class PrefixStream implements Watcher {
     const name = keyText(keyBytes)
     const cursor = this.#encodedCursor()
     const hasSentValue = sentEtag !== undefined && sentEtag !== deletedEtag
-    const mayClientHoldKey = !this.#isFirstScan || hasSentValue
+    // A receipt or the lock of an atomic write gives a row to a key that was never written.
+    const isUnwritten = view.state === 'none' && versions.length > 0
+    const mayClientHoldKey = (!this.#isFirstScan && !isUnwritten) || hasSentValue
     if (view.state === 'found') this.#send({ type: 'put', cursor, key: name, view })
     else if (mayClientHoldKey) this.#send({ type: 'delete', cursor, key: name })
     return valueBytesOf(view.siblings)

@@ -21,16 +21,22 @@ const countBytes = 6
 /** The key has six bytes for the time, which last until the year 10889. */
 const timeMsMax = 2 ** 48 - 2
 
+/** An intent of this age has lost its coordinator, or a command would have resolved it. */
+const intentDueAfterMs = 5000
+
 /**
  * The time under which a row is indexed: the earliest expiry of its values, or the earliest time at which one of its
  * tombstones died, or the end of the window of receipts that may show a value. Null if the row has no such version. The grace period is not included, because it can be changed.
+ *
+ * A row with an intent is due only for the eviction of its receipts. That is a command, and so resolves the intent.
  */
 export function dueTimeOf(kind: DueKind, row: Row | null): number | null {
   const versions = row?.versions ?? []
-  if (kind === 'receipts') {
-    const receipts = versions[0]?.acceptance?.receipts
+  const { receipts, intent } = versions[0]?.acceptance ?? {}
+  if (intent !== undefined)
+    return kind === 'receipts' ? Math.min(intent.sinceMs + intentDueAfterMs, timeMsMax) : null
+  if (kind === 'receipts')
     return receipts && mayShowValue(receipts) ? Math.min(receipts.keepUntilMs, timeMsMax) : null
-  }
   let earliestMs = documentDueMs(kind, versions)
   for (const version of versions) {
     if (isState(version) || version.tombstone !== (kind === 'tombstone')) continue

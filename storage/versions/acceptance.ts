@@ -1,6 +1,6 @@
 import type { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { checkInput, DecodeError } from '../../core/errors.ts'
-import { receiptsBytesMax } from '../../core/limits.ts'
+import { intentBytesMax, receiptsBytesMax } from '../../core/limits.ts'
 
 /** The fields that Paxos adds to a version in a consistent bucket. */
 export interface Acceptance {
@@ -10,6 +10,15 @@ export interface Acceptance {
   readonly revision: bigint
   /** Absent if no command with an id has written the key. */
   readonly receipts?: StoredReceipts | undefined
+  /** Absent unless an atomic write has locked the key. */
+  readonly intent?: StoredIntent | undefined
+}
+
+/** The lock of an atomic write. Only `server/atomic/` looks into it. A version that has one neither expires nor is collected. */
+export interface StoredIntent {
+  readonly bytes: Uint8Array
+  /** The cluster's time at which the key was locked. */
+  readonly sinceMs: number
 }
 
 /** The results of the latest commands on a key. Only a proposer looks into them: see `server/paxos/receipts.ts`. */
@@ -40,18 +49,27 @@ export function revisionOf(ballot: number, write: number): bigint {
   return (BigInt(ballot) << BigInt(writeBits)) + BigInt(write)
 }
 
+/** A tombstone that exists only for receipts or for an intent has this in the place of the revision 0. No write has it. */
+export const unwrittenRevision = revisionOf(1, 0)
+
+/** Returns the revision that a client sees. */
+export function revisionIn({ revision }: Acceptance): bigint {
+  return revision === unwrittenRevision ? 0n : revision
+}
+
 /** Whether the version repeats the write of an earlier term. */
 export function isWrittenBack({ ballot, revision }: Acceptance): boolean {
   return revision < revisionOf(ballot, 0)
 }
 
 export function encodeAcceptance(writer: ByteWriter, acceptance: Acceptance): void {
-  const { ballot, revision, receipts } = acceptance
+  const { ballot, revision, receipts, intent } = acceptance
   writer
     .varint(ballot)
     .varint(Number(revision >> BigInt(writeBits)))
     .varint(Number(BigInt.asUintN(writeBits, revision)))
   if (receipts !== undefined) writer.varint(receipts.keepUntilMs).lengthPrefixed(receipts.bytes)
+  if (intent !== undefined) writer.varint(intent.sinceMs).lengthPrefixed(intent.bytes)
 }
 
 /** Decodes the receipts that follow the result of `decodeAcceptance`. Errors: DecodeError. */
@@ -60,6 +78,14 @@ export function decodeStoredReceipts(reader: ByteReader): StoredReceipts {
   const bytes = reader.lengthPrefixed()
   checkInput(bytes.length <= 2 * receiptsBytesMax, 'the receipts are too large')
   return { bytes, keepUntilMs }
+}
+
+/** Decodes the intent that follows the receipts. Errors: DecodeError. */
+export function decodeStoredIntent(reader: ByteReader): StoredIntent {
+  const sinceMs = reader.varint()
+  const bytes = reader.lengthPrefixed()
+  checkInput(bytes.length <= intentBytesMax, 'an intent is too large')
+  return { bytes, sinceMs }
 }
 
 /** Decodes the ballot and the revision. Errors: DecodeError. */

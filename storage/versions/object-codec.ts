@@ -8,7 +8,12 @@ import {
   storedMetaBytesMax
 } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
-import { decodeAcceptance, decodeStoredReceipts, encodeAcceptance } from './acceptance.ts'
+import {
+  decodeAcceptance,
+  decodeStoredIntent,
+  decodeStoredReceipts,
+  encodeAcceptance
+} from './acceptance.ts'
 import { decodeLifetime, encodeLifetime } from './lifetime.ts'
 import { logicalPartOf, timestampOf } from './timestamp.ts'
 import {
@@ -37,12 +42,15 @@ import {
  *                                                     | [content type] | [meta] | [lifetime] | content hash | [size | value, unless omitted]
  *   format 2 | 1 | version | ballot | revision            the object of a consistent key
  *   format 3 | 1 | version | ballot | revision | keep until | receipts        the same with receipts
+ *   format 4 and format 5 are the formats 2 and 3, followed by: since | intent
  */
 export type ObjectForm = 'row' | 'whole'
 
 const format = 1
 const acceptedFormat = 2
-const receiptsFormat = 3
+/** The format of a consistent key is the sum of `acceptedFormat` and these, for the parts that it has. */
+const formatParts = { receipts: 1, intent: 2 }
+const acceptedFormatMax = acceptedFormat + formatParts.receipts + formatParts.intent
 const tombstoneFlag = 1
 const omittedFlag = 2
 const expiryFlag = 4
@@ -94,6 +102,7 @@ export function roomForObject(versions: Versions, form: ObjectForm): number {
   for (const version of versions) {
     bytes += usualBytes.version + version.contentType.length
     bytes += version.acceptance?.receipts?.bytes.length ?? 0
+    bytes += version.acceptance?.intent?.bytes.length ?? 0
     bytes += version.causalContext.size * usualBytes.contextEntry
     if (form === 'whole' || !isLargeValue(version)) bytes += version.size
   }
@@ -103,7 +112,10 @@ export function roomForObject(versions: Versions, form: ObjectForm): number {
 /** Like `encodeObject`, but appends the object to other bytes. */
 export function writeObject(writer: ByteWriter, versions: Versions, form: ObjectForm): void {
   const acceptance = versions.length === 1 ? versions[0]?.acceptance : undefined
-  const consistentFormat = acceptance?.receipts ? receiptsFormat : acceptedFormat
+  const consistentFormat =
+    acceptedFormat +
+    (acceptance?.receipts ? formatParts.receipts : 0) +
+    (acceptance?.intent ? formatParts.intent : 0)
   writer.uint8(acceptance ? consistentFormat : format).varint(versions.length)
   for (const version of versions) encodeVersion(writer, version, form)
   if (acceptance) encodeAcceptance(writer, acceptance)
@@ -141,7 +153,8 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
 export function decodeObject(object: Uint8Array | ByteReader): Versions {
   const reader = object instanceof ByteReader ? object : new ByteReader(object)
   const found = reader.uint8()
-  if (found === acceptedFormat || found === receiptsFormat) return decodeAccepted(reader, found)
+  if (found >= acceptedFormat && found <= acceptedFormatMax)
+    return decodeAccepted(reader, found - acceptedFormat)
   if (found !== format) throw new DecodeError(`object format ${found}, expected ${format}`)
   const versions = reader.list(() => decodeVersion(reader))
   checkInput(isOrderedByDot(versions), 'versions out of order')
@@ -150,12 +163,13 @@ export function decodeObject(object: Uint8Array | ByteReader): Versions {
   return versions
 }
 
-function decodeAccepted(reader: ByteReader, objectFormat: number): Versions {
+function decodeAccepted(reader: ByteReader, parts: number): Versions {
   checkInput(reader.varint() === 1, 'a consistent key must have one version')
   const version = decodeVersion(reader)
   let acceptance = decodeAcceptance(reader)
-  if (objectFormat === receiptsFormat)
+  if (parts & formatParts.receipts)
     acceptance = { ...acceptance, receipts: decodeStoredReceipts(reader) }
+  if (parts & formatParts.intent) acceptance = { ...acceptance, intent: decodeStoredIntent(reader) }
   reader.finish()
   return [{ ...version, acceptance }]
 }

@@ -74,7 +74,8 @@ const hashedFlags = {
   logicalTime: 2,
   acceptance: 8,
   lifetime: 16,
-  receipts: 32
+  receipts: 32,
+  intent: 64
 } as const
 
 /** Computes `Version.contentHash`. The value must be in memory. */
@@ -87,7 +88,8 @@ export function hashContent(dot: Dot, payload: Payload): Uint8Array {
       (logical > 0 ? hashedFlags.logicalTime : 0) |
       (payload.acceptance ? hashedFlags.acceptance : 0) |
       (payload.lifetime ? hashedFlags.lifetime : 0) |
-      (payload.acceptance?.receipts ? hashedFlags.receipts : 0)
+      (payload.acceptance?.receipts ? hashedFlags.receipts : 0) |
+      (payload.acceptance?.intent ? hashedFlags.intent : 0)
   )
   if (payload.lifetime) encodeLifetime(writer, payload.lifetime)
   if (payload.acceptance) encodeAcceptance(writer, payload.acceptance)
@@ -138,6 +140,16 @@ export function isLive(version: Version, nowMs: number): boolean {
   return !version.tombstone && (version.expiresAtMs === 0 || version.expiresAtMs > nowMs)
 }
 
+/** Whether an atomic write has locked the version's key. */
+export function hasIntent({ acceptance }: Version): boolean {
+  return acceptance?.intent !== undefined
+}
+
+/** Whether the version is a tombstone or has expired, and has no intent that may still become a value. */
+export function isDead(version: Version, nowMs: number): boolean {
+  return !isLive(version, nowMs) && !hasIntent(version)
+}
+
 /** Returns the values that a client sees. */
 export function liveVersions(versions: Versions, nowMs: number): Versions {
   if (versions.some(isState)) return liveStates(versions, nowMs)
@@ -151,7 +163,8 @@ export function liveVersions(versions: Versions, nowMs: number): Versions {
  */
 export function deadSinceMs(version: Version): number {
   const { tombstone, timeMs, expiresAtMs, lifetime, acceptance } = version
-  if (lifetime !== undefined || (!tombstone && expiresAtMs === 0)) return Infinity
+  if (lifetime !== undefined || hasIntent(version) || (!tombstone && expiresAtMs === 0))
+    return Infinity
   return Math.max(Math.floor(timeMs), expiresAtMs, acceptance?.receipts?.keepUntilMs ?? 0)
 }
 
@@ -165,7 +178,7 @@ export function deadForMs(version: Version, nowMs: number): number {
  * Digests do not change, so each replica may do this at its own time. Returns `versions` itself if none has expired.
  */
 export function withoutExpiredValues(versions: Versions, nowMs: number): Versions {
-  const hasExpired = (version: Version) => !version.tombstone && !isLive(version, nowMs)
+  const hasExpired = (version: Version) => !version.tombstone && isDead(version, nowMs)
   if (!versions.some(hasExpired)) return versions
   return versions.map((version) =>
     hasExpired(version)

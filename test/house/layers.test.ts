@@ -21,6 +21,7 @@ const order = [
   'server/status',
   'server/membership',
   'server/watch',
+  'server/atomic',
   'server/data',
   'server/paxos',
   'server/quorum',
@@ -88,7 +89,7 @@ function forbiddenImports(files: RegExp, isForbidden: (target: string) => boolea
 
 const frontEnds = /^(dashboard|server\/(http|redis|gateway|supervisor))\//
 const dynamoCore = /^(ring|storage|repair|server\/(quorum|paxos|replica|health|peers|data))\//
-const services = /^(backup|server\/(admin|status|membership|watch|cluster))\//
+const services = /^(backup|server\/(admin|status|membership|watch|atomic|cluster))\//
 
 /**
  * The files of the core and of the services that a front end may import. It takes only types of plain values, schemas,

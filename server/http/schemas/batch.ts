@@ -37,7 +37,7 @@ const givenSibling = Type.Object(
 
 export type SiblingJson = Static<typeof givenSibling>
 
-const etags = (header: string) =>
+export const etags = (header: string) =>
   Type.String({
     maxLength: 1024,
     description: `For a write: as the header ${header}`,

@@ -37,6 +37,8 @@ const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
   'GET /watch/{bucket}': 'read',
   // Each operation is checked too.
   'POST /kv/batch': 'read',
+  // A call with an operation needs the role `write`.
+  'POST /atomic/{bucket}': 'read',
   'GET /ring': 'read',
   'GET /buckets': 'read',
   'GET /buckets/{bucket}': 'read',
@@ -75,6 +77,7 @@ const operationByRoute: Readonly<Record<string, GatewayOperation>> = {
   'GET /kv/{bucket}': 'list',
   'GET /kv/batch': 'list',
   'POST /kv/batch': 'batch',
+  'POST /atomic/{bucket}': 'atomic',
   'GET /buckets': 'adminScan',
   'GET /watch/{bucket}': 'watch',
   'GET /admin/trees': 'adminScan',

@@ -1,7 +1,27 @@
+import type { AtomicWrites } from '../../atomic/atomic-writes.ts'
 import type { BallotCatchUps } from '../../paxos/catch-up/ballot-catch-ups.ts'
 import type { CommandRouter } from '../../paxos/command-router.ts'
 import type { Watches } from '../../watch/watches.ts'
 import type { MetricTable } from './node-metrics.ts'
+
+/** The metrics of atomic writes. */
+export function atomicMetrics({ counters, resolver }: AtomicWrites): MetricTable {
+  return {
+    anneal_atomic_commits_total: ['Atomic writes that this node has committed', counters.commits],
+    anneal_atomic_failed_checks_total: [
+      'Atomic writes that this node has refused because a check did not hold',
+      counters.unmet
+    ],
+    anneal_atomic_conflicts_total: [
+      'Attempts of atomic writes that another transaction was in the way of. The node tries again before it answers 409',
+      counters.conflicts
+    ],
+    anneal_atomic_abandoned_total: [
+      'Transactions that this node has aborted or finished, because their coordinator had not done so within a second',
+      resolver.abandoned
+    ]
+  }
+}
 
 /** The metrics of consistent buckets. */
 export function consistentMetrics(commands: CommandRouter, catchUps: BallotCatchUps): MetricTable {

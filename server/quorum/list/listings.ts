@@ -7,7 +7,7 @@ import { keyOf } from '../../../storage/rows/object-key.ts'
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import { decodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
-import { liveVersions, type Versions } from '../../../storage/versions/version.ts'
+import { hasIntent, liveVersions, type Versions } from '../../../storage/versions/version.ts'
 import type { KeysListed, ListedKey } from '../../peers/requests.ts'
 import { ownRequest } from '../../process/request-record.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
@@ -106,10 +106,14 @@ export class Listings {
     return { entries, last, examined }
   }
 
-  /** Whether a stored bucket has a key with a value. Errors: as `page`. */
-  async hasLiveKey(bucket: Uint8Array, options: ListingOptions): Promise<boolean> {
+  /** Whether a stored bucket has a key with a value. With `orIntent`, a locked key counts too. Errors: as `page`. */
+  async hasLiveKey(
+    bucket: Uint8Array,
+    options: ListingOptions,
+    orIntent = false
+  ): Promise<boolean> {
     // Only a listing with tombstones carries the versions that `without` needs.
-    const withDead = Boolean(options.without?.length)
+    const withDead = orIntent || Boolean(options.without?.length)
     for (let range = keysWithPrefix(bucket); ; ) {
       const page = await this.page({
         ...options,
@@ -117,7 +121,9 @@ export class Listings {
         limit: withDead ? listLimitMax : 1,
         withDead
       })
-      const isFound = page.entries.some(({ isLive }) => isLive)
+      const isFound = page.entries.some(
+        ({ isLive, versions }) => isLive || (orIntent && versions.some(hasIntent))
+      )
       if (isFound || page.last === null) return isFound
       range = keysAfter(range, page.last)
     }

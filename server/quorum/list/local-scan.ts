@@ -123,7 +123,13 @@ function describeRow(
 export function headersOf(versions: Versions): Versions {
   return versions.map((version) => {
     const value = version.tombstone && !version.lifetime ? null : noBytes
-    return { ...version, contentType: '', meta: [], size: 0, value }
+    const header = { ...version, contentType: '', meta: [], size: 0, value }
+    const { acceptance } = version
+    if (!acceptance?.intent) return header
+    return {
+      ...header,
+      acceptance: { ...acceptance, intent: { ...acceptance.intent, bytes: noBytes } }
+    }
   })
 }
 

@@ -2,6 +2,8 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import {
+  atomicKeysMax,
+  atomicValueBytesMax,
   batchOperationsMax,
   documentDepthMax,
   documentFieldsMax,
@@ -129,6 +131,11 @@ const dataCases: Record<string, HttpCase> = {
   'GET /watch/{bucket}': async (http) => {
     for (const bucket of ['documents', 'siblings'])
       await http.stream(`/watch/${bucket}?values=true`, 'event: synced')
+  },
+  'POST /atomic/{bucket}': async (http) => {
+    const value = Buffer.alloc(atomicValueBytesMax / atomicKeysMax).toString('base64')
+    const ops = times(atomicKeysMax, (i) => ({ op: 'put', key: `atomic${i}`, value }))
+    await http.expect(200, 'POST /atomic/consistent', { ops })
   },
   'POST /kv/batch': async (http) => {
     const each = (make: (i: number) => object) => times(batchOperationsMax, make)

@@ -83,7 +83,14 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     plain
   ),
   fc.record(
-    { kind: kind('accept'), bucket: bytes, key: bytes, starts: bytes, object: bytes },
+    {
+      kind: kind('accept'),
+      bucket: bytes,
+      key: bytes,
+      starts: bytes,
+      object: bytes,
+      wasLocked: bool
+    },
     plain
   ),
   fc.record(

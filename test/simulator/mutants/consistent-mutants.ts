@@ -158,8 +158,8 @@ export const consistentMutants: readonly Mutant[] = [
     edits: [
       {
         file: apply,
-        find: 'hasExpired(held, nowMs)) this.#write(null)',
-        replace: 'hasExpired(held, nowMs)) this.state = { ...this.state, value: null }'
+        find: 'this.#isOver(this.state.value)) this.#write(null)',
+        replace: 'this.#isOver(this.state.value)) this.state = { ...this.state, value: null }'
       }
     ]
   },

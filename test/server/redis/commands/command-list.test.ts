@@ -52,7 +52,14 @@ test('a transaction asks for room for its replies before it waits for a script',
     revision: 1n
   }
   const scripts = t.mock.method(scriptRunner, 'run')
-  const circumstances = { nowMs: 1, revision: 1n, modifiedMs: 0, key: Buffer.from('k') }
+  const circumstances = {
+    nowMs: 1,
+    revision: 1n,
+    modifiedMs: 0,
+    intent: null,
+    newToken: () => 0n,
+    key: Buffer.from('k')
+  }
   const { result = Buffer.of() } = await change.apply(value, argument, circumstances)
   assert.ok((neededReplyBytes(result) ?? 0) > 1000)
   assert.equal(scripts.mock.callCount(), 0)

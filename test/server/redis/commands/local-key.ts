@@ -27,7 +27,14 @@ export class LocalKey {
       sender: this.sender,
       ...options
     })
-    const circumstances = { nowMs, revision, modifiedMs: 0, key: Buffer.from('k') }
+    const circumstances = {
+      nowMs,
+      revision,
+      modifiedMs: 0,
+      intent: null,
+      newToken: () => 0n,
+      key: Buffer.from('k')
+    }
     const { next, result = Buffer.of() } = await change.apply(
       value && { ...value, revision },
       argument,

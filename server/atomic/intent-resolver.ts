@@ -1,0 +1,134 @@
+import { logIfBug } from '../../core/errors.ts'
+import { getOrCreate } from '../../core/maps.ts'
+import { pause, withTimeLimit } from '../../core/waiting.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
+import type { StoredIntent } from '../../storage/versions/acceptance.ts'
+import type { ChangeFunction, Command, CommandReply } from '../paxos/command.ts'
+import type { CommandRouter, IntentWaits } from '../paxos/command-router.ts'
+import type { PaxosContext } from '../paxos/paxos-context.ts'
+import { ownRequest } from '../process/request-record.ts'
+import { decodeIntent } from './intent-codec.ts'
+import {
+  askCommand,
+  mayUnlock,
+  noToken,
+  releaseCommand,
+  type Standing,
+  standingOf
+} from './steps.ts'
+
+/** A transaction by its name: its anchor, and the token of the lock on it. */
+export interface Transaction {
+  readonly anchor: ObjectKey
+  readonly token: bigint
+}
+
+/** Most intents are released by their coordinator within this time, so the anchor is asked only afterwards, and then this often. */
+const askEveryMs = 100
+/** A transaction that has been pending for this long is aborted. The time decides only who waits, and never what is safe. */
+const abandonedAfterMs = 1000
+const stepTimeoutMs = 3000
+
+/** Ends transactions: those of this node after their decision, and those whose intents hold up a command that this node proposes. */
+export class IntentResolver implements IntentWaits {
+  /** The transactions that this node has ended in the place of their coordinator, since it started. */
+  abandoned = 0
+  readonly #context: PaxosContext
+  readonly #commands: CommandRouter
+  /** By the id of the key. All commands that wait for one key share one resolution, and go on in their order. */
+  readonly #waits = new Map<string, PromiseWithResolvers<void>>()
+
+  constructor(context: PaxosContext, commands: CommandRouter) {
+    this.#context = context
+    this.#commands = commands
+  }
+
+  async wait(key: ObjectKey, intent: StoredIntent, timeoutMs: number): Promise<void> {
+    const isFirst = !this.#waits.has(key.id)
+    const wait = getOrCreate(this.#waits, key.id, () => Promise.withResolvers())
+    const isAwaited = () => this.#waits.get(key.id) === wait
+    if (isFirst) {
+      void this.#resolve(key, intent, isAwaited).then(() => {
+        if (isAwaited()) this.#wake(key)
+      })
+    }
+    await withTimeLimit(this.#context.deadlines, timeoutMs, wait.promise)
+  }
+
+  noteCommand(key: ObjectKey, change: ChangeFunction): void {
+    if (mayUnlock(change)) this.#wake(key)
+  }
+
+  /**
+   * Ends an attempt of this node. `committed` has the tokens of the other keys if the attempt is known to have committed.
+   * Otherwise the anchor decides (rule 4). It never rejects, because whatever it leaves is resolved by a command or by the sweep.
+   */
+  async finish(
+    transaction: Transaction,
+    others: readonly Uint8Array[],
+    committed: readonly bigint[] | null
+  ): Promise<void> {
+    try {
+      const standing = committed === null ? await this.#ask(transaction, true) : { committed }
+      await this.#release(transaction, others, standing?.committed ?? null)
+    } catch (thrown) {
+      logIfBug(this.#context.log, thrown)
+    }
+  }
+
+  /** Resolves when the intent has been released, when no command waits for it any more, or a moment after a failure. */
+  async #resolve(key: ObjectKey, stored: StoredIntent, isAwaited: () => boolean): Promise<void> {
+    const { clock, timers, log } = this.#context
+    const metMs = clock.monotonic()
+    const ageMs = () => Math.max(clock.now() - stored.sinceMs, clock.monotonic() - metMs)
+    try {
+      const intent = decodeIntent(stored.bytes)
+      const transaction = { anchor: keyOf(key.bucket, intent.anchor), token: intent.transaction }
+      if (ageMs() < askEveryMs) await pause(timers, askEveryMs)
+      for (; isAwaited(); await pause(timers, askEveryMs)) {
+        const isAbandoned = ageMs() >= abandonedAfterMs
+        const standing = await this.#ask(transaction, isAbandoned)
+        if (standing?.isPending) continue
+        const { others, committed } = standing ?? { others: [key.key], committed: null }
+        const hasEnded = await this.#release(transaction, others, committed)
+        if (isAbandoned && standing !== null && hasEnded) this.abandoned++
+        return
+      }
+    } catch (thrown) {
+      logIfBug(log, thrown)
+      await pause(timers, askEveryMs)
+    }
+  }
+
+  /** Resolves with null if the anchor does not know the transaction. It has then been aborted, or all its keys are released. */
+  async #ask({ anchor, token }: Transaction, aborts: boolean): Promise<Standing | null> {
+    return standingOf(await this.#run(anchor, askCommand(token, aborts)))
+  }
+
+  /**
+   * Applies or discards the intents of the other keys. The anchor of a committed transaction follows last (rule 6). Resolves with
+   * false if another node has released it first.
+   */
+  async #release(
+    { anchor, token }: Transaction,
+    others: readonly Uint8Array[],
+    committed: readonly bigint[] | null
+  ): Promise<boolean> {
+    const release = (key: ObjectKey, ofKey: bigint) =>
+      this.#run(key, releaseCommand(anchor.key, token, ofKey))
+    await Promise.all(
+      others.map((name, i) => release(keyOf(anchor.bucket, name), committed?.[i] ?? noToken))
+    )
+    return committed === null || (await release(anchor, token)).result.length > 0
+  }
+
+  #run(key: ObjectKey, command: Command): Promise<CommandReply> {
+    return this.#commands.run(key, command, ownRequest(this.#context.clock, stepTimeoutMs))
+  }
+
+  #wake(key: ObjectKey): void {
+    this.#waits.get(key.id)?.resolve()
+    this.#waits.delete(key.id)
+  }
+}

@@ -1,0 +1,258 @@
+/**
+ * The steps of an atomic write. Each is a command on one key, whose change function runs on that key's proposer. The rules are
+ * numbered as in docs/internals/atomic.md.
+ */
+
+import { ByteReader, ByteWriter, equalBytes, noBytes } from '../../core/bytes.ts'
+import { checkInput } from '../../core/errors.ts'
+import type { Conditions } from '../data/conditions.ts'
+import { argumentOf, unmetConditionIn } from '../data/key-changes.ts'
+import type { ChangeFunction, Command, CommandReply } from '../paxos/command.ts'
+import {
+  decodeIntent,
+  encodeIntent,
+  type Intent,
+  readToken,
+  readTokens,
+  writeToken,
+  writeTokens
+} from './intent-codec.ts'
+
+/** Why a transaction has not committed. `place` is that of a key in the order of the transaction. */
+export interface Failure {
+  readonly kind: 'unmet' | 'conflict'
+  readonly place: number
+}
+
+/** What the anchor has decided about a call. `isOwn` says that the attempt which asks is the one that has committed. */
+export type Decision = Failure | { readonly kind: 'committed'; readonly isOwn: boolean }
+
+/** What the anchor knows of a transaction. It has no keys of one that is over. */
+export interface Standing {
+  readonly isPending: boolean
+  readonly others: readonly Uint8Array[]
+  /** Null unless the transaction has committed. */
+  readonly committed: readonly bigint[] | null
+}
+
+const kinds = ['committed', 'unmet', 'conflict'] as const
+const always = () => true
+/** No lock has this token. */
+export const noToken = 0n
+
+/** Says whether the conditions hold. The reply has the key's revision. */
+const check: ChangeFunction = {
+  name: 'atomic check',
+  isReadOnly: true,
+  apply: (current, argument, { modifiedMs }) => ({
+    result: Buffer.of(
+      Number(unmetConditionIn(new ByteReader(argument), current, modifiedMs) === null)
+    )
+  })
+}
+
+/** The argument has the conditions, the TTL, and an intent that still lacks its token and its expiry. */
+const lock: ChangeFunction = {
+  name: 'atomic lock',
+  isReadOnly: false,
+  isIdempotent: true,
+  // Only the lock of an anchor waits for another transaction. Its own holds no lock yet, so there is no deadlock.
+  passes: (held, argument) => argument[0] === 0 || isSameAttempt(held, argument),
+  apply(current, argument, { intent: held, newToken, nowMs, modifiedMs }) {
+    if (held !== null) {
+      if (!isSameAttempt(held, argument)) return { result: failureResult('conflict', 0) }
+      return { result: tokenResult(decodeIntent(held).token) }
+    }
+    const reader = new ByteReader(argument)
+    const isAnchor = reader.uint8() === 1
+    reader.lengthPrefixed()
+    if (unmetConditionIn(reader, current, modifiedMs) !== null)
+      return { result: failureResult('unmet', 0) }
+    const [ttlMs, wanted, token] = [reader.varint(), decodeIntent(reader), newToken()]
+    const next = wanted.next && { ...wanted.next, expiresAtMs: ttlMs === 0 ? 0 : nowMs + ttlMs }
+    const transaction = isAnchor ? token : wanted.transaction
+    const intent = encodeIntent({ ...wanted, transaction, token, next })
+    return { intent, result: tokenResult(token), restsOnTime: ttlMs > 0 }
+  }
+}
+
+/** Commits a pending transaction (rule 3). Its receipt is that of the whole call (rule 5). */
+const commit: ChangeFunction = {
+  name: 'atomic commit',
+  isReadOnly: false,
+  passes: always,
+  apply(_current, argument, { intent: held }) {
+    const reader = new ByteReader(argument)
+    const transaction = readToken(reader)
+    const intent = intentOf(held, transaction)
+    if (intent === null) return { result: failureResult('conflict', 0) }
+    const committed = readTokens(reader)
+    checkInput(committed.length === intent.others.length, 'a commit lacks the token of a key')
+    return { intent: encodeIntent({ ...intent, committed }), result: committedResult(transaction) }
+  }
+}
+
+/** Changes nothing. As a repeat, it leaves its argument as the receipt of the call, which keeps an earlier attempt from committing. */
+const fail: ChangeFunction = {
+  name: 'atomic fail',
+  isReadOnly: false,
+  passes: always,
+  apply: (_current, argument) => ({ result: argument.subarray(0, 2) })
+}
+
+const ask: ChangeFunction = {
+  name: 'atomic ask',
+  isReadOnly: true,
+  passes: always,
+  apply: (_current, argument, { intent: held }) => ({
+    result: standingResult(intentOf(held, readToken(new ByteReader(argument))), true)
+  })
+}
+
+/** Like `ask`, but it ends a pending transaction by removing the anchor's intent. */
+const abort: ChangeFunction = {
+  name: 'atomic abort',
+  isReadOnly: false,
+  isIdempotent: true,
+  passes: always,
+  apply(_current, argument, { intent: held }) {
+    const intent = intentOf(held, readToken(new ByteReader(argument)))
+    const result = standingResult(intent, false)
+    return intent?.committed === null ? { intent: null, result } : { result }
+  }
+}
+
+/** Removes the intent of one transaction (rule 7), and applies it if it has the token that the commit has named (rule 9). */
+const release: ChangeFunction = {
+  name: 'atomic release',
+  isReadOnly: false,
+  isIdempotent: true,
+  passes: always,
+  apply(_current, argument, { intent: held }) {
+    const reader = new ByteReader(argument)
+    const [anchor, transaction] = [reader.lengthPrefixed(), readToken(reader)]
+    const intent = held && decodeIntent(held)
+    if (intent?.transaction !== transaction || !equalBytes(intent.anchor, anchor)) return {}
+    const next = readToken(reader) === intent.token ? intent.next : undefined
+    const result = Buffer.of(1)
+    return next === undefined ? { intent: null, result } : { intent: null, next, result }
+  }
+}
+
+export const atomicSteps: readonly ChangeFunction[] = [
+  check,
+  lock,
+  commit,
+  fail,
+  ask,
+  abort,
+  release
+]
+
+/** Whether a command with this function may remove an intent. */
+export function mayUnlock(change: ChangeFunction): boolean {
+  return change === abort || change === release
+}
+
+export function checkCommand(conditions: Conditions | undefined): Command {
+  return { change: check, argument: argumentOf(conditions).finish() }
+}
+
+export function holds({ result }: CommandReply): boolean {
+  return result[0] === 1
+}
+
+/** Locks a key if its conditions hold. The intent of an anchor has `noToken` as its transaction. A `ttlMs` of 0 means never. */
+export function lockCommand(
+  wanted: Omit<Intent, 'token' | 'committed'>,
+  conditions: Conditions | undefined,
+  ttlMs: number
+): Command {
+  const head = new ByteWriter()
+    .uint8(Number(wanted.transaction === noToken))
+    .lengthPrefixed(wanted.attempt)
+  const parts = [
+    head.finish(),
+    argumentOf(conditions).varint(ttlMs).finish(),
+    encodeIntent({ ...wanted, token: noToken, committed: null })
+  ]
+  return { change: lock, argument: Buffer.concat(parts) }
+}
+
+/** Returns the token of the lock, or why the key at this place was not locked. */
+export function lockOutcomeOf({ result }: CommandReply, place: number): bigint | Failure {
+  if (result[0] === 0) return readToken(new ByteReader(result, 1))
+  return { kind: result[0] === kinds.indexOf('unmet') ? 'unmet' : 'conflict', place }
+}
+
+/** `tokens` are those of the other keys. */
+export function commitCommand(transaction: bigint, tokens: readonly bigint[]): Command {
+  const writer = writeTokens(writeToken(new ByteWriter(), transaction), tokens)
+  return { change: commit, argument: writer.finish() }
+}
+
+export function failCommand({ kind, place }: Failure): Command {
+  return { change: fail, argument: failureResult(kind, place) }
+}
+
+/** Reads the reply to a commit, to a `failCommand`, or to the search for their receipt. */
+export function decisionOf({ result }: CommandReply, transaction = noToken): Decision {
+  const kind = kinds[result[0] ?? -1]
+  checkInput(kind !== undefined, 'the anchor has returned no decision')
+  if (kind !== 'committed') return { kind, place: result[1] ?? 0 }
+  return { kind, isOwn: equalBytes(result, committedResult(transaction)) }
+}
+
+/** Asks the anchor about a transaction. With `aborts`, the transaction is no longer pending afterwards. */
+export function askCommand(transaction: bigint, aborts: boolean): Command {
+  const argument = writeToken(new ByteWriter(), transaction).finish()
+  return { change: aborts ? abort : ask, argument }
+}
+
+export function standingOf({ result }: CommandReply): Standing | null {
+  if (result.length === 0) return null
+  const { others, committed } = decodeIntent(result.subarray(1))
+  return { isPending: result[0] === 1 && committed === null, others, committed }
+}
+
+/** With `noToken`, the intent is discarded. The result is empty if the key had no intent of that transaction. */
+export function releaseCommand(anchor: Uint8Array, transaction: bigint, token: bigint): Command {
+  const writer = writeToken(writeToken(new ByteWriter().lengthPrefixed(anchor), transaction), token)
+  return { change: release, argument: writer.finish() }
+}
+
+/** Returns the anchor's own intent if it is that of this transaction. No other intent of the key has that token. */
+function intentOf(held: Uint8Array | null, transaction: bigint): Intent | null {
+  const intent = held && decodeIntent(held)
+  return intent?.token === transaction ? intent : null
+}
+
+/** An intent begins with its attempt, and so does the argument of a lock after its first byte. */
+function isSameAttempt(held: Uint8Array, argument: Uint8Array): boolean {
+  return equalBytes(
+    new ByteReader(held).lengthPrefixed(),
+    new ByteReader(argument, 1).lengthPrefixed()
+  )
+}
+
+function tokenResult(token: bigint): Buffer {
+  return writeToken(new ByteWriter().uint8(0), token).finish()
+}
+
+function failureResult(kind: Failure['kind'], place: number): Buffer {
+  return Buffer.of(kinds.indexOf(kind), place)
+}
+
+/** A longer result would make its receipt be evicted by a round of its own. The low 48 bits of a token repeat only after two days. */
+function committedResult(transaction: bigint): Buffer {
+  const writer = new ByteWriter().uint8(kinds.indexOf('committed'))
+  return writer.uint48(Number(BigInt.asUintN(48, transaction))).finish()
+}
+
+function standingResult(intent: Intent | null, staysPending: boolean): Uint8Array {
+  if (intent === null) return noBytes
+  return Buffer.concat([
+    Buffer.of(Number(staysPending)),
+    encodeIntent({ ...intent, next: undefined })
+  ])
+}

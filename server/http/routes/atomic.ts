@@ -1,0 +1,82 @@
+import { badBody } from '../../../core/errors.ts'
+import type { AtomicApi, AtomicPart } from '../../api/data-api.ts'
+import type { Conditions } from '../../data/conditions.ts'
+import type { App } from '../http-context.ts'
+import { idempotencyKeyOf } from '../kv/idempotency-key.ts'
+import { decodeValue } from '../kv/json-values.ts'
+import { conditionsOf } from '../kv/preconditions.ts'
+import { optionsOf } from '../kv/request-options.ts'
+import { defaultContentType } from '../kv/value-formats.ts'
+import { sendCommandError } from '../problem.ts'
+import { type AtomicBody, atomicPath, atomicSchema } from '../schemas/atomic.ts'
+
+type Operation = NonNullable<AtomicBody['ops']>[number]
+
+/** `POST /atomic/{bucket}`: checks and writes several keys, all or nothing. A call with checks alone needs only the role `read`. */
+export function registerAtomicRoute(app: App, atomic: AtomicApi): void {
+  app.post(
+    atomicPath,
+    {
+      schema: atomicSchema,
+      errorHandler: (thrown, _request, reply) => sendCommandError(reply, thrown)
+    },
+    async ({ params: { bucket }, query, body, call }) => {
+      const { ticket, request, http } = call
+      const refusal = body.ops?.length ? ticket.authorize('write', bucket) : null
+      if (refusal !== null) throw refusal
+      if (conditionsOf(request.headers) !== undefined)
+        throw badBody('an atomic write takes its conditions in the body: move them into checks')
+      const parts = partsOf(body)
+      // The request has paid for one key when it began.
+      ticket.charge(parts.size, 1)
+      for (const [key, { write }] of parts)
+        http.gateway.statistics.observeKey(write === undefined ? 'read' : 'write', bucket, key)
+      const idempotencyKey = idempotencyKeyOf(call, request.headers['idempotency-key']?.toString())
+      await atomic.write(bucket, parts, { ...optionsOf(call, query), idempotencyKey })
+      return { committed: true } as const
+    }
+  )
+}
+
+/** Joins the check and the operation of each key. Errors: `bad_body`. */
+function partsOf({ checks = [], ops = [] }: AtomicBody): Map<string, AtomicPart> {
+  const parts = new Map<string, AtomicPart>()
+  const addCheck = (key: string, conditions: Conditions) => {
+    if (parts.get(key)?.conditions !== undefined)
+      throw badBody(`the key ${quoted(key)} is checked twice: give it one check`)
+    parts.set(key, { ...parts.get(key), conditions })
+  }
+  for (const { key, ifMatch, ifNoneMatch } of checks) {
+    if (ifMatch === undefined && ifNoneMatch === undefined)
+      throw badBody(`the check of the key ${quoted(key)} needs ifMatch or ifNoneMatch`)
+    addCheck(key, { ifMatch, ifNoneMatch })
+  }
+  for (const operation of ops) {
+    const { key, ifMatch, ifNoneMatch } = operation
+    if (parts.get(key)?.write !== undefined)
+      throw badBody(`the key ${quoted(key)} is written twice: give it one operation`)
+    parts.set(key, { ...parts.get(key), write: writeOf(operation) })
+    if (ifMatch !== undefined || ifNoneMatch !== undefined) addCheck(key, { ifMatch, ifNoneMatch })
+  }
+  if (parts.size === 0) throw badBody('an atomic write needs at least one check or operation')
+  return parts
+}
+
+function writeOf({ op, key, value, contentType, ttl }: Operation): AtomicPart['write'] {
+  if (op === 'delete') {
+    if (value === undefined && contentType === undefined && ttl === undefined) return null
+    throw badBody(`the delete of the key ${quoted(key)} takes no value, contentType or ttl`)
+  }
+  if (value === undefined)
+    throw badBody(`the put of the key ${quoted(key)} needs a value, in base64`)
+  return {
+    value: decodeValue(value, `the key ${quoted(key)}`),
+    contentType: contentType ?? defaultContentType,
+    ttlSeconds: ttl ?? undefined
+  }
+}
+
+/** The length of the key has not been checked yet. */
+function quoted(key: string): string {
+  return JSON.stringify(key.slice(0, 64))
+}
