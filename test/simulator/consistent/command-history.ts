@@ -20,7 +20,7 @@ import type { FaultEvent } from '../faults/fault-injector.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import { effectOf, type Operation, whyNotLinearizable } from './linearizability.ts'
 
-const consistentBucket = 'consistent'
+export const consistentBucket = 'consistent'
 
 export interface CommandRequest {
   readonly kind: Operation['kind']

@@ -1,4 +1,5 @@
 import type { Node } from '../../../server/node/node.ts'
+import { AtomicClients } from '../atomic/atomic-clients.ts'
 import { versionsOf } from '../checks/disk-inspection.ts'
 import type { FaultInjector } from '../faults/fault-injector.ts'
 import { hasTrueTime, timeToleranceMs } from '../faults/wrong-clocks.ts'
@@ -40,6 +41,7 @@ const kinds = [
 ] as const
 /** After this many commands the next key becomes hot, so that the others have time to be proven and collected. */
 const hotCommands = 30
+const commandsPerAtomicCall = 8
 const timeoutsMs = [20, 300, 2000, 5000, 5000, 5000]
 /** How far an answer may exceed its timeout. Each hop waits a little for a late answer. */
 const lateMsMax = 250
@@ -57,6 +59,7 @@ export class ConsistentClients {
   readonly #random: SeededRandom
   /** Empty in a life without a consistent bucket. */
   readonly #histories: readonly CommandHistory[]
+  readonly #atomic: AtomicClients
   readonly #losses: SilentLosses
   readonly #rowFaults: RowFaults | null
   #commands = 0
@@ -70,7 +73,15 @@ export class ConsistentClients {
       { length: parameters.commandsPerMinute > 0 ? keys : 0 },
       (_, i) => new CommandHistory(cluster, `c${i}`, timeToleranceMs(parameters))
     )
-    this.#losses = new SilentLosses(cluster, this.#histories, faults.victim)
+    this.#atomic = new AtomicClients({
+      cluster,
+      callsPerMinute: parameters.commandsPerMinute / commandsPerAtomicCall,
+      nodes: () => this.#readyNodes.filter(knowsBucket),
+      violation: (invariant, detail) =>
+        options.violation(invariant, detail, this.#atomic.history.keys[0])
+    })
+    const watched = [...this.#histories, ...this.#atomic.history.keys]
+    this.#losses = new SilentLosses(cluster, watched, faults.victim)
     this.#rowFaults =
       faultsOfRows.includes(parameters.lossyFault) && parameters.faults.lossy > 0
         ? new RowFaults(faults, cluster.random.fork('consistent rows'))
@@ -108,10 +119,12 @@ export class ConsistentClients {
       ? this.#random.between(0, parameters.durationMs / 2)
       : 0
     cluster.time.schedule(() => this.#later(), delayMs)
+    this.#atomic.start()
   }
 
   stop(): void {
     this.#stopped = true
+    this.#atomic.stop()
     this.#judge()
   }
 
@@ -137,6 +150,7 @@ export class ConsistentClients {
 
   /** Reads and writes every key of the healed cluster. */
   async checkEnd(): Promise<void> {
+    await this.#atomic.checkEnd()
     await this.#expectSuccess('get', this.#histories)
     await this.#expectSuccess('append', this.#histories)
   }
@@ -181,6 +195,8 @@ export class ConsistentClients {
       const hot = Math.floor(this.#commands++ / hotCommands)
       const history = this.#histories[random.chance(0.7) ? hot % keys : random.int(keys)]
       if (history) this.#rowFaults?.beforeCommand(history)
+      const atomicKey = this.#atomic.history.keys[this.#commands % (4 * commandsPerAtomicCall)]
+      if (atomicKey) this.#rowFaults?.beforeCommand(atomicKey)
       for (let left = random.pick([1, 1, 1, 1, 1, 4]); history && left > 0; left--)
         void this.#send(history)
       this.#later()

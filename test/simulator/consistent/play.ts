@@ -1,4 +1,5 @@
 import assert, { AssertionError } from 'node:assert/strict'
+import { atomicScripts } from '../atomic/atomic-scripts.ts'
 import type { LifeReport } from '../life.ts'
 import { batchScripts } from './batch-scripts.ts'
 import { bucketScripts } from './bucket-scripts.ts'
@@ -39,6 +40,7 @@ export type ScriptName =
   | keyof typeof sickNodeScripts
   | keyof typeof sickRepairScripts
   | keyof typeof statusScripts
+  | keyof typeof atomicScripts
 
 export const scripts: Readonly<Record<string, Script>> = {
   ...plainWriteScripts,
@@ -58,7 +60,8 @@ export const scripts: Readonly<Record<string, Script>> = {
   ...receiptScripts,
   ...sickNodeScripts,
   ...sickRepairScripts,
-  ...statusScripts
+  ...statusScripts,
+  ...atomicScripts
 }
 
 /** Plays a script and judges its histories. A failed assertion violates the invariant `script`. */

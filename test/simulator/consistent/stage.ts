@@ -22,6 +22,8 @@ export interface Script {
   readonly settings?: readonly string[]
   /** By default every row is read from the disk, so that a silent fault shows at once. */
   readonly cachesRows?: boolean
+  /** By default no receipt is evicted and no intent is resolved in the background, because that round would be an event of its own. */
+  readonly sweeps?: boolean
   /** Nodes that wait to join. */
   readonly spares?: number
   /** By default the ballots count up by one, as they do while they are ahead of the time. No rule may depend on a clock. */
@@ -42,7 +44,7 @@ const coordination: readonly Method[] = ['propose', 'resign', 'askBallots', 'rec
 /**
  * A simulated cluster for scripts, with the consistent keys `k` and `l` in one partition. Its replicas are named A, B, C in
  * their order, and the spare nodes follow. Requests are blocked one by one while pings pass, so the nodes suspect nothing.
- * Anti-entropy is paused outside `repair`. No receipt is evicted in the background, because that round would be an event of its own.
+ * Anti-entropy is paused outside `repair`.
  */
 export class Stage {
   readonly cluster: ScriptedCluster
@@ -50,18 +52,18 @@ export class Stage {
   readonly l: CommandHistory
   readonly violations: { readonly invariant: string; readonly detail: string }[] = []
   readonly #ids: readonly string[]
-  readonly #hasTimedBallots: boolean
+  readonly #script: Script
   readonly #held: (() => void)[] = []
   /** The nodes whose rows may belong into the quarantine. */
   readonly #reverted = new Set<string>()
   #passes: Filter = () => true
   #isHeld: Filter = () => false
 
-  private constructor(cluster: ScriptedCluster, hasTimedBallots: boolean) {
+  private constructor(cluster: ScriptedCluster, script: Script) {
     const { sim } = cluster
     const history = (name: string) => new CommandHistory(sim, name, Number.POSITIVE_INFINITY)
     this.cluster = cluster
-    this.#hasTimedBallots = hasTimedBallots
+    this.#script = script
     this.k = history('k')
     this.l = history('l')
     for (let i = 0; this.l.partition !== this.k.partition; i++) this.l = history(`l${i}`)
@@ -72,7 +74,7 @@ export class Stage {
   }
 
   static async open(script: Script): Promise<Stage> {
-    const { replicas = 3, members = replicas, spares = 0, hasTimedBallots = false } = script
+    const { replicas = 3, members = replicas, spares = 0 } = script
     const settings = [
       `replication.n=${replicas}`,
       'repair.intervalMs=2000',
@@ -87,7 +89,7 @@ export class Stage {
       settings,
       script.receiptWindowMs ?? 5000
     )
-    const stage = new Stage(cluster, hasTimedBallots)
+    const stage = new Stage(cluster, script)
     createBucket(stage.node('A'))
     await stage.cluster.until('all know the bucket', () => stage.cluster.running.every(knowsBucket))
     await stage.untilSettled()
@@ -222,8 +224,8 @@ export class Stage {
       return stream
     }
     node.requests.commands.register([simulatedChange])
-    node.requests.commands.evictOldReceipts = async () => {}
-    if (!this.#hasTimedBallots) node.eras.leastBallot = () => node.eras.current
+    if (!this.#script.sweeps) node.requests.commands.evictOldReceipts = async () => {}
+    if (!this.#script.hasTimedBallots) node.eras.leastBallot = () => node.eras.current
     void node.repair.service.pause()
     watchQuarantinedRows(node, [this.k, this.l], (detail) => {
       if (!this.#reverted.has(id)) this.violations.push({ invariant: 'quarantine', detail })

@@ -1,3 +1,4 @@
+import { atomicMutants } from './atomic-mutants.ts'
 import { batchMutants } from './batch-mutants.ts'
 import { bucketMutants } from './bucket-mutants.ts'
 import { clockMutants } from './clock-mutants.ts'
@@ -30,6 +31,7 @@ export const mutants: readonly Mutant[] = [
   ...restoreMutants,
   ...consistentMutants,
   ...roundMutants,
+  ...atomicMutants,
   ...receiptMutants,
   ...healthMutants,
   ...fillMutants,
