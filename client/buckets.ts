@@ -1,7 +1,9 @@
 /** Typed handles of buckets. Each has the methods that suit its type of bucket, and stores its values as JSON. */
 
+import { type AtomicBucket, AtomicWrite, type CommitOptions, Transaction } from './atomic.ts'
 import { AnnealClientError, hasCode } from './client-error.ts'
 import type { DataClient } from './data-client.ts'
+import type { HttpCaller } from './http-caller.ts'
 import type { Lock, LockOptions } from './lock.ts'
 import type {
   BucketProperties,
@@ -54,7 +56,7 @@ export interface Entry<T> {
 
 /** An entry of a consistent bucket. */
 export interface RevisedEntry<T> extends Entry<T> {
-  /** Changes with each write. Pass it as `ifMatch`. */
+  /** Changes with each write. Pass it as `ifMatch`, or pass the entry to `atomic().check`. */
   readonly etag: string
 }
 
@@ -102,6 +104,7 @@ interface KeyCalls extends DataClient {
 /** What a client gives to each of its handles. */
 export interface HandleParts {
   readonly client: KeyCalls
+  readonly caller: HttpCaller
   readonly name: string
   /** Resolves once the bucket has the type of the handle. It returns the same promise again, unless that is named as `outdated`. */
   readonly ensureType: (type: BucketProperties['type'], outdated?: Promise<void>) => Promise<void>
@@ -183,7 +186,11 @@ abstract class Bucket<T, E extends Entry<T>> {
   /** Returns the one value of a key. Errors: `wrong_type` for siblings, which show that the bucket was dropped. */
   protected oneValueOf(key: string, [only, ...others]: readonly Sibling[]): Promise<T> {
     if (only !== undefined && others.length === 0) return this.decode(key, only.text())
-    throw wrongType(
+    throw this.retyped(key)
+  }
+
+  protected retyped(key: string): AnnealClientError {
+    return wrongType(
       `key ${JSON.stringify(key)} has siblings, so bucket ${JSON.stringify(this.name)} is no longer of the type ${this.type}`
     )
   }
@@ -279,6 +286,43 @@ abstract class Bucket<T, E extends Entry<T>> {
 /** A bucket in which the writes of a key happen one after the other. */
 export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
   readonly type = 'consistent'
+  readonly #atomicBucket: AtomicBucket<T>
+
+  constructor(parts: HandleParts, options: BucketOptions<T>) {
+    super(parts, options)
+    this.#atomicBucket = {
+      name: this.name,
+      ttlSeconds: this.ttlSeconds,
+      encode: (key, value) => this.encode(key, value),
+      decode: (key, text) => this.decode(key, text),
+      read: async (key, signal) => {
+        await this.ready()
+        const read = await this.client.get(this.name, key, { signal })
+        if (read.kind === 'siblings') throw this.retyped(key)
+        return read.kind === 'value' ? read : null
+      },
+      send: (request) => this.write(() => parts.caller.field(request, 'committed'))
+    }
+  }
+
+  /** Starts a write of up to 16 keys that takes effect all or not at all: `atomic().check(entry).put(key, value).delete(other).commit()`. */
+  atomic(): AtomicWrite<T> {
+    return new AtomicWrite(this.#atomicBucket)
+  }
+
+  /**
+   * Runs a function that reads and writes up to 16 keys at one instant, and resolves with its result. The function runs again if a key
+   * that it has read has changed, so it must have no other effects. If it throws, nothing is written. A function that writes nothing
+   * may read more keys, and its result is a snapshot.
+   *
+   * Transient errors are retried. Errors after `retryForMs`: `conflict`, or the last transient error, which may have `mayBeApplied`.
+   */
+  transaction<Result>(
+    action: (tx: Transaction<T>) => Result | Promise<Result>,
+    options: CommitOptions = {}
+  ): Promise<Result> {
+    return Transaction.run(this.#atomicBucket, action, options)
+  }
 
   put(key: string, value: T, options: WriteOptions & IfMatch = {}): Promise<void> {
     return this.store(key, value, options)

@@ -19,6 +19,8 @@ export interface Call {
    * idempotency key, and each is a `first attempt` or a `repeat`.
    */
   readonly idempotency?: 'supported' | 'first attempt' | 'repeat' | undefined
+  /** A write with an unknown outcome is repeated at least until this time, by `performance.now`, even while all nodes refuse it. */
+  readonly repeatUntilMs?: number
   /** Whether the answer has `chunks`. The time limit then ends with the headers. */
   readonly isStream?: boolean
   /** Whether the process may exit while the request is open. */

@@ -109,7 +109,7 @@ export class AnnealClient extends DataClient {
       done.catch(() => this.#types.delete(name))
       return done
     }
-    return { client: this, name, ensureType }
+    return { client: this, caller: this.caller, name, ensureType }
   }
 
   /** A token without the role `admin` can only check the type. */

@@ -178,8 +178,10 @@ export class HttpCaller {
     route: Route,
     call: Call,
     unknown: AnnealClientError,
-    deadlineMs: number
+    callDeadlineMs: number
   ): Promise<Answer> {
+    const { repeatUntilMs = 0 } = call
+    const deadlineMs = Math.max(callDeadlineMs, repeatUntilMs)
     let error = unknown
     let giveUpAtMs = 0
     for (;;) {
@@ -187,7 +189,8 @@ export class HttpCaller {
       if (mayWaitFor(error, deadlineMs)) await sleep(error.retryAfterMs, call.signal)
       else if (!(await this.#avoidIfAtFault(route, error))) throw unknown
       else if (!route.isAtLastNode) route.advance()
-      else if (performance.now() < giveUpAtMs) await route.startNextRound(call.signal)
+      else if (performance.now() < Math.max(giveUpAtMs, repeatUntilMs))
+        await route.startNextRound(call.signal)
       else throw unknown
       if (performance.now() >= deadlineMs) throw unknown
       try {

@@ -1,4 +1,12 @@
 export type {
+  AtomicWrite,
+  Check,
+  CommitOptions,
+  CommitResult,
+  Transaction,
+  TransactionEntry
+} from './atomic.ts'
+export type {
   BucketOptions,
   Change,
   ConsistentBucket,
