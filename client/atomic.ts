@@ -50,10 +50,12 @@ interface Limits extends Pick<CallOptions, 'signal'> {
 const keysMax = 16
 const retryForMsDefault = 60_000
 /**
- * The longest pause after a lost race. It does not grow with the losses: the winner starts its next transaction at
- * once, so a client that paused longer after each loss would starve.
+ * A writer that has lost a race pauses for up to this many times the duration of its attempt. Few writers then run at
+ * once, which leaves gaps in which a reader of many keys gets its snapshot. The pause shrinks with each further loss:
+ * the winner starts its next transaction at once, so a client that paused longer after each loss would starve.
  */
-const rivalryPauseMsMax = 100
+const writerPauseFactor = 48
+const pauseMsMax = 8000
 
 /** Collects checks and writes on up to 16 keys, which `commit` applies all or not at all. The last write of a key wins. */
 export class AtomicWrite<T> {
@@ -96,11 +98,12 @@ export class AtomicWrite<T> {
     if (contradicted !== undefined) return { ok: false, key: contradicted.key }
     const checks = [...etags].map(([key, etag]) => ({ key, etag }))
     const writes = new Map(this.#writes)
-    for (;;) {
+    for (let losses = 1; ; losses++) {
+      const startMs = performance.now()
       const refusal = await attempt(this.#bucket, checks, writes, limits)
       if (refusal === null) return { ok: true }
       if (refusal.code !== 'conflict') return { ok: false, key: String(refusal.problem['key']) }
-      await pauseAfter(refusal, limits)
+      await pauseAfter(refusal, pauseMsOf(startMs, writes, losses), limits)
     }
   }
 }
@@ -125,7 +128,8 @@ export class Transaction<T> {
     options: CommitOptions
   ): Promise<Result> {
     const limits = limitsOf(options)
-    for (;;) {
+    for (let losses = 1; ; losses++) {
+      const startMs = performance.now()
       const tx = new Transaction(bucket, limits)
       const outcome = (async () => action(tx))()
       // The reads of a function that has thrown are checked too, because a mix of old and new values may have made it throw.
@@ -136,7 +140,7 @@ export class Transaction<T> {
         })
       const refusal = await tx.#commit()
       if (refusal === null) return outcome
-      await pauseAfter(refusal, limits)
+      await pauseAfter(refusal, pauseMsOf(startMs, tx.#writes, losses), limits)
     }
   }
 
@@ -257,10 +261,20 @@ function mayRepeat(error: AnnealClientError): boolean {
   return error.isTransient && !error.mayBeApplied
 }
 
-/** Pauses before the next attempt. Errors: `conflict` if the time is over. */
-async function pauseAfter(refusal: AnnealClientError, limits: Limits): Promise<void> {
-  if (performance.now() < limits.deadlineMs)
-    return sleep(Math.random() * rivalryPauseMsMax, limits.signal)
+/** Returns the longest pause after an attempt that began at `startMs` and has lost a race. */
+function pauseMsOf(startMs: number, writes: Writes, losses: number): number {
+  const factor = writes.size > 0 ? writerPauseFactor : 1
+  return Math.min((performance.now() - startMs) * factor, pauseMsMax) / losses
+}
+
+/** Pauses for a random part of `pauseMs`. Errors: `conflict` if the time is over. */
+async function pauseAfter(
+  refusal: AnnealClientError,
+  pauseMs: number,
+  limits: Limits
+): Promise<void> {
+  const leftMs = limits.deadlineMs - performance.now()
+  if (leftMs > 0) return sleep(Math.random() * Math.min(pauseMs, leftMs / 2), limits.signal)
   const { key } = refusal.problem
   const detail = `other clients kept changing the key ${JSON.stringify(key)}, so nothing was written: call again, or pass a longer retryForMs`
   const problem = { code: 'conflict', title: 'Conflict', detail, status: 409, key } as const
