@@ -32,7 +32,12 @@ const actions = [
 ] as const
 
 /** Errors that concern a single version. The command continues with the others. */
-const versionErrors = ['precondition_failed', 'bad_request', 'too_many_siblings', 'not_found']
+const versionErrors = [
+  'precondition_failed',
+  'bad_request',
+  'too_many_siblings',
+  'not_found'
+] as const
 const exampleId = '0123456789abcdef0123456789abcdef'
 
 type Selection = Invocation<{ readonly all?: boolean; readonly from?: string }>

@@ -1,6 +1,17 @@
+import type { ServerErrorCode } from './gen/admin-types.ts'
+
+/** The codes of the server and of the client. A newer server may send a code that is not among them. */
+export type ErrorCode =
+  | ServerErrorCode
+  | 'unreachable'
+  | 'aborted'
+  | 'unexplained'
+  | 'unexpected_answer'
+  | 'invalid_value'
+
 /** The body of an error, as `application/problem+json` (RFC 9457) with the fields that Anneal adds. */
 export interface Problem {
-  readonly code: string
+  readonly code: ErrorCode
   readonly title: string
   readonly detail: string
   readonly status: number
@@ -13,10 +24,11 @@ export interface Problem {
  * - `aborted`: the caller's signal ended the call. A write may have been applied unless `sent` is false.
  * - `unexplained`: an error response without a body, as for HEAD.
  * - `unexpected_answer`: the response did not come from an Anneal node.
+ * - `invalid_value`: a handle has met a value that is not JSON, or that fails its schema.
  * - `bad_parameter` or `bad_key` with status 0: an argument is invalid and nothing was sent.
  */
 export class AnnealClientError extends Error {
-  readonly code: string
+  readonly code: ErrorCode
   /** The HTTP status; 0 if there was no response. */
   readonly status: number
   /** The base URL of the node that was asked last. */
@@ -52,7 +64,7 @@ export class AnnealClientError extends Error {
     if (text('code') === '') return AnnealClientError.unexpected(node, status, body.slice(0, 200))
     const problem = {
       ...fields,
-      code: text('code'),
+      code: text('code') as ErrorCode,
       title: text('title'),
       detail: text('detail'),
       status
@@ -62,13 +74,18 @@ export class AnnealClientError extends Error {
 
   static unexplained(node: string, status: number): AnnealClientError {
     const detail = `${node} answered ${status} with an empty body`
-    const problem = { code: 'unexplained', title: 'Unexplained error', detail, status }
+    const problem: Problem = { code: 'unexplained', title: 'Unexplained error', detail, status }
     return new AnnealClientError(node, problem, true)
   }
 
   static unexpected(node: string, status: number, what: string): AnnealClientError {
     const detail = `${node} answered ${status} with a body that is not an Anneal response: ${what}`
-    const problem = { code: 'unexpected_answer', title: 'Unexpected answer', detail, status }
+    const problem: Problem = {
+      code: 'unexpected_answer',
+      title: 'Unexpected answer',
+      detail,
+      status
+    }
     return new AnnealClientError(node, problem, true)
   }
 
@@ -80,7 +97,7 @@ export class AnnealClientError extends Error {
   /** Reports an invalid argument. */
   static misused(
     detail: string,
-    name = { code: 'bad_parameter', title: 'Bad parameter' }
+    name: Pick<Problem, 'code' | 'title'> = { code: 'bad_parameter', title: 'Bad parameter' }
   ): AnnealClientError {
     return new AnnealClientError('', { ...name, detail, status: 0 }, false)
   }
@@ -88,7 +105,7 @@ export class AnnealClientError extends Error {
   static aborted(node: string, sent: boolean, reason: unknown): AnnealClientError {
     const when = sent ? 'the response arrived' : 'it was sent'
     const detail = `the call to ${node} was aborted before ${when}`
-    const problem = { code: 'aborted', title: 'Aborted', detail, status: 0 }
+    const problem: Problem = { code: 'aborted', title: 'Aborted', detail, status: 0 }
     return new AnnealClientError(node, problem, sent, reason)
   }
 
@@ -97,7 +114,7 @@ export class AnnealClientError extends Error {
     const reason = reasonOf(thrown)
     const advice = tlsAdvice.find(([pattern]) => pattern.test(reason))?.[1]
     const detail = `${node} cannot be reached: ${advice ? `${advice} (${reason})` : reason}`
-    const problem = { code: 'unreachable', title: 'Unreachable', detail, status: 0 }
+    const problem: Problem = { code: 'unreachable', title: 'Unreachable', detail, status: 0 }
     const sent = advice === undefined && !neverSent.has(reason) && !failedToConnect(thrown)
     return new AnnealClientError(node, problem, sent, thrown)
   }
@@ -163,6 +180,9 @@ export function parseObject(body: string): Readonly<Record<string, unknown>> | n
 }
 
 /** Whether a call of the client has failed with one of these codes. */
-export function hasCode(thrown: unknown, ...codes: readonly string[]): thrown is AnnealClientError {
+export function hasCode(
+  thrown: unknown,
+  ...codes: readonly ErrorCode[]
+): thrown is AnnealClientError {
   return thrown instanceof AnnealClientError && codes.includes(thrown.code)
 }

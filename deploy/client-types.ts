@@ -7,6 +7,7 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { compile, type JSONSchema } from 'json-schema-to-typescript'
 import { Type } from 'typebox'
+import { errorCodes } from '../core/errors.ts'
 import * as repair from '../server/api/repair-schemas.ts'
 import * as admin from '../server/api/status-schemas.ts'
 import { configReportSchema } from '../server/config/config-report.ts'
@@ -21,6 +22,7 @@ const { members, staged, change, history } = membership.membershipSchema.propert
 
 /** The schemas besides that of `ClusterStatus`, by the names under which the client exports their types. */
 const $defs = {
+  ServerErrorCode: Type.Enum([...errorCodes]),
   MemberStatus: cluster.properties.members.items,
   TlsStatus: node.properties.tls.items,
   ConfigReport: configReportSchema,
