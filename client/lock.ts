@@ -1,3 +1,5 @@
+/// <reference lib="esnext.disposable" preserve="true" />
+
 /** A lock with a lease and a fencing token, in one key of a consistent bucket. */
 
 import { AnnealClientError, hasCode } from './client-error.ts'
@@ -24,9 +26,9 @@ export interface LockOptions {
 
 /**
  * A lock that this client has taken. Its methods retry transient errors twice. They may be called again after any error,
- * and never affect a later holder.
+ * and never affect a later holder. `await using` releases it at the end of the block.
  */
-export interface Lock {
+export interface Lock extends AsyncDisposable {
   /** The fencing token. Each holder has a greater one than all earlier holders, and keeps it when it renews. */
   readonly token: bigint
   readonly holder: string
@@ -124,6 +126,10 @@ export class Lease implements Lock {
     const remove = (ifMatch: string) => this.#keys.delete(this.#bucket, this.#key, { ifMatch })
     const isRemoved = await retrying(() => this.#whileOwn(remove))
     return wasHeld && isRemoved
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.release()
   }
 
   /** Reads the key until it is free, and then takes it. Returns false if another client holds it until the deadline. */
