@@ -2,9 +2,12 @@
 
 import { type AtomicBucket, AtomicWrite, type CommitOptions, Transaction } from './atomic.ts'
 import { AnnealClientError, hasCode } from './client-error.ts'
+import { callOptions, rangeOptions } from './data-calls.ts'
 import type { DataClient } from './data-client.ts'
 import type { HttpCaller } from './http-caller.ts'
 import type { Lock, LockOptions } from './lock.ts'
+import type { PatchOf } from './patch-types.ts'
+import { checkOptions } from './requests.ts'
 import type {
   BucketProperties,
   CallOptions,
@@ -14,7 +17,15 @@ import type {
   RangeOfKeys,
   Sibling
 } from './types.ts'
-import type { Merge, UpdateOptions, UpdateResult } from './update.ts'
+import {
+  deleteKey,
+  type Merge,
+  type Merged,
+  type NoValue,
+  type UpdateOptions,
+  type UpdateResult,
+  unchanged
+} from './update.ts'
 import type { WatchOptions } from './watch.ts'
 
 /** The part of [Standard Schema](https://standardschema.dev) that a handle uses. Zod, Valibot and ArkType implement it. */
@@ -72,13 +83,24 @@ export type Change<T> =
   | { readonly type: 'delete'; readonly key: string; readonly cursor: string }
   | { readonly type: 'synced'; readonly cursor: string }
 
+export interface ListEntriesOptions extends RangeOfKeys {
+  /** Is called for each key that the listing skips because its value is invalid. If it throws, the listing ends with that error. */
+  readonly onInvalid?: ((key: string, error: AnnealClientError) => void) | undefined
+}
+
 export interface WriteOptions extends CallOptions {
   /** Seconds until the value expires; 0 means never. */
   readonly ttlSeconds?: number | undefined
 }
 
-/** Computes the new value of a key from its present one. It may run again if another client was first. If it throws, nothing is written. */
-export type Updater<T> = (current: T | undefined) => T | Promise<T>
+/**
+ * Computes the new value of a key from its present one, or returns `deleteKey` or `unchanged`. It may run again if another client was
+ * first. If it throws, nothing is written.
+ */
+export type Updater<T, Result = T | NoValue> = (current: T | undefined) => Result | Promise<Result>
+
+/** The value of a key after an update. It may be undefined only if the function may return `deleteKey` or `unchanged`. */
+type Updated<T, Result> = [Extract<Result, NoValue>] extends [never] ? T : T | undefined
 
 /** Names the entry that a write replaces. An earlier read has returned it. */
 interface Replacing<T> {
@@ -97,7 +119,12 @@ interface Found {
 
 /** The part of `AnnealClient` that the handles call. */
 interface KeyCalls extends DataClient {
-  update(bucket: string, key: string, merge: Merge, options: UpdateOptions): Promise<UpdateResult>
+  update(
+    bucket: string,
+    key: string,
+    merge: Merge<Merged | NoValue>,
+    options: UpdateOptions
+  ): Promise<UpdateResult | null>
   lock(bucket: string, key: string, options: LockOptions): Promise<Lock | null>
 }
 
@@ -146,14 +173,41 @@ abstract class Bucket<T, E extends Entry<T>> {
     return first ? this.entryOf({ key, context: read.context, siblings: [first, ...others] }) : null
   }
 
+  /** Reads several keys side by side. The results are in the order of the keys, and are no snapshot. */
+  getMany(keys: readonly string[], options: CallOptions = {}): Promise<(E | null)[]> {
+    return Promise.all(keys.map((key) => this.get(key, options)))
+  }
+
   delete(key: string, options: CallOptions = {}): Promise<void> {
     return this.remove(key, options)
   }
 
-  /** Yields the entries of a range, in the order of their keys. */
-  async *list(range: RangeOfKeys = {}): AsyncGenerator<E, void> {
+  /** Yields the entries of a range, in the order of their keys. It skips a value that is not JSON or fails the schema. */
+  async *list(options: ListEntriesOptions = {}): AsyncGenerator<E, void> {
+    checkOptions(options, 'onInvalid', ...rangeOptions, ...callOptions)
     await this.ready()
-    for await (const item of this.client.items(this.name, range)) yield this.entryOf(item)
+    let { onInvalid, ...range } = options
+    for (;;) {
+      let skipped = 0
+      let last = ''
+      for await (const item of this.client.items(this.name, range)) {
+        last = item.key
+        const entry = await this.entryOf(item).catch((thrown) => {
+          if (!hasCode(thrown, 'invalid_value')) throw thrown
+          onInvalid?.(item.key, thrown)
+          return null
+        })
+        if (entry === null) skipped++
+        else yield entry
+      }
+      if (skipped === 0 || range.limit === undefined) return
+      // Skipped keys do not count towards the limit, because a short page would look like the end of the range.
+      range = {
+        ...range,
+        limit: skipped,
+        ...(range.reverse ? { end: last } : { start: `${last}\0` })
+      }
+    }
   }
 
   /** Yields the present keys, then `synced`, and then each change. `AnnealClient.watch` has the rules. */
@@ -235,25 +289,39 @@ abstract class Bucket<T, E extends Entry<T>> {
     )
   }
 
-  /** Runs `AnnealClient.update` on typed values. An existing key keeps its expiry unless the options name another. */
+  /**
+   * Runs `AnnealClient.update` on typed values, and returns the value that the key then has. An existing key keeps its expiry
+   * unless the options name another.
+   */
   protected async change(
     key: string,
-    next: (values: readonly Sibling[]) => Promise<T>,
+    next: (values: readonly Sibling[]) => Promise<T | NoValue>,
     options: WriteOptions
-  ): Promise<T> {
-    const merge = async (values: readonly Sibling[]) => ({
-      value: await this.encode(key, await next(values)),
-      contentType: values[0]?.contentType ?? contentType
-    })
+  ): Promise<T | undefined> {
+    let kept: readonly Sibling[] = []
+    const merge: Merge<Merged | NoValue> = async (values) => {
+      const result = await next(values)
+      kept = result === unchanged ? values : []
+      if (result === unchanged || result === deleteKey) return result as NoValue
+      return {
+        value: await this.encode(key, result),
+        contentType: values[0]?.contentType ?? contentType
+      }
+    }
     const all = { ...options, ttlSecondsIfNew: this.ttlSeconds, bucketType: this.type }
-    const { value } = await this.write(() => this.client.update(this.name, key, merge, all))
-    return this.decode(key, new TextDecoder().decode(value))
+    const written = await this.write(() => this.client.update(this.name, key, merge, all))
+    if (written !== null) return this.decode(key, new TextDecoder().decode(written.value))
+    return kept.length === 0 ? undefined : this.oneValueOf(key, kept)
   }
 
-  protected updateWith(key: string, updater: Updater<T>, options: WriteOptions): Promise<T> {
+  protected updateWith<Result extends T | NoValue>(
+    key: string,
+    updater: Updater<T, Result>,
+    options: WriteOptions
+  ): Promise<Updated<T, Result>> {
     const next = async (values: readonly Sibling[]) =>
       updater(values.length === 0 ? undefined : await this.oneValueOf(key, values))
-    return this.change(key, next, options)
+    return this.change(key, next, options) as Promise<Updated<T, Result>>
   }
 
   /** Stores a value, with the handle's time to live unless the options name another. */
@@ -344,7 +412,11 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
   }
 
   /** Changes a value by compare-and-set, and resolves with the new one. The key keeps its expiry unless the options name another. */
-  update(key: string, updater: Updater<T>, options: WriteOptions = {}): Promise<T> {
+  update<Result extends T | NoValue>(
+    key: string,
+    updater: Updater<T, Result>,
+    options: WriteOptions = {}
+  ): Promise<Updated<T, Result>> {
     return this.updateWith(key, updater, options)
   }
 
@@ -391,13 +463,10 @@ export class LwwBucket<T> extends Bucket<T, Entry<T>> {
 export class CrdtBucket<T> extends Bucket<T, Entry<T>> {
   readonly type = 'crdt'
 
-  /** Applies operations to a document, all or none. The handle's time to live starts again with each patch. */
-  async patch(
-    key: string,
-    ops: readonly PatchOperation[],
-    options: WriteOptions = {}
-  ): Promise<void> {
-    await this.write(() => this.client.patch(this.name, key, ops, this.withTtl(options)))
+  /** Applies operations to a document, all or none. Their paths and values follow the handle's type. The handle's time to live starts again with each patch. */
+  async patch(key: string, ops: readonly PatchOf<T>[], options: WriteOptions = {}): Promise<void> {
+    const untyped = ops as readonly unknown[] as readonly PatchOperation[]
+    await this.write(() => this.client.patch(this.name, key, untyped, this.withTtl(options)))
   }
 
   protected entryOf(found: Found): Promise<Entry<T>> {
@@ -443,7 +512,11 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
   }
 
   /** Replaces the values that a read finds, and resolves with the new one. The key keeps its expiry unless the options name another. */
-  update(key: string, updater: Updater<T>, options: WriteOptions = {}): Promise<T> {
+  update<Result extends T | NoValue>(
+    key: string,
+    updater: Updater<T, Result>,
+    options: WriteOptions = {}
+  ): Promise<Updated<T, Result>> {
     return this.updateWith(key, updater, options)
   }
 

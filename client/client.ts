@@ -52,6 +52,8 @@ import type {
 } from './types.ts'
 import {
   type Merge,
+  type Merged,
+  type NoValue,
   retryForMsDefault,
   runUpdate,
   type UpdateOptions,
@@ -135,12 +137,20 @@ export class AnnealClient extends DataClient {
    * In a consistent bucket it is a compare-and-set, and starts again if another client was first. If the outcome of its write
    * stays unknown, it throws AnnealClientError with `mayBeApplied`.
    */
+  update(bucket: string, key: string, merge: Merge, options?: UpdateOptions): Promise<UpdateResult>
+  /** If `merge` returns `deleteKey` or `unchanged`, the update resolves with null. */
+  update(
+    bucket: string,
+    key: string,
+    merge: Merge<Merged | NoValue>,
+    options?: UpdateOptions
+  ): Promise<UpdateResult | null>
   async update(
     bucket: string,
     key: string,
-    merge: Merge,
+    merge: Merge<Merged | NoValue>,
     options: UpdateOptions = {}
-  ): Promise<UpdateResult> {
+  ): Promise<UpdateResult | null> {
     const known = [
       'r',
       'w',

@@ -12,6 +12,7 @@ export type {
   ConsistentBucket,
   CrdtBucket,
   Entry,
+  ListEntriesOptions,
   LwwBucket,
   ResolvedEntry,
   RevisedEntry,
@@ -22,12 +23,22 @@ export type {
   WriteOptions
 } from './buckets.ts'
 export { AnnealClient } from './client.ts'
-export { AnnealClientError, type Problem } from './client-error.ts'
+export { AnnealClientError, type ErrorCode, hasCode, type Problem } from './client-error.ts'
 export type * from './gen/admin-types.ts'
 export type { AnnealClientOptions } from './http-caller.ts'
 export type { Lock, LockOptions } from './lock.ts'
+export type { PatchOf } from './patch-types.ts'
+export { retry } from './retry.ts'
 export type { TlsOptions } from './tls.ts'
 export { type TokenOption, tokenFromEnvironment } from './token.ts'
 export type * from './types.ts'
-export type { Merge, Merged, UpdateOptions, UpdateResult } from './update.ts'
+export {
+  deleteKey,
+  type Merge,
+  type Merged,
+  type NoValue,
+  type UpdateOptions,
+  type UpdateResult,
+  unchanged
+} from './update.ts'
 export type { WatchEvent, WatchOptions, WatchPut } from './watch.ts'

@@ -7,6 +7,13 @@ import { sleep } from './sleep.ts'
 import type { GetResult, PutOptions, ReadOptions, Sibling, WriteResult } from './types.ts'
 import { bytesOf } from './values.ts'
 
+/** The function of an update returns this to delete the key. */
+export const deleteKey: unique symbol = Symbol('deleteKey')
+/** The function of an update returns this to write nothing. */
+export const unchanged: unique symbol = Symbol('unchanged')
+/** The results of an update's function that store no value. */
+export type NoValue = typeof deleteKey | typeof unchanged
+
 /** A value alone, or with the content type and metadata to store it with. */
 export type Merged =
   | Uint8Array
@@ -17,7 +24,7 @@ export type Merged =
  * Computes the new value of a key from its values: none, one, or several after concurrent writes. It may be called
  * again, but only if its earlier result was certainly not stored. If it throws, nothing is written.
  */
-export type Merge = (values: readonly Sibling[]) => Merged | Promise<Merged>
+export type Merge<Result = Merged> = (values: readonly Sibling[]) => Result | Promise<Result>
 
 /** The options of `update`. `context` applies to its read. Without `contentType` or `ttlSeconds`, the key keeps what it has. */
 export interface UpdateOptions
@@ -47,10 +54,10 @@ export async function runUpdate(
   keys: DataClient,
   bucket: string,
   key: string,
-  merge: Merge,
+  merge: Merge<Merged | NoValue>,
   options: UpdateOptions,
   deadlineMs: number
-): Promise<UpdateResult> {
+): Promise<UpdateResult | null> {
   const {
     r,
     context,
@@ -74,10 +81,21 @@ export async function runUpdate(
     await sleep(Math.random() * pauseMsMax, options.signal)
     return needsRead ? 'read' : 'repeat'
   }
+  const send = async (write: () => Promise<WriteResult>): Promise<WriteResult | 'read'> => {
+    const written = await write().catch(pauseAfter)
+    return written === 'repeat' ? send(write) : written
+  }
   for (;;) {
     const read = await keys.get(bucket, key, { ...shared, r, context }).catch(pauseAfter)
     if (read === 'read' || read === 'repeat') continue
     const values = valuesOf(read)
+    const merged = await merge(values)
+    if (merged === unchanged || (merged === deleteKey && values.length === 0)) return null
+    if (merged === deleteKey) {
+      const remove = () => keys.delete(bucket, key, { ...shared, w, bucketType, ...basisOf(read) })
+      if ((await send(remove)) === 'read') continue
+      return null
+    }
     const defaults = {
       ...shared,
       w,
@@ -87,10 +105,8 @@ export async function runUpdate(
       ...(ttlSeconds === undefined ? keptExpiryOf(values, ttlSecondsIfNew) : { ttlSeconds }),
       ...basisOf(read)
     }
-    const { value, ...write } = writeOf(await merge(values), defaults)
-    const put = () => keys.put(bucket, key, value, write).catch(pauseAfter)
-    let written = await put()
-    while (written === 'repeat') written = await put()
+    const { value, ...write } = writeOf(merged, defaults)
+    const written = await send(() => keys.put(bucket, key, value, write))
     if (written !== 'read') return { ...written, kind: 'value', value }
   }
 }

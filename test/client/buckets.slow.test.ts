@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
-import { AnnealClient, type StandardSchema } from '../../client/index.ts'
+import { AnnealClient, deleteKey, type StandardSchema, unchanged } from '../../client/index.ts'
 import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { rootToken } from '../processes/harness/root-token.ts'
 import { createToken } from '../server/http/auth/secured-cluster.ts'
@@ -199,4 +199,45 @@ test('a handle refuses a value that would not be read back as it was written', a
   assert.equal(await anything.get('k'), null)
   await handleWith(Math.round).put('k', 1.5)
   assert.equal((await handleWith(Math.round).get('k'))?.value, 2)
+})
+
+test('an update can leave a key unchanged, or delete the value that it has seen', async () => {
+  const numbers = client.consistentBucket<number>('no-value')
+  assert.equal(await numbers.update('k', () => unchanged), undefined)
+  await numbers.put('k', 1)
+  const before = await numbers.get('k')
+  assert.equal(await numbers.update('k', () => unchanged), 1)
+  assert.deepEqual(await numbers.getMany(['missing', 'k']), [null, before])
+  const raced = numbers.update('k', async (n) => {
+    if (n !== 1) return unchanged
+    await numbers.put('k', 2)
+    return deleteKey
+  })
+  assert.equal(await raced, 2)
+  assert.equal(await numbers.update('k', () => deleteKey), undefined)
+  assert.equal(await numbers.get('k'), null)
+})
+
+test('a listing skips invalid values, reports them, and still fills its limit', async () => {
+  const mixed = client.lwwBucket('mixed')
+  for (const key of 'bde') await mixed.put(key, 1)
+  for (const key of 'acf') await client.put('mixed', key, 'no JSON')
+  const ranges = [
+    [{}, '!a b !c d e !f'],
+    [{ limit: 2 }, '!a b !c d'],
+    [{ limit: 3, reverse: true, start: 'c' }, '!f e d !c']
+  ] as const
+  for (const [range, expected] of ranges) {
+    const seen: string[] = []
+    const onInvalid = (key: string) => seen.push(`!${key}`)
+    for await (const { key } of mixed.list({ ...range, onInvalid })) seen.push(key)
+    assert.equal(seen.join(' '), expected)
+  }
+})
+
+test('disposing of a lock releases it', async () => {
+  const locks = client.consistentBucket('disposed')
+  const lock = await locks.lock('k', { ttlSeconds: 3600 })
+  await lock?.[Symbol.asyncDispose]()
+  assert.notEqual(await locks.lock('k', { ttlSeconds: 3600 }), null)
 })
