@@ -102,6 +102,10 @@ test('the typed handles of the Python client keep the type, the expiry and later
   runPython([join(import.meta.dirname, 'python/handles.py'), cluster.node(1).url])
 })
 
+test('the Python client writes several keys at one instant', { skip }, () => {
+  runPython([join(import.meta.dirname, 'python/atomic.py'), cluster.node(1).url])
+})
+
 test('the idioms of the Python client hold: siblings, forks, mirrors and repeats', { skip }, () => {
   runPython([join(import.meta.dirname, 'python/idioms.py'), cluster.node(1).url])
 })

@@ -6,6 +6,8 @@ import sys
 import pytest
 
 from anneal_client import (
+    DELETE_KEY,
+    UNCHANGED,
     AsyncClient,
     AsyncConsistentBucket,
     Client,
@@ -121,4 +123,22 @@ class Aliased:
 
 lww.put("k", Aliased())
 assert lww.get("k").value == {"visitCount": 5}
+
+# An update can leave a key unchanged, or delete it.
+before = consistent.get("n")
+assert consistent.update("n", lambda _: UNCHANGED) == 2
+assert consistent.get("n") == before
+assert consistent.update("n", lambda _: DELETE_KEY) is None
+assert consistent.get_many(["n"]) == [None]
+
+# A listing skips invalid values, reports them, and still fills its limit.
+mixed = LwwBucket(client, "handle-mixed")
+for key in "bde":
+    mixed.put(key, 1)
+for key in "acf":
+    client.put(mixed.name, key, "no JSON")
+skipped = []
+listed = mixed.entries(limit=2, on_invalid=lambda key, _: skipped.append(key))
+assert ([entry.key for entry in listed], skipped) == (["b", "d"], ["a", "c"])
+assert [entry.key for entry in mixed.entries(limit=3, reverse=True, start="c")] == ["e", "d"]
 client.close()

@@ -2,12 +2,21 @@
 
 from . import batch, ops
 from ._async_client import AsyncClient, AsyncLock
+from ._atomic import (
+    AsyncAtomicWrite,
+    AsyncTransaction,
+    AtomicWrite,
+    CommitResult,
+    Transaction,
+    TransactionEntry,
+)
 from ._buckets import Bucket, BucketProperties, BucketType
 from ._client import Client, Lock
 from ._errors import (
     AccessDeniedError,
     AnnealError,
     BatchError,
+    ConflictError,
     CursorExpiredError,
     InvalidRequestError,
     LockHeldError,
@@ -34,23 +43,30 @@ from ._requests import Quorum
 from ._results import Counted, Head, Missing, Part, Patched, Read, Siblings, Value, Version, Written
 from ._retry import repeatable
 from ._typed import Entry
-from ._update import Content, Updated
+from ._update import DELETE_KEY, UNCHANGED, Content, NoValue, Updated
 from ._watch import DeleteEvent, Event, PutEvent, SyncedEvent
 
 __all__ = [
+    "DELETE_KEY",
+    "UNCHANGED",
     "AccessDeniedError",
     "AnnealError",
+    "AsyncAtomicWrite",
     "AsyncClient",
     "AsyncConsistentBucket",
     "AsyncCrdtBucket",
     "AsyncLock",
     "AsyncLwwBucket",
     "AsyncSiblingsBucket",
+    "AsyncTransaction",
+    "AtomicWrite",
     "BatchError",
     "Bucket",
     "BucketProperties",
     "BucketType",
     "Client",
+    "CommitResult",
+    "ConflictError",
     "ConsistentBucket",
     "Content",
     "Counted",
@@ -66,6 +82,7 @@ __all__ = [
     "LockLostError",
     "LwwBucket",
     "Missing",
+    "NoValue",
     "OutcomeUnknownError",
     "Page",
     "Part",
@@ -79,6 +96,8 @@ __all__ = [
     "SiblingsError",
     "SyncedEvent",
     "TooManySiblingsError",
+    "Transaction",
+    "TransactionEntry",
     "UnavailableError",
     "Updated",
     "Value",

@@ -109,6 +109,8 @@ class Call:
     """The bucket and the key of a call that any replica of the key serves best."""
     attempt: Literal["first", "repeat"] | None = None
     """For a write with an idempotency key: whether an earlier attempt with the key may have had an effect."""
+    repeat_until: float | None = None
+    """For an atomic write: until when an unknown outcome is repeated, even while all nodes refuse it."""
 
     @property
     def is_write(self) -> bool:
@@ -116,8 +118,9 @@ class Call:
 
     @property
     def supports_receipt(self) -> bool:
-        """Whether the call is a put, a delete, an increment or a touch."""
-        return self.key is not None and self.method in ("PUT", "DELETE", "POST")
+        """Whether the call is a put, a delete, an increment, a touch or an atomic write."""
+        is_key_write = self.key is not None and self.method in ("PUT", "DELETE", "POST")
+        return is_key_write or self.repeat_until is not None
 
     def as_first_attempt(self, idempotency_key: str) -> "Call":
         """Adds an idempotency key. A bucket that is not consistent ignores that of a first attempt."""
@@ -267,10 +270,12 @@ class Caller:
 
         An error without a receipt says nothing about the first attempt, so the call then raises `unknown`.
         """
+        repeat_until = call.repeat_until or 0
+        route.deadline = max(route.deadline, repeat_until)
         give_up_at = time.monotonic() + _TAKEOVER_SECONDS
         while True:
             if not route.advance():
-                if time.monotonic() >= give_up_at:
+                if time.monotonic() >= max(give_up_at, repeat_until):
                     break
                 yield from route.start_next_round()
             if time.monotonic() >= route.deadline or self.is_closed:

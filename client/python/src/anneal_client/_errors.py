@@ -78,6 +78,12 @@ class PreconditionFailedError(AnnealError):
     advice = "Read the key again, or let `update` do that."
 
 
+class ConflictError(AnnealError):
+    """An atomic write or a transaction has lost to other clients until its time was over."""
+
+    advice = "Nothing was written. Call again, or pass a longer `retry_for`."
+
+
 class WrongTypeError(AnnealError):
     """The call does not fit the type of the bucket, the field or the value."""
 
@@ -134,6 +140,7 @@ _CLASS_OF_CODE: Mapping[str, type[AnnealError]] = {
     "bucket_not_empty": WrongTypeError,
     "too_many_siblings": TooManySiblingsError,
     "cursor_expired": CursorExpiredError,
+    "conflict": ConflictError,
     "precondition_failed": PreconditionFailedError,
 }
 

@@ -1,12 +1,13 @@
 """Typed handles of buckets, for `Client` and for `AsyncClient`. `_typed.py` has their operations."""
 
 import functools
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from typing import Any, Concatenate, Generic, ParamSpec
 
 from . import _typed
 from ._async_client import AsyncClient, AsyncLock
+from ._atomic import RETRY_SECONDS, AsyncAtomicWrite, AsyncTransaction, AtomicWrite, Attempts, Transaction
 from ._buckets import BucketType
 from ._client import Client, Lock
 from ._effects import Steps, Stream, T
@@ -52,6 +53,7 @@ class _Handle(Generic[V]):
 
     ready = _method(_typed.ready)
     get = _method(_typed.get)
+    get_many = _method(_typed.get_many)
     delete = _method(_typed.delete)
     entries = _iterator(_typed.entries)
     mirror = _iterator(_typed.mirror)
@@ -67,6 +69,29 @@ class ConsistentBucket(_Handle[V]):
     update = _method(_typed.update)
     increment = _method(_typed.increment)
     touch = _method(_typed.touch)
+
+    def atomic(self) -> AtomicWrite[V]:
+        """Starts a write of up to 16 keys that takes effect all or not at all."""
+        return AtomicWrite(self._typed, self._client._run)
+
+    def transaction(self, function: Callable[[Transaction[V]], T], *, retry_for: float = RETRY_SECONDS) -> T:
+        """Runs a function that reads and writes up to 16 keys at one instant, and returns its result.
+
+        The function runs again if a key that it has read has changed, so it must have no other effects. If it
+        raises, nothing is written. A function that writes nothing may read more keys, and sees a snapshot.
+        After `retry_for` seconds, the call raises ConflictError or the last transient error.
+        """
+        attempts = Attempts(self._typed, retry_for)
+        while True:
+            tx = Transaction(self._typed, self._client._run, attempts)
+            try:
+                result = function(tx)
+            except Exception:
+                if self._client._run(tx._end(has_raised=True)):
+                    raise
+            else:
+                if self._client._run(tx._end(has_raised=False)):
+                    return result
 
     @contextmanager
     def lock(
@@ -155,6 +180,7 @@ class _AsyncHandle(Generic[V]):
 
     ready = _async_method(_typed.ready)
     get = _async_method(_typed.get)
+    get_many = _async_method(_typed.get_many)
     delete = _async_method(_typed.delete)
     entries = _async_iterator(_typed.entries)
     mirror = _async_iterator(_typed.mirror)
@@ -170,6 +196,26 @@ class AsyncConsistentBucket(_AsyncHandle[V]):
     update = _async_method(_typed.update)
     increment = _async_method(_typed.increment)
     touch = _async_method(_typed.touch)
+
+    def atomic(self) -> AsyncAtomicWrite[V]:
+        """Starts a write of up to 16 keys that takes effect all or not at all."""
+        return AsyncAtomicWrite(self._typed, self._client._run)
+
+    async def transaction(
+        self, function: Callable[[AsyncTransaction[V]], Awaitable[T]], *, retry_for: float = RETRY_SECONDS
+    ) -> T:
+        """Runs an async function as a transaction. See `ConsistentBucket.transaction`."""
+        attempts = Attempts(self._typed, retry_for)
+        while True:
+            tx = AsyncTransaction(self._typed, self._client._run, attempts)
+            try:
+                result = await function(tx)
+            except Exception:
+                if await self._client._run(tx._end(has_raised=True)):
+                    raise
+            else:
+                if await self._client._run(tx._end(has_raised=False)):
+                    return result
 
     @asynccontextmanager
     async def lock(

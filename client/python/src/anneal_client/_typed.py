@@ -8,13 +8,22 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Concatenate, Generic, ParamSpec, TypeAlias, TypeVar
 
-from . import _buckets, _listing, _reads, _update, _watch, _writes
+from . import _buckets, _listing, _reads, _update, _watch, _writes, batch
 from ._buckets import BucketType
 from ._caller import Caller
 from ._effects import Emit, Steps, Stream, T
-from ._errors import AccessDeniedError, TooManySiblingsError, WrongTypeError, invalid
+from ._errors import (
+    AccessDeniedError,
+    AnnealError,
+    BatchError,
+    InvalidRequestError,
+    TooManySiblingsError,
+    WrongTypeError,
+    invalid,
+)
 from ._requests import Ttl
-from ._results import Missing, Siblings, Value, Version
+from ._results import Missing, Read, Siblings, Value, Version
+from ._update import NoValue
 from .ops import Op
 
 P = ParamSpec("P")
@@ -23,6 +32,7 @@ Parse: TypeAlias = Callable[[Any], V]
 """Checks parsed JSON and returns the application's value, as `Model.model_validate` of pydantic does."""
 Resolve: TypeAlias = Callable[[list[V]], V]
 _JSON = "application/json"
+_KEYS_PER_BATCH = 100
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -35,7 +45,7 @@ class Entry(Generic[V]):
     context: str | None
     """The causal context of the values that were read. It is None in a consistent bucket."""
     etag: str
-    """In a consistent bucket, it changes with each write. Pass it as `if_match`."""
+    """In a consistent bucket, it changes with each write. Pass it as `if_match`, or the entry to `check`."""
 
 
 @dataclass(kw_only=True)
@@ -84,9 +94,12 @@ class Typed(Generic[V]):
         if len(values) == 1:
             return values[0]
         if self.resolve is None:
-            detail = f"key {key!r} has siblings, so bucket {self.name!r} is no longer of the type {self.type}"
-            raise WrongTypeError("wrong_type", detail)
+            raise self.retyped(key)
         return self.resolve(values)
+
+    def retyped(self, key: str) -> WrongTypeError:
+        detail = f"key {key!r} has siblings, so bucket {self.name!r} is no longer of the type {self.type}"
+        return WrongTypeError("wrong_type", detail)
 
     def entry_of(self, read: Value | Siblings) -> Entry[V]:
         versions = read.siblings if isinstance(read, Siblings) else (read,)
@@ -135,7 +148,7 @@ def ready_again(bucket: Typed[V]) -> Steps[None]:
     yield from ready(bucket)
 
 
-def _write(
+def write(
     bucket: Typed[V],
     operation: Callable[Concatenate[Caller, str, P], Steps[T]],
     *args: P.args,
@@ -162,20 +175,51 @@ def get(bucket: Typed[V], key: str) -> Steps[Entry[V] | None]:
     return None if isinstance(read, Missing) else bucket.entry_of(read)
 
 
+def get_many(bucket: Typed[V], keys: Iterable[str]) -> Steps[list[Entry[V] | None]]:
+    """Reads several keys. The results are in the order of the keys, and are no snapshot."""
+    reads = yield from read_many(bucket, list_of_keys(keys))
+    return [None if isinstance(read, Missing) else bucket.entry_of(read) for read in reads]
+
+
+def list_of_keys(keys: Iterable[str]) -> list[str]:
+    if isinstance(keys, str):
+        raise invalid("get_many takes a list of keys, not one str")
+    return list(keys)
+
+
+def read_many(bucket: Typed[V], keys: Sequence[str]) -> Steps[list[Read]]:
+    """Reads keys in batches. A key whose read fails there is read again alone, which can fail over."""
+    yield from ready(bucket)
+    reads: list[Read] = []
+    for start in range(0, len(keys), _KEYS_PER_BATCH):
+        some = keys[start : start + _KEYS_PER_BATCH]
+        results: Sequence[object]
+        try:
+            results = yield from batch.run(bucket.caller, [batch.get(bucket.name, key) for key in some])
+        except BatchError as error:
+            results = error.results
+        for key, result in zip(some, results, strict=True):
+            if isinstance(result, Value | Siblings | Missing):
+                reads.append(result)
+            else:
+                reads.append((yield from _reads.get(bucket.caller, bucket.name, key)))
+    return reads
+
+
 def delete(bucket: Typed[V], key: str) -> Steps[None]:
     """Deletes a key, which may be missing."""
-    yield from _write(bucket, _writes.delete, key, bucket_type=bucket.type)
+    yield from write(bucket, _writes.delete, key, bucket_type=bucket.type)
 
 
 def delete_if(bucket: Typed[V], key: str, *, if_match: str | None = None) -> Steps[None]:
     """Deletes a key. With `if_match`, it raises PreconditionFailedError unless the key has that ETag."""
-    yield from _write(bucket, _writes.delete, key, if_match=if_match, bucket_type=bucket.type)
+    yield from write(bucket, _writes.delete, key, if_match=if_match, bucket_type=bucket.type)
 
 
 def delete_seen(bucket: Typed[V], key: str, *, replacing: Entry[V] | None = None) -> Steps[None]:
     """Deletes the entry `replacing` and spares later writes, or without that entry all present values."""
     context = None if replacing is None else replacing.context
-    yield from _write(bucket, _writes.delete, key, context=context, bucket_type=bucket.type)
+    yield from write(bucket, _writes.delete, key, context=context, bucket_type=bucket.type)
 
 
 def entries(
@@ -186,13 +230,36 @@ def entries(
     end: str | None = None,
     reverse: bool = False,
     limit: int | None = None,
+    on_invalid: Callable[[str, AnnealError], object] | None = None,
 ) -> Stream[Entry[V]]:
-    """Yields the entries of a range, in the order of their keys."""
+    """Yields the entries of a range, in the order of their keys.
+
+    It skips a value that is not JSON or fails `parse`, and passes its key and the error to `on_invalid`.
+    """
     yield from ready(bucket)
-    items = _listing.items(
-        bucket.caller, bucket.name, prefix=prefix, start=start, end=end, reverse=reverse, limit=limit
-    )
-    yield from _mapped(items, bucket.entry_of)
+    skipped, last = 0, ""
+
+    def convert(read: Value | Siblings) -> Entry[V] | None:
+        nonlocal skipped, last
+        last = read.key
+        try:
+            return bucket.entry_of(read)
+        except InvalidRequestError as error:
+            skipped += 1
+            if on_invalid is not None:
+                on_invalid(read.key, error)
+            return None
+
+    while True:
+        items = _listing.items(
+            bucket.caller, bucket.name, prefix=prefix, start=start, end=end, reverse=reverse, limit=limit
+        )
+        yield from _mapped(items, convert)
+        if skipped == 0 or limit is None:
+            return
+        # Skipped keys do not count towards the limit, because a short page would look like the end.
+        limit, skipped = skipped, 0
+        start, end = (start, last) if reverse else (last + "\0", end)
 
 
 def mirror(bucket: Typed[V], *, prefix: str | None = None) -> Stream[dict[str, V]]:
@@ -202,15 +269,19 @@ def mirror(bucket: Typed[V], *, prefix: str | None = None) -> Stream[dict[str, V
     yield from _mapped(states, lambda state: {key: bucket.entry_of(state[key]).value for key in state})
 
 
-def _mapped(stream: Stream[T], convert: Callable[[T], V]) -> Stream[V]:
-    """Passes the effects of a stream on, and converts its items."""
+def _mapped(stream: Stream[T], convert: Callable[[T], V | None]) -> Stream[V]:
+    """Passes the effects of a stream on, and converts its items. It drops an item that becomes None."""
     outcome = None
     while True:
         try:
             effect = stream.send(outcome)
         except StopIteration:
             return
-        outcome = yield Emit(convert(effect.item)) if isinstance(effect, Emit) else effect
+        if isinstance(effect, Emit):
+            item = convert(effect.item)
+            outcome = None if item is None else (yield Emit(item))
+        else:
+            outcome = yield effect
 
 
 def put(bucket: Typed[V], key: str, value: V, *, ttl: Ttl | None = None) -> Steps[None]:
@@ -242,7 +313,7 @@ def put_merging(
 def _store(bucket: Typed[V], key: str, value: V, ttl: Ttl | None, **basis: Any) -> Steps[None]:
     data = bucket.encode(key, value)
     ttl = bucket.ttl_or(ttl)
-    yield from _write(
+    yield from write(
         bucket, _writes.put, key, data, ttl=ttl, content_type=_JSON, bucket_type=bucket.type, **basis
     )
 
@@ -250,46 +321,56 @@ def _store(bucket: Typed[V], key: str, value: V, ttl: Ttl | None, **basis: Any) 
 def create(bucket: Typed[V], key: str, value: V, *, ttl: Ttl | None = None) -> Steps[bool]:
     """Stores a value unless the key has one. Of concurrent calls, exactly one returns True."""
     data = bucket.encode(key, value)
-    written = yield from _write(bucket, _update.create, key, data, ttl=bucket.ttl_or(ttl), content_type=_JSON)
+    written = yield from write(bucket, _update.create, key, data, ttl=bucket.ttl_or(ttl), content_type=_JSON)
     return written is not None
 
 
 def update(
-    bucket: Typed[V], key: str, updater: Callable[[V | None], V], *, ttl: Ttl | None = None
-) -> Steps[V]:
+    bucket: Typed[V], key: str, updater: Callable[[V | None], V | NoValue], *, ttl: Ttl | None = None
+) -> Steps[V | None]:
     """Passes the value of a key, or None, to `updater`, and stores and returns the result.
 
     `updater` runs again if another client was first. If it raises, nothing is written. The key keeps its
-    expiry unless `ttl` is given.
+    expiry unless `ttl` is given. If `updater` returns `DELETE_KEY` or `UNCHANGED`, the update returns what
+    the key then has.
     """
 
-    def compute(held: list[V]) -> V:
+    def compute(held: list[V]) -> V | NoValue:
         return updater(bucket.merged(key, held) if held else None)
 
     return (yield from _change(bucket, key, compute, ttl))
 
 
-def _change(bucket: Typed[V], key: str, compute: Callable[[list[V]], V], ttl: Ttl | None) -> Steps[V]:
-    def merge(versions: list[Version]) -> _update.Content:
-        data = bucket.encode(key, compute(bucket.values_of(key, versions)))
-        return _update.Content(data, content_type=None if versions else _JSON)
+def _change(
+    bucket: Typed[V], key: str, compute: Callable[[list[V]], V | NoValue], ttl: Ttl | None
+) -> Steps[V | None]:
+    kept: list[Version] = []
 
-    updated = yield from _write(
+    def merge(versions: list[Version]) -> _update.Content | NoValue:
+        value = compute(bucket.values_of(key, versions))
+        kept[:] = versions if value is NoValue.UNCHANGED else []
+        if isinstance(value, NoValue):
+            return value
+        return _update.Content(bucket.encode(key, value), content_type=None if versions else _JSON)
+
+    updated = yield from write(
         bucket, _update.update, key, merge, ttl=ttl, ttl_if_new=bucket.ttl, bucket_type=bucket.type
     )
+    if updated is None:
+        return bucket.merged(key, bucket.values_of(key, kept)) if kept else None
     return bucket.decode(key, updated.value)
 
 
 def increment(bucket: Typed[V], key: str, by: int = 1, *, ttl: Ttl | None = None) -> Steps[int]:
     """Adds to a number, and returns the sum. The time to live applies only to a new key."""
-    return (yield from _write(bucket, _writes.increment, key, by, ttl=bucket.ttl_or(ttl))).value
+    return (yield from write(bucket, _writes.increment, key, by, ttl=bucket.ttl_or(ttl))).value
 
 
 def touch(bucket: Typed[V], key: str, *, ttl: Ttl | None = None) -> Steps[bool]:
     """Starts the time to live of a key again. Returns False if the key has no value."""
-    return (yield from _write(bucket, _writes.touch, key, ttl=bucket.ttl_or(ttl))) is not None
+    return (yield from write(bucket, _writes.touch, key, ttl=bucket.ttl_or(ttl))) is not None
 
 
 def patch(bucket: Typed[V], key: str, ops: Iterable[Op], *, ttl: Ttl | None = None) -> Steps[None]:
     """Applies operations from the module `ops` to a document, all or none."""
-    yield from _write(bucket, _writes.patch, key, list(ops), ttl=bucket.ttl_or(ttl))
+    yield from write(bucket, _writes.patch, key, list(ops), ttl=bucket.ttl_or(ttl))

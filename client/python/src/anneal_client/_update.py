@@ -1,8 +1,9 @@
 """The operations that tie a write to a read. Decision 0038 explains what they may repeat."""
 
+import enum
 from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from ._buckets import BucketType
 from ._caller import Caller
@@ -12,7 +13,7 @@ from ._reads import get
 from ._requests import Data, Quorum, Ttl, bytes_of, key_path
 from ._results import Missing, Read, Siblings, Version, Written
 from ._retry import Retries
-from ._writes import put
+from ._writes import delete, put
 
 
 @dataclass(frozen=True)
@@ -32,7 +33,16 @@ class Updated(Written):
     value: bytes
 
 
-Merge: TypeAlias = Callable[[list[Version]], Data | Content]
+class NoValue(enum.Enum):
+    """The function of an update returns one of these to delete the key, or to write nothing."""
+
+    DELETE_KEY = enum.auto()
+    UNCHANGED = enum.auto()
+
+
+DELETE_KEY: Final = NoValue.DELETE_KEY
+UNCHANGED: Final = NoValue.UNCHANGED
+Merge: TypeAlias = Callable[[list[Version]], Data | Content | NoValue]
 
 
 def update(
@@ -51,11 +61,12 @@ def update(
     w: Quorum | None = None,
     sloppy: bool | None = None,
     server_timeout: float | None = None,
-) -> Steps[Updated]:
+) -> Steps[Updated | None]:
     """Reads a key, passes the list of its values to `merge`, and writes the result in their place.
 
     `merge` is a plain function. It gets no value for a missing key, and several after concurrent writes. If
     it raises, nothing is written. It may run again, but only if its earlier result was certainly not stored.
+    If it returns `DELETE_KEY` or `UNCHANGED`, the update returns None.
 
     In a consistent bucket this is a compare-and-set, which starts again if another client was first.
     Transient errors are retried for `retry_for` seconds, but an unknown outcome is not. Updates of one key by
@@ -76,14 +87,21 @@ def update(
         expiry = _kept_expiry_of(versions, ttl_if_new) if ttl is None else {"ttl": ttl}
         kept_type = versions[0].content_type if versions else None
         merged = merge(versions)
-        content = merged if isinstance(merged, Content) else Content(merged)
-        value = bytes_of(content.value)
+        if merged is UNCHANGED or (merged is DELETE_KEY and not versions):
+            return None
         # The write is retried only while nothing can have been stored. After an unknown outcome, a second
         # write could bring back a value that another client has replaced, and a second merge would count
         # twice.
         needs_read = False
         while not needs_read:
             try:
+                if isinstance(merged, NoValue):
+                    yield from delete(
+                        caller, bucket, key, w=w, bucket_type=bucket_type, **{**_basis_of(read), **limits}
+                    )
+                    return None
+                content = merged if isinstance(merged, Content) else Content(merged)
+                value = bytes_of(content.value)
                 written = yield from put(
                     caller,
                     bucket,
