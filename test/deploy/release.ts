@@ -66,7 +66,7 @@ test('the page leads from the archive to a secured cluster, without Node.js', as
   const stranger = `curl -s -o /dev/null -w ' %{http_code}' --cacert n1/ca.crt https://$N2:8801/kv/cart/alice`
   const script = [...steps, stranger].join('\n')
   const output = await shell(folder, script, { PATH: join(folder, 'tools') })
-  assert.match(output, /healthy.*milk\s+401$/s)
+  assert.match(output, /healthy.*\["milk"\]\s+401$/s)
 })
 
 test('the archive has the pinned Node.js, licences, a valid unit, and works through a link', async (t) => {
