@@ -16,10 +16,6 @@ await Promise.all([tags.put('tea', ['green']), tags.put('tea', ['hot'])])
 console.log((await tags.get('tea'))?.value)
 
 const locks = client.consistentBucket('locks')
-const lock = await locks.lock('invoices', { ttlSeconds: 30, waitSeconds: 10 })
+await using lock = await locks.lock('invoices', { ttlSeconds: 30, waitSeconds: 10 })
 if (lock === null) throw new Error('another process holds the lock')
-try {
-  console.log(`writing the invoices with the fencing token ${lock.token}`)
-} finally {
-  await lock.release()
-}
+console.log(`writing the invoices with the fencing token ${lock.token}`)

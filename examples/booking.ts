@@ -1,5 +1,5 @@
 /** A change that happens exactly once, however often it is attempted. */
-import { type AnnealClient, connect, retry } from './anneal.ts'
+import { type AnnealClient, connect, retry, unchanged } from './anneal.ts'
 
 type Event = { readonly seats: number; readonly bookings: readonly string[] }
 
@@ -16,7 +16,7 @@ export async function book(client: AnnealClient, event: string, bookingId: strin
     eventsOf(client).update(event, (current) => {
       if (current === undefined) throw new Error('there is no such event')
       const { seats, bookings } = current
-      if (bookings.includes(bookingId)) return current
+      if (bookings.includes(bookingId)) return unchanged
       if (bookings.length >= seats) throw new Error('sold out')
       return { seats, bookings: [...bookings, bookingId] }
     })

@@ -4,7 +4,8 @@ import { type AnnealClient, connect, retry } from './anneal.ts'
 type Line = { readonly id: string; readonly item: string; readonly quantity: number }
 type Cart = { readonly added?: readonly Line[]; readonly removed?: readonly string[] }
 
-const cartsOf = (client: AnnealClient) => client.crdtBucket<Cart>('carts')
+const cartsOf = (client: AnnealClient) =>
+  client.crdtBucket<Cart>('carts', { ttlSeconds: 30 * 86_400 })
 
 export async function add(client: AnnealClient, cart: string, item: string, quantity: number) {
   // A set holds this line once, however often the patch is applied.
@@ -17,6 +18,10 @@ export async function remove(client: AnnealClient, cart: string, item: string) {
   const lines = (await linesOf(client, cart)).filter((line) => line.item === item)
   const ops = lines.map(({ id }) => ({ op: 'add', path: '/removed', value: id }) as const)
   if (ops.length > 0) await retry(() => cartsOf(client).patch(cart, ops))
+}
+
+export async function discard(client: AnnealClient, cart: string) {
+  await retry(() => cartsOf(client).delete(cart))
 }
 
 export async function quantities(client: AnnealClient, cart: string) {

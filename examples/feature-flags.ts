@@ -1,11 +1,15 @@
 /** Feature flags that every instance of an application keeps in memory, and that follow each change. */
-import { type AnnealClient, connect, hasCode, retry } from './anneal.ts'
+import { type AnnealClient, connect, hasCode } from './anneal.ts'
 
 const flagsOf = (client: AnnealClient) => client.consistentBucket<boolean>('flags')
 
 export async function setFlag(client: AnnealClient, name: string, isOn: boolean): Promise<void> {
-  // Unlike a plain put, a failed update that arrives late cannot overwrite a newer value.
-  await retry(() => flagsOf(client).update(name, () => isOn))
+  // Unlike `retry` around a put, a transaction takes effect once, so no late copy can undo a newer change.
+  await flagsOf(client).transaction((tx) => tx.put(name, isOn))
+}
+
+export async function deleteFlag(client: AnnealClient, name: string): Promise<void> {
+  await flagsOf(client).transaction((tx) => tx.delete(name))
 }
 
 /** Yields all flags once they are loaded, and again after each change, until the signal aborts. */

@@ -1,32 +1,45 @@
 /** Accounts that are found by their id and by their email address. No address ever has two accounts. */
-import { type AnnealClient, connect, retry } from './anneal.ts'
+import { type AnnealClient, connect } from './anneal.ts'
 
 export interface Account {
-  /** Choose it before the first attempt, and never use it for another account. */
   readonly id: string
   readonly email: string
   readonly name: string
 }
 
-const emailsOf = (client: AnnealClient) => client.consistentBucket<Account>('emails')
 const accountsOf = (client: AnnealClient) => client.consistentBucket<Account>('accounts')
+const idKey = (id: string) => `id/${id}`
+const emailKey = (email: string) => `email/${email.toLowerCase()}`
 
-/** Creates an account. Returns false, and stores nothing of it, if the address belongs to another one. */
+/** Creates an account. Returns false if its id or its address is taken. */
 export async function signUp(client: AnnealClient, account: Account): Promise<boolean> {
-  await retry(() => emailsOf(client).create(account.email.toLowerCase(), account))
-  return (await findByEmail(client, account.email))?.id === account.id
+  const write = accountsOf(client).atomic()
+  for (const key of [idKey(account.id), emailKey(account.email)])
+    write.check({ key, etag: null }).put(key, account)
+  return (await write.commit()).ok
 }
 
-export function findByEmail(client: AnnealClient, email: string): Promise<Account | null> {
-  return retry(async () => {
-    const claim = (await emailsOf(client).get(email.toLowerCase()))?.value
-    if (claim === undefined) return null
-    const accounts = accountsOf(client)
-    const account = await accounts.get(claim.id)
-    if (account !== null) return account.value
-    // The sign-up has stopped after its first write, or is still under way.
-    await accounts.create(claim.id, claim)
-    return (await accounts.get(claim.id))?.value ?? null
+export async function findByEmail(client: AnnealClient, email: string): Promise<Account | null> {
+  return (await accountsOf(client).get(emailKey(email)))?.value ?? null
+}
+
+/** Gives an account another address, and frees the old one. Returns false if the new one is taken. */
+export function changeEmail(client: AnnealClient, id: string, email: string): Promise<boolean> {
+  return accountsOf(client).transaction(async (tx) => {
+    const [account, owner] = await tx.getMany([idKey(id), emailKey(email)])
+    if (!account) throw new Error('there is no such account')
+    if (owner && owner.value.id !== id) return false
+    tx.delete(emailKey(account.value.email))
+    for (const key of [idKey(id), emailKey(email)]) tx.put(key, { ...account.value, email })
+    return true
+  })
+}
+
+export function deleteAccount(client: AnnealClient, id: string): Promise<void> {
+  return accountsOf(client).transaction(async (tx) => {
+    const account = await tx.get(idKey(id))
+    if (account) tx.delete(emailKey(account.value.email))
+    tx.delete(idKey(id))
   })
 }
 

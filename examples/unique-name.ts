@@ -1,15 +1,21 @@
 /** Gives a name to exactly one of the users who ask for it. */
-import { type AnnealClient, connect, retry } from './anneal.ts'
+import { type AnnealClient, connect } from './anneal.ts'
 
 const namesOf = (client: AnnealClient) => client.consistentBucket<string>('names')
 
 /** Returns whether the name now belongs to this user. */
 export function claim(client: AnnealClient, name: string, userId: string): Promise<boolean> {
-  return retry(async () => {
-    const names = namesOf(client)
-    if (await names.create(name, userId)) return true
-    // The owner may be this user, if an outage has left the outcome of an earlier call unknown.
-    return (await names.get(name))?.value === userId
+  return namesOf(client).transaction(async (tx) => {
+    const owner = await tx.get(name)
+    if (owner === null) tx.put(name, userId)
+    return owner === null || owner.value === userId
+  })
+}
+
+/** Frees a name, if it belongs to this user. */
+export function release(client: AnnealClient, name: string, userId: string): Promise<void> {
+  return namesOf(client).transaction(async (tx) => {
+    if ((await tx.get(name))?.value === userId) tx.delete(name)
   })
 }
 

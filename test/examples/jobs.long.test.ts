@@ -14,6 +14,7 @@ import * as orders from '../../examples/last-orders.ts'
 import * as limits from '../../examples/rate-limit.ts'
 import * as sessions from '../../examples/sessions.ts'
 import * as accounts from '../../examples/sign-up.ts'
+import { transfer } from '../../examples/transfer.ts'
 import * as names from '../../examples/unique-name.ts'
 import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { outputs } from './outputs.ts'
@@ -79,6 +80,8 @@ const jobs: Record<string, (application: Application) => Promise<void>> = {
         won.flatMap((hasWon, user) => (hasWon ? [`${user}`] : [])),
         [owner.json()]
       )
+      await times(6, (user) => names.release(application.either(user), name, `${user}`))
+      assert.ok(await names.claim(checker, name, 'next'))
     })
   },
 
@@ -94,20 +97,50 @@ const jobs: Record<string, (application: Application) => Promise<void>> = {
       const owner = await accounts.findByEmail(checker, `ada-${round}-${index}@example.com`)
       const winners = applicants.flatMap(({ account, hasWon }) => (hasWon ? [account] : []))
       assert.deepEqual(winners, [owner])
-      assert.deepEqual((await retry(() => checker.list('accounts', { prefix }))).keys, [owner?.id])
+      const stored = await retry(() =>
+        checker
+          .consistentBucket('accounts')
+          .getMany(applicants.map(({ account }) => `id/${account.id}`))
+      )
+      assert.deepEqual(
+        stored.flatMap((entry) => entry?.value ?? []),
+        [owner]
+      )
     })
   },
 
-  async 'a sign-up that has stopped halfway is finished by its readers'({
+  async 'one account gets a new address, and a change or a delete frees the old one'({
     either,
     checker,
     round
   }) {
-    const account = { id: `halfway-${round}`, email: `halfway-${round}@example.com`, name: 'Ada' }
-    await retry(() => checker.consistentBucket('emails').put(account.email, account))
-    const found = await times(4, (index) => accounts.findByEmail(either(index), account.email))
-    assert.deepEqual(found, [account, account, account, account])
-    assert.equal((await retry(() => checker.get('accounts', account.id))).kind, 'value')
+    const [id, wanted] = [(index: number) => `mover-${round}-${index}`, `wanted-${round}`]
+    await times(3, (index) =>
+      accounts.signUp(checker, { id: id(index), email: id(index), name: 'Ada' })
+    )
+    const won = await times(3, (index) => accounts.changeEmail(either(index), id(index), wanted))
+    const isFreed = await times(
+      3,
+      async (index) => (await retry(() => accounts.findByEmail(checker, id(index)))) === null
+    )
+    assert.deepEqual([won.filter(Boolean).length, isFreed], [1, won])
+    await accounts.deleteAccount(checker, id(won.indexOf(true)))
+    assert.ok(await accounts.changeEmail(checker, id(won.indexOf(false)), wanted))
+  },
+
+  async 'transfers take effect once, and overdraw no account'({ either, checker, round }) {
+    const [from, to] = [`from-${round}`, `to-${round}`]
+    const balances = checker.consistentBucket<number>('balances')
+    await balances.atomic().put(from, 30).put(to, 0).commit()
+    const refused = await times(4, (index) =>
+      transfer(either(index), from, to, 10).catch((error) => error.message)
+    )
+    assert.deepEqual(refused.filter(Boolean), ['the amount is not available'])
+    const entries = await balances.transaction((tx) => tx.getMany([from, to]))
+    assert.deepEqual(
+      entries.map((entry) => entry?.value),
+      [0, 30]
+    )
   },
 
   async 'each seat is booked once, and its owner knows it'({ either, checker, ...application }) {
@@ -231,7 +264,7 @@ test('the jobs hold with unknown outcomes, before, while and after a node is kil
     }
     await Promise.all(running)
     await flags.setFlag(checker, `round-${round}`, true)
-    await retry(() => checker.delete('flags', `round-${round - 1}`))
+    await flags.deleteFlag(checker, `round-${round - 1}`)
     await follower.until((all) => all.has(`round-${round}`) && !all.has(`round-${round - 1}`))
   }
 

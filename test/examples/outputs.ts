@@ -6,6 +6,7 @@ export const outputs: Readonly<Record<string, RegExp>> = {
   sessions: /login: .*ada.*dark.*\n.*refreshes: null\n$/,
   'unique-name': /^1 of 20 users got the name\n$/,
   'sign-up': /^1 of 20 sign-ups got the address\nit belongs to Ada\n$/,
+  transfer: /^the balances: 70, 30\n$/,
   'rate-limit': /^10 of 30 requests were allowed\n$/,
   cart: /^the cart has \{ tea: 3 \}\n$/,
   'last-orders': /^the last three orders: jam, bread, tea\n$/,

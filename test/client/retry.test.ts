@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { AnnealClientError } from '../../client/index.ts'
-import { retry } from '../../examples/anneal.ts'
+import { AnnealClientError, retry } from '../../client/index.ts'
 
 test('a later error does not hide that an earlier attempt may have been applied', async () => {
   const timeout = AnnealClientError.unexplained('n1', 504)
