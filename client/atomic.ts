@@ -18,7 +18,7 @@ export interface Check {
 export type CommitResult = { readonly ok: true } | { readonly ok: false; readonly key: string }
 
 export interface CommitOptions extends Pick<CallOptions, 'signal'> {
-  /** No further attempt starts after this time. Default: 60 seconds. */
+  /** No further attempt starts after this time. Default: two minutes. */
   readonly retryForMs?: number | undefined
 }
 
@@ -48,7 +48,7 @@ interface Limits extends Pick<CallOptions, 'signal'> {
 }
 
 const keysMax = 16
-const retryForMsDefault = 60_000
+const retryForMsDefault = 120_000
 /**
  * A writer that has lost a race pauses for up to this many times the duration of its attempt. Few writers then run at
  * once, which leaves gaps in which a reader of many keys gets its snapshot. The pause shrinks with each further loss:

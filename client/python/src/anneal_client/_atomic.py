@@ -16,7 +16,7 @@ from ._results import Missing, Siblings, Value
 from ._retry import Retries
 from ._typed import Entry, Typed, V
 
-RETRY_SECONDS = 60
+RETRY_SECONDS = 120
 _KEYS_MAX = 16
 # A writer that has lost a race pauses for up to this many times the duration of its attempt. Few writers then
 # run at once, which leaves gaps in which a reader of many keys gets its snapshot. The pause shrinks with each
