@@ -23,6 +23,7 @@ import type { ScannedRow } from '../storage/rows/row-reader.ts'
 import type { Slice } from '../storage/rows/staged-rows.ts'
 import type { Store } from '../storage/rows/store.ts'
 import type { Generations } from '../storage/rows/stored-bucket.ts'
+import { isLockedObject } from '../storage/versions/object-codec.ts'
 import type { LeavesRead, SourceRequest, SourceResponse } from './create/cluster-source.ts'
 import { writeRow } from './format/block.ts'
 import { compress } from './format/compression.ts'
@@ -187,6 +188,7 @@ class ResponseBuilder {
   readonly #writer = new ByteWriter()
   readonly #sums: LeafSums
   readonly #damaged = new Set<number>()
+  readonly #locked = new Set<number>()
   /** The number of leaves in the response. */
   #count: number
   /** The position of the leaf of the last row. */
@@ -250,6 +252,7 @@ class ResponseBuilder {
       const message = `leaf ${leaf} of partition ${partition} is too large for a backup`
       throw new AnnealError('value_too_large', message)
     }
+    if (isLockedObject(object)) this.#locked.add(leaf)
     writeRow(this.#writer, key, object)
     this.#sums.change(position, null, trees.entryDigest(key.row, row.objectHash))
   }
@@ -257,6 +260,12 @@ class ResponseBuilder {
   async finish(): Promise<LeavesRead> {
     const frame = await compress(this.#writer.finish())
     const sums = this.#sums.toBytes(0, this.#count)
-    return { kind: 'leavesRead', frame, sums, damaged: [...this.#damaged] }
+    return {
+      kind: 'leavesRead',
+      frame,
+      sums,
+      damaged: [...this.#damaged],
+      locked: [...this.#locked]
+    }
   }
 }

@@ -44,4 +44,6 @@ export interface ClusterSource {
   ask(node: string, request: SourceRequest): Promise<SourceResponse>
   /** Reads a key as a client does, from `r` replicas and their hint holders. */
   read(key: ObjectKey, r: number): Promise<Versions>
+  /** Reads a consistent key by a command, which first resolves the intent of an atomic write. It needs a majority. */
+  readResolved(key: ObjectKey): Promise<Versions>
 }

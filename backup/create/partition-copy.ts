@@ -9,8 +9,8 @@ import { forEachAtOnce } from '../../core/waiting.ts'
 import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
-import { decodeObject, encodeObject } from '../../storage/versions/object-codec.ts'
-import { hashObject } from '../../storage/versions/version.ts'
+import { decodeObject, encodeObject, isLockedObject } from '../../storage/versions/object-codec.ts'
+import { hashObject, hasIntent, type Versions } from '../../storage/versions/version.ts'
 import { blockOf, type Leaf, leavesIn, type PackedRow } from '../format/block.ts'
 import type { Job } from '../job.ts'
 import { backupFailed } from '../target/target.ts'
@@ -151,7 +151,8 @@ export class PartitionCopy {
       wanted.splice(0, block.leaves.length)
       // A leaf whose rows do not add up to the sum in the tree was written meanwhile, or is damaged.
       const sums = LeafSums.fromBytes(block.sums)
-      const isProven = (leaf: number, position: number) => tree.isEqual(leaf, sums, position)
+      const isProven = (leaf: number, position: number) =>
+        tree.isEqual(leaf, sums, position) && !block.locked.includes(leaf)
       const proven = block.leaves.filter(isProven)
       const isWholeBlockProven = proven.length === block.leaves.length
       if (isWholeBlockProven) {
@@ -175,7 +176,7 @@ export class PartitionCopy {
       const wanted = leavesForOneRequest([...this.#open], tree)
       const fetch = async (node: string) => {
         const block = await view.fetch(node, wanted)
-        return { node, damaged: block.damaged, leaves: await leavesIn(block) }
+        return { node, damaged: block.damaged, locked: block.locked, leaves: await leavesIn(block) }
       }
       const answers = await Promise.all([...view.trees.keys()].map(fetch))
       view.checkEpoch()
@@ -188,7 +189,8 @@ export class PartitionCopy {
           const copy = leaves[position]
           if (copy !== undefined && !damaged.includes(leaf)) copies.set(node, copy)
         }
-        merged[position] = await this.#mergeLeaf(view, leaf, copies)
+        const isLocked = answers.some(({ locked }) => locked.includes(leaf))
+        merged[position] = await this.#mergeLeaf(view, leaf, copies, isLocked)
       })
       const changed: Leaf[] = []
       for (const one of merged) {
@@ -204,7 +206,8 @@ export class PartitionCopy {
   async #mergeLeaf(
     view: PartitionView,
     leaf: number,
-    copies: ReadonlyMap<string, Leaf>
+    copies: ReadonlyMap<string, Leaf>,
+    isLocked: boolean
   ): Promise<Leaf> {
     const { source, job } = this.#options
     const [one, ...others] = copies.values()
@@ -212,7 +215,7 @@ export class PartitionCopy {
     if (copies.size < view.trees.size) this.#requireCoverage(view, [...copies.keys()])
     // Usually a write has only reached the replicas after the comparison. The rows then need no decoding.
     const isSame = others.every(({ sum }) => sum.equals(one.sum))
-    if (isSame && !view.hinted.has(leaf)) return one
+    if (isSame && !isLocked && !view.hinted.has(leaf)) return one
     const r = view.readQuorum([...copies.keys()])
     const rows: PackedRow[] = []
     const sums = new LeafSums(1)
@@ -221,15 +224,28 @@ export class PartitionCopy {
       const [first] = objects
       const isAgreed =
         first !== undefined &&
+        !isLockedObject(first) &&
         objects.length === copies.size &&
         objects.every((object) => equalBytes(object, first))
-      const versions = isAgreed ? decodeObject(first) : await source.read(key, r)
+      const versions = isAgreed ? decodeObject(first) : await this.#read(key, r)
       if (versions.length === 0) continue
       const object = isAgreed ? first : encodeObject(versions, 'whole')
       rows.push({ bucket: key.bucket, key: key.key, object })
       sums.change(0, null, source.entryDigest(key.row, hashObject(versions)))
     }
     return { leaf, rows, sum: sums.toBytes() }
+  }
+
+  /** An intent may be that of an acknowledged write, so it is resolved. A cluster that cannot do that still gets its backup. */
+  async #read(key: ObjectKey, r: number): Promise<Versions> {
+    const { source, job } = this.#options
+    const versions = await source.read(key, r)
+    if (!versions.some(hasIntent)) return versions
+    return source.readResolved(key).catch((thrown) => {
+      if (!(thrown instanceof AnnealError)) throw thrown
+      job.note('an atomic write could not be resolved, so its keys may have their earlier values')
+      return versions
+    })
   }
 
   async #store(leaves: readonly Leaf[]): Promise<void> {

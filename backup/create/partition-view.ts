@@ -14,6 +14,8 @@ import { missingNodesOf } from './coverage.ts'
 export interface FetchedBlock extends Block {
   /** The leaves from which a damaged row is missing. */
   readonly damaged: readonly number[]
+  /** The leaves in which a row has the intent of an atomic write. */
+  readonly locked: readonly number[]
 }
 
 /** The replicas of one partition in one ring epoch: their trees, and the keys for which they await hints. */
@@ -108,11 +110,11 @@ export class PartitionView {
     }
     this.#job.reason = null
     if (response.kind !== 'leavesRead') throw malformed(node)
-    const { frame, sums, damaged } = response
+    const { frame, sums, damaged, locked } = response
     const count = sums.length / leafBytes
     if (!Number.isInteger(count) || count === 0 || count > leaves.length) throw malformed(node)
     await this.#job.pace(frame.length)
-    return { leaves: leaves.slice(0, count), sums: asBuffer(sums), frame, damaged }
+    return { leaves: leaves.slice(0, count), sums: asBuffer(sums), frame, damaged, locked }
   }
 
   async #sumLeaves(node: string): Promise<void> {

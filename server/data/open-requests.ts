@@ -77,7 +77,7 @@ export function openRequests(context: PaxosContext): Requests {
   const documents = new DocumentKeys(context, reads, writes)
   const services = { siblings: plain, lww: plain, crdt: documents, consistent: consistentKeys }
   const quotas = new Quotas(context)
-  const listings = new Listings(context, reads)
+  const listings = new Listings(context, reads, consistentKeys)
   const tenants = new Tenants(context, quotas, listings)
   return {
     quotas,

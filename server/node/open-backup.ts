@@ -235,6 +235,10 @@ function sourceOf(
         .flatMap(([replica, holders]) => holders.map((holder) => [holder, replica] as const)),
     ask: (id, request) =>
       id === selfId ? leaves.answer(request, null) : askPeer(peers, id, request),
+    async readResolved(key) {
+      const request = ownRequest(network.clock, readTimeoutMs)
+      return (await requests.consistentKeys.getStable(key, request)).versions
+    },
     async read(key, r) {
       const terms = { r, sloppy: false, atLeast: null }
       const request = ownRequest(network.clock, readTimeoutMs)

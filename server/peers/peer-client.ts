@@ -187,8 +187,8 @@ export class PeerClient {
         checkInput(messages.bytes.received <= 2 * chunkedBytesMax, 'the rows are too large')
         parts.push(part.frame)
       }
-      const { sums = noBytes, damaged = [] } = first ?? {}
-      return { kind: 'leavesRead', frame: Buffer.concat(parts), sums, damaged } as const
+      const { sums = noBytes, damaged = [], locked = [] } = first ?? {}
+      return { kind: 'leavesRead', frame: Buffer.concat(parts), sums, damaged, locked } as const
     } finally {
       call.cancel()
     }

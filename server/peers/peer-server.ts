@@ -150,9 +150,14 @@ export class PeerServer implements CallHandler {
     const memory = this.#emptyHold(methods.readLeaves)
     const response = await this.#execute(fromMessage('readLeaves', request), metadata, memory)
     if (response.kind !== 'leavesRead') return
-    const { frame, sums, damaged } = response
+    const { frame, sums, damaged, locked } = response
     memory.resize(frame.length)
-    await messages.send({ frame: frame.subarray(0, framePartBytes), sums, damaged: [...damaged] })
+    await messages.send({
+      frame: frame.subarray(0, framePartBytes),
+      sums,
+      damaged: [...damaged],
+      locked: [...locked]
+    })
     for (let start = framePartBytes; start < frame.length; start += framePartBytes) {
       await messages.send({ frame: frame.subarray(start, start + framePartBytes) })
     }

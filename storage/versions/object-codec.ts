@@ -80,6 +80,11 @@ export function valueBytesOf(versions: Versions): number {
   return sumOf(versions, ({ size }) => size)
 }
 
+/** Whether the version of an encoded object has the intent of an atomic write. */
+export function isLockedObject(bytes: Uint8Array): boolean {
+  return (bytes[0] ?? 0) >= acceptedFormat + formatParts.intent
+}
+
 /** Whether the object is one inline value without expiry. Both forms are then identical. */
 export function isPlainObject(bytes: Uint8Array): boolean {
   // The format is followed by the number of versions, and then by the flags of the first.

@@ -3,13 +3,14 @@ import { AnnealError, notReady } from '../../../core/errors.ts'
 import { listLimitMax, mebi } from '../../../core/limits.ts'
 import { getOrCreate } from '../../../core/maps.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import { decodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import { hasIntent, liveVersions, type Versions } from '../../../storage/versions/version.ts'
 import type { KeysListed, ListedKey } from '../../peers/requests.ts'
-import { ownRequest } from '../../process/request-record.ts'
+import { ownRequest, type RequestRecord } from '../../process/request-record.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import type { ListingOptions, ListingRoundRequest, PageRequest } from './listing-round.ts'
@@ -45,6 +46,11 @@ interface Candidate {
   readonly rows?: readonly (ListedKey | undefined)[]
 }
 
+/** Reads a consistent key by a command, which first resolves the intent of an atomic write. */
+interface ResolvingReads {
+  getStable(key: ObjectKey, request: RequestRecord): Promise<{ readonly versions: Versions }>
+}
+
 /** The most keys that are read at once because their replicas differ. */
 const readsAtOnce = 32
 
@@ -55,8 +61,10 @@ const readsAtOnce = 32
 export class Listings {
   readonly #context: CoordinatorContext
   readonly #reads: ReadCoordinator
+  readonly #consistentKeys: ResolvingReads
 
-  constructor(context: CoordinatorContext, reads: ReadCoordinator) {
+  constructor(context: CoordinatorContext, reads: ReadCoordinator, consistentKeys: ResolvingReads) {
+    this.#consistentKeys = consistentKeys
     this.#context = context
     this.#reads = reads
   }
@@ -199,7 +207,11 @@ export class Listings {
       return { key, isLive: agreed.live, bytes: agreed.valueBytes, versions }
     }
     const terms = { r, sloppy, atLeast: null }
-    let { versions } = await this.#reads.read(keyOf(range.bucket, key), terms, { deadline })
+    const objectKey = keyOf(range.bucket, key)
+    let { versions } = await this.#reads.read(objectKey, terms, { deadline })
+    // The intent may be that of an acknowledged write. A listing from one replica promises nothing, and must not need a majority.
+    if (!withDead && r !== 1 && r !== 'one' && versions.some(hasIntent))
+      ({ versions } = await this.#consistentKeys.getStable(objectKey, { deadline }))
     // The read may have asked a node that does not count, in place of one that has listed a version.
     for (const row of paging.without?.length ? rows : []) {
       if (row?.headers.length) versions = merge(versions, decodeObject(row.headers), modeOf(range))

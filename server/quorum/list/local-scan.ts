@@ -7,7 +7,7 @@ import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { rowOnly, rowUncached } from '../../../storage/rows/row-loader.ts'
 import { encodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
-import { liveVersions, type Versions } from '../../../storage/versions/version.ts'
+import { hasIntent, liveVersions, type Versions } from '../../../storage/versions/version.ts'
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/requests.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
@@ -109,6 +109,7 @@ function describeRow(
   if (found === null) return undecided(key.key)
   const { row } = found
   if (row === null) return null
+  if (!withDead && row.versions.some(hasIntent)) return undecided(key.key)
   const live = liveVersions(row.versions, nowMs)
   return {
     key: key.key,

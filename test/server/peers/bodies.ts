@@ -371,7 +371,8 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       kind: kind('leavesRead'),
       frame: bytes,
       sums: bytes,
-      damaged: fc.array(uint32)
+      damaged: fc.array(uint32),
+      locked: fc.array(uint32)
     },
     plain
   ),

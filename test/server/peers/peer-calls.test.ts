@@ -117,7 +117,7 @@ describe('a request and its response', () => {
     const large = randomBytes(messageBytesMax.call + 5)
     hooks.onCall = ({ request, respond }) => {
       if (request.kind !== 'gossip')
-        respond({ kind: 'leavesRead', frame: large, sums: name, damaged: [7] })
+        respond({ kind: 'leavesRead', frame: large, sums: name, damaged: [7], locked: [8] })
       else
         respond({
           ...request,
@@ -130,7 +130,7 @@ describe('a request and its response', () => {
     }
     const rows = await settle(ask({ kind: 'readLeaves', partition: 0, leaves: [7] }))
     assert.ok(rows.kind === 'leavesRead' && large.equals(rows.frame))
-    assert.deepEqual([rows.damaged, rows.sums.length], [[7], 1])
+    assert.deepEqual([rows.damaged, rows.locked, rows.sums.length], [[7], [8], 1])
     const records = [{ kind: 'cluster', key: '', value: large }]
     const page = await settle(
       ask({
