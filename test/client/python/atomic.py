@@ -47,6 +47,8 @@ def raising(tx):
 with pytest.raises(LookupError, match="saw 6"):
     numbers.transaction(raising)
 assert numbers.get("b") is None
+with pytest.raises(InvalidRequestError, match="AsyncConsistentBucket"):
+    numbers.transaction(asyncio.sleep)
 with pytest.raises(ConflictError):
     numbers.transaction(lambda tx: tx.get("a") and numbers.increment("a"), retry_for=0)
 

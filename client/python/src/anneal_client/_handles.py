@@ -1,6 +1,7 @@
 """Typed handles of buckets, for `Client` and for `AsyncClient`. `_typed.py` has their operations."""
 
 import functools
+import inspect
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from typing import Any, Concatenate, Generic, ParamSpec
@@ -11,6 +12,7 @@ from ._atomic import RETRY_SECONDS, AsyncAtomicWrite, AsyncTransaction, AtomicWr
 from ._buckets import BucketType
 from ._client import Client, Lock
 from ._effects import Steps, Stream, T
+from ._errors import invalid
 from ._errors import WrongTypeError
 from ._requests import Ttl
 from ._typed import Parse, Resolve, Typed, V
@@ -81,6 +83,8 @@ class ConsistentBucket(_Handle[V]):
         raises, nothing is written. A function that writes nothing may read more keys, and sees a snapshot.
         After `retry_for` seconds, the call raises ConflictError or the last transient error.
         """
+        if inspect.iscoroutinefunction(function):
+            raise invalid("an async function needs the transaction of an AsyncConsistentBucket")
         attempts = Attempts(self._typed, retry_for)
         while True:
             tx = Transaction(self._typed, self._client._run, attempts)
