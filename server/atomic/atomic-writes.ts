@@ -29,11 +29,11 @@ import { checkContentType, checkValueSize } from '../quorum/write/value-limits.t
 import { IntentResolver } from './intent-resolver.ts'
 import {
   atomicSteps,
+  type CommitFailure,
   checkCommand,
   commitCommand,
   type Decision,
   decisionOf,
-  type Failure,
   failCommand,
   holds,
   lockCommand,
@@ -152,6 +152,7 @@ export class AtomicWrites {
     // Rule 5: the first attempt may still be on its way, and must not commit after its repeat has reported a failure.
     if (outcome.kind !== 'committed' && !outcome.hasReceipt && identity?.isFirstAttempt === false)
       outcome = await this.#decide(call, failCommand(outcome))
+    if (outcome.kind === 'unmet') this.counters.unmet++
     if (outcome.kind !== 'committed') throw errorOf(call, outcome)
   }
 
@@ -168,7 +169,6 @@ export class AtomicWrites {
     const { deadline } = call.request
     for (let attempts = 1; ; attempts++) {
       const outcome = await attempt(call)
-      if (outcome.kind === 'unmet') this.counters.unmet++
       if (outcome.kind !== 'conflict') return outcome
       this.counters.conflicts++
       const isLate = deadline.leftMs < deadline.timeoutMs / 2
@@ -176,7 +176,6 @@ export class AtomicWrites {
       await pause(timers, backoffMs(attempts, rivalry, random))
       const { key, conditions } = call.parts[outcome.place] ?? call.anchor
       if (holds(await this.#step(call, key, checkCommand(conditions)))) continue
-      this.counters.unmet++
       return { kind: 'unmet', place: outcome.place }
     }
   }
@@ -285,7 +284,10 @@ function fingerprintOf(parts: readonly KeyPart[]): number {
   return new ByteReader(checksum64(Buffer.from(JSON.stringify(fields)), ...values)).uint32()
 }
 
-function errorOf(call: Call, failure: Failure & { readonly hasReceipt?: boolean }): AnnealError {
+function errorOf(
+  call: Call,
+  failure: CommitFailure & { readonly hasReceipt?: boolean }
+): AnnealError {
   const key = keyText((call.parts[failure.place] ?? call.anchor).key.key)
   const details = { key, applied: false, ...(failure.hasReceipt && { receipt: true }) }
   if (failure.kind === 'unmet') {

@@ -19,7 +19,7 @@ import {
 } from './steps.ts'
 
 /** A transaction by its name: its anchor, and the token of the lock on it. */
-export interface Transaction {
+interface Transaction {
   readonly anchor: ObjectKey
   readonly token: bigint
 }

@@ -19,13 +19,13 @@ import {
 } from './intent-codec.ts'
 
 /** Why a transaction has not committed. `place` is that of a key in the order of the transaction. */
-export interface Failure {
+export interface CommitFailure {
   readonly kind: 'unmet' | 'conflict'
   readonly place: number
 }
 
 /** What the anchor has decided about a call. `isOwn` says that the attempt which asks is the one that has committed. */
-export type Decision = Failure | { readonly kind: 'committed'; readonly isOwn: boolean }
+export type Decision = CommitFailure | { readonly kind: 'committed'; readonly isOwn: boolean }
 
 /** What the anchor knows of a transaction. It has no keys of one that is over. */
 export interface Standing {
@@ -180,7 +180,7 @@ export function lockCommand(
 }
 
 /** Returns the token of the lock, or why the key at this place was not locked. */
-export function lockOutcomeOf({ result }: CommandReply, place: number): bigint | Failure {
+export function lockOutcomeOf({ result }: CommandReply, place: number): bigint | CommitFailure {
   if (result[0] === 0) return readToken(new ByteReader(result, 1))
   return { kind: result[0] === kinds.indexOf('unmet') ? 'unmet' : 'conflict', place }
 }
@@ -191,7 +191,7 @@ export function commitCommand(transaction: bigint, tokens: readonly bigint[]): C
   return { change: commit, argument: writer.finish() }
 }
 
-export function failCommand({ kind, place }: Failure): Command {
+export function failCommand({ kind, place }: CommitFailure): Command {
   return { change: fail, argument: failureResult(kind, place) }
 }
 
@@ -239,7 +239,7 @@ function tokenResult(token: bigint): Buffer {
   return writeToken(new ByteWriter().uint8(0), token).finish()
 }
 
-function failureResult(kind: Failure['kind'], place: number): Buffer {
+function failureResult(kind: CommitFailure['kind'], place: number): Buffer {
   return Buffer.of(kinds.indexOf(kind), place)
 }
 

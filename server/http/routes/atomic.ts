@@ -42,6 +42,8 @@ export function registerAtomicRoute(app: App, atomic: AtomicApi): void {
 function partsOf({ checks = [], ops = [] }: AtomicBody): Map<string, AtomicPart> {
   const parts = new Map<string, AtomicPart>()
   const addCheck = (key: string, conditions: Conditions) => {
+    if (conditions.ifMatch?.trim() === '' || conditions.ifNoneMatch?.trim() === '')
+      throw badBody(`the check of the key ${quoted(key)} is empty: give it an ETag, or "*"`)
     if (parts.get(key)?.conditions !== undefined)
       throw badBody(`the key ${quoted(key)} is checked twice: give it one check`)
     parts.set(key, { ...parts.get(key), conditions })

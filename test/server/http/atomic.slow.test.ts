@@ -128,6 +128,7 @@ test('bad input gets a clear error, and has no effect', async () => {
     { ops: [good, { op: 'increment', key: 'k' }] },
     { ops: [good, { ...put('k', ''), bucket: 'other' }] },
     { ops: [good], checks: [{ key: 'k' }] },
+    { ops: [good], checks: [{ key: 'k', ifNoneMatch: '' }] },
     { ops: [good], checks: many(atomicKeysMax).map((key) => ({ key, ifNoneMatch: '*' })) }
   ]
   for (const body of bodies) expectRefusal(await atomic(body), 400, 'bad_body')
@@ -184,6 +185,18 @@ test('a watch sees the committed writes, and no key of an aborted call', async (
   await until('"one"', '"two"')
   await chunks.return?.()
   assert.doesNotMatch(text, /aborted/)
+})
+
+test('concurrent copies of a call that commits count as no failed check', async () => {
+  const failed = async () =>
+    /^anneal_atomic_failed_checks_total .*/m.exec(
+      (await ask(node, rootToken, 'GET /metrics')).text
+    )?.[0]
+  const before = await failed()
+  const [body, headers] = [{ ops: [put('copied', 'x', { ifNoneMatch: '*' })] }, newId()]
+  const copies = await Promise.all(Array.from({ length: 6 }, () => atomic(body, { headers })))
+  assert.deepEqual(new Set(copies.map(({ status }) => status)), new Set([200]))
+  assert.equal(await failed(), before)
 })
 
 test('the metrics count commits and failed checks', async () => {
