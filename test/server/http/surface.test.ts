@@ -176,6 +176,7 @@ const apiCalls = [
   'post /admin/topology/cancel',
   'post /admin/topology/commit',
   'post /admin/topology/stage',
+  'post /atomic/{bucket}',
   'post /kv/batch',
   'post /kv/{bucket}/{key}/increment',
   'post /kv/{bucket}/{key}/touch',

@@ -66,7 +66,7 @@ test('only the probes need no token, and only data calls need write', () => {
     'PUT /kv/{bucket}/{key}'
   ])
   const changing = withRole('read').filter((call) => !/^(GET|HEAD) /.test(call))
-  assert.deepEqual(changing, ['POST /kv/batch'])
+  assert.deepEqual(changing, ['POST /atomic/{bucket}', 'POST /kv/batch'])
   assert.equal(ranks.flatMap(withRole).length, operations.length)
 })
 

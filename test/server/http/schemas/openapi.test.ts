@@ -76,6 +76,19 @@ function withOwnTarget(body: string): string {
   return JSON.stringify({ ...rest, target: backups })
 }
 
+const isAtomic = (path: string) => path.startsWith('/atomic/')
+
+/** An atomic write names at least one key and none twice, and each part has the fields of its kind. No schema expresses that. */
+function withWholeParts(body: string): string {
+  const { ops = [] }: { ops?: { op: string; ttl?: number }[] } = JSON.parse(body)
+  return JSON.stringify({
+    checks: [{ key: 'checked', ifNoneMatch: '*' }],
+    ops: ops
+      .slice(1)
+      .map(({ op, ttl }, i) => ({ op, key: `k${i}`, ...(op === 'put' && { value: '', ttl }) }))
+  })
+}
+
 /** A patch takes its `ttl` from the query or from the body, which no schema can express. */
 function withOneTtl(target: string, body: string): string {
   return /[?&]ttl=/.test(target) ? JSON.stringify({ ...JSON.parse(body), ttl: undefined }) : body
@@ -87,7 +100,8 @@ test('every request that OpenAPI allows gets a documented response', async () =>
     for (const [method, operation] of Object.entries(operations)) {
       await fc.assert(
         fc.asyncProperty(requestOf(path, operation), async ({ target, headers, body }) => {
-          const sent = isBackup(path) && body.body ? { body: withOwnTarget(body.body) } : body
+          const mend = isBackup(path) ? withOwnTarget : isAtomic(path) ? withWholeParts : String
+          const sent = body.body ? { body: mend(body.body) } : body
           const patch =
             method === 'patch' && body.body ? { body: withOneTtl(target, body.body) } : {}
           const answer = await send(url, method.toUpperCase(), target, {
@@ -126,7 +140,7 @@ test('a null body is not accepted as an object', async () => {
         : [[method.toUpperCase(), path.replace('{bucket}', 'b')] as const]
     )
   )
-  assert.equal(calls.length, 11)
+  assert.equal(calls.length, 12)
   for (const [method, path] of calls) {
     const answer = await send(url, method, path, { headers, body: 'null' })
     assert.equal(answer.status, 400, describe(answer))
