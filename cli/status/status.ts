@@ -16,17 +16,10 @@ import {
   speedTable,
   storageTable
 } from './tables.ts'
-import {
-  activityLines,
-  historyShown,
-  historyTable,
-  hotKeyTable,
-  showReplicaHealth
-} from './wording.ts'
+import { activityLines, historyTable, hotKeyTable, showReplicaHealth } from './wording.ts'
 
 interface StatusOptions {
   readonly watch?: boolean
-  readonly history?: boolean
   readonly all?: boolean
 }
 
@@ -40,14 +33,21 @@ const watchMs = { min: 1000, perNode: 50 }
 
 export function registerStatus(program: CliCommand): void {
   addCommand(program, 'status', {
-    summary: 'show the health of the cluster, its members and its history',
+    summary: 'show the health of the cluster, its problems and its members',
     details:
       'One node asks all the others, so every node gives the same answer. The exit code is 3 if the cluster is degraded or some keys are unavailable.',
-    examples: ['status', 'status --watch', 'status --node http://127.0.0.1:8802 --json']
+    examples: [
+      'status',
+      'status --all',
+      'status --watch',
+      'status --node http://127.0.0.1:8802 --json'
+    ]
   })
     .option('--watch', 'keep showing the status until Ctrl-C')
-    .option('--all', `list every host, even if there are more than ${shortListMax}`)
-    .option('--history', `show the whole history, not only the last ${historyShown} entries`)
+    .option(
+      '--all',
+      `also show groups, storage, repair, latency, hot keys and history, and list the healthy hosts if there are more than ${shortListMax}`
+    )
     .clusterAction<StatusOptions>(async (invocation) => {
       const { client, options, print } = invocation
       if (options.watch) return watch(invocation)
@@ -92,17 +92,17 @@ async function watch({ client, options, terminal }: Invocation<StatusOptions>): 
   }
 }
 
-function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions): string {
-  const { health, members, history } = report
+/** Shows the verdict, the findings and the table of the members. `--all` adds the other sections. */
+function formatStatus(report: StatusReport, paint: Paint, { all }: StatusOptions): string {
+  const { health, members } = report
   const versions = new Set(members.flatMap(({ version }) => version ?? []))
   const facts = [
     paint(tones[health.state], printable(health.state)),
     countMembers(members.filter(isMember)),
     ...(versions.size === 1 ? [...versions].map(printable) : []),
-    `feature level ${report.featureLevel}`,
-    `ring ${printable(report.epoch)}`
+    ...(all ? [`feature level ${report.featureLevel}`, `ring ${printable(report.epoch)}`] : [])
   ]
-  const id = report.id === null ? '' : ` (id ${printable(report.id)})`
+  const id = all && report.id !== null ? ` (id ${printable(report.id)})` : ''
   const heading = [
     `cluster ${printable(report.cluster)}${id}: ${facts.join(', ')}`,
     printable(asSentence(health.summary)),
@@ -116,21 +116,29 @@ function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions
     ),
     ...(advice === '' ? [] : [`  ${printable(advice)}`])
   ])
-  const isShort = options.all || hostCountOf(members) <= shortListMax
+  const isShort = all || hostCountOf(members) <= shortListMax
   const notable = new Set(members.filter(needsAttention).map(({ host }) => host))
   const listed = members.filter(({ host }) => isShort || notable.has(host))
+  const hidden = isShort ? '' : `the ${members.length - listed.length} members that are ready, `
   const sections = [
     joinLines(heading),
-    groupTable(report),
+    joinLines(findings),
     listed.length > 0 && memberTable(listed, versions.size > 1, paint),
-    isShort
-      ? storageTable(members)
-      : `${members.length - listed.length} members are ready and not listed; --all lists them\n`,
-    repairTable(listed),
-    speedTable(listed),
-    hotKeyTable(report.hotKeys),
-    joinLines([...activityLines(report), ...findings]),
-    historyTable(options.history ? history : history.slice(0, historyShown), paint)
+    ...(all
+      ? detailSections(report, paint)
+      : [`Add --all for ${hidden}storage, repair, hot keys and history.\n`])
   ]
   return sections.filter(Boolean).join('\n')
+}
+
+function detailSections(report: StatusReport, paint: Paint): string[] {
+  return [
+    groupTable(report),
+    storageTable(report.members),
+    repairTable(report.members),
+    speedTable(report.members),
+    hotKeyTable(report.hotKeys),
+    joinLines(activityLines(report)),
+    historyTable(report.history, paint)
+  ]
 }

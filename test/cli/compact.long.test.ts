@@ -29,7 +29,7 @@ test('`anneal compact --watch` returns when the dead bytes that the status shows
     assert.equal(exitCode, 0)
     return stdout.toString()
   }
-  assert.match(await run('status'), /live +dead .*\nn1 +51\d(\.\d)? KiB +51\d(\.\d)? KiB/)
+  assert.match(await run('status', '--all'), /live +dead .*\nn1 +51\d(\.\d)? KiB +51\d(\.\d)? KiB/)
   const { nodes } = JSON.parse(await run('compact', '--watch', '--json'))
   const { state, storage } = nodes[0].compaction
   assert.equal(state, 'done')

@@ -78,7 +78,8 @@ test('a repair explains how it has found three keys among many', async (t) => {
   const again = await anneal('repair', '--explain')
   assert.match(again, /\nroots +512 +0 /)
   assert.match(again, /\nThe replicas read 0 rows and shipped 0\.\n/)
-  const showsCost = async () => /\nn1 +\d+ +\d+ +[1-9]\d* of \d+ +\d/.test(await anneal('status'))
+  const showsCost = async () =>
+    /\nn1 +\d+ +\d+ +[1-9]\d* of \d+ +\d/.test(await anneal('status', '--all'))
   await waitFor('the status to show what repair has read', null, showsCost)
   await anneal('repair', 'resume', '--all')
 })

@@ -27,12 +27,27 @@ const repair = {
   sessions: [{ peer: 'n1', differing: [2, 3], copied: [], receiver: 'n3' }]
 }
 
-test('status says what the health means, and lists the members and the history', async (t) => {
+test('status prints the verdict, the problems and one table', async (t) => {
+  const backup = { id: '1', node: 'n2', kind: 'backup', subject: 'backup', outcome: 'done' }
+  const history = [{ ...backup, detail: '', startedMs: 1, finishedMs: 2 }]
+  const node = await startDescribedCluster(t, [{ answer: { repairs: [repair] } }, {}, down], {
+    history
+  })
+  const { exitCode, stdout } = await run(['status', '--node', node.url])
+  const [verdict = '', problems = '', members = '', ...rest] = stdout.split('\n\n')
+  assert.equal(exitCode, 3)
+  assert.match(verdict, /^cluster c: degraded, 3 members, 1\.0\.0\nn3 is down\./)
+  assert.match(problems, /^problem: n3 is down\n/)
+  assert.match(members, /^node +state .*\nn1 +ready .*\nn2 +ready .*\nn3 +down .*$/)
+  assert.deepEqual(rest, ['Add --all for storage, repair, hot keys and history.\n'])
+})
+
+test('status --all says what the health means, and lists the members and the history', async (t) => {
   const startedMs = Date.now() - 3_600_000
   const entry = { id: '1', node: 'n2', detail: '', startedMs, finishedMs: 1 }
   const backup = { ...entry, kind: 'backup', subject: 'backup to /b\u001b[2J', outcome: 'done' }
   const node = await startDescribedCluster(t, [{}, {}], { history: [backup] })
-  const { exitCode, stdout, stderr } = await run(['status', '--node', node.url])
+  const { exitCode, stdout, stderr } = await run(['status', '--all', '--node', node.url])
   assert.deepEqual([exitCode, stderr], [0, ''])
   assert.match(
     stdout,
@@ -91,7 +106,7 @@ test('status shows a repair of another node, a change, and what waits', async (t
   const node = await startDescribedCluster(t, [{}, {}, repairing], {
     change: { ...change, partitions }
   })
-  const { exitCode, stdout } = await run(['status', '--node', node.url])
+  const { exitCode, stdout } = await run(['status', '--all', '--node', node.url])
   assert.equal(exitCode, 0)
   assert.match(
     stdout,
@@ -113,7 +128,7 @@ test('status shows a waiting node and mixed versions, and neither is a fault', a
   const node = await startDescribedCluster(t, [{}, waiting])
   const { exitCode, stdout } = await run(['status', '--node', node.url])
   assert.equal(exitCode, 0)
-  assert.match(stdout, /^cluster c: healthy, 1 member,/)
+  assert.match(stdout, /^cluster c: healthy, 1 member\n/)
   assert.match(stdout, /\nn2 +waiting to join +1\.1\.0 /)
   assert.match(stdout, /note: n2 is waiting to join\n {2}run `anneal node join n2`/)
 })
@@ -140,14 +155,14 @@ test('status sums up routine comparisons, and does not count a node that has lef
   }
   const comparing = { answer: { repairs: [routine] } }
   const node = await startDescribedCluster(t, [comparing, comparing, { member: { state: 'left' } }])
-  const { stdout } = await run(['status', '--node', node.url])
+  const { stdout } = await run(['status', '--all', '--node', node.url])
   assert.match(stdout, /^cluster c: healthy, 2 members,/)
   assert.deepEqual(stdout.match(/^running: .*/gm), [
     'running: 2 pairs of nodes are comparing in the background'
   ])
 })
 
-test('with 100 members, status lists the groups and the members that need attention', async (t) => {
+test('with 100 members, status lists those that need attention, and --all the groups', async (t) => {
   const nodes = Array.from({ length: 100 }, (_, i) => ({ isDown: i === 6 }))
   const { url } = await startDescribedCluster(
     t,
@@ -160,10 +175,10 @@ test('with 100 members, status lists the groups and the members that need attent
     stdout,
     /\nNo further member of group \d+ may go down, but any 1 further member of each other group may/
   )
-  assert.match(stdout, /^\d+ +0 +.*\bn7\b/m)
   assert.deepEqual(stdout.match(/^n\d+ +(down|ready)/gm), ['n7    down'])
-  assert.match(stdout, /\n99 members are ready and not listed; --all lists them\n/)
+  assert.match(stdout, /\nAdd --all for the 99 members that are ready, /)
   const all = await run(['status', '--all', '--node', url])
+  assert.match(all.stdout, /^\d+ +0 +.*\bn7\b/m)
   assert.equal(all.stdout.match(/^n\d+ +(down|ready)/gm)?.length, 100)
 })
 
@@ -178,7 +193,7 @@ test('status and doctor name a slow member, and status compares the nodes', asyn
     { figures: { speed } },
     { figures: { speed: slow } }
   ])
-  const { exitCode, stdout } = await run(['status', '--node', node.url])
+  const { exitCode, stdout } = await run(['status', '--all', '--node', node.url])
   assert.equal(exitCode, 3)
   assert.match(stdout, /\nn2 +slow /)
   assert.match(stdout, /\nn1 +2 ms +<1 ms +4 ms\nn2 +700 ms /)

@@ -93,8 +93,8 @@ test('nodes can go back until all run a release with a new kind of record', asyn
         async () => (await overviewOf(node)).featureLevel === nextFeatureLevel
       )
     }
-    for (const command of ['status', 'doctor']) {
-      const { stdout } = await runAnneal([command, '--node', n2.url])
+    for (const command of [['status', '--all'], ['doctor']]) {
+      const { stdout } = await runAnneal([...command, '--node', n2.url])
       assert.match(String(stdout), RegExp(`feature level ${nextFeatureLevel}`))
     }
   })
