@@ -22,7 +22,7 @@ export interface KnownTargets {
 export function checkNotVanished(target: string, known: KnownTarget | null, backups: number): void {
   if (known === null || backups > 0) return
   throw backupFailed(
-    `${target} has vanished: this cluster wrote backup ${known.backup} there, and this node finds none of its backups. Mount the share, or ask the node that has the directory. If the backups are gone for good, run \`anneal backup create --start-afresh\``
+    `${target} has vanished: this cluster wrote backup ${known.backup} there, and this node finds none of its backups. Mount the share, or ask the node that has the directory. If the backups are permanently lost, run \`anneal backup create --start-afresh\``
   )
 }
 

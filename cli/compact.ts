@@ -16,7 +16,7 @@ const watchMs = 500
 
 export function registerCompact(program: CliCommand): void {
   addCommand(program, 'compact', {
-    summary: 'give the disk space of dead rows back now',
+    summary: 'reclaim the disk space of deleted and overwritten rows now',
     details:
       'Every node rewrites all its tables, which slows its requests. Nodes also do this by themselves, more slowly, for tables with many dead rows. The exit code is 1 if a compaction fails, and 3 if a member is down.',
     examples: ['compact', 'compact --watch']

@@ -10,7 +10,7 @@ export function registerConfig(program: CliCommand): void {
     examples: ['config show', 'config check anneal.yaml']
   })
   addCommand(config, 'show', {
-    summary: 'show the settings in force on a node, and the source of each',
+    summary: 'show the effective settings of a node, and the source of each',
     details: 'Secrets are never shown. After a SIGHUP, it names the changes that need a restart.',
     examples: ['config show --node http://127.0.0.1:8802']
   }).clusterAction(
@@ -29,7 +29,7 @@ export function registerConfig(program: CliCommand): void {
     { usesOnlyGivenNodes: true }
   )
   const check = addCommand(config, 'check', {
-    summary: 'check a configuration file as a start would',
+    summary: 'validate a configuration file without starting a node',
     details:
       'Give it the flags and ANNEAL_* variables of the node. It opens no port and no data directory.',
     examples: ['config check anneal.yaml']

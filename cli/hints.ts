@@ -10,7 +10,7 @@ import {
 
 export function registerHints(program: CliCommand): void {
   addCommand(program, 'hints', {
-    summary: 'show the writes that wait for unreachable nodes',
+    summary: 'show the hints: the writes that are queued for unreachable nodes',
     details: 'The exit code is 3 if a member is down.',
     examples: ['hints', 'hints --json']
   }).clusterAction(async (invocation) => {

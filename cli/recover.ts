@@ -6,9 +6,9 @@ import { showWarnings } from './node/wording.ts'
 
 export function registerRecover(program: CliCommand): void {
   addCommand(program, 'recover', {
-    summary: 'serve again after a majority has lost its disks',
+    summary: 'restore service after a majority of the nodes have lost their disks',
     details:
-      'The command says which confirmed writes may be lost, and asks. The running replicas then merge what they have, and go on. No node is removed. The exit code is 3 if some partitions stay blocked because most of their replicas are down.',
+      'The command says which acknowledged writes may be lost, and asks for confirmation. The running replicas then merge their data and resume serving. No node is removed. The exit code is 3 if some partitions stay blocked because most of their replicas are down.',
     examples: ['recover', 'recover --yes']
   })
     .option('-y, --yes', 'do not ask')
@@ -17,12 +17,12 @@ export function registerRecover(program: CliCommand): void {
       const isNeeded = plan.partitions.length > 0
       if (isNeeded && !options.yes) {
         for (const warning of plan.warnings) terminal.err(`warning: ${printable(warning)}\n`)
-        await requireConfirmation(terminal, 'Go on without those writes?', 'nothing was changed')
+        await requireConfirmation(terminal, 'Continue without those writes?', 'nothing was changed')
       }
       const done = isNeeded ? await client.recover() : plan
       const outcome =
         done.partitions.length > 0
-          ? 'the replicas are merging what they have; `anneal status` shows when they serve\n'
+          ? 'the replicas are merging their data; `anneal status` shows when they serve again\n'
           : 'there is nothing to recover, and nothing was changed\n'
       await print(done, (paint) => showWarnings(done, paint) + outcome)
       if (done.unreachable.length > 0) throw new CliExit(exitCodes.degraded)

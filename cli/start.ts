@@ -13,8 +13,8 @@ export function registerStart(program: CliCommand): void {
   const command = addCommand(program, 'start', {
     summary: 'run one node in the foreground',
     details:
-      'Without settings, the node founds a cluster of its own and serves with one copy of each key.\n\n' +
-      'SIGTERM and SIGINT stop the node gracefully. SIGHUP reloads the TLS files, the log level and the pace of repair. Flags override ANNEAL_* variables, which override the configuration file.',
+      'Without settings, the node starts a single-node cluster and serves with one copy of each key.\n\n' +
+      'SIGTERM and SIGINT stop the node gracefully. SIGHUP reloads the TLS files, the log level, and the interval and rate limits of repair. Flags override ANNEAL_* variables, which override the configuration file.',
     examples: [
       'start',
       'start --id n1 --data ./n1 --seeds 127.0.0.1:9801,127.0.0.1:9802',
@@ -96,7 +96,7 @@ async function requireFreePorts(
   await requireFree(
     [
       [node.http, `HTTP of ${node.id}`],
-      ...processes.map(({ id, http }) => [http, `the own HTTP port of ${id}`] as const),
+      ...processes.map(({ id, http }) => [http, `the dedicated HTTP port of ${id}`] as const),
       ...(processes.length > 0 ? processes : [node]).map(
         ({ id, peer }) => [peer, `the peers of ${id}`] as const
       )

@@ -46,7 +46,7 @@ export function registerToken(program: CliCommand): void {
     .option('--all', 'include revoked tokens')
     .clusterAction(list)
   addCommand(token, 'revoke', {
-    summary: 'revoke a token for ever',
+    summary: 'revoke a token permanently',
     details: 'Every reachable node refuses the token when the command returns.',
     examples: ['token revoke shop']
   })

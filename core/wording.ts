@@ -22,6 +22,13 @@ export function amount(number: number, word: string): string {
   return `${digits} ${word}${number === 1 ? '' : 's'}`
 }
 
+const numberWords = ['none', 'one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight', 'nine']
+
+/** Spells out a number below ten. */
+export function inWords(number: number): string {
+  return numberWords[number] ?? String(number)
+}
+
 /** Formats a duration with one unit. */
 export function roughDuration(seconds: number): string {
   if (seconds < 120) return `${Math.round(seconds)} s`

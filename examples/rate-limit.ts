@@ -10,7 +10,7 @@ export async function allow(
   limit: number,
   windowSeconds: number
 ): Promise<boolean> {
-  // A second call after an outage may count twice. That never allows a request too many.
+  // A retry after an outage may be counted twice, so the limiter may reject too early but never too late.
   const count = await retry(() => limitsOf(client).increment(user, { ttlSeconds: windowSeconds }))
   return count <= limit
 }

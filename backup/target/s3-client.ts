@@ -58,6 +58,6 @@ async function* withinLimits(body: Readable, bytesMax: number, silenceMs: number
     bytes += piece.length
     if (bytes > bytesMax) return
     if (performance.now() - startedMs > silenceMs + bytes / bytesPerMsMin)
-      throw new DOMException('the response trickles', 'TimeoutError')
+      throw new DOMException('the response arrives too slowly', 'TimeoutError')
   }
 }

@@ -94,11 +94,11 @@ function restoreCommand(backup: CliCommand): CliCommand {
     .option('--bucket <name>', 'restore only this bucket')
     .option('--prefix <text>', 'restore only the keys that start with this text')
     .option('--into <name>', 'write to this bucket instead; needs --bucket')
-    .option('--if-absent', 'leave keys alone that have a value')
+    .option('--if-absent', 'skip the keys that already have a value')
     .option('--dry-run', 'check and count, but write nothing')
     .option('--skip-damaged', 'restore the intact part of a damaged backup')
     .option('--allow-incomplete', 'restore a backup that may lack acknowledged writes')
-    .option('--properties', 'give the saved properties also to buckets that are in use')
+    .option('--properties', 'also restore the properties of buckets that are in use')
     .addOption(reviveOption())
     .option('--unencrypted', aboutUnencrypted)
   return addJobOptions(command)
@@ -115,7 +115,7 @@ function addTarget(command: CliCommand): CliCommand {
 
 function addJobOptions(command: CliCommand): CliCommand {
   return addTarget(command)
-    .option('--rate <size>', 'the most bytes per second, such as 10MiB', rate)
+    .option('--rate <size>', 'the maximum rate in bytes per second, such as 10MiB', rate)
     .option('--watch', 'show progress on stderr if stdout is not a terminal')
 }
 

@@ -49,7 +49,7 @@ function summaryOf(job: BackupJob, isDryRun: boolean): readonly [string, string]
     ]
   }
   const verb = isDryRun ? 'dry run: would restore' : 'restored'
-  const figures = `${keys} matched, ${job.skipped} left alone`
+  const figures = `${keys} matched, ${job.skipped} skipped`
   return [`${verb} ${showCount(job.restored, 'key')} from backup ${backup}`, figures]
 }
 

@@ -79,7 +79,7 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
     throw failedExit('the two sides differ: stop the writers of Redis, and import again')
   if (skipped.size > 0 && !options.partial)
     throw failedExit(
-      'some keys cannot be carried over as they are: move them in another way, or accept that with --partial'
+      'some keys cannot be imported as they are: move them in another way, or accept that with --partial'
     )
 }
 

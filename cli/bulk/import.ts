@@ -75,7 +75,7 @@ export function registerImport(program: CliCommand): void {
       '--partial',
       'accept an empty input, an export without its last line, or Redis keys that are skipped'
     )
-    .option('--dry-run', 'from Redis: write nothing, and list the keys that cannot be carried over')
+    .option('--dry-run', 'from Redis: write nothing, and list the keys that cannot be imported')
     .option(
       '--verify',
       'from Redis: afterwards compare the types, values and expiries of both sides'

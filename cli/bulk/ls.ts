@@ -11,7 +11,7 @@ export function registerLs(program: CliCommand): void {
   addCommand(program, 'ls', {
     summary: 'list the keys of a bucket',
     details:
-      'The keys come in the order of their bytes. --start and --end keep their meaning with --reverse.',
+      'The keys are sorted in byte order. --start and --end keep their meaning with --reverse.',
     examples: [
       'ls users',
       'ls orders --prefix ada/ --reverse --limit 20',

@@ -24,7 +24,12 @@ export function registerCert(program: CliCommand): void {
   })
     .argument('<name...>', 'a name, or NAME=HOST,HOST with DNS names and IP addresses')
     .option('--dir <dir>', 'the directory of the CA and the certificates', directoryName, 'certs')
-    .option('--host <hosts>', 'comma-separated further hosts for all these nodes', appendHosts, [])
+    .option(
+      '--host <hosts>',
+      'comma-separated additional hosts for all these nodes',
+      appendHosts,
+      []
+    )
     .option('--days <days>', 'how long the certificates are valid', wholeNumber(1, 3650), 365)
     .option('--client', 'create client certificates, which no server can use')
     .option('--renew', 'replace existing certificates and their keys, and keep their hosts')

@@ -8,7 +8,7 @@ export async function requireConfirmation(
   otherwise: string
 ): Promise<void> {
   if (!terminal.stdinIsInteractive) {
-    throw usageExit(`${otherwise}: there is no terminal to ask on, so confirm with --yes`)
+    throw usageExit(`${otherwise}: the input is not a terminal, so confirm with --yes`)
   }
   terminal.err(`${question} This cannot be undone. [y/N] `)
   // A terminal delivers its input line by line.

@@ -33,7 +33,7 @@ export async function readThenWrite(
 ): Promise<void> {
   const { blind, context, r, ifMatch, ifAbsent } = options
   if (blind && context !== undefined) {
-    throw usageExit('--blind and --context exclude each other')
+    throw usageExit('--blind and --context cannot be used together')
   }
   const skipsRead = blind || ifAbsent || (context ?? ifMatch) !== undefined
   const read = skipsRead ? null : await client.get(bucket, key, { r })

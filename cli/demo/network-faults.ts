@@ -22,7 +22,7 @@ export function slow(cluster: DemoCluster, node: NodeProcess, roundTripMs: numbe
   const others = othersOf(cluster, node)
   cluster.network.setFault(node, { kind: 'slow', roundTripMs })
   say(`a round trip between ${node.id} and ${showNodeIds(others)} now takes ${roundTripMs} ms`)
-  say(`  the others pass over it within seconds, and this names it: ${commandName} status`)
+  say(`  the other nodes avoid it within seconds. To see that, run: ${commandName} status`)
   return { slowed: node.id, roundTripMs }
 }
 
@@ -42,7 +42,7 @@ export function requireNoCut({ network }: DemoCluster): void {
   const nodes = network.faulty.filter((node) => network.isCut(node))
   if (nodes.length > 0)
     throw failedExit(
-      `this needs a whole network, and ${showNodeIds(nodes)} is cut off; first: ${commandName} demo heal`
+      `this needs all links to work, and ${showNodeIds(nodes)} is cut off; first: ${commandName} demo heal`
     )
 }
 

@@ -131,7 +131,7 @@ function welcome(
     '\nMake the replicas differ, and see them heal (from another terminal):\n',
     `  ${commandName} demo diverge --keys ${divergedKeys}${port}`,
     `  ${commandName} demo repair${port}`,
-    '\nCut a node off or slow it down, and end that again:\n',
+    '\nCut a node off or slow it down, and undo that:\n',
     ...['cut', 'slow', 'heal'].map((fault) => `  ${commandName} demo ${fault}${port}`),
     `\nDashboard: ${first?.url}/`,
     `Redis:     ${redisUrls.join(' ') || 'off (turn it on with --redis-port)'}`,

@@ -12,7 +12,7 @@ import { type DoctorCheck, doctorCheck } from './check.ts'
 /** The name of each check, and what it says if nothing is wrong. */
 const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) => string]> = {
   availability: ['availability', ({ health }) => health.summary],
-  votes: ['votes', () => 'no key is waiting for a voting majority'],
+  votes: ['votes', () => 'all consistent keys have a quorum'],
   reachability: ['reachability', showAnswers],
   speed: ['speed', () => 'no member is slow'],
   members: [
@@ -24,18 +24,18 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   ],
   identity: [
     'identity',
-    ({ cluster, id }) => `${cluster}, ${id === null ? 'not founded yet' : `id ${id}`}`
+    ({ cluster, id }) => `${cluster}, ${id === null ? 'not bootstrapped yet' : `id ${id}`}`
   ],
   versions: [
     'versions',
     ({ members, featureLevel }) =>
       `${members.find((m) => m.version)?.version} everywhere, feature level ${featureLevel}`
   ],
-  settings: ['settings', () => 'the members agree where they should'],
-  clocks: ['clocks', () => 'equal to within two seconds'],
+  settings: ['settings', () => 'the shared settings are equal on all members'],
+  clocks: ['clocks', () => 'the clock skew is below two seconds'],
   disks: ['disks', showFreeSpace],
   files: ['open files of nodes', () => 'enough on every node'],
-  damage: ['damage', () => 'none was found since the nodes started'],
+  damage: ['damage', () => 'no corrupt data was found since the nodes started'],
   quarantine: ['quarantine', () => 'nothing is in quarantine'],
   certificates: ['certificates', showExpiry],
   transitions: ['transitions', () => 'no change of TLS, tokens or the secret is unfinished'],
@@ -51,13 +51,13 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
     'repair',
     ({ repairs }) => showRepairs(repairs).join('; ') || 'runs in the background everywhere'
   ],
-  hints: ['hints', () => 'none are overdue'],
+  hints: ['hints', () => 'no hint is overdue'],
   copies: ['copies', () => 'no key depends on a single disk'],
-  quorums: ['quorums', () => 'reads overlap writes in every bucket'],
+  quorums: ['quorums', () => 'the read and write quorums overlap in every bucket'],
   quotas: ['quotas', () => 'no bucket is nearly full'],
-  processes: ['processes', () => 'no host has lost any'],
+  processes: ['processes', () => 'no host runs fewer processes than before'],
   transactions: ['transactions', () => 'no Redis transaction has used several keys'],
-  backups: ['backups', () => 'none is overdue']
+  backups: ['backups', () => 'no backup is overdue']
 }
 
 const outcomes = { problem: 'fail', warning: 'warn', info: 'note' } as const

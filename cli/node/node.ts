@@ -17,7 +17,7 @@ export function registerNode(program: CliCommand): void {
   registerPlan(node)
   registerCommit(node)
   addCommand(node, 'discard', {
-    summary: 'forget the staged steps',
+    summary: 'discard the staged steps',
     details: 'A running change continues; `anneal node cancel` stops it.',
     examples: ['node discard']
   }).clusterAction(async ({ client, print }) => {
@@ -26,7 +26,7 @@ export function registerNode(program: CliCommand): void {
   })
   registerNodeStatus(node)
   addCommand(node, 'cancel', {
-    summary: 'go back to the members before the running change',
+    summary: 'roll back the running membership change',
     details:
       'A change that has reached its handover is complete. To undo it, or a cancel, commit a new change.',
     examples: ['node cancel']

@@ -15,7 +15,7 @@ export function registerPlan(node: CliCommand): void {
   addCommand(node, 'plan', {
     summary: 'show what the staged change would move',
     details:
-      'The plan says why partitions move. It lists partitions, rows and bytes by node, free disk space, the time and any dangers. Rows, bytes and time are estimates. The command changes nothing.',
+      'The plan says why partitions move. It lists partitions, rows and bytes by node, free disk space, the time and any warnings. Rows, bytes and time are estimates. The command changes nothing.',
     examples: ['node plan']
   }).clusterAction(async ({ client, options, print }) => {
     const plan = await client.planChange()
@@ -39,7 +39,10 @@ export function planSummary({
   const totals = moves.length === 0 ? 'no rows move' : `${copies}: ${data} move in about ${time}`
   const dead = new HostNames(nodes)
     .shorten(removed)
-    .map((id) => `${printable(id)} counts as dead: it hands nothing over and can never return`)
+    .map(
+      (id) =>
+        `${printable(id)} counts as dead: it streams no data to the others, and can never rejoin`
+    )
   return joinLines([`plan: ${showSteps(changes)}`, totals, ...dead])
 }
 

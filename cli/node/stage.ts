@@ -30,7 +30,7 @@ const helps = {
     examples: ['node join n4 n5', 'node join n4 --now']
   },
   leave: {
-    summary: 'stage the departure of running members',
+    summary: 'stage the decommissioning of running members',
     details:
       'A member hands over its rows. Keep it running until `anneal node status` no longer lists it; --now waits for that. It can join again later.',
     examples: ['node leave n2', 'node leave n2 --now']
@@ -44,13 +44,13 @@ const helps = {
   replace: {
     summary: 'stage a new node in the place of a member',
     details:
-      'The new node takes exactly the partitions of the old one. The old node is removed for good if it is down at the commit; otherwise it leaves. The new host may have another number of processes than the old one.',
+      'The new node takes exactly the partitions of the old one. The old node is removed permanently if it is down at the commit; otherwise it leaves. The new host may have another number of processes than the old one.',
     examples: ['node replace n1 n6']
   },
   set: {
     summary: 'stage another zone or weight for a member, name its region, or move it',
     details:
-      'In a cluster without regions, --region names the region of all members, and moves no row. A new peer address takes effect at once: stop the node first, and ask another member. If you ask the moved node itself, with --force, it leaves its cluster for good and forms a separate one. That is meant for copies.',
+      'In a cluster without regions, --region names the region of all members, and moves no row. A new peer address takes effect at once: stop the node first, and ask another member. If you ask the moved node itself, with --force, it leaves its cluster permanently and forms a separate one. That is meant for copies.',
     examples: [
       'node set n5 --zone b --weight 2',
       'node set n1 --region eu',
@@ -76,7 +76,9 @@ export function registerStaging(node: CliCommand): void {
       stage(invocation, toRequest(args, invocation.options))
     )
   }
-  stages(add('join').argument('<id...>', 'nodes or hosts that wait to join'), (join) => ({ join }))
+  stages(add('join').argument('<id...>', 'nodes or hosts that are waiting to join'), (join) => ({
+    join
+  }))
   stages(add('leave').argument('<id...>', 'running members or hosts'), (leave) => ({ leave }))
   stages(
     add('remove').argument('<id...>', 'dead members or hosts'),
@@ -85,7 +87,7 @@ export function registerStaging(node: CliCommand): void {
   )
   const replace = add('replace')
     .argument('<old>', 'a member or host, running or dead')
-    .argument('<new>', 'a node or host that waits to join')
+    .argument('<new>', 'a node or host that is waiting to join')
   stages(replace, ([old = '', by = '']) => ({ replace: { [old]: by } }))
   const set = add('set')
     .argument('<id>', 'a member or host')

@@ -55,6 +55,6 @@ function showReads(run: RepairRunStatus, keyLog: Explanation['keyLog']): string 
   return joinLines([
     `The replicas read ${showCount(rowsRead, 'row')} and shipped ${rowsSent + rowsReceived}.`,
     `The key logs explained ${leavesExplained} of ${leavesCompared} differing leaves, and ${leavesCompared - leavesExplained} were read whole.`,
-    `The key log of this node has ${showSize(keyLog.bytes)}, and may have ${showSize(keyLog.bytesMax)}.`
+    `The key log of this node has ${showSize(keyLog.bytes)}, and its limit is ${showSize(keyLog.bytesMax)}.`
   ])
 }

@@ -62,7 +62,7 @@ export function registerStatus(program: CliCommand): void {
  * times has changed.
  */
 async function watch({ client, options, terminal }: Invocation<StatusOptions>): Promise<void> {
-  if (options.json) throw usageExit('--watch and --json exclude each other')
+  if (options.json) throw usageExit('--watch and --json cannot be used together')
   const screenOf = (report: StatusReport) => ({
     text: formatStatus(report, painter(terminal), options),
     pauseMs: Math.max(watchMs.min, report.members.length * watchMs.perNode)

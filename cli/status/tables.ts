@@ -104,7 +104,7 @@ export function groupTable({ tolerance: { groups }, members }: StatusReport): st
     `${group.spare}`,
     printable(hosts.hostsOf(group.members).join(' '))
   ])
-  return rows.length > 1 ? table(['group', 'may go down', 'hosts'], rows) : ''
+  return rows.length > 1 ? table(['group', 'can lose', 'hosts'], rows) : ''
 }
 
 export function needsAttention(node: NodeOverview): boolean {

@@ -86,7 +86,7 @@ export interface ClusterStatus {
       readonly detail: string
     }[]
     /**
-     * Items: A node of another cluster that this node has met, with advice
+     * Items: A node of another cluster that has been in contact with this node, with advice
      */
     readonly strangers: readonly string[]
     /**
@@ -139,7 +139,7 @@ export interface ClusterStatus {
            */
           readonly unwritable: number
           /**
-           * The most replicas of one partition that are down
+           * The highest number of replicas that are down in any partition
            */
           readonly copiesMissing: number
         }
@@ -168,7 +168,7 @@ export interface ClusterStatus {
         }
         readonly tolerance: {
           /**
-           * Which members may go down together
+           * How many nodes the cluster can lose at the same time
            */
           readonly summary: string
           /**
@@ -180,7 +180,7 @@ export interface ClusterStatus {
              */
             readonly members: readonly string[]
             /**
-             * How many more of its hosts may go down without stopping a key
+             * How many more hosts the group can lose and keep serving all its keys
              */
             readonly spare: number
           }[]
@@ -1386,7 +1386,7 @@ export interface BackupRequests {
      */
     readonly into?: string | undefined
     /**
-     * Leave keys alone that have a value
+     * Skip the keys that already have a value
      */
     readonly ifAbsent?: boolean | undefined
     /**
@@ -1402,7 +1402,7 @@ export interface BackupRequests {
      */
     readonly allowIncomplete?: boolean | undefined
     /**
-     * Give the saved properties also to buckets that are in use
+     * Also restore the properties of buckets that are in use
      */
     readonly properties?: boolean | undefined
     /**
@@ -1587,7 +1587,7 @@ export interface PastChange {
 }
 export interface ChangeRequest {
   /**
-   * Running nodes or hosts that wait to join
+   * Running nodes or hosts that are waiting to join
    *
    * @maxItems 1024
    */
@@ -1697,11 +1697,11 @@ export interface ChangePlan {
   }[]
   readonly etaSeconds: number
   /**
-   * Items: A danger. A commit needs force if there is one
+   * Items: A risk. A commit needs force if there is one
    */
   readonly warnings: readonly string[]
   /**
-   * Items: A danger that needs no force, such as one that exists already
+   * Items: A risk that needs no force, such as one that exists already
    */
   readonly notes: readonly string[]
 }

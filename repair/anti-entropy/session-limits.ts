@@ -65,7 +65,7 @@ export function endWhenStill(session: WatchedSession, stillMs = 0): void {
   worker.deadline(() => {
     if (movedBytes() > before) return endWhenStill(session)
     if (![selfId, peer].every(health.isOperational))
-      return end(describeHang(health, selfId, peer) ?? `${peer} has fallen silent`)
+      return end(describeHang(health, selfId, peer) ?? `${peer} has stopped answering`)
     const limitMs = stillMsMax()
     if (stillMs + checkMs >= limitMs) return end(`nothing has moved for ${limitMs / 1000} s`)
     endWhenStill(session, limitMs === Infinity ? 0 : stillMs + checkMs)

@@ -80,7 +80,8 @@ const refusals = {
   undecided:
     'cannot tell whether this version was deleted: a replica is unreachable or not yet repaired; retry',
   notReplica: 'this node is no longer a replica of the key; retry',
-  unknownGeneration: "this node has not heard of the bucket's generation; retry",
+  unknownGeneration:
+    'this node has not yet learned that the bucket was dropped or has a new type; retry',
   sessionEnded: 'the anti-entropy session has ended',
   quarantineFull:
     'cannot store a resurrected version: the quarantine is full; restore or drop entries with `anneal quarantine`'

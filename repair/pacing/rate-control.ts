@@ -135,7 +135,7 @@ export class RateControl {
       return `${this.#cause}; not pausing while a node is behind or a membership change runs`
     }
     if (ratio <= 1 && latencyMs <= latencyTargetMs) {
-      return `${this.#cause}; that is over, and repair is speeding up`
+      return `${this.#cause}; that has passed, and repair is speeding up`
     }
     if (source === 'latency' && this.#baseline.limitMs > latencyTargetMs) {
       return `${this.#cause}; requests were slow without repair too`

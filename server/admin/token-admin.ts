@@ -43,7 +43,7 @@ export class TokenAdmin implements TokensApi {
   async add(token: TokenRecord): Promise<readonly string[]> {
     const { cluster, disk } = this.#parts
     if (cluster.id === null) {
-      throw notReady('this node belongs to no cluster; `anneal init` founds one')
+      throw notReady('this node belongs to no cluster; run `anneal init` to bootstrap one')
     }
     if (cluster.tokens.size >= tokensMax) {
       const problem = `this cluster has created ${cluster.tokens.size} tokens, which is the limit`

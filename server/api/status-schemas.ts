@@ -54,7 +54,9 @@ export const statusSchema = Type.Object({
     refused: Type.Array(Type.Object({ address: anyText, detail: anyText }), {
       description: 'Peers whose settings are incompatible with this node'
     }),
-    strangers: Type.Array(text('A node of another cluster that this node has met, with advice')),
+    strangers: Type.Array(
+      text('A node of another cluster that has been in contact with this node, with advice')
+    ),
     shortage: nullable(text('Why requests are refused, if there are fewer members than a quorum'))
   }),
   hints: Type.Object({

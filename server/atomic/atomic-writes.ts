@@ -109,10 +109,10 @@ export class AtomicWrites {
     const bytes = sumOf(puts, ({ value }) => value.length)
     if (parts.size > atomicKeysMax)
       throw badBody(
-        `an atomic write has ${parts.size} keys, and may have ${atomicKeysMax}: use fewer`
+        `an atomic write has ${parts.size} keys, and the limit is ${atomicKeysMax}: use fewer`
       )
     if (bytes > atomicValueBytesMax) {
-      const message = `the values of an atomic write have ${bytes} bytes together, and may have ${atomicValueBytesMax}: store the large ones under keys of their own first`
+      const message = `the values of an atomic write have ${bytes} bytes together, and the limit is ${atomicValueBytesMax}: store the large ones under keys of their own first`
       throw new AnnealError('value_too_large', message)
     }
     for (const put of puts) {
@@ -260,7 +260,7 @@ export class AtomicWrites {
       const error = AnnealError.from(thrown)
       if (error.details['applied'] !== 'unknown')
         throw withDetails(error, { key: keyText(key.key) })
-      const message = `the key ${JSON.stringify(keyText(key.key))} could not be locked in time, so nothing was written: retry, and run \`anneal status\` if this lasts`
+      const message = `the key ${JSON.stringify(keyText(key.key))} could not be locked in time, so nothing was written: retry, and run \`anneal status\` if this persists`
       throw notApplied(new AnnealError(error.code, message))
     })
   }
@@ -291,9 +291,9 @@ function errorOf(
   const key = keyText((call.parts[failure.place] ?? call.anchor).key.key)
   const details = { key, applied: false, ...(failure.hasReceipt && { receipt: true }) }
   if (failure.kind === 'unmet') {
-    const message = `the check of the key ${JSON.stringify(key)} does not hold, so nothing was written: read the keys again`
+    const message = `the check of the key ${JSON.stringify(key)} has failed, so nothing was written: read the keys again`
     return new AnnealError('precondition_failed', message, details)
   }
-  const message = `another transaction was in the way on the key ${JSON.stringify(key)}, so nothing was written: make the call again, with a new Idempotency-Key if it had one`
+  const message = `the write conflicted with another transaction on the key ${JSON.stringify(key)}, so nothing was written: make the call again, with a new Idempotency-Key if it had one`
   return new AnnealError('conflict', message, details)
 }

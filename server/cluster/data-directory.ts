@@ -4,7 +4,7 @@ import type { ClusterState } from './cluster-state.ts'
 
 const markRow = 'directory-mark'
 export const restoredNotice =
-  'the data directory was copied or restored: this node uses its peers once one has dialed it. If none does, check that node.advertisePeer leads to this node'
+  'the data directory was copied or restored: this node uses its peers once one has connected to it. If none does, check that node.advertisePeer leads to this node'
 
 /**
  * Tells a restored data directory from a restart. The node's address is the same in both cases.

@@ -78,7 +78,7 @@ export class OwnRecord {
     if (!this.#hasRoom()) return
     if (id !== null) {
       const advice = `run \`anneal node join ${self.id}\` and \`anneal node commit\`, or set cluster.autoJoin`
-      log.info({ member: self.id }, `this node waits to join the cluster: ${advice}`)
+      log.info({ member: self.id }, `this node is waiting to join the cluster: ${advice}`)
     }
     this.#cluster.putMember({ ...self, state: 'joining', version: 0 })
   }

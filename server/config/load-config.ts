@@ -84,14 +84,14 @@ function findContradictions(config: Config): readonly Contradiction[] {
   const forClients = Object.entries({ 'node.http': node.http, 'redis.listen': redis.listen })
   const open = forClients.find(([, address]) => address !== null && !isLoopback(address))
   if (http.auth.rootTokenFile === null && !http.auth.open && open !== undefined) {
-    const problem = `is missing, and ${open.join(' ')} is not a loopback address, so any client could read, write and administrate`
+    const problem = `is missing, and ${open.join(' ')} is not a loopback address, so any client could read, write and administer`
     const advice =
       'set ANNEAL_HTTP__AUTH__ROOT_TOKEN_FILE, or accept the risk with http.auth.open: true'
     report('http.auth.rootTokenFile', problem, advice)
   }
   if (http.auth.rootTokenFile === null && http.cors.origins.length > 0) {
     const problem =
-      'is set on a node without tokens, so any script on those sites could read, write and administrate'
+      'is set on a node without tokens, so any script on those sites could read, write and administer'
     report('http.cors.origins', problem, 'set http.auth.rootTokenFile, and give the pages a token')
   }
   if (cluster.previousSecret !== null && cluster.secret === null) {

@@ -140,7 +140,7 @@ function portCollision(config: Config, last: number): Contradiction[] {
   ]
   for (let number = 1; number <= last; number++) {
     const { id, http, peer } = processNode(config, number)
-    listeners.push([`the own HTTP port of ${id}`, http], [`the peer port of ${id}`, peer])
+    listeners.push([`the dedicated HTTP port of ${id}`, http], [`the peer port of ${id}`, peer])
   }
   const fixed = listeners
     .flatMap(([purpose, address]) =>

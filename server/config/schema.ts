@@ -127,7 +127,7 @@ export const configSchema = {
     partitions: setting(
       partitionCount,
       256,
-      'The number of equal partitions of the ring. It is fixed when a cluster is founded.'
+      'The number of equal partitions of the ring. It is fixed when the cluster is created.'
     ),
     heartbeatMs: setting(
       durationMs(100, 60_000),
@@ -137,13 +137,13 @@ export const configSchema = {
     expectedNodes: setting(
       integer(0, membersMax),
       0,
-      'The number of initial hosts. The cluster is founded once the empty nodes of this many hosts have met. If a seed does not answer, the nodes wait for it, unless this many seeds have answered and are a majority of the seeds. With 0, a node waits for `anneal init` or a join. If its seeds name no other node, it founds a cluster of one instead.'
+      'The number of initial hosts. The cluster bootstraps when the empty nodes of this many hosts can reach each other. If a seed does not answer, the nodes wait for it, unless this many seeds have answered and are a majority of the seeds. With 0, a node waits for `anneal init` or a join. If its seeds name no other node, it starts a single-node cluster instead.'
     ),
     // The default is longer than the two seconds within which a cluster dials a missing member and gives it the metadata.
     foundingDelayMs: setting(
       durationMs(0, 600_000),
       3000,
-      'How long an empty node waits for its former cluster to dial it, before it founds a cluster of one. With less than the default, a member that has lost its disk and has no seeds may found a second cluster.'
+      'How long an empty node waits for its former cluster to connect to it, before it starts a single-node cluster. With less than the default, a member that has lost its disk and has no seeds may bootstrap a second cluster.'
     ),
     maxFeatureLevel: optional(
       integer(1, 1_000_000),
@@ -159,7 +159,7 @@ export const configSchema = {
     n: setting(
       replicas,
       3,
-      'The number of replicas of each key when the cluster is founded. `anneal node replicas` changes them later. While there are fewer hosts, each host holds one.'
+      'The number of replicas of each key when the cluster is created. `anneal node replicas` changes them later. While there are fewer hosts, each host holds one.'
     ),
     regions: optional(
       replicasByRegion,
@@ -197,7 +197,7 @@ export const configSchema = {
     maxBytesPerTarget: setting(
       bytes(0, tebi),
       256 * mebi,
-      'The most bytes of hints that this node keeps for one other node.'
+      'The maximum size of the hints that this node keeps for one other node.'
     ),
     maxAgeMs: setting(
       durationMs(0, yearMs),
@@ -225,11 +225,15 @@ export const configSchema = {
       60_000,
       'The time between two rounds with one peer. Partitions without changes are compared once in 15 intervals.'
     ),
-    concurrency: setting(integer(1, 64), 2, 'The most anti-entropy sessions that run at once.'),
+    concurrency: setting(
+      integer(1, 64),
+      2,
+      'The maximum number of concurrent anti-entropy sessions.'
+    ),
     maxBytesPerSecond: setting(
       bytes(kibi, tebi),
       1024 * mebi,
-      'The most bandwidth that repair may use on this node. While clients need the node, repair slows down by itself.'
+      'The maximum bandwidth that repair may use on this node. While clients need the node, repair slows down by itself.'
     ),
     maxBytesPerSecondAcrossRegions: setting(
       bytes(kibi, tebi),
@@ -238,7 +242,7 @@ export const configSchema = {
     ),
     maxKeyLogBytes: optional(
       bytes(0, tebi),
-      'The most bytes in the key log, which names the keys that have changed since the replicas were last equal. With it, repair reads only those rows. Above the limit, the oldest keys go, and repair reads more. 0 turns the log off. Default: a hundredth of the file system, divided among the processes of the host.'
+      'The maximum size of the key log, which names the keys that have changed since the replicas were last equal. With it, repair reads only those rows. Above the limit, the oldest keys go, and repair reads more. 0 turns the log off. Default: a hundredth of the file system, divided among the processes of the host.'
     ),
     latencyTargetMs: setting(
       durationMs(1),
@@ -282,21 +286,21 @@ export const configSchema = {
     maxSiblings: setting(
       integer(1, siblingsCeiling),
       64,
-      'The most siblings of one key. A write that would add another gets 409.'
+      'The maximum number of siblings of one key. A write that would add another gets 409.'
     ),
     maxInFlightRequests: setting(
       integer(1, 1_000_000),
       1024,
-      'The most data requests in progress. A further request gets 503, unless its client is within its fair share.'
+      'The maximum number of data requests in progress. A further request gets 503, unless its client is within its fair share.'
     ),
     maxInFlightBytes: optional(
       bytes(kibi, tebi),
-      'The most bytes of values that the requests of clients may hold together. Further requests wait. Default: a share of `storage.memory`.'
+      'The maximum size of the values that the requests of clients may hold together. Further requests wait. Default: a share of `storage.memory`.'
     ),
     maxConnections: setting(
       integer(1, 1_000_000),
       20_000,
-      'The most open connections of HTTP and Redis clients. At the limit, a new connection replaces an idle one. The node allows at most one connection for each 128 KiB of `storage.memory`.'
+      'The maximum number of open connections of HTTP and Redis clients. At the limit, a new connection replaces an idle one. The node allows at most one connection for each 128 KiB of `storage.memory`.'
     ),
     minFreeDiskBytes: optional(
       bytes(0, 1024 * tebi),
@@ -309,11 +313,14 @@ export const configSchema = {
       'A PEM file with the certificate of this node, then any intermediate ones. Turns on HTTPS, and mutual TLS between nodes.'
     ),
     key: optional(plainText, 'A PEM file with the unencrypted private key of the certificate.'),
-    ca: optional(plainText, 'A PEM file with the authorities that vouch for peers and clients.'),
+    ca: optional(
+      plainText,
+      'A PEM file with the certificate authorities that sign the certificates of peers and clients.'
+    ),
     allowPlain: setting(
       flag,
       false,
-      'Also accept connections without TLS, and dial peers that lack it, while a running cluster moves to TLS.'
+      'Also accept connections without TLS, and connect to peers that lack it, while a running cluster moves to TLS.'
     )
   },
   peer: { tls: tlsFor('peers') },
@@ -405,7 +412,7 @@ export const configSchema = {
     maxPerSecond: setting(
       integer(1, 100_000),
       100,
-      'The most requests of clients that this node traces in a second.'
+      'The maximum number of client requests that this node traces in a second.'
     )
   }
 }

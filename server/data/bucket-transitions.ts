@@ -86,7 +86,7 @@ export class BucketTransitions {
       const timer = timers.set(
         () => {
           this.#waiters.delete(wake)
-          const message = `a drop or a new type of bucket ${JSON.stringify(bucket)} is waiting for the decision of a majority of the nodes: retry, and run \`anneal status\` if this lasts`
+          const message = `bucket ${JSON.stringify(bucket)} is being dropped or is changing its type, and is waiting for a majority of the nodes: retry, and run \`anneal status\` if this persists`
           reject(new AnnealError('quorum_unavailable', message))
         },
         Math.max(0, timeoutMs)

@@ -377,24 +377,25 @@ class BucketCall {
     const reach = await spread(this.#node, records, { until, stragglersMs, timeoutMs })
     if (reach.isEnough) return
     if (cluster.ring !== ring) return this.#exchange(records, until, stragglersMs)
-    const { asked, needed, answered, unreached, mayBeEnough } = reach
-    const need = this.#describeNeed(until, reach)
-    const message = `${answered} of ${asked} nodes answered (missing: ${unreached.join(', ')}), and ${need}: ${this.#outcome}`
+    const { asked, needed, answered, mayBeEnough } = reach
+    const message = `${this.#describeShortfall(until, reach)}; ${this.#outcome}`
     const code = mayBeEnough || peers.wasPaused ? 'overloaded' : 'quorum_unavailable'
     throw new AnnealError(code, message, { needed, answered, asked })
   }
 
-  /** Says which nodes a step needs, as part of an error message. */
-  #describeNeed(until: Needed, { needed, unreached }: Reach): string {
+  /** Says what could not be done, how many nodes were reached, and which ones the step needs. */
+  #describeShortfall(until: Needed, { asked, needed, answered, unreached }: Reach): string {
     const { cluster } = this.#node
-    if (until === 'majority') return `a change of a bucket needs ${needed}`
-    if (until === isDecidingQuorum) return `confirming the type of this bucket needs ${needed}`
-    if (until === isLearningQuorum)
-      return "confirming a type needs a majority of some partition's replicas in one region"
+    const reached = `only ${answered} of ${asked} nodes ${answered === 1 ? 'is' : 'are'} reachable (no answer from ${unreached.join(', ')})`
+    if (until === 'majority')
+      return `cannot change the bucket's properties: ${reached}, and this needs ${needed}`
+    if (until === isDecidingQuorum || until === isLearningQuorum)
+      return `cannot set the bucket's type: ${reached}`
+    const problem = `cannot set the bucket's type or drop the bucket: ${reached}`
     if (!isGlobalFencingQuorum(cluster.ring, (id) => !unreached.includes(id)))
-      return "a drop or a new type needs a majority of the nodes and of each partition's replicas"
+      return `${problem}, and this needs a majority of the nodes and of each partition's replicas`
     const regions = names(distinct(unreached.map((id) => cluster.regionOf(id))))
-    return `a drop or a new type needs every region, because the nodes in ${regions} may be taking local writes to this bucket, or confirming its type to applications`
+    return `${problem}. This needs every region, because the nodes in ${regions} may still be accepting writes to this bucket`
   }
 
   /** The end of an error message, which tells the client whether the call may have had an effect. */

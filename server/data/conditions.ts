@@ -26,9 +26,10 @@ export function listsEtag(header: string, etag: string): boolean {
 export function unmetCondition(conditions: Conditions, found: Validators | null): string | null {
   const { ifMatch, ifNoneMatch, unmodifiedSinceMs = Infinity } = conditions
   if (found === null)
-    return ifMatch === undefined ? null : 'If-Match does not hold: the key has no value'
+    return ifMatch === undefined ? null : 'the If-Match condition has failed: the key has no value'
   const { etag, modifiedMs } = found
-  const unmet = (header: string) => `${header} does not hold: the key has the ETag "${etag}"`
+  const unmet = (header: string) =>
+    `the ${header} condition has failed: the key has the ETag "${etag}"`
   if (ifMatch !== undefined && !listsEtag(ifMatch, etag)) return unmet('If-Match')
   // HTTP dates have whole seconds.
   if (modifiedMs - (modifiedMs % 1000) > unmodifiedSinceMs) return unmet('If-Unmodified-Since')

@@ -268,7 +268,7 @@ export class DataService {
     const { maxKeyBytes } = this.#context.config.limits
     if (bytes.length === 0) throw new AnnealError('bad_key', `the ${what} is empty`)
     if (bytes.length > maxKeyBytes) {
-      const message = `the ${what} has ${bytes.length} bytes and may have ${maxKeyBytes}`
+      const message = `the ${what} has ${bytes.length} bytes, and the limit is ${maxKeyBytes}`
       throw new AnnealError('bad_key', message, { maxKeyBytes })
     }
     if (text.isWellFormed() || keyText(bytes) === text) return bytes
@@ -316,7 +316,7 @@ export class DataService {
             timeoutMs: deadline.leftMs
           })
           if (isEnough && isCurrent())
-            throw badContext('a restore has taken back its generation of the bucket')
+            throw badContext('a restore has rolled back its generation of the bucket')
         }
         const isOvertaken = error.code === 'bucket_dropped' || !isCurrent()
         const mayRepeat = isRead || hadNoEffect(error)

@@ -90,7 +90,7 @@ export class Gateway {
   #exposeGauges({ clients, forwarded, rounds, replica }: RequestMemory): void {
     this.statistics.exposeGauges(() => ({
       anneal_root_token_reload_failed: [
-        '1 if the root token file is unusable, so the previous root token is in force',
+        '1 if the root token file is unusable, so the previous root token is still used',
         Number(this.authenticator.isRootTokenFileBroken)
       ],
       anneal_http_requests_in_flight: ['Running data requests', this.dataRequests.used],

@@ -65,7 +65,7 @@ export class RootTokens {
       const reason = messageOf(thrown)
       if (reason === this.#problem) return
       this.#problem = reason
-      this.#log.error({ reason }, 'cannot read the root token: the previous one stays in force')
+      this.#log.error({ reason }, 'cannot read the root token: the previous one stays in use')
     }
   }
 }

@@ -63,7 +63,7 @@ function removalDangers(ring: Ring, proposal: Proposal, hosts: HostNames): strin
   if (lost.length > 0) {
     const names = hosts.shorten([...dead]).join(', ')
     dangers.push(
-      `without ${names}, ${lost.length} partitions lose the majority of their replicas: confirmed writes that only those nodes hold are lost`
+      `without ${names}, ${lost.length} partitions lose the majority of their replicas: acknowledged writes that only those nodes hold are lost`
     )
   }
   if (emptied.length > 0) {
@@ -108,7 +108,7 @@ function consistencyDangers(
   if (atRisk.length === 0) return []
   const names = hosts.shorten(proposal.dead).join(', ')
   return [
-    `without ${names}, consistent keys have no majority of intact disks: in ${atRisk.length} partitions, confirmed writes may be lost`
+    `without ${names}, consistent keys have no majority of intact disks: in ${atRisk.length} partitions, acknowledged writes may be lost`
   ]
 }
 
@@ -159,7 +159,7 @@ function stepDangers(
     if (step.action === 'remove') {
       return departing(step.node, (id) => answers.has(id)).map(
         (name) =>
-          `${name} is running: a removed node hands nothing over and can never return; use \`anneal node leave\``
+          `${name} is running: a removed node streams no data to the others, and can never rejoin; use \`anneal node leave\``
       )
     }
     if (step.action !== 'leave') return []

@@ -90,7 +90,7 @@ export class Founding {
     const { cluster, config, clock, timers, log } = this.#parts
     const { foundingDelayMs } = config.cluster
     const untilMs = clock.monotonic() + foundingDelayMs
-    this.#lastRefusal = `it founds a new one unless an existing cluster dials it within ${foundingDelayMs / 1000} seconds`
+    this.#lastRefusal = `it bootstraps a new one unless an existing cluster connects to it within ${foundingDelayMs / 1000} seconds`
     log.info({}, `this node belongs to no cluster: ${this.#lastRefusal}`)
     while (cluster.id === null && !this.#isStopped && clock.monotonic() < untilMs) {
       await pause(timers, retryMs)
@@ -136,7 +136,7 @@ export class Founding {
     const met = this.#checkedNodes(origin)
     if (describe(met).join() !== nodes.join()) {
       throw notYet(
-        `node ${selfId} has met other nodes than ${sender} has: ${describe(met).join(', ')}`
+        `node ${selfId} sees other nodes than ${sender} does: ${describe(met).join(', ')}`
       )
     }
     if (met[0]?.id === selfId) await this.#found(met, origin)
@@ -161,14 +161,14 @@ export class Founding {
     const obstacle = this.#obstacle
     const orJoin = 'or add a member of an existing cluster to its seeds'
     if (expected === null) {
-      const init = `run \`anneal init\` to found one, ${orJoin}`
+      const init = `run \`anneal init\` to bootstrap one, ${orJoin}`
       const advice = obstacle === null ? init : `${obstacle}; then ${init}`
       return `this node belongs to no cluster: ${advice}`
     }
     const met = this.#metHosts
     const refusal = met >= expected ? this.#lastRefusal : null
     const advice = obstacle ?? refusal ?? `start the others, ${orJoin}`
-    return `this node belongs to no cluster, and ${met} of ${expected} expected nodes have met: ${advice}`
+    return `this node belongs to no cluster, and ${met} of ${expected} expected nodes are connected: ${advice}`
   }
 
   /** Says why a node that has rows belongs to no cluster, and what to do. */
@@ -230,7 +230,7 @@ export class Founding {
       await cluster.found(announce(metadata, cluster.ring, proposal, announcement))
       // Gossip may have brought another cluster first. The check then throws `cluster_exists`.
       if (cluster.id !== id) this.#checkEmpty()
-      log.info({ cluster: id, members: cluster.ring.memberIds }, 'founded the cluster')
+      log.info({ cluster: id, members: cluster.ring.memberIds }, 'bootstrapped the cluster')
     } finally {
       this.#isFounding = false
     }
@@ -257,7 +257,7 @@ export class Founding {
     if (origin === 'automatic' && this.#hasRows !== false) {
       throw notYet(`node ${selfId} ${this.#hasRows ? this.#lostCluster : 'is still starting'}`)
     }
-    if (this.#isFounding) throw notYet(`node ${selfId} is already founding one`)
+    if (this.#isFounding) throw notYet(`node ${selfId} is already bootstrapping one`)
     const obstacle = this.#obstacle
     if (obstacle !== null) throw notYet(obstacle)
     return this.#met
@@ -322,7 +322,7 @@ export class Founding {
     }
     const silent = [...this.#agreedWith].find((id) => !peers.isUp(id))
     if (silent !== undefined) {
-      return `node ${silent} began to found a cluster and is down: start it, or restart node ${selfId} if it will never return`
+      return `node ${silent} began to bootstrap a cluster and is down: start it, or restart node ${selfId} if it will never return`
     }
     if (cluster.self?.peer !== (config.node.advertisePeer ?? config.node.peer)) {
       return `there are two nodes with the id ${selfId}: check the seeds, and restart this node`
@@ -343,5 +343,5 @@ function describe(nodes: readonly Member[]): string[] {
 }
 
 function notYet(problem: string): AnnealError {
-  return notReady(`cannot found a cluster: ${problem}`)
+  return notReady(`cannot bootstrap a cluster: ${problem}`)
 }

@@ -178,7 +178,7 @@ export class MembershipAdmin {
     const plan = describePlan(this.#planParts, proposal, answers)
     if (plan.digest !== digest) {
       const message =
-        'the staged steps, the members or the dangers have changed since that plan: look at the plan again'
+        'the staged steps, the members or the warnings have changed since that plan: look at the plan again'
       throw new AnnealError('plan_changed', message)
     }
     if (proposal.steps.length === 0) {
@@ -188,7 +188,7 @@ export class MembershipAdmin {
     const isForced = force || proposal.steps.some((step) => step.action === 'remove' && step.force)
     const { warnings } = plan
     if (warnings.length > 0 && !isForced) {
-      const message = `the plan has dangers, so the commit needs force: ${warnings.join('; ')}`
+      const message = `the plan has warnings, so the commit needs force: ${warnings.join('; ')}`
       throw new AnnealError('plan_has_warnings', message, { warnings })
     }
     const lost = lostByRemoval(this.#planParts, proposal, answers)
@@ -264,7 +264,7 @@ export class MembershipAdmin {
       if (!(thrown instanceof AnnealError)) throw thrown
       throw new AnnealError(
         thrown.code,
-        `${thrown.message}; \`anneal node discard\` forgets the staged steps`
+        `${thrown.message}; \`anneal node discard\` clears the staged steps`
       )
     }
   }
@@ -299,13 +299,14 @@ export class MembershipAdmin {
     await this.#gossip()
     this.#checkInCluster()
     if (cluster.self === undefined || peers.awaited.length > 0 || peers.isolationReason !== null) {
-      throw cannotChange('this node has not found its cluster yet; retry, or use another node')
+      throw cannotChange('this node has not reached its cluster yet; retry, or use another node')
     }
   }
 
   #checkInCluster(): void {
     const { id, self } = this.#parts.cluster
-    if (id === null) throw cannotChange('this node belongs to no cluster; `anneal init` founds one')
+    if (id === null)
+      throw cannotChange('this node belongs to no cluster; run `anneal init` to bootstrap one')
     if (self?.state === 'removed') throw cannotChange(removedNotice)
   }
 

@@ -173,7 +173,7 @@ export class ProgressReports {
     const { membershipCatchUps, ballotCatchUps } = this.#options
     const isHeldUp = membershipCatchUps.waiting.length === 0 && ballotCatchUps.holdups.length > 0
     if (!isHeldUp || ballotCatchUps.report === null) return null
-    return 'it must catch up on consistent keys with a majority of intact replicas (see `anneal status` if this lasts)'
+    return 'it must catch up on consistent keys with a majority of intact replicas (see `anneal status` if this persists)'
   }
 
   #handoverWork(): PhaseWork {

@@ -72,7 +72,7 @@ export function planRecovery(parts: DiskFacts, answers: ProgressAnswers): LossPl
   const warnings: string[] = []
   if (partitions.length > 0) {
     warnings.push(
-      `in ${amount(partitions.length, 'partition')}, confirmed writes that reached only ${names([...down, ...lost].sort())} may be lost: a counter may go back, a deleted key may return, a bucket may have an earlier type, a revoked access token may work again, and a held lock may be free`
+      `in ${amount(partitions.length, 'partition')}, acknowledged writes that reached only ${names([...down, ...lost].sort())} may be lost: a counter may go back, a deleted key may return, a bucket may have an earlier type, a revoked access token may work again, and a held lock may be free`
     )
   }
   if (down.length > 0) {
@@ -80,7 +80,7 @@ export function planRecovery(parts: DiskFacts, answers: ProgressAnswers): LossPl
   }
   if (unreachable.length > 0) {
     warnings.push(
-      `most replicas of ${amount(unreachable.length, 'partition')} are down, which this cannot mend: start them, with empty directories if their disks are lost`
+      `most replicas of ${amount(unreachable.length, 'partition')} are down, which a recovery cannot fix: start them, with empty directories if their disks are lost`
     )
   }
   return { partitions, unreachable, down, lost, warnings }
@@ -100,7 +100,7 @@ export async function acceptLoss(
   const { selfId, peers, eras, ballotCatchUps, onRecovery, log } = parts
   await eras.begin(0)
   await noteAbsentees(parts)
-  const detail = `confirmed writes may be lost in ${amount(partitions.length, 'partition')}`
+  const detail = `acknowledged writes may be lost in ${amount(partitions.length, 'partition')}`
   log.warn({ partitions, absent }, `an operator has accepted that ${detail}`)
   onRecovery(detail)
   parts.cluster.standing.trust()

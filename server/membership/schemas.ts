@@ -52,7 +52,7 @@ const attributes = optionalFields({
 
 /** The body of a request that stages steps. Each name in it is that of a node, or of a host, which means all its nodes. */
 export const stageSchema = optionalFields({
-  join: nodeIds('Running nodes or hosts that wait to join'),
+  join: nodeIds('Running nodes or hosts that are waiting to join'),
   leave: nodeIds('Running members or hosts that hand over their rows'),
   remove: nodeIds('Dead nodes or hosts. Their ids can never be used again'),
   replace: Type.Record(anyText, nodeId, {
@@ -200,8 +200,8 @@ export const planSchema = Type.Object({
     { description: 'The partitions whose replicas change' }
   ),
   etaSeconds: anyNumber,
-  warnings: Type.Array(text('A danger. A commit needs force if there is one')),
-  notes: Type.Array(text('A danger that needs no force, such as one that exists already'))
+  warnings: Type.Array(text('A risk. A commit needs force if there is one')),
+  notes: Type.Array(text('A risk that needs no force, such as one that exists already'))
 })
 
 /** The body of a request that commits a plan. */

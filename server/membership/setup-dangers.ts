@@ -109,7 +109,7 @@ export function* outgrownExpectedNodes(
     return expected > 0 && expected < hosts
   })
   if (outgrown.length === 0) return
-  const text = `cluster.expectedNodes of ${names(distinct(outgrown.map(({ host }) => host)))} is too low for ${hosts} hosts: if as many hosts as it expects lose their disks, they can found a second cluster`
+  const text = `cluster.expectedNodes of ${names(distinct(outgrown.map(({ host }) => host)))} is too low for ${hosts} hosts: if as many hosts as it expects lose their disks, they can bootstrap a second cluster`
   const advice =
     'set `cluster.expectedNodes` to 0 there, list several members in `seeds`, and restart one node at a time'
   yield { severity: 'warning', kind: 'identity', text, advice }
@@ -186,7 +186,7 @@ function* fewerProcesses(
     const advice = `restart it with \`--processes ${before}\``
     const members = surplus.filter((id) => includesMember(layout, id))
     if (members.length > 0) {
-      const effect = `${text}, and the layout still counts on ${names(members)}`
+      const effect = `${text}, and the ring still includes ${names(members)}`
       const orLeave = `${advice}. A surplus process leaves by itself only if it has its directory, and the plan has no warning`
       yield { severity: 'warning', kind: 'processes', text: effect, advice: orLeave }
     } else if (count < most || isRecent) {
@@ -206,7 +206,7 @@ function* missingBackup({ backupTimes, clock, config }: Setup): Iterable<SetupDa
   if (ageMs <= overdueIntervals * config.backup.intervalMs) return
   const text = Number.isFinite(ageMs)
     ? `there is no recent backup: the latest began ${roughDuration(ageMs / 1000)} ago`
-    : 'there is no backup: replicas do not protect against a wrong delete, or the loss of all disks'
+    : 'there is no backup: replicas do not protect against an accidental delete, or the loss of all disks'
   const advice = 'run `anneal backup create TARGET`, or schedule backups with `backup.target`'
   yield { severity: 'warning', kind: 'backups', text, advice }
 }

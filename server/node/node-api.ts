@@ -155,7 +155,7 @@ function quorumChecksOf({ id, cluster, health, requests }: Node): HealthCheck[] 
   const ok = isMember && requests.servesMostPartitions(health.isOperational)
   const detail = ok
     ? 'reachable'
-    : 'this node is no member, or most replicas are out of its reach or have disks that hang'
+    : 'this node is not a member, or most replicas are unreachable or have disks that hang'
   const quorum = { name: 'quorum', ok, detail }
   const slowness = health.slownessOf(id)
   if (slowness === null) return [quorum]

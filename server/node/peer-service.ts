@@ -197,7 +197,9 @@ export class PeerService implements PeerHandler {
     if (isAbsentee) throw notReady(`node ${selfId} has missed a recovery`)
     if (generations.isDropped(bucket)) throw notStored(bucketDropped(bucketNameOf(bucket)))
     if (keyRequests.has(kind) && (!standing.isWhole || generations.isUnknown(bucket)))
-      throw notReady(`node ${selfId} has not heard of the bucket's generation`)
+      throw notReady(
+        `node ${selfId} has not yet learned that the bucket was dropped or has a new type`
+      )
   }
 
   /** Checks the first request of a batch, which stands for all, and then answers each. */

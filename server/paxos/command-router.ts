@@ -460,11 +460,11 @@ function noVotesError(
 ): AnnealError {
   const replicas = cluster.ring.replicas(partition)
   const down = replicas.filter((id) => !isRunning(id))
-  const need = `a consistent key needs the votes of a majority of its replicas ${replicas.join(', ')}`
+  const need = `a consistent key needs a majority of its replicas ${replicas.join(', ')}`
   const advice =
-    'nothing was changed; retry, and run `anneal status` if this lasts. If a majority has lost its disks, see `anneal recover`'
+    'nothing was changed; retry, and run `anneal status` if this persists. If a majority has lost its disks, see `anneal recover`'
   if (down.length === 0) {
-    const message = `${need}, and did not get them within ${timeoutMs} ms: ${advice}`
+    const message = `${need}, and did not get it within ${timeoutMs} ms: ${advice}`
     return new AnnealError('timeout', message, { applied: false })
   }
   const asked = replicas.length

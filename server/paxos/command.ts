@@ -137,7 +137,7 @@ export class KeyLockedError extends AnnealError {
 
   constructor(intent: StoredIntent) {
     const message =
-      'an atomic write has locked the key, and could not be finished in time, so nothing was changed: retry, and run `anneal status` if this lasts'
+      'an atomic write has locked the key, and could not be finished in time, so nothing was changed: retry, and run `anneal status` if this persists'
     super('timeout', message, { applied: false })
     this.intent = intent
   }

@@ -166,7 +166,8 @@ export class Discovery {
     const logged = new Set<DialStep>()
     const events: PeerLinkOptions['events'] = {
       onStalled: (waitsFor, reason) => {
-        if (!logged.has(waitsFor)) log.warn({ address, waitsFor, reason }, 'a dial is held up')
+        if (!logged.has(waitsFor))
+          log.warn({ address, waitsFor, reason }, 'a connection attempt hangs')
         logged.add(waitsFor)
       },
       onReady: (peer, clockMs) => {

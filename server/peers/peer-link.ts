@@ -299,7 +299,7 @@ export class PeerLink {
     if (step === null || this.#state.kind === 'refused') {
       return this.reconnect('the handshake timed out')
     }
-    const reason = `the dial timed out after ${handshakeTimeoutMs} ms while it waited for ${step}`
+    const reason = `the connection attempt timed out after ${handshakeTimeoutMs} ms while it waited for ${step}`
     this.#options.events.onStalled?.(step, reason)
     this.reconnect(reason)
   }

@@ -26,7 +26,7 @@ export class LiveSettings {
     const { reloadFailure: reason, needsRestart } = report
     this.#log.setLevel('info')
     if (reason !== null) {
-      this.#log.error({ reason }, 'cannot reload the settings: the earlier ones stay in force')
+      this.#log.error({ reason }, 'cannot reload the settings: the earlier ones stay in effect')
     } else if (needsRestart.length > 0) {
       this.#log.warn({ needsRestart }, 'reloaded the settings, but some changes need a restart')
     } else this.#log.info({}, 'reloaded the settings')

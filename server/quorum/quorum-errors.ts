@@ -83,7 +83,7 @@ export function writeUnavailable(context: CoordinatorContext, write: FailedWrite
   const space = fullest && { freeBytes: fullest.freeBytes, minFreeBytes: fullest.minFreeBytes }
   return new AnnealError(
     isMetBy(quorum, (id) => counts(id) || full.has(id)) ? 'disk_full' : unavailableCode(context),
-    `the write needs ${numbers.needed} replicas, and ${numbers.answered} of ${numbers.asked} took it (${reasons.join('; ')}): ${advice}${whatToDo({ acceptsDeletes })}`,
+    `the write needs ${numbers.needed} replicas, and ${numbers.answered} of ${numbers.asked} accepted it (${reasons.join('; ')}): ${advice}${whatToDo({ acceptsDeletes })}`,
     { ...numbers, down, full: [...full.keys()], ...space }
   )
 }

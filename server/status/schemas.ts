@@ -75,7 +75,7 @@ const health = Type.Object({
   summary: text('What the state means for clients that use the default quorums'),
   unreadable: share('The keys that cannot be read, in the type of bucket that fares worst'),
   unwritable: share('The keys that cannot be written, in the type of bucket that fares worst'),
-  copiesMissing: count('The most replicas of one partition that are down')
+  copiesMissing: count('The highest number of replicas that are down in any partition')
 })
 
 const replicas = Type.Object({
@@ -93,11 +93,11 @@ const replicas = Type.Object({
 })
 
 const tolerance = Type.Object({
-  summary: text('Which members may go down together'),
+  summary: text('How many nodes the cluster can lose at the same time'),
   groups: Type.Array(
     Type.Object({
       members: texts('The members of the group'),
-      spare: count('How many more of its hosts may go down without stopping a key')
+      spare: count('How many more hosts the group can lose and keep serving all its keys')
     }),
     {
       description:

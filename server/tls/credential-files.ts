@@ -105,7 +105,7 @@ export class CredentialFiles {
     } catch (thrown) {
       const reason = shortReasonOf(thrown)
       if (reason !== this.failure || cause === 'operator') {
-        log.error({ listener, reason }, 'TLS reload failed; the previous files stay in force')
+        log.error({ listener, reason }, 'TLS reload failed; the previous files stay in use')
       }
       this.failure = reason
     }
@@ -131,7 +131,7 @@ export class CredentialFiles {
     const current = this.#current
     const refuse = (problem: string) =>
       new TlsFileError(
-        `${problem}; the files in force do not have this fault, so restart the node if it is meant`
+        `${problem}; the files in use do not have this fault, so restart the node if it is meant`
       )
     if (next.texts.cert === current.texts.cert) return
     if (current.coversHost && !next.coversHost) {
@@ -167,7 +167,7 @@ async function check(
         ? `it and its CAs must allow the extended key usage ${usage}`
         : 'check it with `openssl verify`, and have it issued again'
     const what = `the certificate ${nameIn(credentials.chain[0])} as ${role} (${code})`
-    return `${files.ca} does not vouch for ${what}; ${path.gap ?? advice}`
+    return `${files.ca} does not validate ${what}; ${path.gap ?? advice}`
   }
   const distrust = asServer === null ? null : refusal('a server', asServer, 'serverAuth')
   if (isMutual && distrust !== null) throw new TlsFileError(distrust)

@@ -24,7 +24,7 @@ export function checkSiblingLimits(
   if (merged.length > siblingsMax && merged.length > held.length) {
     throw new AnnealError(
       'too_many_siblings',
-      `the key has ${held.length} siblings and may have ${siblingsMax}: ${howToResolve}`,
+      `the key has ${held.length} siblings, and the limit is ${siblingsMax}: ${howToResolve}`,
       { siblings: held.length, siblingsMax }
     )
   }
@@ -33,7 +33,7 @@ export function checkSiblingLimits(
   if (objectBytes <= objectBytesMax || objectBytes <= valueBytesOf(held)) return
   throw new AnnealError(
     'too_many_siblings',
-    `with this write the ${merged.length} siblings of the key would have ${objectBytes} bytes together, and they may have ${objectBytesMax}: ${howToResolve}`,
+    `with this write the ${merged.length} siblings of the key would have ${objectBytes} bytes together, and the limit is ${objectBytesMax}: ${howToResolve}`,
     { siblings: held.length, objectBytes, objectBytesMax }
   )
 }

@@ -114,7 +114,7 @@ test('each kind of error has a message and its exit code', async () => {
     [['get', '..', 'k'], 1, /\.\..*no such key/],
     [['get', 'cli', '.'], 1, /no such key/],
     [['put', 'cli', 'k', 'v', '--content-type', 'a\nb'], 2, /invalid character in header/],
-    [['put', 'cli', 'k', 'v', '--blind', '--context', 'x'], 2, /exclude/],
+    [['put', 'cli', 'k', 'v', '--blind', '--context', 'x'], 2, /cannot be used together/],
     [['frobnicate'], 2, /unknown command/],
     [['status', '--node', 'http://127.0.0.1:9'], 1, /cannot be reached/],
     [['status', '--node', '::'], 2, /not the URL/]

@@ -169,7 +169,7 @@ test('a node without a majority stays ready, but fails the probe for load balanc
   await cluster.node(2).end('SIGKILL')
   await cluster.settled()
   has(await probe(), { status: 503 })
-  assert.match((await probe()).text, /\[-\] quorum: .*most replicas are out of its reach/)
+  assert.match((await probe()).text, /\[-\] quorum: .*most replicas are unreachable/)
   assert.equal(await n3.readiness(), 200)
   const bucket = await send(n3.url, 'GET', '/buckets/b', { headers: bearer(token) })
   has(bucket, { status: 200, headers: { 'x-cut-off': 'true' } })

@@ -55,7 +55,7 @@ describe('a node joins through the dashboard', { skip: noBrowser }, () => {
     assert.equal(await page.locator('#findings .problem').count(), 0)
     await press('Discard')
     await page.locator('#review').waitFor({ state: 'hidden' })
-    await untilText(page, '#nodes tbody tr:nth-child(4)', /waits to join/)
+    await untilText(page, '#nodes tbody tr:nth-child(4)', /waiting to join/)
   })
 
   test('a plan that has changed is shown again, and its danger needs an acknowledgement', async () => {

@@ -73,7 +73,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await untilText(page, '.value', /"n": 12345678901234567890/)
     await page.locator('.value', { hasText: 'two' }).getByText('Keep this one').click()
     await page.click('#confirm-go')
-    await untilText(page, '#toast', /settled/)
+    await untilText(page, '#toast', /resolved/)
     const kept = await read()
     assert.deepEqual([kept.text, kept.headers['x-meta-by']], ['two\r\n', '<b>phone</b>'])
 
@@ -179,7 +179,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
         120_000
       )
     }
-    await untilText(page, '#equal', /No difference is known\..*Last verified/s)
+    await untilText(page, '#equal', /No replica is known to be out of sync\..*Last verified/s)
     assert.equal(await page.locator('#map .fresh').count(), 3 * 32)
   })
 

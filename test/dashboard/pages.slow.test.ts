@@ -119,7 +119,7 @@ describe('the pages of the dashboard', { skip: noBrowser }, () => {
     })
     await sibling.start(['node.host=n1'])
     await page.click('#members-tab')
-    await shows('#nodes', /^Host.*n1 2 processes.*n1\.1.*n3.*waits to join.*n2/)
+    await shows('#nodes', /^Host.*n1 2 processes.*n1\.1.*n3.*waiting to join.*n2/)
     await activate(page, '#nodes a:text-is("n1.1")')
     await shows('#node-facts dd', new RegExp(`^${settings.peer}$`))
     await page.locator('#node-load canvas').first().waitFor()

@@ -4,14 +4,14 @@ import { parseArgs } from 'node:util'
 
 const models = ['versions', 'membership', 'consistent', 'atomic']
 const usageCode = 2
-const usage = `Runs lives of the models, which specify the protocols.
+const usage = `Simulates the models, which specify the protocols.
 
   npm run suite -- models [NAME...] [--lives 1000] [--from SEED]
 
-The models are ${models.join(', ')}. Each runs this many lives of each of its kinds.
+The models are ${models.join(', ')}. --lives is the number of runs of each kind of each model.
 Without --from, the first seed comes from the clock.
 
-Exit codes: 0 no life went wrong, 1 a life went wrong, 2 invalid arguments.`
+Exit codes: 0 no run went wrong, 1 a run went wrong, 2 invalid arguments.`
 
 function main(): number {
   const { values, positionals } = parseArgs({

@@ -10,14 +10,14 @@ import { type Shrunk, shrink as shrinkLife } from './runner/shrink.ts'
 import type { Situation } from './situations.ts'
 import * as situations from './situations.ts'
 
-const usage = `Runs many lives of a simulated cluster and reports invariant violations.
+const usage = `Simulates a cluster many times, and reports invariant violations.
 
   npm run sim -- [--seeds 1000 | --minutes N] [--from 1] [--workers N] [--override JSON] [--situation NAME] [--no-shrink] [--json]
-  npm run sim -- --seed N [--override JSON]      replays one life and prints its report
+  npm run sim -- --seed N [--override JSON]      replays one run and prints its report
 
---minutes runs lives for that long. Without --from, it derives fresh seeds from the clock.
+--minutes simulates for that long. Without --from, it derives fresh seeds from the clock.
 
-A situation biases the lives towards a rare condition: ${Object.keys(situations).join(', ')}.
+A situation biases the runs towards a rare condition: ${Object.keys(situations).join(', ')}.
 
 Exit codes: 0 no violation, 1 a violation, 2 invalid arguments.`
 
@@ -133,7 +133,7 @@ async function lives(pool: LifePool, options: LivesOptions): Promise<Failure[]> 
 }
 
 function shrinkOn(pool: LifePool, task: LifeTask, report: LifeReport): Promise<Shrunk> {
-  process.stderr.write(`shrinking seed ${task.seed} in at most ${shrinkLivesMax} lives\n`)
+  process.stderr.write(`shrinking seed ${task.seed} in at most ${shrinkLivesMax} runs\n`)
   const live = (simpler: LifeTask) => pool.run(simpler)
   return shrinkLife(task, report, { live, livesMax: shrinkLivesMax })
 }
@@ -145,7 +145,7 @@ function parseOverride(text: string): Partial<LifeParameters> {
   } catch {
     // Reported below.
   }
-  throw new UsageError(`--override is ${text}, and must be a JSON object of life parameters`)
+  throw new UsageError(`--override is ${text}, and must be a JSON object of simulation parameters`)
 }
 
 function parseSituation(name: string | undefined): Situation {

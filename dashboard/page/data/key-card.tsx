@@ -122,13 +122,13 @@ function KeyState({ shown }: { shown: ShownKey }) {
   const whyReadOnly =
     shown.bucketType === null
       ? 'The type of the bucket could not be read. Open the key again to edit it.'
-      : 'This bucket holds documents, which merge by themselves. Change them with `anneal patch`.'
+      : 'This bucket holds documents, which merge automatically. Change them with `anneal patch`.'
   return (
     <>
       {count === 0 && <Note>The key has no value.</Note>}
       {count > 1 && (
         <p>
-          <Mark tone="warn" text={`${count} siblings.`} /> These writes had not seen each other; the
+          <Mark tone="warn" text={`${count} siblings.`} /> These writes were concurrent; the
           latest is first. Keep one, or edit one to merge them.
         </p>
       )}
@@ -173,7 +173,7 @@ function KeyValues({ openKey: { update, reread }, shown, content, focusTitle }: 
       const value = { body: sibling.value, contentType: sibling.contentType, basedOn: sibling }
       await replaceSeenValues(name, content, value)
       await reread()
-      return 'The siblings are settled.'
+      return 'The siblings are resolved.'
     }
   })
 

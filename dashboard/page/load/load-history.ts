@@ -53,8 +53,9 @@ export async function fetchLoadHistory(
     .filter(({ waiting, uptimeSeconds }) => !waiting && (uptimeSeconds ?? covered) < covered)
     .map(({ id }) => id)
   const notes = [`Averages over ${step} s.`]
-  if (missing.length > 0) notes.push(`Without ${nodesText(missing)}.`)
-  if (restarted.length > 0) notes.push(`Without ${nodesText(restarted)} before a restart.`)
+  if (missing.length > 0) notes.push(`The charts have no data from ${nodesText(missing)}.`)
+  if (restarted.length > 0)
+    notes.push(`The charts have no data from before ${nodesText(restarted)} restarted.`)
   return {
     samples: [...kept, ...samples],
     rangeSeconds,

@@ -23,7 +23,7 @@ export function MembersView({ snapshot }: { snapshot: ClusterSnapshot }) {
       </ScrollCard>
       {groups.length > 1 && (
         <ScrollCard heading="Groups">
-          <DataTable head={['Group', 'Members', 'May go down']}>
+          <DataTable head={['Group', 'Members', 'Can lose']}>
             {groups.map(({ members, spare }, i) => (
               <TableRow cells={[i + 1, members.join(', '), spare]} />
             ))}

@@ -22,7 +22,7 @@ export async function reviewPlan(
     title: `Plan: ${formatChangeSteps(plan.changes)}`,
     text: planText(plan, snapshot),
     details: <PlanDetails plan={plan} partitionCount={snapshot.map.partitions} />,
-    acknowledgement: hasDangers ? 'I have read the dangers and accept them' : '',
+    acknowledgement: hasDangers ? 'I have read the warnings and accept them' : '',
     action: hasDangers ? 'Commit anyway' : 'Commit',
     error,
     async run() {

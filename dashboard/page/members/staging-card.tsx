@@ -83,7 +83,7 @@ function WaitingNodes({ members }: { members: ClusterSnapshot['membership']['mem
       return details ? `${name} (${details})` : name
     })
   if (names.length === 0) {
-    return <Note>No node waits to join. Start one with the seeds of this cluster.</Note>
+    return <Note>No node is waiting to join. Start one with the seeds of this cluster.</Note>
   }
   return (
     <p>

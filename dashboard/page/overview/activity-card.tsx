@@ -12,7 +12,7 @@ import { cancelRepairs } from './repair-buttons.tsx'
 const phases = {
   filling: 'The new replicas copy their rows. The old replicas serve all requests.',
   joint: 'Requests need a quorum of both the old and the new replicas.',
-  handover: 'The new replicas serve. The former ones hand over and delete their rows.'
+  handover: 'The new replicas serve all requests. The former ones hand over and delete their rows.'
 }
 const namedPeersMax = 4
 

@@ -14,7 +14,7 @@ const modes = {
 
 const start: ActionToConfirm = {
   title: 'Repair the cluster?',
-  text: 'Every member compares its partitions with all reachable replicas. Repair keeps to the rate limits and yields to client requests.',
+  text: 'Every member compares its partitions with all reachable replicas. Repair obeys the rate limits and yields to client requests.',
   details: (
     <fieldset>
       <legend>Mode</legend>

@@ -15,7 +15,7 @@ const absenceKind: RecordKind<number> = {
 }
 
 export const absenteeNotice =
-  '`anneal recover` went on without this node, and the members are checking its buckets. If this lasts, it knows of a drop or a type that the cluster has given up: start it with an empty data directory'
+  '`anneal recover` went on without this node, and the members are checking its buckets. If this persists, it knows of a drop or a type that the cluster has given up: start it with an empty data directory'
 
 /**
  * The members that were down when an operator accepted the loss of a majority. Such a node serves no key until a member

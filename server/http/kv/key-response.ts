@@ -41,7 +41,7 @@ export function readResponse(
   }
   const ifMatch = call.request.headers['if-match']
   if (ifMatch !== undefined && !listsEtag(ifMatch, selected.etag)) {
-    const message = `If-Match does not hold: the ETag is "${selected.etag}"`
+    const message = `the If-Match condition has failed: the ETag is "${selected.etag}"`
     return problemResponse(call, failureOf(view, 'precondition_failed', message), headers)
   }
   if (ifNoneMatch !== undefined && listsEtag(ifNoneMatch, selected.etag)) {

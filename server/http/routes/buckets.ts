@@ -22,7 +22,7 @@ import { bucketParams as params } from '../schemas/data.ts'
 
 const one = jsonResponse('The properties', Type.Object(bucketPropertyFields))
 const withSize = jsonResponse('The properties and the size', bucketSchema)
-const all = jsonResponse('The buckets, in the order of their bytes', bucketPageSchema)
+const all = jsonResponse('The buckets, sorted in byte order', bucketPageSchema)
 /** All buckets with properties fit on one page. */
 const pageBucketsMax = 20_000
 const pageQuery = optionalFields({

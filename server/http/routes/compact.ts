@@ -12,7 +12,7 @@ const show = adminRoute(
   jsonResponse(description, compactionSchema)
 )
 const start = adminRoute(
-  'Give the space of dead rows back now',
+  'Reclaim the disk space of deleted and overwritten rows now',
   jsonResponse(description, compactionSchema, 202)
 )
 

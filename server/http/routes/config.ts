@@ -5,7 +5,7 @@ import type { App } from '../http-context.ts'
 import { adminRoute } from './admin-route.ts'
 
 const show = adminRoute(
-  'Show the settings in force on this node',
+  'Show the effective settings of this node',
   jsonResponse('The settings, without secrets', configReportSchema)
 )
 

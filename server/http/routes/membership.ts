@@ -18,8 +18,8 @@ const staged = jsonResponse('All staged steps', stagedSchema)
 const announced = jsonResponse('The layout is announced', announcedSchema, 202)
 
 const init = adminRoute(
-  'Found a cluster from the empty nodes that have met',
-  jsonResponse('The cluster is founded', Type.Object({ members: Type.Array(anyText) }), 202),
+  'Bootstrap a new cluster from the empty nodes that can reach each other',
+  jsonResponse('The cluster has bootstrapped', Type.Object({ members: Type.Array(anyText) }), 202),
   ['cluster_exists', ...errors]
 )
 const show = adminRoute(
@@ -29,20 +29,20 @@ const show = adminRoute(
 const stage = adminRoute('Stage steps of a membership change', staged, errors, {
   body: stageSchema
 })
-const discard = adminRoute('Forget the staged steps', staged, errors)
+const discard = adminRoute('Discard the staged steps', staged, errors)
 const planned = jsonResponse('The plan', planSchema)
 const plan = adminRoute('Show what the staged steps would move', planned, errors)
 const commit = adminRoute(
-  'Carry out a plan',
+  'Commit a plan',
   announced,
   [...errors, 'plan_changed', 'plan_has_warnings'],
   { body: commitSchema }
 )
-const cancel = adminRoute('Go back to the members before the running change', announced, errors)
+const cancel = adminRoute('Roll back the running membership change', announced, errors)
 const recovery = jsonResponse('What may be lost', recoverySchema)
 const planRecovery = adminRoute('Show what a recovery would give up', recovery, ['not_ready'])
 const recover = adminRoute(
-  'Serve again after a majority has lost its disks',
+  'Restore service after a majority of the nodes have lost their disks',
   recovery,
   ['not_ready', 'plan_has_warnings', 'quorum_unavailable'],
   { querystring: optionalFields({ force: yesOrNo('Accepts the loss') }) }

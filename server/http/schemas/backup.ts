@@ -62,11 +62,11 @@ export const restoreBody = optionalFields({
   bucket: text('Restore only this bucket'),
   prefix: text('Restore only the keys with this prefix'),
   into: text('Write to this bucket instead. Needs bucket'),
-  ifAbsent: yesOrNo('Leave keys alone that have a value'),
+  ifAbsent: yesOrNo('Skip the keys that already have a value'),
   dryRun: yesOrNo('Check and count, but write nothing'),
   skipDamaged: yesOrNo('Restore the intact part of a damaged backup'),
   allowIncomplete: yesOrNo('Restore a backup that may lack acknowledged writes'),
-  properties: yesOrNo('Give the saved properties also to buckets that are in use'),
+  properties: yesOrNo('Also restore the properties of buckets that are in use'),
   reviveSeconds: Type.Integer({
     minimum: 0,
     maximum: ttlSecondsMax,

@@ -33,12 +33,8 @@ const requestHeaders = {
 }
 const writeConditions = {
   ...requestHeaders,
-  'If-Match': text(
-    'Excludes no other writer, except in a consistent bucket. 412 if the key has another ETag'
-  ),
-  'If-None-Match': text(
-    'Excludes no other writer, except in a consistent bucket. *: 412 if the key has a value'
-  ),
+  'If-Match': text('Atomic only in a consistent bucket. 412 if the key has another ETag'),
+  'If-None-Match': text('Atomic only in a consistent bucket. *: 412 if the key has a value'),
   'Idempotency-Key': idempotencyKeySchema,
   Prefer: text(
     'handling=strict: 409 for If-None-Match, unless the bucket is consistent. first-attempt: no request has had this Idempotency-Key, so any bucket may serve it'

@@ -101,7 +101,7 @@ export const listTokensSchema = {
 export const revocationSchema = Type.Object({ tokens, unreached })
 const revoked = jsonResponse('The revoked tokens', revocationSchema)
 export const revokeTokenSchema = {
-  ...operation('tokens', 'Revoke a token for ever', revoked, 'not_found', ...errors),
+  ...operation('tokens', 'Revoke a token permanently', revoked, 'not_found', ...errors),
   params: Type.Object({ name: text('The name or the id of the token') })
 }
 

@@ -13,7 +13,7 @@ export function atomicMetrics({ counters, resolver }: AtomicWrites): MetricTable
       counters.unmet
     ],
     anneal_atomic_conflicts_total: [
-      'Attempts of atomic writes that another transaction was in the way of. The node tries again before it answers 409',
+      'Attempts of atomic writes that conflicted with another transaction. The node tries again before it answers 409',
       counters.conflicts
     ],
     anneal_atomic_abandoned_total: [

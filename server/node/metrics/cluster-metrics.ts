@@ -47,7 +47,7 @@ export function clusterMetrics(overview: OverviewService, clock: ClusterClock): 
         'state'
       ],
       anneal_cluster_unavailable_ratio: [
-        'Share of the keys that cannot reach the default quorum, or a voting majority',
+        'Share of the keys that cannot reach the default quorum, or the quorum of a consistent key',
         [
           ['read', health.unreadable],
           ['write', health.unwritable]
@@ -55,7 +55,7 @@ export function clusterMetrics(overview: OverviewService, clock: ClusterClock): 
         'operation'
       ],
       anneal_cluster_copies_missing: [
-        'The most replicas of one partition that are down',
+        'The highest number of replicas that are down in any partition',
         health.copiesMissing
       ],
       anneal_cluster_problems: [

@@ -232,7 +232,7 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
 
   /** Errors: the connection was closed meanwhile. */
   #begin(step: DialStep): void {
-    if (this.isClosed) throw new Error('the dial was given up')
+    if (this.isClosed) throw new Error('the connection attempt was abandoned')
     this.#options.events.onStep(step)
   }
 

@@ -11,7 +11,7 @@ type Content = Pick<Sibling, 'value' | 'contentType'>
 /** Checks the size of a value. Errors: `value_too_large`. */
 export function checkValueSize({ value }: Content, { maxValueBytes }: Config['limits']): void {
   if (value.length <= maxValueBytes) return
-  const message = `the value has ${value.length} bytes and may have ${maxValueBytes}`
+  const message = `the value has ${value.length} bytes, and the limit is ${maxValueBytes}`
   throw new AnnealError('value_too_large', message, { maxValueBytes })
 }
 
@@ -24,7 +24,7 @@ export function checkSiblings(
     checkValueSize(sibling, limits)
     checkContentType(sibling.contentType)
     if (sibling.meta.length <= metaEntriesMax) continue
-    const message = `a value has ${sibling.meta.length} meta entries and may have ${metaEntriesMax}`
+    const message = `a value has ${sibling.meta.length} meta entries, and the limit is ${metaEntriesMax}`
     throw new AnnealError('bad_parameter', message, { metaEntriesMax })
   }
   const { maxSiblings: siblingsMax } = limits
@@ -35,7 +35,7 @@ export function checkSiblings(
   const objectBytes = sumOf(siblings, ({ value }) => value.length)
   const objectBytesMax = objectBytesOf(limits)
   if (objectBytes > objectBytesMax) {
-    const message = `the given siblings have ${objectBytes} bytes together, and they may have ${objectBytesMax}: merge them`
+    const message = `the given siblings have ${objectBytes} bytes together, and the limit is ${objectBytesMax}: merge them`
     throw new AnnealError('too_many_siblings', message, { objectBytes, objectBytesMax })
   }
 }
@@ -50,7 +50,7 @@ export function checkContentType(contentType: string): void {
   const isTooLong = contentType.length > contentTypeBytesMax
   if (!isTooLong && headerValue.test(contentType)) return
   const message = isTooLong
-    ? `the content type has ${contentType.length} characters and may have ${contentTypeBytesMax}`
+    ? `the content type has ${contentType.length} characters, and the limit is ${contentTypeBytesMax}`
     : 'the content type is empty or not a valid header value: give one such as text/plain'
   throw badParameter('Content-Type', message)
 }

@@ -30,7 +30,7 @@ const namesByReason = {
     'asking cluster clusterscan failover psync readonly readwrite replconf replicaof slaveof sync',
   'Anneal answers every command and does not track what a client has read':
     'client|caching client|getredir client|reply client|tracking client|trackinginfo',
-  'use the `anneal` command, the settings and the metrics to administrate a cluster': `acl client|import-source client|kill client|pause
+  'use the `anneal` command, the settings and the metrics to administer a cluster': `acl client|import-source client|kill client|pause
     client|unblock client|unpause commandlog config|resetstat config|rewrite config|set latency monitor sentinel|failover
     sentinel|monitor sentinel|remove sentinel|reset sentinel|set shutdown slowlog`,
   'the reference describes the commands':

@@ -23,7 +23,7 @@ const typeNames = ['string', 'hash', 'set', 'zset', 'list', 'stream']
 
 export const keyspaceHandlers: readonly Handler[] = [
   define('scan', -2, scan, {
-    note: `Keys come in the order of their bytes, so a pattern with a fixed start reads only the keys that have it. \`COUNT\` is ${pageKeysDefault} by default and at most ${pageKeysMax}. A cursor works on any node, for the same access token. If all nodes have forgotten it, the scan starts again.`
+    note: `Keys are sorted in byte order, so a pattern with a fixed start reads only the keys that have it. \`COUNT\` is ${pageKeysDefault} by default and at most ${pageKeysMax}. A cursor works on any node, for the same access token. If all nodes have forgotten it, the scan starts again.`
   }),
   define('keys', 2, allKeys, { note: 'It reads page by page, so it is not a snapshot.' }),
   define('dbsize', 1, countKeys, {

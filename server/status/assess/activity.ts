@@ -72,7 +72,7 @@ export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['
     for (const { kind, reason } of repairs) {
       if (reason === '') continue
       const what = `the ${repairName(kind)} on ${id}`
-      waits.push({ what, waitsFor: reason, summary: `${what} is held up: ${reason}` })
+      waits.push({ what, waitsFor: reason, summary: `${what} is delayed: ${reason}` })
     }
   }
   for (const [reason, group] of Map.groupBy(change?.waitingFor ?? [], ({ reason }) => reason)) {
@@ -85,8 +85,8 @@ export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['
   // The healthy replicas cannot settle a partition without the slow one, so they are not named for it.
   const delaying = unsettled.length > 0 ? [...slow.keys()] : []
   const awaited = distinct([...down, ...unreported, ...delaying]).sort()
-  const collection = 'the collection of new tombstones'
-  if (change !== null) add(collection, 'the membership change to end')
+  const collection = 'the garbage collection of new tombstones'
+  if (change !== null) add(collection, 'the membership change to finish')
   else if (awaited.length > 0) add(collection, liveness.names(awaited))
   else if (unsettled.length > 0)
     add(collection, `${liveness.names(unsettled)} to catch up on consistent keys`)

@@ -1,6 +1,6 @@
 import { distinct, idsOf } from '../../../core/lists.ts'
 import { maxBy } from '../../../core/order.ts'
-import { capitalized } from '../../../core/wording.ts'
+import { capitalized, inWords } from '../../../core/wording.ts'
 import { isMetBy, isVotingMajority, type ReplicaFilter } from '../../../ring/quorum.ts'
 import { allPartitions } from '../../../ring/ring.ts'
 import { Fallbacks } from '../../quorum/sloppy-quorum.ts'
@@ -28,8 +28,6 @@ interface CopyCount {
   readonly running: number
   readonly total: number
 }
-
-const numberWords = ['none', 'one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight', 'nine']
 
 /** The partitions that miss their default quorums. */
 interface Misses {
@@ -196,6 +194,5 @@ function describeCopies(copiesMissing: number, copies: readonly CopyCount[]): st
   if (copiesMissing === 0) return 'all data can be read and written'
   const worst = maxBy(copies, ({ running }) => -running)
   const bound = copies.every(({ running }) => running === worst.running) ? '' : 'at least '
-  const word = (number: number) => numberWords[number] ?? number
-  return `every key still has ${bound}${word(worst.running)} of its ${word(worst.total)} copies`
+  return `every key still has ${bound}${inWords(worst.running)} of its ${inWords(worst.total)} copies`
 }

@@ -52,7 +52,7 @@ export function nodeFindings(view: ClusterView, liveness: Liveness): Finding[] {
 function* reachabilityFindings(liveness: Liveness): Iterable<Finding> {
   const { down, members, isUp } = liveness
   if (down.length > 0) {
-    const advice = `start ${liveness.hosts.shorten(down).length === 1 ? 'it' : 'them'}. If a node is gone for good, use \`anneal node replace\` or \`anneal node remove\``
+    const advice = `start ${liveness.hosts.shorten(down).length === 1 ? 'it' : 'them'}. If a node is permanently lost, use \`anneal node replace\` or \`anneal node remove\``
     yield finding('problem', 'reachability', liveness.sayDown(down), advice)
   }
   const running = members.filter(({ id }) => isUp(id))
@@ -91,13 +91,13 @@ function ownProblems({ waiting, state, facts, figures }: AnsweredMember, id: str
   if (figures.transactionsAcrossKeys) {
     const text = `${id} has run ${amount(figures.transactionsAcrossKeys, 'Redis transaction')} with several keys since its start, and those are not atomic`
     const advice =
-      'check that the application can bear that, or set `redis.multiAcrossKeys` to `refuse`'
+      'check that the application can tolerate that, or set `redis.multiAcrossKeys` to `refuse`'
     found.push(finding('info', 'transactions', text, advice))
   }
   if (facts.lacksSeeds) {
     const text = `the seeds of ${id} name no other member`
     const advice =
-      'add other members to its `seeds`, and restart it. Otherwise it founds a second cluster if it loses its disk while the others cannot reach it'
+      'add other members to its `seeds`, and restart it. Otherwise it bootstraps a second cluster if it loses its disk while the others cannot reach it'
     found.push(finding('warning', 'identity', text, advice))
   }
   if (facts.isDamaged) {
@@ -139,7 +139,7 @@ function* membershipFindings(
   if (waiting.length === members.length) {
     const text = `${namesThat(hosts.shorten(waiting), 'belongs', 'belong')} to no cluster`
     const advice =
-      'start all seeds. If none of them belongs to a cluster, found one with `anneal init` or `cluster.expectedNodes`'
+      'start all seeds. If none of them belongs to a cluster, bootstrap one with `anneal init` or `cluster.expectedNodes`'
     yield finding('info', 'members', text, advice)
     return
   }
@@ -176,7 +176,7 @@ function* membershipFindings(
     const remedy = blockers.some(({ node }) => isUp(node))
       ? 'repair the disk that hangs'
       : 'start the node'
-    const advice = `${remedy}. If it is gone for good, use \`anneal node remove\` or \`anneal node cancel\``
+    const advice = `${remedy}. If it is permanently lost, use \`anneal node remove\` or \`anneal node cancel\``
     yield finding('warning', 'members', text, advice)
   }
 }
@@ -195,7 +195,7 @@ function featureLevelFindings({ members, featureLevel }: ClusterView, hosts: Hos
   if (behind.length === 0 || behind.length === members.length) return []
   const text = `the feature level stays at ${featureLevel} because of ${names(hosts.shorten(behind))}, so nodes can still go back to the old release`
   const advice =
-    'to raise it, run the new release on all nodes, without cluster.maxFeatureLevel. If a node is gone for good, use `anneal node remove`'
+    'to raise it, run the new release on all nodes, without cluster.maxFeatureLevel. If a node is permanently lost, use `anneal node remove`'
   return [finding('info', 'versions', text, advice)]
 }
 

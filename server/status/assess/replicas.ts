@@ -100,7 +100,7 @@ function describeHints({ hosts, isUp }: Liveness, hints: readonly WaitingHints[]
 }
 
 function describeAgreement({ down }: Liveness, unverified: number, partitions: number): string {
-  const text = `no difference is known${down.length > 0 ? ' among the running replicas' : ''}`
+  const text = `no ${down.length > 0 ? 'running ' : ''}replica is known to be out of sync`
   if (unverified === 0) return text
   const verb = unverified === 1 ? 'is' : 'are'
   return `${text}, but ${unverified} of ${amount(partitions, 'partition')} ${verb} not verified yet`

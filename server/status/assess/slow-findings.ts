@@ -13,7 +13,7 @@ const adviceBySymptom: Record<Slowness['symptom'], string> = {
   read: diskAdvice,
   link: 'check its network for lost packets and for a saturated link',
   pauses: 'check its machine for swapping, a limit on the CPU, and other busy programs',
-  answers: 'it has found no cause itself, so check its log and its links to the other members'
+  answers: 'the node reports no cause itself, so check its log and its links to the other members'
 }
 
 /** Reports the slow members and the slow links. */

@@ -1,5 +1,5 @@
 import { distinct, idsOf } from '../../../core/lists.ts'
-import { amount, names } from '../../../core/wording.ts'
+import { inWords, names } from '../../../core/wording.ts'
 import { regionalGroups } from '../../../ring/groups.ts'
 import { majority, regionalMajorities } from '../../../ring/quorum.ts'
 import { allPartitions } from '../../../ring/ring.ts'
@@ -68,13 +68,17 @@ function summarize(
   groups: Overview['tolerance']['groups'],
   { hosts, down, slow }: Liveness
 ): string {
-  const noun = `${down.length + slow.size > 0 ? 'further ' : ''}${hosts.isShared ? 'host' : 'member'}`
+  const noun = hosts.isShared ? 'host' : 'node'
+  const hasLosses = down.length + slow.size > 0
+  const cannotLose = `cannot safely lose ${hasLosses ? 'another' : 'any'} ${noun}`
   const spares = groups.flatMap(({ spare }) => spare || [])
-  if (spares.length === 0) return `no ${noun} may go down`
-  const any = `any ${amount(Math.min(...spares), noun)}`
-  if (groups.length === 1) return `${any} may go down without stopping a key`
+  if (spares.length === 0) return `the cluster ${cannotLose}`
+  const least = Math.min(...spares)
+  const number = hasLosses ? `${inWords(least)} more` : `any ${inWords(least)}`
+  const canLose = `can lose ${number} ${noun}${least === 1 ? '' : 's'}`
+  if (groups.length === 1) return `the cluster ${canLose} and keep serving`
   const spent = groups.flatMap(({ spare }, i) => (spare === 0 ? `group ${i + 1}` : []))
   if (spent.length === 0)
-    return `${any} of each of the ${groups.length} groups may go down at the same time`
-  return `no ${noun} of ${names(spent)} may go down, but ${any} of each other group may`
+    return `the cluster ${canLose} in each of its ${groups.length} replica groups and keep serving`
+  return `replica ${names(spent)} ${cannotLose}, but each other group ${canLose}`
 }

@@ -72,7 +72,7 @@ export function assessVotes({ ring }: ClusterView, liveness: Liveness): Votes {
       `${liveness.namesThat(starting, 'has', 'have')} not caught up since starting`
   ].filter(Boolean)
   const where = `${amount(blocked.length, 'partition')} (${names(blocked.map(String))})`
-  const text = `consistent keys have no voting majority in ${where}: ${causes.join(', and ')}`
+  const text = `consistent keys have no quorum in ${where}: ${causes.join(', and ')}`
   const steps = [
     hung.length > 0 && `repair the disk of ${liveness.names(hung)}`,
     isDueToLinks && 'repair the network between the members',
@@ -84,7 +84,7 @@ export function assessVotes({ ring }: ClusterView, liveness: Liveness): Votes {
 }
 
 function wayOut(down: readonly string[], unsound: readonly string[]): string {
-  const recovery = 'run `anneal recover`, which may lose confirmed writes'
+  const recovery = 'run `anneal recover`, which may lose acknowledged writes'
   const bringBack = `bring back ${names(down)}`
   const wait = 'wait while the replicas catch up'
   if (unsound.length === 0)

@@ -168,7 +168,7 @@ test('repair pause, status and cancel', async (t) => {
   const status = await run(['repair', 'status', '--node', node.url])
   assert.match(
     status.stdout,
-    /^No difference is known; last verified 4\ds ago\.\n\nn1: background repair is running/
+    /^No replica is known to be out of sync; last verified 4\ds ago\.\n\nn1: background repair is running/
   )
   assert.match(status.stdout, /n2 +up +16 +1 +next round in 12 s/)
   assert.match(status.stdout, /n3 is down\\u\{1b\}\[2J/)
@@ -221,7 +221,7 @@ test('with --json, a failed command prints one error document', async (t) => {
       ['put', 'b', 'k', 'v', '--blind', '--context', 'c'],
       2,
       'usage',
-      '--blind and --context exclude each other'
+      '--blind and --context cannot be used together'
     ],
     [['put', 'b', 'k', 'v', '--w', 'most'], 2, 'usage', /most.*one, quorum, all/]
   ] as const) {

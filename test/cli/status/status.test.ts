@@ -53,7 +53,7 @@ test('status --all says what the health means, and lists the members and the his
     stdout,
     /^cluster c: healthy, 2 members, 1\.0\.0, feature level 1, ring e1\nAll data can be read and written\.\n/
   )
-  assert.match(stdout, /\nNo difference is known; last verified 4\ds ago\.\n/)
+  assert.match(stdout, /\nNo replica is known to be out of sync; last verified 4\ds ago\.\n/)
   assert.match(stdout, /\nn1 +ready +1m 1s +20 +2\.0 KiB +0 +4\ds ago +127\.0\.0\.1:/)
   assert.match(stdout, /\n1h 0m ago +backup +done +backup to \/b\\u\{1b\}\[2J\n/)
 })
@@ -173,7 +173,7 @@ test('with 100 members, status lists those that need attention, and --all the gr
   const { stdout } = await run(['status', '--node', url])
   assert.match(
     stdout,
-    /\nNo further member of group \d+ may go down, but any 1 further member of each other group may/
+    /\nReplica group \d+ cannot safely lose another node, but each other group can lose one more node/
   )
   assert.deepEqual(stdout.match(/^n\d+ +(down|ready)/gm), ['n7    down'])
   assert.match(stdout, /\nAdd --all for the 99 members that are ready, /)

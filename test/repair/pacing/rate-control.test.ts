@@ -91,7 +91,7 @@ describe('rate control', () => {
     const control = stepped(times(10, slow(400)))
     assert.equal(stateOf(control), 'paused')
     assert.equal(control.step(calm).state, 'slowed')
-    assert.match(control.pace.reason ?? '', /400 ms is above 50 ms; that is over/)
+    assert.match(control.pace.reason ?? '', /400 ms is above 50 ms; that has passed/)
     assert.ok(control.pace.bytesPerSecond > 0 && control.pace.bytesPerSecond < 100_000)
     for (const observation of times(41, calm)) control.step(observation)
     assert.equal(stateOf(control), 'running')

@@ -75,7 +75,7 @@ test('a crash at any moment of an init gives one cluster, even if the crashed no
     await cluster.time.advance(afterMs)
     hostOf(cluster, 0).crash()
     await cluster.time.advance(5000)
-    await assert.rejects(cluster.settle(init(1)), /n1 began to found a cluster|already belongs/)
+    await assert.rejects(cluster.settle(init(1)), /n1 began to bootstrap a cluster|already belongs/)
     void hostOf(cluster, 0).start()
     await cluster.time.advance(5000)
     await cluster.settle(Promise.allSettled([init(1)]))

@@ -17,7 +17,7 @@ const append: ChangeFunction = {
     return { next: { bytes, contentType: 'text/plain', meta: [], expiresAtMs: 0 }, result: bytes }
   }
 }
-const loss = /confirmed writes may be lost/
+const loss = /acknowledged writes may be lost/
 
 /** Appends to keys in all partitions. Returns the new length of each, or what its error says about the outcome. */
 function appendToEach(cluster: OperatedCluster) {
@@ -77,7 +77,7 @@ for (const { dead, wiped, cause } of disasters) {
       assert.equal(state, 'unavailable')
       assert.equal(
         finding?.text,
-        `consistent keys have no voting majority in 8 partitions (0, 1, 2, 3, 4 and 3 more): ${cause}`
+        `consistent keys have no quorum in 8 partitions (0, 1, 2, 3, 4 and 3 more): ${cause}`
       )
       assert.match(finding.advice, /`anneal recover`, which may lose/)
       assert.equal(watermarkReportOf(cluster.node('n3')).awaitingBallots, 8)

@@ -29,7 +29,7 @@ test('a node restarts while no name server answers, and rejoins its peers', asyn
   const logged = peer.log.length
   await writeFile(env.DEAD_RESOLVER_FILE, '')
   await restarted.end('SIGKILL')
-  await peer.logged(/a dial is held up/, logged)
+  await peer.logged(/a connection attempt hangs/, logged)
   await cluster.startAll()
 
   const warnings = peer.log.slice(logged).filter((line) => line['waitsFor'] === 'the name server')

@@ -59,7 +59,10 @@ test('a link that times out names the step of its dial', async () => {
   const { time, dials, reports } = startLink()
   dials[0]?.onStep('TLS')
   await time.advance(handshakeTimeoutMs)
-  assert.deepEqual(reports, ['TLS', 'the dial timed out after 5000 ms while it waited for TLS'])
+  assert.deepEqual(reports, [
+    'TLS',
+    'the connection attempt timed out after 5000 ms while it waited for TLS'
+  ])
 })
 
 test('a peer that connects restarts a dial only while it waits for the TCP connection', () => {

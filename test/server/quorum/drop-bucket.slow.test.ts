@@ -192,7 +192,7 @@ it('a drop is not begun while a partition has a majority that would not hear of 
   const cluster = await TenantCluster.with(1, [], 5)
   for (const node of cluster.nodes.slice(3)) node.crash()
   await cluster.time.advance(5000)
-  const refusal = { code: 'quorum_unavailable', message: /missing: n4, n5.*was not changed/ }
+  const refusal = { code: 'quorum_unavailable', message: /no answer from n4, n5.*was not changed/ }
   await assert.rejects(cluster.settle(dropBucket(cluster.nodeAt(0), 'b')), refusal)
   assert.equal(cluster.nodeAt(0).cluster.buckets.size, 0)
   await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', { ttlSeconds: 60 }))

@@ -62,7 +62,7 @@ test('a drop or a new type is refused at once, with the region that may be takin
   const startedMs = sim.time.nowMs
   const refusal = {
     code: 'quorum_unavailable',
-    message: /the nodes in ap may be taking local writes .*: the bucket was not changed/
+    message: /the nodes in ap may still be accepting writes .*; the bucket was not changed/
   }
   await sim.settle(assert.rejects(changeBucket(eu, 'other', { type: 'lww' }), refusal))
   await sim.settle(assert.rejects(dropBucket(eu, 'other'), refusal))

@@ -111,7 +111,7 @@ test('a difference that one node has found is known everywhere, until any node r
   const { health, replicas, history } = await agreedOverview(cluster)
   assert.deepEqual(
     [health.state, replicas.summary, replicas.keys],
-    ['healthy', 'no difference is known', 100]
+    ['healthy', 'no replica is known to be out of sync', 100]
   )
   const repairs = history.filter(({ kind }) => kind === 'repair')
   assert.deepEqual(

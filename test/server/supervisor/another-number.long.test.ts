@@ -43,7 +43,8 @@ test('a host that returns without one of its processes is named by the status an
   assert.equal(await host.end('SIGTERM'), 0, host.lastLines())
   await rm(join(host.settings.data, 'process-2'), { recursive: true })
   host.spawn(['node.processes=1'])
-  const danger = /host n1 has returned with fewer processes: 1 instead of 2, .* counts on n1\.2/
+  const danger =
+    /host n1 has returned with fewer processes: 1 instead of 2, .* still includes n1\.2/
   await host.until('names the missing process', async () => {
     const { status, body } = await host.call('/admin/status')
     const { overview }: { overview?: Overview } = status === 200 ? JSON.parse(`${body}`) : {}

@@ -51,7 +51,7 @@ test('files for clients alone may trust another CA than their own, but not lose 
   const other = await newAuthority()
   await writeTexts(paths, { ...(await nodeTexts(other)), ca: good.ca })
   await files.reload('poll')
-  assert.match(files.failure ?? '', /does not vouch .* restart the node/)
+  assert.match(files.failure ?? '', /does not validate .* restart the node/)
   await writeTexts(paths, { ...good, ca: other.cert })
   await files.reload('poll')
   assert.equal(files.current.texts.ca, other.cert)

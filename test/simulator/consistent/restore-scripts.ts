@@ -131,7 +131,7 @@ const lostMajority = (disaster: (s: Stage, old: Map<string, DiskImage>) => Promi
     await disaster(s, old)
     assert.equal(await get(s, 'C'), 'refused')
     const unconfirmed = s.cluster.sim.settle(s.node('C').membership.recover({ force: false }))
-    await assert.rejects(unconfirmed, /confirmed writes that reached only n. and n. may be lost/)
+    await assert.rejects(unconfirmed, /acknowledged writes that reached only n. and n. may be lost/)
     await recover(s, 'B')
     await s.catchUp('ABC')
     assert.equal(await get(s, 'C'), 'kept')

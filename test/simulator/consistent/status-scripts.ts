@@ -128,7 +128,7 @@ export const statusScripts = {
     (s) => {
       for (const name of 'AC') s.host(name).crash()
     },
-    /^consistent keys have no voting majority/,
+    /^consistent keys have no quorum/,
     five
   ),
   'the status is true if one of five nodes reaches only one other': tellsTruth(
@@ -143,7 +143,7 @@ export const statusScripts = {
   ),
   'the status is true if two replicas reach only the fallbacks': tellsTruth(
     cut('AB AC BC'),
-    /cannot|no voting majority/,
+    /cannot|no quorum/,
     five
   ),
 

@@ -5,7 +5,7 @@ import { type Mutant, mutatedFiles } from './mutant.ts'
 import { MutantHunter } from './mutant-hunt.ts'
 import { mutants } from './mutant-list.ts'
 
-const usage = `Applies each mutant to the program, and checks that a life violates the invariant that the mutant names.
+const usage = `Applies each mutant to the program, and checks that a simulation run violates the invariant that the mutant names.
 
   npm run suite -- mutants [NAME... | --every N] [--lives 100] [--workers N]
 
@@ -43,8 +43,8 @@ async function main(): Promise<number> {
       if (kill === null) survivors++
       const result =
         kill === null
-          ? `SURVIVED ${lives} lives: ${mutant.rule}`
-          : `killed by "${kill.invariant}" in life ${lives}: ${kill.detail}`
+          ? `SURVIVED ${lives} runs: ${mutant.rule}`
+          : `killed by "${kill.invariant}" in run ${lives}: ${kill.detail}`
       const others = ignored.length === 0 ? '' : ` (not counted: ${ignored.join(', ')})`
       console.log(`${mutant.name.padEnd(34)} ${result}${others}`)
     }

@@ -126,7 +126,7 @@ export class LifePool {
     if (thread.job !== job) return
     this.#threads.delete(thread)
     const limit = `${this.#lifeCpuMsMax} ms of CPU time`
-    this.#fail(thread, 'endless', `the life did not end within ${limit}`)
+    this.#fail(thread, 'endless', `the run did not end within ${limit}`)
     void worker.terminate()
   }
 

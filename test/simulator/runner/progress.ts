@@ -49,6 +49,6 @@ export class RunnerProgress {
     const seconds = Math.round((performance.now() - this.#startedMs) / 1000)
     const { user, system } = process.cpuUsage()
     const rate = Math.round((this.#operations * 1e6) / (user + system))
-    return `${this.lives} lives in ${seconds} s, ${this.#failed} failed; ${this.#faults} faults, ${this.#operations} operations, ${rate} per CPU second`
+    return `${this.lives} simulation runs in ${seconds} s, ${this.#failed} failed; ${this.#faults} faults, ${this.#operations} operations, ${rate} per CPU second`
   }
 }

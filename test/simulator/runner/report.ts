@@ -23,7 +23,7 @@ export function describeFailure(task: LifeTask, report: LifeReport, shrunk: Shru
   if (shrunk !== null && shrunk.report !== report) {
     const [simplest] = shrunk.report.violations
     lines.push(
-      `  shrunk in ${shrunk.lives} lives to`,
+      `  shrunk in ${shrunk.lives} runs to`,
       `  ${shrunk.report.parameters}`,
       ...(simplest === undefined ? [] : [describeViolation(simplest)]),
       ...timelineOf(simplest),

@@ -181,7 +181,7 @@ describe('steady local writes', () => {
     assert.ok(reportsAfter - reports <= 6 * 2, `${reportsAfter - reports} reports`)
   })
 
-  it('find a link to another region that has fallen silent', async () => {
+  it('find a link to another region that has stopped answering', async () => {
     const cluster = await twoRegions(['cluster.heartbeatMs=1000'])
     await writeFor(cluster, 15)
     cluster.sim.network.cut('n2', 'n5')

@@ -17,7 +17,7 @@ test('a slow member degrades the cluster, and no further member may go down', ()
   const { health, tolerance, nodes } = overviewOf({}, {}, reports('sync', 700))
   assert.equal(health.state, 'degraded')
   assert.equal(health.summary, `all data can be read and written, but ${slowDisk}`)
-  assert.equal(tolerance.summary, 'no further member may go down')
+  assert.equal(tolerance.summary, 'the cluster cannot safely lose another node')
   assert.deepEqual(
     nodes.map(({ slowness }) => slowness !== null),
     [false, false, true]

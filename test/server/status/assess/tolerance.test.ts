@@ -24,14 +24,14 @@ const [[a1 = '', a2 = ''] = [], [b1 = ''] = []] = overviewOf(sound(9)).tolerance
 test('one group tolerates a minority of the replicas, and less if a default quorum is larger', () => {
   const summaryOf = (...args: Parameters<typeof overviewOf>) =>
     overviewOf(...args).tolerance.summary
-  assert.equal(summaryOf(sound(5)), 'any 1 member may go down without stopping a key')
+  assert.equal(summaryOf(sound(5)), 'the cluster can lose any one node and keep serving')
   assert.match(
     summaryOf(sound(5), { ...three, replication: withoutRegions(5) }),
-    /^any 2 members may/
+    /^the cluster can lose any two nodes and/
   )
-  assert.equal(summaryOf(changed(sound(5), ['n2'])), 'no further member may go down')
+  assert.equal(summaryOf(changed(sound(5), ['n2'])), 'the cluster cannot safely lose another node')
   const quorumOf = () => [{ replicas: ['n1', 'n2', 'n3'], needed: 3 }]
-  assert.equal(summaryOf(sound(3), three, { quorumOf }), 'no member may go down')
+  assert.equal(summaryOf(sound(3), three, { quorumOf }), 'the cluster cannot safely lose any node')
 })
 
 test('two members of different groups are down, and no key stops', () => {
@@ -39,7 +39,7 @@ test('two members of different groups are down, and no key stops', () => {
   assert.partialDeepStrictEqual(health, { state: 'degraded', unreadable: 0, copiesMissing: 1 })
   assert.equal(
     tolerance.summary,
-    'no further member of group 1 and group 2 may go down, but any 1 further member of each other group may'
+    'replica group 1 and group 2 cannot safely lose another node, but each other group can lose one more node'
   )
 })
 
