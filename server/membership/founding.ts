@@ -40,7 +40,7 @@ const setAsideDatabase =
 
 /**
  * Founds a cluster from the empty nodes that have met. The node with the lowest id asks all others to agree, draws the
- * cluster id and commits layout 0. See docs/internals/membership.md#founding.
+ * cluster id and commits layout 0. See docs/internals/membership.md#bootstrapping.
  */
 export class Founding {
   readonly #parts: FoundingParts

@@ -413,7 +413,7 @@ export const GossipedSchema: GenMessage<Gossiped> = /*@__PURE__*/
 
 /**
  * Asks an empty node to agree that these nodes found a cluster. The first of them asks all others, and then founds it.
- * docs/internals/membership.md#founding explains the steps.
+ * docs/internals/membership.md#bootstrapping explains the steps.
  *
  * @generated from message anneal.peer.v1.InitRequest
  */
