@@ -119,14 +119,14 @@ function formatStatus(report: StatusReport, paint: Paint, { all }: StatusOptions
   const isShort = all || hostCountOf(members) <= shortListMax
   const notable = new Set(members.filter(needsAttention).map(({ host }) => host))
   const listed = members.filter(({ host }) => isShort || notable.has(host))
-  const hidden = isShort ? '' : `the ${members.length - listed.length} members that are ready, `
+  const hint = isShort
+    ? 'Add --all for'
+    : `${members.length - listed.length} members are ready and not listed. Add --all for them, and for`
   const sections = [
     joinLines(heading),
     joinLines(findings),
     listed.length > 0 && memberTable(listed, versions.size > 1, paint),
-    ...(all
-      ? detailSections(report, paint)
-      : [`Add --all for ${hidden}storage, repair, hot keys and history.\n`])
+    ...(all ? detailSections(report, paint) : [`${hint} storage, repair, hot keys and history.\n`])
   ]
   return sections.filter(Boolean).join('\n')
 }

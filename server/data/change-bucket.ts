@@ -391,7 +391,7 @@ class BucketCall {
       return `cannot change the bucket's properties: ${reached}, and this needs ${needed}`
     if (until === isDecidingQuorum || until === isLearningQuorum)
       return `cannot set the bucket's type: ${reached}`
-    const problem = `cannot set the bucket's type or drop the bucket: ${reached}`
+    const problem = `cannot set the type of the bucket or drop it: ${reached}`
     if (!isGlobalFencingQuorum(cluster.ring, (id) => !unreached.includes(id)))
       return `${problem}, and this needs a majority of the nodes and of each partition's replicas`
     const regions = names(distinct(unreached.map((id) => cluster.regionOf(id))))

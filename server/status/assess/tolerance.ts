@@ -80,5 +80,5 @@ function summarize(
   const spent = groups.flatMap(({ spare }, i) => (spare === 0 ? `group ${i + 1}` : []))
   if (spent.length === 0)
     return `the cluster ${canLose} in each of its ${groups.length} replica groups and keep serving`
-  return `replica ${names(spent)} ${cannotLose}, but each other group ${canLose}`
+  return `the cluster ${cannotLose} in ${names(spent)}, but ${canLose} in each other replica group`
 }

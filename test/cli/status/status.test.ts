@@ -173,10 +173,10 @@ test('with 100 members, status lists those that need attention, and --all the gr
   const { stdout } = await run(['status', '--node', url])
   assert.match(
     stdout,
-    /\nReplica group \d+ cannot safely lose another node, but each other group can lose one more node/
+    /\nThe cluster cannot safely lose another node in group \d+, but can lose one more node in each other replica group/
   )
   assert.deepEqual(stdout.match(/^n\d+ +(down|ready)/gm), ['n7    down'])
-  assert.match(stdout, /\nAdd --all for the 99 members that are ready, /)
+  assert.match(stdout, /\n99 members are ready and not listed\. Add --all for them, and for /)
   const all = await run(['status', '--all', '--node', url])
   assert.match(all.stdout, /^\d+ +0 +.*\bn7\b/m)
   assert.equal(all.stdout.match(/^n\d+ +(down|ready)/gm)?.length, 100)

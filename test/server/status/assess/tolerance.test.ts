@@ -39,7 +39,7 @@ test('two members of different groups are down, and no key stops', () => {
   assert.partialDeepStrictEqual(health, { state: 'degraded', unreadable: 0, copiesMissing: 1 })
   assert.equal(
     tolerance.summary,
-    'replica group 1 and group 2 cannot safely lose another node, but each other group can lose one more node'
+    'the cluster cannot safely lose another node in group 1 and group 2, but can lose one more node in each other replica group'
   )
 })
 
