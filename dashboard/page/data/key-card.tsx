@@ -128,8 +128,8 @@ function KeyState({ shown }: { shown: ShownKey }) {
       {count === 0 && <Note>The key has no value.</Note>}
       {count > 1 && (
         <p>
-          <Mark tone="warn" text={`${count} siblings.`} /> These writes were concurrent; the
-          latest is first. Keep one, or edit one to merge them.
+          <Mark tone="warn" text={`${count} siblings.`} /> These writes were concurrent; the latest
+          is first. Keep one, or edit one to merge them.
         </p>
       )}
       {!isWritable(shown) && (

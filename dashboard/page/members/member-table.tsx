@@ -57,7 +57,8 @@ export function HostState({ nodes }: { nodes: NodeJson[] }) {
 }
 
 function markOfNode({ state, waiting, membership, downAsSeenBy, slowness }: NodeJson): MarkProps {
-  if (waiting) return { tone: 'idle', text: commaList('waiting to join', state === 'down' && 'down') }
+  if (waiting)
+    return { tone: 'idle', text: commaList('waiting to join', state === 'down' && 'down') }
   const text = commaList(slowness === null ? state : 'slow', membership !== 'normal' && membership)
   if (state === 'down') return { tone: 'bad', text }
   if (downAsSeenBy.length > 0) {

@@ -46,7 +46,10 @@ test('an invalid quorum is refused with the allowed values', async () => {
       assert.equal(problem['parameter'], name)
       const start = `${name} is ${JSON.stringify(text)}`
       assert.ok(String(problem['detail']).startsWith(start), describe(refused))
-      assert.match(String(problem['detail']), /replicas from 1 to 3, or a quorum name: one, quorum/)
+      assert.match(
+        String(problem['detail']),
+        /from 1 to 3 \(a key has 3 replicas\), or a quorum name: one, quorum/
+      )
     }
   }
   assert.equal((await send(n1, 'GET', '/kv/b/k')).text, 'value', 'nothing was written or deleted')
