@@ -54,6 +54,12 @@ describe('rules and dashboards', () => {
     }
   })
 
+  it('keep clusters apart in every aggregation and join', () => {
+    for (const { alert, record, expr } of rules) {
+      assert.doesNotMatch(expr, /\b(by|on) \((?!cluster, namespace, job\b)/, alert ?? record)
+    }
+  })
+
   it('give every panel a description, a unit and a data source', () => {
     assert.ok(panels.length > 30)
     assert.equal(new Set(dashboards.map(({ uid }) => uid)).size, dashboards.length)
@@ -83,7 +89,8 @@ describe('rules and dashboards', () => {
       ['check', 'config', join(root, 'deploy/prometheus/prometheus.yml')],
       ['check', 'config', '--syntax-only', join(root, 'deploy/prometheus/prometheus.secure.yml')],
       ['check', 'rules', rulesPath],
-      ['test', 'rules', join(root, 'deploy/prometheus/tests/anneal.yml')]
+      ['test', 'rules', join(root, 'deploy/prometheus/tests/anneal.yml')],
+      ['test', 'rules', join(root, 'deploy/prometheus/tests/kubernetes.yml')]
     ]) {
       const { code, output } = promtool(args)
       assert.equal(code, 0, output)

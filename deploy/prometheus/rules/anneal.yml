@@ -1,33 +1,35 @@
 # Recording rules for the dashboards, and alerts. The runbooks are in docs/how-to/alerts.md.
+# The labels `cluster`, `namespace` and `job` tell clusters apart, so every aggregation keeps them.
 groups:
   - name: anneal-recording
     rules:
-      # `up` with the labels `host` and `node`, which a process that is down has last reported.
+      # `up` of the nodes, with the labels `host` and `node`, which a process that is down has last reported.
+      # A target is a node if it has had the metrics of one within a day, is in the job `anneal`, or is a pod on the chart's port.
       - record: anneal:up
         expr: >-
-          up{job="anneal"} * on (job, instance) group_left (host, node)
-          topk by (job, instance) (1, 0 * last_over_time(anneal_cluster_members{host!=""}[1d]) + 1)
-          or on (job, instance) up{job="anneal"}
+          up * on (cluster, namespace, job, pod, instance) group_left (host, node)
+          topk by (cluster, namespace, job, pod, instance) (1, 0 * last_over_time(anneal_cluster_members[1d]) + 1)
+          or on (cluster, namespace, job, pod, instance) (up{job="anneal"} or up{pod!="", instance=~".+:8801"})
       - record: anneal:requests:rate5m
-        expr: sum by (job, instance, operation) (rate(anneal_http_responses_total[5m]))
+        expr: sum by (cluster, namespace, job, pod, instance, operation) (rate(anneal_http_responses_total[5m]))
       - record: anneal:request_duration_seconds:p50
-        expr: histogram_quantile(0.5, sum by (job, instance, operation, le) (rate(anneal_http_request_duration_seconds_bucket[5m])))
+        expr: histogram_quantile(0.5, sum by (cluster, namespace, job, pod, instance, operation, le) (rate(anneal_http_request_duration_seconds_bucket[5m])))
       - record: anneal:request_duration_seconds:p99
-        expr: histogram_quantile(0.99, sum by (job, instance, operation, le) (rate(anneal_http_request_duration_seconds_bucket[5m])))
+        expr: histogram_quantile(0.99, sum by (cluster, namespace, job, pod, instance, operation, le) (rate(anneal_http_request_duration_seconds_bucket[5m])))
       - record: anneal:quorum_failures:rate5m
-        expr: sum by (job, instance, host, node) (rate(anneal_http_problems_total{code=~"quorum_unavailable|timeout"}[5m]))
+        expr: sum by (cluster, namespace, job, pod, instance, host, node) (rate(anneal_http_problems_total{code=~"quorum_unavailable|timeout"}[5m]))
       # Longest time since a partition was verified equal with a peer; +Inf if one never was.
       - record: anneal:repair_age_seconds:max
-        expr: max by (job, instance) (anneal_repair_oldest_equal_age_seconds)
+        expr: max by (cluster, namespace, job, pod, instance) (anneal_repair_oldest_equal_age_seconds)
       - record: anneal:repair_differences:rate5m
-        expr: sum by (job, instance) (rate(anneal_repair_differences_total[5m]))
+        expr: sum by (cluster, namespace, job, pod, instance) (rate(anneal_repair_differences_total[5m]))
       - record: anneal:repair_rows:rate5m
-        expr: sum by (job, instance) (rate(anneal_repair_rows_sent_total[5m]) + rate(anneal_repair_rows_received_total[5m]))
+        expr: sum by (cluster, namespace, job, pod, instance) (rate(anneal_repair_rows_sent_total[5m]) + rate(anneal_repair_rows_received_total[5m]))
       # The time until the known backlog between two regions is gone, at the present rates. Absent while it does not shrink.
       - record: anneal:entropy_eta_seconds
         expr: >-
-          sum by (job, from_region, to_region) (anneal_entropy_backlog_rows)
-          / (sum by (job, from_region, to_region) (rate(anneal_entropy_converged_rows_total[2m]) - rate(anneal_entropy_diverged_rows_total[2m])) > 0)
+          sum by (cluster, namespace, job, from_region, to_region) (anneal_entropy_backlog_rows)
+          / (sum by (cluster, namespace, job, from_region, to_region) (rate(anneal_entropy_converged_rows_total[2m]) - rate(anneal_entropy_diverged_rows_total[2m])) > 0)
       - record: anneal:disk_free:ratio
         expr: anneal_disk_free_bytes / anneal_disk_size_bytes
 
@@ -37,12 +39,12 @@ groups:
     rules:
       # The range keeps a member that flaps in one alert.
       - record: anneal:member_slow:max5m
-        expr: max by (job, member, symptom) (label_replace(max_over_time(anneal_member_slow[5m]), "member", "$1", "member_host", "(.+)"))
+        expr: max by (cluster, namespace, job, member, symptom) (label_replace(max_over_time(anneal_member_slow[5m]), "member", "$1", "member_host", "(.+)"))
       - alert: AnnealNodeSlow
         # Late answers count only if the member has found no cause itself.
         expr: >-
           anneal:member_slow:max5m{symptom!="answers"} > 0
-          or on (job, member) anneal:member_slow:max5m > 0
+          or on (cluster, namespace, job, member) anneal:member_slow:max5m > 0
         labels:
           severity: warning
         annotations:
@@ -69,8 +71,33 @@ groups:
           description: 'The process has exited, hangs or is unreachable. The other nodes serve its partitions and keep hints for it.'
           runbook: docs/how-to/alerts.md#annealnodedown
 
+      - alert: AnnealClusterGone
+        # Kubernetes removes the target of a pod that is deleted or pending, so there is no `up` that could be 0.
+        expr: count by (cluster, namespace, job) (last_over_time(anneal:up[1d])) unless count by (cluster, namespace, job) (anneal:up)
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'all nodes of {{ $labels.job }} have disappeared from Prometheus'
+          description: 'Their pods are deleted or pending, or service discovery no longer finds them.'
+          runbook: docs/how-to/alerts.md#annealclustergone
+
+      - alert: AnnealCrashLoop
+        # A node that is back within a minute never raises AnnealNodeDown.
+        expr: >-
+          max without (node) (label_replace(
+          changes(anneal_process_start_time_seconds[30m]) >= 3 or resets(anneal:up[30m]) >= 3,
+          "instance", "$1", "host", "(.+)"))
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.instance }} keeps going down'
+          description: 'It has restarted or stopped answering {{ $value }} times in 30 minutes.'
+          runbook: docs/how-to/alerts.md#annealcrashloop
+
       - alert: AnnealPeerDown
-        expr: min by (job, peer) (label_replace(label_replace(anneal_peer_up, "id", "$1", "peer", "(.+)"), "peer", "$1", "peer_host", "(.+)")) == 0
+        expr: min by (cluster, namespace, job, peer) (label_replace(label_replace(anneal_peer_up, "id", "$1", "peer", "(.+)"), "peer", "$1", "peer_host", "(.+)")) == 0
         for: 2m
         labels:
           severity: warning
@@ -80,7 +107,7 @@ groups:
           runbook: docs/how-to/alerts.md#annealpeerdown
 
       - alert: AnnealDataUnavailable
-        expr: max by (job, operation) (anneal_cluster_unavailable_ratio) > 0
+        expr: max by (cluster, namespace, job, operation) (anneal_cluster_unavailable_ratio) > 0
         for: 1m
         labels:
           severity: critical
@@ -90,7 +117,7 @@ groups:
           runbook: docs/how-to/alerts.md#annealdataunavailable
 
       - alert: AnnealNoVotingMajority
-        expr: max by (job) (anneal_cluster_problems{kind="votes"}) > 0
+        expr: max by (cluster, namespace, job) (anneal_cluster_problems{kind="votes"}) > 0
         for: 1m
         labels:
           severity: critical
@@ -113,7 +140,7 @@ groups:
           runbook: docs/how-to/alerts.md#annealreplicanotvoting
 
       - alert: AnnealReplicasDiffer
-        expr: max by (job, instance) (label_replace(anneal_cluster_problems{kind="differences"}, "instance", "$1", "host", "(.+)")) > 0
+        expr: max by (cluster, namespace, job, pod, instance) (label_replace(anneal_cluster_problems{kind="differences"}, "instance", "$1", "host", "(.+)")) > 0
         for: 30m
         labels:
           severity: warning
@@ -123,7 +150,7 @@ groups:
           runbook: docs/how-to/alerts.md#annealreplicasdiffer
 
       - alert: AnnealQuorumFailures
-        expr: sum by (job, instance) (label_replace(anneal:quorum_failures:rate5m, "instance", "$1", "host", "(.+)")) > 0.02
+        expr: sum by (cluster, namespace, job, pod, instance) (label_replace(anneal:quorum_failures:rate5m, "instance", "$1", "host", "(.+)")) > 0.02
         for: 2m
         labels:
           severity: critical
@@ -135,7 +162,7 @@ groups:
       - alert: AnnealRepairAge
         # 20 times the default of repair.intervalMs. Pairs that were never compared count as infinitely old.
         expr: >-
-          max by (job, instance, peer) (label_replace(label_replace(label_replace(
+          max by (cluster, namespace, job, pod, instance, peer) (label_replace(label_replace(label_replace(
           anneal_repair_oldest_equal_age_seconds > 1200,
           "instance", "$1", "host", "(.+)"), "id", "$1", "peer", "(.+)"), "peer", "$1", "peer_host", "(.+)"))
         for: 5m
@@ -148,8 +175,8 @@ groups:
 
       - alert: AnnealEntropyGrowing
         expr: >-
-          sum by (job, from_region, to_region) (rate(anneal_entropy_diverged_rows_total[5m]))
-          > 1.1 * sum by (job, from_region, to_region) (rate(anneal_entropy_converged_rows_total[5m]))
+          sum by (cluster, namespace, job, from_region, to_region) (rate(anneal_entropy_diverged_rows_total[5m]))
+          > 1.1 * sum by (cluster, namespace, job, from_region, to_region) (rate(anneal_entropy_converged_rows_total[5m]))
         for: 10m
         labels:
           severity: warning
@@ -159,7 +186,7 @@ groups:
           runbook: docs/how-to/alerts.md#annealentropygrowing
 
       - alert: AnnealBucketNearlyFull
-        expr: max by (job, bucket) (anneal_bucket_quota_used_ratio) >= 0.9
+        expr: max by (cluster, namespace, job, bucket) (anneal_bucket_quota_used_ratio) >= 0.9
         for: 1m
         labels:
           severity: warning
@@ -171,8 +198,8 @@ groups:
       - alert: AnnealDivergenceGrowing
         # Differences are found faster than rows are shipped.
         expr: >-
-          sum by (job, instance) (label_replace(rate(anneal_repair_differences_total[10m]), "instance", "$1", "host", "(.+)"))
-          > 1.5 * sum by (job, instance) (label_replace(
+          sum by (cluster, namespace, job, pod, instance) (label_replace(rate(anneal_repair_differences_total[10m]), "instance", "$1", "host", "(.+)"))
+          > 1.5 * sum by (cluster, namespace, job, pod, instance) (label_replace(
           rate(anneal_repair_rows_sent_total[10m]) + rate(anneal_repair_rows_received_total[10m]),
           "instance", "$1", "host", "(.+)")) + 1
         for: 15m
@@ -186,7 +213,7 @@ groups:
       - alert: AnnealHintBacklog
         # Half of the default of hints.maxBytesPerTarget, or half of hints.maxAgeMs.
         expr: >-
-          max by (job, instance, target) (label_replace(label_replace(label_replace(
+          max by (cluster, namespace, job, pod, instance, target) (label_replace(label_replace(label_replace(
           anneal_hints_bytes > 134217728 or anneal_hints_oldest_age_seconds > 5400,
           "instance", "$1", "host", "(.+)"), "id", "$1", "target", "(.+)"), "target", "$1", "target_host", "(.+)"))
         for: 5m
@@ -223,11 +250,11 @@ groups:
 
       - alert: AnnealDamageFound
         expr: >-
-          sum by (job, instance) (label_replace(increase(anneal_storage_damaged_rows_total[1h])
+          sum by (cluster, namespace, job, pod, instance) (label_replace(increase(anneal_storage_damaged_rows_total[1h])
           + increase(anneal_storage_unreadable_slices_total[1h])
           + increase(anneal_scrub_damaged_leaves_total[1h])
           + increase(anneal_hints_damaged_total[1h]), "instance", "$1", "host", "(.+)")) > 0
-          or sum by (job, instance) (label_replace(
+          or sum by (cluster, namespace, job, pod, instance) (label_replace(
           time() - anneal_storage_salvaged_timestamp_seconds < bool 3600, "instance", "$1", "host", "(.+)")) > 0
         for: 0m
         labels:
@@ -238,7 +265,7 @@ groups:
           runbook: docs/how-to/alerts.md#annealdamagefound
 
       - alert: AnnealClockWrong
-        expr: max by (job, instance) (label_replace(abs(anneal_clock_offset_seconds), "instance", "$1", "host", "(.+)")) > 2
+        expr: max by (cluster, namespace, job, pod, instance) (label_replace(abs(anneal_clock_offset_seconds), "instance", "$1", "host", "(.+)")) > 2
         for: 2m
         labels:
           severity: warning
@@ -248,7 +275,7 @@ groups:
           runbook: docs/how-to/alerts.md#annealclockwrong
 
       - alert: AnnealTimeUnknown
-        expr: min by (job, instance) (label_replace(anneal_clock_agreed, "instance", "$1", "host", "(.+)")) == 0
+        expr: min by (cluster, namespace, job, pod, instance) (label_replace(anneal_clock_agreed, "instance", "$1", "host", "(.+)")) == 0
         for: 2m
         labels:
           severity: warning
@@ -304,8 +331,8 @@ groups:
       - alert: AnnealChangeStuck
         # A change runs, but no node moves a row or finishes a partition.
         expr: >-
-          max by (job, phase) (anneal_membership_phase{phase!="settled"}) == 1
-          unless on (job) sum by (job) (increase(anneal_membership_rows_moved_total[5m])
+          max by (cluster, namespace, job, phase) (anneal_membership_phase{phase!="settled"}) == 1
+          unless on (cluster, namespace, job) sum by (cluster, namespace, job) (increase(anneal_membership_rows_moved_total[5m])
           + increase(anneal_membership_rows_handed_over_total[5m])
           + changes(anneal_membership_partitions_waiting[5m])) > 0
         for: 10m
@@ -317,7 +344,7 @@ groups:
           runbook: docs/how-to/alerts.md#annealchangestuck
 
       - alert: AnnealBackupOld
-        expr: min by (job) (anneal_backup_age_seconds) > 1.5 * min by (job) (anneal_backup_interval_seconds)
+        expr: min by (cluster, namespace, job) (anneal_backup_age_seconds) > 1.5 * min by (cluster, namespace, job) (anneal_backup_interval_seconds)
         for: 15m
         labels:
           severity: warning
@@ -327,7 +354,7 @@ groups:
           runbook: docs/how-to/alerts.md#annealbackupold
 
       - alert: AnnealCertificateExpiring
-        expr: min by (job, instance) (label_replace(anneal_tls_certificate_expiry_seconds, "instance", "$1", "host", "(.+)")) < 14 * 86400
+        expr: min by (cluster, namespace, job, pod, instance) (label_replace(anneal_tls_certificate_expiry_seconds, "instance", "$1", "host", "(.+)")) < 14 * 86400
         for: 10m
         labels:
           severity: warning
@@ -337,7 +364,7 @@ groups:
           runbook: docs/how-to/alerts.md#annealcertificateexpiring
 
       - alert: AnnealCaExpiring
-        expr: min by (job) (anneal_tls_ca_expiry_seconds) < 30 * 86400
+        expr: min by (cluster, namespace, job) (anneal_tls_ca_expiry_seconds) < 30 * 86400
         for: 10m
         labels:
           severity: warning
