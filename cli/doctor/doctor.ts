@@ -16,9 +16,14 @@ export function registerDoctor(program: CliCommand): void {
       'The exit code is 1 if a check of this machine fails or no node answers, and 3 if the cluster is degraded.',
     examples: ['doctor --data /var/lib/anneal']
   })
-    .option('--data <dir>', 'a directory on the disk to check', '.')
-    .clusterAction<{ data: string }>(async ({ client, options, print }) => {
-      const machine = await checkMachine(options.data)
+    .option(
+      '--data <dir>',
+      'a directory on the disk to check (default: ANNEAL_DATA, or the current directory)'
+    )
+    .clusterAction<{ data?: string }>(async ({ client, options, print, terminal }) => {
+      // The command does not know the node's id, so it checks the directory above the one that `{id}` names.
+      const nodeData = terminal.env['ANNEAL_DATA']?.replace(/[^/]*\{id\}.*/, '')
+      const machine = await checkMachine(options.data ?? (nodeData || '.'))
       const { history, ...cluster } = await checkCluster(client)
       const checks = [...machine, ...cluster.checks]
       const exitCode = exitCodeFor(checks)
