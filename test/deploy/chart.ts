@@ -1,13 +1,21 @@
 // `npm run suite -- chart`. It is no part of `npm test`, because it needs Helm.
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { test } from 'node:test'
+import type { DoctorCheck } from '../../cli/doctor/check.ts'
 import { parseAddress } from '../../server/config/address.ts'
 import { loadConfig } from '../../server/config/load-config.ts'
 import type { Config } from '../../server/config/schema.ts'
+import { freePorts } from '../processes/harness/free-ports.ts'
+import { program } from '../processes/harness/program.ts'
+import { ServerProcess } from '../processes/harness/server-process.ts'
+import { newAuthority, nodeTexts, writeTexts } from '../server/tls/certificates.ts'
+import { tryCommand } from './container-command.ts'
 import { imageEnvironment } from './image-file.ts'
-import { parseYaml, type YamlNode } from './yaml-document.ts'
+import { parseYaml, readOnlyYaml, type YamlNode } from './yaml-document.ts'
 
 const root = join(import.meta.dirname, '../..')
 
@@ -40,8 +48,8 @@ const client = find('Service', 'anneal')
 
 const podNames = Array.from({ length: set.at('replicas').number }, (_, index) => `anneal-${index}`)
 
-/** Parses the settings of a pod in this zone. Throws on unknown settings. */
-function configOf(podName: string, zone: string, own = container): Config {
+/** Returns the variables of a pod in this zone. */
+function environmentOf(podName: string, zone: string, own: YamlNode): Record<string, string> {
   const fields: Readonly<Record<string, string>> = {
     'metadata.name': podName,
     "metadata.labels['topology.kubernetes.io/zone']": zone
@@ -55,7 +63,12 @@ function configOf(podName: string, zone: string, own = container): Config {
     const value = written.replaceAll(/\$\((\w+)\)/g, (_, name: string) => env[name] ?? `no ${name}`)
     env[variable.at('name').text] = value.trim()
   }
-  return loadConfig({ flags: {}, env, readFile: () => 'secret' })
+  return env
+}
+
+/** Parses the settings of a pod in this zone. Throws on unknown settings. */
+function configOf(podName: string, zone: string, own = container): Config {
+  return loadConfig({ flags: {}, env: environmentOf(podName, zone, own), readFile: () => 'secret' })
 }
 
 function isSelected(selector: YamlNode, labels: Readonly<Record<string, string>>): boolean {
@@ -172,6 +185,23 @@ test('pods meet the restricted profile and get no service links', () => {
   assert.equal(pod.at('enableServiceLinks').value, false)
 })
 
+test('the values change and remove fields of both security contexts, and keep the others', () => {
+  const changed = render(
+    'podSecurityContext.runAsUser=2000,podSecurityContext.fsGroup=null,securityContext.readOnlyRootFilesystem=false'
+  )
+  const own = find('StatefulSet', 'anneal', changed).at('spec', 'template', 'spec')
+  const fields = ['runAsUser', 'fsGroup', 'runAsNonRoot']
+  assert.deepEqual(
+    fields.map((name) => own.at('securityContext', name).value),
+    [2000, undefined, true]
+  )
+  assert.deepEqual(own.at('containers', 0, 'securityContext').value, {
+    allowPrivilegeEscalation: false,
+    readOnlyRootFilesystem: false,
+    capabilities: { drop: ['ALL'] }
+  })
+})
+
 test('the token of a pod may read its own StatefulSet and nothing else', () => {
   const account = pod.at('serviceAccountName').text
   find('ServiceAccount', account)
@@ -211,6 +241,13 @@ test('the monitor scrapes every pod once', () => {
   assert.ok(client.at('spec', 'ports').list.some((each) => each.at('name').text === port))
 })
 
+test('the chart ships the rules of Prometheus, with the labels that select them', () => {
+  const withRules = render('prometheusRule.enabled=true,prometheusRule.labels.release=monitoring')
+  const rule = find('PrometheusRule', 'anneal', withRules)
+  assert.deepEqual(rule.at('spec').value, readOnlyYaml('deploy/prometheus/rules/anneal.yml').value)
+  assert.equal(rule.at('metadata', 'labels', 'release').text, 'monitoring')
+})
+
 test('a secured pod uses the secret of cert-manager, whose certificate names every pod', () => {
   const secured = render('tls.enabled=true,auth.enabled=true')
   const patch = find('StatefulSet', 'anneal', secured).at('spec', 'template', 'spec')
@@ -236,3 +273,46 @@ test('a secured pod uses the secret of cert-manager, whose certificate names eve
     assert.equal(own.at(probe, 'httpGet', 'scheme').text, 'HTTPS')
   }
 })
+
+for (const isSecured of [false, true]) {
+  test(`doctor works in a pod ${isSecured ? 'with' : 'without'} TLS and tokens`, async (t) => {
+    const values = `replicas=1,initialReplicas=1,tls.enabled=${isSecured},auth.enabled=${isSecured}`
+    const spec = find('StatefulSet', 'anneal', render(values)).at('spec', 'template', 'spec')
+    // A folder stands for the pod's volumes, and free ports on loopback for its addresses.
+    const folder = await mkdtemp(join(tmpdir(), 'anneal-pod-'))
+    const [http, peer] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
+    const local = (text: string) =>
+      text
+        .replaceAll(/\/(run\/secrets|var\/lib)\//g, `${folder}$&`)
+        .replaceAll(/[\w.-]+:8801/g, `${http}`)
+        .replaceAll(/[\w.-]+:9801/g, `${peer}`)
+    const own = environmentOf('anneal-0', '', spec.at('containers', 0))
+    const inPod = { ANNEAL_NODE: 'http://127.0.0.1:8801', HOME: '/var/lib/anneal', ...own }
+    const env = JSON.parse(local(JSON.stringify(inPod)))
+    for (const mount of spec.at('containers', 0, 'volumeMounts').list) {
+      await mkdir(join(folder, mount.at('mountPath').text), { recursive: true })
+    }
+    for (const name of ['cluster-secret', 'root-token']) {
+      await writeFile(local(`/run/secrets/anneal/${name}`), name.repeat(4))
+    }
+    if (isSecured) {
+      const paths = { cert: env.ANNEAL_TLS__CERT, key: env.ANNEAL_TLS__KEY, ca: env.ANNEAL_TLS__CA }
+      await writeTexts(paths, await nodeTexts(await newAuthority()))
+    }
+    const { ANNEAL_DATA: data } = env
+    const addresses = { http: env.ANNEAL_HTTP, peer: env.ANNEAL_PEER, seeds: [env.ANNEAL_SEEDS] }
+    const node = new ServerProcess({ id: 'anneal-0', data, ...addresses, env })
+    t.after(() => node.end('SIGKILL').then(() => rm(folder, { recursive: true })))
+    node.spawn(['replication.n=1'])
+    await node.logged(/^serving$/)
+
+    // The working directory of the image is read-only. Not even root can create a file in /proc.
+    const doctor = [process.execPath, program, 'doctor', '--json']
+    const { stdout } = await tryCommand(doctor, env, '/proc')
+    const { checks }: { checks: readonly DoctorCheck[] } = JSON.parse(stdout)
+    const named = (name: string) => checks.find((check) => check.name === name)
+    assert.ok(named('free disk')?.finding.endsWith(` in ${data}`), stdout)
+    assert.match(named('fsync')?.finding ?? '', /^median /)
+    assert.equal(named('versions')?.outcome, 'ok', stdout)
+  })
+}

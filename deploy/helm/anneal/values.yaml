@@ -9,7 +9,7 @@ image:
 
 # The number of pods. Change only this to scale.
 replicas: 3
-# The first pods, which found the cluster and are its seeds. Set it to `replicas` at the installation, and then leave it.
+# The first pods, which bootstrap the cluster and are its seeds. Set it to `replicas` at the installation, and then leave it.
 initialReplicas: 3
 # The processes in each pod. Give each a core and its share of the memory.
 processes: 1
@@ -50,6 +50,24 @@ nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 
+# The defaults meet the restricted Pod Security Standard. Set a field to null to remove it.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  # The node reads its secrets and writes its volume through this group.
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+# The security context of the container.
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop:
+      - ALL
+
 # Further settings, as variables. They replace those of the chart, such as ANNEAL_ZONE or ANNEAL_SEEDS.
 env: {}
 # Further volumes and their mounts, for example for backups.
@@ -64,3 +82,7 @@ serviceMonitor:
   labels: {}
   # With `auth.enabled`, the secret whose key `token` has a token with the role read.
   tokenSecretName: anneal-prometheus
+prometheusRule:
+  # Installs the alerts, and needs the Prometheus operator. They cover every cluster that Prometheus scrapes, so one release is enough.
+  enabled: false
+  labels: {}

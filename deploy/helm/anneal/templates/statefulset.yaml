@@ -1,5 +1,5 @@
 {{- if and .Release.IsInstall (lt (int .Values.replicas) (int .Values.initialReplicas)) }}
-{{- fail "replicas is less than initialReplicas, so the cluster would never be founded; set both to the same number" }}
+{{- fail "replicas is less than initialReplicas, so the cluster would never bootstrap; set both to the same number" }}
 {{- end }}
 {{- /* The probes need neither a token nor a client certificate, and the kubelet does not verify the node's. */}}
 {{- $scheme := ternary "HTTPS" "HTTP" .Values.tls.enabled }}
@@ -49,13 +49,7 @@ spec:
       {{- toYaml . | nindent 8 }}
       {{- end }}
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
+        {{- toYaml .Values.podSecurityContext | nindent 8 }}
       {{- if .Values.onePodPerMachine }}
       affinity:
         podAntiAffinity:
@@ -146,11 +140,7 @@ spec:
                     node /etc/anneal/hooks/pre-stop.ts /var/run/secrets/kubernetes.io/serviceaccount >/proc/1/fd/2 2>&1;
                     status=$?; sleep 5; exit $status
           securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop:
-                - ALL
+            {{- toYaml .Values.securityContext | nindent 12 }}
           volumeMounts:
             - name: data
               mountPath: /var/lib/anneal
