@@ -1,4 +1,4 @@
-# Five nodes in three zones. How to use it: docs/how-to/run-with-compose.md
+# Five nodes with equal shares of the data. How to use it: docs/how-to/run-with-compose.md
 # Works with both Compose v2 and docker-compose 1.29.
 
 x-node: &node
@@ -49,10 +49,12 @@ x-node: &node
 x-environment: &environment
   ANNEAL_CLUSTER_NAME: compose
   ANNEAL_CLUSTER_SECRET_FILE: /run/secrets/cluster_secret
-  # The nodes found the cluster once all five have met. The number has no effect after that.
+  # The cluster bootstraps when all five nodes can reach each other. The number has no effect after that.
   ANNEAL_CLUSTER__EXPECTED_NODES: '5'
   # No tokens: every client that reaches a port may do anything. The ports are published on loopback only.
   ANNEAL_HTTP__AUTH__OPEN: 'true'
+  # With HINTS=false, only read repair and anti-entropy deliver the writes that a node has missed.
+  ANNEAL_HINTS__ENABLED: ${HINTS:-true}
   ANNEAL_LIMITS__MAX_CONNECTIONS: '10000'
   ANNEAL_REDIS__LISTEN: 0.0.0.0:6379
   ANNEAL_SEEDS: n1:9801,n2:9801,n3:9801,n4:9801,n5:9801
@@ -66,6 +68,7 @@ x-regions: &regions
   ANNEAL_REPLICATION__R: local_quorum
   ANNEAL_REPLICATION__W: local_quorum
 
+# n1 to n5 have no zones. Each of three zones would hold a full copy, so a node alone in its zone would hold twice as much.
 services:
   n1:
     <<: *node
@@ -74,7 +77,6 @@ services:
       <<: *environment
       ANNEAL_ID: n1
       ANNEAL_REDIS__ADVERTISE: '${ADVERTISE_HOST:-127.0.0.1}:6381'
-      ANNEAL_ZONE: a
     ports:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8801:8801'
       - '${PUBLISH_ADDRESS:-127.0.0.1}:6381:6379'
@@ -88,7 +90,6 @@ services:
       <<: *environment
       ANNEAL_ID: n2
       ANNEAL_REDIS__ADVERTISE: '${ADVERTISE_HOST:-127.0.0.1}:6382'
-      ANNEAL_ZONE: b
     ports:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8802:8801'
       - '${PUBLISH_ADDRESS:-127.0.0.1}:6382:6379'
@@ -102,7 +103,6 @@ services:
       <<: *environment
       ANNEAL_ID: n3
       ANNEAL_REDIS__ADVERTISE: '${ADVERTISE_HOST:-127.0.0.1}:6383'
-      ANNEAL_ZONE: c
     ports:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8803:8801'
       - '${PUBLISH_ADDRESS:-127.0.0.1}:6383:6379'
@@ -116,7 +116,6 @@ services:
       <<: *environment
       ANNEAL_ID: n4
       ANNEAL_REDIS__ADVERTISE: '${ADVERTISE_HOST:-127.0.0.1}:6384'
-      ANNEAL_ZONE: a
     ports:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8804:8801'
       - '${PUBLISH_ADDRESS:-127.0.0.1}:6384:6379'
@@ -130,7 +129,6 @@ services:
       <<: *environment
       ANNEAL_ID: n5
       ANNEAL_REDIS__ADVERTISE: '${ADVERTISE_HOST:-127.0.0.1}:6385'
-      ANNEAL_ZONE: b
     ports:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8805:8801'
       - '${PUBLISH_ADDRESS:-127.0.0.1}:6385:6379'
@@ -151,7 +149,6 @@ services:
     environment:
       <<: *environment
       ANNEAL_DATA: /var/lib/anneal/{id}
-      ANNEAL_ZONE: c
       ANNEAL_CLUSTER__AUTO_JOIN: 'true'
 
   # A second cluster, in two regions: docs/how-to/run-in-several-regions.md

@@ -1,6 +1,6 @@
 # Scrapes the nodes of docker-compose.yml by their service names.
 global:
-  scrape_interval: 15s
+  scrape_interval: 5s
   evaluation_interval: 15s
 
 rule_files:

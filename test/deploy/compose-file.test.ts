@@ -4,8 +4,10 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { rebalance } from '../../ring/claim/rebalance.ts'
 import { parseAddress } from '../../server/config/address.ts'
 import { loadConfig } from '../../server/config/load-config.ts'
+import { replicationOf } from '../../server/config/replicas-setting.ts'
 import type { Config } from '../../server/config/schema.ts'
 import { imageEnvironment } from './image-file.ts'
 import { readOnlyYaml, type YamlNode } from './yaml-document.ts'
@@ -21,18 +23,22 @@ const firstPort = 8801
 const publish = '$' + '{PUBLISH_ADDRESS:-127.0.0.1}'
 
 /** Parses the settings of a node. Throws on unknown settings. */
-function configOf(name: string): Config {
+function configOf(name: string, shell: Readonly<Record<string, string>> = {}): Config {
   const written = JSON.stringify(services.at(name, 'environment').record)
-  const own = JSON.parse(written.replaceAll(/\$\{\w+:-(.*?)\}/g, '$1'))
+  const own = JSON.parse(
+    written.replaceAll(
+      /\$\{(\w+):-(.*?)\}/g,
+      (_, variable, fallback) => shell[variable] ?? fallback
+    )
+  )
   const { NODE_ENV, ...fromImage } = imageEnvironment
   return loadConfig({ flags: {}, env: { ...fromImage, ...own }, readFile: () => 'secret' })
 }
 
-const configs = nodeNames.map(configOf)
+const configs = nodeNames.map((name) => configOf(name))
 
-test('five nodes in at least two zones have each other as seeds', () => {
+test('five nodes have each other as seeds', () => {
   assert.deepEqual(nodeNames, ['n1', 'n2', 'n3', 'n4', 'n5'])
-  assert.ok(new Set(configs.map(({ node }) => node.zone)).size >= 2)
   for (const [index, config] of configs.entries()) {
     const name = nodeNames[index] ?? ''
     assert.equal(config.node.id, name)
@@ -43,6 +49,32 @@ test('five nodes in at least two zones have each other as seeds', () => {
       config.seeds,
       nodeNames.map((seed) => `${seed}:${port}`)
     )
+  }
+})
+
+test('the nodes of every profile hold equal shares of the ring', () => {
+  const claimantOf = (name: string, id = name) => ({ ...configOf(name).node, id, host: id })
+  for (const names of [nodeNames, regionalNames]) {
+    const { cluster, replication } = configOf(names[0] ?? '')
+    let members = names.map((name) => claimantOf(name))
+    let former: typeof members = []
+    let table = Array.from({ length: cluster.partitions }, (): string[] => [])
+    // The extra nodes join the first cluster, one after the other.
+    for (let extras = 0; extras <= (names === nodeNames ? 4 : 0); extras++) {
+      const next = { members, replication: replicationOf(replication) }
+      table = rebalance(table, next, new Map(), former)
+      const copies = members.map(({ id }) => table.filter((ids) => ids.includes(id)).length)
+      assert.ok(Math.max(...copies) - Math.min(...copies) <= 1, `the nodes hold ${copies} copies`)
+      former = members
+      members = [...members, claimantOf('extra', `extra-${extras}`)]
+    }
+  }
+})
+
+test('HINTS=false turns off hinted handoff on every node', () => {
+  for (const name of nodeNames) {
+    assert.equal(configOf(name).hints.enabled, true)
+    assert.equal(configOf(name, { HINTS: 'false' }).hints.enabled, false)
   }
 })
 

@@ -19,6 +19,8 @@ export const notRun: readonly NotRun[] = [
   { page: 'README.md', command: 'npm ci && npm start', why: started },
   { page: 'README.md', command: 'npm ci && npm test', why: long },
   { page: 'README.md', command: 'docker', why: container },
+  { page: 'README.md', command: 'HINTS=', why: container },
+  { page: 'README.md', command: "curl -s -X PUT --data 'hello'", why: container },
   { page: 'docs/tutorial/first-cluster.md', command: 'npm ci', why: started },
   { page: 'docs/tutorial/first-cluster.md', command: 'npm start', why: started },
   { page: 'docs/how-to/benchmark.md', command: 'npm start', why: started },
@@ -47,6 +49,8 @@ export const notRun: readonly NotRun[] = [
   { page: regions, command: 'docker', why: container },
   { page: regions, command: 'curl', why: container },
   { page: regions, command: 'anneal node', why: 'needs a second region' },
+  { page: 'docs/how-to/monitor.md', command: 'prometheus', why: 'runs until it is stopped' },
+  { page: 'docs/how-to/run-with-compose.md', command: 'HINTS=', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'chmod', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'docker', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'curl', why: container }
