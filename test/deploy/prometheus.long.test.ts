@@ -87,6 +87,7 @@ describe('rules and dashboards', () => {
   it('pass the checks and the rule tests of promtool', { skip }, () => {
     for (const args of [
       ['check', 'config', join(root, 'deploy/prometheus/prometheus.yml')],
+      ['check', 'config', join(root, 'deploy/prometheus/prometheus.demo.yml')],
       ['check', 'config', '--syntax-only', join(root, 'deploy/prometheus/prometheus.secure.yml')],
       ['check', 'rules', rulesPath],
       ['test', 'rules', join(root, 'deploy/prometheus/tests/anneal.yml')],
