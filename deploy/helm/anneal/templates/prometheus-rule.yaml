@@ -1,5 +1,5 @@
 {{- if .Values.prometheusRule.enabled }}
-{{- /* files/rules.yml is a link to deploy/prometheus/rules/anneal.yml. `helm package` puts the content into the archive. */}}
+{{- /* files/rules.yml is a copy of deploy/prometheus/rules/anneal.yml, and a test compares the two. */}}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
