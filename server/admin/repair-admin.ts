@@ -26,7 +26,7 @@ interface RepairAdminParts {
   readonly hintStore: HintStore
   readonly hintDelivery: { flush(): Promise<unknown> }
   readonly watermarkReport: () => WatermarkReport
-  /** The mean size of this node's rows, with their values. */
+  /** The mean size of this node's rows as a session sends them, with their values. */
   readonly meanRowBytes: () => number
 }
 

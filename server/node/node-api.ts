@@ -7,6 +7,7 @@ import { includesMember } from '../../ring/layout.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import { allPartitions, targetOf } from '../../ring/ring.ts'
+import { rowOverheadBytes } from '../../storage/leveldb/space-counters.ts'
 import { treesReport } from '../../storage/merkle/trees-report.ts'
 import { BackupAdmin } from '../admin/backup-admin.ts'
 import { BucketCatalog } from '../admin/bucket-catalog.ts'
@@ -271,7 +272,8 @@ function repairOf(node: Node): RepairApi {
   return new RepairAdmin({
     keyLog: node.keyLog,
     selfId: node.id,
-    meanRowBytes: () => node.space.liveBytes / Math.max(1, rowCount()),
+    meanRowBytes: () =>
+      Math.max(0, node.space.liveBytes / Math.max(1, rowCount()) - rowOverheadBytes),
     clock,
     service: repair.service,
     governor: repair.governor,

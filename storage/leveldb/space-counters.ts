@@ -1,5 +1,6 @@
 import type { DatabaseOperation } from '../rows/database.ts'
 import {
+  bucketOffset,
   hintEntryPrefix,
   hintPrefix,
   indexPrefix,
@@ -31,6 +32,9 @@ export const areas: readonly RowRange[] = [
 const firstAreaOf = (prefix: number) => areas.findIndex(({ from }) => from[0] === prefix)
 const [firstObjects = 0, firstValues = 0] = [...Buffer.from('ov')].map(firstAreaOf)
 const transientAreas = new Map(transientPrefixes.map((prefix) => [prefix, firstAreaOf(prefix)]))
+
+/** The bytes that `liveBytes` counts for each row beyond its bucket, key and object. They never leave the node. */
+export const rowOverheadBytes = bucketOffset + rowHeadBytes
 
 const encodedBytes = 8 + 4 * areas.length
 

@@ -59,7 +59,7 @@ const positionLength = 8
 export const positionEnd = positionOffset + positionLength
 const timeLength = 6
 const bucketLengthOffset = positionEnd
-const bucketOffset = bucketLengthOffset + 2
+export const bucketOffset = bucketLengthOffset + 2
 const counterLength = 6
 /** An incarnation, an actor epoch and a counter. */
 const dotLength = incarnationLength + 2 * counterLength
