@@ -12,5 +12,7 @@ export type ClusterSnapshot = {
 export type SummaryJson = ClusterSnapshot['summary']
 export type NodeJson = ClusterSnapshot['nodes'][number]
 
+export type { SessionsReport } from '../server/api/repair-api.ts'
+
 export type BucketPageJson = Static<typeof bucketPageSchema>
 export type StagedJson = Static<typeof stagedSchema>

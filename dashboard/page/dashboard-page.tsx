@@ -80,7 +80,7 @@ function Views({
     overview: snapshot && (
       <OverviewView snapshot={snapshot} view={route.view} polling={polling('overview')} />
     ),
-    repair: snapshot && <RepairView snapshot={snapshot} />,
+    repair: snapshot && <RepairView snapshot={snapshot} polling={polling('repair')} />,
     members: snapshot && <MembersView snapshot={snapshot} />,
     node: snapshot && route.view === 'node' && (
       <NodeView snapshot={snapshot} name={route.parameters.get('name') ?? ''} />

@@ -11,6 +11,7 @@ import {
   type SessionProgress
 } from '../anti-entropy/session-outcome.ts'
 import type { Ledger } from './ledger.ts'
+import { RunExplanation } from './run-explanation.ts'
 
 export type SessionRequest = Omit<SessionSpec, 'table' | 'connectedSinceMs'>
 
@@ -18,6 +19,7 @@ export interface OutgoingSessionsOptions {
   readonly clock: Clock
   readonly health: RepairHealth
   readonly concurrency: number
+  readonly ring: () => { readonly partitions: number }
   /** Fetches the reports that bound what the next session can prove, from `peer` in any case. Resolves with the silent members. */
   readonly refreshReports: (isBackground: boolean, peer?: string) => Promise<readonly string[]>
   readonly startSession: (request: SessionRequest) => Session
@@ -27,7 +29,8 @@ export interface OutgoingSessionsOptions {
 type Session = Pick<InitiatorSession, 'counters' | 'cancel' | 'ended'> &
   Partial<Pick<InitiatorSession, 'progress'>>
 
-export type EndedSession = Pick<Entry, 'run' | 'request' | 'startedAtMs'> & SessionOutcome
+export type EndedSession = Pick<Entry, 'run' | 'request' | 'startedAtMs'> &
+  SessionOutcome & { readonly descent: RunExplanation }
 
 /** A session that has not ended yet. */
 interface RunningSession extends Omit<Entry, 'session' | 'cancelReason' | 'startedMs'> {
@@ -131,10 +134,18 @@ export class OutgoingSessions {
       request.onReleased?.(fresh)
     }
     this.#byPeer.set(peer, entry)
-    const outcome = await this.#perform(entry, { ...request, onReleased })
+    const descent = new RunExplanation(this.#options.ring().partitions)
+    const observer = descent.observerOf(peer, request.observer)
+    const outcome = await this.#perform(entry, { ...request, observer, onReleased })
     this.#byPeer.delete(peer)
     onReleased(outcome.partitions)
-    this.#options.onSessionEnd({ ...outcome, run, request, startedAtMs: entry.startedAtMs })
+    this.#options.onSessionEnd({
+      ...outcome,
+      run,
+      request,
+      descent,
+      startedAtMs: entry.startedAtMs
+    })
     return outcome
   }
 

@@ -21,6 +21,7 @@ import {
   OutgoingSessions,
   type OutgoingSessionsOptions
 } from './outgoing-sessions.ts'
+import { RecentSessions } from './recent-sessions.ts'
 import { RepairRuns, type RunPorts } from './repair-runs.ts'
 import { RoundPlanner, type RoundPlannerOptions } from './round-planner.ts'
 import { type BackgroundSession, type RepairPeer, Scheduler } from './scheduler.ts'
@@ -44,7 +45,7 @@ interface RepairServiceOptions
     MembershipCatchUpOptions,
     RunPorts,
     RoundPlannerOptions,
-    OutgoingSessionsOptions,
+    Omit<OutgoingSessionsOptions, 'ring'>,
     SessionFactory {
   /** The setting `repair.enabled`. It turns off only background repair. */
   readonly enabled: boolean
@@ -89,6 +90,7 @@ export class RepairService {
   readonly outgoing: OutgoingSessions
   readonly incoming: IncomingSessions
   readonly totals: SessionTotals
+  readonly recent = new RecentSessions()
   readonly runs: RepairRuns
   readonly membershipCatchUps: MembershipCatchUps
   readonly #catchUps: CatchUpDriver
@@ -157,10 +159,10 @@ export class RepairService {
   }
 
   #createOutgoing(): OutgoingSessions {
-    const { clock, health, concurrency, refreshReports, startSession } = this.#options
+    const { clock, health, concurrency, ring, refreshReports, startSession } = this.#options
     const onSessionEnd = (session: EndedSession) => this.#noteEnded(session)
     return new OutgoingSessions(
-      { clock, health, concurrency, refreshReports, startSession, onSessionEnd },
+      { clock, health, concurrency, ring, refreshReports, startSession, onSessionEnd },
       this.ledger
     )
   }
@@ -183,6 +185,7 @@ export class RepairService {
     const { end, reason, counters } = session
     if (end === 'failed') log.warn({ peer, reason }, 'an anti-entropy session failed')
     this.totals.addOutgoing(session)
+    this.recent.add(session)
     this.#noteShipped(peer, counters)
     this.wake()
     onSessionEnd(session)

@@ -35,7 +35,7 @@ const nodesPerTree: Readonly<Record<TreeLevel, number>> = {
   leaves: leavesPerPartition
 }
 
-/** Records how the sessions of one repair run have descended the Merkle trees, for `anneal repair --explain`. */
+/** Records how one session, or all sessions of a repair run, have descended the Merkle trees. */
 export class RunExplanation {
   /** The hashes of each level, summed over all sessions and their passes. */
   readonly compared = { roots: 0, subtrees: 0, branches: 0, leaves: 0, rows: 0 }
@@ -64,18 +64,21 @@ export class RunExplanation {
     }))
   }
 
-  /** Returns the observer for the sessions with one peer. */
-  observerOf(peer: string): SessionObserver {
+  /** Returns the observer for the sessions with one peer. It also informs `next`. */
+  observerOf(peer: string, next?: SessionObserver): SessionObserver {
     return {
       compared: (level, count, differing) => {
+        next?.compared(level, count, differing)
         this.compared[level] += count
         this.different[level] += differing.length
         for (const node of differing) this.#markNode(peer, level, node)
       },
       comparedRows: (count) => {
+        next?.comparedRows(count)
         this.compared.rows += count
       },
       found: (found, lacking) => {
+        next?.found(found, lacking)
         if (this.keys.length >= explainedMax.keys) return
         const key = 'leaf' in found ? null : found
         const leafInRing =

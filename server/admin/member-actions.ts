@@ -31,8 +31,8 @@ export interface ActionTargets {
 type Perform = (targets: ActionTargets, request: Body<'act'>) => unknown
 
 const actionTimeoutMs = 20_000
-/** An operator asks for the slow requests when a member is frozen, and a running member answers from memory. */
-const slowRequestsTimeoutMs = 2000
+/** An operator asks for the slow requests and the sessions when a member is frozen, and a running member answers from memory. */
+const fromMemoryTimeoutMs = 2000
 /** How long callers share the slow requests, for each peer. Many dashboards thus cost no more than one. */
 const slowKeepMsPerPeer = 20
 const quarantinedMax = 100
@@ -49,10 +49,9 @@ const actions: Readonly<Record<MemberAction['name'], Perform>> = {
   },
   pauseRepair: ({ repair }) => repair.pause(),
   resumeRepair: ({ repair }) => repair.resume(),
+  listSessions: ({ repair }, { buckets }) => repair.sessions(matcherOf(buckets)),
   listQuarantine: ({ quarantine }, { buckets }) =>
-    quarantine.list(quarantinedMax, undefined, (bucket) =>
-      hasBucket({ name: null, role: 'read', buckets, expiresAtMs: 0 }, bucket)
-    ),
+    quarantine.list(quarantinedMax, undefined, matcherOf(buckets)),
   restoreQuarantined: ({ quarantine }, { id }) => quarantine.restore(id),
   dropQuarantined: ({ quarantine }, { id }) => quarantine.drop(id),
   listSlowRequests: ({ slowRequests }) => slowRequests(),
@@ -65,6 +64,10 @@ const actions: Readonly<Record<MemberAction['name'], Perform>> = {
     if (!isReady()) throw notReady(`node ${selfId} is not ready`)
     return backups.create({ verify: backupSettings.verify })
   }
+}
+
+function matcherOf(buckets: readonly string[]): (bucket: string) => boolean {
+  return (bucket) => hasBucket({ name: null, role: 'read', buckets, expiresAtMs: 0 }, bucket)
 }
 
 /** Runs an action on this node. Errors: those of the action; DecodeError if there is no such action. */
@@ -125,7 +128,8 @@ export class MemberActions implements MemberActionsApi {
     const isSelf = member === targets.selfId
     if (!isSelf && !peers.isUp(member)) return failed('unreachable', `node ${member} is down`)
     const request = requestOf(action)
-    const timeoutMs = action.name === 'listSlowRequests' ? slowRequestsTimeoutMs : actionTimeoutMs
+    const isFromMemory = action.name === 'listSlowRequests' || action.name === 'listSessions'
+    const timeoutMs = isFromMemory ? fromMemoryTimeoutMs : actionTimeoutMs
     try {
       const reply = await (isSelf
         ? answerAction(targets, request)
@@ -151,6 +155,6 @@ function requestOf(action: MemberAction): Body<'act'> {
     id: 'id' in action ? action.id : '',
     isFull: action.name === 'startRepair' && action.isFull,
     isDryRun: action.name === 'startRepair' && action.isDryRun,
-    buckets: action.name === 'listQuarantine' ? action.buckets : []
+    buckets: 'buckets' in action ? action.buckets : []
   }
 }

@@ -1,4 +1,5 @@
 import type { Clock } from '../../core/ports.ts'
+import { isoTime } from '../../core/wording.ts'
 import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
 import type { Governor } from '../../repair/pacing/governor.ts'
 import type { RunStatus } from '../../repair/schedule/repair-run.ts'
@@ -12,10 +13,11 @@ import type {
   NodeRepairReport,
   RepairApi,
   RunReport,
+  SessionsReport,
   WatermarkReport
 } from '../api/repair-api.ts'
 import { explanationReport } from './explanation-report.ts'
-import { backgroundReport, repairReport, runReport } from './repair-report.ts'
+import { backgroundReport, countersReport, repairReport, runReport } from './repair-report.ts'
 
 interface RepairAdminParts {
   readonly selfId: string
@@ -30,6 +32,9 @@ interface RepairAdminParts {
   readonly meanRowBytes: () => number
 }
 
+/** The dashboard asks every member for its sessions, and a tree may name a thousand leaves. */
+const sessionTreesMax = 5
+
 /** Lets an operator see and steer the repair of this node. */
 export class RepairAdmin implements RepairApi {
   readonly #parts: RepairAdminParts
@@ -42,6 +47,30 @@ export class RepairAdmin implements RepairApi {
     const { service, governor, clock, watermarkReport } = this.#parts
     const report = repairReport(service, governor, clock.now())
     return { ...report, keyLog: this.#keyLogReport, watermarks: watermarkReport() }
+  }
+
+  sessions(isVisible: (bucket: string) => boolean): SessionsReport {
+    const { selfId, service, meanRowBytes } = this.#parts
+    const { withDifferences, others, descent } = service.recent
+    const sessions = [...withDifferences, ...others].map(
+      ({ run, peer, dryRun, startedAtMs, end, counters }): SessionsReport['sessions'][number] => ({
+        peer,
+        kind: run === null ? 'background' : dryRun ? 'dry run' : 'requested',
+        outcome: end,
+        startedAt: isoTime(startedAtMs),
+        ...countersReport(counters)
+      })
+    )
+    const [latest] = withDifferences
+    if (latest === undefined || descent === null) return { sessions, descent: null }
+    const node = { selfId, meanRowBytes: meanRowBytes() }
+    const report = explanationReport(descent, latest.counters, node)
+    // Writes in transit also make trees differ, so the trees in which a key was found come first.
+    const hasKey = (tree: { partition: number }) =>
+      Number(report.keys.some(({ partition }) => partition === tree.partition))
+    const trees = report.trees.toSorted((a, b) => hasKey(b) - hasKey(a)).slice(0, sessionTreesMax)
+    const keys = report.keys.filter(({ bucket }) => bucket !== null && isVisible(bucket))
+    return { sessions, descent: { ...report, trees, keys } }
   }
 
   get #keyLogReport(): NodeRepairReport['keyLog'] {

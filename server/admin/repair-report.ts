@@ -178,7 +178,7 @@ function stateOf(entry: LedgerEntry, staleBeforeMs: number): PairState {
   return entry.lastEqualMs < staleBeforeMs ? 'waiting' : 'equal'
 }
 
-function countersReport(counters: SessionCounters): CountersReport {
+export function countersReport(counters: SessionCounters): CountersReport {
   return {
     roundTrips: counters.roundTrips,
     indexBytes: counters.indexBytes,

@@ -25,7 +25,7 @@ export type MembershipApi = Pick<
 export type MemberAction =
   | { readonly name: 'startRepair'; readonly isFull: boolean; readonly isDryRun: boolean }
   | { readonly name: 'cancelRepairs' | 'pauseRepair' | 'resumeRepair' }
-  | { readonly name: 'listQuarantine'; readonly buckets: readonly string[] }
+  | { readonly name: 'listQuarantine' | 'listSessions'; readonly buckets: readonly string[] }
   | { readonly name: 'restoreQuarantined' | 'dropQuarantined'; readonly id: string }
   | { readonly name: 'listSlowRequests' }
   | { readonly name: 'showBackups' | 'listBackups' | 'startBackup' }

@@ -5,6 +5,7 @@ import type {
   backgroundSchema,
   hintsSchema,
   quarantinedSchema,
+  repairCountFields,
   repairSchema,
   runSchema
 } from './repair-schemas.ts'
@@ -16,6 +17,19 @@ export type BackgroundReport = ReportOf<typeof backgroundSchema>
 export type WatermarkReport = NodeRepairReport['watermarks']
 export type RunReport = ReportOf<typeof runSchema>
 export type ExplanationReport = NonNullable<RunReport['explanation']>
+
+/** The last sessions that a node has initiated. */
+export interface SessionsReport {
+  /** Up to five that found differences, and then up to five others. The newest of each come first. */
+  readonly sessions: readonly (Pick<RunReport, keyof typeof repairCountFields | 'startedAt'> & {
+    readonly peer: string
+    readonly kind: 'background' | 'requested' | 'dry run'
+    readonly outcome: string
+  })[]
+  /** How the first session has descended the trees. Null if no session has found a difference. */
+  readonly descent: Omit<ExplanationReport, 'keyLog'> | null
+}
+
 export type HintsReport = ReportOf<typeof hintsSchema>
 type KeyReplicas = ReportOf<typeof inspectionSchema>
 export type QuarantineEntry = ReportOf<typeof quarantinedSchema>
@@ -24,6 +38,8 @@ export type CompactionReport = ReportOf<typeof compactionSchema>
 /** Shows and steers the repair of this node: background repair, the runs that an operator requests, and hints. */
 export interface RepairApi {
   report(): NodeRepairReport
+  /** Names only the keys whose buckets are visible. */
+  sessions(isVisible: (bucket: string) => boolean): SessionsReport
   pause(): Promise<BackgroundReport>
   resume(): Promise<BackgroundReport>
   /** Starts a run and returns its id, which is random unless it is given. Errors: `overloaded`, `not_ready`. */

@@ -8,15 +8,22 @@ import { Card } from '../components/card.tsx'
 import { DataLink } from '../components/links.tsx'
 import { DataTable, TableRow } from '../components/table.tsx'
 import { Note, ViewError } from '../components/text.tsx'
-import { countText } from '../format.ts'
+import { countText, timeText } from '../format.ts'
 import { MerkleTree } from './merkle-tree.tsx'
+import type { NodeSession } from './sessions-card.tsx'
 
-type Explanation = NonNullable<RepairRunStatus['explanation']>
+type Explanation = NonNullable<NodeSession['descent']>
 
 const pollMs = 250
 
-/** Runs a repair on the connected node, and draws how it has descended the Merkle trees. */
-export function DescentCard({ nodeId }: { nodeId: string }) {
+/** Draws how the `latest` session that found differences has descended the Merkle trees, or how a repair that the user starts here does. */
+export function DescentCard({
+  nodeId,
+  latest
+}: {
+  nodeId: string
+  latest: NodeSession | undefined
+}) {
   const [partition, setPartition] = useState('')
   const [run, setRun] = useState<RepairRunStatus | null>(null)
   const [error, setError] = useState('')
@@ -61,16 +68,41 @@ export function DescentCard({ nodeId }: { nodeId: string }) {
   return (
     <Card id="descent" heading="Merkle trees" aside={controls}>
       <Note>
-        {nodeId} compares the root hash of each of its partitions with the other replicas, and
-        descends only where the hashes differ. Starting that needs the role admin.
+        Two replicas compare the root hash of each partition, and descend only where the hashes
+        differ. <span data-needs="admin">The buttons start a comparison on {nodeId}.</span>
       </Note>
       <ViewError text={error} />
-      {run?.explanation && <Descent key={run.id} run={run} explanation={run.explanation} />}
+      <NewestDescent run={run} latest={latest} />
     </Card>
   )
 }
 
-function Descent({ run, explanation }: { run: RepairRunStatus; explanation: Explanation }) {
+function NewestDescent({
+  run,
+  latest
+}: {
+  run: RepairRunStatus | null
+  latest: NodeSession | undefined
+}) {
+  const isRunOlder = run?.finishedAt && latest && run.finishedAt < latest.startedAt
+  if (run?.explanation && !isRunOlder) {
+    const { id, explanation } = run
+    return <Descent key={id} summary={summaryOf(run, explanation)} explanation={explanation} />
+  }
+  if (latest?.descent) {
+    const { node, peer, startedAt, descent } = latest
+    const summary = `${node} and ${peer} at ${timeText(startedAt)}: found ${findingsOf(latest, descent)}`
+    return <Descent key={startedAt} summary={summary} explanation={descent} />
+  }
+  return (
+    <>
+      <p id="descent-summary">No recent session has found a difference, so no path is marked.</p>
+      <MerkleTree differing={null} />
+    </>
+  )
+}
+
+function Descent({ summary, explanation }: { summary: string; explanation: Explanation }) {
   const { levels, trees, keys } = explanation
   const [selected, select] = useState(0)
   const tree = trees[selected]
@@ -80,7 +112,7 @@ function Descent({ run, explanation }: { run: RepairRunStatus; explanation: Expl
   return (
     <>
       <p id="descent-summary" role="status">
-        {summaryOf(run, explanation)}
+        {summary}
       </p>
       {tree && (
         <>
@@ -125,13 +157,16 @@ function Descent({ run, explanation }: { run: RepairRunStatus; explanation: Expl
   )
 }
 
-function summaryOf(run: RepairRunStatus, { everything }: Explanation): string {
+function summaryOf(run: RepairRunStatus, explanation: Explanation): string {
   if (run.state === 'running') return `Comparing: ${Math.floor(run.progress * 100)} %`
   if (run.state !== 'done') return `The comparison has not finished: ${run.reason ?? run.state}.`
   if (run.partitions.total === 0)
     return 'This node shares none of these partitions with a reachable replica. Open the dashboard of one of their replicas.'
-  const found = `${run.dryRun ? 'Found' : 'Repaired'} ${amount(run.differences, 'difference')}`
-  const cost = `${showSize(run.indexBytes + run.dataBytes)} in ${amount(run.roundTrips, 'round trip')}`
   const skipped = run.skipped.length > 0 ? ` Not reached: ${run.skipped.join(', ')}.` : ''
-  return `${found} among ${countText(run.keysCompared)} compared rows, with ${cost}. Sending them all would take about ${showSize(everything.bytes)}.${skipped}`
+  return `${run.dryRun ? 'Found' : 'Repaired'} ${findingsOf(run, explanation)}${skipped}`
+}
+
+function findingsOf(work: RepairRunStatus | NodeSession, { everything }: Explanation): string {
+  const cost = `${showSize(work.indexBytes + work.dataBytes)} in ${amount(work.roundTrips, 'round trip')}`
+  return `${amount(work.differences, 'difference')} among ${countText(work.keysCompared)} compared rows, with ${cost}. Sending them all would take about ${showSize(everything.bytes)}.`
 }

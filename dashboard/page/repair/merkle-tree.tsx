@@ -40,10 +40,10 @@ const wholeTree = levels
   .map(({ count }, level) => edgesOf(level, [...Array(count).keys()]))
   .join('')
 
-/** Draws the whole Merkle tree of a partition, and marks the paths on which two replicas differ. */
-export function MerkleTree({ differing }: { differing: DifferingNodes }) {
-  const { subtrees, branches, leaves } = differing
-  const marked = [[0], subtrees, branches, leaves]
+/** Draws the whole Merkle tree of a partition, and marks the paths on which two replicas differ, if any. */
+export function MerkleTree({ differing }: { differing: DifferingNodes | null }) {
+  const { subtrees = [], branches = [], leaves = [] } = differing ?? {}
+  const marked = [differing ? [0] : [], subtrees, branches, leaves]
   const height = 2 * margin + (levels.length - 1) * rowHeight
   return (
     <svg

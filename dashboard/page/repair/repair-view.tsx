@@ -1,11 +1,14 @@
 import { asSentence, showSize } from '../../../core/wording.ts'
-import type { ClusterSnapshot } from '../../api-types.ts'
+import type { ClusterSnapshot, SessionsReport } from '../../api-types.ts'
+import { callMembers } from '../api/call-members.ts'
 import { Card } from '../components/card.tsx'
 import { NodeLink } from '../components/links.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'
 import { countText } from '../format.ts'
+import { type Polling, usePolled } from '../hooks/use-polled.ts'
 import { DescentCard } from './descent-card.tsx'
+import { SessionsCard } from './sessions-card.tsx'
 
 const head = [
   'Node',
@@ -16,14 +19,35 @@ const head = [
   'Collected'
 ]
 
-/** Shows the mechanisms that make the replicas equal: the Merkle trees, read repair, hints and tombstones. */
-export function RepairView({ snapshot }: { snapshot: ClusterSnapshot }) {
+/** Shows the mechanisms that make the replicas equal: anti-entropy, read repair, hints and tombstones. */
+export function RepairView({ snapshot, polling }: { snapshot: ClusterSnapshot; polling: Polling }) {
+  const { data, error } = usePolled(fetchSessions, polling)
   return (
     <>
-      <DescentCard nodeId={snapshot.state.node} />
+      <SessionsCard
+        sessions={data?.sessions ?? null}
+        failure={error || (data?.failure ?? '')}
+        nowMs={snapshot.state.at}
+      />
+      <DescentCard nodeId={snapshot.state.node} latest={data?.latest} />
       <HealingCard snapshot={snapshot} />
     </>
   )
+}
+
+/** Returns the sessions of all members, and the descent of the latest one that found differences. */
+async function fetchSessions() {
+  const { answers, failure } = await callMembers<SessionsReport>('GET', 'repair/sessions')
+  const sessions = answers
+    .flatMap(({ node, result }) =>
+      result.sessions.map((session, i) => ({
+        ...session,
+        node,
+        descent: i === 0 ? result.descent : null
+      }))
+    )
+    .sort((a, b) => b.startedAt.localeCompare(a.startedAt))
+  return { sessions, latest: sessions.find(({ descent }) => descent !== null), failure }
 }
 
 function HealingCard({ snapshot: { nodes, summary } }: { snapshot: ClusterSnapshot }) {

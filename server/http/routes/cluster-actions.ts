@@ -74,6 +74,13 @@ export function registerClusterRoutes(app: App, actions: MemberActionsApi): void
     })
   }
 
+  const sessions = routeOf('List the last anti-entropy sessions of every member', {
+    querystring: onAll
+  })
+  app.get('/admin/cluster/repair/sessions', sessions, ({ query, grant }) =>
+    act({ name: 'listSessions', buckets: grant.buckets }, query)
+  )
+
   const list = routeOf('List the first 100 quarantined versions of every member', {
     querystring: onAll
   })

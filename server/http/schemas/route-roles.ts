@@ -44,6 +44,7 @@ const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
   'GET /buckets/{bucket}': 'read',
 
   'GET /admin/cluster/quarantine': 'read',
+  'GET /admin/cluster/repair/sessions': 'read',
   'GET /admin/events': 'read',
   'GET /admin/hints': 'read',
   'GET /admin/keys/{bucket}/{key}': 'read',

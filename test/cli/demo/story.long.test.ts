@@ -75,6 +75,16 @@ test('a repair explains how it has found three keys among many', async (t) => {
   }
   assert.ok(everything && everything.bytes > 20 * (run.indexBytes + run.dataBytes))
   assert.deepEqual([run.leavesExplained, run.leavesCompared, run.rowsRead], [3, 3, 6])
+  await t.test('another node shows the repair without a click', { skip: noBrowser }, async (t) => {
+    const browser = await openBrowser()
+    t.after(() => browser.close())
+    const page = await browser.newPage()
+    await page.goto(`${urlOf(2)}/#repair`)
+    await untilText(page, '#sessions tr', /n1 ↔ n3.*Requested.*3 of 3 leaf scans/, 120_000)
+    await untilText(page, '#sessions tr', /Background/)
+    await untilText(page, '#descent', /n1 and n3 .* found 3 differences.*demo\/lost-\d/)
+    assert.equal(await page.locator('.merkle-tree circle').count(), 4)
+  })
   const again = await anneal('repair', '--explain')
   assert.match(again, /\nroots +512 +0 /)
   assert.match(again, /\nThe replicas read 0 rows and shipped 0\.\n/)

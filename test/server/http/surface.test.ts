@@ -123,6 +123,7 @@ const apiCalls = [
   'get /admin/cluster/backups',
   'get /admin/cluster/backups/stored',
   'get /admin/cluster/quarantine',
+  'get /admin/cluster/repair/sessions',
   'get /admin/compact',
   'get /admin/config',
   'get /admin/events',

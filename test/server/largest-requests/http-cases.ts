@@ -252,6 +252,7 @@ const repairCases: Record<string, HttpCase> = {
   'GET /admin/quarantine': fixed(200, `?limit=1000&after=${versionId}`),
   'POST /admin/quarantine/{id}/restore': fixed(404),
   'DELETE /admin/quarantine/{id}': fixed(404),
+  'GET /admin/cluster/repair/sessions': fixed(200),
   'GET /admin/cluster/quarantine': fixed(200),
   'POST /admin/cluster/quarantine/{id}/restore': fixed(200, '?node=n1'),
   'DELETE /admin/cluster/quarantine/{id}': fixed(200),

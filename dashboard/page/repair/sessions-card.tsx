@@ -1,0 +1,75 @@
+import { capitalized, showSize } from '../../../core/wording.ts'
+import type { SessionsReport } from '../../api-types.ts'
+import { Card } from '../components/card.tsx'
+import { OutcomeMark } from '../components/mark.tsx'
+import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
+import { Note, Notice } from '../components/text.tsx'
+import { ageText, countText } from '../format.ts'
+
+/** A session and the node that has initiated it. Only the latest session of a node that found differences has a descent. */
+export type NodeSession = SessionsReport['sessions'][number] &
+  Pick<SessionsReport, 'descent'> & { readonly node: string }
+
+const shownMax = { withDifferences: 5, others: 3 }
+const head = [
+  'Replicas',
+  'Started',
+  'Kind',
+  'Outcome',
+  'Rows compared',
+  'Differences',
+  'Rows read',
+  'Spared by the key log',
+  'Traffic'
+]
+
+interface SessionsCardProps {
+  /** The newest first. Null until they are loaded. */
+  sessions: readonly NodeSession[] | null
+  /** Says which members did not answer, or is empty. */
+  failure: string
+  nowMs: number
+}
+
+/** Lists the latest anti-entropy sessions of the cluster, and the latest ones that found differences. */
+export function SessionsCard({ sessions, failure, nowMs }: SessionsCardProps) {
+  const all = sessions ?? []
+  const shown = new Set([
+    ...all.filter(({ differences }) => differences > 0).slice(0, shownMax.withDifferences),
+    ...all.filter(({ differences }) => differences === 0).slice(0, shownMax.others)
+  ])
+  const rows = all
+    .filter((session) => shown.has(session))
+    .map((session) => (
+      <TableRow
+        cells={[
+          `${session.node} ↔ ${session.peer}`,
+          `${ageText(session.startedAt, nowMs)} ago`,
+          capitalized(session.kind),
+          <OutcomeMark outcome={session.outcome} />,
+          countText(session.keysCompared),
+          session.differences > 0 ? <b>{countText(session.differences)}</b> : 'none',
+          countText(session.rowsRead),
+          session.leavesCompared === 0
+            ? '–'
+            : `${countText(session.leavesExplained)} of ${countText(session.leavesCompared)} leaf scans`,
+          showSize(session.indexBytes + session.dataBytes)
+        ]}
+      />
+    ))
+  const heading = 'Anti-entropy sessions'
+  return (
+    <Card id="sessions" heading={heading}>
+      <Note>
+        In the background, pairs of replicas compare their Merkle trees. Where a leaf differs, the
+        key log names the keys that have changed, which spares a scan of all rows in the leaf.
+      </Note>
+      <Notice text={failure} />
+      <ScrollRegion aria-label={heading}>
+        <DataTable head={head} emptyText={sessions ? 'No session has ended yet.' : 'Loading…'}>
+          {rows}
+        </DataTable>
+      </ScrollRegion>
+    </Card>
+  )
+}
