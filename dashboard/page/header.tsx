@@ -1,13 +1,12 @@
 import type { Permissions } from '../../client/gen/admin-types.ts'
 import { capitalized } from '../../core/wording.ts'
 import type { ClusterSnapshot } from '../api-types.ts'
-import { isLimitedToBuckets, signOut } from './api/session.ts'
+import { accessLevel, isLimitedToBuckets, signOut } from './api/session.ts'
 import { timeText } from './format.ts'
 import type { ConnectionStatus } from './hooks/use-connection.ts'
 import { type ViewName, viewNames } from './hooks/use-route.ts'
 import { groupByHost, isClusterMember } from './host-groups.ts'
 
-const tabs = viewNames.filter((name) => name !== 'node')
 const statusTexts = { connecting: 'Connecting…', live: 'Live', lost: 'Connection lost' }
 const otherNodesShown = 3
 
@@ -20,6 +19,7 @@ interface HeaderProps {
 
 export function Header({ token, view, status, snapshot }: HeaderProps) {
   const currentTab = view === 'node' ? 'members' : view
+  const tabs = viewNames.filter((name) => name === currentTab || hasTab(name, token, snapshot))
   return (
     <header>
       <Brand state={snapshot?.state} />
@@ -51,6 +51,17 @@ export function Header({ token, view, status, snapshot }: HeaderProps) {
       )}
     </header>
   )
+}
+
+/** Backups and Quarantine have no tab while they have nothing to show. Their URLs still open them. */
+function hasTab(view: ViewName, token: Permissions, snapshot: ClusterSnapshot | null): boolean {
+  if (view === 'backups')
+    return (
+      accessLevel(token) === 'admin' && !!snapshot?.history.some(({ kind }) => kind === 'backup')
+    )
+  if (view === 'quarantine')
+    return !!snapshot?.summary.findings.some(({ kind }) => kind === 'quarantine')
+  return view !== 'node'
 }
 
 export function Brand({ state }: { state?: ClusterSnapshot['state'] | undefined }) {

@@ -356,7 +356,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
       'quarantine',
       'overview'
     ]) {
-      await page.click(`#${view}-tab`)
+      await page.goto(`${cluster.node(2).url}/#${view}`)
       await page.locator(`#${view}-view`).waitFor()
       const width = await page.evaluate('document.documentElement.scrollWidth')
       assert.equal(width, 360, `nothing makes the view ${view} wider than the screen`)

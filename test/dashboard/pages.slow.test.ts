@@ -42,6 +42,8 @@ describe('the pages of the dashboard', { skip: noBrowser }, () => {
   const shows = (selector: string, pattern: RegExp) => untilText(page, selector, pattern, waitMs)
   const askSecond = (call: string, json?: unknown) => ask(cluster.node(2), rootToken, call, json)
 
+  const open = (view: string) => page.goto(`${cluster.node(1).url}/#${view}`)
+
   async function signIn(token: string): Promise<void> {
     await page.fill('#token', token)
     await page.keyboard.press('Enter')
@@ -64,7 +66,7 @@ describe('the pages of the dashboard', { skip: noBrowser }, () => {
       backups: /role admin/,
       quarantine: /No version/
     })) {
-      await page.click(`#${view}-tab`)
+      await open(view)
       await shows(`#${view}-view`, pattern)
       assert.equal(await page.locator('main button:visible').count(), 0, view)
     }
@@ -74,6 +76,8 @@ describe('the pages of the dashboard', { skip: noBrowser }, () => {
   })
 
   test('restores and drops quarantined versions on all members', async () => {
+    await open('overview')
+    await page.click('#quarantine-tab')
     await shows(
       '#quarantined tr',
       /^shop\/<img.*\\u\{202e\}.*\d{4}-\d\d-\d\d \d\d:\d\d:\d\d.*n1, n2/
@@ -101,10 +105,14 @@ describe('the pages of the dashboard', { skip: noBrowser }, () => {
   })
 
   test('starts a backup and lists it', async () => {
-    await page.click('#backups-tab')
+    await page.locator('#quarantine-tab').waitFor({ state: 'detached' })
+    assert.equal(await page.locator('#backups-tab').count(), 0)
+    await open('backups')
     await act('#start-backup')
     await shows('#jobs tr', /Backup.*done/)
     await shows('#stored tbody', /complete/)
+    await open('overview')
+    await page.locator('#backups-tab:not([aria-current])').waitFor()
   })
 
   test('groups the processes of a host, and shows the page and the load of one', async () => {
@@ -136,7 +144,7 @@ describe('the pages of the dashboard', { skip: noBrowser }, () => {
     await act('#open-pause')
     assert.match((await askSecond('GET /admin/repair')).text, /by an operator/)
     await cluster.node(2).end('SIGKILL')
-    await page.click('#quarantine-tab')
+    await open('quarantine')
     await shows('#quarantined .notice', /failed on n2/)
     assert.deepEqual(errors, [])
   })
