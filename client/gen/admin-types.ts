@@ -664,6 +664,10 @@ export interface RingStatus {
   }[]
 }
 export interface KeyStatus {
+  /**
+   * The position of the key on the ring, as 16 hexadecimal digits
+   */
+  readonly token: string
   readonly partition: number
   readonly leaf: number
   readonly replicas: readonly {

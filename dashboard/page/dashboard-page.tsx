@@ -15,6 +15,7 @@ import { NodeView } from './members/node-view.tsx'
 import { OverviewView } from './overview/overview-view.tsx'
 import { QuarantineView } from './quarantine-view.tsx'
 import { RepairView } from './repair/repair-view.tsx'
+import { RingView } from './ring/ring-view.tsx'
 import { SignIn } from './sign-in.tsx'
 
 const pollSecondsMin = 5
@@ -79,6 +80,9 @@ function Views({
   const views = {
     overview: snapshot && (
       <OverviewView snapshot={snapshot} view={route.view} polling={polling('overview')} />
+    ),
+    ring: snapshot && route.view === 'ring' && (
+      <RingView snapshot={snapshot} parameters={route.parameters} />
     ),
     repair: snapshot && <RepairView snapshot={snapshot} polling={polling('repair')} />,
     members: snapshot && <MembersView snapshot={snapshot} />,

@@ -9,6 +9,10 @@ export interface NodeGroup<T = NodeJson> {
   readonly nodes: T[]
 }
 
+/** The style sheet defines this many colours for hosts. */
+export const colourCount = 8
+export const colourAt = (index: number) => `node-${index % colourCount}`
+
 const collator = new Intl.Collator('en', { numeric: true })
 
 /** A node that is alone on its host is called by its id. */

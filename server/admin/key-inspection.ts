@@ -65,6 +65,7 @@ export async function inspectKey(
   const nodes =
     asked === 'local' ? [selfId] : [...ring.replicas(partition), ...ring.pending(partition)]
   return {
+    token: toHex(key.ringPosition),
     partition,
     leaf: leafOf(key.ringPosition, ring.partitions, leavesPerPartition),
     replicas: await Promise.all(nodes.map(inspect))

@@ -128,6 +128,7 @@ const replica = Type.Object({
 })
 
 export const inspectionSchema = Type.Object({
+  token: text('The position of the key on the ring, as 16 hexadecimal digits'),
   partition: anyInteger,
   leaf: anyInteger,
   replicas: Type.Array(replica)

@@ -348,6 +348,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
       reducedMotion: 'reduce'
     })
     for (const view of [
+      'ring',
       'repair',
       'members',
       'buckets',

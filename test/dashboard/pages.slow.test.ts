@@ -70,6 +70,11 @@ describe('the pages of the dashboard', { skip: noBrowser }, () => {
       await shows(`#${view}-view`, pattern)
       assert.equal(await page.locator('main button:visible').count(), 0, view)
     }
+    await open('ring?bucket=own&key=k')
+    await shows('#key-place', /own\/k has the token/)
+    await open('ring?bucket=shop&key=k')
+    await shows('#ranges [role=alert]', /shop/)
+    assert.doesNotMatch((await page.textContent('#key-place')) ?? '', /has the token/)
     assert.doesNotMatch((await page.textContent('body')) ?? '', /src=x/)
     await page.click('#sign-out')
     await signIn(rootToken)

@@ -2,6 +2,7 @@ import { useLayoutEffect, useState } from 'preact/hooks'
 
 export const viewNames = [
   'overview',
+  'ring',
   'repair',
   'members',
   'node',

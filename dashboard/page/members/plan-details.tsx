@@ -6,14 +6,10 @@ import { Mark } from '../components/mark.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
 import { Note, WithCode } from '../components/text.tsx'
 import { commaList, countText } from '../format.ts'
-import { groupByHost, type NodeGroup } from '../host-groups.ts'
+import { colourAt, groupByHost, type NodeGroup } from '../host-groups.ts'
 import { MovingRing } from './moving-ring.tsx'
 
 type PlannedHost = NodeGroup<ChangePlan['nodes'][number]>
-
-/** The style sheet defines this many colours for hosts. */
-const colourCount = 8
-const colourAt = (index: number) => `node-${index % colourCount}`
 
 /** Shows the dangers of a plan, and which partitions and rows it moves. */
 export function PlanDetails({
