@@ -42,6 +42,12 @@ export function registerDemoCommands(demo: CliCommand): void {
       if (options.json) await terminal.out(showJson(result))
     })
   }
+  add('add', {
+    summary: 'start one more node, which waits to join the cluster',
+    details:
+      'The node takes the next ports. If you start the demo again with the same --data, count the node in --nodes.',
+    examples: ['demo add']
+  })
   add('kill', {
     summary: 'kill a node of the running demo with SIGKILL',
     examples: ['demo kill n2']

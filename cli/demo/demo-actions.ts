@@ -16,7 +16,7 @@ export type DemoCommand =
   | { readonly kind: 'slow'; readonly node: string | null; readonly roundTripMs: number }
   | { readonly kind: 'diverge'; readonly node: string | null; readonly keys: number }
   | { readonly kind: 'fill'; readonly keys: number }
-  | { readonly kind: 'repair' | 'heal' }
+  | { readonly kind: 'repair' | 'heal' | 'add' }
 
 export type RunCommand = (command: DemoCommand, say: Say) => Promise<object>
 
@@ -45,8 +45,10 @@ async function run(
   diverged: Set<NodeProcess>,
   say: Say
 ): Promise<object> {
-  if (['revive', 'diverge', 'fill', 'repair'].includes(command.kind)) requireNoCut(cluster)
+  if (['add', 'revive', 'diverge', 'fill', 'repair'].includes(command.kind)) requireNoCut(cluster)
   switch (command.kind) {
+    case 'add':
+      return add(cluster, say)
     case 'kill':
       return kill(cluster, command.node, say)
     case 'revive':
@@ -69,6 +71,13 @@ async function run(
     case 'repair':
       return repairDemo(cluster, diverged, say)
   }
+}
+
+async function add(cluster: DemoCluster, say: Say) {
+  const { id, url } = await cluster.add()
+  say(`started ${id} at ${url}`)
+  say(`  to give it partitions: ${commandName} node join ${id} --now --node ${url}`)
+  return { added: id }
 }
 
 async function kill(cluster: DemoCluster, id: string | null, say: Say) {

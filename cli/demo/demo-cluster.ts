@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { findById, idsOf } from '../../core/lists.ts'
 import { commandName } from '../../server/process/package-root.ts'
 import { removeOpeningMark } from '../../storage/leveldb/run-with-database.ts'
@@ -6,7 +7,14 @@ import { notify, type Terminal } from '../common/terminal.ts'
 import { waitFor, waitForMembers } from '../common/wait-for.ts'
 import type { DemoNetwork } from './demo-network.ts'
 import { annealProgram, NodeProcess } from './node-process.ts'
-import { type DemoOptions, demoEnvironment, planDemo, portOption } from './plan.ts'
+import {
+  type DemoNodeFlags,
+  type DemoOptions,
+  demoEnvironment,
+  planDemo,
+  portOption,
+  requireFreePorts
+} from './plan.ts'
 
 /** Prints a line of progress. */
 export type Say = (line: string) => void
@@ -25,37 +33,57 @@ const advertisedPeer = 'ANNEAL_NODE__ADVERTISE_PEER'
 
 /** The node processes of a demo. */
 export class DemoCluster {
-  readonly nodes: readonly NodeProcess[]
+  readonly nodes: NodeProcess[]
   /** Aborts when the demo stops. No node starts after that. */
   readonly signal: AbortSignal
   /** Resolves when the demo stops or its last running node crashes. */
   readonly ended: Promise<void>
   readonly network: DemoNetwork
+  readonly #parts: DemoParts
+  readonly #end: () => void
 
-  constructor({ options, directory, network, terminal, signal }: DemoParts) {
+  constructor(parts: DemoParts) {
+    const { options, directory, network, signal } = parts
+    this.#parts = parts
     this.network = network
     const { promise, resolve } = Promise.withResolvers<void>()
     signal.addEventListener('abort', () => resolve())
     this.signal = signal
     this.ended = promise
-    const env = demoEnvironment(options.nodes, terminal.env)
-    this.nodes = planDemo(options, directory).map((flags) => {
-      const onLine = (line: string) => terminal.err(`${flags.id} | ${line}\n`)
-      const onCrash = (how: string) => {
-        if (signal.aborted) return
-        notify(terminal, `${flags.id} ${how}; ${this.running.length} still running`)
-        const revive = `${commandName} demo revive ${flags.id}${portOption(options.httpPort)}`
-        if (this.running.length === 0) resolve()
-        else terminal.err(`        start it again with: ${revive}\n`)
-      }
-      return new NodeProcess({
-        program: annealProgram,
-        flags: { ...flags, peer: network.innerAddressOf(flags.peer) },
-        env: { ...env, [advertisedPeer]: flags.peer },
-        onLine,
-        onCrash
-      })
+    this.#end = resolve
+    this.nodes = planDemo(options, directory).map((flags) => this.#createNode(flags))
+  }
+
+  #createNode(flags: DemoNodeFlags): NodeProcess {
+    const { options, network, terminal, signal } = this.#parts
+    const onLine = (line: string) => terminal.err(`${flags.id} | ${line}\n`)
+    const onCrash = (how: string) => {
+      if (signal.aborted) return
+      notify(terminal, `${flags.id} ${how}; ${this.running.length} still running`)
+      const revive = `${commandName} demo revive ${flags.id}${portOption(options.httpPort)}`
+      if (this.running.length === 0) this.#end()
+      else terminal.err(`        start it again with: ${revive}\n`)
+    }
+    return new NodeProcess({
+      program: annealProgram,
+      flags: { ...flags, peer: network.innerAddressOf(flags.peer) },
+      env: { ...demoEnvironment(options.nodes, terminal.env), [advertisedPeer]: flags.peer },
+      onLine,
+      onCrash
     })
+  }
+
+  /** Starts one more node on the next ports. It waits for a join. Errors: CliExit if a port is not free. */
+  async add(): Promise<NodeProcess> {
+    const { options, directory } = this.#parts
+    const flags = planDemo({ ...options, nodes: this.nodes.length + 1 }, directory).at(-1)
+    assert(flags !== undefined, 'a demo has a node')
+    await requireFreePorts([flags])
+    await this.network.open([flags.peer])
+    const node = this.#createNode(flags)
+    this.nodes.push(node)
+    await this.start([node])
+    return node
   }
 
   get running(): NodeProcess[] {

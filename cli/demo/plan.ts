@@ -1,6 +1,7 @@
 import { join } from 'node:path'
 import { portMax } from '../../server/config/address.ts'
 import { usageExit } from '../common/exit.ts'
+import { type PlannedAddress, requireFree } from '../common/free-ports.ts'
 
 export interface DemoOptions {
   readonly nodes: number
@@ -11,7 +12,7 @@ export interface DemoOptions {
 }
 
 /** The flags of `anneal start` for one node of the demo. */
-type DemoNodeFlags = {
+export type DemoNodeFlags = {
   readonly id: string
   readonly data: string
   readonly http: string
@@ -59,6 +60,18 @@ function checkPorts(nodes: number, firstPorts: Readonly<Record<string, number>>)
     const distance = `at least ${nodes} apart, one port for each node`
     throw usageExit(`${option} and ${near[0]} must be ${distance}`)
   }
+}
+
+export async function requireFreePorts(nodes: readonly DemoNodeFlags[]): Promise<void> {
+  const addresses = nodes.flatMap<PlannedAddress>(({ id, http, peer }) => [
+    [http, `HTTP of ${id}`],
+    [peer, `the peers of ${id}`]
+  ])
+  await requireFree(addresses, 'free the ports, or choose others with --http-port and --peer-port')
+  const forRedis = nodes.flatMap<PlannedAddress>(({ id, redis }) =>
+    redis ? [[redis, `the Redis clients of ${id}`]] : []
+  )
+  await requireFree(forRedis, 'free the ports, or choose others with --redis-port')
 }
 
 /** Adds the demo's default settings to the user's environment. */

@@ -6,7 +6,6 @@ import { commandName } from '../../server/process/package-root.ts'
 import { makeDirectory } from '../../storage/leveldb/level.ts'
 import { exitFor, failedExit } from '../common/exit.ts'
 import { joinLines, showCount, table } from '../common/format.ts'
-import { type PlannedAddress, requireFree } from '../common/free-ports.ts'
 import { notify, onStopSignal, type Terminal } from '../common/terminal.ts'
 import { ClusterConnection } from '../connection/cluster-connection.ts'
 import { controlPath, listenForCommands } from './control-socket.ts'
@@ -14,12 +13,12 @@ import { demoActions, type RunCommand } from './demo-actions.ts'
 import { DemoCluster, peerAddressOf } from './demo-cluster.ts'
 import { DemoNetwork } from './demo-network.ts'
 import { divergedKeys, hasKeyboard, keysHelp, readKeys } from './keyboard.ts'
-import { type DemoOptions, planDemo, portOption } from './plan.ts'
+import { type DemoOptions, planDemo, portOption, requireFreePorts } from './plan.ts'
 
 /** Starts the nodes, and runs until the user stops the demo. Errors: CliExit. */
 export async function runDemo(options: DemoOptions, terminal: Terminal): Promise<void> {
   const startedAt = performance.now()
-  await requireFreePorts(options)
+  await requireFreePorts(planDemo(options, ''))
   const stopping = new AbortController()
   const { signal } = stopping
   const stop = () => stopping.abort()
@@ -59,19 +58,6 @@ export async function runDemo(options: DemoOptions, terminal: Terminal): Promise
     stop()
     for (const cleanup of cleanups.reverse()) await cleanup()
   }
-}
-
-async function requireFreePorts(options: DemoOptions): Promise<void> {
-  const nodes = planDemo(options, '')
-  const addresses = nodes.flatMap<PlannedAddress>(({ id, http, peer }) => [
-    [http, `HTTP of ${id}`],
-    [peer, `the peers of ${id}`]
-  ])
-  await requireFree(addresses, 'free the ports, or choose others with --http-port and --peer-port')
-  const forRedis = nodes.flatMap<PlannedAddress>(({ id, redis }) =>
-    redis ? [[redis, `the Redis clients of ${id}`]] : []
-  )
-  await requireFree(forRedis, 'free the ports, or choose others with --redis-port')
 }
 
 /** Checks that the data directory is usable. Otherwise every node would report the same error. */

@@ -8,8 +8,8 @@ import { portsInARow } from '../../processes/harness/free-ports.ts'
 import { runAnneal, spawnAnneal } from '../../processes/harness/run-anneal.ts'
 import { printed } from './demo-process.ts'
 
-const http = await portsInARow(6)
-const child = spawnAnneal(['demo', '--http-port', `${http}`, '--peer-port', `${http + 3}`])
+const http = await portsInARow(8)
+const child = spawnAnneal(['demo', '--http-port', `${http}`, '--peer-port', `${http + 4}`])
 const ended = once(child, 'close')
 after(async () => {
   child.kill('SIGINT')
@@ -100,4 +100,27 @@ test('a slow node is named until the heal', async () => {
   await waitFor('the slow link to be named', null, async () => /link/.test(await slowness()))
   await anneal('demo', 'heal')
   await waitFor('the node to be well', null, async () => (await slowness()) === '')
+})
+
+test('a fourth node joins, and the ring shows its share and the place of a key', async (t) => {
+  assert.match(await anneal('demo', 'add'), /started n4/)
+  await anneal('node', 'join', 'n4', '--now')
+  const { token, partition, replicas } = await n1.key('books', 'next')
+  assert.equal(Number.parseInt(token.slice(0, 2), 16), partition)
+
+  await t.test('the dashboard draws them', { skip: noBrowser }, async (t) => {
+    const browser = await openBrowser()
+    t.after(() => browser.close())
+    const page = await browser.newPage()
+    await page.goto(`${urlOf(4)}/#ring`)
+    await untilText(page, '#owners tr', /^n4z464192 \(75 %\)$/, 120_000)
+    await page.fill('#ring-bucket', 'books')
+    await page.fill('#ring-key', 'next')
+    await page.keyboard.press('Enter')
+    const names = replicas.map(({ node }) => node).join(', ')
+    await untilText(page, '#key-place', new RegExp(`${token}.* partition ${partition},.* ${names}`))
+    await page.selectOption('#ring-host', 'n4')
+    await page.locator('.range.node-0').first().waitFor({ state: 'detached' })
+    assert.equal(await page.locator('.range').count(), 192)
+  })
 })
