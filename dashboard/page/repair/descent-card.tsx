@@ -22,7 +22,7 @@ export function DescentCard({
   latest
 }: {
   nodeId: string
-  latest: NodeSession | undefined
+  latest: NodeSession | null | undefined
 }) {
   const [partition, setPartition] = useState('')
   const [run, setRun] = useState<RepairRunStatus | null>(null)
@@ -82,7 +82,7 @@ function NewestDescent({
   latest
 }: {
   run: RepairRunStatus | null
-  latest: NodeSession | undefined
+  latest: NodeSession | null | undefined
 }) {
   const isRunOlder = run?.finishedAt && latest && run.finishedAt < latest.startedAt
   if (run?.explanation && !isRunOlder) {
@@ -94,6 +94,8 @@ function NewestDescent({
     const summary = `${node} and ${peer} at ${timeText(startedAt)}: found ${findingsOf(latest, descent)}`
     return <Descent key={startedAt} summary={summary} explanation={descent} />
   }
+  // The sessions are not loaded yet.
+  if (latest === undefined) return null
   return (
     <>
       <p id="descent-summary">No recent session has found a difference, so no path is marked.</p>

@@ -47,7 +47,7 @@ async function fetchSessions() {
       }))
     )
     .sort((a, b) => b.startedAt.localeCompare(a.startedAt))
-  return { sessions, latest: sessions.find(({ descent }) => descent !== null), failure }
+  return { sessions, latest: sessions.find(({ descent }) => descent !== null) ?? null, failure }
 }
 
 function HealingCard({ snapshot: { nodes, summary } }: { snapshot: ClusterSnapshot }) {

@@ -91,6 +91,7 @@ export function TokenRing({ partitions, colours, selected, token, onSelect }: To
       <figcaption class="quiet">
         The outer band shows the owner of each token range, and the inner bands its other replicas.
         {partitions.some(({ pending }) => pending.length > 0) && ' Pale replicas are being filled.'}
+        {coloured.length < count && ' Grey ranges are stored on other nodes.'}
         {step > 1 && ` One partition in ${step} is drawn.`} Click the ring to select a partition.
       </figcaption>
     </figure>
