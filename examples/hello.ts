@@ -1,5 +1,5 @@
-/** The ten lines of the README. */
-import { AnnealClient } from './anneal.ts'
+/** The example of the README. */
+import { AnnealClient } from './anneal.ts' // in your application: from 'anneal-client'
 
 const client = new AnnealClient({ nodes: ['http://127.0.0.1:8801', 'http://127.0.0.1:8802'] })
 

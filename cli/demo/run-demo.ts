@@ -114,6 +114,7 @@ function welcome(
     'Write on one node, read on another:\n',
     `  curl -X PUT -H 'Content-Type: text/plain' --data 'hello' ${first?.url}/${path}`,
     `  curl ${second?.url}/${path}`,
+    '\nIf you repeat the PUT, both writes are kept as siblings, and the read returns 300 with both.',
     '\nMake the replicas differ, and see them heal (from another terminal):\n',
     `  ${commandName} demo diverge --keys ${divergedKeys}${port}`,
     `  ${commandName} demo repair${port}`,
