@@ -54,6 +54,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await page.locator('#map').focus()
     await page.keyboard.press('ArrowRight')
     await untilText(page, '#map-detail', /Partition 0 · n1 not verified yet · n2 /)
+    assert.equal(await page.locator('#backups-tab, #quarantine-tab').count(), 0)
     await page.click('#members-tab')
     await untilText(page, '#nodes tbody tr:nth-child(2)', /n2.*ready.*MiB/s)
     assert.doesNotMatch((await page.textContent('#nodes')) ?? '', /host|process/i)

@@ -111,7 +111,6 @@ describe('the pages of the dashboard', { skip: noBrowser }, () => {
 
   test('starts a backup and lists it', async () => {
     await page.locator('#quarantine-tab').waitFor({ state: 'detached' })
-    assert.equal(await page.locator('#backups-tab').count(), 0)
     await open('backups')
     await act('#start-backup')
     await shows('#jobs tr', /Backup.*done/)
