@@ -1,6 +1,6 @@
 /**
  * `npm run suite -- release [FOLDER]`: installs the files of `npm run release` outside the checkout and uses them.
- * It follows docs/how-to/install.md as written, which takes ports 8801 and 9801 of three loopback addresses.
+ * It follows the trial of docs/how-to/install.md as written, which takes ports 8801 and 9801 of three loopback addresses.
  */
 
 import assert from 'node:assert/strict'
@@ -62,7 +62,7 @@ test('the page leads from the archive to a secured cluster, without Node.js', as
   }
   const steps = codeBlocks(await readFile(join(root, 'docs/how-to/install.md'), 'utf8'))
     .map(({ lines }) => lines.join('\n'))
-    .filter((block) => !/\b(sudo|systemctl)\b/.test(block))
+    .filter((block) => !/\b(sudo|install_node)\b/.test(block))
   const stranger = `curl -s -o /dev/null -w ' %{http_code}' --cacert n1/ca.crt https://$N2:8801/kv/cart/alice`
   const script = [...steps, stranger].join('\n')
   const output = await shell(folder, script, { PATH: join(folder, 'tools') })

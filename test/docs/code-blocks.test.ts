@@ -1,11 +1,8 @@
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { test } from 'node:test'
 import { codeBlocks, commandsOf } from './code-blocks.ts'
 import { failing, notRun } from './exceptions.ts'
-
-const root = join(import.meta.dirname, '../..')
+import { commandsOfPage, guides, scenes } from './servers.ts'
 
 test('commands are separated from output and keep their line numbers', () => {
   const page =
@@ -20,9 +17,17 @@ test('commands are separated from output and keep their line numbers', () => {
 })
 
 test('every exception refers to an existing command', () => {
-  for (const { page, command } of [...notRun, ...failing]) {
-    const commands = codeBlocks(readFileSync(join(root, page), 'utf8')).flatMap(commandsOf)
+  for (const { page, command } of [...notRun, ...failing, ...scenes]) {
+    const commands = commandsOfPage(page)
     const isThere = commands.some(({ text }) => text.startsWith(command))
     assert.ok(isThere, `${page} has no command that begins with ${command}`)
   }
+})
+
+test('the guides for servers do not use npx, which would download another package there', () => {
+  const commands = guides.flatMap(commandsOfPage)
+  assert.deepEqual(
+    commands.filter(({ text }) => /\bnpx\b/.test(text)),
+    []
+  )
 })

@@ -1,3 +1,5 @@
+import { canBeMachines, isForServers } from './servers.ts'
+
 /** A documented command that `npm run check:docs` skips. It runs all others as written. */
 interface NotRun {
   readonly page: string
@@ -12,7 +14,7 @@ const kubernetes = 'needs a Kubernetes cluster'
 const long = 'takes minutes'
 const packs = 'builds and packs the project'
 const application = "needs the reader's application"
-const secure = 'docs/how-to/secure-a-cluster.md'
+const install = 'docs/how-to/install.md'
 const regions = 'docs/how-to/run-in-several-regions.md'
 
 export const notRun: readonly NotRun[] = [
@@ -26,31 +28,27 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/benchmark.md', command: 'npm start', why: started },
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench', why: long },
   { page: 'docs/how-to/back-up.md', command: 'export AWS_', why: 'needs an S3 store' },
-  { page: 'docs/how-to/back-up.md', command: 'anneal backup create s3:', why: 'needs an S3 store' },
   { page: 'docs/how-to/benchmark.md', command: 'wrk', why: 'needs wrk' },
-  { page: 'docs/how-to/start-a-cluster.md', command: 'npx anneal start', why: started },
   { page: 'docs/how-to/write-an-application.md', command: 'npm pack', why: packs },
   { page: 'docs/how-to/write-an-application.md', command: 'cd ../', why: application },
   { page: 'docs/how-to/write-an-application.md', command: 'npm install', why: application },
   { page: 'docs/how-to/write-an-application.md', command: 'npm pkg', why: application },
-  { page: 'docs/how-to/install.md', command: '', why: '`npm run suite -- release` follows it' },
-  { page: secure, command: 'anneal cert', why: 'needs the package' },
-  { page: secure, command: 'cat', why: 'needs the package' },
+  { page: install, command: 'for id in n1 n2 n3; do\n', why: '`npm run suite -- release` does it' },
+  { page: install, command: 'sudo cryptsetup', why: 'needs a spare disk' },
   { page: 'docs/how-to/operate.md', command: 'anneal node set', why: 'needs a copy of a node' },
   { page: 'docs/how-to/export-and-import.md', command: 'python3', why: 'needs Riak KV' },
   {
     page: 'docs/how-to/export-and-import.md',
-    command: 'npx anneal import redis:',
+    command: 'anneal import redis:',
     why: 'needs Redis'
   },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'docker', why: container },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'helm', why: kubernetes },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'kubectl', why: kubernetes },
   { page: regions, command: 'docker', why: container },
-  { page: regions, command: 'curl', why: container },
-  { page: regions, command: 'anneal node', why: 'needs a second region' },
   { page: 'docs/how-to/monitor.md', command: 'prometheus', why: 'runs until it is stopped' },
   { page: 'docs/how-to/run-with-compose.md', command: 'HINTS=', why: container },
+  { page: regions, command: 'anneal node remove', why: 'the region has been retired already' },
   { page: 'docs/how-to/run-with-compose.md', command: 'chmod', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'docker', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'curl', why: container }
@@ -58,7 +56,8 @@ export const notRun: readonly NotRun[] = [
 
 /** Returns the reason to skip a command, or null if it runs. */
 export function whyNot(page: string, command: string): string | null {
-  if (/\bsudo\b/.test(command)) return 'would change this machine'
+  if (isForServers(page) && !canBeMachines) return 'needs Linux and root'
+  if (!isForServers(page) && /\bsudo\b/.test(command)) return 'would change this machine'
   return notRun.find((o) => o.page === page && command.startsWith(o.command))?.why ?? null
 }
 

@@ -1,17 +1,20 @@
 import { type ChildProcess, spawn } from 'node:child_process'
-import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { createInterface } from 'node:readline'
-import { type Command, codeBlocks, commandsOf } from './code-blocks.ts'
+import type { Command } from './code-blocks.ts'
 import { failing, whyNot } from './exceptions.ts'
+import { adminShell, commandsOfPage, installation, isForServers, scriptOf } from './servers.ts'
 
 const root = join(import.meta.dirname, '../..')
 const commandSeconds = 60
+const blockSeconds = 300
 const help = `npm run check:docs [-- PAGE...]
 
 Runs the commands of README.md, the tutorial and the how-to guides, as written. Each page gets its own demo
-cluster on ports 8801 to 8803. Lists the skipped commands with their reasons.`
+cluster on ports 8801 to 8803. A guide for servers gets a cluster that install.md has installed from the release
+archive instead, on machines that are Linux namespaces; that needs root. Lists the skipped commands with their reasons.`
 
 interface Page {
   readonly name: string
@@ -28,10 +31,7 @@ function pagesNamed(wanted: readonly string[]): Page[] {
   if (unknown.length > 0) throw new Error(`no such page: ${unknown.join(', ')}`)
   return names
     .filter((name) => wanted.length === 0 || wanted.includes(name))
-    .map((name) => {
-      const blocks = codeBlocks(readFileSync(join(root, name), 'utf8'))
-      return { name, commands: blocks.flatMap(commandsOf) }
-    })
+    .map((name) => ({ name, commands: commandsOfPage(name) }))
 }
 
 /** A shell that runs commands one at a time, as a reader would. */
@@ -40,16 +40,14 @@ class Shell {
   #output = ''
   #ended: (exitCode: number) => void = () => {}
 
-  constructor(directory: string) {
+  constructor(directory: string, launcher: readonly string[] = []) {
     const path = [join(root, 'node_modules/.bin'), process.env['PATH']].join(delimiter)
-    this.#child = spawn('bash', ['--noprofile', '--norc'], {
+    this.#child = spawn('env', [...launcher, 'bash', '--noprofile', '--norc'], {
       cwd: directory,
       env: { ...process.env, PATH: path, NO_COLOR: '1' },
       stdio: ['pipe', 'pipe', 'pipe'],
       detached: true
     })
-    // The pages for operators use the installed command.
-    this.#child.stdin?.write(`anneal() { node '${root}/bin/anneal.js' "$@"; }\n`)
     for (const stream of [this.#child.stdout, this.#child.stderr]) {
       if (stream === null) continue
       createInterface({ input: stream }).on('line', (line) => {
@@ -60,10 +58,13 @@ class Shell {
     }
   }
 
-  async run(command: string): Promise<{ exitCode: number; output: string }> {
+  async run(
+    command: string,
+    seconds = commandSeconds
+  ): Promise<{ exitCode: number; output: string }> {
     this.#output = ''
     const exitCode = await new Promise<number>((resolve) => {
-      const timer = setTimeout(() => resolve(-1), commandSeconds * 1000)
+      const timer = setTimeout(() => resolve(-1), seconds * 1000)
       this.#ended = (code) => {
         clearTimeout(timer)
         resolve(code)
@@ -112,21 +113,29 @@ async function stopDemo(child: ChildProcess): Promise<void> {
   if (child.exitCode === null && child.kill('SIGINT')) await closed
 }
 
-/** Performs the steps that start-a-cluster.md gives in prose: writes the settings and starts the node in the background. */
-function byHand(directory: string, page: string, command: string): string {
-  if (page !== 'docs/how-to/start-a-cluster.md' || !command.includes('start --config'))
-    return command
-  const [yaml] = codeBlocks(readFileSync(join(root, page), 'utf8')).filter(
-    ({ language }) => language === 'yaml'
+/** Installs a cluster, and pastes the blocks of a guide into its admin shell. Stops at the first that fails. */
+async function runGuide(name: string, todo: readonly Command[]): Promise<number> {
+  const install = commandsOfPage(installation).filter(
+    ({ text }) => whyNot(installation, text) === null
   )
-  const n = /n(\d)\.yaml/.exec(command)?.[1] ?? '1'
-  const [node = '', seeds = ''] = (yaml?.lines.join('\n') ?? '').split('seeds:')
-  const own = node
-    .replaceAll('n1', `n${n}`)
-    .replaceAll('8801', `880${n}`)
-    .replaceAll('9801', `980${n}`)
-  writeFileSync(join(directory, 'cluster', `n${n}.yaml`), `${own}seeds:${seeds}`)
-  return `${command} >n${n}.log 2>&1 &`
+  const steps = [
+    ...(name === installation ? [] : install.map((block) => ({ page: installation, ...block }))),
+    ...todo.map((block) => ({ page: name, ...block }))
+  ]
+  const directory = mkdtempSync(join(tmpdir(), 'anneal-docs-'))
+  const shell = new Shell(directory, adminShell(directory))
+  try {
+    for (const { page, line, text } of steps) {
+      const { exitCode, output } = await shell.run(scriptOf(page, text), blockSeconds)
+      if (exitCode === 0) continue
+      console.log(`  ${page}:${line}: exit code ${exitCode}\n${output.replaceAll(/^/gm, '    ')}`)
+      return 1
+    }
+    return 0
+  } finally {
+    shell.end()
+    rmSync(directory, { recursive: true, force: true, maxRetries: 10 })
+  }
 }
 
 /** Returns the number of commands that failed. */
@@ -134,19 +143,19 @@ async function runPage({ name, commands }: Page): Promise<number> {
   const todo = commands.filter(({ text }) => whyNot(name, text) === null)
   console.log(`${name}: ${todo.length} of ${commands.length} commands`)
   if (todo.length === 0) return 0
+  if (isForServers(name)) return runGuide(name, todo)
   const directory = workingCopy()
-  const isByHand = name === 'docs/how-to/start-a-cluster.md'
-  const demo =
-    isByHand || name === 'docs/how-to/secure-a-cluster.md' ? null : await startDemo(directory)
+  const demo = await startDemo(directory)
   const shell = new Shell(directory)
+  // Some pages use the installed command.
+  await shell.run(`anneal() { node '${root}/bin/anneal.js' "$@"; }`)
   const met = new Map<string, number>()
   let wrong = 0
   try {
     for (const { line, text } of todo) {
       const nth = (met.get(text) ?? 0) + 1
       met.set(text, nth)
-      if (isByHand && text.includes('readyz')) await allReady()
-      const { exitCode, output } = await shell.run(byHand(directory, name, text))
+      const { exitCode, output } = await shell.run(text)
       const expected =
         failing.find((other) => other.page === name && other.command === text && other.nth === nth)
           ?.exitCode ?? 0
@@ -158,21 +167,10 @@ async function runPage({ name, commands }: Page): Promise<number> {
     }
   } finally {
     shell.end()
-    if (demo !== null) await stopDemo(demo)
+    await stopDemo(demo)
     rmSync(directory, { recursive: true, force: true })
   }
   return wrong
-}
-
-async function allReady(): Promise<void> {
-  const deadline = Date.now() + commandSeconds * 1000
-  for (const port of [8801, 8802, 8803]) {
-    while (Date.now() < deadline) {
-      const answer = await fetch(`http://127.0.0.1:${port}/readyz`).catch(() => null)
-      if (answer?.ok === true) break
-      await new Promise((resolve) => setTimeout(resolve, 100))
-    }
-  }
 }
 
 const wanted = process.argv.slice(2)
@@ -185,7 +183,8 @@ if (wanted.includes('--help')) {
   for (const { name, commands } of pages) {
     for (const { line, text } of commands) {
       const why = whyNot(name, text)
-      if (why !== null) console.log(`NOT RUN ${name}:${line}: ${text.slice(0, 60)} (${why})`)
+      if (why !== null)
+        console.log(`NOT RUN ${name}:${line}: ${text.split('\n')[0]?.slice(0, 60)} (${why})`)
     }
   }
   console.log(wrong === 0 ? 'all commands did what they should' : `${wrong} commands failed`)
