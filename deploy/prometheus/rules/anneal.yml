@@ -122,7 +122,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'some consistent keys have no voting majority'
+          summary: 'some consistent keys have no quorum'
           description: 'Too many of their replicas are down or have lost data. "anneal status" names them, and the way out.'
           runbook: docs/how-to/alerts.md#annealnovotingmajority
 

@@ -500,7 +500,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: anneal }
             exp_annotations:
-              summary: 'some consistent keys have no voting majority'
+              summary: 'some consistent keys have no quorum'
               description: 'Too many of their replicas are down or have lost data. "anneal status" names them, and the way out.'
               runbook: docs/how-to/alerts.md#annealnovotingmajority
       - eval_time: 8m
