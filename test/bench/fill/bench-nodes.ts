@@ -99,6 +99,7 @@ export async function readShipped(node: NodeProcess) {
     sum(samples.map(([id, count]) => (id.startsWith(`anneal_repair_${name}_total`) ? count : 0)))
   return {
     rowsShipped: total('rows_received') + total('rows_sent'),
+    rowsRead: total('rows_read'),
     indexBytes: total('index_bytes'),
     dataBytes: total('data_received_bytes') + total('data_sent_bytes')
   }

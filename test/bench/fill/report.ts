@@ -13,7 +13,10 @@ export interface FillRun {
   readonly writtenBytes: number
   readonly source?: ProcessUsage
   readonly receiver: ProcessUsage
-  readonly shipped?: Record<'rowsShipped' | 'rowsNeeded' | 'indexBytes' | 'dataBytes', number>
+  readonly shipped?: Record<
+    'rowsShipped' | 'rowsRead' | 'rowsNeeded' | 'indexBytes' | 'dataBytes',
+    number
+  >
   /** In seconds. `reported` is null where the node gave no estimate. */
   readonly timeLeft?: readonly { readonly reported: number | null; readonly real: number }[]
   readonly clients?: Record<'without' | 'with', LoadResult>
@@ -36,6 +39,7 @@ const figures = {
   rateOverIdle: ['rate / idle', 2, (run, turn) => rateOf(run) / rateOf(turn.get('idle'))],
   timeOverIdle: ['time / idle', 2, (run, turn) => over(run.seconds, turn.get('idle')?.seconds)],
   rowsShipped: ['rows shipped', 0, ({ shipped }) => shipped?.rowsShipped],
+  rowsRead: ['rows read by the receiver', 0, ({ shipped }) => shipped?.rowsRead],
   shippedOverNeeded: [
     'shipped / needed',
     3,
