@@ -8,21 +8,24 @@ export interface RunReport extends LoadResult {
   readonly generatorCpuMicrosPerOp: number | null
 }
 
-/** Runs a load, and measures the CPU time of the servers with these pids. A generator in another process reports its own time. */
+/** Runs a load, and measures the CPU time of the servers with these pids. A generator in another process reports its own time, and the writes that it made before its clock started. */
 export async function measureRun(
   pids: readonly number[],
-  run: () => Promise<LoadResult & { readonly generatorCpuMicros?: number }>
+  run: () => Promise<
+    LoadResult & { readonly generatorCpuMicros?: number; readonly setupWrites?: number }
+  >
 ): Promise<RunReport> {
   const before = await readCpuMicros(pids)
   const ownBefore = process.cpuUsage()
-  const { generatorCpuMicros, ...result } = await run()
+  const { generatorCpuMicros, setupWrites = 0, ...result } = await run()
   const { user, system } = process.cpuUsage(ownBefore)
   const after = await readCpuMicros(pids)
-  const perOperation = (micros: number) =>
-    result.operations === 0 ? null : micros / result.operations
+  const perOperation = (micros: number, unmeasured = 0) =>
+    result.operations === 0 ? null : micros / (result.operations + unmeasured)
   return {
     ...result,
-    serverCpuMicrosPerOp: before === null || after === null ? null : perOperation(after - before),
+    serverCpuMicrosPerOp:
+      before === null || after === null ? null : perOperation(after - before, setupWrites),
     generatorCpuMicrosPerOp: perOperation(generatorCpuMicros ?? user + system)
   }
 }

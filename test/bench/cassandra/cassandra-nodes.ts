@@ -11,13 +11,13 @@ import { forEachAtOnce } from '../../../core/waiting.ts'
 import { withAnyPorts } from '../../../server/process/any-port.ts'
 import type { Watcher } from '../cluster.ts'
 import { keyCount, requestLimitMs, type Send } from '../illness/open-loop.ts'
-import { CassandraProcess } from './cassandra-process.ts'
+import { CassandraProcess, type CassandraTuning } from './cassandra-process.ts'
 import type { KeyRange, RepairedStore, RepairMode, StoreOptions } from './repaired-store.ts'
 
 const hosts = ['127.0.0.1', '127.0.0.2', '127.0.0.3']
 const { one, quorum } = types.consistencies
 const { AllowListPolicy, RoundRobinPolicy } = policies.loadBalancing
-const replication = "replication = {'class': 'SimpleStrategy', 'replication_factor': 3}"
+export const replication = "replication = {'class': 'SimpleStrategy', 'replication_factor': 3}"
 /** Each keyspace has one table, `kv`. The load has a keyspace of its own, which is not repaired. */
 type Keyspace = 'repaired' | 'load'
 const sampledKeysMax = 100
@@ -34,9 +34,10 @@ type Nodes = readonly [CassandraProcess, CassandraProcess, CassandraProcess]
 /** Runs `work` on three new nodes of Cassandra, and then removes them. `jars` is the folder with its jar files. */
 export async function withCassandra<T>(
   jars: string,
+  tuning: CassandraTuning,
   options: StoreOptions,
   { progress, signal }: Watcher,
-  work: (store: RepairedStore) => Promise<T>
+  work: (store: CassandraStore) => Promise<T>
 ): Promise<T> {
   progress('starting 3 nodes of Cassandra')
   const data = await mkdtemp(join(options.directory, 'anneal-bench-'))
@@ -47,6 +48,7 @@ export async function withCassandra<T>(
   const nodeAt = (index: number) =>
     new CassandraProcess({
       jars,
+      tuning,
       folder: join(data, `n${index + 1}`),
       host: hosts[index] ?? '',
       hosts,
@@ -94,8 +96,27 @@ class CassandraStore implements RepairedStore {
     return this.#nodes.map(({ pid }) => pid)
   }
 
+  /** The addresses for clients. */
+  get addresses(): readonly string[] {
+    return this.#nodes.map(({ host }) => `${host}:${this.#clientPort}`)
+  }
+
+  /** Changes the schema, and waits until all nodes agree on it. */
+  readonly define = async (statement: string): Promise<void> => {
+    await this.#client(0).execute(statement)
+    const versionOf = async (client: Client) =>
+      String(
+        (await client.execute('SELECT schema_version FROM system.local'))
+          .first()
+          .get('schema_version')
+      )
+    await waitFor('the nodes of Cassandra to agree on the schema', this.#signal, async () => {
+      return new Set(await Promise.all([...this.#clients.values()].map(versionOf))).size === 1
+    })
+  }
+
   async fill(): Promise<void> {
-    const define = (statement: string) => this.#client(0).execute(statement)
+    const { define } = this
     for (const keyspace of ['repaired', 'load']) {
       // The fill is not measured, so it skips the commit log.
       await define(`CREATE KEYSPACE ${keyspace} WITH ${replication} AND durable_writes = false`)

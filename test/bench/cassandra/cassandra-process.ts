@@ -34,9 +34,16 @@ const logSettings = `<configuration>
   <root level="WARN"><appender-ref ref="out"/></root>
 </configuration>`
 
+/** What one benchmark adds to cassandra.yaml and to the options of the JVM. */
+export interface CassandraTuning {
+  readonly yaml: object
+  readonly javaOptions: readonly string[]
+}
+
 export interface CassandraSettings {
   /** The folder with the jar files of Cassandra and its libraries. */
   readonly jars: string
+  readonly tuning: CassandraTuning
   readonly folder: string
   /** All nodes use the same ports for clients and peers, each on a loopback address of its own. */
   readonly host: string
@@ -70,12 +77,13 @@ export class CassandraProcess {
   }
 
   spawn(): void {
-    const { jars, folder, host, jmxPort } = this.#settings
+    const { jars, folder, host, jmxPort, tuning } = this.#settings
     const agent = readdirSync(jars).find((name) => name.startsWith('jamm-'))
     if (agent === undefined) throw new Error(`${jars} lacks jamm-*.jar, a library of Cassandra`)
     const args = [
       ...this.#javaOptions(),
       ...['-Xms2G', '-Xmx2G', '-XX:+UseG1GC', `-javaagent:${join(jars, agent)}`],
+      ...tuning.javaOptions,
       '-Dcassandra-foreground=yes',
       `-Dcassandra.config=${pathToFileURL(join(folder, 'cassandra.yaml'))}`,
       `-Dcassandra.storagedir=${folder}`,
@@ -138,6 +146,7 @@ function configurationOf(settings: CassandraSettings): object {
     unlogged_batch_across_partitions_warn_threshold: 1000,
     // The default of 128 is much slower on a few cores.
     native_transport_max_threads: 24,
-    commitlog_sync: 'batch'
+    commitlog_sync: 'batch',
+    ...settings.tuning.yaml
   }
 }

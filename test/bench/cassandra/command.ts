@@ -41,6 +41,7 @@ export interface RepairTurn {
 
 /** The longest wait for compactions before a repair. */
 const settleMsMax = 120_000
+const noTuning = { yaml: {}, javaOptions: [] }
 
 export function registerCassandraBench(bench: Command): void {
   const keyCount = wholeNumber(1, 1e9)
@@ -82,7 +83,9 @@ function withStores<T>(
   return withAnneal(options, watcher, (anneal) =>
     jars === undefined
       ? work([anneal])
-      : withCassandra(resolve(jars), options, watcher, (cassandra) => work([anneal, cassandra]))
+      : withCassandra(resolve(jars), noTuning, options, watcher, (cassandra) =>
+          work([anneal, cassandra])
+        )
   )
 }
 

@@ -23,14 +23,17 @@ const places = {
   get: lww,
   'consistent-put': consistent,
   'consistent-get': consistent,
+  'compare-and-set': consistent,
   'batch-put': lww,
   'batch-get': lww,
   'pipeline-put': 'redis',
   'pipeline-get': 'redis',
-  increment: counters
+  increment: counters,
+  'node-put': lww,
+  'node-get': lww
 } as const satisfies Record<ComparedWorkload, unknown>
 
-/** Runs `work` on three nodes of `options.program`, then stops them and removes their data. All requests go to the first node. */
+/** Runs `work` on three nodes of `options.program`, then stops them and removes their data. The Go generator sends all requests to the first node. */
 export async function withAnnealStore<T>(
   name: string,
   options: CompareOptions,
@@ -112,7 +115,7 @@ class AnnealStore implements Store {
     const place = places[workload]
     if (place === 'redis')
       return { ...plan, store: 'anneal-redis', addresses: [this.#redisAddress] }
-    const addresses = [this.#nodes[0].options.flags.http]
+    const addresses = this.#nodes.map((node) => node.options.flags.http)
     return { ...plan, store: 'anneal', addresses, bucket: place.bucket }
   }
 

@@ -8,10 +8,13 @@ import { batchKeys, type CompareOptions, comparedWorkloads } from './store.ts'
 export function registerCompareBench(bench: Command): void {
   const command = bench
     .command('compare')
-    .description('measure Anneal, etcd and Valkey in turns')
+    .description('measure Anneal, etcd, Valkey and Cassandra in turns')
     .option('--baseline <program>', 'also measure the bin/anneal.js of another checkout')
     .option('--etcd <program>', 'the etcd server', 'etcd')
     .option('--valkey <program>', 'the Valkey server', 'valkey-server')
+    .option('--jars <dir>', 'the jar files of Cassandra 5; without them, it is not measured')
+    .option('--cassandra-yaml <json>', 'further settings of Cassandra', (text) => JSON.parse(text))
+    .option('--jvm-warmup-seconds <n>', 'unmeasured load for Cassandra alone', secondsFrom(0), 600)
     .option(
       '--workloads <list>',
       `any of ${comparedWorkloads.join(', ')}`,

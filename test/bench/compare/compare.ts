@@ -5,6 +5,7 @@ import { spread } from '../figures.ts'
 import { addErrors, type RunReport, summarizeRuns } from '../measure-run.ts'
 import { readPeakBytes, waitUntilIdle } from '../process-cpu.ts'
 import { withAnnealStore } from './anneal-store.ts'
+import { withCassandraStore } from './cassandra-store.ts'
 import { type GoGenerator, withGenerator } from './go-generator.ts'
 import { withOtherStores } from './other-stores.ts'
 import { type ComparedWorkload, type CompareOptions, keysOf, type Store } from './store.ts'
@@ -16,14 +17,18 @@ export type Comparison = Awaited<ReturnType<typeof takeTurns>>
 const settling = { afterTurnMs: 2000, afterPreloadMs: 20_000 }
 
 /**
- * Measures Anneal, etcd and Valkey. All run at once and get the load in turns, so that a change in the speed of the
+ * Measures Anneal, etcd, Valkey and Cassandra. All run at once and get the load in turns, so that a change in the speed of the
  * machine affects all alike. Rejects if the setup fails or a counter is wrong; errors under load go into the report.
  */
 export function runCompareBenchmark(options: CompareOptions, watcher: Watcher) {
   return withGenerator(options.directory, watcher, (generator, folder) =>
     withAnnealStores(options, generator, watcher, (ours) =>
       withOtherStores(options, folder, generator, watcher, async (others) => {
-        const reports = await compareStores([...ours, ...others.stores], options, watcher)
+        const compareWith = (...more: Store[]) =>
+          compareStores([...ours, ...others.stores, ...more], options, watcher)
+        const reports = await (options.jars === undefined
+          ? compareWith()
+          : withCassandraStore(options.jars, options, generator, watcher, compareWith))
         return { versions: others.versions, skipped: others.skipped, reports }
       })
     )
@@ -59,7 +64,8 @@ async function compareStores(
     await waitUntilIdle(store.pids, settling.afterPreloadMs, watcher.signal)
   const reports: Comparison[] = []
   for (const workload of options.workloads) {
-    reports.push(await takeTurns(workload, stores, options, watcher))
+    const able = stores.filter((store) => store.workloads?.includes(workload) ?? true)
+    reports.push(await takeTurns(workload, able, options, watcher))
   }
   return reports
 }

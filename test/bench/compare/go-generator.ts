@@ -8,11 +8,12 @@ import { type ErrorCounts, loadResultOf } from '../../../cli/bench/run-load.ts'
 import { messageOf } from '../../../core/errors.ts'
 import type { Watcher } from '../cluster.ts'
 import { measureRun, type RunReport } from '../measure-run.ts'
+import { measureNodeClient } from './node-clients.ts'
 import type { ComparedWorkload } from './store.ts'
 
 /** The type `plan` of go-generator/main.go. */
 export interface GoPlan {
-  readonly store: 'anneal' | 'anneal-redis' | 'etcd' | 'valkey'
+  readonly store: 'anneal' | 'anneal-redis' | 'cassandra' | 'etcd' | 'valkey'
   readonly addresses: readonly string[]
   readonly bucket?: string
   readonly operation: ComparedWorkload | 'ready' | 'preload' | 'counter'
@@ -32,6 +33,7 @@ interface GoResult {
   readonly elapsedMs: number
   readonly cpuMicros: number
   readonly counter: number
+  readonly setupWrites: number
 }
 
 const execute = promisify(execFile)
@@ -57,7 +59,7 @@ export async function withGenerator<T>(
   }
 }
 
-/** The load generator for all stores. It is a Go program, so that it needs little CPU time and can use etcd's own client. */
+/** The load generator for all stores. It is a Go program, so that it needs little CPU time and can use the makers' own clients. */
 export class GoGenerator {
   readonly #program: string
   readonly #signal: AbortSignal
@@ -68,7 +70,7 @@ export class GoGenerator {
     this.#signal = signal
   }
 
-  /** Compiles the program. The first build downloads etcd's client. */
+  /** Compiles the program. The first build downloads those clients. */
   async build(): Promise<void> {
     const cwd = join(import.meta.dirname, 'go-generator')
     const args = ['build', '-buildvcs=false', '-o', this.#program]
@@ -86,13 +88,15 @@ export class GoGenerator {
 
   /** Runs a workload, and measures the CPU time of the servers with these pids. Each key of a batch counts as an operation. */
   measure(plan: GoPlan, pids: readonly number[]): Promise<RunReport> {
+    if (plan.operation.startsWith('node-')) return measureNodeClient(plan, pids, this.#signal)
     return measureRun(pids, async () => {
-      const { latencies, elapsedMs, errors, cpuMicros } = await this.run(plan)
+      const { latencies, elapsedMs, errors, cpuMicros, setupWrites } = await this.run(plan)
       const histogram = buildHistogram()
       for (const [micros, count] of Object.entries(latencies)) {
         histogram.recordValueWithCount(Number(micros), count * plan.keysPerBatch)
       }
-      return { ...loadResultOf(histogram, elapsedMs / 1000, errors), generatorCpuMicros: cpuMicros }
+      const result = loadResultOf(histogram, elapsedMs / 1000, errors)
+      return { ...result, generatorCpuMicros: cpuMicros, setupWrites }
     })
   }
 }

@@ -7,7 +7,13 @@ import { runCommand } from '../../support/run-command.ts'
 import { keysPerBatch } from '../batch-fill.ts'
 import type { Watcher } from '../cluster.ts'
 import type { GoGenerator } from './go-generator.ts'
-import { type CompareOptions, loadShapeOf, type Store } from './store.ts'
+import {
+  type ComparedWorkload,
+  type CompareOptions,
+  comparedWorkloads,
+  loadShapeOf,
+  type Store
+} from './store.ts'
 
 /** The addresses of one server. Valkey needs no `peer`. */
 type Addresses = { readonly client: string; readonly peer: string }
@@ -15,6 +21,7 @@ type Addresses = { readonly client: string; readonly peer: string }
 interface Kind {
   readonly id: 'etcd' | 'valkey'
   readonly name: string
+  readonly workloads: readonly ComparedWorkload[]
   /** Returns the arguments of the server `own`, which keeps its data in `folder`. */
   readonly argumentsOf: (own: Addresses, all: readonly Addresses[], folder: string) => string[]
 }
@@ -22,6 +29,7 @@ interface Kind {
 const etcd: Kind = {
   id: 'etcd',
   name: 'etcd',
+  workloads: comparedWorkloads,
   argumentsOf: ({ client, peer }, all, folder) => [
     `--name=${peer}`,
     `--data-dir=${join(folder, 'data')}`,
@@ -37,6 +45,8 @@ const etcd: Kind = {
 const valkey: Kind = {
   id: 'valkey',
   name: 'Valkey',
+  // The clients for Node.js share one connection among all requests, which WAITAOF would block.
+  workloads: comparedWorkloads.filter((workload) => !workload.startsWith('node-')),
   argumentsOf(own, [primary = own], folder) {
     const [bind = '', port = ''] = own.client.split(':')
     const settings = {
@@ -112,7 +122,7 @@ async function startServers(kind: Kind, program: string, parent: string): Promis
 
 /** Waits until the servers accept a write. */
 async function connect(
-  { id, name }: Kind,
+  { id, name, workloads }: Kind,
   servers: readonly Server[],
   options: CompareOptions,
   generator: GoGenerator,
@@ -133,6 +143,7 @@ async function connect(
   return {
     name,
     pids,
+    workloads,
     preload: async () => void (await generator.run({ ...plan, operation: 'preload' })),
     run: ({ workload, turn, ...run }) =>
       generator

@@ -6,11 +6,14 @@ export const comparedWorkloads = [
   'get',
   'consistent-put',
   'consistent-get',
+  'compare-and-set',
   'batch-put',
   'batch-get',
   'pipeline-put',
   'pipeline-get',
-  'increment'
+  'increment',
+  'node-put',
+  'node-get'
 ] as const
 export type ComparedWorkload = (typeof comparedWorkloads)[number]
 
@@ -27,6 +30,10 @@ export interface CompareOptions extends ClusterOptions {
   /** The programs of the other stores, as paths or as names on the PATH. */
   readonly etcd: string
   readonly valkey: string
+  /** The folder with the jar files of Cassandra, which is measured only if this is given. */
+  readonly jars?: string
+  readonly cassandraYaml?: object
+  readonly jvmWarmupSeconds: number
 }
 
 /** One run of a workload, on random keys among the first `keys`. */
@@ -42,6 +49,8 @@ interface Turn {
 export interface Store {
   readonly name: string
   readonly pids: readonly number[]
+  /** The workloads that the store can run. Default: all. */
+  readonly workloads?: readonly ComparedWorkload[]
   /** Writes every key once. Rejects if a write fails. */
   preload(): Promise<void>
   run(turn: Turn): Promise<RunReport>

@@ -21,6 +21,8 @@ type annealClient struct {
 	host, bucket string
 	// The body of the latest response. The next request overwrites it.
 	body []byte
+	// The ETag of the latest response.
+	etag []byte
 }
 
 // dialAnneal connects to the first node.
@@ -39,6 +41,15 @@ func (c *annealClient) put(key string, value []byte) error {
 // replace has no condition, because every put into a consistent bucket is decided by consensus.
 func (c *annealClient) replace(key string, value []byte) error {
 	return c.put(key, value)
+}
+
+func (c *annealClient) compareAndSet(key, version string, value []byte) (string, error) {
+	var headers []string
+	if version != "" {
+		headers = []string{"If-Match: " + version}
+	}
+	err := c.exchange("PUT", c.pathOf(key), value, headers...)
+	return string(c.etag), expect(len(c.etag) > 0, err)
 }
 
 func (c *annealClient) get(key string) ([]byte, error) {
@@ -104,11 +115,14 @@ func (c *annealClient) pathOf(key string) string {
 }
 
 // exchange sends a request and reads the body of its response. A broken connection ends the program.
-func (c *annealClient) exchange(method, path string, body []byte) error {
+func (c *annealClient) exchange(method, path string, body []byte, headers ...string) error {
 	c.SetDeadline(time.Now().Add(timeout))
 	fmt.Fprintf(c.out, "%s %s HTTP/1.1\r\nHost: %s\r\n", method, path, c.host)
 	if method != "GET" {
 		fmt.Fprintf(c.out, "Content-Length: %d\r\n", len(body))
+	}
+	for _, header := range headers {
+		c.out.WriteString(header + "\r\n")
 	}
 	c.out.WriteString("\r\n")
 	c.out.Write(body)
@@ -122,6 +136,9 @@ func (c *annealClient) exchange(method, path string, body []byte) error {
 		if bytes.EqualFold(name, []byte("content-length")) {
 			length, err = strconv.Atoi(string(value))
 			check(err)
+		}
+		if bytes.EqualFold(name, []byte("etag")) {
+			c.etag = append(c.etag[:0], value...)
 		}
 		isChunked = isChunked || bytes.EqualFold(name, []byte("transfer-encoding"))
 	}

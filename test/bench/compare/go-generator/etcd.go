@@ -54,6 +54,18 @@ func (c *etcdClient) replace(key string, value []byte) error {
 	return expect(err == nil && answer.Succeeded, err)
 }
 
+func (c *etcdClient) compareAndSet(key, version string, value []byte) (string, error) {
+	var conditions []etcd.Cmp
+	if revision, err := strconv.ParseInt(version, 10, 64); err == nil {
+		conditions = []etcd.Cmp{etcd.Compare(etcd.ModRevision(key), "=", revision)}
+	}
+	answer, err := c.transact(conditions, []etcd.Op{etcd.OpPut(key, string(value))})
+	if err != nil {
+		return "", err
+	}
+	return strconv.FormatInt(answer.Header.Revision, 10), expect(answer.Succeeded, nil)
+}
+
 // get is linearizable, which is etcd's default.
 func (c *etcdClient) get(key string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)

@@ -2,7 +2,10 @@ module anneal/bench-generator
 
 go 1.26.0
 
-require go.etcd.io/etcd/client/v3 v3.7.5
+require (
+	github.com/apache/cassandra-gocql-driver/v2 v2.1.2
+	go.etcd.io/etcd/client/v3 v3.7.5
+)
 
 require (
 	github.com/coreos/go-semver v0.3.1 // indirect
@@ -20,4 +23,5 @@ require (
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260803160001-6ac0973c030d // indirect
 	google.golang.org/grpc v1.83.2 // indirect
 	google.golang.org/protobuf v1.36.11 // indirect
+	gopkg.in/inf.v0 v0.9.1 // indirect
 )

@@ -18,6 +18,8 @@ import (
 const (
 	counterKey = "counter"
 	timeout    = 10 * time.Second
+	// Each client of the workload compare-and-set has this many keys to itself, so that no condition fails.
+	ownKeys = 16
 	// A preload uses fewer clients than a run, because each sends many keys at once.
 	preloadClients = 8
 	// A cluster that has just started on a busy machine may need several attempts for its first writes.
@@ -47,6 +49,8 @@ type result struct {
 	ElapsedMs float64        `json:"elapsedMs"`
 	CPUMicros int64          `json:"cpuMicros"`
 	Counter   int64          `json:"counter"`
+	// The writes before the clock started. They are part of the servers' CPU time.
+	SetupWrites int64 `json:"setupWrites"`
 }
 
 // A client has at most one outstanding operation. Each method checks the answer.
@@ -55,6 +59,8 @@ type client interface {
 	putAll(keys []string, values [][]byte) error
 	// replace writes a key on the condition that it exists.
 	replace(key string, value []byte) error
+	// compareAndSet writes a key if it has this version, and returns its new version. With the version "" it has no condition.
+	compareAndSet(key, version string, value []byte) (string, error)
 	get(key string) ([]byte, error)
 	getAll(keys []string) ([][]byte, error)
 	// increment returns the new value of the counter.
@@ -64,12 +70,14 @@ type client interface {
 var dialers = map[string]func(plan) func() client{
 	"anneal":       dialAnneal,
 	"anneal-redis": dialAnnealRedis,
+	"cassandra":    dialCassandra,
 	"etcd":         dialEtcd,
 	"valkey":       dialValkey,
 }
 
 // The compare-and-swap attempts that another client has won.
 var retries atomic.Int64
+var setupWrites atomic.Int64
 
 func main() {
 	var p plan
@@ -130,12 +138,13 @@ func putAllPatiently(c client, keys []string, values [][]byte) error {
 // measure runs a closed loop on each client. The clock starts once all clients are connected.
 func measure(p plan, connect func() client) result {
 	operations := make([]func() error, p.InFlight)
+	var group sync.WaitGroup
 	for index := range operations {
-		operations[index] = workload(p, connect(), newRandom(p.Seed, index))
+		group.Go(func() { operations[index] = workload(p, connect(), index) })
 	}
+	group.Wait()
 	r := result{Latencies: map[int64]int{}, Errors: map[string]int{}}
 	var lock sync.Mutex
-	var group sync.WaitGroup
 	start, cpuBefore := time.Now(), cpuMicros()
 	end := start.Add(time.Duration(p.DurationMs * float64(time.Millisecond)))
 	for _, operate := range operations {
@@ -155,12 +164,13 @@ func measure(p plan, connect func() client) result {
 	}
 	group.Wait()
 	r.ElapsedMs = time.Since(start).Seconds() * 1000
-	r.CPUMicros, r.Retries = cpuMicros()-cpuBefore, retries.Load()
+	r.CPUMicros, r.Retries, r.SetupWrites = cpuMicros()-cpuBefore, retries.Load(), setupWrites.Load()
 	return r
 }
 
 // workload returns a function that runs one operation.
-func workload(p plan, c client, random *rand.ChaCha8) func() error {
+func workload(p plan, c client, index int) func() error {
+	random := newRandom(p.Seed, index)
 	numbers, value := rand.New(random), make([]byte, p.ValueBytes)
 	switch p.Operation {
 	case "get", "consistent-get":
@@ -187,6 +197,22 @@ func workload(p plan, c client, random *rand.ChaCha8) func() error {
 			}
 			return expect(len(found) == p.KeysPerBatch, err)
 		}
+	case "compare-and-set":
+		var versions [ownKeys]string
+		set := func(own int) (err error) {
+			random.Read(value)
+			versions[own], err = c.compareAndSet(fmt.Sprintf("own-%d-%d", index, own), versions[own], value)
+			if err != nil {
+				versions[own] = ""
+			}
+			return err
+		}
+		// These writes precede the measurement, and tell the client the versions of its keys.
+		for own := range ownKeys {
+			check(set(own))
+			setupWrites.Add(1)
+		}
+		return func() error { return set(numbers.IntN(ownKeys)) }
 	case "increment":
 		var previous int64
 		return func() error {

@@ -63,6 +63,16 @@ func (c *redisClient) replace(key string, value []byte) error {
 	return expect(answers[0] == "+OK", err)
 }
 
+// compareAndSet uses the value itself as its version.
+func (c *redisClient) compareAndSet(key, version string, value []byte) (string, error) {
+	if version == "" {
+		return string(value), c.put(key, value)
+	}
+	c.queue("SET", key, string(value), "IFEQ", version)
+	answers, err := c.commit(1)
+	return string(value), expect(answers[0] == "+OK", err)
+}
+
 func (c *redisClient) increment() (int64, error) {
 	c.queue("INCR", counterKey)
 	answers, err := c.commit(1)
