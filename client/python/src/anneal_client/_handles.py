@@ -12,8 +12,7 @@ from ._atomic import RETRY_SECONDS, AsyncAtomicWrite, AsyncTransaction, AtomicWr
 from ._buckets import BucketType
 from ._client import Client, Lock
 from ._effects import Steps, Stream, T
-from ._errors import invalid
-from ._errors import WrongTypeError
+from ._errors import WrongTypeError, invalid
 from ._requests import Ttl
 from ._typed import Parse, Resolve, Typed, V
 
