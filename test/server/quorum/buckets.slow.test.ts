@@ -111,7 +111,7 @@ test('invalid properties are refused with the field, its value and the allowed v
     [{ ttl: 1.5 }, 'ttl', /ttl is 1.5/],
     [{ ttl: '' }, 'ttl', /ttl is "".*or null/],
     [{ r: 0 }, 'r', /r is 0/],
-    [{ r: 4 }, 'r', /r is 4.*3 replicas.*1 to 3/],
+    [{ r: 4 }, 'r', /r is 4.*1 to 3.*3 replicas/],
     [{ w: '4' }, 'w', /w is "4".*3 replicas/],
     [{ w: 'most' }, 'w', /w is "most".*quorum/],
     [{ w: ['all'] }, 'w', /w is a list/],
