@@ -4,11 +4,22 @@ import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../../deploy/release/manifest.ts'
 
-/** The commit of the last release. The present code must be able to take over its directories. */
-export const releaseCommit = 'fc217ce179e41e81cf1cfab32ef26eb1e413bf74'
+/** The commit of the last release. The present code must be able to share a cluster with it. */
+export const releaseCommit = 'b3c9979c250d1950eeb4460b5e6c5e9e244db5bd'
 
-/** The commit of release 0.3.0, which speaks another peer protocol than all later ones. */
-export const firstReleaseCommit = '4960b06dce4a44b59690a0414228385fdbd09f99'
+/** The releases that speak another peer protocol, and what a node of this one says about their nodes. */
+export const earlierReleases = [
+  {
+    name: '0.3.0',
+    commit: '4960b06dce4a44b59690a0414228385fdbd09f99',
+    reason: /runs release 0\.3\.0 or earlier/
+  },
+  {
+    name: '0.4.0',
+    commit: 'fc217ce179e41e81cf1cfab32ef26eb1e413bf74',
+    reason: /speaks version 17 of the peer protocol/
+  }
+]
 
 export function hasCommit(commit: string): boolean {
   return spawnSync('git', ['cat-file', '-e', commit], { cwd: root }).status === 0

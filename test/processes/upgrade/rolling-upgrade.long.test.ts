@@ -8,7 +8,7 @@ import { ClusterProcess } from '../harness/cluster-process.ts'
 import { program } from '../harness/program.ts'
 import type { ServerProcess } from '../harness/server-process.ts'
 import { nodeIn, runBackup, writeContent } from './fixture.ts'
-import { buildRelease, firstReleaseCommit, hasCommit, releaseCommit } from './last-release.ts'
+import { buildRelease, earlierReleases, hasCommit, releaseCommit } from './last-release.ts'
 import { buildNextRelease } from './next-release.ts'
 
 /** Each bucket is named after its type. */
@@ -155,15 +155,15 @@ test('a cluster is upgraded to the next release under load, and loses nothing', 
 })
 
 const skip =
-  ![firstReleaseCommit, releaseCommit].every(hasCommit) &&
+  ![releaseCommit, ...earlierReleases.map(({ commit }) => commit)].every(hasCommit) &&
   'UPGRADE NOT TESTED: this clone lacks the commits of the releases; run `git fetch --unshallow`'
 if (skip) console.error(skip)
 
-/** The releases that speak another peer protocol, and what a node of this one says about their nodes. */
-const earlierReleases = [
-  { name: '0.3.0', commit: firstReleaseCommit, reason: /runs release 0\.3\.0 or earlier/ },
-  { name: '0.4.0', commit: releaseCommit, reason: /speaks version 17 of the peer protocol/ }
-]
+test('a cluster of the last release is upgraded under load, and loses nothing', {
+  skip
+}, async (t) => {
+  await assertUpgradesUnderLoad(t, await buildRelease(releaseCommit, temporaryTarget(t)), program)
+})
 
 for (const { name, commit, reason } of earlierReleases) {
   test(`a cluster of ${name} is stopped and upgraded, and loses nothing`, { skip }, async (t) => {
@@ -197,23 +197,23 @@ for (const { name, commit, reason } of earlierReleases) {
     await put(old, 'majority')
     await assert.rejects(put(upgraded, 'minority'), { isTransient: true })
   })
-}
 
-test('0.3.0 refuses a directory and a backup of this release', { skip }, async (t) => {
-  const oldProgram = await buildRelease(firstReleaseCommit, temporaryTarget(t))
-  const [node, empty] = [await nodeIn(temporaryTarget(t)), await nodeIn(temporaryTarget(t))]
-  const target = temporaryTarget(t)
-  try {
-    await node.start()
-    await writeContent(node)
-    await runBackup(node, 'create', target)
-    assert.equal(await node.end('SIGTERM'), 0, node.lastLines())
-    node.program = oldProgram
-    await assert.rejects(node.start(), /has format \d+, and this release reads only format 8/)
-    empty.program = oldProgram
-    await empty.start()
-    await assert.rejects(runBackup(empty, 'restore', target), /a release with another format/)
-  } finally {
-    await Promise.all([node.end('SIGKILL'), empty.end('SIGKILL')])
-  }
-})
+  test(`${name} refuses a directory and a backup of this release`, { skip }, async (t) => {
+    const oldProgram = await buildRelease(commit, temporaryTarget(t))
+    const [node, empty] = [await nodeIn(temporaryTarget(t)), await nodeIn(temporaryTarget(t))]
+    const target = temporaryTarget(t)
+    try {
+      await node.start()
+      await writeContent(node)
+      await runBackup(node, 'create', target)
+      assert.equal(await node.end('SIGTERM'), 0, node.lastLines())
+      node.program = oldProgram
+      await assert.rejects(node.start(), /has format \d+, and this release reads only format 8/)
+      empty.program = oldProgram
+      await empty.start()
+      await assert.rejects(runBackup(empty, 'restore', target), /a release with another format/)
+    } finally {
+      await Promise.all([node.end('SIGKILL'), empty.end('SIGKILL')])
+    }
+  })
+}
