@@ -59,6 +59,7 @@ groups:
           runbook: docs/how-to/alerts.md#annealnodeslow
 
   # The processes of a host have the label `host`. It replaces their `instance`, so that an alert fires once for each host.
+  # A range can hold the series of a pod's old and new address. `address` keeps them apart until they are aggregated.
   - name: anneal-alerts
     rules:
       - alert: AnnealNodeDown
@@ -83,11 +84,15 @@ groups:
           runbook: docs/how-to/alerts.md#annealclustergone
 
       - alert: AnnealCrashLoop
-        # A node that is back within a minute never raises AnnealNodeDown.
+        # A node that is back within a minute never raises AnnealNodeDown. A pod that is recreated has a new address each time.
         expr: >-
-          max without (node) (label_replace(
+          max without (node, address) (label_replace(label_replace(
           changes(anneal_process_start_time_seconds[30m]) >= 3 or resets(anneal:up[30m]) >= 3,
-          "instance", "$1", "host", "(.+)"))
+          "address", "$1", "instance", "(.+)"), "instance", "$1", "host", "(.+)"))
+          or on (cluster, namespace, job, pod) label_replace(
+          count by (cluster, namespace, job, pod) (count by (cluster, namespace, job, pod, address) (
+          label_replace(last_over_time(anneal:up{pod!=""}[30m]), "address", "$1", "instance", "(.+):[0-9]+"))) - 1 >= 3,
+          "instance", "$1", "pod", "(.+)")
         for: 0m
         labels:
           severity: critical
@@ -150,7 +155,9 @@ groups:
           runbook: docs/how-to/alerts.md#annealreplicasdiffer
 
       - alert: AnnealQuorumFailures
-        expr: sum by (cluster, namespace, job, pod, instance) (label_replace(anneal:quorum_failures:rate5m, "instance", "$1", "host", "(.+)")) > 0.02
+        expr: >-
+          sum by (cluster, namespace, job, pod, instance) (label_replace(label_replace(
+          anneal:quorum_failures:rate5m, "address", "$1", "instance", "(.+)"), "instance", "$1", "host", "(.+)")) > 0.02
         for: 2m
         labels:
           severity: critical
@@ -198,10 +205,11 @@ groups:
       - alert: AnnealDivergenceGrowing
         # Differences are found faster than rows are shipped.
         expr: >-
-          sum by (cluster, namespace, job, pod, instance) (label_replace(rate(anneal_repair_differences_total[10m]), "instance", "$1", "host", "(.+)"))
-          > 1.5 * sum by (cluster, namespace, job, pod, instance) (label_replace(
+          sum by (cluster, namespace, job, pod, instance) (label_replace(label_replace(
+          rate(anneal_repair_differences_total[10m]), "address", "$1", "instance", "(.+)"), "instance", "$1", "host", "(.+)"))
+          > 1.5 * sum by (cluster, namespace, job, pod, instance) (label_replace(label_replace(
           rate(anneal_repair_rows_sent_total[10m]) + rate(anneal_repair_rows_received_total[10m]),
-          "instance", "$1", "host", "(.+)")) + 1
+          "address", "$1", "instance", "(.+)"), "instance", "$1", "host", "(.+)")) + 1
         for: 15m
         labels:
           severity: warning
@@ -227,9 +235,9 @@ groups:
       - alert: AnnealWatermarkStalled
         # Tombstones have outlived their grace period by hours, and a replica may still lack them.
         expr: >-
-          sum without (node) (label_replace(
+          sum without (node, address) (label_replace(label_replace(
           min_over_time(anneal_tombstones_waiting{reason="not_proven"}[1h]) > 0,
-          "instance", "$1", "host", "(.+)"))
+          "address", "$1", "instance", "(.+)"), "instance", "$1", "host", "(.+)"))
         for: 3h
         labels:
           severity: warning
@@ -250,10 +258,10 @@ groups:
 
       - alert: AnnealDamageFound
         expr: >-
-          sum by (cluster, namespace, job, pod, instance) (label_replace(increase(anneal_storage_damaged_rows_total[1h])
+          sum by (cluster, namespace, job, pod, instance) (label_replace(label_replace(increase(anneal_storage_damaged_rows_total[1h])
           + increase(anneal_storage_unreadable_slices_total[1h])
           + increase(anneal_scrub_damaged_leaves_total[1h])
-          + increase(anneal_hints_damaged_total[1h]), "instance", "$1", "host", "(.+)")) > 0
+          + increase(anneal_hints_damaged_total[1h]), "address", "$1", "instance", "(.+)"), "instance", "$1", "host", "(.+)")) > 0
           or sum by (cluster, namespace, job, pod, instance) (label_replace(
           time() - anneal_storage_salvaged_timestamp_seconds < bool 3600, "instance", "$1", "host", "(.+)")) > 0
         for: 0m
@@ -295,7 +303,9 @@ groups:
           runbook: docs/how-to/alerts.md#annealdisknearlyfull
 
       - alert: AnnealWritesThrottled
-        expr: max without (node) (label_replace(rate(anneal_storage_throttled_seconds_total[5m]), "instance", "$1", "host", "(.+)")) > 0.5
+        expr: >-
+          max without (node, address) (label_replace(label_replace(
+          rate(anneal_storage_throttled_seconds_total[5m]), "address", "$1", "instance", "(.+)"), "instance", "$1", "host", "(.+)")) > 0.5
         for: 15m
         labels:
           severity: warning
@@ -305,7 +315,9 @@ groups:
           runbook: docs/how-to/alerts.md#annealwritesthrottled
 
       - alert: AnnealRepairPaused
-        expr: max without (node) (label_replace(min_over_time(anneal_repair_pace{state="paused"}[5m]), "instance", "$1", "host", "(.+)")) == 1
+        expr: >-
+          max without (node, address) (label_replace(label_replace(
+          min_over_time(anneal_repair_pace{state="paused"}[5m]), "address", "$1", "instance", "(.+)"), "instance", "$1", "host", "(.+)")) == 1
         for: 30m
         labels:
           severity: warning

@@ -82,3 +82,53 @@ tests:
         exp_samples:
           - { value: 1, labels: '{alertname="AnnealBackupOld", namespace="shop", job="anneal"}' }
           - { value: 1, labels: '{alertname="AnnealChangeStuck", cluster="eu", job="anneal", phase="filling"}' }
+
+  - name: a pod that is recreated again and again is in a crash loop, and one with four processes is not
+    interval: 1m
+    input_series:
+      - { series: 'up{namespace="shop", job="sessions", pod="sessions-0", instance="10.0.0.1:8801"}', values: '1x2 stale' }
+      - { series: 'up{namespace="shop", job="sessions", pod="sessions-0", instance="10.0.0.2:8801"}', values: '_x4 1x2 stale' }
+      - { series: 'up{namespace="shop", job="sessions", pod="sessions-0", instance="10.0.0.3:8801"}', values: '_x8 1x2 stale' }
+      - { series: 'up{namespace="shop", job="sessions", pod="sessions-0", instance="10.0.0.4:8801"}', values: '_x12 1x60' }
+      - { series: 'up{namespace="shop", job="anneal", pod="anneal-0", instance="10.0.1.1:8811"}', values: '1x60' }
+      - { series: 'up{namespace="shop", job="anneal", pod="anneal-0", instance="10.0.1.1:8821"}', values: '1x60' }
+      - { series: 'up{namespace="shop", job="anneal", pod="anneal-0", instance="10.0.1.1:8831"}', values: '1x60' }
+      - { series: 'up{namespace="shop", job="anneal", pod="anneal-0", instance="10.0.1.1:8841"}', values: '1x60' }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 11m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 13m
+        exp_samples:
+          - { value: 1, labels: '{alertname="AnnealCrashLoop", namespace="shop", job="sessions", pod="sessions-0"}' }
+      - { expr: *firing, eval_time: 45m, exp_samples: [] }
+
+  - name: the alerts still work after a pod with several processes has got a new address
+    interval: 1m
+    input_series:
+      - { series: 'anneal_storage_damaged_rows_total{job="a", host="a-0", instance="10.0.0.1:8801"}', values: '0x5 stale' }
+      - { series: 'anneal_storage_damaged_rows_total{job="a", host="a-0", instance="10.0.0.2:8801"}', values: '_x7 0x3 5x20' }
+      - { series: 'anneal_storage_unreadable_slices_total{job="a", host="a-0", instance="10.0.0.1:8801"}', values: '0x5 stale' }
+      - { series: 'anneal_storage_unreadable_slices_total{job="a", host="a-0", instance="10.0.0.2:8801"}', values: '_x7 0x30' }
+      - { series: 'anneal_scrub_damaged_leaves_total{job="a", host="a-0", instance="10.0.0.1:8801"}', values: '0x5 stale' }
+      - { series: 'anneal_scrub_damaged_leaves_total{job="a", host="a-0", instance="10.0.0.2:8801"}', values: '_x7 0x30' }
+      - { series: 'anneal_hints_damaged_total{job="a", host="a-0", instance="10.0.0.1:8801"}', values: '0x5 stale' }
+      - { series: 'anneal_hints_damaged_total{job="a", host="a-0", instance="10.0.0.2:8801"}', values: '_x7 0x30' }
+      - { series: 'anneal_http_problems_total{job="a", host="a-0", instance="10.0.0.1:8801", code="timeout"}', values: '0x5 stale' }
+      - { series: 'anneal_http_problems_total{job="a", host="a-0", instance="10.0.0.2:8801", code="timeout"}', values: '_x7 0x30' }
+      - { series: 'anneal_repair_differences_total{job="a", host="a-0", instance="10.0.0.1:8801"}', values: '0x5 stale' }
+      - { series: 'anneal_repair_differences_total{job="a", host="a-0", instance="10.0.0.2:8801"}', values: '_x7 0x30' }
+      - { series: 'anneal_repair_rows_sent_total{job="a", host="a-0", instance="10.0.0.1:8801"}', values: '0x5 stale' }
+      - { series: 'anneal_repair_rows_sent_total{job="a", host="a-0", instance="10.0.0.2:8801"}', values: '_x7 0x30' }
+      - { series: 'anneal_repair_rows_received_total{job="a", host="a-0", instance="10.0.0.1:8801"}', values: '0x5 stale' }
+      - { series: 'anneal_repair_rows_received_total{job="a", host="a-0", instance="10.0.0.2:8801"}', values: '_x7 0x30' }
+      - { series: 'anneal_tombstones_waiting{job="a", host="a-0", instance="10.0.0.1:8801", reason="not_proven"}', values: '1x5 stale' }
+      - { series: 'anneal_tombstones_waiting{job="a", host="a-0", instance="10.0.0.2:8801", reason="not_proven"}', values: '_x7 1x30' }
+      - { series: 'anneal_storage_throttled_seconds_total{job="a", host="a-0", instance="10.0.0.1:8801"}', values: '0x5 stale' }
+      - { series: 'anneal_storage_throttled_seconds_total{job="a", host="a-0", instance="10.0.0.2:8801"}', values: '_x7 0x30' }
+      - { series: 'anneal_repair_pace{job="a", host="a-0", instance="10.0.0.1:8801", state="paused"}', values: '0x5 stale' }
+      - { series: 'anneal_repair_pace{job="a", host="a-0", instance="10.0.0.2:8801", state="paused"}', values: '_x7 0x30' }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - { value: 1, labels: '{alertname="AnnealDamageFound", job="a"}' }
