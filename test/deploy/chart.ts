@@ -20,10 +20,10 @@ import { parseYaml, readOnlyYaml, type YamlNode } from './yaml-document.ts'
 const root = join(import.meta.dirname, '../..')
 
 /** Returns the objects of the chart with these values. */
-function render(values: string): readonly YamlNode[] {
+function render(values: string, release = 'anneal'): readonly YamlNode[] {
   const chart = join(root, 'deploy/helm/anneal')
   const common = 'image.repository=example.com/anneal,serviceMonitor.enabled=true'
-  const args = ['template', 'anneal', chart, '--namespace=anneal', `--set=${common},${values}`]
+  const args = ['template', release, chart, '--namespace=anneal', `--set=${common},${values}`]
   return parseYaml(execFileSync('helm', args, { encoding: 'utf8' }), 'the chart')
 }
 
@@ -246,6 +246,13 @@ test('the chart ships the rules of Prometheus, with the labels that select them'
   const rule = find('PrometheusRule', 'anneal', withRules)
   assert.deepEqual(rule.at('spec').value, readOnlyYaml('deploy/prometheus/rules/anneal.yml').value)
   assert.equal(rule.at('metadata', 'labels', 'release').text, 'monitoring')
+})
+
+test('another release has a certificate of its own, even if its name reads as a boolean', () => {
+  const other = render('tls.enabled=true', 'true')
+  const volumes = find('StatefulSet', 'true', other).at('spec', 'template', 'spec', 'volumes')
+  assert.equal(volumes.at(2, 'secret', 'secretName').text, 'true-tls')
+  assert.equal(find('Certificate', 'true', other).at('spec', 'secretName').text, 'true-tls')
 })
 
 test('a secured pod uses the secret of cert-manager, whose certificate names every pod', () => {

@@ -22,8 +22,8 @@ auth:
   enabled: false
 tls:
   enabled: false
-  # The secret with tls.crt, tls.key and ca.crt.
-  secretName: anneal-tls
+  # The secret with tls.crt, tls.key and ca.crt. The default is the name of the release, followed by -tls.
+  secretName: ""
   # Lets cert-manager create and renew that secret.
   certManager: true
 redis:

@@ -9,6 +9,10 @@ app.kubernetes.io/part-of: {{ .Values.clusterName | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{- define "anneal.tlsSecret" -}}
+{{ .Values.tls.secretName | default (printf "%s-tls" .Release.Name) | quote }}
+{{- end }}
+
 {{/* The settings of a node, as a mapping of variables. */}}
 {{- define "anneal.settings" -}}
 {{- $name := .Release.Name }}

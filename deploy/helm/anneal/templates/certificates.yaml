@@ -36,9 +36,9 @@ spec:
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ .Release.Name | quote }}
 spec:
-  secretName: {{ .Values.tls.secretName }}
+  secretName: {{ include "anneal.tlsSecret" . }}
   issuerRef:
     name: {{ .Release.Name }}-ca
   duration: 2160h
@@ -53,7 +53,7 @@ spec:
     - client auth
   dnsNames:
     - localhost
-    - {{ .Release.Name }}
+    - {{ .Release.Name | quote }}
     - {{ .Release.Name }}.{{ .Release.Namespace }}
     - {{ .Release.Name }}.{{ .Release.Namespace }}.svc
     - {{ .Release.Name }}.{{ .Release.Namespace }}.svc.cluster.local

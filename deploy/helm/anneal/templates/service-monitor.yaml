@@ -2,7 +2,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ .Release.Name | quote }}
   labels:
     {{- include "anneal.labels" . | nindent 4 }}
     {{- with .Values.serviceMonitor.labels }}
@@ -22,9 +22,9 @@ spec:
       scheme: https
       tlsConfig:
         # Prometheus connects to the address of a pod, which the certificate cannot name.
-        serverName: {{ .Release.Name }}
+        serverName: {{ .Release.Name | quote }}
         ca:
-          secret: { name: {{ .Values.tls.secretName }}, key: ca.crt }
+          secret: { name: {{ include "anneal.tlsSecret" . }}, key: ca.crt }
       {{- end }}
       {{- if .Values.auth.enabled }}
       authorization:

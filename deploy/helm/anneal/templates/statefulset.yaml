@@ -6,7 +6,7 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ .Release.Name | quote }}
   labels:
     {{- include "anneal.labels" . | nindent 4 }}
 spec:
@@ -33,7 +33,7 @@ spec:
     spec:
       # Nodes find each other by DNS and need no service variables.
       enableServiceLinks: false
-      serviceAccountName: {{ .Release.Name }}
+      serviceAccountName: {{ .Release.Name | quote }}
       # Unless a pod is scaled away, it stops in 20 seconds at most: the preStop delay plus the drain.
       terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
       {{- with .Values.image.pullSecrets }}
@@ -170,7 +170,7 @@ spec:
         {{- if .Values.tls.enabled }}
         - name: tls
           secret:
-            secretName: {{ .Values.tls.secretName }}
+            secretName: {{ include "anneal.tlsSecret" . }}
             defaultMode: 0440
         {{- end }}
         {{- with .Values.volumes }}
