@@ -65,6 +65,7 @@ export async function writeStandalone(folder: string): Promise<void> {
     'INSTALL.md': join(root, 'docs/how-to/install.md')
   }
   for (const [name, source] of Object.entries(copies)) await cp(source, join(folder, name))
+  await copyAll(root, folder, ['deploy/prometheus/rules', 'deploy/grafana/dashboards'])
 }
 
 // The Dockerfile runs this file: node installed-tree.ts FOLDER

@@ -75,6 +75,7 @@ test('the archive has the pinned Node.js, licences, a valid unit, and works thro
   assert.equal(await shell(folder, 'lib/node --version'), `v${nodeVersion}\n`)
   assert.ok((await shell(folder, './link --version')).includes(version))
   await shell(folder, 'grep -q LevelDB THIRD-PARTY-LICENSES; test -s NODE-LICENSE; test -s LICENSE')
+  await shell(folder, 'ls deploy/prometheus/rules/anneal.yml deploy/grafana/dashboards/repair.json')
   await shell(folder, await tourOf('./link start'))
   if ((await tryCommand(['systemd-analyze', '--version'])).code !== 0) return
   const verify = `sed -i "s#/usr/local#$PWD#" anneal.service; systemd-analyze verify ./anneal.service 2>&1`
