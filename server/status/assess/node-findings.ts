@@ -52,7 +52,7 @@ export function nodeFindings(view: ClusterView, liveness: Liveness): Finding[] {
 function* reachabilityFindings(liveness: Liveness): Iterable<Finding> {
   const { down, members, isUp } = liveness
   if (down.length > 0) {
-    const advice = `start ${liveness.hosts.shorten(down).length === 1 ? 'it' : 'them'}. If a node is permanently lost, use \`anneal node replace\` or \`anneal node remove\``
+    const advice = `start ${liveness.hosts.shorten(down).length === 1 ? 'it' : 'them'}. If a disk is lost, start its node with an empty data directory. If a node can never return, use \`anneal node replace\` or \`anneal node remove\``
     yield finding('problem', 'reachability', liveness.sayDown(down), advice)
   }
   const running = members.filter(({ id }) => isUp(id))
