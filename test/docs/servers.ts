@@ -68,7 +68,7 @@ export const scenes: readonly Scene[] = [
     before: `${stepsToAdd(6, 3)}\n${lose('n6')}`,
     ...serves
   },
-  { page: backUp, command: "sed -i '/^  target", before: lose('$(nodes)') },
+  { page: backUp, command: "sed -i 's/^  target", before: lose('$(nodes)') },
   { page: backUp, command: 'cat tokens.txt', ...serves },
   {
     page: operate,
