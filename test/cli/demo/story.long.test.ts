@@ -88,9 +88,13 @@ test('a repair explains how it has found three keys among many', async (t) => {
   const again = await anneal('repair', '--explain')
   assert.match(again, /\nroots +512 +0 /)
   assert.match(again, /\nThe replicas read 0 rows and shipped 0\.\n/)
-  const showsCost = async () =>
-    /\nn1 +\d+ +\d+ +[1-9]\d* of \d+ +\d/.test(await anneal('status', '--all'))
-  await waitFor('the status to show what repair has read', null, showsCost)
+  // On a busy machine, a node may answer late, and the status then says `degraded` for a while.
+  const showsCost = async () => {
+    const { exitCode, stdout } = await runAnneal(['status', '--all', '--node', urlOf(1)])
+    if (exitCode !== 0) t.diagnostic(stdout.toString())
+    return exitCode === 0 && /\nn1 +\d+ +\d+ +[1-9]\d* of \d+ +\d/.test(stdout.toString())
+  }
+  await waitFor('a healthy status to show what repair has read', null, showsCost)
   await anneal('repair', 'resume', '--all')
 })
 
