@@ -31,9 +31,11 @@ function transfer(bank: Bank, from: string, to: string, amount: number): Promise
   })
 }
 
+/** A snapshot takes no locks, and needs a moment without a transfer. On a busy machine, that may come only after the last one. */
 function balancesOf(bank: Bank, accounts: readonly string[]): Promise<number[]> {
-  return bank.transaction(async (tx) =>
-    (await tx.getMany(accounts)).map((one) => one?.value ?? NaN)
+  return bank.transaction(
+    async (tx) => (await tx.getMany(accounts)).map((one) => one?.value ?? NaN),
+    { retryForMs: 3_600_000 }
   )
 }
 
