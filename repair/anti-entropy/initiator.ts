@@ -252,7 +252,7 @@ export class InitiatorSession {
     this.#locks = options.scopes[scope].locks
     const { selfId, health, clock } = options
     const { peer } = spec
-    const holder = { peer, startedMs: this.#locks.joinTurn(peer, clock.monotonic()) }
+    const holder = { peer, startedMs: this.#locks.joinTurn({ peer, catchesUp }, clock.monotonic()) }
     const giveWayTo = (other: string) => {
       if (mustGiveWay(health, holder, other, clock.monotonic())) this.#end('busy', gaveWay(peer))
     }

@@ -58,8 +58,12 @@ export class PartitionLocks {
     return taken
   }
 
-  /** Returns the start of the turn that a new session with the peer belongs to. See `mustGiveWay`. */
-  joinTurn(peer: string, nowMs: number): number {
+  /**
+   * Returns the start of the turn that a new session belongs to. See `mustGiveWay`. Each catch-up has a turn of its own.
+   * The peer's ordinary sessions could otherwise use up every turn, and a membership change would never end.
+   */
+  joinTurn({ peer, catchesUp }: Pick<Claim, 'peer' | 'catchesUp'>, nowMs: number): number {
+    if (catchesUp) return nowMs
     const latestMs = this.#turnsMs.get(peer) ?? -Infinity
     if (nowMs < latestMs + turnEveryMs) return latestMs
     this.#turnsMs.set(peer, nowMs)

@@ -106,11 +106,12 @@ class ResponderSession {
     this.#replica = options.scopes[scope].replica
     this.#locks = options.scopes[scope].locks
     const { selfId, health, clock } = options
-    const holder = { peer, startedMs: this.#locks.joinTurn(peer, clock.monotonic()) }
+    const { catchesUp } = start
+    const holder = { peer, startedMs: this.#locks.joinTurn({ peer, catchesUp }, clock.monotonic()) }
     const giveWayTo = (other: string) => {
       if (mustGiveWay(health, holder, other, clock.monotonic())) this.abort(gaveWay(peer))
     }
-    this.claim = { peer, catchesUp: start.catchesUp, isTentative: false, giveWayTo }
+    this.claim = { peer, catchesUp, isTentative: false, giveWayTo }
     this.#facts = new PeerFacts(this.#replica)
     this.#descriptions = new LeafDescriptions({
       salt: Buffer.from(start.salt),

@@ -60,3 +60,10 @@ describe('a lock', () => {
     })
   }
 })
+
+it('the sessions of a peer share a turn, but a catch-up has its own', () => {
+  const locks = new PartitionLocks()
+  assert.equal(locks.joinTurn(ordinary(), 0), 0)
+  assert.equal(locks.joinTurn(catchUp(), 12_000), 12_000)
+  assert.equal(locks.joinTurn(ordinary(), 13_000), 0)
+})
