@@ -111,13 +111,16 @@ test('a table that a scan was reading during its compaction is deleted afterward
 })
 
 test('a paused governor holds compaction back until half of the database is dead', async (t) => {
-  const { counters, budget, remove, start, somePolls } = await setUp(t)
+  const { counters, budget, throttle, remove, start, somePolls } = await setUp(t)
   budget.rateFraction = 0
   await remove(80)
   start()
   await somePolls()
   assert.ok(counters.deadBytes > mebi)
+  // A step in the middle of the removal could leave too few dead rows for another round.
+  throttle.isSlowing = true
   await remove(150)
+  throttle.isSlowing = false
   await until(() => counters.deadBytes === 0)
 })
 
