@@ -114,7 +114,7 @@ it('twelve nodes become equal after a cut of minutes, a restart and a replacemen
   assert.ok(all < 4.25, `${all} bytes crossed for each byte that was missed`)
 
   const isCollected = () => old.every((key) => cluster.holdersOf(key).length === 0)
-  // All pairs between regions prove once in 15 intervals, and their proofs take up to 15 more to reach every replica.
+  // Replicas in different regions compare their trees once in 15 intervals. The results take up to 15 more to reach every replica.
   assert.ok(await time.runUntil(isCollected, 30 * 60_000), 'the tombstones are collected')
   t.diagnostic(`collected after ${Math.round((time.nowMs - healedMs) / 1000)} s`)
   await clients.assertStored()
