@@ -97,10 +97,9 @@ function drawPanel({ title, measurements }: Panel): { svg: string; height: numbe
     lines.push(`<text x="${layout.label - 8}" y="${y}" text-anchor="end">${group}</text>`)
     for (const { store, value } of bars) {
       const width = Math.max(1, Math.round((layout.bar * value) / longest))
-      const colour = store.startsWith('Anneal') ? '#0b4f9e' : '#e69f00'
       const text = `${showNumber(value, value < 10 ? 1 : 0)} ${store}`
       lines.push(
-        `<rect x="${layout.label}" y="${y - 9}" width="${width}" height="11" fill="${colour}"/>`,
+        `<rect x="${layout.label}" y="${y - 9}" width="${width}" height="11" fill="${colourOf(store)}"/>`,
         `<text x="${layout.label + width + 4}" y="${y}">${text}</text>`
       )
       y += layout.line
@@ -108,6 +107,11 @@ function drawPanel({ title, measurements }: Panel): { svg: string; height: numbe
     y += layout.gap
   }
   return { svg: lines.join('\n'), height: y - layout.line }
+}
+
+function colourOf(store: string): string {
+  if (store.startsWith('Anneal')) return '#0b4f9e'
+  return store.startsWith('Cassandra') ? '#009e73' : '#e69f00'
 }
 
 function mediansOf(measurements: readonly Measurement[]): Measurement[] {
