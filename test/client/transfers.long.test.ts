@@ -31,11 +31,10 @@ function transfer(bank: Bank, from: string, to: string, amount: number): Promise
   })
 }
 
-/** A snapshot takes no locks, and needs a moment without a transfer. On a busy machine, that may come only after the last one. */
-function balancesOf(bank: Bank, accounts: readonly string[]): Promise<number[]> {
+function balancesOf(bank: Bank, accounts: readonly string[], retryForMs?: number) {
   return bank.transaction(
     async (tx) => (await tx.getMany(accounts)).map((one) => one?.value ?? NaN),
-    { retryForMs: 3_600_000 }
+    { retryForMs }
   )
 }
 
@@ -66,9 +65,12 @@ test('transfers keep the total while nodes are killed and frozen, and no call fa
       expected[to] = Number(expected[to]) + amount
     }
   }
+  // A snapshot takes no locks, and needs a moment without a transfer. On a busy machine, that may come only after the last one.
   const audit = async () => {
-    for (; !isOver(); counts.snapshots++)
-      assert.equal(sum(await timed(balancesOf(bank, accounts))), opening * accounts.length)
+    for (; !isOver(); counts.snapshots++) {
+      const balances = await timed(balancesOf(bank, accounts, 3_600_000))
+      assert.equal(sum(balances), opening * accounts.length)
+    }
   }
   const strike = async () => {
     for (; !isOver(); counts.faults++) {
