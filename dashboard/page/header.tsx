@@ -89,8 +89,9 @@ export function LostNotice({ snapshot }: { snapshot: ClusterSnapshot | null }) {
     .slice(0, otherNodesShown)
   return (
     <p id="lost" class="notice">
-      This node does not answer, so the page shows old data, from{' '}
-      {snapshot && timeText(snapshot.state.at)}. It keeps trying.{' '}
+      {snapshot === null
+        ? 'This node does not answer. The page keeps trying.'
+        : `This node does not answer, so the page shows old data, from ${timeText(snapshot.state.at)}. It keeps trying.`}{' '}
       {others.length > 0 && 'Other nodes:'}
       {others.map(({ id, http }) => (
         <>

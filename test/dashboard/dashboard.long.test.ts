@@ -342,6 +342,14 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await page.close()
   })
 
+  test('does not speak of old data if it has never had any', async () => {
+    const page = await browser.newPage()
+    await page.route('**/admin/events*', (route) => route.abort())
+    await page.goto(cluster.node(2).url)
+    await untilText(page, '#lost', /^This node does not answer\. The page keeps trying\.\s*$/)
+    await page.close()
+  })
+
   test('fits a phone in dark mode, and every control has an accessible name', async () => {
     const { page, errors } = await openDashboard(browser, cluster.node(2).url, {
       viewport: { width: 360, height: 740 },
