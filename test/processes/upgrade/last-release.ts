@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../../deploy/release/manifest.ts'
 
 /** The commit of the last release. The present code must be able to share a cluster with it. */
-export const releaseCommit = 'ccd85003adc4efe90528b403596c76db34951ea2'
+export const releaseCommit = '3385b870c80b8ae1f815943c6bcec7a2261e58cd'
 
 /** The releases that speak another peer protocol, and what a node of this one says about their nodes. */
 export const earlierReleases = [
