@@ -3,7 +3,7 @@
  * last release does not know, and writes these only once `ClusterState.featureLevel` has reached the new level. See
  * docs/internals/membership.md#feature-levels.
  */
-export const latestFeatureLevel = 1
+export const latestFeatureLevel = 2
 
 /** Says why a node cannot be in a cluster at `level`, and what to do; null if it can. */
 export function featureLevelProblem(node: string, levelMax: number, level: number): string | null {

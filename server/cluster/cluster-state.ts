@@ -253,9 +253,9 @@ export class ClusterState {
 
   /**
    * Makes this empty node the first member of a new cluster. No peer hears of the cluster before it is durable, so a crash
-   * cannot leave a peer in a cluster that its founder has forgotten.
+   * cannot leave a peer in a cluster that its founder has forgotten. All initial members must follow `featureLevel`.
    */
-  async found(metadata: ClusterMetadata): Promise<void> {
+  async found(metadata: ClusterMetadata, featureLevel: number): Promise<void> {
     assert(this.id === null, 'only an empty node founds a cluster')
     await this.standing.noteFounding(this.#options.self.id)
     if (this.id !== null) return
@@ -263,6 +263,7 @@ export class ClusterState {
     // If this node has adopted a cluster meanwhile, that write has replaced this one.
     if (this.id !== null) return
     this.standing.trust()
+    if (featureLevel > 1) this.featureLevels.put(soleKey, featureLevel)
     this.merge(metadata)
   }
 

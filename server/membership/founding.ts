@@ -213,7 +213,7 @@ export class Founding {
 
   /** Gets the agreement of all other nodes, and commits layout 0. The first of `met` is this node. */
   async #agreeAndCommit(met: readonly Member[], origin: Origin): Promise<void> {
-    const { selfId, cluster, clock, random, log } = this.#parts
+    const { selfId, cluster, peers, clock, random, log } = this.#parts
     this.#isFounding = true
     try {
       await Promise.all(met.slice(1).map(({ id }) => this.#ask(id, met, origin, agreeTimeoutMs)))
@@ -227,7 +227,9 @@ export class Founding {
       const steps = met.map(({ id: node }) => ({ action: 'join', node }) as const)
       const proposal = propose(metadata, cluster.ring, steps, () => true)
       const announcement = { id: `${selfId}/${id}`, nowMs: Math.max(0, Math.floor(clock.now())) }
-      await cluster.found(announce(metadata, cluster.ring, proposal, announcement))
+      const levels = met.slice(1).map((one) => peers.ifUp(one.id)?.small.peer?.featureLevelMax ?? 1)
+      const level = Math.min(peers.featureLevelMaxOf(selfId), ...levels)
+      await cluster.found(announce(metadata, cluster.ring, proposal, announcement), level)
       // Gossip may have brought another cluster first. The check then throws `cluster_exists`.
       if (cluster.id !== id) this.#checkEmpty()
       log.info({ cluster: id, members: cluster.ring.memberIds }, 'bootstrapped the cluster')

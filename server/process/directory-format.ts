@@ -7,9 +7,12 @@ import { makeDirectory } from '../../storage/leveldb/level.ts'
 
 /**
  * The number of all stored forms. It rises with any change of a row or a file, so that an older release refuses the directory.
+ * A node writes the new forms only at `latestFeatureLevel`, and the directory gets this number only then.
  * `test/processes/upgrade/stored-forms.test.ts` checks that. Format 1 had no format file.
  */
 export const directoryFormat = 10
+/** The format of the last release. A directory keeps it while its node may go back to that release. */
+const lastReleaseFormat = 10
 /** The format of releases 0.3.0 and 0.4.0. This release reads all forms from this one on. */
 const oldestFormat = 8
 
@@ -19,8 +22,8 @@ const formatFiles = ['format', 'format.copy']
 const databasePattern = /^db(\.|$)/
 
 /**
- * Checks the format of a data directory, and records this release's format in it. This must precede every other use of the
- * directory, because opening LevelDB rewrites its files.
+ * Checks the format of a data directory, and raises an earlier one to that of the last release. This must precede every other use
+ * of the directory, because opening LevelDB rewrites its files.
  *
  * Errors: `internal` if the directory has a format that this release cannot read or a feature level above `levelMax`, or cannot be read or created.
  */
@@ -39,24 +42,34 @@ export async function claimDirectory(
   if (tooHigh !== null) {
     throw new AnnealError('internal', `${tooHigh}. Nothing in ${directory} was changed`)
   }
-  const problem = await formatProblem(directory, names).catch(unusable)
-  if (problem === null) return mendFormatFiles(directory).catch(unusable)
+  const formats = await readFormats(directory).catch(unusable)
+  const problem = formatProblem(formats, names)
+  if (problem === null)
+    return recordFormat(directory, Math.max(lastReleaseFormat, ...formats)).catch(unusable)
   throw new AnnealError(
     'internal',
     `the data directory ${directory} ${problem}, and this release reads only formats ${oldestFormat} to ${directoryFormat}. Nothing in it was changed. Run the release that wrote it and move the data with \`anneal export\` and \`anneal import\`, or give this node an empty directory`
   )
 }
 
-/** Records a feature level where `claimDirectory` sees it. The file is empty, so it has no byte that could be damaged. */
+/**
+ * Records a feature level where `claimDirectory` sees it, and the format of the forms that the level allows. The file of the
+ * level is empty, so it has no byte that could be damaged.
+ */
 export async function markFeatureLevel(directory: string, level: number): Promise<void> {
   if (level > 1)
     await writeFile(join(directory, `feature-level-${level}`), '', { flush: true, mode: 0o600 })
+  if (level === latestFeatureLevel) await recordFormat(directory, directoryFormat)
+}
+
+/** Returns the numbers in the format files that are intact. */
+async function readFormats(directory: string): Promise<number[]> {
+  const texts = await Promise.all(formatFiles.map((name) => readUnlessLost(join(directory, name))))
+  return texts.map(parseFormat).filter((format) => format !== null)
 }
 
 /** Says why this release cannot read the directory; null if it can. */
-async function formatProblem(directory: string, names: readonly string[]): Promise<string | null> {
-  const texts = await Promise.all(formatFiles.map((name) => readUnlessLost(join(directory, name))))
-  const formats = texts.map(parseFormat).filter((format) => format !== null)
+function formatProblem(formats: readonly number[], names: readonly string[]): string | null {
   const other = formats.find((format) => format < oldestFormat || format > directoryFormat)
   if (other !== undefined) return `has format ${other}`
   if (formats.length === 0) {
@@ -67,15 +80,15 @@ async function formatProblem(directory: string, names: readonly string[]): Promi
 }
 
 /** Writes the format files that are missing, damaged or of an earlier format. */
-async function mendFormatFiles(directory: string): Promise<void> {
+async function recordFormat(directory: string, format: number): Promise<void> {
   for (const name of formatFiles) {
     const path = join(directory, name)
     const text = await readUnlessLost(path)
-    if (text === formatText(directoryFormat)) continue
+    if (text === formatText(format)) continue
     // The file is durable before the database exists. Otherwise a crash could leave a directory that looks like
     // an earlier format.
     const partial = `${path}.part`
-    await writeFile(partial, formatText(directoryFormat), { flush: true, mode: 0o600 })
+    await writeFile(partial, formatText(format), { flush: true, mode: 0o600 })
     await rename(partial, path)
     const handle = await open(directory, 'r')
     await handle.sync().finally(() => handle.close())

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
-import { readdir, rm, stat } from 'node:fs/promises'
+import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { AnnealClient } from '../../../client/index.ts'
 import { latestFeatureLevel as oldLevel } from '../../../core/feature-level.ts'
+import { directoryFormat as oldFormat } from '../../../server/process/directory-format.ts'
 import { temporaryTarget } from '../../backup/backed-up-cluster.ts'
 import { ClusterProcess } from '../harness/cluster-process.ts'
 import { program as oldProgram } from '../harness/program.ts'
@@ -23,6 +24,10 @@ async function seesHeldBy(node: ServerProcess, names: string): Promise<void> {
     assert.equal(featureLevel, oldLevel)
     return findings.some(({ text }) => text.includes(`stays at ${oldLevel} because of ${names},`))
   })
+}
+
+async function formatOf({ settings: { data } }: ServerProcess): Promise<number> {
+  return Number(/\d+/.exec(await readFile(join(data, 'format'), 'utf8')))
 }
 
 async function filesOf({ settings: { data } }: ServerProcess) {
@@ -81,7 +86,10 @@ test('nodes can go back until all run a release with a new kind of record', asyn
   await t.test('a setting holds the level', async () => {
     await n1.start([`cluster.maxFeatureLevel=${oldLevel}`])
     await cluster.settled()
-    for (const node of cluster.nodes) await seesHeldBy(node, 'n1')
+    for (const node of cluster.nodes) {
+      await seesHeldBy(node, 'n1')
+      assert.equal(await formatOf(node), oldFormat)
+    }
   })
 
   await t.test('the level rises once all follow, and the new records spread', async () => {
@@ -92,6 +100,7 @@ test('nodes can go back until all run a release with a new kind of record', asyn
         'shows the level',
         async () => (await overviewOf(node)).featureLevel === nextFeatureLevel
       )
+      await node.until('has the new format', async () => (await formatOf(node)) > oldFormat)
     }
     for (const command of [['status', '--all'], ['doctor']]) {
       const { stdout } = await runAnneal([...command, '--node', n2.url])
@@ -109,8 +118,10 @@ test('nodes can go back until all run a release with a new kind of record', asyn
     assert.deepEqual(await filesOf(n3), before)
   })
 
-  await t.test('it also stops if the directory has lost its mark', async () => {
+  await t.test('it also stops if a crash has come before the mark and the format', async () => {
     await rm(join(n3.settings.data, `feature-level-${nextFeatureLevel}`))
+    for (const name of ['format', 'format.copy'])
+      await writeFile(join(n3.settings.data, name), `anneal data format ${oldFormat}\n`)
     n3.log.length = 0
     n3.spawn()
     assert.equal(await n3.ended, 1)

@@ -5,6 +5,7 @@ import type { Plugin } from 'esbuild'
 import { latestFeatureLevel } from '../../../core/feature-level.ts'
 import { bundleServer } from '../../../deploy/bundle.ts'
 import { root } from '../../../deploy/release/manifest.ts'
+import { directoryFormat } from '../../../server/process/directory-format.ts'
 
 export const nextFeatureLevel = latestFeatureLevel + 1
 
@@ -27,6 +28,11 @@ const patches = [
     `latestFeatureLevel = ${latestFeatureLevel}`,
     `latestFeatureLevel = ${nextFeatureLevel}`
   ],
+  [
+    'server/process/directory-format.ts',
+    /directoryFormat = \d+(.+)lastReleaseFormat = \d+/s,
+    `directoryFormat = ${directoryFormat + 1}$1lastReleaseFormat = ${directoryFormat}`
+  ],
   ['server/node/open-network.ts', 'cluster.standing.load(store)', `$&${notes}`]
 ] as const
 
@@ -36,14 +42,15 @@ const patch: Plugin = {
     for (const [file, find, replacement] of patches) {
       build.onLoad({ filter: RegExp(`${file}$`) }, async ({ path }) => {
         const source = await readFile(path, 'utf8')
-        assert.ok(source.includes(find), `${file} no longer contains ${find}`)
-        return { contents: source.replace(find, replacement), loader: 'ts' }
+        const contents = source.replace(find, replacement)
+        assert.notEqual(contents, source, `${file} no longer contains ${find}`)
+        return { contents, loader: 'ts' }
       })
     }
   }
 }
 
-/** Builds this checkout with a further feature level and a new kind of record in an empty folder. Returns the program's path. */
+/** Builds this checkout with a further feature level, a further format and a new kind of record in an empty folder. Returns the program's path. */
 export async function buildNextRelease(folder: string): Promise<string> {
   for (const file of ['package.json', 'bin/anneal.js'])
     await cp(join(root, file), join(folder, file))

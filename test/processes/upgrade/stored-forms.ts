@@ -111,9 +111,9 @@ export function recordedLines(): string[] {
 }
 
 export const advice = `If a directory or a backup can now hold bytes, a row or a file that it could not hold before, even an optional field or a flag:
-1. Raise directoryFormat in server/process/directory-format.ts, so that older releases refuse the directory.
+1. Raise directoryFormat in server/process/directory-format.ts above lastReleaseFormat, so that older releases refuse the directory.
 2. Raise backupFormat in backup/format/manifest.ts too, if a backup can hold the new form. It holds objects as rows do.
-3. Keep reading the old form. If peers exchange the new form, write it only at a new feature level.
+3. Keep reading the old form. Write the new one only at latestFeatureLevel, because until then a node may go back to the last release.
 4. Say in CHANGELOG.md that the last release cannot read it, and run: npx node test/processes/upgrade/stored-forms.ts
 If only the code has changed, and all stored bytes mean what they did, run that command with --same-forms.`
 
