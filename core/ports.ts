@@ -71,6 +71,11 @@ export interface Connection {
   readonly isClosed: boolean
   /** Grows whenever a byte arrives on the open connection, even if its message is not complete yet. */
   readonly receivedBytes: number
+  /**
+   * The channel binding: bytes that both ends of this connection have, and no other connection. It is empty without TLS,
+   * and valid once a message has arrived.
+   */
+  readonly binding: Uint8Array
   /** Sends a message of the handshake, in which the two sides take turns. Resolves when it is queued, or the connection has closed. */
   send(message: Uint8Array): Promise<void>
   /** Resolves with the next message of the handshake, or with null if the connection has closed. */

@@ -4,7 +4,7 @@ import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { DataDirectory } from '../cluster/data-directory.ts'
 import type { Greeting } from './handshake.ts'
 import { gossip } from './metadata-gossip.ts'
-import { PeerLink, type PeerLinkOptions } from './peer-link.ts'
+import { advertisesAnotherAddress, PeerLink, type PeerLinkOptions } from './peer-link.ts'
 import type { RefusalLog } from './refusal-log.ts'
 import { RemoteNode } from './remote-node.ts'
 
@@ -35,7 +35,8 @@ export type SeedState = { readonly address: string } & (
   | { readonly kind: 'silent' | 'unclear' }
 )
 
-export const refusedNow = 'the peer belongs to another cluster, or is not at its recorded address'
+export const refusedNow =
+  'the peer belongs to another cluster, is not at its recorded address, or cannot follow the feature level'
 
 /** How long an address is assumed to lead to the same node. A DNS name may lead to several. */
 const rememberMs = { alone: 2000, linked: 60_000 }
@@ -176,6 +177,7 @@ export class Discovery {
         remote.clock.set(clockMs, clock.monotonic())
         this.#onReady(remote, peer)
       },
+      onAlias: found,
       onRedialed: (channel, reason) => {
         log.debug({ address, channel, reason }, 'a connection was replaced')
         if (channel === 'small') this.#options.onRedialed(remote)
@@ -232,7 +234,7 @@ export class Discovery {
     const mayGossip = !directory.isUnconfirmed || peer.clusterId === ''
     if (small.address !== peer.peerAddress) {
       const hangUp = () => {
-        for (const link of remote.links) link.backOff('the node advertises another address')
+        for (const link of remote.links) link.backOff(advertisesAnotherAddress)
       }
       return mayGossip ? gossip(cluster, remote, hangUp) : hangUp()
     }

@@ -14,6 +14,8 @@ export interface OwnCluster {
   seeds(): readonly string[]
   /** Whether the address is a seed or the address of a member. */
   knowsAddress(address: string): boolean
+  /** The id of the other node that the records have at this address, unless that node has left or been removed. */
+  memberAt(address: string): string | undefined
 }
 
 /** Returns why a peer with the right cluster name belongs to another cluster, or null. */
@@ -38,6 +40,22 @@ export function wrongAddressReason(cluster: OwnCluster, peer: Hello): string | n
   // such a member is meant for the original cluster.
   const isFixed = hasFixedAddress(record) || (isEmpty && record.peer === '')
   return isFixed ? describeMisplaced(nodeId, peerAddress, record.peer) : null
+}
+
+/**
+ * Returns why a node must not answer a dial that was meant for another member, or null. Without TLS, only this tells that
+ * a host at that member's address has passed the handshake on.
+ */
+export function misdialedReason(
+  cluster: OwnCluster,
+  dialer: Hello,
+  acceptor: Pick<Hello, 'nodeId' | 'peerAddress'>
+): string | null {
+  const { dialedAddress } = dialer
+  if (dialedAddress === '' || dialedAddress === acceptor.peerAddress) return null
+  const meant = cluster.memberAt(dialedAddress)
+  if (meant === undefined || meant === acceptor.nodeId) return null
+  return `node ${dialer.nodeId} has dialed ${meant} at ${dialedAddress}, and has reached ${acceptor.nodeId}: check where that address leads. Another host may be passing its connections on`
 }
 
 /**

@@ -1,6 +1,6 @@
 /** Authenticates two nodes to each other, once for each connection. A stranger never gets past it, and so can call no method. */
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
-import { ByteWriter, equalBytes, ownBytes } from '../../core/bytes.ts'
+import { ByteWriter, equalBytes, noBytes, ownBytes } from '../../core/bytes.ts'
 import { checkInput, DecodeError, tryDecode } from '../../core/errors.ts'
 import { featureLevelProblem, latestFeatureLevel } from '../../core/feature-level.ts'
 import { messageBytesMax } from '../../core/limits.ts'
@@ -21,6 +21,7 @@ import { validateClusterId } from '../cluster/cluster-metadata.ts'
 import {
   foreignClusterReason,
   foreignSeedReason,
+  misdialedReason,
   type OwnCluster,
   wrongAddressReason
 } from './foreign-cluster.ts'
@@ -75,10 +76,14 @@ export interface AcceptorHandshakeOptions extends HandshakeOptions {
   isTaken(nodeId: string, process: Uint8Array): boolean
 }
 
-/** The result of a handshake message. The caller sends `send` first. */
+/**
+ * The result of a handshake message. The caller sends `send` first. `alias` means that the dialed address has led to a node
+ * that the dialer reaches at another address, so the dialer closes the connection.
+ */
 export type HandshakeOutcome =
   | { kind: 'continue'; send: Uint8Array }
   | { kind: 'ready'; send: Uint8Array | null; peer: Greeting; acceptorClockMs: number }
+  | { kind: 'alias'; send: null; peer: Greeting }
   | Refusal
 
 interface Refusal {
@@ -113,7 +118,7 @@ export async function shakeHands(
   for (;;) {
     const message = await connection.receive()
     if (message === null) return null
-    const outcome = side.receive(message)
+    const outcome = side.receive(message, connection.binding)
     if (outcome.send !== null) await connection.send(outcome.send)
     if (outcome.kind !== 'continue') return outcome
   }
@@ -121,43 +126,56 @@ export async function shakeHands(
 
 /**
  * The dialing side of hello, welcome, proof, accepted. Both sides prove that they know the cluster
- * secret, the acceptor first. The proofs cover a fresh nonce of each side, so a recorded connection cannot be replayed.
+ * secret, the acceptor first. The proofs cover a fresh nonce of each side, so a recorded connection cannot be replayed. They
+ * also cover the channel binding, so they are of no use on another connection. Without that:
+ *
+ * 1. C is down, and a host without the secret takes its address.
+ * 2. A dials C. The host passes A's greeting and proof on to B, over a connection of its own.
+ * 3. B takes that connection for A's, and serves all its calls.
+ *
+ * A connection without TLS has no binding. So A also gives no proof to B at any other address than B's, once it knows B.
  */
 export class DialerHandshake {
   readonly #options: HandshakeOptions
   readonly greeting: Greeting
   #agreed: Greeting | null = null
 
-  constructor(options: HandshakeOptions, channel: Channel = 'small') {
+  constructor(options: HandshakeOptions, channel: Channel = 'small', dialedAddress = '') {
     this.#options = options
-    this.greeting = { ...greet(options), isBulk: channel === 'bulk' }
+    this.greeting = { ...greet(options), isBulk: channel === 'bulk', dialedAddress }
   }
 
   start(): Uint8Array {
     return encodeHandshake({ case: 'hello', value: this.greeting })
   }
 
-  receive(message: Uint8Array): HandshakeOutcome {
+  receive(message: Uint8Array, binding: Uint8Array = noBytes): HandshakeOutcome {
     const step = tryDecode(() => decodeHandshake(message))
     if (step?.case === 'welcome' && step.value.hello && this.#agreed === null)
-      return this.#onWelcome(step.value.hello, step.value.proof)
+      return this.#onWelcome(step.value.hello, step.value.proof, binding)
     if (step?.case !== 'accepted' || this.#agreed === null) return unexpected(step)
+    // The level may have risen since the greeting.
+    if (isProofObsolete(this.#options.cluster.featureLevel, this.#agreed))
+      return obsoleteProof(this.#agreed)
     return { kind: 'ready', send: null, peer: this.#agreed, acceptorClockMs: step.value.clockMs }
   }
 
-  #onWelcome(peer: Greeting, theirProof: Uint8Array): HandshakeOutcome {
+  #onWelcome(peer: Greeting, theirProof: Uint8Array, binding: Uint8Array): HandshakeOutcome {
     const { cluster, keys } = this.#options
     const self = this.greeting
     const refusal = refuseMismatch(cluster, self, peer)
     if (refusal !== null) return refusal
-    if (!equalDigests(theirProof, prove(keys, 'acceptor', self, peer)))
-      return wrongSecret(peer, `node ${self.nodeId}`)
-    const misplaced = wrongAddressReason(cluster, peer)
+    if (!equalDigests(theirProof, prove(keys, 'acceptor', self, peer, binding)))
+      return wrongProof(self, peer)
+    const misplaced = wrongAddressReason(cluster, peer) ?? misdialedReason(cluster, self, peer)
     if (misplaced !== null) return refuse('address', misplaced)
     const foreign = foreignSeedReason(cluster, self, peer)
     if (foreign !== null) return refuse('cluster_id', foreign)
+    const isKnown = cluster.memberAt(peer.peerAddress) === peer.nodeId
+    if (isKnown && self.dialedAddress !== peer.peerAddress)
+      return { kind: 'alias', send: null, peer }
     this.#agreed = peer
-    const proof = prove(keys, 'dialer', self, peer)
+    const proof = prove(keys, 'dialer', self, peer, binding)
     return { kind: 'continue', send: encodeHandshake({ case: 'proof', value: { proof } }) }
   }
 }
@@ -173,19 +191,19 @@ export class AcceptorHandshake {
     this.greeting = greet(options)
   }
 
-  receive(message: Uint8Array): HandshakeOutcome {
+  receive(message: Uint8Array, binding: Uint8Array = noBytes): HandshakeOutcome {
     const step = tryDecode(() => decodeHandshake(message))
     if (this.#agreed !== null) {
       return step?.case === 'proof'
-        ? this.#onProof(this.#agreed, step.value.proof)
+        ? this.#onProof(this.#agreed, step.value.proof, binding)
         : unexpected(step)
     }
-    if (step?.case === 'hello') return this.#onHello(step.value)
+    if (step?.case === 'hello') return this.#onHello(step.value, binding)
     // The text of a stranger's refusal must not reach the log or the status.
     return unexpected(step?.case === 'refused' ? null : step)
   }
 
-  #onHello(peer: Greeting): HandshakeOutcome {
+  #onHello(peer: Greeting, binding: Uint8Array): HandshakeOutcome {
     const { cluster, keys, isTaken } = this.#options
     const self = this.greeting
     if (sharedKeys(keys, peer, self) === undefined) return refuseStranger(self, peer)
@@ -193,21 +211,23 @@ export class AcceptorHandshake {
     const refusal = refuseMismatch(cluster, self, peer)
     if (refusal !== null) return refusal
     if (isTaken(peer.nodeId, peer.process)) return sameId(peer.nodeId)
-    const misplaced = wrongAddressReason(cluster, peer)
+    const misplaced = wrongAddressReason(cluster, peer) ?? misdialedReason(cluster, peer, self)
     if (misplaced !== null) return refuse('address', misplaced)
     this.#agreed = peer
-    const proof = prove(keys, 'acceptor', peer, self)
+    const proof = prove(keys, 'acceptor', peer, self, binding)
     return {
       kind: 'continue',
       send: encodeHandshake({ case: 'welcome', value: { hello: self, proof } })
     }
   }
 
-  #onProof(peer: Greeting, theirProof: Uint8Array): HandshakeOutcome {
-    const { keys, clock } = this.#options
+  #onProof(peer: Greeting, theirProof: Uint8Array, binding: Uint8Array): HandshakeOutcome {
+    const { cluster, keys, clock } = this.#options
     const self = this.greeting
-    if (!equalDigests(theirProof, prove(keys, 'dialer', peer, self)))
-      return wrongSecret(peer, `node ${self.nodeId}`)
+    if (!equalDigests(theirProof, prove(keys, 'dialer', peer, self, binding)))
+      return wrongProof(self, peer)
+    // The level may have risen since the greeting.
+    if (isProofObsolete(cluster.featureLevel, peer)) return obsoleteProof(peer)
     const clockMs = clock.monotonic()
     const send = encodeHandshake({ case: 'accepted', value: { clockMs } })
     return { kind: 'ready', send, peer, acceptorClockMs: clockMs }
@@ -224,6 +244,7 @@ function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
     featureLevel: cluster.featureLevel,
     seeds,
     nonce,
+    bindsProof: true,
     secretDigests: acceptedKeys(keys).map(({ greeting }) => greeting(nonce))
   })
 }
@@ -265,6 +286,7 @@ function refuseMismatch(
   const lower = peer.featureLevelMax < self.featureLevelMax ? peer : self
   const problem = featureLevelProblem(`node ${lower.nodeId}`, lower.featureLevelMax, level)
   if (problem !== null) return refuse('feature_level', problem)
+  if (isProofObsolete(Math.max(level, peer.featureLevelMax), peer)) return obsoleteProof(peer)
   return peer.nodeId === self.nodeId ? sameId(self.nodeId) : null
 }
 
@@ -272,17 +294,30 @@ function describeVersion({ nodeId, release, protocolVersion }: Greeting): string
   return `node ${nodeId} of release ${release} speaks version ${protocolVersion} of the peer protocol`
 }
 
+/** For 0.5.0 peers: their proofs are not bound to the connection, and count only at feature level 1. */
+export function isProofObsolete(featureLevel: number, peer: Greeting): boolean {
+  return !peer.bindsProof && featureLevel > 1
+}
+
+function obsoleteProof({ nodeId }: Greeting): Refusal {
+  const problem = `node ${nodeId} does not bind its proof to the connection, which only feature level 1 allows`
+  return refuse('feature_level', `${problem}: run the release of the other members`)
+}
+
 function prove(
   keys: ClusterKeys,
   role: 'dialer' | 'acceptor',
   dialer: Greeting,
-  acceptor: Greeting
+  acceptor: Greeting,
+  binding: Uint8Array
 ): Uint8Array {
   const writer = new ByteWriter()
   writer
     .string(role)
     .lengthPrefixed(toBinary(HelloSchema, dialer))
     .lengthPrefixed(toBinary(HelloSchema, acceptor))
+  // For 0.5.0 peers: they know no binding. The proof covers both flags, so a relay cannot remove one.
+  if (dialer.bindsProof && acceptor.bindsProof) writer.lengthPrefixed(binding)
   return (sharedKeys(keys, dialer, acceptor) ?? keys).handshake(writer.finish())
 }
 
@@ -292,12 +327,15 @@ function refuseStranger(self: Greeting, peer: Greeting): Refusal {
     const problem = `${describeVersion(peer)}, and the node that it dialed does not`
     return refuse('protocol', `${problem}: run the same release on both`)
   }
-  return wrongSecret(peer, 'the node that it dialed')
+  const problem = `the secret of node ${peer.nodeId} is not the secret of the node that it dialed`
+  return refuse('secret', `${problem}: give both the same cluster.secret`)
 }
 
-function wrongSecret(peer: Greeting, other: string): Refusal {
-  const problem = `the secret of node ${peer.nodeId} is not the secret of ${other}`
-  return refuse('secret', `${problem}: give both the same cluster.secret`)
+/** A node with another secret is refused before it gives a proof, so a wrong proof means that a third host is involved. */
+function wrongProof(self: Greeting, peer: Greeting): Refusal {
+  const problem = `the proof of node ${peer.nodeId} does not fit its connection with node ${self.nodeId}`
+  const cause = 'Another host is relaying or altering the handshake'
+  return refuse('secret', `${problem}. ${cause}: let a proxy between nodes pass TCP through`)
 }
 
 function sameId(id: string): HandshakeOutcome {
@@ -371,7 +409,8 @@ export function decodeHandshake(bytes: Uint8Array): HandshakeStep {
 function checkGreeting(hello: Hello | undefined): void {
   checkInput(hello !== undefined, 'a welcome without a greeting')
   const { clusterName, replicas, nodeId, peerAddress, release, nonce, process } = hello
-  for (const text of [clusterName, replicas, nodeId, release, peerAddress, ...hello.seeds]) {
+  const addresses = [peerAddress, hello.dialedAddress, ...hello.seeds]
+  for (const text of [clusterName, replicas, nodeId, release, ...addresses]) {
     checkInput(text.length <= greetingTextMax, 'a text field of the greeting is too long')
   }
   for (const bytes of [nonce, process, ...hello.secretDigests]) {

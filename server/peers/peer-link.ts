@@ -47,6 +47,8 @@ export interface PeerLinkOptions {
     onReady(peer: Greeting, peerClockMs: number): void
     /** A new connection leads to the same process. `reason` says why the previous one has ended. */
     onRedialed(channel: Channel, reason: string): void
+    /** The address has led to a known node that advertises another one. */
+    onAlias?(peer: Greeting): void
     onHeard(): void
     onDown(reason: string): void
     onRefused(code: RefusalCode, detail: string): void
@@ -86,6 +88,7 @@ interface Redial {
   readonly waiting: Map<LinkRequest, TimerHandle>
 }
 
+export const advertisesAnotherAddress = 'the node advertises another address'
 const backoffLimits = { minMs: 100, maxMs: 2000 }
 /** The peer is down after this many redials without a response. The first may be closed for the same reason as its predecessor. */
 const redialsMax = 2
@@ -305,12 +308,16 @@ export class PeerLink {
   }
 
   async #shakeHands(connection: OutgoingConnection): Promise<void> {
-    const handshake = new DialerHandshake(this.#options.handshake, this.#options.channel)
+    const { channel, events } = this.#options
+    const handshake = new DialerHandshake(this.#options.handshake, channel, this.address)
     await connection.send(handshake.start())
     const outcome = await shakeHands(connection, handshake)
     if (outcome === null || !this.#uses(connection)) return
     if (outcome.kind === 'ready') this.#use(connection, outcome.peer, outcome.acceptorClockMs)
-    else {
+    else if (outcome.kind === 'alias') {
+      events.onAlias?.(outcome.peer)
+      this.backOff(advertisesAnotherAddress)
+    } else {
       const { code, detail, send } = outcome
       // This node is not misconfigured if it meets itself or another cluster, or if it refuses a copy of a member.
       const isHarmless =

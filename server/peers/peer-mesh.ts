@@ -16,12 +16,13 @@ import type { DataDirectory } from '../cluster/data-directory.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
 import { ProbeResponder } from './connection-probe.ts'
 import { Discovery, refusedNow } from './discovery.ts'
-import { wrongAddressReason } from './foreign-cluster.ts'
+import { misdialedReason, wrongAddressReason } from './foreign-cluster.ts'
 import {
   AcceptorHandshake,
   type AcceptorHandshakeOptions,
   type Greeting,
   handshakeTimeoutMs,
+  isProofObsolete,
   type SelfDescription,
   shakeHands
 } from './handshake.ts'
@@ -135,6 +136,7 @@ export class PeerMesh {
     })
     this.startup = this.#createStartupWait()
     cluster.onChange(() => this.#onClusterChange())
+    cluster.featureLevels.onChange(() => this.#dropRefused())
   }
 
   /** Errors: AnnealError if the address cannot be bound. */
@@ -302,6 +304,7 @@ export class PeerMesh {
         seeds: () => seeds.filter((seed) => !this.discovery.isOwnAddress(seed)),
         knowsAddress: (address) =>
           [self.peerAddress, ...seeds, ...cluster.others.map(({ peer }) => peer)].includes(address),
+        memberAt: (address) => cluster.others.find(({ peer }) => peer === address)?.id,
         record: (id) => cluster.metadata.members.get(id)
       },
       isTaken: (id, process) => {
@@ -320,14 +323,21 @@ export class PeerMesh {
     })
   }
 
-  #onClusterChange(): void {
+  /** Closes the connections whose handshake would be refused now. */
+  #dropRefused(): void {
     const isRefused = (peer: Greeting) =>
       this.#cluster.isForeign(peer.clusterId) ||
-      wrongAddressReason(this.#handshake.cluster, peer) !== null
+      isProofObsolete(this.#cluster.featureLevel, peer) ||
+      wrongAddressReason(this.#handshake.cluster, peer) !== null ||
+      misdialedReason(this.#handshake.cluster, peer, this.#options.self) !== null
     this.discovery.dropRefused(isRefused)
     for (const [connection, peer] of this.#accepted) {
       if (isRefused(peer)) connection.close(refusedNow)
     }
+  }
+
+  #onClusterChange(): void {
+    this.#dropRefused()
     this.discovery.refresh()
     if (this.#wasEmpty && this.#cluster.id !== null) return this.#onEnteredCluster()
     for (const [id, remote] of this.discovery.linked)

@@ -1,8 +1,10 @@
 /** Adapts the metadata, the status and the streams of grpc-js to the ports. */
+import type { Socket } from 'node:net'
 import type { Readable, Writable } from 'node:stream'
+import type { TLSSocket } from 'node:tls'
 import type { DescMethod } from '@bufbuild/protobuf'
 import { Metadata, type StatusObject, status } from '@grpc/grpc-js'
-import { asBuffer } from '../../../core/bytes.ts'
+import { asBuffer, noBytes } from '../../../core/bytes.ts'
 import { CallError, parseFailureCode } from '../../../core/errors.ts'
 import { mebi } from '../../../core/limits.ts'
 import type { ByteStream, CallMetadata } from '../../../core/ports.ts'
@@ -23,6 +25,7 @@ const sendWindowBytes = mebi
 /** Each message counts this much more, so that many tiny messages fill the window too. */
 const messageOverheadBytes = 256
 const statusCharactersMax = 2000
+const bindingBytes = 32
 
 const statusOfCode: Partial<Record<CallError['code'], status>> = {
   bad_request: status.INVALID_ARGUMENT,
@@ -31,6 +34,14 @@ const statusOfCode: Partial<Record<CallError['code'], status>> = {
   not_ready: status.UNAVAILABLE,
   lost: status.UNAVAILABLE,
   internal: status.INTERNAL
+}
+
+/** Returns the channel binding `tls-exporter` of RFC 9266 for an open socket, or no bytes if the socket has no TLS. */
+export function bindingOf(socket: Socket | TLSSocket): Uint8Array {
+  // The socket of an HTTP/2 session is a proxy, for which `in` and `instanceof` are unreliable.
+  const secure = socket as TLSSocket
+  if (secure.encrypted !== true) return noBytes
+  return secure.exportKeyingMaterial(bindingBytes, 'EXPORTER-Channel-Binding', Buffer.alloc(0))
 }
 
 export function pathOf({ parent, name }: DescMethod): string {
@@ -139,6 +150,7 @@ export class ClosableConnection {
   readonly #closed = Promise.withResolvers<string>()
   readonly closed = this.#closed.promise
   isClosed = false
+  binding: Uint8Array = noBytes
 
   constructor(remote: string) {
     this.remote = remote

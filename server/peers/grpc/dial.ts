@@ -28,6 +28,7 @@ import { formatAddress, parseAddress } from '../../config/address.ts'
 import { type TlsEndpoint, TlsRefusal } from '../../tls/endpoint.ts'
 import { unknownProtocol } from '../handshake.ts'
 import {
+  bindingOf,
   ClosableConnection,
   encodeMetadata,
   errorOf,
@@ -112,9 +113,7 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
     metadata.set(handshakeKey, asBuffer(step))
     const { promise, resolve } = Promise.withResolvers<Uint8Array | null>()
     this.#answer = promise
-    const stopFinding = findSession(metadata, (session) => {
-      this.#session = session
-    })
+    const stopFinding = findSession(metadata, (session) => this.#useSession(session))
     void promise.then(stopFinding)
     const path = pathOf(handshakeMethod)
     const call = this.#client.makeClientStreamRequest(
@@ -187,6 +186,16 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
       receive: () => stream.receive(),
       finish: () => void call.end(),
       cancel: () => end(new CallError('lost', 'the call was cancelled'))
+    }
+  }
+
+  #useSession(session: Http2Session): void {
+    this.#session = session
+    try {
+      this.binding = bindingOf(session.socket)
+    } catch {
+      // Only a socket that has been destroyed has no keys.
+      this.close(connectionLost)
     }
   }
 

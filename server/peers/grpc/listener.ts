@@ -12,6 +12,7 @@ import { systemClock, systemTimers } from '../../process/system-ports.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
 import { methods, probeMethod, sessionMethod } from '../requests.ts'
 import {
+  bindingOf,
   ClosableConnection,
   decodeMetadata,
   GrpcStream,
@@ -141,6 +142,7 @@ export class GrpcListener implements Listener {
       const open = (ready: Socket) => {
         if (ready.destroyed) return
         connection.socket = ready.on('error', () => {})
+        connection.binding = bindingOf(ready)
         accept(connection)
         this.#injector.injectConnection(ready)
       }

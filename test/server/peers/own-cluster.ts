@@ -7,6 +7,7 @@ export function ownCluster(id: string | null): OwnCluster {
     featureLevel: 1,
     isMisplaced: false,
     record: () => undefined,
+    memberAt: () => undefined,
     seeds: () => [],
     knowsAddress: () => false
   }

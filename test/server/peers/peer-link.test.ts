@@ -23,6 +23,7 @@ function startLink() {
         closed: never,
         isClosed: false,
         receivedBytes: 0,
+        binding: Buffer.alloc(0),
         send: () => never,
         receive: () => never,
         close() {},

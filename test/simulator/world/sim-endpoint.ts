@@ -50,6 +50,8 @@ export class SimEndpoint implements IncomingConnection, OutgoingConnection {
   isClosed = false
   /** Counts packets, because a simulated message arrives as a whole. */
   receivedBytes = 0
+  /** The simulated network has no TLS. */
+  readonly binding = Buffer.alloc(0)
   readonly #network: EndpointNetwork
   readonly #outgoing: SimWire
   readonly #closed = Promise.withResolvers<string>()
