@@ -481,7 +481,7 @@ export interface ClusterStatus {
         readonly history: readonly {
           readonly kind: 'repair' | 'members' | 'backup' | 'alarm'
           /**
-           * The node that did the work or raised the alarm
+           * The node that did the work or raised the alarm. An alarm is only the view of that node
            */
           readonly node: string | null
           readonly subject: string

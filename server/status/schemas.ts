@@ -258,7 +258,9 @@ const node = Type.Object({
 
 const event = Type.Object({
   kind: Type.Enum(['repair', 'members', 'backup', 'alarm']),
-  node: nullable(text('The node that did the work or raised the alarm')),
+  node: nullable(
+    text('The node that did the work or raised the alarm. An alarm is only the view of that node')
+  ),
   subject: anyText,
   outcome: Type.Enum(eventOutcomes, {
     description: 'An alarm is raised or resolved. The other outcomes are those of work'

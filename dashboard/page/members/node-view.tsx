@@ -66,9 +66,13 @@ function NodeDetails({ snapshot, group }: { snapshot: ClusterSnapshot; group: No
 
 /** The subject of an outage, as `Liveness.sayDown` words it. */
 const outageSubject = /^(?:host |process )?(\S+)(?: of host (\S+))? is down$/
+/** The subject of the alarm of a node that has lost most members. */
+const minoritySubject = /^\S+ cannot reach (.+?)(?:\. |$)/
 
 /** Another node records an outage, so its subject says which node it concerns. */
 function concerns(event: ClusterSnapshot['history'][number], { name, nodes }: NodeGroup): boolean {
+  const unreached = minoritySubject.exec(event.subject)?.[1]?.split(/, | and /) ?? []
+  if (unreached.includes(name) || nodes.some(({ host }) => unreached.includes(host))) return true
   const [, down, itsHost] = outageSubject.exec(event.subject) ?? []
   if (down === undefined) return nodes.some(({ id }) => id === event.node)
   return name === down || name === itsHost || nodes[0]?.host === down

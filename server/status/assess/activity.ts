@@ -8,7 +8,7 @@ import {
   repairName,
   showSize
 } from '../../../core/wording.ts'
-import type { ClusterView, RunningRepair } from '../cluster-view.ts'
+import type { ClusterView, HistoryEntry, RunningRepair } from '../cluster-view.ts'
 import { eventOutcomes, type Overview, repairKinds } from '../schemas.ts'
 import { type NodeBacklog, secondsToConverge } from './entropy.ts'
 import type { Liveness } from './liveness.ts'
@@ -115,17 +115,26 @@ export function clusterHistory(view: ClusterView, { isUp }: Liveness): Overview[
   // The entry of a backup target repeats its latest backup.
   const events = view.history.filter(({ kind }) => kind !== 'backupTarget')
   const others = events.map((event): Overview['history'][number] => {
-    const { kind, node, subject, detail, startedMs, finishedMs } = event
+    const { kind, node, subject, startedMs, finishedMs } = event
     const outcome = eventOutcomes.find((known) => known === event.outcome) ?? 'unknown'
     return {
       kind: kind === 'backup' || kind === 'alarm' ? kind : 'repair',
       node,
       subject,
       outcome: outcome === 'running' && !isUp(node) ? 'interrupted' : outcome,
-      detail,
+      detail: detailOf(event),
       startedAt: isoTime(startedMs),
       finishedAt: optionalIsoTime(finishedMs)
     }
   })
   return [...changes, ...others].sort((a, b) => Date.parse(b.startedAt) - Date.parse(a.startedAt))
+}
+
+/**
+ * Adds to an alarm about the silence of other nodes whose view it is, because the cause may have been a link or the observer.
+ * That is not stored, so that the entries of earlier releases get it too.
+ */
+function detailOf({ kind, node, subject, detail }: HistoryEntry): string {
+  const isView = kind === 'alarm' && /\b(is|are) down\b|\bunanswered\b/.test(`${subject} ${detail}`)
+  return isView ? `${detail && `${detail}, `}as seen by ${node}` : detail
 }

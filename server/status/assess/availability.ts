@@ -19,6 +19,8 @@ export interface Availability {
   readonly waits: boolean
   /** A summary, without its final full stop. */
   readonly text: string
+  /** The part of the summary that says what clients meet. */
+  readonly effect: string
   /** What to do if keys are unavailable. */
   readonly advice: string
 }
@@ -101,7 +103,7 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
     [...everywhere.reads, ...everywhere.writes].flatMap((one) => ring.replicas(one))
   )
   const advice = adviceFor(liveness, { ...obstacles, down: down.filter((id) => needed.has(id)) })
-  return { unreadable, unwritable, copiesMissing, waits, text, advice }
+  return { unreadable, unwritable, copiesMissing, waits, text, effect, advice }
 }
 
 /** The members that keep requests from their quorums, by cause. */

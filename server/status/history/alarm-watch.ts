@@ -1,7 +1,9 @@
+import { getOrCreate } from '../../../core/maps.ts'
+import { capitalized } from '../../../core/wording.ts'
 import { describeSlowness } from '../../health/slowness.ts'
 import { assessAvailability } from '../assess/availability.ts'
 import { Liveness } from '../assess/liveness.ts'
-import type { ClusterView } from '../cluster-view.ts'
+import type { ClusterView, HistoryEntry } from '../cluster-view.ts'
 import type { SlowNode } from '../collect/slow-nodes.ts'
 import type { History } from './history.ts'
 
@@ -32,6 +34,8 @@ export class AlarmWatch {
   readonly #view: () => ClusterView
   /** The vitals and the history at the last check. Nothing needs to be done until one of them changes. */
   #checked = ''
+  /** For each node that is down, the subjects of its alarms that this node has resolved. */
+  readonly #resolvedFor = new Map<string, Set<string>>()
 
   constructor(selfId: string, history: History, view: () => ClusterView) {
     this.#selfId = selfId
@@ -65,27 +69,59 @@ export class AlarmWatch {
         })
       }
     }
+    for (const id of running) this.#resolvedFor.delete(id)
     for (const alarm of open) {
-      // A node resolves only its own alarms, and the reporter also those of nodes that are down. Otherwise two nodes
-      // that disagree would raise and resolve an alarm for ever.
-      const isOurs = alarm.node === selfId || (isReporter && !isUp(alarm.node))
-      // A node that is down cannot tell whether an alarm about itself still holds.
-      const isUnknown =
-        vitals.down.includes(alarm.node) &&
-        Object.hasOwn(alarmsAbout(alarm.node, vitals), alarm.subject)
-      if (isOurs && !isUnknown && !all.includes(alarm.subject)) history.resolve(alarm)
+      if (all.includes(alarm.subject)) continue
+      if (alarm.node === selfId) this.#resolveOwn(alarm, vitals)
+      else if (isReporter && !isUp(alarm.node)) this.#resolveForAbsent(alarm, vitals)
     }
   }
 
-  #clusterAlarms({ down, full, isDiskFull }: Vitals): string[] {
+  /** A node in a minority raises no alarms for single outages, but those that it has raised before may still hold. */
+  #resolveOwn(alarm: HistoryEntry, vitals: Vitals): void {
+    const stillHolds =
+      isInMinority(vitals) && outagesIn(new Liveness(this.#view())).includes(alarm.subject)
+    if (!stillHolds) this.#history.resolve(alarm)
+  }
+
+  /**
+   * Resolves an alarm in the place of a node that is down, but only once. If the alarm returns, that node runs behind a cut link,
+   * and the two would raise and resolve it for ever.
+   */
+  #resolveForAbsent(alarm: HistoryEntry, vitals: Vitals): void {
+    const { node, subject } = alarm
+    // Only the node itself can tell whether an alarm about it still holds.
+    const isUnknown =
+      vitals.down.includes(node) && Object.hasOwn(alarmsAbout(node, vitals), subject)
+    const resolved = getOrCreate(this.#resolvedFor, node, () => new Set())
+    if (isUnknown || isInMinority(vitals) || resolved.has(subject)) return
+    resolved.add(subject)
+    this.#history.resolve(alarm)
+  }
+
+  #clusterAlarms(vitals: Vitals): string[] {
+    const { down, full, isDiskFull } = vitals
     if (down.length + full.length === 0 && !isDiskFull) return []
     const view = this.#view()
     const liveness = new Liveness(view)
-    const { unreadable, unwritable, text } = assessAvailability(view, liveness)
-    const { hosts } = liveness
-    const outages = hosts.shorten(down).map((name) => liveness.sayDown(hosts.idsOf(name)))
-    return [...outages, ...(unreadable + unwritable > 0 ? [text] : [])]
+    const { unreadable, unwritable, text, effect } = assessAvailability(view, liveness)
+    const failsKeys = unreadable + unwritable > 0
+    if (!isInMinority(vitals)) return [...outagesIn(liveness), ...(failsKeys ? [text] : [])]
+    const self = liveness.hosts.hostOf(this.#selfId)
+    const loss = failsKeys ? `. ${capitalized(effect)} through ${self}` : ''
+    return [`${self} cannot reach ${liveness.names(down)}${loss}`]
   }
+}
+
+/** Whether most members are out of this node's reach. It is then likely that they run, and that this node is cut off. */
+function isInMinority({ members, down }: Vitals): boolean {
+  return 2 * down.length > members.length
+}
+
+/** The subjects of the alarms for the hosts and processes that are down. */
+function outagesIn(liveness: Liveness): string[] {
+  const { hosts, down } = liveness
+  return hosts.shorten(down).map((name) => liveness.sayDown(hosts.idsOf(name)))
 }
 
 /** The subject leaves out the cause, whose figure changes while the alarm lasts. */
