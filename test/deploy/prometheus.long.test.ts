@@ -91,7 +91,8 @@ describe('rules and dashboards', () => {
       ['check', 'config', '--syntax-only', join(root, 'deploy/prometheus/prometheus.secure.yml')],
       ['check', 'rules', rulesPath],
       ['test', 'rules', join(root, 'deploy/prometheus/tests/anneal.yml')],
-      ['test', 'rules', join(root, 'deploy/prometheus/tests/kubernetes.yml')]
+      ['test', 'rules', join(root, 'deploy/prometheus/tests/kubernetes.yml')],
+      ['test', 'rules', join(root, 'deploy/prometheus/tests/slow-members.yml')]
     ]) {
       const { code, output } = promtool(args)
       assert.equal(code, 0, output)

@@ -33,18 +33,21 @@ groups:
       - record: anneal:disk_free:ratio
         expr: anneal_disk_free_bytes / anneal_disk_size_bytes
 
-  # With a scrape every 15 seconds, this interval lets the alert fire within 30 seconds.
   - name: anneal-slow-members
     interval: 5s
     rules:
       # The range keeps a member that flaps in one alert.
-      - record: anneal:member_slow:max5m
-        expr: max by (cluster, namespace, job, member, symptom) (label_replace(max_over_time(anneal_member_slow[5m]), "member", "$1", "member_host", "(.+)"))
+      - record: anneal:member_slow:max1m
+        expr: max by (cluster, namespace, job, member, symptom) (label_replace(max_over_time(anneal_member_slow[1m]), "member", "$1", "member_host", "(.+)"))
+      # For how long the member was slow within five minutes, with any symptom. A node reports a hiccup for 10 to 20 seconds.
+      - record: anneal:member_slow_seconds:sum5m
+        expr: 5 * sum_over_time((max by (cluster, namespace, job, member) (label_replace(anneal_member_slow, "member", "$1", "member_host", "(.+)")))[5m:5s])
       - alert: AnnealNodeSlow
         # Late answers count only if the member has found no cause itself.
         expr: >-
-          anneal:member_slow:max5m{symptom!="answers"} > 0
-          or on (cluster, namespace, job, member) anneal:member_slow:max5m > 0
+          (anneal:member_slow:max1m{symptom!="answers"} > 0
+          or on (cluster, namespace, job, member) anneal:member_slow:max1m > 0)
+          and on (cluster, namespace, job, member) anneal:member_slow_seconds:sum5m >= 45
         labels:
           severity: warning
         annotations:
