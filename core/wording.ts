@@ -16,6 +16,10 @@ export function namesThat(ids: readonly string[], one: string, several: string):
   return `${names(ids)} ${ids.length === 1 ? one : several}`
 }
 
+/** The advice for a node that is down. Its peers cannot tell whether its process has ended, hangs, or is cut off. */
+export const adviceIfDown =
+  'restart it if it has stopped or hangs, or repair the network if it is cut off'
+
 /** Formats "1 key" or "2,000 keys". */
 export function amount(number: number, word: string): string {
   const digits = String(Math.round(number)).replace(/\B(?=(\d{3})+$)/g, ',')

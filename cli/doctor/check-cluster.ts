@@ -73,7 +73,9 @@ export async function checkCluster(
     if (!(thrown instanceof AnnealClientError)) throw thrown
     // No node answered. That gets the exit code of a failure, and not that of a degraded cluster.
     const advice =
-      thrown.status === 401 ? 'set ANNEAL_TOKEN' : 'start a node, or name one with --node'
+      thrown.status === 401
+        ? 'set ANNEAL_TOKEN'
+        : 'start the node, restart it if it hangs, or name another one with --node'
     return { checks: [doctorCheck('reachability', 'fail', thrown.message, advice)], history: [] }
   }
   const all = Object.entries(checks).map(([kind, [name, ok]]): DoctorCheck => {

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { assert } from '../../core/assert.ts'
 import { distinct, idsOf, splitBy, sumOf } from '../../core/lists.ts'
-import { showSize } from '../../core/wording.ts'
+import { adviceIfDown, showSize } from '../../core/wording.ts'
 import { partitionShortages } from '../../ring/groups.ts'
 import { includesMember, type Placement } from '../../ring/layout.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
@@ -165,7 +165,7 @@ function stepDangers(
     if (step.action !== 'leave') return []
     return departing(step.node, leavesSilently).map(
       (name) =>
-        `${name} does not answer and cannot hand over its rows: start it, or use \`anneal node remove\` if it is dead`
+        `${name} does not answer and cannot hand over its rows: ${adviceIfDown}; or use \`anneal node remove\` if it is dead`
     )
   })
 }

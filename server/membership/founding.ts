@@ -4,6 +4,7 @@ import { AnnealError, notReady } from '../../core/errors.ts'
 import { idsOf, mapById } from '../../core/lists.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import { pause } from '../../core/waiting.ts'
+import { adviceIfDown } from '../../core/wording.ts'
 import { hostCountOf, type Member } from '../../ring/member.ts'
 import { announce, propose } from '../../ring/membership/transitions.ts'
 import { objectsRange } from '../../storage/rows/keys.ts'
@@ -34,9 +35,9 @@ const retryMs = 100
 /** How long `init` gives nodes that have just started to meet. */
 const patienceMs = 3000
 const lostMetadata =
-  'has data but has lost its cluster metadata: start the other members, or run `anneal init` if there are none'
+  'has data but has lost its cluster metadata: bring back the other members, or run `anneal init` if there are none'
 const setAsideDatabase =
-  'has set its damaged database aside, and waits for its cluster: start the other members, or stop it and run `anneal salvage` if they have lost their data too'
+  'has set its damaged database aside, and waits for its cluster: bring back the other members, or stop it and run `anneal salvage` if they have lost their data too'
 
 /**
  * Founds a cluster from the empty nodes that have met. The node with the lowest id asks all others to agree, draws the
@@ -167,7 +168,8 @@ export class Founding {
     }
     const met = this.#metHosts
     const refusal = met >= expected ? this.#lastRefusal : null
-    const advice = obstacle ?? refusal ?? `start the others, ${orJoin}`
+    const advice =
+      obstacle ?? refusal ?? `start the others and check that this node can reach them, ${orJoin}`
     return `this node belongs to no cluster, and ${met} of ${expected} expected nodes are connected: ${advice}`
   }
 
@@ -320,11 +322,11 @@ export class Founding {
       if (refusal !== undefined) {
         return `node ${selfId} and its seed ${seed} refuse each other: ${refusal.detail}`
       }
-      return `the seed ${seed} of node ${selfId} has not answered, and may belong to a cluster: start that node, or remove it from the seeds`
+      return `the seed ${seed} of node ${selfId} has not answered, and may belong to a cluster: ${adviceIfDown}; or remove it from the seeds`
     }
     const silent = [...this.#agreedWith].find((id) => !peers.isUp(id))
     if (silent !== undefined) {
-      return `node ${silent} began to bootstrap a cluster and is down: start it, or restart node ${selfId} if it will never return`
+      return `node ${silent} began to bootstrap a cluster and is down: bring it back, or restart node ${selfId} if it will never return`
     }
     if (cluster.self?.peer !== (config.node.advertisePeer ?? config.node.peer)) {
       return `there are two nodes with the id ${selfId}: check the seeds, and restart this node`

@@ -76,11 +76,11 @@ export function planRecovery(parts: DiskFacts, answers: ProgressAnswers): LossPl
     )
   }
   if (down.length > 0) {
-    warnings.push(`those writes may be intact on ${names(down)}: try to start that first`)
+    warnings.push(`those writes may be intact on ${names(down)}: try to bring that back first`)
   }
   if (unreachable.length > 0) {
     warnings.push(
-      `most replicas of ${amount(unreachable.length, 'partition')} are down, which a recovery cannot fix: start them, with empty directories if their disks are lost`
+      `most replicas of ${amount(unreachable.length, 'partition')} are down, which a recovery cannot fix: bring them back, with empty directories if their disks are lost`
     )
   }
   return { partitions, unreachable, down, lost, warnings }

@@ -1,5 +1,5 @@
 import { ascending } from '../../core/order.ts'
-import { isoTime, optionalIsoTime } from '../../core/wording.ts'
+import { adviceIfDown, isoTime, optionalIsoTime } from '../../core/wording.ts'
 import { type ChangeStep, hasReached, type Layout } from '../../ring/layout.ts'
 import type { Member } from '../../ring/member.ts'
 import { pastChangesOf } from '../../ring/membership/history.ts'
@@ -139,8 +139,8 @@ function waitsOf(parts: StatusParts, { holdups, answers }: Survey, doing: string
     const name = hosts.awaitedAs(node, isOperational)
     const answer = answers.get(node)
     const removal = `run \`anneal node remove ${name}\` if that id will never return`
-    const outage = hangs(node) ? 'has a disk that hangs: repair it' : 'is down: start it'
-    const silence = isOperational(node) ? 'has not answered yet' : `${outage}, or ${removal}`
+    const outage = hangs(node) ? 'has a disk that hangs: repair it' : `is down: ${adviceIfDown}`
+    const silence = isOperational(node) ? 'has not answered yet' : `${outage}; or ${removal}`
     const activity = answer?.reason ? `${doing}; ${answer.reason}` : doing
     const slowness = isOperational(node) ? parts.health.slownessOf(node) : null
     const cause = slowness === null ? '' : `; it is slow: ${describeSlowness(slowness)}`

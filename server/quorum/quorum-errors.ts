@@ -78,7 +78,7 @@ export function writeUnavailable(context: CoordinatorContext, write: FailedWrite
   const acceptsDeletes = write.kind === 'value' && known.some((disk) => disk.acceptsDeletes)
   const reasons = [`nearly full disks: ${disks.join(', ')}`]
   if (down.length > 0) reasons.push(`down: ${down.join(', ')}`)
-  const advice = down.length > 0 ? `start ${down.join(', ')}, or ` : ''
+  const advice = down.length > 0 ? `bring back ${down.join(', ')}, or ` : ''
   const [fullest] = known.sort((a, b) => a.freeBytes - b.freeBytes)
   const space = fullest && { freeBytes: fullest.freeBytes, minFreeBytes: fullest.minFreeBytes }
   return new AnnealError(

@@ -63,7 +63,7 @@ export class TableStanding {
     const state = this.#loss === 'emptied' ? 'was empty' : 'is a copy or has lost data'
     const advice =
       awaited.length > 0
-        ? `start ${awaited.join(', ')}, or accept a loss with \`anneal recover\``
+        ? `bring back ${awaited.join(', ')}, or accept a loss with \`anneal recover\``
         : 'a majority has lost its disks, so restore them, or accept the loss with `anneal recover`'
     return `the data directory ${state}, and the node needs the types of the buckets from a majority of the other members: ${advice}`
   }

@@ -14,6 +14,9 @@ export interface SlowLink {
   readonly ms: number
 }
 
+/** A node usually needs less than this after its start to find its peers and to become ready. */
+const startingMs = 30_000
+
 /** Decides which members are up and which are slow, from the statuses received. Ignores nodes that wait to join. */
 export class Liveness {
   readonly members: readonly MemberView[]
@@ -85,6 +88,12 @@ export class Liveness {
   }
 
   readonly isUp = (id: string): boolean => this.#up.has(id)
+
+  /** Whether the node has answered, and has started so recently that it may still be looking for its peers. */
+  readonly hasJustStarted = (id: string): boolean => {
+    const answer = this.member(id)?.answer
+    return answer ? answer.figures.nowMs - answer.facts.startedMs < startingMs : false
+  }
 
   /** The nodes that a member cannot reach. If it has not answered, they are those that cannot reach it. */
   missedBy(id: string): readonly string[] {

@@ -1,5 +1,5 @@
 import { distinct, idsOf } from '../../../core/lists.ts'
-import { amount, names, namesThat, showSize } from '../../../core/wording.ts'
+import { adviceIfDown, amount, names, namesThat, showSize } from '../../../core/wording.ts'
 import { partitionShortages } from '../../../ring/groups.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
 import { targetOf } from '../../../ring/ring.ts'
@@ -21,6 +21,8 @@ const openFilesShareMax = 0.8
 /** The offsets of a clock from the cluster's time beyond which it is reported. */
 const skewMs = { warning: 2000, problem: 60_000 }
 const lookAtLogs = 'check the logs of these nodes and the network between them'
+const adviceIfSeveralDown =
+  'restart them if they have stopped or hang, or repair the network if they are cut off'
 
 /** A host, and those of its members that have answered. */
 interface Machine {
@@ -37,7 +39,9 @@ export function nodeFindings(view: ClusterView, liveness: Liveness): Finding[] {
   const allHosts = new HostNames(view.members)
   return [
     ...reachabilityFindings(liveness),
-    ...findByHost(answeredOf(view.members), allHosts, ownProblems),
+    ...findByHost(answeredOf(view.members), allHosts, (node, name) =>
+      ownProblems(node, name, liveness)
+    ),
     ...epochFindings(view, liveness),
     ...membershipFindings(view, liveness, allHosts),
     ...versionFindings(view),
@@ -52,7 +56,7 @@ export function nodeFindings(view: ClusterView, liveness: Liveness): Finding[] {
 function* reachabilityFindings(liveness: Liveness): Iterable<Finding> {
   const { down, members, isUp } = liveness
   if (down.length > 0) {
-    const advice = `start ${liveness.hosts.shorten(down).length === 1 ? 'it' : 'them'}. If a disk is lost, start its node with an empty data directory. If a node can never return, use \`anneal node replace\` or \`anneal node remove\``
+    const advice = `${liveness.hosts.shorten(down).length === 1 ? adviceIfDown : adviceIfSeveralDown}. If a disk is lost, start its node with an empty data directory. If a node can never return, use \`anneal node replace\` or \`anneal node remove\``
     yield finding('problem', 'reachability', liveness.sayDown(down), advice)
   }
   const running = members.filter(({ id }) => isUp(id))
@@ -60,7 +64,12 @@ function* reachabilityFindings(liveness: Liveness): Iterable<Finding> {
   const byObservers = Map.groupBy(cutOff, ({ id }) => liveness.names(liveness.downAsSeenBy(id)))
   for (const [observers, group] of byObservers) {
     const text = `${observers} cannot reach ${liveness.names(idsOf(group))}`
-    yield finding('problem', 'reachability', text, lookAtLogs)
+    const ends = [idsOf(group), distinct(group.flatMap(({ id }) => liveness.downAsSeenBy(id)))]
+    const starting = ends.find((ids) => ids.every(liveness.hasJustStarted))
+    const advice = starting
+      ? `${adviceToWait(liveness.hosts.shorten(starting))}. If this lasts, check the network between these nodes`
+      : lookAtLogs
+    yield finding('problem', 'reachability', text, advice)
   }
   // The finding about a slow member already explains why it has not answered.
   const silent = liveness.silent.filter((id) => !liveness.slow.has(id))
@@ -70,18 +79,26 @@ function* reachabilityFindings(liveness: Liveness): Iterable<Finding> {
   }
 }
 
+function adviceToWait(starting: readonly string[]): string {
+  return `wait, because ${namesThat(starting, 'has', 'have')} just started`
+}
+
 /**
  * Lists the problems that a node reports about itself. A node that waits to join holds no data, so its problems do not
  * degrade the cluster.
  */
-function ownProblems({ waiting, state, facts, figures }: AnsweredMember, id: string): Finding[] {
+function ownProblems(node: AnsweredMember, id: string, liveness: Liveness): Finding[] {
+  const { waiting, state, facts, figures } = node
   const severity = waiting ? 'warning' : 'problem'
   const found = facts.refusals.map((text) => finding(severity, 'reachability', text, lookAtLogs))
   const unreadiness = reportedUnreadiness(facts)
   if (unreadiness !== null) {
     const condition = state === 'removed' ? 'is not a member and is not ready' : 'is not ready'
     const text = `${id} ${condition}: ${unreadiness}`
-    found.push(finding(severity, 'reachability', text, `check the log of ${id}`))
+    const isLasting = state === 'removed' || unreadiness.startsWith('storage:')
+    const isStarting = !isLasting && liveness.hasJustStarted(node.id)
+    const advice = isStarting ? adviceToWait([id]) : `check the log of ${id}`
+    found.push(finding(severity, 'reachability', text, advice))
   }
   for (const text of facts.strangers) {
     const advice =
@@ -124,7 +141,11 @@ function epochFindings({ ring, change }: ClusterView, liveness: Liveness): Findi
     ([epoch, group]) => `${liveness.namesThat(idsOf(group), 'has', 'have')} ${epoch}`
   )
   const text = `the members disagree about the ring epoch: ${views.join('; ')}`
-  return [finding('problem', 'reachability', text, lookAtLogs)]
+  const starting = idsOf(liveness.answered).filter(liveness.hasJustStarted)
+  const established = groups.filter(([, group]) => !idsOf(group).every(liveness.hasJustStarted))
+  const advice =
+    established.length < 2 ? adviceToWait(liveness.hosts.shorten(starting)) : lookAtLogs
+  return [finding('problem', 'reachability', text, advice)]
 }
 
 /** Reports the nodes that wait to join or have left, and a membership change that waits for a node that is down or whose disk hangs. */
@@ -139,7 +160,7 @@ function* membershipFindings(
   if (waiting.length === members.length) {
     const text = `${namesThat(hosts.shorten(waiting), 'belongs', 'belong')} to no cluster`
     const advice =
-      'start all seeds. If none of them belongs to a cluster, bootstrap one with `anneal init` or `cluster.expectedNodes`'
+      'start all seeds, and check that they reach each other. If none of them belongs to a cluster, bootstrap one with `anneal init` or `cluster.expectedNodes`'
     yield finding('info', 'members', text, advice)
     return
   }
@@ -175,7 +196,7 @@ function* membershipFindings(
     const text = `the membership change is waiting for ${names(distinct(awaited))}`
     const remedy = blockers.some(({ node }) => isUp(node))
       ? 'repair the disk that hangs'
-      : 'start the node'
+      : adviceIfDown
     const advice = `${remedy}. If it is permanently lost, use \`anneal node remove\` or \`anneal node cancel\``
     yield finding('warning', 'members', text, advice)
   }

@@ -25,7 +25,7 @@ test('status has one line for each host, and says once that a host is down', asy
   )
   assert.match(stdout, /\nn1 +2 +ready +1m 1s +40 +4\.0 KiB /)
   assert.match(stdout, /\nn3 +0 of 2 +down /)
-  assert.match(stdout, /\nproblem: host n3 is down\n {2}start it\./)
+  assert.match(stdout, /\nproblem: host n3 is down\n {2}restart it if it has stopped or hangs, /)
   assert.doesNotMatch(stdout, /n\d\.\d/)
 })
 

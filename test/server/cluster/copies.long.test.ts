@@ -158,7 +158,10 @@ test('a restored node is not ready if it reaches peers that do not dial it', asy
   }
   for (const node of cluster.nodes.slice(0, 2)) await cluster.settle(node.stop())
   await later(cluster, 30_000)
-  assert.match(copy.node?.lifecycle.unreadiness ?? '', /is a copy or has lost data.*start n1, n2/)
+  assert.match(
+    copy.node?.lifecycle.unreadiness ?? '',
+    /is a copy or has lost data.*bring back n1, n2/
+  )
 })
 
 test('a cluster whose directories are all restored in place comes back', async () => {

@@ -101,7 +101,7 @@ describe('while all disks are nearly full', () => {
     await cluster.time.advance(10_000)
     const { code, message } = await failure(cluster.put(0, 'a'))
     assert.equal(code, 'disk_full')
-    assert.match(message, /down: n3\): start n3, or/)
+    assert.match(message, /down: n3\): bring back n3, or/)
     await cluster.delete(0, 'a')
     cluster.nodes[1]?.crash()
     await cluster.time.advance(10_000)

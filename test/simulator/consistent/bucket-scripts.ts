@@ -83,7 +83,7 @@ function forgetsType(disk: 'empty' | 'old'): Script {
       for (const when of ['at first', 'after a restart']) {
         await start(s, 'BC')
         assert.equal(await take(), 'quorum_unavailable', `the lock waits ${when}`)
-        assert.match(s.node('B').lifecycle.unreadiness, new RegExp(`start ${s.id('A')}`))
+        assert.match(s.node('B').lifecycle.unreadiness, new RegExp(`bring back ${s.id('A')}`))
         s.host('B').crash()
       }
       await start(s, 'AB')
