@@ -59,6 +59,11 @@ const leafLevel = 3
 const leafDigestBytes = 8
 /** The time after which the task returns, so that a stopping node need not wait for it. */
 const runMsMax = 500
+/**
+ * Comparisons must fail for this long to be reported. The nodes learn of a new ring one after the other, so in most changes
+ * some replicas refuse the first comparison.
+ */
+const silentMsMin = 3000
 /** The number of partitions that are compared at once. */
 const comparedAtOnce = 16
 /** The number of rows that are loaded at once if they have large values. */
@@ -77,6 +82,8 @@ export class Handover {
   readonly #options: HandoverOptions
   #ring: Ring | null = null
   readonly #compared = new Map<number, Compared>()
+  /** The monotonic time since which a comparison has failed in every run, in the present ring. Null if none has. */
+  #silentSinceMs: number | null = null
   /** Why the handover is stalled, or null if it makes progress. */
   problem: string | null = null
   /** The rows deleted since the node started. */
@@ -112,7 +119,10 @@ export class Handover {
   readonly run = async (): Promise<number> => {
     const { selfId, hints, clock, pollMs, isRingKnown, governor } = this.#options
     const ring = this.#options.ring()
-    if (ring !== this.#ring) this.#compared.clear()
+    if (ring !== this.#ring) {
+      this.#compared.clear()
+      this.#silentSinceMs = null
+    }
     this.#ring = ring
     const { leftovers } = this
     const onTheirWay = leftovers.length === 0 || !this.#hasRoom ? hints.countFor(selfId) : 0
@@ -123,10 +133,14 @@ export class Handover {
     // All comparisons come first, even while repair is paused. Every write to the replicas makes one more leaf differ, and
     // the rows of such a leaf must be sent as hints.
     const uncompared = leftovers.filter((one) => !this.#compared.has(one))
+    let silent: readonly string[] | null = null
     for (const partitions of batches(uncompared, comparedAtOnce)) {
-      if (mayGoOn()) await Promise.all(partitions.map((one) => this.#compare(ring, one)))
-      else if (this.problem === null) return 0
+      if (mayGoOn()) {
+        const results = await Promise.all(partitions.map((one) => this.#compare(ring, one)))
+        silent ??= results.find((ids) => ids !== null) ?? null
+      } else if (silent === null && this.problem === null) return 0
     }
+    this.#noteSilence(silent)
     if (governor.pace.state === 'paused') {
       this.problem = 'repair is paused'
       return pollMs
@@ -145,8 +159,23 @@ export class Handover {
     return this.#options.hints.countFor(this.#options.selfId) < hintsMax
   }
 
-  /** Asks the replicas which leaves they have, and records the result if a majority answers. */
-  async #compare(ring: Ring, partition: number): Promise<void> {
+  /** Reports the replicas that a comparison has missed, if that has lasted. Null means that all comparisons have succeeded. */
+  #noteSilence(silent: readonly string[] | null): void {
+    if (silent === null) {
+      this.#silentSinceMs = null
+      return
+    }
+    const nowMs = this.#options.clock.monotonic()
+    this.#silentSinceMs ??= nowMs
+    if (nowMs - this.#silentSinceMs >= silentMsMin)
+      this.problem = `it cannot hand its rows to ${silent.join(', ')}`
+  }
+
+  /**
+   * Asks the replicas which leaves they have. If a majority answers, it records the result and resolves with null. Otherwise
+   * it resolves with the replicas that have not answered.
+   */
+  async #compare(ring: Ring, partition: number): Promise<readonly string[] | null> {
     const { keeper, trees, compare } = this.#options
     await keeper.ready(partition)
     const digests = leafDigests(trees, partition)
@@ -155,15 +184,13 @@ export class Handover {
     const answers = new Map(await Promise.all(replicas.map(ask)))
     const quorum = handoverQuorum(ring, partition)
     const hasAnswered = (id: string) => (answers.get(id) ?? null) !== null
-    if (replicas.length === 0 || !isMetBy(quorum, hasAnswered)) {
-      const silent = replicas.filter((id) => !hasAnswered(id))
-      this.problem = `it cannot hand its rows to ${silent.join(', ')}`
-      return
-    }
+    if (replicas.length === 0 || !isMetBy(quorum, hasAnswered))
+      return replicas.filter((id) => !hasAnswered(id))
     const isSafe = Array.from({ length: leavesPerPartition }, (_, leaf) =>
       isMetBy(quorum, (id) => answers.get(id)?.[leaf] === true)
     )
     this.#compared.set(partition, { isSafe, from: null })
+    return null
   }
 
   /** Removes the next slice of a partition's rows. After the last one, it removes the damaged rows too. */
