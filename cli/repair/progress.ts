@@ -25,12 +25,13 @@ export async function followRepair(
 }
 
 export function showRepairProgress(run: RepairRunStatus, rowsPerSecond: number): string {
+  const reasons = run.state === 'running' && run.reason !== null ? [run.reason] : []
+  const findings = [`${Math.round(rowsPerSecond)} rows/s`, showCount(run.differences, 'difference')]
   // The most useful figures come first, because a narrow terminal cuts off the end.
   const parts = [
     `${String(Math.floor(run.progress * 100)).padStart(3)} %`,
     ...timeLeft(run.etaSeconds),
-    `${Math.round(rowsPerSecond)} rows/s`,
-    showCount(run.differences, 'difference')
+    ...(run.differences > 0 ? [...findings, ...reasons] : [...reasons, ...findings])
   ]
   return printable(parts.join('  '))
 }

@@ -435,8 +435,7 @@ export class InitiatorSession {
         default:
           progress.end('later', 'the tree of the peer is not loaded yet')
       }
-      if (progress.passes === 1 && progress.phase !== 'over')
-        this.#counters.keysCompared += tree.keys
+      if (progress.passes === 1 && progress.phase !== 'over') progress.noteCompared(tree.keys)
     }
     return differing
   }
@@ -462,6 +461,7 @@ export class InitiatorSession {
   #fillsOf(tree: PartitionSnapshot, theirs: readonly number[]): Fill[] {
     const progress = this.#progressOf(tree.partition)
     progress.keys = Math.max(tree.keys, sum(theirs))
+    if (progress.passes === 1) progress.noteCompared(progress.keys)
     // Consistent keys alone lie in too many short ranges.
     if (this.#spec.dryRun || this.#replica.scope !== 'allKeys' || !progress.mayFill) return []
     const ours = tree.subtreeRows
@@ -1048,7 +1048,8 @@ export class InitiatorSession {
     return {
       differing: new Set(all.filter((each) => each.hasDiffered).map((each) => each.partition)),
       handled: new Set(all.filter((each) => each.isHandled).map((each) => each.partition)),
-      recomputed: new Set(this.#recomputed)
+      recomputed: new Set(this.#recomputed),
+      hasBegunComparing: all.some(({ passes }) => passes > 0)
     }
   }
 

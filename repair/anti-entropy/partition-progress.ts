@@ -47,6 +47,7 @@ export class PartitionProgress {
    */
   readonly unexplained = new Map<number, number>()
   readonly #counters: MutableSessionCounters
+  #keysCompared = 0
   #leavesLeft = 0
   #hasHandledAll = false
   readonly #shipped = { ...nothingShipped }
@@ -165,12 +166,20 @@ export class PartitionProgress {
     this.expectRows(0)
   }
 
+  /** Records that the two sides together have at least this many keys in the partition. */
+  noteCompared(keys: number): void {
+    const further = Math.max(0, keys - this.#keysCompared)
+    this.#keysCompared += further
+    this.#counters.keysCompared += further
+  }
+
   /** Counts keys only in the first pass that finds any, because later passes may find the same keys. */
   countDifferences(keys: number): void {
     if (keys > 0) this.#firstDifferencePass ||= this.passes
     if (this.#firstDifferencePass !== this.passes) return
     this.#shipped.differences += keys
     this.#counters.differences += keys
+    this.noteCompared(this.#shipped.differences)
   }
 
   countFilled(rows: number): void {

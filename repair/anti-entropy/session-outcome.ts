@@ -15,6 +15,7 @@ export const noCounters = {
   rowsReadByPeer: 0,
   /** Rows that are known to be missing and are not yet shipped. */
   rowsToShip: 0,
+  /** The rows of each compared partition on the side that has more, and at least as many as differed in it. */
   keysCompared: 0,
   leavesCompared: 0,
   /** The compared leaves whose difference the key logs have explained, so that they were not read whole. */
@@ -48,12 +49,15 @@ export interface SessionProgress {
   /** The partitions that were equal, or whose differences are handled. Their proofs may still be missing. */
   readonly handled: ReadonlySet<number>
   readonly recomputed: ReadonlySet<number>
+  /** False while the session recomputes trees, which it does before its first pass. */
+  readonly hasBegunComparing: boolean
 }
 
 export const noProgress: SessionProgress = {
   differing: new Set(),
   handled: new Set(),
-  recomputed: new Set()
+  recomputed: new Set(),
+  hasBegunComparing: false
 }
 
 /** The work on one partition. Partitions share the round trips of their session. */

@@ -2,6 +2,7 @@ import { assert } from '../../core/assert.ts'
 import { idsOf, sumOf } from '../../core/lists.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import { backoffMs } from '../../core/waiting.ts'
+import { amount } from '../../core/wording.ts'
 import {
   addCounters,
   noCounters,
@@ -39,9 +40,9 @@ export interface RunStatus {
   readonly mode: RepairRunOptions['mode']
   readonly dryRun: boolean
   readonly state: RunState
-  /** Why the run has failed or waits, or null. */
+  /** Why the run has failed, or why partitions are not done yet. Null if it just compares them. */
   readonly reason: string | null
-  /** A partition counts once for each peer that it is compared with. */
+  /** A partition counts once for each peer that it is compared with. It is done once that is confirmed. */
   readonly partitions: { readonly done: number; readonly total: number }
   /** The finished share of the work, from 0 to 1. */
   readonly progress: number
@@ -131,19 +132,18 @@ export class RepairRun {
     const remaining = sumOf(this.#work, (work) => work.remaining.size)
     const inSessions = sumOf(this.unfinished, ({ session }) => session?.partitions ?? 0)
     const handled = sumOf(this.unfinished, (work) => work.handled)
-    // A handled partition counts as done, but the count reaches the total only when all are confirmed.
-    const left = remaining === 0 ? 0 : Math.max(1, remaining - handled)
-    const partitions = { done: total - left, total }
-    const progress = this.#estimate.advance(partitions)
+    const partitions = { done: total - remaining, total }
+    // A confirmation costs little, so the estimate counts a handled partition as finished.
+    const progress = this.#estimate.advance({ done: partitions.done + handled, total })
     return {
       id,
       mode,
       dryRun,
       state: this.#state,
-      reason: this.#state === 'cancelled' ? null : this.#describeProblems(),
+      reason: this.#state === 'cancelled' ? null : this.#describeReasons(),
       partitions,
       progress: this.#state === 'done' ? 1 : progress,
-      underWay: inSessions - handled,
+      underWay: inSessions,
       counters: totalCounters(this.#work),
       explanation: this.#options.explanation,
       peers: idsOf(peers),
@@ -154,11 +154,12 @@ export class RepairRun {
     }
   }
 
-  #describeProblems(): string | null {
-    const problems = this.#work
-      .filter(({ remaining, reason }) => remaining.size > 0 && reason !== null)
-      .map(({ remaining, reason }) => `${reason} (${remaining.size} partitions left)`)
-    return problems.length === 0 ? null : [...new Set(problems)].join('; ')
+  #describeReasons(): string | null {
+    const reasons = this.#work.flatMap(({ remaining, activity, reason }) => {
+      if (remaining.size === 0) return []
+      return activity ?? (reason === null ? [] : `${reason} (${remaining.size} partitions left)`)
+    })
+    return reasons.length === 0 ? null : [...new Set(reasons)].join('; ')
   }
 }
 
@@ -217,6 +218,19 @@ export class PeerWork {
   /** The number of remaining partitions that only wait for their confirmation. */
   get handled(): number {
     return this.remaining.intersection(this.#progress.handled).size
+  }
+
+  /** Says what the running session does, if the number of finished partitions does not show it. Otherwise null. */
+  get activity(): string | null {
+    if (this.session === null) return null
+    const { hasBegunComparing, recomputed } = this.#progress
+    const toRecompute = this.#toRecompute.intersection(this.remaining)
+    if (!hasBegunComparing && toRecompute.size > 0) {
+      const done = this.total - toRecompute.difference(recomputed).size
+      return `recomputing the trees with ${this.peer}: ${done} of ${this.total}`
+    }
+    if (this.handled === 0) return null
+    return `${amount(this.handled, 'partition')} compared with ${this.peer}, but not yet confirmed`
   }
 
   /** The remaining partitions that the running session, if there is one, has not reached. */

@@ -16,7 +16,8 @@ export function explanationReport(
   return {
     levels: descentLevels.map((level) => ({
       level,
-      compared: compared[level],
+      // The session counts the rows that it has listed, but not those that one side lacked or that a fill has copied.
+      compared: level === 'rows' ? Math.max(compared.rows, differences) : compared[level],
       different: level === 'rows' ? differences : different[level]
     })),
     trees,

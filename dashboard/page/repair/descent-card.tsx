@@ -160,7 +160,8 @@ function Descent({ summary, explanation }: { summary: string; explanation: Expla
 }
 
 function summaryOf(run: RepairRunStatus, explanation: Explanation): string {
-  if (run.state === 'running') return `Comparing: ${Math.floor(run.progress * 100)} %`
+  if (run.state === 'running')
+    return `Comparing: ${Math.floor(run.progress * 100)} %${run.reason ? ` (${run.reason})` : ''}`
   if (run.state !== 'done') return `The comparison has not finished: ${run.reason ?? run.state}.`
   if (run.partitions.total === 0)
     return 'This node shares none of these partitions with a reachable replica. Open the dashboard of one of their replicas.'

@@ -94,15 +94,15 @@ export class OwnRepairs {
   #describeSession(session: Session): RunningRepair {
     const { request, counters, startedAtMs, unfinished, peer } = session
     const total = request.partitions.length
-    const done = total - unfinished.difference(session.progress().handled).size
+    const handled = total - unfinished.difference(session.progress().handled).size
     return {
       id: '',
       kind: session.run === 'membership' ? 'move' : 'background',
       peers: [peer],
       startedMs: startedAtMs,
-      partitionsDone: done,
+      partitionsDone: total - unfinished.size,
       partitionsTotal: total,
-      progress: fractionOf(workOf(counters, false), { done, total }),
+      progress: fractionOf(workOf(counters, false), { done: handled, total }),
       etaSeconds: 0,
       ...trafficOf(counters),
       reason: '',

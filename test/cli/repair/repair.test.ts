@@ -126,6 +126,13 @@ test('repair shows a bar on a terminal, with rate and time left, and a summary a
   )
 })
 
+test('repair shows what a run does while it has found nothing', async (t) => {
+  const reason = 'recomputing the trees with n2: 37 of 256'
+  const node = await startNode(t, [{ ...running, progress: 0.07, differences: 0, reason }, {}])
+  const { stdout } = await run(['repair', '--full', '--node', node.url], { isInteractive: true })
+  assert.match(stdout, /7 % {2}1m 30s left {2}recomputing the trees with n2: 37 of 256/)
+})
+
 test('repair draws no bar with NO_COLOR or --json', async (t) => {
   const node = await startNode(t, [running, {}])
   const plain = await run(['repair', '--node', node.url], {

@@ -1,6 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { noCounters, type SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
+import {
+  noCounters,
+  noProgress,
+  type SessionOutcome
+} from '../../../repair/anti-entropy/session-outcome.ts'
 import { RepairRun, type RepairRunOptions } from '../../../repair/schedule/repair-run.ts'
 import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import { doneOutcome, failedOutcome, partitionOutcome } from './outcomes.ts'
@@ -62,6 +66,16 @@ describe('a repair run', () => {
     start('n3', [1]).end(doneOutcome([1]))
     const { partitions, progress } = run.status()
     assert.deepEqual([partitions, progress], [{ done: 4, total: 5 }, 0.8])
+  })
+
+  it('counts a partition as done only once it is confirmed, and says how many are not yet', () => {
+    const { run, start, workOf } = setUp({ n2: [0, 1, 2, 3] })
+    start('n2')
+    const session = workOf('n2').session ?? assert.fail()
+    session.progress = { ...noProgress, handled: new Set([0, 1, 2]) }
+    const { partitions, progress, reason } = run.status()
+    assert.deepEqual([partitions, progress], [{ done: 0, total: 4 }, 0.75])
+    assert.equal(reason, '3 partitions compared with n2, but not yet confirmed')
   })
 
   it('does not count a partition that has moved away as compared', () => {
