@@ -49,7 +49,7 @@ x-node: &node
 x-environment: &environment
   ANNEAL_CLUSTER_NAME: compose
   ANNEAL_CLUSTER_SECRET_FILE: /run/secrets/cluster_secret
-  # The cluster bootstraps when all five nodes can reach each other. The number has no effect after that.
+  # The cluster bootstraps when all five nodes can reach each other. After that, the number matters only to a node that starts empty.
   ANNEAL_CLUSTER__EXPECTED_NODES: '5'
   # No tokens: every client that reaches a port may do anything. The ports are published on loopback only.
   ANNEAL_HTTP__AUTH__OPEN: 'true'

@@ -10,6 +10,8 @@ import { readSmallFile } from './small-file.ts'
 
 /** The settings that a running node follows. A change of any other setting waits for a restart. */
 const reloadable = [
+  'seeds',
+  'cluster.expectedNodes',
   'log.level',
   'repair.intervalMs',
   'repair.maxBytesPerSecond',
@@ -18,8 +20,9 @@ const reloadable = [
 ]
 
 /** What the thread of a node gets at its start and after each reload. It contains no secret. */
-export interface SettingsInForce extends Pick<Config, 'log' | 'repair'> {
+export interface SettingsInForce extends Pick<Config, 'log' | 'repair' | 'seeds'> {
   readonly kind: 'settings'
+  readonly expectedNodes: number
   readonly report: Omit<ConfigReport, 'node'>
 }
 
@@ -51,18 +54,24 @@ export class SettingsLoader {
     } catch (thrown) {
       this.#reloadFailure = messageOf(thrown)
     }
-    const reloaded = <Group extends 'log' | 'repair'>(group: Group) => {
+    const reloaded = <Group extends 'cluster' | 'log' | 'repair'>(group: Group) => {
       const entries = Object.entries(this.#latest.config[group])
       const changes = entries.filter(([name]) => reloadable.includes(`${group}.${name}`))
       return { ...this.config[group], ...Object.fromEntries(changes) }
     }
-    this.config = { ...this.config, log: reloaded('log'), repair: reloaded('repair') }
+    this.config = {
+      ...this.config,
+      seeds: this.#latest.config.seeds,
+      cluster: reloaded('cluster'),
+      log: reloaded('log'),
+      repair: reloaded('repair')
+    }
     return this
   }
 
   /** The settings for one of this many processes. The report is that of the whole host. */
   inForce(processes: number): SettingsInForce {
-    const { log, repair } = withSharedBudgets(this.config, processes)
+    const { log, repair, seeds, cluster } = withSharedBudgets(this.config, processes)
     const report = {
       settings: settings.map(({ path, secret }) => {
         const { sources } = reloadable.includes(path) ? this.#latest : this.#started
@@ -78,6 +87,6 @@ export class SettingsLoader {
         ),
       reloadFailure: this.#reloadFailure
     }
-    return { kind: 'settings', log, repair, report }
+    return { kind: 'settings', log, repair, seeds, expectedNodes: cluster.expectedNodes, report }
   }
 }

@@ -77,10 +77,7 @@ export class Founding {
     const { cluster, store } = this.#parts
     if (cluster.id !== null) return
     this.#hasRows = this.#isSetAside || (await store.scan(objectsRange, 1)).rows.length > 0
-    const expected = this.#expectedHosts
-    if (this.#hasRows || expected === null) return
-    if (expected === 1) await this.#listenForCluster()
-    if (!this.#isStopped) await this.#foundOnceComplete(expected)
+    if (!this.#hasRows) await this.#foundOnceComplete(null)
   }
 
   /**
@@ -185,10 +182,16 @@ export class Founding {
     return hasOnlyOwnSeeds(seeds, [node]) ? 1 : null
   }
 
-  /** Tries to found the cluster if the expected hosts have met, and repeats that until this node belongs to one. */
-  async #foundOnceComplete(expected: number): Promise<void> {
+  /**
+   * Tries to found the cluster if the expected hosts have met, and repeats that until this node belongs to one. A reload
+   * may change their number, and the node then acts as if it had started with the new one.
+   */
+  async #foundOnceComplete(expectedBefore: number | null): Promise<void> {
     const { cluster, timers } = this.#parts
-    const isComplete = this.#metHosts >= expected && this.#obstacle === null
+    if (this.#expectedHosts === 1 && expectedBefore !== 1) await this.#listenForCluster()
+    if (cluster.id !== null || this.#isStopped) return
+    const expected = this.#expectedHosts
+    const isComplete = expected !== null && this.#metHosts >= expected && this.#obstacle === null
     if (isComplete) {
       await this.#attempt('automatic').catch((thrown: unknown) => {
         this.#lastRefusal = AnnealError.from(thrown).message

@@ -111,7 +111,7 @@ export function* outgrownExpectedNodes(
   if (outgrown.length === 0) return
   const text = `cluster.expectedNodes of ${names(distinct(outgrown.map(({ host }) => host)))} is too low for ${hosts} hosts: if as many hosts as it expects lose their disks, they can bootstrap a second cluster`
   const advice =
-    'set `cluster.expectedNodes` to 0 there, list several members in `seeds`, and restart one node at a time'
+    'set `cluster.expectedNodes` to 0 in their configuration files, list several members in `seeds`, and reload the settings with SIGHUP. A flag or a variable changes only with a restart'
   yield { severity: 'warning', kind: 'identity', text, advice }
 }
 

@@ -28,7 +28,7 @@ export interface NodePorts {
   readonly log: Log
   /** The log for audit events. Unlike `log`, it is not rate-limited. */
   readonly auditLog: Log
-  /** A reload changes the pace in `config.repair`, so read those values when they are used. */
+  /** A reload changes the pace in `config.repair`, the seeds and `cluster.expectedNodes`, so read those values when they are used. */
   readonly config: Config
   /** The settings that a reload can change. Null in the simulator. */
   readonly settings: LiveSettings | null

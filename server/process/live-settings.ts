@@ -3,14 +3,16 @@ import type { SettingsInForce } from '../config/settings-loader.ts'
 import type { AdjustableLog } from './log.ts'
 
 /**
- * Applies reloaded settings in the thread of a node. It changes `config.repair` in place, so that the new values outlive
- * a reopening of the database.
+ * Applies reloaded settings in the thread of a node. It changes `config.repair`, `config.cluster` and `config.seeds` in place,
+ * so that the new values outlive a reopening of the database.
  */
 export class LiveSettings {
   report: SettingsInForce['report']
   /** Wakes the parts of the node that would notice a new pace only later. */
   onReload = () => {}
   readonly #config: Config
+  /** The list that `config.seeds` refers to. */
+  readonly #seeds: string[] = []
   readonly #log: AdjustableLog
 
   /** A process that its supervisor has restarted gets the `config` of the first start, and newer `settings`. */
@@ -18,11 +20,13 @@ export class LiveSettings {
     this.#config = config
     this.#log = log
     this.report = settings.report
-    Object.assign(config.repair, settings.repair)
+    Object.assign(config, { seeds: this.#seeds })
+    this.#apply(settings)
   }
 
   /** Logs the outcome at any log level, because an operator has asked for it. */
-  reload({ log, repair, report }: SettingsInForce): void {
+  reload(settings: SettingsInForce): void {
+    const { log, report } = settings
     const { reloadFailure: reason, needsRestart } = report
     this.#log.setLevel('info')
     if (reason !== null) {
@@ -32,7 +36,13 @@ export class LiveSettings {
     } else this.#log.info({}, 'reloaded the settings')
     this.#log.setLevel(log.level)
     this.report = report
-    Object.assign(this.#config.repair, repair)
+    this.#apply(settings)
     this.onReload()
+  }
+
+  #apply({ repair, expectedNodes, seeds }: SettingsInForce): void {
+    Object.assign(this.#config.repair, repair)
+    Object.assign(this.#config.cluster, { expectedNodes })
+    this.#seeds.splice(0, Infinity, ...seeds)
   }
 }

@@ -54,14 +54,13 @@ export async function planHost(config: Config, numbers: readonly number[]): Prom
   )
   const { nodes, sharedHttp, listen } = await resolvePorts(config, numbers)
   const count = processCount(config)
-  const { cluster, redis, seeds } = config
-  const siblings = nodes.map(({ peer, advertisePeer }) => advertisePeer ?? reachable(peer))
+  const { cluster, redis } = config
+  const { seeds, expectedNodes } = foundingSettingsOf(config, nodes)
   const common = {
     ...withSharedBudgets(config, numbers.length),
     redis: { ...redis, listen },
-    seeds: distinct([...seeds, ...siblings.slice(0, count)])
+    seeds
   }
-  const expectedNodes = cluster.expectedNodes || (hasOnlyOwnSeeds(seeds, nodes) ? 1 : 0)
   const surplus = idsOf(nodes.slice(count))
   const advertiseSharedHttp = config.node.advertiseHttp ?? reachable(sharedHttp)
   return nodes.map((node) => {
@@ -73,6 +72,16 @@ export async function planHost(config: Config, numbers: readonly number[]): Prom
     }
     return { config: { ...common, ...own }, sharedHttp, advertiseSharedHttp, surplus }
   })
+}
+
+/** Returns the seeds and `cluster.expectedNodes` for the processes of a host, which are seeds of each other. */
+export function foundingSettingsOf(config: Config, nodes: readonly Config['node'][]) {
+  const { cluster, seeds } = config
+  const siblings = nodes.map(({ peer, advertisePeer }) => advertisePeer ?? reachable(peer))
+  return {
+    seeds: distinct([...seeds, ...siblings.slice(0, processCount(config))]),
+    expectedNodes: cluster.expectedNodes || (hasOnlyOwnSeeds(seeds, nodes) ? 1 : 0)
+  }
 }
 
 async function resolvePorts(config: Config, numbers: readonly number[]) {

@@ -10,7 +10,7 @@ import { descriptors, openOutput } from '../process/output.ts'
 import type { Assignment, SiblingCall } from '../process/supervisor-link.ts'
 import { Child, type ChildOwner, type Ending } from './child.ts'
 import { chooseListeners } from './choose-listeners.ts'
-import { leftMark } from './host-plan.ts'
+import { foundingSettingsOf, leftMark } from './host-plan.ts'
 import { claimSharedPort } from './port-claim.ts'
 
 /**
@@ -37,9 +37,14 @@ export async function supervise(
   if (surplus.length > 0) {
     log.info({ members: surplus }, 'the surplus processes run until they have left the cluster')
   }
-  const supervisor = new Supervisor(assignments, surplus, log, loader.inForce(processes))
+  const nodes = assignments.map((one) => one.config.node)
+  const inForce = (host: SettingsLoader) => ({
+    ...host.inForce(processes),
+    ...foundingSettingsOf(host.config, nodes)
+  })
+  const supervisor = new Supervisor(assignments, surplus, log, inForce(loader))
   for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => supervisor.stop())
-  process.on('SIGHUP', () => supervisor.reload(loader.reload().inForce(processes)))
+  process.on('SIGHUP', () => supervisor.reload(inForce(loader.reload())))
   const release = onParentPipeEnd(() => supervisor.stop())
   return supervisor.run().finally(release)
 }

@@ -114,7 +114,7 @@ function ownProblems(node: AnsweredMember, id: string, liveness: Liveness): Find
   if (facts.lacksSeeds) {
     const text = `the seeds of ${id} name no other member`
     const advice =
-      'add other members to its `seeds`, and restart it. Otherwise it bootstraps a second cluster if it loses its disk while the others cannot reach it'
+      'add other members to the `seeds` in its configuration file, and reload the settings with SIGHUP. A flag or a variable changes only with a restart. Until then, it bootstraps a second cluster if it loses its disk while the others cannot reach it'
     found.push(finding('warning', 'identity', text, advice))
   }
   if (facts.isDamaged) {

@@ -176,6 +176,40 @@ for (const [expectedNodes, seeds, founds] of [
   })
 }
 
+/** Changes the setting of a running node. */
+function reloadExpectedNodes({ node }: SimCluster['nodes'][number], expectedNodes: number): void {
+  const { config } = node ?? assert.fail()
+  Object.assign(config, { cluster: { ...config.cluster, expectedNodes } })
+}
+
+test('empty nodes bootstrap once a reload has set cluster.expectedNodes', async () => {
+  const cluster = await waiting()
+  for (const host of cluster.nodes) reloadExpectedNodes(host, 3)
+  await assertOneCluster(cluster)
+})
+
+test('empty nodes do not bootstrap by a number that a reload has removed', async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 3 })
+  for (const host of cluster.nodes.slice(0, 2)) void host.start()
+  await cluster.time.advance(5000)
+  for (const host of cluster.nodes.slice(0, 2)) reloadExpectedNodes(host, 0)
+  hostOf(cluster, 2).changeSettings(['cluster.expectedNodes=0'])
+  void hostOf(cluster, 2).start()
+  await cluster.time.advance(10_000)
+  assert.deepEqual(idsOf(cluster), [null, null, null])
+})
+
+test('a node that a reload leaves alone listens for its cluster before it bootstraps one', async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 1 })
+  hostOf(cluster, 0).changeSettings(['cluster.expectedNodes=3'])
+  void hostOf(cluster, 0).start()
+  await cluster.time.advance(10_000)
+  reloadExpectedNodes(hostOf(cluster, 0), 0)
+  await cluster.time.advance(cluster.nodeAt(0).config.cluster.foundingDelayMs - 100)
+  assert.deepEqual(idsOf(cluster), [null])
+  await assertOneCluster(cluster)
+})
+
 test('a later node waits for a join, even if the cluster has no data and too few members', async () => {
   const cluster = new SimCluster({ seed: 1, nodes: 3, expectedNodes: 2 })
   for (const node of cluster.nodes.slice(0, 2)) void node.start()
