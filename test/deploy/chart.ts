@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { test } from 'node:test'
 import type { DoctorCheck } from '../../cli/doctor/check.ts'
 import { parseAddress } from '../../server/config/address.ts'
@@ -67,8 +67,11 @@ function environmentOf(podName: string, zone: string, own: YamlNode): Record<str
 }
 
 /** Parses the settings of a pod in this zone. Throws on unknown settings. */
-function configOf(podName: string, zone: string, own = container): Config {
-  return loadConfig({ flags: {}, env: environmentOf(podName, zone, own), readFile: () => 'secret' })
+function configOf(podName: string, zone: string, own = container, among = objects): Config {
+  const config = own.at('args', 2).text
+  const settings = find('ConfigMap', 'anneal-settings', among).at('data', basename(config)).text
+  const readFile = (path: string) => (path === config ? settings : 'secret')
+  return loadConfig({ flags: { config }, env: environmentOf(podName, zone, own), readFile })
 }
 
 function isSelected(selector: YamlNode, labels: Readonly<Record<string, string>>): boolean {
@@ -79,6 +82,13 @@ test('scaling leaves the running pods alone', () => {
   const scaled = render('replicas=7,initialReplicas=5,redis.enabled=true')
   const template = find('StatefulSet', 'anneal', scaled).at('spec', 'template')
   assert.deepEqual(template.value, set.at('template').value)
+})
+
+test('a bootstrapped cluster expects no nodes, and its pods need no restart for that', () => {
+  const changed = render('replicas=7,initialReplicas=5,redis.enabled=true,bootstrapped=true')
+  const template = find('StatefulSet', 'anneal', changed).at('spec', 'template')
+  assert.deepEqual(template.value, set.at('template').value)
+  assert.equal(configOf('anneal-0', '', container, changed).cluster.expectedNodes, 0)
 })
 
 test('variables in the values replace those of the chart', () => {
@@ -167,6 +177,7 @@ test('data and secret are mounted at the configured paths', () => {
   ]
   assert.deepEqual([...mounts.keys()].toSorted(), volumes.toSorted())
   assert.equal(mounts.get('data'), configOf('anneal-0', '').node.data)
+  assert.equal(mounts.get('settings'), dirname(container.at('args', 2).text))
   const file = container
     .at('env')
     .list.find((variable) => variable.at('name').text === 'ANNEAL_CLUSTER_SECRET_FILE')

@@ -11,6 +11,8 @@ image:
 replicas: 3
 # The first pods, which bootstrap the cluster and are its seeds. Set it to `replicas` at the installation, and then leave it.
 initialReplicas: 3
+# Set it once the cluster has bootstrapped, so that pods that lose their volumes cannot bootstrap a second one.
+bootstrapped: false
 # The processes in each pod. Give each a core and its share of the memory.
 processes: 1
 clusterName: anneal

@@ -29,7 +29,6 @@ ANNEAL_SEEDS: {{ join "," $seeds }}
 ANNEAL_DATA: /var/lib/anneal
 ANNEAL_CLUSTER_NAME: {{ .Values.clusterName | quote }}
 ANNEAL_CLUSTER_SECRET_FILE: /run/secrets/anneal/cluster-secret
-ANNEAL_CLUSTER__EXPECTED_NODES: {{ .Values.initialReplicas }}
 # A pod that is added by scaling joins by itself.
 ANNEAL_CLUSTER__AUTO_JOIN: true
 ANNEAL_HTTP__DRAIN_MS: 15000

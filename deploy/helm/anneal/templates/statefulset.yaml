@@ -71,6 +71,10 @@ spec:
       containers:
         - name: anneal
           image: {{ required "set image.repository to the repository to which you have pushed the image" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+          args:
+            - start
+            - --config
+            - /etc/anneal/settings/anneal.yaml
           ports:
             - name: http
               containerPort: 8801
@@ -156,6 +160,9 @@ spec:
               mountPath: /run/secrets/anneal-tls
               readOnly: true
             {{- end }}
+            - name: settings
+              mountPath: /etc/anneal/settings
+              readOnly: true
             {{- with .Values.volumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -173,6 +180,9 @@ spec:
             secretName: {{ include "anneal.tlsSecret" . }}
             defaultMode: 0440
         {{- end }}
+        - name: settings
+          configMap:
+            name: {{ .Release.Name }}-settings
         {{- with .Values.volumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
