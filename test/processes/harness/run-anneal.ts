@@ -11,6 +11,8 @@ export interface CommandRun {
 export interface RunOptions {
   readonly env?: Readonly<Record<string, string>>
   readonly stdin?: Buffer
+  /** Another build to run. */
+  readonly program?: string
 }
 
 /** Starts `anneal` with piped streams and a minimal environment plus `env`. */
@@ -30,9 +32,9 @@ export function spawnAnneal(
 /** Runs one command to its end. */
 export function runAnneal(
   args: readonly string[],
-  { env = {}, stdin }: RunOptions = {}
+  { env = {}, stdin, program: file }: RunOptions = {}
 ): Promise<CommandRun> {
-  const child = spawnAnneal(args, env)
+  const child = spawnAnneal(args, env, file)
   const stdout: Buffer[] = []
   let stderr = ''
   child.stdout.on('data', (chunk: Buffer) => stdout.push(chunk))

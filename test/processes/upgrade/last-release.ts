@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../../deploy/release/manifest.ts'
 
-/** The commit of the last release. The present code must be able to share a cluster with it. */
-export const releaseCommit = '3385b870c80b8ae1f815943c6bcec7a2261e58cd'
+/** The present code must be able to share a cluster with this release. Only a new release changes it, through `make-fixture.ts`. */
+export const lastRelease = { name: '0.5.0', commit: 'cc35227f030f99c405bc69205b9871c382970140' }
 
 /** The releases that speak another peer protocol, and what a node of this one says about their nodes. */
 export const earlierReleases = [
@@ -21,8 +21,14 @@ export const earlierReleases = [
   }
 ]
 
-export function hasCommit(commit: string): boolean {
-  return spawnSync('git', ['cat-file', '-e', commit], { cwd: root }).status === 0
+/** The reason to skip a test that needs the code of a release, or false. The checks in `.ci` fail if a test is skipped. */
+export function lacksReleases(): string | false {
+  const isMissing = ({ commit }: { commit: string }) =>
+    spawnSync('git', ['cat-file', '-e', commit], { cwd: root }).status !== 0
+  return (
+    [lastRelease, ...earlierReleases].some(isMissing) &&
+    'UPGRADE NOT TESTED: this clone lacks the commits of the releases; run `git fetch --unshallow`'
+  )
 }
 
 /** Builds a release from the Git history in an empty folder, and returns the path of its program. */

@@ -42,7 +42,8 @@ try {
   execFileSync('tar', ['-czf', archive, '--exclude=LOG*', '--numeric-owner', '-C', saved, '.'])
   const pin = join(import.meta.dirname, 'last-release.ts')
   const source = await readFile(pin, 'utf8')
-  await writeFile(pin, source.replace(/releaseCommit = '\w+'/, `releaseCommit = '${commit}'`))
+  const release = `lastRelease = { name: '${version}', commit: '${commit}' }`
+  await writeFile(pin, source.replace(/lastRelease = \{[^}]+\}/, release))
   console.log(`saved ${archive}, and set the last release to ${commit}`)
 } finally {
   await node.end('SIGKILL')
