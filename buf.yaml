@@ -11,3 +11,9 @@ lint:
     - RPC_REQUEST_RESPONSE_UNIQUE
     - RPC_REQUEST_STANDARD_NAME
     - RPC_RESPONSE_STANDARD_NAME
+breaking:
+  # `npm run check:protocol` compares with the last release. Only the binary form is sent and stored, so fields may be renamed.
+  use:
+    - WIRE
+    - PACKAGE_SERVICE_NO_DELETE
+    - RPC_NO_DELETE

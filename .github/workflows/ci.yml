@@ -28,7 +28,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-          # The test of rolling upgrades builds the last release from the history.
+          # The test of rolling upgrades and `buf breaking` take the last release from the history.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get -qq update && apt-get -qq install -y python3-pip python3-venv
