@@ -159,7 +159,8 @@ function coordinatorContextOf(parts: NodeParts): PaxosContext {
     partitionOf: placement.partitionOf,
     replicasOf: placement.replicasOf,
     regionOf: cluster.regionOf,
-    isRunning: peers.isRunning,
+    isRunning: (id) =>
+      id === network.selfId ? storage.storageState.failure() === null : peers.hasWorkingStorage(id),
     local: replica.local,
     ingest: replica.ingest,
     standings: replica.standings,

@@ -261,7 +261,8 @@ export class CommandRouter {
       if (chosen === null || outcome === 'declined') {
         passed.clear()
         await pause(timers, pauseMs)
-      } else if (outcome === 'passed') passed.add(chosen)
+      } else if (outcome === 'passed' || this.#blamesOwnDisk(routed, chosen, outcome, passed))
+        passed.add(chosen)
       else if (
         typeof outcome === 'string' ||
         (outcome instanceof AnnealError && isUnknown(outcome))
@@ -279,6 +280,28 @@ export class CommandRouter {
       } else return open === null || hasReceipt(outcome) ? outcome : open
     }
     return open ?? 'declined'
+  }
+
+  /**
+   * For 0.5.0 peers: a proposer whose disk has failed does not decline a command. It refuses it with that failure, or with
+   * `disk_full` although no replica is full. The attempt has had no effect, so the command can go to the next replica.
+   */
+  #blamesOwnDisk(
+    routed: RoutedCommand,
+    proposer: string,
+    outcome: AttemptOutcome,
+    passed: ReadonlySet<string>
+  ): boolean {
+    const { selfId, cluster, peers, fullDisk } = this.#context
+    if (cluster.featureLevel >= 2 || proposer === selfId) return false
+    if (!(outcome instanceof AnnealError) || isUnknown(outcome)) return false
+    if (outcome.message.startsWith('a write to the database failed')) return true
+    const hasRoom = (id: string) => (id === selfId ? fullDisk() : peers.fullDisk(id)) === null
+    return (
+      outcome.code === 'disk_full' &&
+      cluster.ring.replicas(routed.partition).every(hasRoom) &&
+      this.#choose(routed, new Set([...passed, proposer])) !== null
+    )
   }
 
   /** Returns the first of the healthiest replicas that may propose, or null if there is none. A silent one is never asked. */
@@ -448,7 +471,7 @@ async function judgeFailure(
   const details = decodeDetails(encoded)
   if ('applied' in details) return new AnnealError(code, message, details)
   if (code === 'internal')
-    return outcomeUnknown('quorum_unavailable', `the proposer ${peer} has failed (${message})`)
+    return outcomeUnknown('quorum_unavailable', `the proposer ${peer} has failed (see its log)`)
   return code === 'not_ready' ? 'passed' : notApplied(new AnnealError(code, message))
 }
 

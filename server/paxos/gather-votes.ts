@@ -195,14 +195,16 @@ class VoteGathering {
    * Rule 2: a majority is not enough, because its only copy of a write may be on a disk that has lost it.
    */
   #waitsForRows(): boolean {
-    const { clock, health, peers } = this.#context
+    const { clock, health, peers, isRunning } = this.#context
     const { sinceMs } = this.#unheard
     const nowMs = clock.monotonic()
     this.#wonAtMs ??= nowMs
     const waitsForStarting = nowMs < this.#wonAtMs + startingMs
-    const awaited = [...this.#unheard.peers].filter(
-      (id) => health.isWithinReach(id) && (waitsForStarting || health.stateOf(id) !== 'starting')
-    )
+    const awaited = [...this.#unheard.peers]
+      .filter(isRunning)
+      .filter(
+        (id) => health.isWithinReach(id) && (waitsForStarting || health.stateOf(id) !== 'starting')
+      )
     if (awaited.length === 0) return false
     if (nowMs < sinceMs + reachMs) return true
     if (this.#wonAtMs - sinceMs > promptMs || peers.wasPausedSince(sinceMs)) return false

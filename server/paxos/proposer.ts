@@ -57,11 +57,12 @@ export class Proposer {
     this.#confirmations = new Confirmations(context)
   }
 
-  /** Whether this node knows the cluster's time, votes in the partition, and reaches a majority of replicas whose disks do not hang. */
+  /** Whether this node has a working disk, knows the cluster's time, votes in the partition, and reaches a majority of replicas whose disks do not hang. */
   mayPropose(partition: number): boolean {
-    const { selfId, ballots, cluster, clock, health } = this.#context
+    const { selfId, ballots, cluster, clock, health, isRunning } = this.#context
     const { ring } = cluster
     return (
+      isRunning(selfId) &&
       clock.isAgreed &&
       ballots.votes(partition) &&
       ring.replicas(partition).includes(selfId) &&

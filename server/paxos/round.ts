@@ -77,7 +77,8 @@ export async function runRound(round: Round): Promise<void> {
   try {
     await decide(round)
   } catch (thrown) {
-    failure = notApplied(thrown)
+    // If this node's disk has failed, another replica can take the commands.
+    if (round.context.isRunning(round.context.selfId)) failure = notApplied(thrown)
   }
   await answerUnfinished(round, failure)
 }

@@ -55,11 +55,12 @@ export class Term {
     )
   }
 
-  /** Whether the term may go on. It ends with a higher promise, a new incarnation, its last revisions or this node's vote. */
+  /** Whether the term may go on. It ends with a higher promise, a new incarnation, its last revisions, this node's vote or its disk. */
   readonly lasts = (): boolean => {
-    const { ballots, store } = this.#context
+    const { selfId, ballots, store, isRunning } = this.#context
     return (
       this.state !== 'ended' &&
+      isRunning(selfId) &&
       (this.ballot === 0 || this.ballot === ballots.rowOf(this.partition).promise) &&
       this.incarnation === store.dotGenerator.incarnation &&
       this.writes + commandsPerRoundMax < writesPerTermMax &&

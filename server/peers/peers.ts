@@ -208,6 +208,12 @@ export class Peers {
   /** Whether the node is this one, or a peer that is up. */
   readonly isRunning = (id: string): boolean => id === this.#options.self.nodeId || this.isUp(id)
 
+  /** Whether the peer is up, and its storage has not failed. After such a failure, a peer refuses writes although its disk has room. */
+  hasWorkingStorage(id: string): boolean {
+    const pong = this.#mesh.ifUp(id)?.pong
+    return pong !== undefined && (pong === null || pong.acceptsWrites || pong.fullDisk !== null)
+  }
+
   /** Whether the peer has answered this node after that monotonic time. It may be down by now. */
   hasHeardAfter(id: string, sinceMs: number): boolean {
     return this.#linked.get(id)?.detector.hasHeardAfter(sinceMs) === true

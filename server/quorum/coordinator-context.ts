@@ -71,7 +71,7 @@ export interface CoordinatorContext {
   readonly partitionOf: (key: ObjectKey) => number
   readonly replicasOf: (key: ObjectKey) => readonly string[]
   readonly regionOf: (node: string) => string
-  /** Whether the node is this one, or a peer that is up. */
+  /** Whether the node is this one, or a peer that is up. A node whose storage has failed counts as down while it stops. */
   readonly isRunning: (node: string) => boolean
   /** A causal context with more entries than this is shortened to its heads. */
   readonly contextEntriesMax: number

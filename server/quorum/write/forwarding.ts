@@ -28,7 +28,8 @@ import {
   notStored,
   startedTooLate,
   timedOutBeforeStart,
-  unknownOutcome
+  unknownOutcome,
+  writeRefusal
 } from './write-errors.ts'
 
 /** The two steps on this node. It takes one if it is the best coordinator that is left. */
@@ -114,7 +115,13 @@ const triesPerNodeMax = 1 + epochRetriesMax
 /** A write that has lost this many coordinators may be the cause, so it goes to no further one. */
 const lostCoordinatorsMax = 2
 /** The errors after which another coordinator may succeed. The first one may still have stored the write. */
-const localErrors: ReadonlySet<string> = new Set(['overloaded', 'quorum_unavailable', 'timeout'])
+const localErrors: ReadonlySet<string> = new Set([
+  'overloaded',
+  'quorum_unavailable',
+  'timeout',
+  // For 0.5.0 peers: a coordinator whose disk has failed calls it full.
+  'disk_full'
+])
 
 /**
  * Offers one step of a forwarded write to one coordinator after another. It moves on if a coordinator refuses. A step that
@@ -257,15 +264,22 @@ class Offers<T> {
   }
 
   #errorOf(node: string, failure: Outcome): AnnealError {
-    if (failure.kind === 'failure' && failure.code !== 'epoch')
-      return new AnnealError(failure.code, failure.message, decodeDetails(failure.details))
+    const isStamp = this.#step.kind === 'stamp'
+    if (failure.kind === 'failure' && failure.code !== 'epoch') {
+      const error = new AnnealError(failure.code, failure.message, decodeDetails(failure.details))
+      if (error.code !== 'internal') return error
+      // The cause, such as a failed disk, lies with that node, and its advice is not for this node's client.
+      const what = `the coordinator, node ${node}, has failed (see its log)`
+      return isStamp || isRefusal(error)
+        ? writeRefusal('quorum_unavailable', `${what}: nothing was written; retry`)
+        : new AnnealError('quorum_unavailable', `${what}: ${unknownOutcome}`)
+    }
     const reason = failureReasonOf(failure)
     // The link's queue was full, so the request was never sent.
     if (reason === 'overloaded') return startedTooLate(node)
     const { timeoutMs } = this.#step.write.request.deadline
     const isClosed = reason === 'lost' || reason === 'interrupted'
     const what = isClosed ? 'disconnected' : `did not answer within ${timeoutMs} ms`
-    const isStamp = this.#step.kind === 'stamp'
     const effect = isStamp ? 'nothing was written; retry' : unknownOutcome
     const error = new AnnealError('timeout', `the coordinator, node ${node}, ${what}: ${effect}`)
     return isStamp ? notStored(error) : error

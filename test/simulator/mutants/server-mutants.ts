@@ -352,8 +352,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/node/create-node.ts',
-        find: 'isRunning: peers.isRunning,',
-        replace: `isRunning: peers.isRunning,
+        find: 'regionOf: cluster.regionOf,',
+        replace: `regionOf: cluster.regionOf,
     replicasOf: (key) =>
       cluster.ring.preferenceList(placement.partitionOf(key)).filter(peers.isRunning).slice(0, 3),`
       },

@@ -58,6 +58,8 @@ export class SimDisk {
   readStallMs = 0
   /** Each scan takes this much longer. */
   scanStallMs = 0
+  /** Each point read and each scan fails. */
+  failsReads = false
   /** Called with the old and new bytes when an object row loses its tombstones. */
   onTombstoneGone: (rowId: string, before: Buffer, after: Buffer | undefined) => void = () => {}
   /** Called when a hint is durably deleted. */
@@ -84,7 +86,7 @@ export class SimDisk {
     this.#rows = rows
     const slice: Database['slice'] = async (from, to, limit, reverse = false) => {
       const found = rows.slice(from, to, limit, reverse)
-      if (this.#readMsMax + this.scanStallMs === 0) return found
+      if (this.#readMsMax + this.scanStallMs === 0 && !this.failsReads) return found
       return this.#read(session, timers, found, this.scanStallMs)
     }
     return {
@@ -308,8 +310,12 @@ export class SimDisk {
   #read<T>(session: number, timers: Timers, result: T, stallMs: number): Promise<T> {
     const factor = this.#readRandom.chance(slowReads) ? slowReadFactor : 1
     const delayMs = this.#readRandom.between(0, this.#readMsMax * factor) + stallMs
-    return new Promise((resolve) => {
-      timers.set(() => session === this.#session && resolve(result), delayMs)
+    return new Promise((resolve, reject) => {
+      timers.set(() => {
+        if (session !== this.#session) return
+        if (this.failsReads) reject(new Error('IO error: 000005.ldb: Input/output error'))
+        else resolve(result)
+      }, delayMs)
     })
   }
 

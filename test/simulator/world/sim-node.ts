@@ -3,7 +3,7 @@ import type { Log } from '../../../core/ports.ts'
 import { deriveKeys } from '../../../core/secrets.ts'
 import type { Config } from '../../../server/config/schema.ts'
 import { createNode } from '../../../server/node/create-node.ts'
-import { type Node, startNode, stopNode } from '../../../server/node/node.ts'
+import { beginDrain, type Node, startNode, stopNode } from '../../../server/node/node.ts'
 import { redisChanges } from '../../../server/redis/commands/command-list.ts'
 import { openBatchChain } from '../../../storage/leveldb/batch-chain.ts'
 import { NodeTime } from './node-time.ts'
@@ -47,6 +47,8 @@ export class SimNode {
   directoryMark: string
   /** A machine that is not in service: it has yet to be set up, has been switched off, or is dead. It does not start. */
   isAbsent = false
+  /** How long the node goes on after its storage has failed, as a real process does while it drains. With 0, it crashes at once. */
+  drainMs = 0
   readonly #options: SimNodeOptions
   #config: Config
   #node: Node | null = null
@@ -136,7 +138,7 @@ export class SimNode {
         cpuMs: () => 0,
         onFailure: (error) => {
           this.failures.push(error)
-          if (life === this.#lives) this.crash()
+          if (life === this.#lives) this.#stopAfterFailure()
         }
       })
       if (life !== this.#lives) return
@@ -152,6 +154,13 @@ export class SimNode {
       this.failures.push(AnnealError.from(thrown))
       if (life === this.#lives) this.crash()
     }
+  }
+
+  #stopAfterFailure(): void {
+    const { node } = this
+    if (node === null || this.drainMs === 0) return this.crash()
+    this.#nodeTime?.timers.set(() => beginDrain(node), this.drainMs / 50)
+    this.#nodeTime?.timers.set(() => this.crash(), this.drainMs)
   }
 
   /** Kills the node and discards its pending work. */
