@@ -314,12 +314,12 @@ export class CommandRouter {
     }: Pick<RoutedCommand, 'partition' | 'hops' | 'sender' | 'isDetour'>,
     passed: ReadonlySet<string>
   ): string | null {
-    const { selfId, cluster, health } = this.#context
+    const { selfId, cluster, health, isRunning } = this.#context
     if (hops >= hopsMax) return selfId
     let best: string | null = null
     for (const id of cluster.ring.replicas(partition)) {
       const state = health.stateOf(id)
-      if ((id === sender && !isDetour) || passed.has(id) || state === 'silent' || state === 'down')
+      if ((id === sender && !isDetour) || passed.has(id) || state === 'silent' || !isRunning(id))
         continue
       if (id === selfId && !this.proposer.mayPropose(partition)) continue
       if (state === 'healthy') return id
@@ -350,7 +350,7 @@ export class CommandRouter {
     lost: ReadonlySet<string>,
     isDetour: boolean
   ): Promise<AttemptOutcome> {
-    const { selfId, health, clock } = this.#context
+    const { selfId, health, clock, isRunning } = this.#context
     const { key, command, deadlineMs, trace } = routed
     const rank = health.rankOf(proposer)
     const answer =
@@ -361,6 +361,8 @@ export class CommandRouter {
     if (!mayMoveOn) return answer
     const givenMs = clock.monotonic()
     const outcome = await health.whileWithinReach(proposer, answer, () => {
+      // For 0.5.0 peers: a proposer whose disk has failed keeps its commands until it exits.
+      if (proposer !== selfId && !isRunning(proposer)) return true
       const next = this.#choose(routed, new Set())
       const rankNow = health.rankOf(proposer)
       return rankNow > rank && next !== null && health.rankOf(next) < rankNow

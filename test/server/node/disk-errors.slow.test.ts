@@ -134,3 +134,16 @@ for (const [code, message] of [
     })
   })
 }
+
+// For 0.5.0 peers: a proposer whose disk has failed keeps its commands until it exits.
+test('a command does not wait for a node of 0.5.0 whose disk has failed', async () => {
+  const { cluster, sick } = await startCluster(['cluster.maxFeatureLevel=1'])
+  const { commands } = sick.node?.requests ?? assert.fail()
+  commands.answerForwarded = () => new Promise(() => {})
+  const { data } = cluster.nodeAt(0)
+  const puts = [...'abcdefghijklmnop'].map((key) =>
+    data.put('consistent', key, { ...value, timeoutMs: 800 })
+  )
+  void failWrite(sick)
+  await cluster.settle(Promise.all(puts))
+})
