@@ -75,7 +75,12 @@ function* reachabilityFindings(liveness: Liveness): Iterable<Finding> {
   const silent = liveness.silent.filter((id) => !liveness.slow.has(id))
   if (silent.length > 0) {
     const text = `${liveness.namesThat(silent, 'has', 'have')} not answered in time`
-    yield finding('problem', 'reachability', text, 'look for a paused or overloaded process')
+    const answered = idsOf(liveness.answered)
+    const look = 'look for a paused or overloaded process'
+    const advice = answered.every(liveness.hasJustStarted)
+      ? `${adviceToWait(liveness.hosts.shorten(answered))}. If this lasts, ${look}`
+      : look
+    yield finding('problem', 'reachability', text, advice)
   }
 }
 

@@ -33,6 +33,14 @@ for (const [subject, nodes] of whileStarting) {
   })
 }
 
+test('a node that has just started does not blame the peers that have yet to answer it', () => {
+  const silent = { member: { answer: null } }
+  const adviceAfter = (seconds: number) =>
+    adviceOn(/not answered in time/, [startedAgo(seconds), silent, silent])
+  assert.match(adviceAfter(1), /^wait, because n1 has just started/)
+  assert.match(adviceAfter(40), /^look for a paused/)
+})
+
 test('waiting is not advised for a node whose storage has failed, or that was removed', () => {
   const failed = startedAgo(3, { unreadiness: 'storage: an I/O error' })
   const removed = startedAgo(3, { unreadiness: 'membership: removed' })
