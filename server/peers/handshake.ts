@@ -226,8 +226,10 @@ export class AcceptorHandshake {
     const self = this.greeting
     if (!equalDigests(theirProof, prove(keys, 'dialer', peer, self, binding)))
       return wrongProof(self, peer)
-    // The level may have risen since the greeting.
+    // A relay can hold the proof back until the level has risen, or until an empty node has entered its cluster.
     if (isProofObsolete(cluster.featureLevel, peer)) return obsoleteProof(peer)
+    const misplaced = wrongAddressReason(cluster, peer) ?? misdialedReason(cluster, peer, self)
+    if (misplaced !== null) return refuse('address', misplaced)
     const clockMs = clock.monotonic()
     const send = encodeHandshake({ case: 'accepted', value: { clockMs } })
     return { kind: 'ready', send, peer, acceptorClockMs: clockMs }

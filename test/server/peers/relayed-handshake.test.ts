@@ -116,6 +116,18 @@ describe('without TLS', () => {
     assert.ok(outcome?.kind === 'refused')
     assert.match(outcome.detail, /node n4 has dialed n3 at .*, and has reached n2/)
   })
+
+  test('an empty node refuses the proof if it has learned meanwhile that another member was dialed', () => {
+    let memberAt: string | undefined
+    const cluster = { ...ownCluster(null), memberAt: () => memberAt }
+    const options = { ...emptyNode('n1'), cluster, clock: systemClock, isTaken: () => false }
+    const acceptor = new AcceptorHandshake(options)
+    const dialer = new DialerHandshake(emptyNode('n5'), 'small', 'n3:9801')
+    const welcome = acceptor.receive(dialer.start()).send ?? assert.fail()
+    const proof = dialer.receive(welcome).send ?? assert.fail()
+    memberAt = 'n3'
+    assert.equal(acceptor.receive(proof).kind, 'refused')
+  })
 })
 
 // For 0.5.0 peers: these tests end with the proof that has no binding.
