@@ -82,6 +82,7 @@ export class Job {
   readonly target: string
   readonly nowMs: () => number
   readonly startedMs: number
+  readonly bytesPerSecondMax: number
   /** The id of the backup, once it is known. A create sets it when the manifest is written. */
   backup: string | null = null
   /** Why the job waits, or why it has failed or was cancelled. */
@@ -96,6 +97,8 @@ export class Job {
     failed: 0,
     expired: 0
   }
+  /** The bytes that have counted against the rate limit. */
+  pacedBytes = 0
   /** The ids of the backups that retention has deleted. */
   readonly removed: string[] = []
   readonly #problems = new Set<string>()
@@ -115,6 +118,7 @@ export class Job {
     this.nowMs = nowMs
     this.startedMs = nowMs()
     this.#stopping = stopping
+    this.bytesPerSecondMax = bytesPerSecondMax
     this.#rateLimit = new ByteRateLimit(bytesPerSecondMax)
   }
 
@@ -145,7 +149,7 @@ export class Job {
     const { keys, restored, skipped, failed } = this.counts
     if (this.#state === 'failed' && keys > 0 && restored + skipped + failed === keys)
       return `the other ${restored + skipped} keys are done`
-    return `the restore is incomplete (${restored} of ${keys} keys were written), and can be run again with --backup ${this.backup}`
+    return `the restore is incomplete (${restored} of ${keys} keys were written), and continues when it is run again with --backup ${this.backup}`
   }
 
   /** Asks the work to stop. The state changes once it has stopped. */
@@ -180,8 +184,14 @@ export class Job {
   /** Waits as long as the rate limit requires for these bytes. Rejects once the job is cancelled. */
   async pace(bytes: number): Promise<void> {
     this.signal.throwIfAborted()
-    const waitMs = this.#rateLimit.charge(bytes, performance.now())
+    const waitMs = this.charge(bytes)
     if (waitMs > sleepMsMin) await this.sleep(waitMs)
+  }
+
+  /** Counts bytes against the rate limit, and returns the milliseconds until it allows more. */
+  charge(bytes: number): number {
+    this.pacedBytes += bytes
+    return this.#rateLimit.charge(bytes, performance.now())
   }
 
   /** Resolves after `ms`. Rejects as soon as the job is cancelled. */

@@ -5,15 +5,18 @@ import type { BackupChoices } from './create/backup-run.ts'
 import type { ClusterSource } from './create/cluster-source.ts'
 import { createBackup } from './create/create-backup.ts'
 import { checkKeepRule } from './create/retention-rule.ts'
+import { mayBeBackupKey } from './format/encryption.ts'
 import { type Action, Job } from './job.ts'
 import type { BackupJobContext, Courtesy } from './job-context.ts'
 import { checkHasKey, checkNotVanished } from './known-targets.ts'
 import type { ArchiveAccess } from './open-archive.ts'
 import { type ArchiveDefaults, openJobArchive } from './open-job-archive.ts'
+import { opensBackup } from './read/backup-reader.ts'
 import type { Destination } from './read/destination.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
-import type { RestoreRequest } from './read/restore.ts'
 import { restoreBackup } from './read/restore.ts'
+import type { RestoreRequest } from './read/restore-request.ts'
+import type { RestoreMembers } from './read/shared-passes.ts'
 import { verifyBackups } from './read/verify-backups.ts'
 import { backupFailed } from './target/target.ts'
 
@@ -22,6 +25,7 @@ export interface JobsOptions extends ArchiveDefaults {
   readonly courtesy: Courtesy
   readonly source: ClusterSource
   readonly destination: Destination
+  readonly members: RestoreMembers
   readonly log: Log
   /** Called when a job starts and when it ends. */
   readonly onChange: (job: Job) => void
@@ -38,6 +42,11 @@ export interface ReadBackupRequest extends JobRequest {
 }
 
 export interface CreateBackupRequest extends JobRequest, BackupChoices {}
+
+export interface RestoreBackupRequest extends ReadBackupRequest, Omit<RestoreRequest, 'onlyKey'> {
+  /** The key of the encryption. Together with `bucket`, `key` names the one key to restore, unless it decrypts the backup. */
+  readonly encryptionKey?: string
+}
 
 const runningMax = 8
 const listingsMax = 4
@@ -98,19 +107,54 @@ export class Jobs {
   }
 
   /** Starts a restore, which waits for the earlier restores on this node. Errors: as for `create`. */
-  restore(request: ReadBackupRequest & RestoreRequest): Job {
-    const { destination, source } = this.#options
-    if (request.into !== undefined && request.bucket === undefined) {
-      throw new AnnealError('bad_parameter', 'into needs bucket, the one bucket to restore')
+  restore(request: RestoreBackupRequest): Job {
+    const { destination, source, members, settings } = this.#options
+    const { key, encryptionKey, s3, target = settings.target ?? '', ...choices } = request
+    const isAmbiguous =
+      key !== undefined &&
+      encryptionKey === undefined &&
+      !request.unencrypted &&
+      mayBeBackupKey(key)
+    if (request.bucket === undefined) {
+      if (request.into !== undefined) throw needsBucket('into')
+      if (key !== undefined && (encryptionKey !== undefined || !mayBeBackupKey(key)))
+        throw needsBucket('key')
     }
+    const access = { ...request, key: isAmbiguous ? key : encryptionKey }
     const earlier = this.all.filter(({ action }) => action === 'restore')
-    return this.#start('restore', request, async (context) => {
-      const { job } = context
+    return this.#start('restore', access, async (opened) => {
+      const { job } = opened
       // Two restores at once could each give a key its siblings.
       job.reason = 'an earlier restore is still running on this node'
       while (earlier.some(isRunning)) await job.sleep(restorePollMs)
-      await restoreBackup(context, { source, destination }, request)
+      const other = isAmbiguous ? await this.#unlessKeyDecrypts(opened, request) : null
+      const namesKey = request.bucket !== undefined && (!isAmbiguous || other !== null)
+      const archive = other ?? opened.archive
+      const givenKey = other === null ? access.key : undefined
+      const secret = archive.envelope.isEncrypted ? (givenKey ?? settings.key ?? '') : undefined
+      await restoreBackup(
+        { ...opened, archive },
+        { source, destination, members, access: { target, s3, key: secret } },
+        { ...choices, onlyKey: namesKey ? key : undefined }
+      )
     })
+  }
+
+  /**
+   * Returns the archive in which to restore the one key that a request names, or null if its `key` is that of the encryption.
+   * The clients of 0.5.0 know only that meaning.
+   */
+  async #unlessKeyDecrypts({ archive, job }: BackupJobContext, request: RestoreBackupRequest) {
+    if (request.bucket === undefined || (await opensBackup(archive, request.backup))) return null
+    const other = openJobArchive(
+      this.#options,
+      'restore',
+      { ...request, key: undefined },
+      job.signal
+    )
+    if (!(await opensBackup(other, request.backup))) return null
+    checkHasKey(other, this.#options.knownTargets.get(job.target))
+    return other
   }
 
   /** Lists the backups of a target. Errors: `bad_parameter`, `backup_failed`, `overloaded`. */
@@ -166,7 +210,7 @@ export class Jobs {
     log.info({ job: job.id, target: job.target }, `backup ${action} started`)
     onChange(job)
     const running = job.run(async () => {
-      const isKeyWaived = request.unencrypted || request.startAfresh
+      const isKeyWaived = request.unencrypted || (action === 'create' && request.startAfresh)
       if (!isKeyWaived) checkHasKey(archive, knownTargets.get(job.target))
       await work({ archive, job, courtesy })
     })
@@ -201,4 +245,8 @@ export class Jobs {
 
 function isRunning({ state }: Job): boolean {
   return state === 'running'
+}
+
+function needsBucket(field: string): AnnealError {
+  return new AnnealError('bad_parameter', `${field} needs bucket, the one bucket to restore`)
 }

@@ -16,6 +16,8 @@ export interface SecretKeys {
   readonly tree: Hasher
   /** The key of `tree`, from which another thread creates the same hasher. */
   readonly treeKey: Uint8Array
+  /** Encrypts the credentials of a backup target on their way to the members that share a restore. */
+  readonly restoreKey: Uint8Array
 }
 
 export interface ClusterKeys extends SecretKeys {
@@ -46,6 +48,7 @@ export async function deriveKeys(
     cursor: await createHasher(digestBytes, derive('anneal listing cursor')),
     tree: await createHasher(digestBytes, treeKey),
     treeKey,
+    restoreKey: derive('anneal shared restore'),
     previous: hasPrevious ? await deriveKeys(clusterName, previousSecret) : null
   }
 }

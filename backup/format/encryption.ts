@@ -31,7 +31,7 @@ export class Envelope {
 
   /** Errors: `bad_parameter` for a short key. */
   constructor(key: string | null) {
-    if (key !== null && (key.length < keyCharactersMin || key.includes('\ufffd'))) {
+    if (key !== null && !mayBeBackupKey(key)) {
       const message = `the backup key must be a random text of at least ${keyCharactersMin} characters; \`openssl rand -hex 32\` makes one`
       throw new AnnealError('bad_parameter', message)
     }
@@ -92,6 +92,11 @@ export class Envelope {
       throw new DecodeError('its authentication tag does not match')
     }
   }
+}
+
+/** Whether a text is long enough for a key. */
+export function mayBeBackupKey(text: string): boolean {
+  return text.length >= keyCharactersMin && !text.includes('\ufffd')
 }
 
 function checksumOf(place: string, frame: Uint8Array): Uint8Array {

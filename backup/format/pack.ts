@@ -102,6 +102,17 @@ export function readIndex({ target, envelope }: Archive, pack: PackFile): Promis
   })
 }
 
+/** Reads one block, which begins at `start` in its pack. Errors: DecodeError if it is missing or damaged. */
+export async function readBlock(
+  { target, envelope }: Archive,
+  { name }: PackFile,
+  { entry, number, start }: { entry: BlockEntry; number: number; start: number }
+): Promise<Leaf[]> {
+  const sealed = await target.read(`packs/${name}`, { start, length: Math.max(1, entry.length) })
+  checkInput(sealed?.length === entry.length, 'it is missing or too short')
+  return leavesIn({ ...entry, frame: envelope.open(blockPlace(name, number), sealed) })
+}
+
 /** Fetches a whole pack, and returns its blocks. Errors: DecodeError if the pack is missing or its index is damaged. */
 export async function readPack(
   { target, envelope }: Archive,

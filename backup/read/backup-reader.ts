@@ -1,9 +1,11 @@
 import { isUtf8 } from 'node:buffer'
 import { setImmediate } from 'node:timers/promises'
+import { LRUCache } from 'lru-cache'
 import { ByteReader } from '../../core/bytes.ts'
 import { checkInput, DecodeError } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
-import { keyBytesCeiling, leavesPerPartition } from '../../core/limits.ts'
+import { keyBytesCeiling, leavesPerPartition, mebi } from '../../core/limits.ts'
+import { sumOf } from '../../core/lists.ts'
 import {
   compareGenerations,
   firstGeneration,
@@ -21,7 +23,7 @@ import {
   noPack,
   readBackupManifest
 } from '../format/manifest.ts'
-import { type PackFile, readIndex, readPack } from '../format/pack.ts'
+import { type PackFile, type PackIndex, readBlock, readIndex, readPack } from '../format/pack.ts'
 import type { BackupJobContext } from '../job-context.ts'
 import { backupFailed } from '../target/target.ts'
 
@@ -55,6 +57,12 @@ export async function openBackup(archive: Archive, id: string): Promise<BackupMa
   return manifest
 }
 
+/** Whether the archive's key opens the backup with this id or number, or else the newest. Errors: as `findBackups`. */
+export async function opensBackup(archive: Archive, wanted?: string): Promise<boolean> {
+  const id = (await findBackups(archive, wanted)).at(-1) ?? ''
+  return !('problem' in (await readBackupManifest(archive, id)))
+}
+
 /** Decoded rows take far more memory than their bytes, so a block is decoded in batches. A batch ends after this many varints. */
 const batchNumbersMax = 2 ** 14
 /** A restore also decodes the states of documents, so this many bytes of a row count as a varint. */
@@ -62,6 +70,40 @@ const bytesPerNumber = 16
 /** The most varints in one row. It has room for the most siblings, each with a context of hundreds of entries. */
 const rowNumbersMax = 2 ** 20
 const problemsMax = 1000
+/** A restore can stop only between two batches. */
+const batchRowsMax = 256
+/** A cursor is the number of a pack times this, plus the rows of the range that lie before it in that pack. */
+const rowsPerPack = 2 ** 32
+/** The cursors of a range that has not begun, and of one that is finished. The packs are counted from 1. */
+export const rangeStart = 0
+export const rangeEnd = 1
+
+/** The rows that a restore reads from one token range. */
+interface RangeRead {
+  /** The first leaf and the one after the last, numbered across partitions. */
+  readonly leaves: readonly [first: number, end: number]
+  readonly from: number
+  /** The numbers of the packs to read. Empty for all. */
+  readonly packs: readonly number[]
+  /** Tells by its names whether a row is worth decoding. */
+  readonly wants: (row: PackedRow) => boolean
+}
+
+interface RangeBatch {
+  readonly keys: readonly BackedUpKey[]
+  readonly pack: number
+  /** The cursor after this batch. */
+  readonly next: number
+}
+
+/** What the slices of a restore keep for each other. A slice usually begins in the block in which the one before it has ended. */
+export class PackCache {
+  readonly indexes = new LRUCache<string, PackIndex>({
+    maxSize: 32 * mebi,
+    sizeCalculation: ({ blocks }) => 1 + sumOf(blocks, ({ sums }) => 256 + 2 * sums.length)
+  })
+  block: { readonly place: string; readonly leaves: readonly Leaf[] } | null = null
+}
 
 /** Receives a batch of keys, and their share of the bytes of their block. */
 type Visitor = (keys: readonly BackedUpKey[], bytes: number) => Promise<void>
@@ -75,7 +117,7 @@ export class BackupReader {
   readonly #context: BackupJobContext
   readonly #manifest: BackupManifest
   /** A copy of the manifest's `packOfLeaf`. A leaf gets `noPack` when it is read, so that it counts once. */
-  readonly #unread: Uint32Array
+  #unread = new Uint32Array()
   readonly #generations: ReadonlyMap<string, Generation>
   /** The names of the packs in which damage was found. */
   readonly #damagedPacks = new Set<string>()
@@ -83,7 +125,6 @@ export class BackupReader {
   constructor(context: BackupJobContext, manifest: BackupManifest) {
     this.#context = context
     this.#manifest = manifest
-    this.#unread = manifest.packOfLeaf.slice()
     this.#generations = new Map(
       manifest.buckets.map(({ name, generation, properties }) => [
         name,
@@ -99,7 +140,8 @@ export class BackupReader {
    * that set, the reader counts the rows and visits no key. It adds each pack that it finds intact.
    */
   async read(visit: Visitor, intactPacks = new Set<string>()): Promise<this> {
-    const { id, packs, rows } = this.#manifest
+    const { packs, packOfLeaf, rows } = this.#manifest
+    this.#unread = packOfLeaf.slice()
     for (const [position, pack] of packs.entries()) {
       this.#context.job.signal.throwIfAborted()
       const number = position + 1
@@ -108,10 +150,90 @@ export class BackupReader {
       if (!this.#damagedPacks.has(pack.name)) intactPacks.add(pack.name)
     }
     const hasReadAll = this.rows === rows && this.#unread.every((pack) => pack === noPack)
-    if (this.problems.size === 0 && !hasReadAll) {
-      this.problems.add(`manifests/${id} names leaves or rows that its packs do not hold`)
-    }
+    if (this.problems.size === 0 && !hasReadAll) this.problems.add(describeMismatch(this.#manifest))
     return this
+  }
+
+  /** Yields the wanted keys of a token range, in an order that only the manifest decides. It reads only the blocks that it needs. */
+  async *readRange(read: RangeRead, cache: PackCache): AsyncGenerator<RangeBatch> {
+    const leafCounts = new Map<number, number>()
+    for (const number of this.#manifest.packOfLeaf.subarray(...read.leaves))
+      if (number !== noPack) leafCounts.set(number, (leafCounts.get(number) ?? 0) + 1)
+    const only = new Set(read.packs)
+    for (const [number, leafCount] of [...leafCounts].sort(([a], [b]) => a - b)) {
+      if ((number + 1) * rowsPerPack <= read.from || (only.size > 0 && !only.has(number))) continue
+      const pack = this.#manifest.packs[number - 1]
+      const index = pack && (await this.#unlessDamaged(pack, this.#indexOf(pack, cache)))
+      if (index === null) continue
+      const blocks = index === undefined ? [] : this.#blocksIn(index, number, read)
+      if (pack === undefined || sumOf(blocks, ({ wanted }) => wanted.length) !== leafCount)
+        this.problems.add(describeMismatch(this.#manifest))
+      else yield* this.#readBlocks(pack, number, blocks, read, cache)
+    }
+  }
+
+  async #indexOf(pack: PackFile, { indexes }: PackCache): Promise<PackIndex> {
+    const index = indexes.get(pack.name) ?? (await readIndex(this.#context.archive, pack))
+    indexes.set(pack.name, index)
+    return index
+  }
+
+  /** Finds the blocks from which the backup takes leaves of the range. `wanted` has the positions of those leaves. */
+  #blocksIn({ blocks }: PackIndex, pack: number, { leaves: [first, end] }: RangeRead) {
+    let offset = 0
+    return blocks.flatMap((entry, number) => {
+      const [start, base] = [offset, entry.partition * leavesPerPartition]
+      offset += entry.length
+      if (base >= end || base + leavesPerPartition <= first) return []
+      const wanted = [...entry.leaves.keys()].filter((position) => {
+        const at = base + (entry.leaves[position] ?? 0)
+        return at >= first && at < end && this.#manifest.packOfLeaf[at] === pack
+      })
+      return wanted.length === 0 ? [] : { entry, number, start, wanted }
+    })
+  }
+
+  async *#readBlocks(
+    pack: PackFile,
+    number: number,
+    blocks: readonly (Parameters<typeof readBlock>[2] & { wanted: readonly number[] })[],
+    { from, wants }: RangeRead,
+    cache: PackCache
+  ): AsyncGenerator<RangeBatch> {
+    const { archive, job } = this.#context
+    let end = number * rowsPerPack
+    for (const block of blocks) {
+      const start = end
+      end += sumOf(block.wanted, (position) => rowCountAt(block.entry.sums, position))
+      if (end <= from) continue
+      const place = `${pack.name} ${block.number}`
+      if (cache.block?.place !== place) {
+        job.counts.bytes += block.entry.length
+        const leaves = await this.#unlessDamaged(pack, readBlock(archive, pack, block))
+        if (leaves === null) continue
+        cache.block = { place, leaves }
+      }
+      const { leaves } = cache.block
+      const all = block.wanted.flatMap((position) => leaves[position]?.rows ?? [])
+      const found = all.flatMap((row, i) => (start + i >= from && wants(row) ? { row, i } : []))
+      const rows = found.map(({ row }) => row)
+      for (let done = 0, at = Math.max(start, from); at < end; ) {
+        const keys = await this.#unlessDamaged(pack, this.#decodeBatch(rows, done))
+        if (keys === null) break
+        done += keys.length
+        const next = start + (found[done]?.i ?? all.length)
+        this.rows += next - at
+        at = next
+        yield { keys: this.#withoutDropped(keys), pack: number, next }
+      }
+    }
+  }
+
+  #withoutDropped(keys: readonly StoredKey[]): StoredKey[] {
+    return keys.filter(
+      ({ bucket, generation }) =>
+        compareGenerations(generation, this.#generations.get(bucket) ?? firstGeneration) >= 0
+    )
   }
 
   /** Counts the rows of a pack from its index. `number` identifies the pack in `packOfLeaf`. */
@@ -139,10 +261,7 @@ export class BackupReader {
       for (let done = 0; done < rows.length; ) {
         const keys = await this.#unlessDamaged(pack, this.#decodeBatch(rows, done))
         if (keys === null) break
-        const present = keys.filter(
-          ({ bucket, generation }) =>
-            compareGenerations(generation, this.#generations.get(bucket) ?? firstGeneration) >= 0
-        )
+        const present = this.#withoutDropped(keys)
         await visit(present, Math.ceil((block.length * keys.length) / rows.length))
         done += keys.length
         this.rows += keys.length
@@ -166,7 +285,7 @@ export class BackupReader {
     const sinceMs = performance.now()
     const keys: StoredKey[] = []
     let numbers = 0
-    while (numbers < batchNumbersMax) {
+    while (numbers < batchNumbersMax && keys.length < batchRowsMax) {
       const row = rows[from + keys.length]
       if (row === undefined) break
       const reader = new CountingReader(row.object)
@@ -201,6 +320,10 @@ export class BackupReader {
       return null
     }
   }
+}
+
+export function describeMismatch({ id }: BackupManifest): string {
+  return `manifests/${id} names leaves or rows that its packs do not hold`
 }
 
 /** Bounds the work and memory for one object. Every version and every entry of a context contains a number. */

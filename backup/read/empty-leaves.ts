@@ -15,10 +15,13 @@ export type EmptyLeafTest = (key: BackedUpKey, type: BucketType) => Promise<bool
 
 /**
  * Finds the leaves in which no replica and no hint held a row when a restore first came to their partition. A key in
- * such a leaf has no earlier version to supersede, so the restore need not read it.
+ * such a leaf has no earlier version to supersede, so the restore need not read it. `found` keeps the result for each partition.
  */
-export function findEmptyLeaves(source: ClusterSource, job: Job): EmptyLeafTest {
-  const found = new Map<number, Promise<Uint8Array>>()
+export function findEmptyLeaves(
+  source: ClusterSource,
+  job: Job,
+  found: Map<number, Promise<Uint8Array>>
+): EmptyLeafTest {
   /** Returns a 1 for each empty leaf of the partition. */
   async function find(partition: number): Promise<Uint8Array> {
     const flags = new Uint8Array(leavesPerPartition)

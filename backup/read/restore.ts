@@ -1,50 +1,29 @@
 import { isDeepStrictEqual } from 'node:util'
 import { assert } from '../../core/assert.ts'
-import { AnnealError, type ErrorCode } from '../../core/errors.ts'
-import { joinForRestore } from '../../storage/documents/document-versions.ts'
+import { toHex } from '../../core/bytes.ts'
+import { hash128 } from '../../core/hash.ts'
+import { leavesPerPartition } from '../../core/limits.ts'
 import { ballotAt } from '../../storage/versions/acceptance.ts'
-import { expiryOf, isState, sharedExpiries } from '../../storage/versions/lifetime.ts'
-import { isLive, type Versions } from '../../storage/versions/version.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
 import { describeIncomplete, isGood, readCatalog } from '../format/catalog.ts'
 import type { BackupManifest, SavedProperties } from '../format/manifest.ts'
 import type { BackupJobContext } from '../job-context.ts'
-import { type Pin, readPins, removePins, writePin } from '../target/pins.ts'
+import type { ArchiveAccess } from '../open-archive.ts'
+import { type Pin, pinMs, readPins, removePins, writePin } from '../target/pins.ts'
 import { backupFailed } from '../target/target.ts'
-import { type BackedUpKey, BackupReader, findBackups, openBackup } from './backup-reader.ts'
-import { type Destination, retryTransient, type SetOptions } from './destination.ts'
-import { type EmptyLeafTest, findEmptyLeaves } from './empty-leaves.ts'
+import { describeMismatch, findBackups, openBackup, rangeEnd, rangeStart } from './backup-reader.ts'
+import { type Destination, retryTransient } from './destination.ts'
 import { type BucketPlan, defaultSavedProperties, planProperties } from './restore-properties.ts'
-import { WriteWindow } from './write-window.ts'
+import type { RestoreRequest } from './restore-request.ts'
+import { type RestoreMembers, SharedPasses } from './shared-passes.ts'
+import { bucketDroppedMeanwhile, fingerprintOf, type RestoreOrder } from './slice-worker.ts'
 
-/** What the operator may choose for a restore. Each flag is off by default. */
-export interface RestoreRequest {
-  /** The id or the number of the backup. Default: the newest. */
-  readonly backup?: string
-  /** Restores only this bucket. */
-  readonly bucket?: string
-  /** Restores only the keys with this prefix. */
-  readonly prefix?: string
-  /** Writes the keys of `bucket` to this bucket instead. */
-  readonly into?: string
-  /** Skips the keys that have a value. */
-  readonly ifAbsent?: boolean
-  /** Makes the checks and the reads of a restore, and writes nothing. */
-  readonly dryRun?: boolean
-  /** Restores the intact part of a damaged backup. */
-  readonly skipDamaged?: boolean
-  /** Restores a backup that may lack acknowledged writes. */
-  readonly allowIncomplete?: boolean
-  /** Gives the saved properties also to buckets that are in use. */
-  readonly properties?: boolean
-  /** Also restores the values that have expired, with this time to live from now on; 0 for none. */
-  readonly reviveSeconds?: number
-}
-
-/** The two sides of the cluster that a restore uses: it compares trees through `source`, and writes to `destination`. */
+/** The cluster as a restore uses it. It compares trees through `source`, writes to `destination`, and gives `access` to the members. */
 interface RestoredCluster {
   readonly source: ClusterSource
   readonly destination: Destination
+  readonly members: RestoreMembers
+  readonly access: ArchiveAccess
 }
 
 /** A bucket that the restore writes to. Its generation must last until the restore has ended. */
@@ -53,27 +32,15 @@ interface RestoredBucket {
   generation: number
 }
 
-/** What the first pass over the backup has found. */
-interface Survey {
-  /** The saved properties of the buckets that the request concerns, by their names in the backup. */
-  readonly buckets: ReadonlyMap<string, SavedProperties>
-  /** The highest ballot of any consistent key in the backup, and at least the ballot of the backup's time. */
-  readonly ballot: number
-}
-
 /** Comparing the trees of a partition costs about as much as reading this many keys. */
 const keysPerComparison = 32
-/** The errors for a key or a value that exceeds a limit of this cluster. Other keys can still be restored. */
-const keyCodes: readonly ErrorCode[] = [
-  'bad_key',
-  'bad_parameter',
-  'value_too_large',
-  'too_many_siblings'
-]
+/** A backup with fewer rows is restored in a moment, so its restore is neither shared nor resumed. */
+const sharedRowsMin = 1000
+const pinRenewalMs = pinMs / 7
 
 /**
- * Writes the values of a backup as new versions. It deletes nothing, and can be repeated. It reads the whole backup first,
- * and plans every bucket, so that damage and unfit buckets are found before anything is written. Errors: `backup_failed`.
+ * Writes the values of a backup as new versions. It deletes nothing, and can be repeated. A first pass reads what it will
+ * restore, and every bucket is planned, so that damage and unfit buckets are found before anything is written. Errors: `backup_failed`.
  */
 export function restoreBackup(
   context: BackupJobContext,
@@ -87,20 +54,19 @@ class Restore {
   readonly #context: BackupJobContext
   readonly #source: ClusterSource
   readonly #destination: Destination
+  readonly #members: RestoreMembers
+  readonly #access: ArchiveAccess
   readonly #request: RestoreRequest
-  /** Values that have expired by this time are left out or revived. Both passes over the backup use it. */
-  readonly #startedMs: number
   /** The buckets that the restore writes to, by their names in this cluster. */
   readonly #planned = new Map<string, RestoredBucket>()
-  /** Whether an earlier restore into this cluster is unfinished. */
-  #isRepeat = false
 
   constructor(context: BackupJobContext, cluster: RestoredCluster, request: RestoreRequest) {
     this.#context = context
     this.#source = cluster.source
     this.#destination = cluster.destination
+    this.#members = cluster.members
+    this.#access = cluster.access
     this.#request = request
-    this.#startedMs = cluster.destination.nowMs()
   }
 
   async run(): Promise<void> {
@@ -111,24 +77,40 @@ class Restore {
     const manifest = await this.#chooseBackup()
     job.backup = manifest.id
     await this.#checkComplete(manifest)
-    const { buckets, ballot } = await this.#survey(manifest)
+    await this.#source.catchUp()
+    const order = this.#orderOf(manifest)
+    const resumed = this.#resumedCursors(order)
+    const cursors = resumed ?? Array<number>(order.ranges).fill(rangeStart)
+    const resumedAs = this.#progressName(order)
+    const passes = new SharedPasses(this.#context, this.#source, this.#members, manifest, cursors)
+    const { buckets, ballot } = await this.#survey(manifest, passes, order, resumed !== null)
     await this.#planBuckets(buckets)
     const pin = { backup: manifest.id, clusterId: destination.clusterId() }
+    const isRepeat = !dryRun && (resumed !== null || (await this.#ownPins()).length > 0)
     if (!dryRun) {
-      this.#isRepeat = (await this.#ownPins()).length > 0
       // The pin keeps retention from deleting the backup. The restore goes on without it, because the target may be read-only.
       await writePin(archive.target, destination.nowMs(), pin).catch(() => {})
       job.enter('restoring')
       await retryTransient(job, () => destination.beginEra(ballot, into ?? bucket))
     }
+    if (resumed !== null && resumedAs !== this.#progressName(order))
+      throw backupFailed('a bucket was dropped or given another type during the restore')
     await this.#restoreProperties()
-    const reader = await this.#restoreKeys(manifest)
+    const name = this.#progressName(order)
+    await passes.write(
+      { ...order, writes: this.#writesOf(isRepeat) },
+      this.#saver(order, name, pin)
+    )
     await this.#source.catchUp()
-    for (const name of this.#planned.keys()) this.#checkNotDropped(name)
-    this.#checkIntact(manifest, reader)
+    for (const [one, { generation }] of this.#planned)
+      if (destination.generationOf(one) !== generation) throw bucketDroppedMeanwhile(one)
+    this.#checkIntact(manifest, passes)
     if (job.counts.failed > 0) throw backupFailed(`this cluster refused ${job.counts.failed} keys`)
+    if (dryRun) return
+    if (this.#members.progress()?.name === name)
+      await this.#members.saveProgress({ name: '', savedMs: 0, cursors: [] })
     // The restore has succeeded, even if the target is read-only.
-    if (!dryRun) await removePins(archive.target, destination.nowMs(), pin).catch(() => {})
+    await removePins(archive.target, destination.nowMs(), pin).catch(() => {})
   }
 
   /** Opens the requested backup, or else the newest. It refuses to guess if the newest may be the wrong one. */
@@ -174,39 +156,99 @@ class Restore {
     )
   }
 
-  /** Makes the first pass: it reads the whole backup, counts the requested keys, and writes nothing. */
-  async #survey(manifest: BackupManifest): Promise<Survey> {
+  #orderOf(manifest: BackupManifest): RestoreOrder {
+    const isSmall = manifest.rows < sharedRowsMin || this.#request.onlyKey !== undefined
+    const leaves = manifest.partitions * leavesPerPartition
+    return {
+      job: this.#context.job.id,
+      access: this.#access,
+      backup: manifest.id,
+      fingerprint: fingerprintOf(manifest),
+      request: this.#request,
+      startedMs: this.#destination.nowMs(),
+      ranges: isSmall ? 1 : Math.min(leaves, this.#source.ring().partitions),
+      writes: null
+    }
+  }
+
+  /**
+   * Names what a restore writes, so that only the same restore resumes it. The name covers the generations of the buckets,
+   * because a drop deletes the keys of the finished ranges.
+   */
+  #progressName({ fingerprint, ranges }: RestoreOrder): string {
+    const { bucket, prefix, into, ifAbsent = false, reviveSeconds } = this.#request
+    const generations = this.#source
+      .describe()
+      .buckets.filter(({ name, generation }) => generation > 0 && name === (into ?? bucket ?? name))
+      .map(({ name, generation }) => [name, generation])
+    const parts = [fingerprint, ranges, bucket, prefix, into, ifAbsent, reviveSeconds, generations]
+    return toHex(hash128(Buffer.from(JSON.stringify(parts))))
+  }
+
+  /** Returns how far an interrupted run of this restore has come in each range, or null if this one begins anew. */
+  #resumedCursors(order: RestoreOrder): readonly number[] | null {
+    const { dryRun, startAfresh } = this.#request
+    const progress = this.#members.progress()
+    if (dryRun || startAfresh || progress?.name !== this.#progressName(order)) return null
+    if (order.startedMs - progress.savedMs > pinMs || progress.cursors.length !== order.ranges)
+      return null
+    const finished = progress.cursors.filter((cursor) => cursor === rangeEnd).length
+    this.#context.job.note(
+      `this continues an interrupted restore, which has finished ${finished} of ${order.ranges} ranges; --start-afresh writes its keys again`
+    )
+    return progress.cursors
+  }
+
+  /** Returns the function that records the progress of the second pass, and renews the pin. */
+  #saver({ ranges }: RestoreOrder, name: string, pin: Pin) {
+    let pinnedMs = this.#destination.nowMs()
+    return async (cursors: readonly number[]): Promise<void> => {
+      if (this.#request.dryRun) return
+      const nowMs = Math.floor(this.#destination.nowMs())
+      if (ranges > 1) await this.#members.saveProgress({ name, savedMs: nowMs, cursors })
+      if (nowMs - pinnedMs < pinRenewalMs) return
+      pinnedMs = nowMs
+      await writePin(this.#context.archive.target, nowMs, pin).catch(() => {})
+    }
+  }
+
+  /** Makes the first pass, which counts the requested keys. Returns the saved properties of their buckets, and the highest ballot. */
+  async #survey(
+    manifest: BackupManifest,
+    passes: SharedPasses,
+    order: RestoreOrder,
+    isResumed: boolean
+  ) {
     const { job } = this.#context
-    const { bucket, prefix, skipDamaged } = this.#request
+    const { bucket, prefix, onlyKey, skipDamaged } = this.#request
+    const found = await passes.survey(order)
+    const hasReadAll = !isResumed && onlyKey === undefined
+    if (hasReadAll && passes.damage.size === 0 && job.counts.rows !== manifest.rows)
+      passes.damage.add(describeMismatch(manifest))
+    if (!hasReadAll) job.counts.rows = manifest.rows
+    if (!skipDamaged) this.#checkIntact(manifest, passes)
     const saved = savedPropertiesOf(manifest)
-    const buckets = new Map<string, SavedProperties>()
-    // Without a prefix, a request also concerns the buckets that have properties and no keys.
-    for (const [name, properties] of saved) {
-      if (!prefix && this.#wantsBucket(name)) buckets.set(name, properties)
-    }
-    let hasBucket = bucket === undefined || saved.has(bucket)
-    let ballot = ballotAt(manifest.finishedMs)
-    const reader = await new BackupReader(this.#context, manifest).read(async (rows) => {
-      for (const row of rows) {
-        if (row.bucket === bucket) hasBucket = true
-        ballot = Math.max(ballot, row.versions[0]?.acceptance?.ballot ?? 0)
+    if (bucket !== undefined && !isResumed && passes.damage.size === 0) {
+      // The message does not quote the key, which may be a wrong key of the encryption.
+      if (onlyKey !== undefined && job.counts.keys + job.counts.expired === 0) {
+        throw backupFailed(
+          `backup ${manifest.id} has no value for that key in bucket ${JSON.stringify(bucket)}; if it was deleted, choose an earlier --backup`
+        )
       }
-      const { keys, expired } = this.#selectKeys(rows)
-      job.counts.keys += keys.length
-      job.counts.expired += expired
-      for (const key of keys) {
-        // A selected key already has the bucket of `into`, which a request can have only together with `bucket`.
-        const name = bucket ?? key.bucket
-        buckets.set(name, saved.get(name) ?? defaultSavedProperties)
-      }
-    })
-    job.counts.rows = reader.rows
-    if (!skipDamaged) this.#checkIntact(manifest, reader)
-    if (!hasBucket && reader.problems.size === 0) {
-      throw backupFailed(`backup ${manifest.id} has no bucket ${JSON.stringify(bucket)}`)
+      if (!found.hasBucket && !saved.has(bucket))
+        throw backupFailed(`backup ${manifest.id} has no bucket ${JSON.stringify(bucket)}`)
     }
-    this.#noteExpiredOrNoKeys()
-    return { buckets, ballot }
+    if (!isResumed || job.counts.expired > 0) this.#noteExpiredOrNoKeys()
+    // A request for whole buckets also concerns those that have properties and no keys.
+    const keyless =
+      prefix || onlyKey ? [] : [...saved.keys()].filter((one) => one === (bucket ?? one))
+    const buckets = new Map(
+      [...keyless, ...found.buckets].map((name) => [
+        name,
+        saved.get(name) ?? defaultSavedProperties
+      ])
+    )
+    return { buckets, ballot: Math.max(found.ballot, ballotAt(manifest.finishedMs)) }
   }
 
   #noteExpiredOrNoKeys(): void {
@@ -227,43 +269,23 @@ class Restore {
     }
   }
 
-  /** Fails the job if the reader has found damage, and records each damaged file as a problem. */
-  #checkIntact(manifest: BackupManifest, { problems, rows }: BackupReader): void {
+  /** Fails the job if a pass has found damage, and records each damaged file as a problem. */
+  #checkIntact({ id, rows }: BackupManifest, { damage }: SharedPasses): void {
     const { job } = this.#context
-    if (problems.size === 0) return
-    for (const problem of problems) job.problem(problem)
-    const lost = `backup ${manifest.id} is damaged: ${Math.max(0, manifest.rows - rows)} of ${manifest.rows} rows cannot be read`
+    if (damage.size === 0) return
+    for (const problem of damage) job.problem(problem)
+    const unread = rows - job.counts.rows
+    const lost = `backup ${id} is damaged${unread > 0 ? `: ${unread} of ${rows} rows cannot be read` : ''}`
     if (this.#request.skipDamaged || job.counts.restored > 0) throw backupFailed(lost)
     throw backupFailed(
       `${lost}; nothing was restored. Choose another --backup, or restore the rest with --skip-damaged`
     )
   }
 
-  #wantsBucket(name: string): boolean {
-    const { bucket } = this.#request
-    return bucket === undefined || bucket === name
-  }
-
-  /** Picks the requested keys, gives them their new bucket and only the wanted values, and counts the expired values. */
-  #selectKeys(rows: readonly BackedUpKey[]): { keys: BackedUpKey[]; expired: number } {
-    const { prefix = '', into, reviveSeconds } = this.#request
-    const keys: BackedUpKey[] = []
-    let expired = 0
-    for (const { bucket, key, versions } of rows) {
-      if (!this.#wantsBucket(bucket) || !key.startsWith(prefix)) continue
-      const values = valuesOf(versions, this.#startedMs)
-      const live = values.filter((version) => isLive(version, this.#startedMs))
-      expired += values.length - live.length
-      const wanted = reviveSeconds === undefined ? live : values
-      if (wanted.length > 0) keys.push({ bucket: into ?? bucket, key, versions: wanted })
-    }
-    return { keys, expired }
-  }
-
-  async #planBuckets(buckets: Survey['buckets']): Promise<void> {
+  async #planBuckets(buckets: ReadonlyMap<string, SavedProperties>): Promise<void> {
     const { job } = this.#context
     const destination = this.#destination
-    const { into, prefix, properties: isAskedFor = false } = this.#request
+    const { into, onlyKey, prefix = onlyKey, properties: isAskedFor = false } = this.#request
     await retryTransient(job, async () => destination.checkReady())
     await this.#source.catchUp()
     for (const [original, saved] of buckets) {
@@ -288,79 +310,17 @@ class Restore {
     }
   }
 
-  #plannedBucket(name: string): RestoredBucket {
-    const bucket = this.#planned.get(name)
-    assert(bucket !== undefined, 'a restore writes only to buckets that it has planned')
-    return bucket
-  }
-
-  /** Fails the job if the bucket was dropped, because the drop has deleted the keys that were restored so far. */
-  #checkNotDropped(name: string): void {
-    if (this.#destination.generationOf(name) === this.#plannedBucket(name).generation) return
-    throw backupFailed(
-      `bucket ${JSON.stringify(name)} was dropped or given another type during the restore`
-    )
-  }
-
-  /** Makes the second pass, which writes the keys. Returns the reader, with the damage that it has found. */
-  async #restoreKeys(manifest: BackupManifest): Promise<BackupReader> {
-    const { job } = this.#context
+  #writesOf(isRepeat: boolean): RestoreOrder['writes'] {
     const { ifAbsent, dryRun } = this.#request
-    const hasManyKeys = job.counts.keys >= keysPerComparison * this.#source.ring().partitions
-    // With `ifAbsent`, each key is read, because a client may write it after the comparison.
-    const comparesTrees = hasManyKeys && !ifAbsent && !dryRun
-    const wasEmpty = comparesTrees ? findEmptyLeaves(this.#source, job) : null
-    const window = new WriteWindow(this.#context, (key) => this.#restoreKey(key, wasEmpty))
-    return new BackupReader(this.#context, manifest)
-      .read((rows) => window.add(this.#selectKeys(rows).keys))
-      .finally(() => window.drain())
-  }
-
-  async #restoreKey(key: BackedUpKey, wasEmpty: EmptyLeafTest | null): Promise<void> {
-    const { job } = this.#context
-    try {
-      // A failed attempt may have left a version on some replicas, which the next one must find and supersede.
-      const wasWritten = await retryTransient(job, (retries) =>
-        this.#attemptWrite(key, retries === 0 ? wasEmpty : null)
+    const { keys } = this.#context.job.counts
+    const hasManyKeys = keys >= keysPerComparison * this.#source.ring().partitions
+    const buckets = [...this.#planned]
+      .map(([name, { generation, plan }]) => ({ name, generation, properties: plan.properties }))
+      .filter(
+        (one) => one.generation > 0 || !isDeepStrictEqual(one.properties, defaultSavedProperties)
       )
-      if (wasWritten) job.counts.restored++
-      else job.counts.skipped++
-    } catch (thrown) {
-      if (!(thrown instanceof AnnealError && keyCodes.includes(thrown.code))) throw thrown
-      job.counts.failed++
-      job.problem(`${JSON.stringify(key.bucket)} ${JSON.stringify(key.key)}: ${thrown.message}`)
-    }
-  }
-
-  /**
-   * Writes one key, and returns whether it was written. When a restore is repeated, it reads from all replicas: a node
-   * that was killed may be the only one with a version from the earlier run, which would otherwise become a sibling.
-   */
-  async #attemptWrite(key: BackedUpKey, wasEmpty: EmptyLeafTest | null): Promise<boolean> {
-    const { dryRun, ifAbsent = false } = this.#request
-    const { properties } = this.#plannedBucket(key.bucket).plan
-    const isKnownAbsent = await wasEmpty?.(key, properties.type)
-    this.#checkNotDropped(key.bucket)
-    const revived = this.#revive(key)
-    if (dryRun) {
-      const hasValue = await this.#destination.rehearse(revived, properties)
-      return !hasValue || !ifAbsent
-    }
-    const set = (read: SetOptions['read']) =>
-      this.#destination.set(revived, { ifAbsent, read, type: properties.type })
-    if (isKnownAbsent) return set('none')
-    return this.#isRepeat ? set('all').catch(() => set('quorum')) : set('quorum')
-  }
-
-  /** Gives the expired values of a key the time to live that the request names, if it names one. */
-  #revive(key: BackedUpKey): BackedUpKey {
-    const { reviveSeconds } = this.#request
-    if (reviveSeconds === undefined) return key
-    const nowMs = this.#destination.nowMs()
-    // A stored version that never expires has the time 0.
-    const expiresAtMs = reviveSeconds === 0 ? 0 : nowMs + 1000 * reviveSeconds
-    const versions = key.versions.map((one) => (isLive(one, nowMs) ? one : { ...one, expiresAtMs }))
-    return { ...key, versions }
+    // With `ifAbsent`, each key is read, because a client may write it after the comparison.
+    return { buckets, isRepeat, comparesTrees: hasManyKeys && !ifAbsent && !dryRun }
   }
 }
 
@@ -371,11 +331,4 @@ function savedPropertiesOf({ buckets }: BackupManifest): Map<string, SavedProper
     if (!isDeepStrictEqual(properties, defaultSavedProperties)) saved.set(name, properties)
   }
   return saved
-}
-
-/** Returns the values of a row, including expired ones. A document counts as one value. An expired one has its last state before the expiry. */
-function valuesOf(row: Versions, nowMs: number): Versions {
-  if (!row.some(isState)) return row.filter(({ tombstone }) => !tombstone)
-  const endMs = Math.max(...sharedExpiries(row).values().map(expiryOf))
-  return joinForRestore(row, Math.min(nowMs, endMs - 1))
 }

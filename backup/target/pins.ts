@@ -6,9 +6,9 @@
  */
 import type { Target } from './target.ts'
 
-/** The days after which the pin of an unfinished restore expires. */
+/** The days after which the pin of an unfinished restore expires. A running restore renews it. */
 export const pinDays = 7
-const pinMs = pinDays * 86_400_000
+export const pinMs = pinDays * 86_400_000
 /** The name of a pin consists of the backup, the cluster and the time. */
 const namePattern = /^restore\.(\d{6,12}-\w+)\.(\w*)\.(\d+)$/
 

@@ -37,14 +37,15 @@ export async function runBackupRestore(
   call: Invocation<BackupFlags & BackupRequests['restore']>,
   target?: string
 ): Promise<void> {
-  const { into, bucket } = call.options
-  if (into !== undefined && bucket === undefined) {
-    throw usageExit('--into needs --bucket, the one bucket to restore')
+  const { into, bucket, key } = call.options
+  if ((into ?? key) !== undefined && bucket === undefined) {
+    const flag = into === undefined ? '--key' : '--into'
+    throw usageExit(`${flag} needs --bucket, the one bucket to restore`)
   }
-  await followBackupJob(
-    call,
-    await startJobOnNode(call.client, 'restore', jobRequest(call, target))
-  )
+  const request = jobRequest(call, target)
+  // For 0.5.0 peers: they know no `encryptionKey`, so only a restore of one key uses it.
+  const body = key === undefined ? request : { ...request, key, encryptionKey: request.key }
+  await followBackupJob(call, await startJobOnNode(call.client, 'restore', body))
 }
 
 export async function runBackupVerify(

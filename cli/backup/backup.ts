@@ -84,14 +84,16 @@ function restoreCommand(backup: CliCommand): CliCommand {
   const command = addCommand(backup, 'restore', {
     summary: 'write the values of a backup into the cluster',
     details:
-      'The command checks the whole backup first. Values replace what their keys hold now, and other keys stay. A bucket that is in use keeps its properties. An interrupted restore can be run again.',
+      'The command first checks what it will read. Values replace what their keys hold now, and other keys stay. A bucket that is in use keeps its properties. All members that can read the target share the work. An interrupted restore continues when you run the command again.',
     examples: [
       'backup restore /var/backups/anneal --dry-run',
+      'backup restore /var/backups/anneal --bucket carts --key alice',
       'backup restore s3://backups/shop --bucket carts --into carts-yesterday --backup 41'
     ]
   })
     .option('--backup <id>', 'the id or number of the backup (default: the newest)')
     .option('--bucket <name>', 'restore only this bucket')
+    .option('--key <name>', 'restore only this key; needs --bucket')
     .option('--prefix <text>', 'restore only the keys that start with this text')
     .option('--into <name>', 'write to this bucket instead; needs --bucket')
     .option('--if-absent', 'skip the keys that already have a value')
@@ -99,6 +101,7 @@ function restoreCommand(backup: CliCommand): CliCommand {
     .option('--skip-damaged', 'restore the intact part of a damaged backup')
     .option('--allow-incomplete', 'restore a backup that may lack acknowledged writes')
     .option('--properties', 'also restore the properties of buckets that are in use')
+    .option('--start-afresh', 'do not skip what an interrupted restore has finished')
     .addOption(reviveOption())
     .option('--unencrypted', aboutUnencrypted)
   return addJobOptions(command)

@@ -1349,7 +1349,7 @@ export interface BackupRequests {
      */
     readonly target?: string | undefined
     /**
-     * The encryption key. Default: backup.key, or no encryption
+     * With bucket: restore only this key. Without bucket, or if it decrypts the backup, it stands for encryptionKey
      */
     readonly key?: string | undefined
     /**
@@ -1382,6 +1382,10 @@ export interface BackupRequests {
      */
     readonly bucket?: string | undefined
     /**
+     * The encryption key. Default: backup.key, or no encryption
+     */
+    readonly encryptionKey?: string | undefined
+    /**
      * Restore only the keys with this prefix
      */
     readonly prefix?: string | undefined
@@ -1409,6 +1413,10 @@ export interface BackupRequests {
      * Also restore the properties of buckets that are in use
      */
     readonly properties?: boolean | undefined
+    /**
+     * Do not skip what an interrupted restore has finished
+     */
+    readonly startAfresh?: boolean | undefined
     /**
      * Also restore expired values, with this time to live; 0 for none
      */
@@ -1452,7 +1460,7 @@ export interface BackupJob {
    */
   readonly bytes: number
   /**
-   * verify: keys with a value. restore: keys that match the request
+   * verify: keys with a value. restore: keys that match the request, and are left to do
    */
   readonly keys: number
   /**

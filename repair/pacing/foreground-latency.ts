@@ -37,6 +37,11 @@ export class ForegroundLatency {
     return sumOf(this.#recent, ({ requests }) => requests)
   }
 
+  /** Whether this node has coordinated more than a few requests. Those that it has served as a replica may be a restore's. */
+  get hasOwnClients(): boolean {
+    return sumOf(this.#recent, ({ latency }) => latency.count) >= samplesMin
+  }
+
   /** Returns null if there were too few requests. */
   percentileMs(fraction: number): number | null {
     const merged = this.#merged

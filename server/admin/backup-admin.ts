@@ -1,7 +1,12 @@
 import type { JobStatus } from '../../backup/job.ts'
-import type { CreateBackupRequest, Jobs, ReadBackupRequest } from '../../backup/jobs.ts'
+import type {
+  CreateBackupRequest,
+  Jobs,
+  ReadBackupRequest,
+  RestoreBackupRequest
+} from '../../backup/jobs.ts'
 import type { BackupList } from '../../backup/read/list-backups.ts'
-import type { RestoreRequest } from '../../backup/read/restore.ts'
+import type { RestoreRequest } from '../../backup/read/restore-request.ts'
 import { notReady } from '../../core/errors.ts'
 import { findById } from '../../core/lists.ts'
 import type { BackupsApi } from '../api/backups-api.ts'
@@ -31,7 +36,7 @@ export class BackupAdmin implements BackupsApi {
     return this.#parts.jobs.verify(request).status()
   }
 
-  restore(request: ReadBackupRequest & RestoreRequest): JobStatus {
+  restore(request: RestoreBackupRequest): JobStatus {
     if (request.into !== undefined) this.#parts.checkBucketName(request.into)
     this.#checkReady()
     return this.#parts.jobs.restore(request).status()

@@ -1,7 +1,11 @@
 import type { JobStatus } from '../../backup/job.ts'
-import type { CreateBackupRequest, ReadBackupRequest } from '../../backup/jobs.ts'
+import type {
+  CreateBackupRequest,
+  ReadBackupRequest,
+  RestoreBackupRequest
+} from '../../backup/jobs.ts'
 import type { BackupList } from '../../backup/read/list-backups.ts'
-import type { RestoreRequest } from '../../backup/read/restore.ts'
+import type { RestoreRequest } from '../../backup/read/restore-request.ts'
 
 /** Starts, shows and cancels the backup jobs of this node. A call that starts a job returns at once with its first status. */
 export interface BackupsApi {
@@ -10,7 +14,7 @@ export interface BackupsApi {
   /** Errors: `overloaded`. */
   verify(request: ReadBackupRequest & Pick<RestoreRequest, 'backup'>): JobStatus
   /** Errors: `bad_key` for the name in `into`, `not_ready`, `overloaded`. */
-  restore(request: ReadBackupRequest & RestoreRequest): JobStatus
+  restore(request: RestoreBackupRequest): JobStatus
   /** Lists the backups in a target. Errors: `backup_failed`, `overloaded`. */
   list(request: ReadBackupRequest): Promise<BackupList>
   recentJobs(): readonly JobStatus[]

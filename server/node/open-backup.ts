@@ -4,17 +4,21 @@ import type {
   SourceRequest,
   SourceResponse
 } from '../../backup/create/cluster-source.ts'
+import { Envelope } from '../../backup/format/encryption.ts'
 import { Jobs } from '../../backup/jobs.ts'
 import type { KnownTargets } from '../../backup/known-targets.ts'
 import { LeafSource } from '../../backup/leaf-source.ts'
 import type { NodeBackup } from '../../backup/node-backup.ts'
 import type { Destination } from '../../backup/read/destination.ts'
+import type { RestoreMembers } from '../../backup/read/shared-passes.ts'
+import { SliceWorker, type SliceWorkerOptions } from '../../backup/read/slice-worker.ts'
 import { type BackupTimes, Schedule } from '../../backup/schedule.ts'
-import { noBytes } from '../../core/bytes.ts'
+import { noBytes, toHex } from '../../core/bytes.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
 import { findById, idsOf } from '../../core/lists.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import type { Budget } from '../../repair/pacing/budget.ts'
+import type { ForegroundLatency } from '../../repair/pacing/foreground-latency.ts'
 import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import { modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
@@ -28,6 +32,7 @@ import {
   validateBucketRecord,
   wasConfigured
 } from '../cluster/buckets/bucket-record.ts'
+import { soleKey } from '../cluster/table/records.ts'
 import { readSmallFile } from '../config/small-file.ts'
 import { changeBucket } from '../data/change-bucket.ts'
 import type { Requests } from '../data/open-requests.ts'
@@ -45,13 +50,17 @@ import type { Replica } from './open-replica.ts'
 import type { NodeStorage } from './open-storage.ts'
 
 interface BackupNeeds {
-  readonly ports: Pick<NodePorts, 'config' | 'timers' | 'log' | 'environment' | 'release'>
+  readonly ports: Pick<
+    NodePorts,
+    'config' | 'timers' | 'log' | 'environment' | 'release' | 'keys' | 'machineClock'
+  >
   readonly storage: NodeStorage
   readonly network: NodeNetwork
   readonly replica: Replica
   readonly hints: HintStore
   /** Backups share the budget of background repair. */
   readonly budget: Budget
+  readonly foreground: Pick<ForegroundLatency, 'hasOwnClients'>
   readonly requests: Requests
   readonly history: History
   readonly lifecycle: Lifecycle
@@ -63,7 +72,7 @@ const exchangeTimeoutMs = 5000
 /** Connects backups and restores to the node. */
 export function openNodeBackup(needs: BackupNeeds): NodeBackup {
   const { replica, hints, budget, history } = needs
-  const { config, timers, log, environment } = needs.ports
+  const { timers, log } = needs.ports
   const { store, trees, keeper } = needs.storage
   const { selfId, cluster, clock } = needs.network
   const leaves = new LeafSource({
@@ -80,19 +89,22 @@ export function openNodeBackup(needs: BackupNeeds): NodeBackup {
       await keeper.ready(partition)
     }
   })
+  const parts = jobPartsOf(needs, leaves)
+  const slices = new SliceWorker(parts)
   const jobs: Jobs = new Jobs({
     log,
-    settings: config.backup,
-    environment,
-    readFile: (path) => readSmallFile(path, 'regular'),
-    knownTargets: knownTargetsOf(history, clock),
-    source: sourceOf(needs, leaves),
-    destination: destinationOf(needs),
+    settings: parts.settings,
+    environment: parts.environment,
+    readFile: parts.readFile,
+    knownTargets: parts.knownTargets,
+    source: parts.source,
+    destination: parts.destination,
     courtesy: {
       isBusy: () => budget.isBusy,
       giveWay: (sinceMs) => budget.giveWay(sinceMs),
-      take: (bytes, signal) => budget.take(bytes, selfId, () => !signal.aborted)
+      take: parts.courtesy.take
     },
+    members: restoreMembersOf(needs, slices),
     onChange(job) {
       const { id, action, state, startedMs, target, reason, backup } = job
       const subject = `backup ${action} ${target}`
@@ -104,12 +116,68 @@ export function openNodeBackup(needs: BackupNeeds): NodeBackup {
   const schedule = openSchedule(needs, jobs)
   return {
     leaves,
+    slices,
     jobs,
     schedule,
 
-    stop(): Promise<void> {
+    async stop(): Promise<void> {
       schedule.close()
-      return jobs.close()
+      await Promise.all([jobs.close(), slices.close()])
+    }
+  }
+}
+
+/** Returns what the slices of a restore work with. The other jobs share most of it. */
+function jobPartsOf(needs: BackupNeeds, leaves: LeafSource): SliceWorkerOptions {
+  const { budget, foreground, history } = needs
+  const { config, timers, environment, keys, machineClock } = needs.ports
+  const { selfId, clock } = needs.network
+  return {
+    settings: config.backup,
+    environment,
+    readFile: (path) => readSmallFile(path, 'regular'),
+    knownTargets: knownTargetsOf(history, clock),
+    source: sourceOf(needs, leaves),
+    destination: destinationOf(needs),
+    // The budget counts the writes of the other members' slices as clients, so the members would give way to each other.
+    courtesy: {
+      isBusy: () => foreground.hasOwnClients,
+      giveWay: async (sinceMs) => (foreground.hasOwnClients ? budget.giveWay(sinceMs) : sinceMs),
+      take: (bytes, signal) => budget.take(bytes, selfId, () => !signal.aborted)
+    },
+    envelope: new Envelope(toHex(keys.restoreKey)),
+    clock: machineClock,
+    timers
+  }
+}
+
+function restoreMembersOf({ ports, network }: BackupNeeds, own: SliceWorker): RestoreMembers {
+  const { cluster, peers, health, restoreProgress: records } = network
+  const links = { cluster, peers, timers: ports.timers }
+  // For 0.5.0 peers: they neither restore slices nor know the record of the progress.
+  const isShared = () => cluster.featureLevel >= 2
+  return {
+    own,
+    clock: ports.machineClock,
+    isFit: (id) => isShared() && health.isWithinReach(id),
+    ask(id, slice, limitMs) {
+      const request = {
+        kind: 'restoreSlice',
+        ...slice,
+        untilMs: peers.clockOf(id) + limitMs
+      } as const
+      return peers.ask(id, 'bulk', request, limitMs).then((outcome) => {
+        if (outcome.kind === 'sliceRestored') return outcome
+        if (outcome.kind === 'failure') throw new AnnealError('backup_failed', outcome.message)
+        throw new AnnealError('timeout', 'it did not answer')
+      })
+    },
+    progress: () => records.get(soleKey) ?? null,
+    async saveProgress(progress) {
+      if (!isShared()) return
+      const savedMs = Math.max(progress.savedMs, (records.get(soleKey)?.savedMs ?? 0) + 1)
+      const record = records.put(soleKey, { ...progress, savedMs })
+      await spread(links, [record], { until: 'majority', timeoutMs: exchangeTimeoutMs })
     }
   }
 }

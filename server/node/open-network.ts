@@ -1,3 +1,4 @@
+import type { RestoreProgress } from '../../backup/read/shared-passes.ts'
 import { idsOf, splitBy } from '../../core/lists.ts'
 import type { Timers } from '../../core/ports.ts'
 import type { Plain } from '../../core/protobuf.ts'
@@ -13,6 +14,7 @@ import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/data-directory.ts'
 import { Eras } from '../cluster/eras.ts'
 import { featureLevelMaxOf } from '../cluster/feature-level.ts'
+import { restoreProgressKind } from '../cluster/restore-progress.ts'
 import type { Records } from '../cluster/table/records.ts'
 import { openTable } from '../cluster/table/table-rows.ts'
 import { describeReplication, replicationOf } from '../config/replicas-setting.ts'
@@ -40,6 +42,7 @@ export interface NodeNetwork {
   readonly eras: Eras
   /** When each node began its latest complete backup. */
   readonly backupTimes: Records<Plain<BackupTime>>
+  readonly restoreProgress: Records<RestoreProgress>
   readonly directory: DataDirectory
   /** The memory that the requests of clients and peers share. */
   readonly memory: RequestMemory
@@ -135,6 +138,7 @@ export async function openNetwork(
       spread({ cluster, peers, timers }, [record], toAllNodes)
     ),
     backupTimes: cluster.table.register(backupTimeKind),
+    restoreProgress: cluster.table.register(restoreProgressKind),
     directory,
     memory,
     placement: placementOf(cluster, self.id, partitions),

@@ -49,6 +49,7 @@ interface OperationsNeeds {
     | 'environment'
     | 'release'
     | 'keys'
+    | 'machineClock'
     | 'tls'
     | 'usage'
     | 'isSalvaged'
@@ -119,6 +120,7 @@ export function openOperations(needs: OperationsNeeds): Operations {
     replica,
     hints: handoff.store,
     budget,
+    foreground: repair.governor.foreground,
     requests,
     history,
     lifecycle

@@ -229,15 +229,19 @@ function watchHandlersOf(
 
 function backupHandlersOf({
   leaves,
-  schedule
-}: NodeBackup): HandlersOf<'askSchedule' | 'sumLeaves' | 'readLeaves' | 'listHints'> {
+  schedule,
+  slices
+}: NodeBackup): HandlersOf<
+  'askSchedule' | 'sumLeaves' | 'readLeaves' | 'listHints' | 'restoreSlice'
+> {
   const answer = (request: SourceRequest, { nodeId }: RequestOrigin) =>
     leaves.answer(request, nodeId)
   return {
     askSchedule: () => ({ kind: 'scheduleState', ...schedule.state }),
     sumLeaves: answer,
     readLeaves: answer,
-    listHints: answer
+    listHints: answer,
+    restoreSlice: async (request) => ({ kind: 'sliceRestored', ...(await slices.answer(request)) })
   }
 }
 

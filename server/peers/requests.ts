@@ -97,6 +97,7 @@ export const requestTable = {
   sumLeaves:      { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'backup' },
   readLeaves:     { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'backup' },
   listHints:      { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'backup' },
+  restoreSlice:   { channel: 'bulk',   epoch: 'any',        repeat: false, cause: 'backup' },
   askSchedule:    { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'admin' },
   askStatus:      { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'admin' },
   askLoad:        { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'admin' },

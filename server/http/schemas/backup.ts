@@ -60,6 +60,10 @@ export const restoreBody = optionalFields({
   unencrypted,
   backup: text('An id or a number. Default: the newest'),
   bucket: text('Restore only this bucket'),
+  key: text(
+    'With bucket: restore only this key. Without bucket, or if it decrypts the backup, it stands for encryptionKey'
+  ),
+  encryptionKey: access.key,
   prefix: text('Restore only the keys with this prefix'),
   into: text('Write to this bucket instead. Needs bucket'),
   ifAbsent: yesOrNo('Skip the keys that already have a value'),
@@ -67,6 +71,7 @@ export const restoreBody = optionalFields({
   skipDamaged: yesOrNo('Restore the intact part of a damaged backup'),
   allowIncomplete: yesOrNo('Restore a backup that may lack acknowledged writes'),
   properties: yesOrNo('Also restore the properties of buckets that are in use'),
+  startAfresh: yesOrNo('Do not skip what an interrupted restore has finished'),
   reviveSeconds: Type.Integer({
     minimum: 0,
     maximum: ttlSecondsMax,
@@ -89,7 +94,9 @@ export const jobSchema = Type.Object({
   rows: count('Rows in the backup, including tombstones'),
   rowsSent: count('create: rows that the target did not have'),
   bytes: count('Bytes written to the target, or read from it'),
-  keys: count('verify: keys with a value. restore: keys that match the request'),
+  keys: count(
+    'verify: keys with a value. restore: keys that match the request, and are left to do'
+  ),
   restored: count('restore: keys written, or that a dry run would write'),
   skipped: count('restore: keys that had a value, or expired meanwhile'),
   failed: count('restore: keys that exceed a limit of this cluster'),

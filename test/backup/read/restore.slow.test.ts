@@ -5,10 +5,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import { writeBackupManifest } from '../../../backup/format/manifest.ts'
-import type { ReadBackupRequest } from '../../../backup/jobs.ts'
+import type { RestoreBackupRequest } from '../../../backup/jobs.ts'
 import { openArchive } from '../../../backup/open-archive.ts'
 import { openBackup } from '../../../backup/read/backup-reader.ts'
-import type { RestoreRequest } from '../../../backup/read/restore.ts'
 import { verifyHere } from '../../../backup/without-node.ts'
 import { changeBucket, dropBucket } from '../../../server/data/change-bucket.ts'
 import type { PutRequest } from '../../../server/data/data-request.ts'
@@ -48,7 +47,7 @@ async function read(cluster: OperatedCluster, path: string) {
 const textsOf = async (cluster: OperatedCluster, path: string) =>
   (await read(cluster, path)).map(({ text }) => text)
 
-function restore(cluster: OperatedCluster, request: RestoreRequest & ReadBackupRequest = {}) {
+function restore(cluster: OperatedCluster, request: RestoreBackupRequest = {}) {
   return cluster.node('n1').backup.jobs.restore({ target, ...request })
 }
 
@@ -115,6 +114,33 @@ test('a restore selects by bucket and prefix, renames, fills gaps, and can be a 
     (await finish(cluster, restore(cluster, { bucket: 'c' }))).reason ?? '',
     /has no bucket "c"/
   )
+})
+
+test('`key` names the one key to restore, unless it decrypts the backup', async (t) => {
+  const [cluster, encrypted] = [await empty(), temporaryTarget(t)]
+  const [secret, long] = ['s'.repeat(32), 'l'.repeat(32)]
+  await cluster.sim.settle(changeBucket(cluster.node('n1'), 'c', { type: 'consistent' }))
+  for (const key of ['a', 'ab', long]) await put(cluster, `c/${key}`, key)
+  await create(cluster, { target: encrypted, key: secret })
+  const plain = temporaryTarget(t)
+  await create(cluster, { target: plain })
+  const outcomeOf = async (request: RestoreBackupRequest) => {
+    const { restored, reason } = await finish(
+      cluster,
+      restore(cluster, { bucket: 'c', ...request })
+    )
+    return reason ?? restored
+  }
+  assert.equal(await outcomeOf({ target: plain, key: 'a' }), 1)
+  assert.equal(await outcomeOf({ target: plain, key: long }), 1)
+  assert.equal(await outcomeOf({ target: encrypted, key: long, encryptionKey: secret }), 1)
+  assert.equal(await outcomeOf({ target: encrypted, key: secret }), 3)
+  assert.match(String(await outcomeOf({ target: encrypted, key: long })), /with another key/)
+  assert.match(
+    String(await outcomeOf({ target: plain, key: secret })),
+    /^backup [^s]* has no value/
+  )
+  assert.throws(() => restore(cluster, { key: 'a' }), /key needs bucket/)
 })
 
 test('a value that has expired since the backup stays away', async () => {

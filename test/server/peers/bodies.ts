@@ -405,6 +405,24 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   ),
   fc.record({ kind: kind('notify'), paths: fc.array(bytes, { maxLength: 4 }) }, plain),
   fc.record({ kind: kind('askSchedule') }, plain),
+  fc.record(
+    {
+      kind: kind('restoreSlice'),
+      ...{ order: bytes, range: uint32, from: uint32, packs: fc.array(uint32), isRedo: bool },
+      ...{ workMs: uint32, untilMs: uint32, bytesPerSecondMax: uint32 }
+    },
+    plain
+  ),
+  fc.record(
+    {
+      kind: kind('sliceRestored'),
+      ...{ next: uint32, rows: uint32, bytes: uint32, keys: uint32, expired: uint32 },
+      ...{ restored: uint32, skipped: uint32, failed: uint32, pacedBytes: uint32 },
+      ...{ problems: fc.array(text), buckets: fc.array(text), packs: fc.array(uint32) },
+      ...{ hasBucket: bool, ballot: uint32 }
+    },
+    plain
+  ),
   fc.record({ kind: kind('scheduleState'), hasSchedule: bool, isRunning: bool }, plain),
   fc.record({ kind: kind('leavesCompared'), equal: fc.array(fc.boolean()) }, plain),
   fc.record(

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/backup.proto.
  */
 export const file_anneal_peer_v1_backup: GenFile = /*@__PURE__*/
-  fileDesc("Chthbm5lYWwvcGVlci92MS9iYWNrdXAucHJvdG8SDmFubmVhbC5wZWVyLnYxIiUKEFN1bUxlYXZlc1JlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNIhwKDExlYXZlc1N1bW1lZBIMCgRzdW1zGAEgASgMIjYKEVJlYWRMZWF2ZXNSZXF1ZXN0EhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZsZWF2ZXMYAiADKA0iSgoKTGVhdmVzUmVhZBINCgVmcmFtZRgBIAEoDBIMCgRzdW1zGAIgASgMEg8KB2RhbWFnZWQYAyADKA0SDgoGbG9ja2VkGAQgAygNIkMKEExpc3RIaW50c1JlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNEg4KBnRhcmdldBgCIAEoCRIMCgRmcm9tGAMgASgMIikKC0hpbnRzTGlzdGVkEgwKBGtleXMYASADKAwSDAoEbmV4dBgCIAEoDCIUChJBc2tTY2hlZHVsZVJlcXVlc3QiOQoNU2NoZWR1bGVTdGF0ZRIUCgxoYXNfc2NoZWR1bGUYASABKAgSEgoKaXNfcnVubmluZxgCIAEoCDLCAgoGQmFja3VwEksKCVN1bUxlYXZlcxIgLmFubmVhbC5wZWVyLnYxLlN1bUxlYXZlc1JlcXVlc3QaHC5hbm5lYWwucGVlci52MS5MZWF2ZXNTdW1tZWQSTQoKUmVhZExlYXZlcxIhLmFubmVhbC5wZWVyLnYxLlJlYWRMZWF2ZXNSZXF1ZXN0GhouYW5uZWFsLnBlZXIudjEuTGVhdmVzUmVhZDABEkoKCUxpc3RIaW50cxIgLmFubmVhbC5wZWVyLnYxLkxpc3RIaW50c1JlcXVlc3QaGy5hbm5lYWwucGVlci52MS5IaW50c0xpc3RlZBJQCgtBc2tTY2hlZHVsZRIiLmFubmVhbC5wZWVyLnYxLkFza1NjaGVkdWxlUmVxdWVzdBodLmFubmVhbC5wZWVyLnYxLlNjaGVkdWxlU3RhdGViBnByb3RvMw");
+  fileDesc("Chthbm5lYWwvcGVlci92MS9iYWNrdXAucHJvdG8SDmFubmVhbC5wZWVyLnYxIiUKEFN1bUxlYXZlc1JlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNIhwKDExlYXZlc1N1bW1lZBIMCgRzdW1zGAEgASgMIjYKEVJlYWRMZWF2ZXNSZXF1ZXN0EhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZsZWF2ZXMYAiADKA0iSgoKTGVhdmVzUmVhZBINCgVmcmFtZRgBIAEoDBIMCgRzdW1zGAIgASgMEg8KB2RhbWFnZWQYAyADKA0SDgoGbG9ja2VkGAQgAygNIkMKEExpc3RIaW50c1JlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNEg4KBnRhcmdldBgCIAEoCRIMCgRmcm9tGAMgASgMIikKC0hpbnRzTGlzdGVkEgwKBGtleXMYASADKAwSDAoEbmV4dBgCIAEoDCIUChJBc2tTY2hlZHVsZVJlcXVlc3QiOQoNU2NoZWR1bGVTdGF0ZRIUCgxoYXNfc2NoZWR1bGUYASABKAgSEgoKaXNfcnVubmluZxgCIAEoCCKiAQoTUmVzdG9yZVNsaWNlUmVxdWVzdBINCgVvcmRlchgBIAEoDBINCgVyYW5nZRgCIAEoDRIMCgRmcm9tGAMgASgBEg0KBXBhY2tzGAQgAygNEg8KB2lzX3JlZG8YBSABKAgSDwoHd29ya19tcxgGIAEoDRIQCgh1bnRpbF9tcxgHIAEoARIcChRieXRlc19wZXJfc2Vjb25kX21heBgIIAEoASL3AQoNU2xpY2VSZXN0b3JlZBIMCgRuZXh0GAEgASgBEgwKBHJvd3MYAiABKA0SDQoFYnl0ZXMYAyABKAESDAoEa2V5cxgEIAEoDRIPCgdleHBpcmVkGAUgASgNEhAKCHJlc3RvcmVkGAYgASgNEg8KB3NraXBwZWQYByABKA0SDgoGZmFpbGVkGAggASgNEhAKCHByb2JsZW1zGAkgAygJEhMKC3BhY2VkX2J5dGVzGAogASgBEg8KB2J1Y2tldHMYCyADKAkSDQoFcGFja3MYDCADKA0SEgoKaGFzX2J1Y2tldBgNIAEoCBIOCgZiYWxsb3QYDiABKAEylgMKBkJhY2t1cBJLCglTdW1MZWF2ZXMSIC5hbm5lYWwucGVlci52MS5TdW1MZWF2ZXNSZXF1ZXN0GhwuYW5uZWFsLnBlZXIudjEuTGVhdmVzU3VtbWVkEk0KClJlYWRMZWF2ZXMSIS5hbm5lYWwucGVlci52MS5SZWFkTGVhdmVzUmVxdWVzdBoaLmFubmVhbC5wZWVyLnYxLkxlYXZlc1JlYWQwARJKCglMaXN0SGludHMSIC5hbm5lYWwucGVlci52MS5MaXN0SGludHNSZXF1ZXN0GhsuYW5uZWFsLnBlZXIudjEuSGludHNMaXN0ZWQSUAoLQXNrU2NoZWR1bGUSIi5hbm5lYWwucGVlci52MS5Bc2tTY2hlZHVsZVJlcXVlc3QaHS5hbm5lYWwucGVlci52MS5TY2hlZHVsZVN0YXRlElIKDFJlc3RvcmVTbGljZRIjLmFubmVhbC5wZWVyLnYxLlJlc3RvcmVTbGljZVJlcXVlc3QaHS5hbm5lYWwucGVlci52MS5TbGljZVJlc3RvcmVkYgZwcm90bzM");
 
 /**
  * Asks a replica for all leaves of a partition's Merkle tree.
@@ -220,7 +220,171 @@ export const ScheduleStateSchema: GenMessage<ScheduleState> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_backup, 7);
 
 /**
- * The node that writes a backup pulls rows from the replicas.
+ * Asks a member to check or to restore the next rows of one token range of a backup, which it reads from the target itself.
+ *
+ * @generated from message anneal.peer.v1.RestoreSliceRequest
+ */
+export type RestoreSliceRequest = Message<"anneal.peer.v1.RestoreSliceRequest"> & {
+  /**
+   * What all slices of a pass share, as JSON. It is encrypted with a key from the cluster secret, because it has credentials.
+   *
+   * @generated from field: bytes order = 1;
+   */
+  order: Uint8Array;
+
+  /**
+   * @generated from field: uint32 range = 2;
+   */
+  range: number;
+
+  /**
+   * The cursor of the first row: 0, or `next` of an earlier slice.
+   *
+   * @generated from field: double from = 3;
+   */
+  from: number;
+
+  /**
+   * The numbers of the packs to read. Empty for all.
+   *
+   * @generated from field: repeated uint32 packs = 4;
+   */
+  packs: number[];
+
+  /**
+   * A slice of this range has failed, so its keys may have been written already.
+   *
+   * @generated from field: bool is_redo = 5;
+   */
+  isRedo: boolean;
+
+  /**
+   * The member takes no further rows after this time.
+   *
+   * @generated from field: uint32 work_ms = 6;
+   */
+  workMs: number;
+
+  /**
+   * The member starts no write after this time on its own monotonic clock, because the range may then have another member.
+   *
+   * @generated from field: double until_ms = 7;
+   */
+  untilMs: number;
+
+  /**
+   * Infinity for no limit.
+   *
+   * @generated from field: double bytes_per_second_max = 8;
+   */
+  bytesPerSecondMax: number;
+};
+
+/**
+ * Describes the message anneal.peer.v1.RestoreSliceRequest.
+ * Use `create(RestoreSliceRequestSchema)` to create a new message.
+ */
+export const RestoreSliceRequestSchema: GenMessage<RestoreSliceRequest> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_backup, 8);
+
+/**
+ * @generated from message anneal.peer.v1.SliceRestored
+ */
+export type SliceRestored = Message<"anneal.peer.v1.SliceRestored"> & {
+  /**
+   * The cursor of the next slice, or 1 if the range is finished.
+   *
+   * @generated from field: double next = 1;
+   */
+  next: number;
+
+  /**
+   * These are the counts of a job, for this slice.
+   *
+   * @generated from field: uint32 rows = 2;
+   */
+  rows: number;
+
+  /**
+   * @generated from field: double bytes = 3;
+   */
+  bytes: number;
+
+  /**
+   * @generated from field: uint32 keys = 4;
+   */
+  keys: number;
+
+  /**
+   * @generated from field: uint32 expired = 5;
+   */
+  expired: number;
+
+  /**
+   * @generated from field: uint32 restored = 6;
+   */
+  restored: number;
+
+  /**
+   * @generated from field: uint32 skipped = 7;
+   */
+  skipped: number;
+
+  /**
+   * @generated from field: uint32 failed = 8;
+   */
+  failed: number;
+
+  /**
+   * The keys that the cluster has refused, with the reasons.
+   *
+   * @generated from field: repeated string problems = 9;
+   */
+  problems: string[];
+
+  /**
+   * The bytes that count against the rate limit.
+   *
+   * @generated from field: double paced_bytes = 10;
+   */
+  pacedBytes: number;
+
+  /**
+   * The first pass finds the rest. These are the buckets and the packs that have requested keys.
+   *
+   * @generated from field: repeated string buckets = 11;
+   */
+  buckets: string[];
+
+  /**
+   * @generated from field: repeated uint32 packs = 12;
+   */
+  packs: number[];
+
+  /**
+   * The slice has a row of the requested bucket.
+   *
+   * @generated from field: bool has_bucket = 13;
+   */
+  hasBucket: boolean;
+
+  /**
+   * The highest ballot of a requested row.
+   *
+   * @generated from field: double ballot = 14;
+   */
+  ballot: number;
+};
+
+/**
+ * Describes the message anneal.peer.v1.SliceRestored.
+ * Use `create(SliceRestoredSchema)` to create a new message.
+ */
+export const SliceRestoredSchema: GenMessage<SliceRestored> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_backup, 9);
+
+/**
+ * The node that writes a backup pulls rows from the replicas. The node that restores one hands slices of it to the members.
  *
  * @generated from service anneal.peer.v1.Backup
  */
@@ -256,6 +420,16 @@ export const Backup: GenService<{
     methodKind: "unary";
     input: typeof AskScheduleRequestSchema;
     output: typeof ScheduleStateSchema;
+  },
+  /**
+   * From feature level 2 on.
+   *
+   * @generated from rpc anneal.peer.v1.Backup.RestoreSlice
+   */
+  restoreSlice: {
+    methodKind: "unary";
+    input: typeof RestoreSliceRequestSchema;
+    output: typeof SliceRestoredSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_anneal_peer_v1_backup, 0);

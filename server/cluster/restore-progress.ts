@@ -1,0 +1,29 @@
+import type { RestoreProgress } from '../../backup/read/shared-passes.ts'
+import { ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { kibi } from '../../core/limits.ts'
+import type { RecordKind } from './table/records.ts'
+
+const rangesMax = 4096
+
+/**
+ * How far the latest large restore has come. The record lies with the data and not in the target, which may be read-only.
+ * It is written from feature level 2 on.
+ */
+export const restoreProgressKind: RecordKind<RestoreProgress> = {
+  name: 'restore-progress',
+  recordsMax: 1,
+  valueBytesMax: 40 * kibi,
+  encode,
+  decode(bytes) {
+    const reader = new ByteReader(bytes)
+    const [savedMs, name] = [reader.varint(), reader.string()]
+    return { savedMs, name, cursors: reader.list(() => reader.varint(), rangesMax) }
+  },
+  merge: (a, b) => ((a.savedMs - b.savedMs || Buffer.compare(encode(a), encode(b))) >= 0 ? a : b)
+}
+
+function encode({ savedMs, name, cursors }: RestoreProgress): Uint8Array {
+  const writer = new ByteWriter().varint(savedMs).string(name).varint(cursors.length)
+  for (const cursor of cursors) writer.varint(cursor)
+  return writer.finish()
+}
