@@ -7,6 +7,9 @@ import { liveVersions, type Versions } from '../../storage/versions/version.ts'
 import type { WatchCursor } from './cursor.ts'
 import type { Checkpoint } from './subscriptions.ts'
 
+/** Stands for the digest of a scan that no longer knows what its client has. No real digest is this large. */
+export const noDigest = 2 ** 48
+
 /** Whether the key is among the present keys that the client still lacks. */
 export function isOwed({ scan }: WatchCursor, key: Buffer): boolean {
   return scan?.isFirst === true && key.compare(scan.after) > 0
@@ -38,8 +41,19 @@ export function advanceCursor(cursor: WatchCursor, reached: Checkpoint): WatchCu
 export function passKey(cursor: WatchCursor, key: Buffer, versions: Versions): WatchCursor {
   const { scan } = cursor
   assert(scan !== null, 'only a scan passes keys')
+  if (scan.digest === noDigest) return { ...cursor, scan: { ...scan, after: key } }
   const digest = addToDigest(scan.digest, scan.target, { key, versions }, scan.target.timeMs)
   return { ...cursor, scan: { ...scan, after: key, digest } }
+}
+
+/**
+ * Gives up the scan's digest before a stream sends a change of a key that the scan has passed. Otherwise the scan passes a
+ * deleted key, the client gets a new value and disconnects, the key is deleted again, and the resume finds the same digest.
+ */
+export function dropDigestIfPassed(cursor: WatchCursor, key: Buffer): WatchCursor {
+  const { scan } = cursor
+  if (scan === null || key.compare(scan.after) > 0) return cursor
+  return { ...cursor, scan: { ...scan, digest: noDigest } }
 }
 
 /** Adds the values that a key has at `atMs` to a digest of 48 bits, if the key has changed after the checkpoint. */

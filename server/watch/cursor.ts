@@ -31,7 +31,7 @@ export interface Scan {
   /** The client has the changes within this checkpoint for all keys up to `after`, which is empty at first. */
   readonly target: Checkpoint
   readonly after: Buffer
-  /** The digest of what the client has of those keys beyond the target. */
+  /** The digest of what the client has of those keys beyond the target, or `noDigest`. */
   readonly digest: number
   /** Whether the client lacks the present keys after `after`, even if they have not changed. */
   readonly isFirst: boolean

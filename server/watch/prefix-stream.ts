@@ -17,8 +17,10 @@ import { cursorExpired, type Scan, type WatchCursor, type WatchCursorCodec } fro
 import {
   addToDigest,
   advanceCursor,
+  dropDigestIfPassed,
   isAfterCursor,
   isOwed,
+  noDigest,
   passKey,
   stayBeforeExpiry
 } from './cursor-progress.ts'
@@ -89,8 +91,10 @@ export class PrefixStream implements Watcher {
   #hasBegun = false
   /** Whether notices may have been missed since the last scan began. */
   #needsScan = false
-  /** Whether the client is still receiving the present keys. It holds no state yet, so it needs no deletes. */
+  /** Whether the client is still receiving the present keys. It needs no deletes but those of the keys that it was sent. */
   #isFirstScan: boolean
+  /** Whether a scan has read pending keys between its pages. */
+  #hasReadChanges = false
   #waveKeys = 1
   #retryMs = retryMsMin
   #retryAtMs = 0
@@ -150,7 +154,7 @@ export class PrefixStream implements Watcher {
     this.#pendingBytes += key.length + pendingKeyBytes
     this.alarm.raise()
     if (this.#pendingBytes <= pendingBytesMax) return
-    this.#clearPending()
+    this.#takePending()
     this.onGap()
   }
 
@@ -192,8 +196,7 @@ export class PrefixStream implements Watcher {
     if (this.#needsScan) await this.#scan(await this.#beginRead())
     const checkpoint = this.#needsScan ? null : this.#checkpoint
     this.#checkpoint = null
-    const keys = this.#pending
-    this.#clearPending()
+    const keys = this.#takePending()
     if (this.#clock.monotonic() >= this.#retryAtMs)
       for (const key of this.#retries.keys()) keys.add(key)
     await this.#deliver([...keys], 'change')
@@ -213,35 +216,39 @@ export class PrefixStream implements Watcher {
 
   /**
    * Brings the cursor to `start` by listing the prefix. If the cursor holds an interrupted scan, the stream finishes that scan
-   * first. It then compares the digest of that scan with the digest of all changes after the scan's target. If they are
-   * equal, the client has every change, and no second scan is needed.
+   * first, which leaves only the keys that it had passed before. If their changes after the scan's target still have the
+   * scan's digest, the client has them all. Otherwise the stream scans those keys again.
    */
   async #scan(start: Checkpoint): Promise<void> {
     const interrupted = this.#cursor.scan
     if (interrupted !== null) {
+      const { after, digest } = interrupted
       // The scan may have begun on a node with a faster clock.
       const target = {
         ...interrupted.target,
         timeMs: Math.min(interrupted.target.timeMs, start.timeMs)
       }
-      const digest = await this.#finishScan({ ...interrupted, target })
+      await this.#finishScan({ ...interrupted, target }, null)
       await this.#sendProgress()
-      if (digest === (await this.#digestAfter(target))) return this.#endScan(start)
+      if (digest !== noDigest && digest === (await this.#digestAfter(target, after)))
+        return this.#endScan(start)
     }
-    await this.#finishScan({ target: start, after: noBytes, digest: 0, isFirst: this.#isFirstScan })
+    const scan = { target: start, after: noBytes, digest: 0, isFirst: this.#isFirstScan }
+    await this.#finishScan(scan, interrupted?.after ?? null)
   }
 
-  /** Sends the keys after the scan's position that have changed since the cursor, or that the client lacks. Returns the scan's digest. */
-  async #finishScan(scan: Scan): Promise<number> {
+  /**
+   * Sends the keys after the scan's position that have changed since the cursor, or that the client lacks. With `lastKey`,
+   * the client must already have the scan's target for all later keys.
+   */
+  async #finishScan(scan: Scan, lastKey: Buffer | null): Promise<void> {
     this.#cursor = { ...this.#cursor, scan }
-    for await (const page of this.#pages(scan.after.length > 0 ? scan.after : null)) {
+    for await (const page of this.#pages(scan.after.length > 0 ? scan.after : null, lastKey)) {
       const nowMs = this.#clock.now()
       for (const keys of wantedGroups(this.#cursor, page, nowMs)) await this.#deliverAll(keys)
       if (page.last !== null) this.#cursor = passKey(this.#cursor, page.last, [])
     }
-    const { digest } = this.#cursor.scan ?? scan
     await this.#endScan(scan.target)
-    return digest
   }
 
   async #endScan(target: Checkpoint): Promise<void> {
@@ -251,26 +258,33 @@ export class PrefixStream implements Watcher {
     this.#advance(target)
   }
 
-  /** Lists the whole prefix, and returns the digest of its changes after the checkpoint. */
-  async #digestAfter(checkpoint: Checkpoint): Promise<number> {
+  /** Lists the prefix up to `lastKey`, and returns the digest of its changes after the checkpoint. */
+  async #digestAfter(checkpoint: Checkpoint, lastKey: Buffer): Promise<number> {
     let digest = 0
-    for await (const { entries } of this.#pages(null)) {
+    for await (const { entries } of this.#pages(null, lastKey)) {
       const nowMs = this.#clock.now()
-      for (const entry of entries) digest = addToDigest(digest, checkpoint, entry, nowMs)
+      for (const entry of entries.filter(({ key }) => key.compare(lastKey) <= 0))
+        digest = addToDigest(digest, checkpoint, entry, nowMs)
     }
     return digest
   }
 
-  /** Lists the keys of the prefix after a key. Sends the cursor between two pages, because many pages in a row may have no event. */
-  async *#pages(after: Buffer | null): AsyncGenerator<KeyPage> {
+  /**
+   * Lists the keys of the prefix after a key, up to the page that reaches `lastKey`. Between two pages it sends the pending
+   * keys, which would otherwise overflow during a long scan and start the next one. It also sends the cursor, because many
+   * pages in a row may have no event.
+   */
+  async *#pages(after: Buffer | null, lastKey: Buffer | null): AsyncGenerator<KeyPage> {
     const prefix = Buffer.from(this.#request.prefix)
     for (;;) {
       const page = await this.#withRetries(() =>
         this.#parts.reads.page(this.#bucket, prefix, after)
       )
       yield page
-      if (page.last === null) return
+      if (page.last === null || (lastKey !== null && page.last.compare(lastKey) >= 0)) return
       after = page.last
+      this.#hasReadChanges ||= this.#pending.size > 0
+      await this.#deliver([...this.#takePending()], 'change')
       await this.#sendProgress()
     }
   }
@@ -353,12 +367,15 @@ export class PrefixStream implements Watcher {
     if (sentEtag === view.etag) return 0
 
     this.#cursor = stayBeforeExpiry(this.#cursor, versions, nowMs)
+    if (cause === 'change') this.#cursor = dropDigestIfPassed(this.#cursor, keyBytes)
     const name = keyText(keyBytes)
     const cursor = this.#encodedCursor()
     const hasSentValue = sentEtag !== undefined && sentEtag !== deletedEtag
     // A receipt or the lock of an atomic write gives a row to a key that was never written.
     const isUnwritten = view.state === 'none' && versions.length > 0
-    const mayClientHoldKey = (!this.#isFirstScan && !isUnwritten) || hasSentValue
+    // A first scan that also sends changes can meet a key twice, and may have forgotten the first time.
+    const mayHaveSent = !this.#isFirstScan || (this.#hasReadChanges && !this.#sent.isComplete)
+    const mayClientHoldKey = (mayHaveSent && !isUnwritten) || hasSentValue
     if (view.state === 'found') this.#send({ type: 'put', cursor, key: name, view })
     else if (mayClientHoldKey) this.#send({ type: 'delete', cursor, key: name })
     return valueBytesOf(view.siblings)
@@ -444,9 +461,11 @@ export class PrefixStream implements Watcher {
     return this.#parts.cursors.encode(this.#request, this.#cursor)
   }
 
-  #clearPending(): void {
+  #takePending(): Set<string> {
+    const keys = this.#pending
     this.#pending = new Set()
     this.#pendingBytes = 0
+    return keys
   }
 
   #sendProgress(): Promise<void> {

@@ -293,6 +293,73 @@ describe('a watch that is cut again and again', () => {
   })
 })
 
+describe('a stream that scans', () => {
+  /** Three pages of keys. `beforePage` runs when the first node is about to list its nth page. */
+  async function startScan(beforePage: (n: number) => unknown) {
+    const stage = await start(3, ['repair.intervalMs=1000'])
+    const { cluster } = stage
+    const { data, requests } = cluster.nodeAt(0)
+    const value = { contentType: 'text/plain', meta: [], value: Buffer.from('v') }
+    const keys = Array.from({ length: 600 }, (_, i) => `k${1000 + i}`)
+    await cluster.settle(Promise.all(keys.map((key) => data.put('b', key, value))))
+    await cluster.time.advance(20_000)
+    const page = requests.listings.page.bind(requests.listings)
+    const listed = { pages: 0, keys: 0 }
+    mock.method(requests.listings, 'page', async (...args: Parameters<typeof page>) => {
+      await beforePage(++listed.pages)
+      const result = await page(...args)
+      listed.keys += result.entries.length
+      return result
+    })
+    const put = (key: string) => data.put('b', key, { ...value, w: 'all' })
+    const remove = (key: string) => data.delete('b', key, { w: 'all' })
+    return { ...stage, listed, putNow: put, removeNow: remove }
+  }
+
+  it('sends the changes on both sides of its position between two pages', async () => {
+    const watcher = new Watcher('b')
+    let early: boolean[] = []
+    const stage = await startScan(async (n) => {
+      if (n === 1) await stage.putNow('z')
+      if (n === 2) await stage.putNow('a')
+      if (n === 3) early = ['a', 'z'].map((key) => watcher.state.has(key))
+    })
+    await stage.connect(watcher, 0)
+    assert.deepEqual(early, [true, true])
+    assert.equal(watcher.events.length, 603, 'no key is sent twice')
+  })
+
+  it('sends the delete of a key that it has sent early and forgotten', async () => {
+    const stage = await startScan(async (n) => {
+      if (n === 1) await stage.putNow('z')
+      if (n === 3) await stage.removeNow('z')
+    })
+    // The streams of a node share the memory for their sent keys.
+    for (let i = 0; i < 256; i++) new Watcher('other').connect(stage.cluster.nodeAt(0), 'now')
+    const watcher = await stage.connect(new Watcher('b'), 0)
+    await stage.cluster.time.advance(2000)
+    const ofKey = namesOf(watcher).filter((name) => name.endsWith(' z'))
+    assert.deepEqual(ofKey, ['put z', 'delete z'])
+  })
+
+  it('gives out no cursor that hides the delete of a key that it has passed and sent again', async () => {
+    const stage = await startScan(async (n) => {
+      if (n === 1) await stage.removeNow('k1000')
+      if (n === 2) await stage.putNow('k1000')
+    })
+    const watcher = new Watcher('b')
+    watcher.onEvent = () => watcher.state.has('k1000') && watcher.disconnect()
+    watcher.connect(stage.cluster.nodeAt(0))
+    await stage.until(() => watcher.node === null)
+    watcher.onEvent = () => {}
+    await stage.remove('k1000')
+    stage.listed.keys = 0
+    await stage.connect(watcher, 0)
+    assert.deepEqual([watcher.state.has('k1000'), watcher.state.size], [false, 599])
+    assert.equal(stage.listed.keys, 600, 'the resume lists each key once')
+  })
+})
+
 describe('a node with a region of its own', () => {
   for (const replication of ['replication.n=3', 'replication.regions=a=1,b=1,c=1']) {
     it(`serves no watcher while it is cut off, with ${replication}`, async () => {
