@@ -25,6 +25,8 @@ const connectMs = 35_000
 /** Each event costs the cluster a read. After this many in one period, the watch pauses for a period. */
 const eventsPerPeriodMax = 1000
 const periodMs = 5000
+/** A node that may have missed a change lists the whole prefix of an open watch. A new watch ends that, and lists nothing. */
+const renewalMs = 60_000
 const listDelayMs = 500
 
 /**
@@ -54,8 +56,10 @@ export class LiveKeyList {
     this.#update({ watch: 'starting' })
     void this.list()
     for (let retryMs = retryMsMin; !signal.aborted; retryMs = Math.min(2 * retryMs, retryMsMax)) {
-      const end = await this.#watch(signal).catch(endOf)
+      const renewal = AbortSignal.timeout(renewalMs)
+      const end = await this.#watch(AbortSignal.any([signal, renewal])).catch(endOf)
       if (signal.aborted) return
+      if (renewal.aborted && end === 'lost') continue
       const wasLive = this.#state.watch === 'live'
       if (wasLive) retryMs = retryMsMin
       this.#update({ watch: end === 'busy' ? 'delayed' : 'reconnecting' })
