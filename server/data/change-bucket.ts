@@ -322,8 +322,9 @@ class BucketCall {
    * may still complete the majority of a write.
    */
   #hasKeys(without: readonly string[]): Promise<boolean> {
-    const { cluster, config, requests } = this.#node
+    const { cluster, config, clock, requests } = this.#node
     const timeoutMs = config.http.defaultTimeoutMs
+    const endMs = clock.monotonic() + timeoutMs
     const stored = cluster.storedBucketOf(this.#bucket)
     // The values of a committed atomic write may still be in its intents.
     const orIntent = this.#record.properties.type === 'consistent'
@@ -334,6 +335,7 @@ class BucketCall {
           r: 'all',
           sloppy: false,
           timeoutMs: Math.min(timeoutMs, stragglerWaitMs),
+          searchMs: timeoutMs,
           without
         },
         orIntent
@@ -345,6 +347,7 @@ class BucketCall {
             r: this.#isUnusedDatabase ? 'quorum' : 'each_quorum',
             sloppy: false,
             timeoutMs,
+            searchMs: endMs - clock.monotonic(),
             without
           },
           orIntent

@@ -93,7 +93,7 @@ export class Tenants {
   async #checkHasKeys(grant: Grant, bucket: string, timeoutMs: number): Promise<void> {
     const { cluster, config } = this.#context
     const r = quorumSpecFor(this.#context, 'r', bucket, {})
-    const options = { r, sloppy: config.replication.sloppy, timeoutMs }
+    const options = { r, sloppy: config.replication.sloppy, timeoutMs, searchMs: timeoutMs }
     if (await this.#listings.hasLiveKey(cluster.storedBucketOf(bucket), options)) return
     const message = `the token ${grant.name} has a bucket with a quota, so it cannot start the new bucket ${JSON.stringify(bucket)}: ask the operator to give that bucket a quota too`
     throw new AnnealError('forbidden', message, { neededBucket: bucket })

@@ -57,7 +57,8 @@ function consistentBucketsOf(node: Node): ConsistentBucketsApi {
       listings.hasLiveKey(data.checkBucket(bucket), {
         r: 'quorum',
         sloppy: false,
-        timeoutMs: listingMs
+        timeoutMs: listingMs,
+        searchMs: listingMs
       }),
     async sizes(names, replicas) {
       const isLacking =

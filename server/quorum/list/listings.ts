@@ -5,7 +5,7 @@ import { getOrCreate } from '../../../core/maps.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { modeOf } from '../../../storage/rows/stored-bucket.ts'
+import { bucketNameOf, modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import { decodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import { hasIntent, liveVersions, type Versions } from '../../../storage/versions/version.ts'
@@ -114,12 +114,19 @@ export class Listings {
     return { entries, last, examined }
   }
 
-  /** Whether a stored bucket has a key with a value. With `orIntent`, a locked key counts too. Errors: as `page`. */
+  /**
+   * Whether a stored bucket has a key with a value. With `orIntent`, a locked key counts too. The search reads all tombstones
+   * before that key, so a request gives it `searchMs`, after which it begins no further page.
+   *
+   * Errors: as `page`.
+   */
   async hasLiveKey(
     bucket: Uint8Array,
-    options: ListingOptions,
+    { searchMs = Infinity, ...options }: ListingOptions & { readonly searchMs?: number },
     orIntent = false
   ): Promise<boolean> {
+    const { clock } = this.#context
+    const endMs = clock.monotonic() + searchMs
     // Only a listing with tombstones carries the versions that `without` needs.
     const withDead = orIntent || Boolean(options.without?.length)
     for (let range = keysWithPrefix(bucket); ; ) {
@@ -133,6 +140,10 @@ export class Listings {
         ({ isLive, versions }) => isLive || (orIntent && versions.some(hasIntent))
       )
       if (isFound || page.last === null) return isFound
+      if (clock.monotonic() >= endMs) {
+        const message = `cannot tell in time whether bucket ${JSON.stringify(bucketNameOf(bucket))} is empty, because it has too many deleted or expired keys: drop the bucket, which also deletes any live keys, or wait until the tombstones are collected`
+        throw new AnnealError('timeout', message, { applied: false })
+      }
       range = keysAfter(range, page.last)
     }
   }
