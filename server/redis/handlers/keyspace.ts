@@ -18,6 +18,7 @@ const define = handlersOf('keys', { keys: [0, 0, 0], runsAlone: true })
 /** A page asks every node, so the default is larger than the 10 of Valkey. */
 const pageKeysDefault = 100
 const pageKeysMax = 1000
+const rarePattern = '\xff\xff\xff\xff*'
 const matchSliceMs = 5
 const typeNames = ['string', 'hash', 'set', 'zset', 'list', 'stream']
 
@@ -67,12 +68,19 @@ async function matchingPage(
   return { keys, last: page.last }
 }
 
+/** Lists only a small database, whose count must be exact. A listing also reads all tombstones between its keys. */
 function countKeys(call: CommandCall): Promise<Reply> {
   const { session, services } = call
   const bucket = bucketOf(session.database)
   return session.admit('list', async (ticket) => {
-    const { keys, last } = await matchingPage(call, '*', null, pageKeysMax, ticket)
-    if (last === null) return keys.length
+    const estimate = (await services.databases.sizes('any')).get(bucket)?.keys ?? 0
+    if (estimate > pageKeysMax) {
+      // Counters need no quorum. A listing of next to nothing fails without one, and tells this node of a flush.
+      await matchingPage(call, rarePattern, null, 1, ticket)
+    } else {
+      const { keys, last } = await matchingPage(call, '*', null, pageKeysMax, ticket)
+      if (last === null) return keys.length
+    }
     const sizes = await services.databases.sizes('complete')
     return sizes.get(bucket)?.keys ?? 0
   })

@@ -272,6 +272,27 @@ test('a database stays usable while several clients flush it', async (t) => {
   await Promise.all(range(9).map(work))
 })
 
+test('DBSIZE lists no keys of a large database', async (t) => {
+  const send = await client(t, 1, 14)
+  await send(['MSET', ...range(1200).flatMap((i) => [`a-long-common-prefix:${i}`, 'v'])])
+  await cluster
+    .node(1)
+    .until('counts all keys', async () => (await reply(send, 'DBSIZE')) === ':1200')
+  const listedBytes = async () => {
+    const lines = (await http('GET', '/metrics')).split('\n')
+    const read = lines.filter((line) =>
+      /^anneal_peer_response_bytes_total.*cause="read"/.test(line)
+    )
+    assert.ok(read.length > 0)
+    return read.reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0)
+  }
+  const before = await listedBytes()
+  assert.equal(await reply(send, 'DBSIZE'), ':1200')
+  const bytes = (await listedBytes()) - before
+  assert.ok(bytes < 10_000, `${bytes} bytes`)
+  await send('FLUSHDB')
+})
+
 test('a scan and a script outlive the node that began them, which answers all that it has applied before it stops', async (t) => {
   const keys = range(1200)
     .map((i) => `a-long-common-prefix:${i}`)
