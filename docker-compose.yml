@@ -7,8 +7,9 @@ x-node: &node
     context: .
     dockerfile: deploy/Dockerfile
   restart: unless-stopped
-  # Must exceed the drain (http.drainMs, 5 s). A node that is killed while stopping needs crash recovery.
-  stop_grace_period: 30s
+  # Must cover the drain (http.drainMs, 5 s) and the writing of the key filters, up to 4 GB for 2 TB of data.
+  # A node that is killed while stopping needs crash recovery.
+  stop_grace_period: 300s
   # Reaps health checks that timed out, and forwards signals that arrive before the node handles them.
   init: true
   # 503 means that the node does not know all members yet, has failed storage, or is stopping.
@@ -36,7 +37,7 @@ x-node: &node
   pids_limit: 128
   ulimits:
     # Each connection (limits.maxConnections, below) and each open table needs one.
-    # A rootless engine often cannot grant more than this.
+    # A rootless engine often cannot grant more than this. Above 200 GB a node, raise both to 524288.
     nofile:
       soft: 16384
       hard: 16384

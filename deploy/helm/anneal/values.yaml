@@ -37,6 +37,8 @@ storage:
   className: ''
 # There is no CPU limit, because a throttled node misses heartbeats, and its peers consider it down.
 # A node takes half of the memory limit as its budget, storage.memory. The page cache gets the rest.
+# Allow a limit of 2Gi for each 20 million keys of a node. `anneal doctor` checks that, and the limit on open files,
+# which a pod inherits from the container runtime.
 resources:
   requests:
     cpu: 500m
@@ -44,6 +46,7 @@ resources:
   limits:
     memory: 2Gi
 # A pod that is scaled away must hand over its rows in this time: 50 GiB take about an hour at 16 MiB/s.
+# Any stopping pod also writes its key filters, so allow at least 300 seconds.
 terminationGracePeriodSeconds: 7200
 
 # Two replicas on one machine would fail together. Turn this off only for a trial.
