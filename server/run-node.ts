@@ -34,7 +34,7 @@ import { type DiskSpace, reserveBytesMin } from './process/disk-watch.ts'
 import { LiveSettings } from './process/live-settings.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
 import { linkOfThread, type NodeStart } from './process/node-thread.ts'
-import { connectionsWithin } from './process/open-file-limit.ts'
+import { clientsShare, connectionsWithin, tablesShare } from './process/open-file-limit.ts'
 import type { OpenTelemetry } from './process/open-telemetry.ts'
 import { descriptors } from './process/output.ts'
 import { packageVersion } from './process/package-root.ts'
@@ -56,9 +56,6 @@ import { RedisListener } from './redis/redis-listener.ts'
 import { SupervisedNode } from './supervisor/supervised-node.ts'
 import { openTls, reloadTls } from './tls/node-tls.ts'
 
-/** Shares of the open-file limit. Peers get a fifth, and the rest is for logs and compactions. */
-const clientsShare = 0.6
-const tablesShare = 0.15
 /** Compactions may need this share of the space that is free at the start. */
 const workingShare = 0.1
 /**

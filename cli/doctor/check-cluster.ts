@@ -35,6 +35,7 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   clocks: ['clocks', () => 'the clock skew is below two seconds'],
   disks: ['disks', showFreeSpace],
   files: ['open files of nodes', () => 'enough on every node'],
+  sizing: ['sizing', () => 'no node has more data than the sizing rules allow'],
   damage: ['damage', () => 'no corrupt data was found since the nodes started'],
   quarantine: ['quarantine', () => 'nothing is in quarantine'],
   certificates: ['certificates', showExpiry],

@@ -205,6 +205,7 @@ export interface ClusterStatus {
             | 'clocks'
             | 'disks'
             | 'files'
+            | 'sizing'
             | 'damage'
             | 'quarantine'
             | 'certificates'

@@ -5,6 +5,7 @@ import { allPartitions } from '../../ring/ring.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import { backgroundReport } from '../admin/repair-report.ts'
 import { storageReport } from '../admin/storage-report.ts'
+import { memoryBudget } from '../config/memory-budget.ts'
 import { processCount } from '../config/processes.ts'
 import { sharedSettingsOf } from '../config/settings.ts'
 import type { Founding } from '../membership/founding.ts'
@@ -149,7 +150,7 @@ export class OwnStatus {
     p99Ms,
     transactionsAcrossKeys
   }: NodeLoad): NodeStatus['figures'] {
-    const { storage, network, repair, hints, metrics } = this.#sources
+    const { ports, storage, network, repair, hints, metrics } = this.#sources
     const tombstones = repair.tombstoneCollector.counts
     const sessions = repair.service.totals.all
     const { disk } = storage
@@ -157,6 +158,7 @@ export class OwnStatus {
     const { syncMs, linkMs } = health.speed
     return {
       ...this.#usage,
+      memoryBudgetBytes: memoryBudget(ports.config.storage).totalBytes,
       cpu,
       requestsPerSecond,
       hotKeys,

@@ -1,5 +1,9 @@
 import { readFileSync } from 'node:fs'
 
+/** Shares of the open-file limit. Peers get a fifth, and the rest is for logs and compactions. */
+export const clientsShare = 0.6
+export const tablesShare = 0.15
+
 /** The limit on open files and sockets. Infinite if there is none, null if it is unknown. */
 export function openFileLimit(): number | null {
   // Node.js has raised the soft limit to the hard one.

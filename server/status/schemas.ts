@@ -34,6 +34,7 @@ export const findingKinds = [
   'clocks',
   'disks',
   'files',
+  'sizing',
   'damage',
   'quarantine',
   'certificates',

@@ -22,7 +22,7 @@ export interface LevelResources {
 /** LevelDB stops writes when level 0 has this many tables. Each is one write buffer. */
 export const levelZeroTablesMax = 12
 /** LevelDB maps this many tables into memory. They need no file descriptor. */
-const mappedTables = 1000
+export const mappedTables = 1000
 /** LevelDB accepts no smaller table. */
 const tableBytesMin = mebi
 /** For rows of 1 KiB, the index is about this fraction of a table. The filter of a mapped table is not copied. */

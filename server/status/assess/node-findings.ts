@@ -15,6 +15,7 @@ import {
   reportsClusterTime,
   reportsOpenFileLimit
 } from './reported.ts'
+import { sizingFindings } from './sizing-findings.ts'
 
 /** Above this share of the open-file limit, few descriptors are left for connections. */
 const openFilesShareMax = 0.8
@@ -48,7 +49,8 @@ export function nodeFindings(view: ClusterView, liveness: Liveness): Finding[] {
     ...featureLevelFindings(view, allHosts),
     ...clockFindings(machines),
     ...machines.flatMap(diskFindings),
-    ...openFileFindings(liveness)
+    ...openFileFindings(liveness),
+    ...sizingFindings(view, liveness)
   ]
 }
 

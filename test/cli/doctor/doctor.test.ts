@@ -46,6 +46,7 @@ test('doctor checks the machine and the cluster, and leaves no file behind', asy
         'clocks',
         'disks',
         'open files of nodes',
+        'sizing',
         'damage'
       ],
       ...['quarantine', 'certificates', 'transitions'],

@@ -24,6 +24,13 @@ const tls = (more = {}) => {
   }
   return { facts: { tls: [1, 2].map(() => ({ ...sound, ...more })) } }
 }
+const large = (figures: FakeNode['figures'] = {}): FakeNode => ({
+  answer: { keys: { counts: Array(4).fill(10e6), live: Array(4).fill(10e6) } },
+  figures: {
+    ...{ liveBytes: 2e12, dataBytes: 2e12, diskBytes: 4e12, diskFreeBytes: 1e12 },
+    ...{ memoryBudgetBytes: 2 ** 31, openFilesMax: 524_288, ...figures }
+  }
+})
 const three = (node: FakeNode) => [node, node, node]
 
 const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegExp[]][] = [
@@ -138,6 +145,39 @@ const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegEx
     [{ figures: { openFiles: 65_000 } }],
     'degraded',
     /n1 has 65000 files open, and its limit is 65536/
+  ],
+  [
+    'nodes of 2 TB that follow the sizing rules',
+    three(large()),
+    'healthy',
+    /^info sizing .*partitions/
+  ],
+  [
+    'too little memory for the keys',
+    [large({ memoryBudgetBytes: 2 ** 30 })],
+    'healthy',
+    /^warning sizing storage.memory is too small for the keys of n1: n1 has 1.0 GiB.* 2.0 GiB/,
+    /^info sizing/
+  ],
+  [
+    'a node that reports no memory budget',
+    [large({ memoryBudgetBytes: undefined })],
+    'healthy',
+    /^info sizing/
+  ],
+  [
+    'too few open files for the tables',
+    [large({ openFilesMax: 65_536 })],
+    'healthy',
+    /^warning sizing the limit on open files .* n1/,
+    /^info sizing/
+  ],
+  [
+    'a disk that is less than twice the data',
+    [large({ diskBytes: 3e12 })],
+    'healthy',
+    /^warning sizing .*half of the disk of n1/,
+    /^info sizing/
   ],
   ['damage', [{}, { facts: { isDamaged: true } }], 'healthy', /^warning damage .*n2/],
   ['quarantine', [{ facts: { quarantined: 20 } }], 'healthy', /^warning quarantine n1 keeps 20 /],
