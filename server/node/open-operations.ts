@@ -138,6 +138,7 @@ function openReclaim({ ports, storage, network, repair }: OperationsNeeds): Spac
     throttle: storage.throttle,
     disk: storage.disk,
     counters: storage.space,
+    cluster: network.cluster,
     budget: repair.governor.budget
   })
 }

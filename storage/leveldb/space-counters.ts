@@ -45,6 +45,8 @@ const encodedBytes = 8 + 4 * areas.length
  */
 export class SpaceCounters {
   liveBytes = 0
+  /** The part of the dead bytes by which the objects and hints have shrunk. Overwrites add nothing to it, and new rows use it up. */
+  freedBytes = 0
   readonly indexDeletions = new IndexDeletions()
   /** Whether the counters have changed since `encode`. */
   isChanged = false
@@ -71,6 +73,7 @@ export class SpaceCounters {
     this.#add(firstValues + piece, deadValues)
     const growth = rowBytes(key, after) + newValues - deadRow - deadValues
     this.liveBytes = Math.max(0, this.liveBytes + growth)
+    this.#free(-growth)
   }
 
   /** Counts the system rows that a batch deletes. */
@@ -78,14 +81,16 @@ export class SpaceCounters {
     for (const operation of operations) {
       const prefix = operation.key[0] ?? 0
       if (operation.type === 'put') {
-        if (prefix === hintPrefix)
-          this.#hintBytes += (operation.value.length - this.#hintBytes) >> 4
+        if (prefix !== hintPrefix) continue
+        this.#hintBytes += (operation.value.length - this.#hintBytes) >> 4
+        this.#free(-operation.value.length)
         continue
       }
       if (prefix === indexPrefix || prefix === hintEntryPrefix)
         this.indexDeletions.note(operation.key)
       const area = transientAreas.get(prefix)
       const valueBytes = prefix === hintPrefix ? this.#hintBytes : 0
+      this.#free(valueBytes)
       // The key is stored twice: in the row, and in the marker of its deletion.
       if (area !== undefined) this.#add(area, 2 * operation.key.length + valueBytes)
     }
@@ -94,26 +99,35 @@ export class SpaceCounters {
   /** Returns a function that forgets the present dead bytes of the areas [first, end), but not later ones. */
   prepareClear(first: number, end: number): () => void {
     const counted = this.#dead.slice(first, end)
+    const freed = (this.freedBytes * this.deadIn(first, end)) / Math.max(1, this.deadBytes)
     return () => {
+      this.#free(-freed)
       for (const [i, bytes] of counted.entries()) this.#add(first + i, -bytes)
     }
   }
 
-  /** live bytes as a float 8 | dead bytes of each area as a float 4 */
-  encode(): Buffer {
-    const content = Buffer.alloc(encodedBytes)
+  /** live bytes as a float 8 | dead bytes of each area as a float 4 | from feature level 2 on, freed bytes as a float 8 */
+  encode(featureLevel: number): Buffer {
+    const content = Buffer.alloc(encodedBytes + 8)
+    content.writeDoubleLE(this.freedBytes, encodedBytes)
     content.writeDoubleLE(this.liveBytes)
     for (const [area, bytes] of this.#dead.entries()) content.writeFloatLE(bytes, 8 + 4 * area)
     this.isChanged = false
-    return content
+    return featureLevel >= 2 ? content : content.subarray(0, encodedBytes)
   }
 
   /** Adds the counters of an earlier run. */
   restore(content: Buffer): void {
-    if (content.length !== encodedBytes) return
+    const hasFreed = content.length === encodedBytes + 8
+    if (!hasFreed && content.length !== encodedBytes) return
     this.liveBytes += content.readDoubleLE()
     for (const area of areas.keys()) this.#add(area, content.readFloatLE(8 + 4 * area))
+    this.#free(hasFreed ? content.readDoubleLE(encodedBytes) : this.deadBytes)
     this.isChanged = false
+  }
+
+  #free(bytes: number): void {
+    this.freedBytes = Math.max(0, this.freedBytes + bytes)
   }
 
   #add(area: number, bytes: number): void {

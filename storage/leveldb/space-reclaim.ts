@@ -1,6 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { messageOf } from '../../core/errors.ts'
-import { mebi } from '../../core/limits.ts'
+import { kibi, mebi } from '../../core/limits.ts'
 import { sum } from '../../core/lists.ts'
 import type { Clock, Log, Timers } from '../../core/ports.ts'
 import { createSleeper, type Sleeper } from '../../core/waiting.ts'
@@ -14,6 +14,7 @@ export interface ReclaimOptions {
   readonly levels: Levels | null
   readonly store: Pick<Store, 'written' | 'changeSystemRows' | 'scanReadableSystemRows'>
   readonly counters: SpaceCounters
+  readonly cluster: { readonly featureLevel: number }
   readonly throttle: Pick<Throttle, 'isSlowing'>
   readonly disk: {
     /** Describes the lack of space while the disk refuses values; otherwise null. */
@@ -53,11 +54,17 @@ interface RunningRound {
 }
 
 const pollMs = 2000
-/** A round starts at this many dead bytes and this share of the database, while more rows keep dying. */
-const whileGrowing = { bytes: 32 * mebi, share: 1 / 3 }
-/** These limits apply instead once the dead bytes grow by less than `settledGrowth` between two polls. */
-const onceSettled = { bytes: mebi, share: 1 / 20 }
-const settledGrowth = 0.002
+/** A round starts when this share of the database is dead. It then rewrites three bytes for each dead one. */
+const deadShareMin = 1 / 3
+/**
+ * A round also starts when the data has shrunk by this share, and has settled. Overwrites must not count here: a slow, steady
+ * load looks like one that has ended, and would have twenty bytes rewritten for each of its own.
+ */
+const freedShareMin = 1 / 20
+/** No round starts below this many dead bytes, depending on whether their count has settled. */
+const deadBytesMin = { growing: 32 * mebi, settled: mebi }
+/** A count has settled if it grows by less than this between two polls. */
+const settledBytes = 16 * kibi
 /** While the disk is full, a round starts at this many dead bytes. */
 const whileFullBytes = 64 * 1024
 /** From this share on, the disk would fill up if compaction waited for the clients' load to end. */
@@ -91,7 +98,7 @@ export class SpaceReclaim {
   #isStopped = false
   /** Whether all areas have been compacted since the start. A full disk causes one such sweep, because a crash loses the latest counts. */
   #hasSwept = false
-  #polledDeadBytes = 0
+  #polled = { deadBytes: 0, freedBytes: 0 }
   /** How long the previous step of the round took. */
   #stepMs = 0
   #mayHaveObsoleteTables = false
@@ -156,22 +163,25 @@ export class SpaceReclaim {
   }
 
   async #save(): Promise<void> {
-    const { store, counters } = this.#options
+    const { store, counters, cluster } = this.#options
     if (!counters.isChanged) return
+    const content = counters.encode(cluster.featureLevel)
     // The write is not awaited, because a full disk holds it back.
-    void store.changeSystemRows([{ type: 'put', key: spaceRange.from, content: counters.encode() }])
+    void store.changeSystemRows([{ type: 'put', key: spaceRange.from, content }])
   }
 
   /** Samples the dead bytes, and returns the round that is due, or null if none is. */
   #pollForRound(): ReclaimRound | null {
-    const { deadBytes } = this.#options.counters
-    const hasSettled = deadBytes - this.#polledDeadBytes < deadBytes * settledGrowth
-    this.#polledDeadBytes = deadBytes
+    const { deadBytes, freedBytes } = this.#options.counters
+    const hasSettled = deadBytes - this.#polled.deadBytes < settledBytes
+    const isShrinking = freedBytes - this.#polled.freedBytes >= settledBytes
+    this.#polled = { deadBytes, freedBytes }
     if (this.#requested.state === 'running') return 'requested'
     if (this.#isDiskFull && !this.#hasSwept) return 'sweep'
     if (this.#isDiskFull) return deadBytes >= whileFullBytes ? 'dead' : null
-    const { bytes, share } = hasSettled ? onceSettled : whileGrowing
-    return deadBytes >= bytes && this.#deadShare >= share ? 'dead' : null
+    if (deadBytes < (hasSettled ? deadBytesMin.settled : deadBytesMin.growing)) return null
+    const hasShrunk = !isShrinking && this.#shareOf(freedBytes) >= freedShareMin
+    return hasShrunk || this.#deadShare >= deadShareMin ? 'dead' : null
   }
 
   get #levels(): Levels {
@@ -185,10 +195,13 @@ export class SpaceReclaim {
   }
 
   get #deadShare(): number {
-    const { counters } = this.#options
-    const { deadBytes, liveBytes } = counters
+    return this.#shareOf(this.#options.counters.deadBytes)
+  }
+
+  #shareOf(bytes: number): number {
+    const { deadBytes, liveBytes } = this.#options.counters
     const tableBytes = sum(this.#levels.stats().levelBytes)
-    return deadBytes / Math.max(1, tableBytes, liveBytes + deadBytes)
+    return bytes / Math.max(1, tableBytes, liveBytes + deadBytes)
   }
 
   #isWanted(round: ReclaimRound): boolean {

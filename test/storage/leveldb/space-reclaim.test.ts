@@ -47,7 +47,16 @@ async function setUp(t: TestContext) {
   const disk = { full: null as object | null, spareBytes: async () => 1024 * mebi }
   const clock = { now: Date.now, monotonic: () => performance.now() }
   const start = (own = counters) => {
-    const parts = { store, throttle, disk, budget, clock, timers, log }
+    const parts = {
+      store,
+      throttle,
+      disk,
+      budget,
+      clock,
+      timers,
+      log,
+      cluster: { featureLevel: 2 }
+    }
     const reclaim = new SpaceReclaim({ ...parts, levels: database.levels, counters: own })
     running.push(reclaim)
     reclaim.start()
@@ -155,8 +164,8 @@ test('the counters survive a restart', async (t) => {
   const restored = new SpaceCounters()
   await start(restored).stop()
   assert.deepEqual(
-    [restored.liveBytes, restored.deadBytes],
-    [counters.liveBytes, counters.deadBytes]
+    [restored.liveBytes, restored.deadBytes, restored.freedBytes],
+    [counters.liveBytes, counters.deadBytes, counters.freedBytes]
   )
 })
 
