@@ -20,8 +20,15 @@ type Serve = (
 const replacementsMax = 3
 /** A process that ends within this time may have been aborted by LevelDB at a damaged table. */
 const openingMs = 300_000
-/** A start verifies this much of the tables, and leaves the rest to the scrub. After repeated crashes it verifies all. */
+/** A start verifies this much of the tables, and leaves the rest to the scrub. */
 const checkedBytesMax = 512 * mebi
+/**
+ * From the second quick crash on, each one multiplies those bytes by this. If a damaged table aborts every process before
+ * the scrub has reached it, a start thus finds it at last.
+ */
+const checkedGrowth = 4
+/** After repeated crashes, the scrub verifies the tables this many times as fast, until it has seen them all. */
+const scrubHurry = 100
 
 /**
  * Opens the database and calls `serve`. If files turn out to be damaged, sets the database aside and calls `serve`
@@ -40,15 +47,15 @@ export async function runWithDatabase(
 ): Promise<void> {
   const files = new DatabaseDirectory(data, level, log)
   const { directory } = files
-  const serveOnce = async (bytesMax: number): Promise<AnnealError | null> => {
+  const serveOnce = async (crashes: number): Promise<AnnealError | null> => {
     let opened: OpenedDatabase | null = null
     const onServing = () => {
       opened?.onStarted()
       setTimeout(() => removeOpeningMark(data), openingMs).unref()
     }
     try {
-      opened = await files.open(bytesMax, signal)
-      return await serve(opened, files, onServing)
+      opened = await files.open(checkedBytesMax * checkedGrowth ** Math.max(0, crashes - 1), signal)
+      return await serve(crashes > 1 ? withHurriedScrub(opened) : opened, files, onServing)
     } catch (thrown) {
       await opened?.database.close().catch(() => {})
       const explained = explainFirstReads(directory, thrown)
@@ -62,7 +69,7 @@ export async function runWithDatabase(
     if (times > 1) log.warn({ directory, times }, crashedRepeatedly)
     for (let replacements = 0; ; ) {
       await files.setAsideIfDamaged()
-      const failure = await serveOnce(times > 1 ? Infinity : checkedBytesMax)
+      const failure = await serveOnce(times)
       if (failure === null) return
       if (hasMetFullDisk(failure)) continue
       await files.markDamaged(failure)
@@ -76,10 +83,23 @@ export async function runWithDatabase(
   }
 }
 
+/** Adds one early pass to the checks of the tables that the scrub asks for. The governor's bandwidth still limits them. */
+function withHurriedScrub(opened: OpenedDatabase): OpenedDatabase {
+  const { levels } = opened.database
+  if (levels === null) return opened
+  let owedPasses = 1
+  const checkTables = (passes: number) => {
+    const added = Math.min(owedPasses, passes * scrubHurry)
+    owedPasses -= added
+    return levels.checkTables(passes + added)
+  }
+  return { ...opened, database: { ...opened.database, levels: { ...levels, checkTables } } }
+}
+
 const crashedOnce =
   'the previous process ended unexpectedly soon after its start: it was killed or ran out of memory'
 const crashedRepeatedly =
-  'several processes in a row ended unexpectedly soon after opening the database; the node checks all its files; if it keeps crashing, move the directory away and start again to fetch the data from the other replicas'
+  'several processes in a row ended unexpectedly soon after opening the database; the node checks more of its files at each start, and the rest while it serves; if it keeps crashing, move the directory away and start again to fetch the data from the other replicas'
 
 /**
  * Writes a file that exists while the database is opening, and returns how many processes in a row have left it behind.
