@@ -1,4 +1,7 @@
 import type { AnnealError } from '../../core/errors.ts'
+import { amount } from '../../core/wording.ts'
+import { allPartitions } from '../../ring/ring.ts'
+import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import { absenteeNotice } from '../cluster/buckets/absentees.ts'
 import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
@@ -25,6 +28,8 @@ interface Sources {
   readonly founding: Pick<Founding, 'waitingReason'>
   readonly ballots: Pick<Ballots, 'isInUse'>
   readonly ballotCatchUps: Pick<BallotCatchUps, 'abstentions' | 'hasWaited'>
+  readonly trees: Pick<MerkleTrees, 'partitions' | 'isTrusted'>
+  readonly isChangingSecret: boolean
 }
 
 /** A node that has only its own clock gives its peers this long to connect, even if its first attempts have failed. */
@@ -38,11 +43,14 @@ export class Lifecycle {
   readonly #startedMs: number
   /** The unfinished writes and commands that peers have forwarded to this node. */
   readonly #forwarded = new Set<Promise<unknown>>()
+  /** During a change of the secret, the partitions whose trees have not been rebuilt since the start. */
+  #recounting: readonly number[]
   #isStopping = false
 
   constructor(sources: Sources) {
     this.#sources = sources
     this.#startedMs = sources.clock.monotonic()
+    this.#recounting = sources.isChangingSecret ? allPartitions(sources.trees) : []
   }
 
   noteStopping(): void {
@@ -75,10 +83,10 @@ export class Lifecycle {
 
   get state(): 'starting' | 'ready' | 'stopping' {
     if (this.#isStopping) return 'stopping'
-    return this.isReady ? 'ready' : 'starting'
+    return this.isReady && this.#treeChecks().length === 0 ? 'ready' : 'starting'
   }
 
-  /** Whether all checks of `readiness` but `votes` and `running` pass. It is cheap enough for every request. */
+  /** Whether all checks of `readiness` but `votes`, `trees` and `running` pass. It is cheap enough for every request. */
   get servesData(): boolean {
     const { cluster, failure } = this.#sources
     const { self } = cluster
@@ -96,9 +104,9 @@ export class Lifecycle {
     return this.#voteChecks().every(({ ok }) => ok)
   }
 
-  /** Why `servesData` is false; empty if it is true. */
+  /** Why `servesData` is false, or why the check `trees` fails; otherwise empty. */
   get unreadiness(): string {
-    const failed = this.#dataChecks().filter(({ ok }) => !ok)
+    const failed = [...this.#dataChecks(), ...this.#treeChecks()].filter(({ ok }) => !ok)
     return failed.map(({ name, detail }) => `${name}: ${detail}`).join('; ')
   }
 
@@ -107,6 +115,7 @@ export class Lifecycle {
     return [
       ...this.#dataChecks(),
       ...this.#voteChecks(),
+      ...this.#treeChecks(),
       { name: 'running', ok: !this.#isStopping, detail }
     ]
   }
@@ -121,6 +130,18 @@ export class Lifecycle {
         ? 'in all partitions'
         : `catching up in ${abstentions.length} partitions`
     return [{ name: 'votes', ok: abstentions.length === 0 || hasWaited, detail }]
+  }
+
+  /**
+   * A new secret makes a node recount all its rows, and a partition takes no part in repair until then. A rolling restart must
+   * wait for that. Other recounts fail no check, because a power cut can cause one on all nodes at once.
+   */
+  #treeChecks(): ReadinessCheck[] {
+    const { trees } = this.#sources
+    this.#recounting = this.#recounting.filter((partition) => !trees.isTrusted(partition))
+    if (this.#recounting.length === 0) return []
+    const detail = `recounting the rows of ${amount(this.#recounting.length, 'partition')} for the new cluster secret`
+    return [{ name: 'trees', ok: false, detail }]
   }
 
   #dataChecks(): readonly ReadinessCheck[] {

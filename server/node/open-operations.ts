@@ -110,7 +110,9 @@ export function openOperations(needs: OperationsNeeds): Operations {
     failure: storage.storageState.failure,
     founding,
     ballots: replica.ballots,
-    ballotCatchUps: repair.ballots.catchUps
+    ballotCatchUps: repair.ballots.catchUps,
+    trees: storage.trees,
+    isChangingSecret: ports.keys.previous !== null
   })
   const overview = openOverview(needs, openOwnStatus(needs, founding, lifecycle))
   const backup = openNodeBackup({

@@ -104,7 +104,10 @@ function ownProblems(node: AnsweredMember, id: string, liveness: Liveness): Find
     const text = `${id} ${condition}: ${unreadiness}`
     const isLasting = state === 'removed' || unreadiness.startsWith('storage:')
     const isStarting = !isLasting && liveness.hasJustStarted(node.id)
-    const advice = isStarting ? adviceToWait([id]) : `check the log of ${id}`
+    const usualAdvice = isStarting ? adviceToWait([id]) : `check the log of ${id}`
+    const advice = unreadiness.startsWith('trees:')
+      ? 'wait for that before you restart another node'
+      : usualAdvice
     found.push(finding(severity, 'reachability', text, advice))
   }
   for (const text of facts.strangers) {

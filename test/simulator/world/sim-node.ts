@@ -49,6 +49,8 @@ export class SimNode {
   isAbsent = false
   /** How long the node goes on after its storage has failed, as a real process does while it drains. With 0, it crashes at once. */
   drainMs = 0
+  /** The keys for later starts. */
+  keys = simulatedKeys
   readonly #options: SimNodeOptions
   #config: Config
   #node: Node | null = null
@@ -111,7 +113,7 @@ export class SimNode {
         log
       )
       const node = await createNode({
-        keys: simulatedKeys,
+        keys: this.keys,
         tls: { http: null, peer: null },
         machineClock: nodeTime.clock,
         boot: { id: `${this.host}/${this.#boots}`, uptimeMs: nodeTime.startMs },
