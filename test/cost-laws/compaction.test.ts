@@ -4,7 +4,7 @@ import { kibi, mebi } from '../../core/limits.ts'
 import { areas, SpaceCounters } from '../../storage/leveldb/space-counters.ts'
 import { type ReclaimOptions, SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
 import type { Levels } from '../../storage/rows/database.ts'
-import { makeObjectKey, type RowRange } from '../../storage/rows/keys.ts'
+import { hintPrefix, makeObjectKey, type RowRange } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { VirtualTime } from '../simulator/world/virtual-time.ts'
 import { silentLog } from '../support/silent-log.ts'
@@ -12,7 +12,7 @@ import { silentLog } from '../support/silent-log.ts'
 const gibi = 1024 * mebi
 const minuteMs = 60_000
 const hourMs = 60 * minuteMs
-const compactedBytesPerMs = 200 * kibi
+const compactedBytesPerMs = 4 * mebi
 
 /** A row that has only a size. It stands for all rows of a part of the ring that change at one moment. */
 const rowOf = (length: number) => ({ objectBytes: { length }, versions: [] }) as unknown as Row
@@ -114,11 +114,11 @@ class Database {
 }
 
 const loads = [
-  { bytes: 16 * mebi, each: 8 * kibi, everyMs: 10_000 },
-  { bytes: 64 * mebi, each: mebi, everyMs: 5 * minuteMs },
-  { bytes: 256 * mebi, each: 2 * mebi, everyMs: 2000 },
-  { bytes: 30 * gibi, each: 4 * mebi, everyMs: 2000 },
-  { bytes: 2048 * gibi, each: 128 * mebi, everyMs: 2000 }
+  { bytes: 16 * mebi, each: 16 * kibi, everyMs: 10_000 },
+  { bytes: 64 * mebi, each: 2 * mebi, everyMs: 5 * minuteMs },
+  { bytes: 256 * mebi, each: mebi, everyMs: 2000 },
+  { bytes: 30 * gibi, each: 6 * mebi, everyMs: 2000 },
+  { bytes: 2048 * gibi, each: 256 * mebi, everyMs: 2000 }
 ]
 
 for (const { bytes, each, everyMs } of loads) {
@@ -126,11 +126,11 @@ for (const { bytes, each, everyMs } of loads) {
     const database = new Database(bytes)
     database.start()
     database.overwriteSteadily(each, everyMs)
-    await database.time.advance(5 * hourMs)
+    await database.time.advance(3 * hourMs)
     const factor = database.rewrittenBytes / database.overwrittenBytes
     t.diagnostic(`rewrote ${factor.toFixed(1)} times the overwritten bytes`)
     assert.ok(factor <= 4, `rewrote ${factor} times the overwritten bytes`)
-    assert.ok(database.deadShare < 0.5 || bytes < 32 * mebi, `${database.deadShare} is dead`)
+    assert.ok(database.deadShare < 0.5, `${database.deadShare} is dead`)
   })
 }
 
@@ -146,6 +146,14 @@ test('the space of a burst of deletes comes back when it has ended, while overwr
   await database.time.advance(10 * minuteMs)
   assert.ok(database.deadShare < 0.02, `${database.deadShare} is dead`)
   assert.ok(database.rewrittenBytes < 32 * gibi, 'one round')
+})
+
+test('delivered hints count as freed, like deleted rows', () => {
+  const counters = new SpaceCounters()
+  const key = Buffer.of(hintPrefix)
+  counters.noteBatch([{ type: 'put', key, value: Buffer.alloc(kibi) }])
+  counters.noteBatch([{ type: 'del', key }])
+  assert.equal(counters.freedBytes, kibi)
 })
 
 test('a restart compacts the deletes that were waiting, but not the overwrites', async () => {

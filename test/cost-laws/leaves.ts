@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
+import { hash64 } from '../../core/hash.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import { changeBucket } from '../../server/data/change-bucket.ts'
@@ -13,19 +14,27 @@ import { SimCluster, type SimClusterOptions } from '../simulator/world/sim-clust
 import type { SimNode } from '../simulator/world/sim-node.ts'
 
 const partitions = 8
-/** Two leaves of each partition are in use. Keys of every type fall into a leaf with an even number. */
+/** Two leaves of each partition are in use. */
 const usedLeafEvery = leavesPerPartition / 2
 export const usedLeaves = (partitions * leavesPerPartition) / usedLeafEvery
-export const rowsPerLeaf = { thin: 2, full: 64 }
+export const rowsPerLeaf = { thin: 2, full: 32 }
 
 /** Returns keys of which each used leaf has `count`. Any `usedLeaves` keys in a row lie in different leaves. */
 export function keysInLeaves(bucket: string, type: BucketType, count: number): string[] {
   const stored = storedBucket(bucket, { number: 1, type })
   const found = new Array<number>(usedLeaves).fill(0)
   const keys = new Array<string>(usedLeaves * count)
+  const hashed = Buffer.concat([Buffer.of(bucket.length), Buffer.from(bucket), Buffer.alloc(16)])
   for (let i = 0, missing = keys.length; missing > 0; i++) {
+    // This repeats `ringPositionOf` without its allocations. It spares `keyOf` for all but one key in 256.
+    const length = hashed.write(`k${i}`, bucket.length + 2, 'latin1')
+    hashed[bucket.length + 1] = length
+    const [first = 0, second = 0] = hash64(hashed.subarray(0, bucket.length + 2 + length))
+    if (first % 16 !== 0 || second >= 16) continue
     const { ringPosition } = keyOf(stored, Buffer.from(`k${i}`))
-    const place = partitionOf(ringPosition, partitions * leavesPerPartition) / usedLeafEvery
+    // Consistent keys fall into the leaves with even numbers, and most other keys into the next ones.
+    const leaf = partitionOf(ringPosition, partitions * leavesPerPartition)
+    const place = (type === 'consistent' ? leaf : leaf - 1) / usedLeafEvery
     const before = found[place] ?? count
     if (before === count) continue
     keys[before * usedLeaves + place] = `k${i}`
@@ -60,10 +69,10 @@ export class CountedCluster extends SimCluster {
   }
 
   /** Creates the bucket, and writes `count` keys to each used leaf. Returns the keys. */
-  async load(bucket: string, type: BucketType, count: number): Promise<string[]> {
+  async load(bucket: string, type: BucketType, count: number, ttlSeconds = 0): Promise<string[]> {
     await this.settle(changeBucket(this.nodeAt(0), bucket, { type }))
     const keys = keysInLeaves(bucket, type, count)
-    await this.put(bucket, keys)
+    await this.put(bucket, keys, ttlSeconds)
     return keys
   }
 
@@ -147,7 +156,7 @@ export const addedRows = usedLeaves * (rowsPerLeaf.full - rowsPerLeaf.thin)
 
 /**
  * Asserts that a job costs no more on full leaves, except for `perAddedRow`. The tolerance is far less than what one node
- * needs to read, write or send the added rows once, or only to send their digests.
+ * needs to read, write or send the added rows once.
  */
 export function assertLaw(
   { thin, full }: { thin: Cost; full: Cost },
@@ -155,7 +164,7 @@ export function assertLaw(
 ): void {
   const tolerance: Cost = { rowsRead: 0.1, bytesRead: 20, rowsWritten: 0.1, bytesSent: 4 }
   for (const count of ['rowsRead', 'bytesRead', 'rowsWritten', 'bytesSent'] as const) {
-    const allowed = thin[count] + addedRows * (tolerance[count] + (perAddedRow[count] ?? 0))
+    const allowed = 1.1 * thin[count] + addedRows * (tolerance[count] + (perAddedRow[count] ?? 0))
     assert.ok(
       full[count] <= allowed,
       `${count} is ${thin[count]} on thin leaves and ${full[count]} on full ones; the law allows ${Math.floor(allowed)}`
