@@ -1,7 +1,8 @@
 import { assert } from '../../core/assert.ts'
 import { equalBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
-import { leavesPerPartition, mebi, sliceRowsMax } from '../../core/limits.ts'
+import { checkInput } from '../../core/errors.ts'
+import { kibi, leavesPerPartition, mebi, sliceRowsMax } from '../../core/limits.ts'
 import { batches } from '../../core/lists.ts'
 import type { Clock } from '../../core/ports.ts'
 import { RecentRate } from '../../core/recent-rate.ts'
@@ -13,10 +14,14 @@ import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import { unlessDamaged } from '../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
 import { lacksValues, type Row } from '../../storage/rows/row-codec.ts'
 import { rowUncached, wholeRowUncached } from '../../storage/rows/row-loader.ts'
+import type { ScannedRow } from '../../storage/rows/row-reader.ts'
 import type { Store } from '../../storage/rows/store.ts'
-import type { Generations } from '../../storage/rows/stored-bucket.ts'
+import { type Generations, modeOf } from '../../storage/rows/stored-bucket.ts'
+import { decodeDots, encodeDots } from '../../storage/versions/dots-codec.ts'
+import { isKnown, lwwRankOf } from '../../storage/versions/merge.ts'
 import type { Governor } from '../pacing/governor.ts'
 
 export interface HandoverOptions {
@@ -32,25 +37,42 @@ export interface HandoverOptions {
   readonly ring: () => Ring
   /** False while this node may not know the cluster's ring. */
   readonly isRingKnown: () => boolean
+  readonly isWithinReach: (id: string) => boolean
+  readonly featureLevel: () => number
   /** Asks a replica in which leaves it has the same rows as this node. Resolves with null if it does not answer. */
   readonly compare: (
     peer: string,
     partition: number,
     digests: Uint8Array
   ) => Promise<readonly boolean[] | null>
+  /** Asks a replica which of the rows it holds or supersedes. Resolves with null if it does not answer. */
+  readonly compareRows: (
+    peer: string,
+    rows: readonly LeftoverRow[]
+  ) => Promise<readonly boolean[] | null>
+}
+
+/** Names the versions of a row. `rank` is their greatest `lwwRankOf`. */
+interface LeftoverRow {
+  readonly bucket: Uint8Array
+  readonly key: Uint8Array
+  readonly dots: Uint8Array
+  readonly rank: number
 }
 
 /** A partition whose leaves were compared with the replicas in the present ring epoch. */
 interface Compared {
   /** By leaf: whether a majority of the replicas has the same rows. */
   readonly isSafe: readonly boolean[]
+  /** The replicas that have not answered a comparison of rows. Each further slice would wait for them again. */
+  readonly silent: Set<string>
   /** The row key at which the deletion continues. Null before the first slice. */
   from: Buffer | null
 }
 
 /**
- * What becomes of a leftover row. It is deleted outright if a majority of the replicas has it, or if its bucket was
- * dropped. Otherwise a hint takes its place.
+ * What becomes of a leftover row. It is deleted outright if a majority of the replicas holds or supersedes it,
+ * or if its bucket was dropped. Otherwise a hint takes its place.
  */
 type RowFate = 'delete' | 'turnIntoHint'
 
@@ -66,6 +88,8 @@ const runMsMax = 500
 const silentMsMin = 3000
 /** The number of partitions that are compared at once. */
 const comparedAtOnce = 16
+/** The most bytes of keys and dots in one comparison of rows. */
+const comparedBytesMax = 128 * kibi
 /** The number of rows that are loaded at once if they have large values. */
 const largeRowsAtOnce = 8
 /** The handover waits while this many of its hints are undelivered. */
@@ -75,8 +99,8 @@ const pendingBytesMax = mebi
 
 /**
  * Empties the partitions of which this node is not a replica, wherever their rows came from. A row may be the last copy
- * of a write, so it is deleted only if a majority of the replicas has the same leaf. Any other row becomes a hint for
- * this node, which hint delivery then sends to the replicas.
+ * of a write, so it is deleted only if a majority of the replicas has the same leaf, or holds or supersedes each
+ * version of the row. Any other row becomes a hint for this node, which hint delivery then sends to the replicas.
  */
 export class Handover {
   readonly #options: HandoverOptions
@@ -131,7 +155,7 @@ export class Handover {
     const endMs = clock.monotonic() + runMsMax
     const mayGoOn = () => ring === this.#options.ring() && clock.monotonic() < endMs
     // All comparisons come first, even while repair is paused. Every write to the replicas makes one more leaf differ, and
-    // the rows of such a leaf must be sent as hints.
+    // the rows of such a leaf must be compared one by one.
     const uncompared = leftovers.filter((one) => !this.#compared.has(one))
     let silent: readonly string[] | null = null
     for (const partitions of batches(uncompared, comparedAtOnce)) {
@@ -189,7 +213,7 @@ export class Handover {
     const isSafe = Array.from({ length: leavesPerPartition }, (_, leaf) =>
       isMetBy(quorum, (id) => answers.get(id)?.[leaf] === true)
     )
-    this.#compared.set(partition, { isSafe, from: null })
+    this.#compared.set(partition, { isSafe, silent: new Set(), from: null })
     return null
   }
 
@@ -201,11 +225,13 @@ export class Handover {
     if (compared.from === null || store.pendingBytes > pendingBytesMax) await store.written()
     const { from, to } = trees.rangeOf(partition, 0, leavesPerPartition)
     const { rows, next } = await store.scan({ from: compared.from ?? from, to }, sliceRowsMax)
+    const isSafe = (key: ObjectKey) =>
+      compared.isSafe[trees.leafOf(key).leaf] === true || generations.isDropped(key.bucket)
+    const unsure = rows.filter(({ key }) => !isSafe(key))
+    const known = await this.#compareRows(ring, partition, compared, unsure)
     let sinceMs = clock.monotonic()
-    const fateOf = (key: ObjectKey): RowFate => {
-      const isSafe = compared.isSafe[trees.leafOf(key).leaf] === true
-      return isSafe || generations.isDropped(key.bucket) ? 'delete' : 'turnIntoHint'
-    }
+    const fateOf = (key: ObjectKey): RowFate =>
+      isSafe(key) || known.has(key.id) ? 'delete' : 'turnIntoHint'
     const loadsValues = rows.some(
       ({ key, row }) => fateOf(key) === 'turnIntoHint' && lacksValues(row)
     )
@@ -227,6 +253,40 @@ export class Handover {
     }
     // If the tree still counts rows, they were lost. Verifying the tree corrects the count.
     if (trees.keysIn(partition) !== 0) await keeper.verify(partition)
+  }
+
+  /** Resolves with the ids of the keys whose rows a majority of the replicas holds or supersedes. */
+  async #compareRows(
+    ring: Ring,
+    partition: number,
+    { silent }: Compared,
+    rows: readonly ScannedRow[]
+  ): Promise<ReadonlySet<string>> {
+    const { featureLevel, isWithinReach, compareRows } = this.#options
+    const known = new Set<string>()
+    // For 0.5.0 peers: they cannot compare rows, so all rows of a leaf that differs become hints.
+    if (featureLevel() < 2) return known
+    const quorum = handoverQuorum(ring, partition)
+    const isPrompt = (id: string) => isWithinReach(id) && !silent.has(id)
+    const intact = rows.flatMap(({ key, row }) =>
+      row === null ? [] : { keyId: key.id, leftover: leftoverOf(key, row) }
+    )
+    for (const batch of batches(intact, comparedBytesMax, ({ leftover }) => bytesOf(leftover))) {
+      const leftovers = batch.map(({ leftover }) => leftover)
+      const ask = async (id: string) => [id, await compareRows(id, leftovers)] as const
+      const asked = ring
+        .replicas(partition)
+        .filter((id) => isPrompt(id) || !isMetBy(quorum, isPrompt))
+      const answers = new Map(await Promise.all(asked.map(ask)))
+      for (const [id, answer] of answers) {
+        if (answer === null) silent.add(id)
+        else silent.delete(id)
+      }
+      for (const [i, { keyId }] of batch.entries()) {
+        if (isMetBy(quorum, (id) => answers.get(id)?.[i] === true)) known.add(keyId)
+      }
+    }
+    return known
   }
 
   /** Removes a leftover row. It keeps the row if the ring has changed, because this node may be a replica again. */
@@ -256,6 +316,15 @@ export class Handover {
   }
 }
 
+function leftoverOf({ bucket, key }: ObjectKey, { versions }: Row): LeftoverRow {
+  const dots = encodeDots(versions.map(({ dot }) => dot))
+  return { bucket, key, dots, rank: Math.max(0, ...versions.map(lwwRankOf)) }
+}
+
+function bytesOf({ bucket, key, dots }: LeftoverRow): number {
+  return bucket.length + key.length + dots.length
+}
+
 /** Returns the first bytes of the hash of each leaf, concatenated. */
 function leafDigests(trees: MerkleTrees, partition: number): Buffer {
   const tree = trees.snapshot(partition)
@@ -279,4 +348,25 @@ export async function compareLeaves(
     const [start, end] = [leaf * leafDigestBytes, (leaf + 1) * leafDigestBytes]
     return equalBytes(ours.subarray(start, end), theirs.subarray(start, end))
   })
+}
+
+/**
+ * Answers a former replica: for each row, whether this node holds or supersedes all its versions on disk. A hint with that
+ * row would change nothing here. Errors: DecodeError.
+ */
+export async function compareRows(store: Store, rows: readonly LeftoverRow[]): Promise<boolean[]> {
+  checkInput(rows.length <= sliceRowsMax, 'a comparison has too many rows')
+  const theirs = rows.map(({ bucket, key, dots, rank }) => {
+    checkInput(bucket.length <= 0xffff, 'a bucket name is too long')
+    return { key: keyOf(bucket, key), dots: decodeDots(dots), rank }
+  })
+  const keys = theirs.map(({ key }) => key)
+  const known = await store.withManyRows(keys, 'compare', () =>
+    theirs.map(({ key, dots, rank }) => {
+      const held = unlessDamaged(() => store.read(key)?.versions) ?? []
+      return dots.every((dot) => isKnown(held, { dot, timeMs: rank }, modeOf(key)))
+    })
+  )
+  await store.written()
+  return known
 }

@@ -361,11 +361,18 @@ function openHandover({ storage, network, governor, handoff }: RepairNeeds): Han
     hints: handoff.store,
     isRingKnown: () =>
       cluster.id !== null && peers.awaited.length === 0 && cluster.self?.state !== 'removed',
+    isWithinReach: health.isWithinReach,
+    featureLevel: () => cluster.featureLevel,
     async compare(peer, partition, digests) {
       if (health.hangs(peer)) return null
       const body = { kind: 'compareLeaves', partition, digests } as const
       const outcome = await peers.ask(peer, 'bulk', body, compareTimeoutMs)
       return outcome.kind === 'leavesCompared' ? outcome.equal : null
+    },
+    async compareRows(peer, rows) {
+      if (health.hangs(peer)) return null
+      const outcome = await peers.ask(peer, 'bulk', { kind: 'compareRows', rows }, compareTimeoutMs)
+      return outcome.kind === 'rowsCompared' ? outcome.known : null
     }
   })
 }

@@ -3,7 +3,7 @@ import type { NodeBackup } from '../../backup/node-backup.ts'
 import { noBytes } from '../../core/bytes.ts'
 import { checkInput, notReady } from '../../core/errors.ts'
 import { traceDisk } from '../../core/trace.ts'
-import { compareLeaves } from '../../repair/membership/handover.ts'
+import { compareLeaves, compareRows } from '../../repair/membership/handover.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import { answerAction } from '../admin/member-actions.ts'
@@ -196,7 +196,7 @@ function repairHandlersOf({
   keeper,
   isReplica
 }: Pick<Node, 'repair' | 'store' | 'trees' | 'keeper' | 'isReplica'>): HandlersOf<
-  'report' | 'askProgress' | 'compareLeaves'
+  'report' | 'askProgress' | 'compareLeaves' | 'compareRows'
 > {
   return {
     report: (request, { nodeId }) => repair.reports.answer(request, nodeId),
@@ -207,6 +207,9 @@ function repairHandlersOf({
         kind: 'leavesCompared',
         equal: await compareLeaves({ store, trees, keeper }, partition, digests)
       }
+    },
+    async compareRows({ rows }) {
+      return { kind: 'rowsCompared', known: await compareRows(store, rows) }
     }
   }
 }

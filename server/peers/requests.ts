@@ -70,6 +70,7 @@ export const requestTable = {
   init:           { channel: 'small',  epoch: 'any',        repeat: false, cause: 'membership' },
   askProgress:    { channel: 'small',  epoch: 'throughout', repeat: true,  cause: 'membership' },
   compareLeaves:  { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'membership' },
+  compareRows:    { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'membership' },
   read:           { channel: 'either', epoch: 'throughout', repeat: true,  cause: 'read' },
   replicate:      { channel: 'either', epoch: 'throughout', repeat: true,  cause: 'write' },
   storeHint:      { channel: 'either', epoch: 'onArrival',  repeat: true,  cause: 'hint' },

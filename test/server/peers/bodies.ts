@@ -363,6 +363,13 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record({ kind: kind('init'), nodes: fc.array(text), byOperator: fc.boolean() }, plain),
   fc.record({ kind: kind('askProgress'), wantsSizes: fc.boolean() }, plain),
   fc.record({ kind: kind('compareLeaves'), partition: uint32, digests: bytes }, plain),
+  fc.record(
+    {
+      kind: kind('compareRows'),
+      rows: fc.array(fc.record({ bucket: bytes, key: bytes, dots: bytes, rank: fc.nat() }, plain))
+    },
+    plain
+  ),
   fc.record({ kind: kind('sumLeaves'), partition: uint32 }, plain),
   fc.record({ kind: kind('leavesSummed'), sums: bytes }, plain),
   fc.record({ kind: kind('readLeaves'), partition: uint32, leaves: fc.array(uint32) }, plain),
@@ -424,6 +431,7 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     plain
   ),
   fc.record({ kind: kind('scheduleState'), hasSchedule: bool, isRunning: bool }, plain),
+  fc.record({ kind: kind('rowsCompared'), known: fc.array(fc.boolean()) }, plain),
   fc.record({ kind: kind('leavesCompared'), equal: fc.array(fc.boolean()) }, plain),
   fc.record(
     { kind: kind('gossip'), ...tablePage, wantsPage: bool, groupDigests: bytes, after: text },

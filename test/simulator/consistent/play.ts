@@ -6,6 +6,7 @@ import { bucketScripts } from './bucket-scripts.ts'
 import { clockScripts } from './clock-scripts.ts'
 import { documentScripts } from './document-scripts.ts'
 import { fillScripts } from './fill-scripts.ts'
+import { handoverScripts } from './handover-scripts.ts'
 import { keyLogScripts } from './key-log-scripts.ts'
 import { logScripts } from './log-scripts.ts'
 import { operationScripts } from './operation-scripts.ts'
@@ -36,6 +37,7 @@ export type ScriptName =
   | keyof typeof restoreScripts
   | keyof typeof plainScripts
   | keyof typeof fillScripts
+  | keyof typeof handoverScripts
   | keyof typeof receiptScripts
   | keyof typeof sickNodeScripts
   | keyof typeof sickRepairScripts
@@ -57,6 +59,7 @@ export const scripts: Readonly<Record<string, Script>> = {
   ...restoreScripts,
   ...plainScripts,
   ...fillScripts,
+  ...handoverScripts,
   ...receiptScripts,
   ...sickNodeScripts,
   ...sickRepairScripts,

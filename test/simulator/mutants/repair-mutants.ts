@@ -67,6 +67,45 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
+    name: 'handover-trusts-one-replica',
+    rule: 'A leftover row is deleted only if a majority of the replicas holds or supersedes it.',
+    caughtBy: ['script'],
+    script: 'a handover sends exactly the rows that a majority lacks',
+    edits: [
+      {
+        file: 'repair/membership/handover.ts',
+        find: 'isMetBy(quorum, (id) => answers.get(id)?.[i] === true)',
+        replace: 'asked.some((id) => answers.get(id)?.[i] === true)'
+      }
+    ]
+  },
+  {
+    name: 'handover-trusts-one-version',
+    rule: 'A replica confirms a leftover row only if it holds or supersedes all its versions.',
+    caughtBy: ['script'],
+    script: 'a handover sends exactly the rows that a majority lacks',
+    edits: [
+      {
+        file: 'repair/membership/handover.ts',
+        find: 'dots.every((dot) => isKnown(',
+        replace: 'dots.some((dot) => isKnown('
+      }
+    ]
+  },
+  {
+    name: 'handover-trusts-earlier-write',
+    rule: 'Only a later write supersedes a leftover row of an `lww` bucket.',
+    caughtBy: ['script'],
+    script: 'a handover sends exactly the rows that a majority lacks',
+    edits: [
+      {
+        file: 'repair/membership/handover.ts',
+        find: '{ dot, timeMs: rank }',
+        replace: '{ dot, timeMs: 0 }'
+      }
+    ]
+  },
+  {
     name: 'hints-without-bound',
     rule: 'The hints for one target are bounded.',
     caughtBy: ['bounds'],

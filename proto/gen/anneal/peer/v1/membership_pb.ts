@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/membership.proto.
  */
 export const file_anneal_peer_v1_membership: GenFile = /*@__PURE__*/
-  fileDesc("Ch9hbm5lYWwvcGVlci92MS9tZW1iZXJzaGlwLnByb3RvEg5hbm5lYWwucGVlci52MSIpChJBc2tQcm9ncmVzc1JlcXVlc3QSEwoLd2FudHNfc2l6ZXMYASABKAgi9wIKCFByb2dyZXNzEg8KB3dhaXRpbmcYASADKA0SDgoGcmVhc29uGAIgASgJEhcKD2hhc19oYW5kZWRfb3ZlchgDIAEoCBISCgpyb3dzX21vdmVkGAQgASgBEhMKC2J5dGVzX21vdmVkGAUgASgBEgwKBHJvd3MYBiADKA0SEQoJcm93X2J5dGVzGAcgASgBEhcKCmZyZWVfYnl0ZXMYCCABKAFIAIgBARIWCg5yZXNlcnZlZF9ieXRlcxgJIAEoARIRCglhdXRvX2pvaW4YCiABKAgSFwoPbWV0YWRhdGFfZGlnZXN0GAsgASgJEg8KB2lzX2Z1bGwYDCABKAgSDwoHdW5zb3VuZBgNIAMoDRIVCg1sYWNrc19yZWNvcmRzGA4gASgIEhcKD3Jvd3NfcGVyX3NlY29uZBgPIAEoARIRCglwcm9jZXNzZXMYECABKA0SFgoOZXhwZWN0ZWRfbm9kZXMYESABKA1CDQoLX2ZyZWVfYnl0ZXMiOgoUQ29tcGFyZUxlYXZlc1JlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNEg8KB2RpZ2VzdHMYAiABKAwiHwoOTGVhdmVzQ29tcGFyZWQSDQoFZXF1YWwYASADKAgysAEKCk1lbWJlcnNoaXASSwoLQXNrUHJvZ3Jlc3MSIi5hbm5lYWwucGVlci52MS5Bc2tQcm9ncmVzc1JlcXVlc3QaGC5hbm5lYWwucGVlci52MS5Qcm9ncmVzcxJVCg1Db21wYXJlTGVhdmVzEiQuYW5uZWFsLnBlZXIudjEuQ29tcGFyZUxlYXZlc1JlcXVlc3QaHi5hbm5lYWwucGVlci52MS5MZWF2ZXNDb21wYXJlZGIGcHJvdG8z");
+  fileDesc("Ch9hbm5lYWwvcGVlci92MS9tZW1iZXJzaGlwLnByb3RvEg5hbm5lYWwucGVlci52MSIpChJBc2tQcm9ncmVzc1JlcXVlc3QSEwoLd2FudHNfc2l6ZXMYASABKAgi9wIKCFByb2dyZXNzEg8KB3dhaXRpbmcYASADKA0SDgoGcmVhc29uGAIgASgJEhcKD2hhc19oYW5kZWRfb3ZlchgDIAEoCBISCgpyb3dzX21vdmVkGAQgASgBEhMKC2J5dGVzX21vdmVkGAUgASgBEgwKBHJvd3MYBiADKA0SEQoJcm93X2J5dGVzGAcgASgBEhcKCmZyZWVfYnl0ZXMYCCABKAFIAIgBARIWCg5yZXNlcnZlZF9ieXRlcxgJIAEoARIRCglhdXRvX2pvaW4YCiABKAgSFwoPbWV0YWRhdGFfZGlnZXN0GAsgASgJEg8KB2lzX2Z1bGwYDCABKAgSDwoHdW5zb3VuZBgNIAMoDRIVCg1sYWNrc19yZWNvcmRzGA4gASgIEhcKD3Jvd3NfcGVyX3NlY29uZBgPIAEoARIRCglwcm9jZXNzZXMYECABKA0SFgoOZXhwZWN0ZWRfbm9kZXMYESABKA1CDQoLX2ZyZWVfYnl0ZXMiOgoUQ29tcGFyZUxlYXZlc1JlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNEg8KB2RpZ2VzdHMYAiABKAwiHwoOTGVhdmVzQ29tcGFyZWQSDQoFZXF1YWwYASADKAgiPwoSQ29tcGFyZVJvd3NSZXF1ZXN0EikKBHJvd3MYASADKAsyGy5hbm5lYWwucGVlci52MS5MZWZ0b3ZlclJvdyJGCgtMZWZ0b3ZlclJvdxIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEgwKBGRvdHMYAyABKAwSDAoEcmFuaxgEIAEoASIdCgxSb3dzQ29tcGFyZWQSDQoFa25vd24YASADKAgygQIKCk1lbWJlcnNoaXASSwoLQXNrUHJvZ3Jlc3MSIi5hbm5lYWwucGVlci52MS5Bc2tQcm9ncmVzc1JlcXVlc3QaGC5hbm5lYWwucGVlci52MS5Qcm9ncmVzcxJVCg1Db21wYXJlTGVhdmVzEiQuYW5uZWFsLnBlZXIudjEuQ29tcGFyZUxlYXZlc1JlcXVlc3QaHi5hbm5lYWwucGVlci52MS5MZWF2ZXNDb21wYXJlZBJPCgtDb21wYXJlUm93cxIiLmFubmVhbC5wZWVyLnYxLkNvbXBhcmVSb3dzUmVxdWVzdBocLmFubmVhbC5wZWVyLnYxLlJvd3NDb21wYXJlZGIGcHJvdG8z");
 
 /**
  * Asks a node how far it is in the current ring epoch. The response is sent once its facts are on disk.
@@ -204,6 +204,78 @@ export const LeavesComparedSchema: GenMessage<LeavesCompared> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_membership, 3);
 
 /**
+ * From a former replica: asks which of its rows a current replica holds or supersedes, on disk.
+ *
+ * @generated from message anneal.peer.v1.CompareRowsRequest
+ */
+export type CompareRowsRequest = Message<"anneal.peer.v1.CompareRowsRequest"> & {
+  /**
+   * @generated from field: repeated anneal.peer.v1.LeftoverRow rows = 1;
+   */
+  rows: LeftoverRow[];
+};
+
+/**
+ * Describes the message anneal.peer.v1.CompareRowsRequest.
+ * Use `create(CompareRowsRequestSchema)` to create a new message.
+ */
+export const CompareRowsRequestSchema: GenMessage<CompareRowsRequest> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_membership, 4);
+
+/**
+ * @generated from message anneal.peer.v1.LeftoverRow
+ */
+export type LeftoverRow = Message<"anneal.peer.v1.LeftoverRow"> & {
+  /**
+   * @generated from field: bytes bucket = 1;
+   */
+  bucket: Uint8Array;
+
+  /**
+   * @generated from field: bytes key = 2;
+   */
+  key: Uint8Array;
+
+  /**
+   * The dots of all its versions.
+   *
+   * @generated from field: bytes dots = 3;
+   */
+  dots: Uint8Array;
+
+  /**
+   * The latest timestamp of those versions, or the ballot of a consistent key.
+   *
+   * @generated from field: double rank = 4;
+   */
+  rank: number;
+};
+
+/**
+ * Describes the message anneal.peer.v1.LeftoverRow.
+ * Use `create(LeftoverRowSchema)` to create a new message.
+ */
+export const LeftoverRowSchema: GenMessage<LeftoverRow> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_membership, 5);
+
+/**
+ * @generated from message anneal.peer.v1.RowsCompared
+ */
+export type RowsCompared = Message<"anneal.peer.v1.RowsCompared"> & {
+  /**
+   * @generated from field: repeated bool known = 1;
+   */
+  known: boolean[];
+};
+
+/**
+ * Describes the message anneal.peer.v1.RowsCompared.
+ * Use `create(RowsComparedSchema)` to create a new message.
+ */
+export const RowsComparedSchema: GenMessage<RowsCompared> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_membership, 6);
+
+/**
  * Drives a membership change. docs/internals/membership.md explains the terms.
  *
  * @generated from service anneal.peer.v1.Membership
@@ -224,6 +296,16 @@ export const Membership: GenService<{
     methodKind: "unary";
     input: typeof CompareLeavesRequestSchema;
     output: typeof LeavesComparedSchema;
+  },
+  /**
+   * Needs feature level 2.
+   *
+   * @generated from rpc anneal.peer.v1.Membership.CompareRows
+   */
+  compareRows: {
+    methodKind: "unary";
+    input: typeof CompareRowsRequestSchema;
+    output: typeof RowsComparedSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_anneal_peer_v1_membership, 0);
