@@ -46,6 +46,7 @@ export interface AntiEntropyReplicaOptions {
   }
   readonly ingest: Ingest
   readonly generations: Generations
+  readonly isDropping: () => boolean
   readonly facts: WatermarkFacts
   readonly ballots: { proofStampOf(partition: number): string | null }
   readonly standings: Pick<Standings, 'standingOf' | 'may'>
@@ -133,13 +134,18 @@ export class AntiEntropyReplica {
     return this.#options.keyLog.bytesMax > 0
   }
 
+  /** See `DroppedRows.isDropping`. */
+  get isDropping(): boolean {
+    return this.#options.isDropping()
+  }
+
   /** See `KeyLog.keysSince`. */
   loggedKeys(...request: Parameters<KeyLog['keysSince']>): Promise<ObjectKey[][]> {
     return this.#options.keyLog.keysSince(...request)
   }
 
   /**
-   * Tells the key log that the partitions are proven with the peer. It keeps the keys that were logged since `offers`. A
+   * Tells the key log that its keys in the partitions are equal on the peer. It keeps the keys that were logged since `offers`. A
    * difference that the session has left alone is among them, because it was still being written after the snapshots.
    */
   noteEqual(peer: string, partitions: readonly number[]): void {

@@ -118,6 +118,11 @@ export interface SessionSpec {
   readonly catchesUp?: boolean
   /** By partition, the peer's low bound that a catch-up is to adopt. The peer must judge this node's versions below it. */
   readonly lowBounds?: ReadonlyMap<number, number>
+  /**
+   * Whether the partition may do without a proof while either side deletes a large dropped bucket. All its leaves differ
+   * then, and no log explains them, so the session compares only the keys that the logs name. Default: no partition may.
+   */
+  readonly mayFollowLogs?: ((partition: number) => boolean) | undefined
   /** Partitions whose trees both sides first recompute from the rows. */
   readonly recompute?: readonly number[]
   /** The partitions whose own trees this node need not recompute again. The sessions of a run share the set, and add to it. */
@@ -211,6 +216,7 @@ const wholeLeaf: LeafShare = { share: 0, shareBits: 0 }
 const saltBytes = 8
 
 const busyHere = 'this node is comparing the partition with another node'
+const dropping = 'a dropped bucket is being deleted, so only the recent writes were compared'
 const voided = 'a row was found corrupt, or an old version arrived, during the session'
 
 /**
@@ -408,7 +414,10 @@ export class InitiatorSession {
   }
 
   /** Returns the trees whose roots differ. */
-  #applyStatuses(trees: SnapshotTrees, { statuses }: RootsResponse): SnapshotTrees {
+  #applyStatuses(trees: SnapshotTrees, response: RootsResponse): SnapshotTrees {
+    const { statuses } = response
+    const hasLogs = this.#replica.hasKeyLog && response.hasKeyLog
+    const isDropping = this.#replica.isDropping || response.isDropping
     checkMessage(statuses.length === trees.size, 'the response is about other partitions')
     const differing = new Map<number, PartitionSnapshot>()
     for (const [i, tree] of [...trees.values()].entries()) {
@@ -420,6 +429,8 @@ export class InitiatorSession {
           break
         case RootStatus.DIFFERENT:
           differing.set(tree.partition, tree)
+          if (hasLogs && isDropping)
+            progress.followsLogs = this.#spec.mayFollowLogs?.(tree.partition) ?? false
           break
         case RootStatus.BUSY:
           progress.end('busy', 'the peer is comparing the partition with another node')
@@ -464,6 +475,8 @@ export class InitiatorSession {
     if (progress.passes === 1) progress.noteCompared(progress.keys)
     // Consistent keys alone lie in too many short ranges.
     if (this.#spec.dryRun || this.#replica.scope !== 'allKeys' || !progress.mayFill) return []
+    // The rows that one side lacks may all be dropped ones.
+    if (progress.followsLogs) return []
     const ours = tree.subtreeRows
     const isRefilling = !allows(this.#replica.standingOf(tree.partition), 'serve')
     const lacked = missingRanges(ours, theirs, heldShareMax[isRefilling ? 'refilling' : 'usual'])
@@ -564,8 +577,12 @@ export class InitiatorSession {
       for await (const found of this.#candidatesOf(leaves.filter((one) => this.#mayExplain(one)))) {
         const worthwhile = found.filter((each) => this.#isWorthLookups(each))
         for (const each of worthwhile) whole.delete(numberOfLeaf(each))
-        for (const some of batches(worthwhile, candidateBytesMax, weightOfCandidates))
-          yield await list(() => worker.lookUp(some))
+        const named = worthwhile.filter(({ candidates }) => candidates.length > 0)
+        this.#counters.leavesToCompare -= worthwhile.length - named.length
+        for (const alike of Map.groupBy(named, (each) => this.#followsLogs(each)).values()) {
+          for (const some of batches(alike, candidateBytesMax, weightOfCandidates))
+            yield await list(() => worker.lookUp(some))
+        }
       }
       for (const some of batches(whole, perRequest.rows, (leaf) => this.#weightOf(leaf)))
         yield await list(() => worker.list(some))
@@ -580,9 +597,16 @@ export class InitiatorSession {
       const { leafCount, keys } = await this.#peer.ask({ case: 'candidates', value })
       checkMessage(leafCount > 0 && leafCount <= ours.length, 'the response is about other leaves')
       const all = ours.slice(0, leafCount).flat().concat(decodeKeys(keys))
-      yield candidatesIn(left.slice(0, leafCount), all, this.#replica.partitionCount)
+      const isWanted = (key: ObjectKey) => !this.#replica.isDropped(key)
+      yield candidatesIn(left.slice(0, leafCount), all, this.#replica.partitionCount).map((each) =>
+        this.#followsLogs(each) ? { ...each, candidates: each.candidates.filter(isWanted) } : each
+      )
       left = left.slice(leafCount)
     }
+  }
+
+  #followsLogs({ partition }: { readonly partition: number }): boolean {
+    return this.#progressOf(partition).followsLogs
   }
 
   #mayExplain(leaf: number): boolean {
@@ -596,6 +620,7 @@ export class InitiatorSession {
   #isWorthLookups(found: LeafCandidates): boolean {
     const { keys, unexplained } = this.#progressOf(found.partition)
     const { length } = found.candidates
+    if (length === 0) return this.#followsLogs(found)
     const isNew = length > (unexplained.get(numberOfLeaf(found)) ?? 0)
     const isCheaper = length <= keys / leavesPerPartition / 2 + 2
     return isNew && isCheaper && weightOfCandidates(found) <= candidateBytesMax
@@ -665,6 +690,7 @@ export class InitiatorSession {
       entryDigests: Buffer.concat(entries.map((row) => row.entryDigest.subarray(0, width))),
       wide,
       elapsedMs: sentAfterMs,
+      ignoresRemainders: contents.every((each) => this.#followsLogs(each)),
       ...encodeCandidates(listing),
       ...share
     }
@@ -924,8 +950,12 @@ export class InitiatorSession {
     const replica = this.#replica
     const worker = this.#worker
     const { peer, table, catchesUp: isOneWay = false } = this.#spec
+    const logged = this.#inPhase('equal').flatMap((each) =>
+      each.followsLogs ? each.partition : []
+    )
+    for (const partition of logged) this.#progressOf(partition).end('later', dropping)
     const candidates = this.#inPhase('equal').map(({ partition }) => partition)
-    if (candidates.length === 0 && this.#quarantined.length === 0) return
+    if (candidates.length + logged.length + this.#quarantined.length === 0) return
     assert(!this.#spec.dryRun, 'a dry run proves nothing')
     for (const partition of candidates) {
       assert(
@@ -944,14 +974,14 @@ export class InitiatorSession {
     }
     await worker.run(() => replica.sync())
 
-    const response = await this.#askForProof(equal, unsettled)
+    const response = await this.#askForProof(equal, unsettled, logged)
     const proven = new Set(decodeRanges(response.provenRanges))
     for (const partition of decodeRanges(response.unsettledRanges)) unsettled.add(partition)
     const partitions = equal.filter((partition) => proven.has(partition))
     const note = { peer, partitions, table, isOneWay, watermarks: this.#facts.watermarks }
     const record = () => exceptUnsettled(note, unsettled, (one) => replica.facts.noteProof(one))
     const recorded = new Set(partitions.length === 0 ? [] : await worker.run(record))
-    if (!isOneWay) replica.noteEqual(peer, [...recorded])
+    if (!isOneWay) replica.noteEqual(peer, [...recorded, ...logged])
     for (const partition of equal) {
       const progress = this.#progressOf(partition)
       if (recorded.has(partition)) progress.end(isOneWay ? 'caughtUp' : 'equal')
@@ -960,13 +990,18 @@ export class InitiatorSession {
     }
   }
 
-  #askForProof(equal: readonly number[], unsettled: ReadonlySet<number>) {
+  #askForProof(
+    equal: readonly number[],
+    unsettled: ReadonlySet<number>,
+    logged: readonly number[]
+  ) {
     const quarantined = this.#quarantined.splice(0, perRequest.quarantined)
     const unfinished = this.#inPhase('waiting', 'comparing', 'again')
     const value = {
       table: Buffer.from(this.#spec.table, 'hex'),
       equalRanges: encodeRanges(equal),
       unsettledRanges: encodeRanges([...unsettled]),
+      loggedRanges: encodeRanges(logged),
       finishedRanges: encodeRanges(this.#inPhase('over').map(({ partition }) => partition)),
       quarantined: encodeDotLists(quarantined.map(({ dots }) => dots)),
       isLast: unfinished.length + this.#quarantined.length === 0

@@ -216,7 +216,7 @@ export class LeafDescriptions {
 
 /** Whether the rows that a listing leaves out are the same as those of the initiator. `index` is its position in the request. */
 function hasRemainder({ remainder }: ComparedLeaf, request: LeavesRequest, index: number): boolean {
-  if (remainder === undefined) return true
+  if (remainder === undefined || request.ignoresRemainders) return true
   const start = index * digestLengths.remainder
   const theirs = request.remainders.subarray(start, start + digestLengths.remainder)
   return remainder !== null && equalBytes(remainder, theirs)

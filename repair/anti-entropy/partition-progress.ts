@@ -37,6 +37,8 @@ export class PartitionProgress {
    * whether the rows that are still missing are collectable or unreadable.
    */
   mayFill = true
+  /** This pass compares only the keys that the logs name, so it proves nothing. */
+  followsLogs = false
   /** If not empty, the reason why another pass cannot make the partition equal. */
   obstacle = ''
   /** Whether the trees have differed in some pass. Only the status uses this. */
@@ -108,6 +110,7 @@ export class PartitionProgress {
     )
     this.phase = 'comparing'
     this.needsRecheck = false
+    this.followsLogs = false
     this.hasOnlyNewWrites = catchesUp
     this.obstacle = ''
     this.#missing = ''

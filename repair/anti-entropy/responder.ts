@@ -223,6 +223,7 @@ class ResponderSession {
       offers: encodeOffers(filterOffers(offers, (partition) => trees.has(partition))),
       statuses,
       hasKeyLog: replica.hasKeyLog,
+      isDropping: replica.isDropping,
       childDigests: await childDigests({ trees, level: 0, nodes }, this.worker),
       rowCounts: nodes.flatMap((partition) => trees.get(partition)?.subtreeRows ?? [])
     }
@@ -332,6 +333,8 @@ class ResponderSession {
       report.proven = report.proven.concat(proven)
       replica.noteEqual(report.peer, proven)
     }
+    const logged = decodeRanges(request.loggedRanges).filter((one) => this.#trees.has(one))
+    replica.noteEqual(report.peer, logged)
     this.#release([...proven, ...finished])
     const value = {
       provenRanges: encodeRanges(proven),

@@ -385,7 +385,9 @@ export class RepairService {
   }
 
   readonly #runBackground = async (session: BackgroundSession): Promise<void> => {
-    const outcome = await this.outgoing.run(session, null)
+    const { peer, partitions } = session
+    const mayFollowLogs = (partition: number) => this.#planner.mayFollowLogs(peer, partition)
+    const outcome = await this.outgoing.run({ peer, partitions, mayFollowLogs }, null)
     this.#scheduler.ended(session, outcome, this.#options.clock.monotonic())
   }
 

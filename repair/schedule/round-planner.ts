@@ -140,6 +140,15 @@ export class RoundPlanner {
     })
   }
 
+  /**
+   * Whether the key logs should name all differences of the partition: it has been equal since the peer connected, and has
+   * no priority mark. See `SessionSpec.mayFollowLogs`.
+   */
+  mayFollowLogs(peer: string, partition: number): boolean {
+    const hasBeenEqual = typeof this.#equalAt.get(peer)?.get(partition) === 'number'
+    return hasBeenEqual && this.#ledger.entry(partition, peer).priority === null
+  }
+
   /** Whether the partition has not been equal with the peer since this node started, or is due for its full round. */
   #isStale(peer: string, partition: number): boolean {
     const { clock, intervalMs } = this.#options

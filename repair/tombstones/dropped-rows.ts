@@ -1,6 +1,8 @@
-import { sliceRowsMax } from '../../core/limits.ts'
+import { mebi, sliceRowsMax } from '../../core/limits.ts'
+import { sumOf } from '../../core/lists.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { IndexCheck } from '../../storage/merkle/index-check.ts'
+import type { KeyLog } from '../../storage/merkle/key-log.ts'
 import {
   type KeyRange,
   keysWithPrefix,
@@ -19,12 +21,20 @@ interface DroppedRowsOptions {
   readonly quarantine: QuarantineStore
   readonly generations: Generations
   readonly indexCheck: Pick<IndexCheck, 'corrected'>
+  readonly keyLog: Pick<KeyLog, 'omit' | 'bytesMax'>
   readonly clock: Clock
 }
 
 /** A walk is repeated this often, because it skips the blocks of the index that it cannot read. */
 const walkEveryMs = 3_600_000
 const bucketsAtOnce = 16
+/** A walk is large once it has deleted this many rows. */
+const largeWalkRows = 1024
+/**
+ * A walk logs at most this many bytes of keys, and at most a sixteenth of the key log. They explain a small drop to a replica
+ * that has missed it. The keys of a huge bucket would push those of the other buckets out.
+ */
+const loggedBytesMax = 16 * mebi
 const noVersions = { next: { versions: [], localActor: null }, result: null }
 
 /**
@@ -36,8 +46,9 @@ export class DroppedRows {
   /** The rows deleted since the node started. */
   deleted = 0
   readonly #options: DroppedRowsOptions
-  /** The latest stored bucket of the running walk, and its keys that are still to be deleted. */
-  #walk: { bucket: Uint8Array | null; rest: KeyRange | null } | null = null
+  /** The latest stored bucket of the running walk, its keys that are still to be deleted, and the keys that the walk has deleted. */
+  #walk: { bucket: Uint8Array | null; rest: KeyRange | null; rows: number; bytes: number } | null =
+    null
   #lastWalk = { dropVersion: 0, corrected: 0, startedMs: 0 }
 
   constructor(options: DroppedRowsOptions) {
@@ -53,11 +64,16 @@ export class DroppedRows {
     return indexCheck.corrected !== corrected || clock.monotonic() >= startedMs + walkEveryMs
   }
 
+  /** Whether this node is in the middle of a large drop. Its trees then differ from those of every other replica. */
+  get isDropping(): boolean {
+    return (this.#walk?.rows ?? 0) >= largeWalkRows
+  }
+
   /** Takes one step of a walk, and deletes at most `rowsMax` rows. Calls must not overlap. Errors: those of the store. */
   async deleteSome(rowsMax: number): Promise<void> {
     const { store, generations, indexCheck, clock } = this.#options
     if (this.#walk === null) {
-      this.#walk = { bucket: null, rest: null }
+      this.#walk = { bucket: null, rest: null, rows: 0, bytes: 0 }
       this.#lastWalk = {
         dropVersion: generations.dropVersion,
         corrected: indexCheck.corrected,
@@ -76,13 +92,17 @@ export class DroppedRows {
     const { keys, rest } = await scanIndex(store, walk.rest, Math.min(rowsMax, sliceRowsMax))
     await Promise.all(keys.map((key) => this.deleteRow(keyOf(bucket, key))))
     walk.rest = rest
+    walk.rows += keys.length
+    walk.bytes += sumOf(keys, (key) => bucket.length + key.length)
     if (!store.hasRoom) await store.written()
   }
 
   /** Deletes a row of another generation, even a damaged one. */
   async deleteRow(key: ObjectKey): Promise<void> {
-    const { store } = this.#options
-    await store.withRows(key, rowUncached, () => void store.shrink(key, () => noVersions))
+    const { store, keyLog } = this.#options
+    const remove = () => void store.shrink(key, () => noVersions)
+    const isLogged = (this.#walk?.bytes ?? 0) < Math.min(loggedBytesMax, keyLog.bytesMax / 16)
+    await store.withRows(key, rowUncached, isLogged ? remove : () => keyLog.omit(remove))
     this.deleted++
   }
 

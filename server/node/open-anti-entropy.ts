@@ -41,10 +41,11 @@ const progressTimeoutMs = 5000
 export function openAntiEntropy(
   needs: AntiEntropyNeeds,
   reports: ReportGossip,
-  ballotCatchUps: BallotCatchUps
+  ballotCatchUps: BallotCatchUps,
+  isDropping: () => boolean
 ): AntiEntropy {
   const requestFailures = new Map<string, number>()
-  const sessions = openSessions(needs, (code) => increaseCount(requestFailures, code))
+  const sessions = openSessions(needs, isDropping, (code) => increaseCount(requestFailures, code))
   return { service: createService(needs, sessions, reports, ballotCatchUps), requestFailures }
 }
 
@@ -131,15 +132,16 @@ function awaitsVotes({ network: { peers }, replica }: AntiEntropyNeeds, peer: st
 /** Builds both sides of a session. They share the views of the local replica and the partition locks. */
 function openSessions(
   needs: AntiEntropyNeeds,
+  isDropping: () => boolean,
   onCallFailed: (code: string) => void
 ): SessionFactory {
   const { config, timers, random } = needs.ports
-  const { selfId, peers, health, clock } = needs.network
+  const { selfId, cluster, peers, health, clock } = needs.network
   const { budget } = needs.governor
   const { concurrency } = config.repair
   const scopes = {
-    allKeys: openScope(needs, 'allKeys'),
-    consistentKeys: openScope(needs, 'consistentKeys')
+    allKeys: openScope(needs, 'allKeys', isDropping),
+    consistentKeys: openScope(needs, 'consistentKeys', isDropping)
   }
   const openStream = (peer: string) => peers.openSession(peer)
   const initiator = {
@@ -160,6 +162,8 @@ function openSessions(
     startSession: (session) =>
       new InitiatorSession(initiator, {
         ...session,
+        // For 0.5.0 peers: they compare no candidates if the remainders differ.
+        mayFollowLogs: cluster.featureLevel >= 2 ? session.mayFollowLogs : undefined,
         partitions: session.partitions.toSorted((a, b) => copies(a) - copies(b)),
         table: currentTableOf(scopes[session.scope ?? 'allKeys'].facts),
         connectedSinceMs: clock.now() - peers.upForMs(session.peer)
@@ -167,7 +171,11 @@ function openSessions(
   }
 }
 
-function openScope({ ports, storage, network, replica }: AntiEntropyNeeds, scope: SessionScope) {
+function openScope(
+  { ports, storage, network, replica }: AntiEntropyNeeds,
+  scope: SessionScope,
+  isDropping: () => boolean
+) {
   const { facts, standings } = scope === 'consistentKeys' ? replica.forVotes : replica
   const view = new AntiEntropyReplica({
     store: storage.store,
@@ -177,6 +185,7 @@ function openScope({ ports, storage, network, replica }: AntiEntropyNeeds, scope
     disk: storage.disk,
     writesRefused: storage.storageState.writesRefused,
     generations: network.cluster.generations,
+    isDropping,
     graceMs: ports.config.tombstones.graceMs,
     local: replica.local,
     ingest: replica.ingest,

@@ -113,7 +113,8 @@ export function openRepair(needs: RepairNeeds): NodeRepair {
   const { ports, storage, network, marks, replica, governor, handoff } = needs
   const reports = openReportGossip(needs)
   const ballots = openBallotRepair(needs, (): void => service.wake())
-  const { service, requestFailures } = openAntiEntropy(needs, reports, ballots.catchUps)
+  const isDropping = (): boolean => droppedRows.isDropping
+  const { service, requestFailures } = openAntiEntropy(needs, reports, ballots.catchUps, isDropping)
   const { tasks, tombstoneCollector, droppedRows, scrub } = openMaintenance(needs)
   const handover = openHandover(needs)
   const entropy = openEntropyBudget(needs, service)
@@ -282,6 +283,7 @@ function openMaintenance(needs: RepairNeeds): Maintenance {
     store,
     generations,
     indexCheck,
+    keyLog: needs.storage.keyLog,
     clock,
     quarantine: replica.quarantine
   })

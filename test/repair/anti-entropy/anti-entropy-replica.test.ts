@@ -39,6 +39,7 @@ async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}, database?
   const side = new AntiEntropyReplica({
     ballots: noBallots,
     generations: noDrops,
+    isDropping: () => false,
     store,
     trees,
     keyLog: new KeyLog(trees, () => 0),

@@ -124,6 +124,7 @@ export class BulkReplica implements SessionReplica, SessionFacts {
   readonly graceMs = 0
   readonly scope = 'allKeys'
   readonly hasKeyLog = false
+  readonly isDropping = false
   readonly facts: SessionFacts = this
   readonly population: Population
   readonly generations: Uint8Array

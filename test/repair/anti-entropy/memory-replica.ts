@@ -88,6 +88,7 @@ export class MemoryReplica implements SessionReplica, SessionFacts {
   readonly graceMs = 0
   readonly scope = 'allKeys'
   hasKeyLog = false
+  readonly isDropping = false
   /** The keys that its log names. A test decides which ones they are. */
   readonly logged: ObjectKey[] = []
   readonly facts: SessionFacts = this
