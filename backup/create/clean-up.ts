@@ -1,14 +1,15 @@
+import { forEachAtOnce } from '../../core/waiting.ts'
 import { numberOf } from '../format/archive.ts'
-import { type Catalog, type CatalogEntry, isGood, readCatalog } from '../format/catalog.ts'
+import { type CatalogEntry, type Inventory, isGood, readInventory } from '../format/catalog.ts'
 import { packNamePattern } from '../format/pack.ts'
 import { partialSuffix } from '../target/directory-target.ts'
 import { pinDays, readPins } from '../target/pins.ts'
-import type { FilePath, Target } from '../target/target.ts'
+import { type FilePath, filesAtOnce, type Target } from '../target/target.ts'
 import type { BackupRun } from './backup-run.ts'
 import { notKept } from './retention-rule.ts'
 
-/** Deletes the backups that are not kept, then the files that no backup needs. Returns the remaining backups. */
-export async function cleanUp(run: BackupRun, found: Catalog): Promise<Catalog> {
+/** Deletes the backups that are not kept, then the files that no backup needs. Returns what remains. */
+export async function cleanUp(run: BackupRun, found: Inventory): Promise<Inventory> {
   const { archive, source, lock, job } = run
   const { keep } = run.choices
   const { target } = archive
@@ -21,14 +22,15 @@ export async function cleanUp(run: BackupRun, found: Catalog): Promise<Catalog> 
     await target.remove(`manifests/${id}`)
     job.removed.push(id)
   }
-  const catalog = expired.length > 0 ? await readCatalog(archive) : found
-  const unused = await unusedFiles(target, catalog)
-  if (unused.length > 0) await lock.confirm()
-  for (const path of unused) {
+  const inventory = expired.length > 0 ? await readInventory(archive) : found
+  const unused = await unusedFiles(target, inventory)
+  if (unused.length === 0) return inventory
+  await lock.confirm()
+  await forEachAtOnce(unused.values(), filesAtOnce, async (path) => {
     job.signal.throwIfAborted()
     await target.remove(path)
-  }
-  return catalog
+  })
+  return { ...inventory, packs: await target.list('packs') }
 }
 
 /**
@@ -57,15 +59,14 @@ async function expiredAmong(
  */
 async function unusedFiles(
   target: Target,
-  { backups, unreadable, unusedPacks }: Catalog
+  { backups, unreadable, packs, usedPacks }: Inventory
 ): Promise<FilePath[]> {
-  const packs = await target.list('packs')
   const newest = numberOf(backups.at(-1)?.id ?? '0')
   // An unreadable manifest may need any pack up to its number.
   const oldest = numberOf(unreadable.at(-1)?.id ?? '0') + 1
   const isUnused = (name: string) =>
     packNamePattern.test(name) &&
-    (unusedPacks.has(name) || !packs.has(name)) &&
+    !usedPacks.has(name) &&
     numberOf(name) >= oldest &&
     numberOf(name) <= newest
   const paths: FilePath[] = []

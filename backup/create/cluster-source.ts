@@ -32,6 +32,8 @@ export interface ClusterSource {
   catchUp(): Promise<unknown>
   /** Returns what a manifest says about the cluster. */
   describe(): Pick<Summary, 'release' | 'cluster' | 'buckets'>
+  /** Estimates the size of a full backup from this node's share of the rows. Returns 0 if it has none. */
+  estimateBytes(): Promise<number>
   /** Whether the node is in another region. */
   isFar(node: string): boolean
   /** The smallest `w` that the settings or any bucket give as a number; Infinity if all use majorities. */

@@ -2,7 +2,12 @@ import { messageOf } from '../../core/errors.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
 import { firstGeneration } from '../../storage/rows/stored-bucket.ts'
 import { type Archive, numberOf } from '../format/archive.ts'
-import { type Catalog, describeIncomplete, readCatalog } from '../format/catalog.ts'
+import {
+  type Catalog,
+  describeIncomplete,
+  type Inventory,
+  readInventory
+} from '../format/catalog.ts'
 import {
   type BackupManifest,
   backupFormat,
@@ -19,9 +24,10 @@ import type { Job } from '../job.ts'
 import { type BackupJobContext, pace } from '../job-context.ts'
 import { checkNotVanished } from '../known-targets.ts'
 import { BackupReader, openBackup } from '../read/backup-reader.ts'
-import { backupFailed } from '../target/target.ts'
+import { backupFailed, hasFile } from '../target/target.ts'
 import { TargetLock } from '../target/target-lock.ts'
 import type { BackupChoices, BackupRun } from './backup-run.ts'
+import { checkRoom, manifestPacksMax, packsFor } from './capacity.ts'
 import { cleanUp } from './clean-up.ts'
 import { PackWriter } from './pack-writer.ts'
 import { PartitionCopy } from './partition-copy.ts'
@@ -55,12 +61,9 @@ export async function createBackup(
 
 async function writeBackup(run: BackupRun): Promise<void> {
   const { archive, job, knownTargets, choices } = run
-  const found = await readCatalog(archive)
-  checkTarget(run, found)
-  // Cleaning first lets a stricter rule make room in a full target.
-  const catalog = await tryCleanUp(run, found)
+  const { catalog, newPacks } = await prepareTarget(run)
   job.enter('copying')
-  const manifest = await copyCluster(run, catalog)
+  const manifest = await copyCluster(run, catalog, newPacks)
   await commit(run, manifest)
   knownTargets.set(archive.target.name, {
     backup: manifest.id,
@@ -68,16 +71,31 @@ async function writeBackup(run: BackupRun): Promise<void> {
   })
   if (choices.verify) await readBack(run, manifest)
   job.enter('cleaning')
-  await tryCleanUp(run, await readCatalog(archive))
+  await tryCleanUp(run, await readInventory(archive))
   if (manifest.missingNodes.length === 0) return
   throw backupFailed(`${describeIncomplete(manifest)}; run the command again when they are back`)
 }
 
-/** Deletes old files, and returns the remaining backups. A failure becomes a note, because it does not harm the new backup. */
-function tryCleanUp(run: BackupRun, catalog: Catalog): Promise<Catalog> {
-  return cleanUp(run, catalog).catch((thrown: unknown) => {
+/** Checks and cleans the target. Returns its backups, and the number of packs that the new one may add. */
+async function prepareTarget(run: BackupRun): Promise<{ catalog: Catalog; newPacks: number }> {
+  const { archive, source } = run
+  const found = await readInventory(archive)
+  checkTarget(run, found)
+  // Cleaning first lets a stricter rule make room in a full target.
+  const { backups, unreadable, packs } = await tryCleanUp(run, found)
+  const { cluster } = source.describe()
+  const previousBytes = backups.findLast((one) => one.cluster.id === cluster.id)?.bytes ?? 0
+  const newPacks = packsFor((await source.estimateBytes()) || previousBytes)
+  const manifests = backups.length + unreadable.length
+  checkRoom({ name: archive.target.name, packs: packs.size, manifests }, newPacks)
+  return { catalog: { backups, unreadable }, newPacks }
+}
+
+/** Deletes old files, and returns what remains. A failure becomes a note, because it does not harm the new backup. */
+function tryCleanUp(run: BackupRun, found: Inventory): Promise<Inventory> {
+  return cleanUp(run, found).catch((thrown: unknown) => {
     run.job.note(`old files were not deleted: ${messageOf(thrown)}`)
-    return catalog
+    return found
   })
 }
 
@@ -103,7 +121,11 @@ function checkTarget(run: BackupRun, { backups, unreadable }: Catalog): void {
 }
 
 /** Writes the packs of a new backup, and returns the manifest that is yet to be committed. */
-async function copyCluster(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
+async function copyCluster(
+  run: BackupRun,
+  catalog: Catalog,
+  newPacks: number
+): Promise<BackupManifest> {
   const { archive, source, job, choices } = run
   const { partitions } = source.ring()
   const backupNumber = nextBackupNumber(archive, catalog)
@@ -111,7 +133,8 @@ async function copyCluster(run: BackupRun, catalog: Catalog): Promise<BackupMani
   // overwrite this manifest, and then delete it.
   const id = backupId(backupNumber, job.nowMs())
   const stored = new StoredLeaves(partitions)
-  await stored.load(run, choices.full ? null : await previousOf(run, catalog), backupNumber)
+  const previous = choices.full ? null : await previousOf(run, catalog)
+  await stored.load(run, previous, backupNumber, manifestPacksMax - newPacks)
   await source.catchUp()
   const bucketsAtStart = source.describe().buckets
   const missingNodes = await copyPartitions(run, stored, backupNumber)
@@ -201,8 +224,9 @@ async function previousOf(
 /** Writes the manifest, but only while all its packs exist and no other run can delete them. */
 async function commit({ archive, lock, job }: BackupRun, manifest: BackupManifest): Promise<void> {
   const { target } = archive
-  const files = await target.list('packs')
-  const lost = manifest.packs.find(({ name, bytes }) => files.get(name) !== bytes)
+  const names = new Set(manifest.packs.map(({ name }) => name))
+  const files = await target.list('packs', (name) => names.has(name))
+  const lost = manifest.packs.find(({ name, bytes }) => !hasFile(files, name, bytes))
   if (lost !== undefined) {
     throw backupFailed(`${target.name}/packs/${lost.name} has vanished; run the command again`)
   }
@@ -220,12 +244,17 @@ async function commit({ archive, lock, job }: BackupRun, manifest: BackupManifes
   job.backup = manifest.id
 }
 
-/** Reads a new backup back. The reader marks a damaged pack, so the next run stores its leaves again. */
+/**
+ * Reads back the packs that a new backup has added, and only the indexes of the others. The reader marks a damaged pack,
+ * so the next run stores its leaves again.
+ */
 async function readBack(context: BackupJobContext, manifest: BackupManifest): Promise<void> {
   const { archive, job } = context
   job.enter('checking')
   const reader = new BackupReader(context, await openBackup(archive, manifest.id))
-  const { problems } = await reader.read((_, bytes) => pace(context, bytes))
+  const names = manifest.packs.map(({ name }) => name)
+  const reused = new Set(names.filter((name) => numberOf(name) !== numberOf(manifest.id)))
+  const { problems } = await reader.read((_, bytes) => pace(context, bytes), reused)
   for (const problem of problems) job.problem(problem)
   if (problems.size === 0) return
   throw backupFailed(`backup ${manifest.id} is damaged; run the command again for an intact one`)

@@ -1,12 +1,11 @@
-import { mebi } from '../../core/limits.ts'
 import { type Block, blockRowsMax, rowCountOf } from '../format/block.ts'
 import { PackBuilder } from '../format/pack.ts'
 import { backupFailed } from '../target/target.ts'
 import type { BackupRun } from './backup-run.ts'
+import { packBytesMin, packGrowth } from './capacity.ts'
 import type { StoredLeaves } from './stored-leaves.ts'
 
-const packBytes = 16 * mebi
-/** A slow run writes smaller packs, so that an interruption loses little. */
+/** A slow run writes smaller packs, so that an interruption loses little. This age grows with the packs. */
 const packAgeMsMax = 10_000
 
 /** Puts blocks into packs. One pack is written while the next is filled. */
@@ -40,8 +39,9 @@ export class PackWriter {
     const pack = this.#open
     pack.add(partition, block)
     job.counts.rowsSent += rowCountOf(block)
-    const isOld = performance.now() - this.#openedMs > packAgeMsMax
-    if (pack.bytes >= packBytes || pack.isIndexFull || isOld) this.#close(pack)
+    const growth = packGrowth(this.#stored.packCount)
+    const isOld = performance.now() - this.#openedMs > growth * packAgeMsMax
+    if (pack.bytes >= growth * packBytesMin || pack.isIndexFull || isOld) this.#close(pack)
     // This bounds the memory if the target is slower than the cluster.
     await this.#previous
   }

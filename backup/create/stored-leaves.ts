@@ -7,6 +7,7 @@ import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
 import { numberOf } from '../format/archive.ts'
 import { type BackupManifest, bytesOfPacks, noPack } from '../format/manifest.ts'
 import { type PackFile, type PackIndex, packNamePattern, readIndex } from '../format/pack.ts'
+import { hasFile } from '../target/target.ts'
 import type { BackupRun } from './backup-run.ts'
 
 /** The share of current rows below which a pack is not used again, so that retention can free it. */
@@ -36,13 +37,27 @@ export class StoredLeaves {
     this.#isChosen = new Uint8Array(leaves)
   }
 
-  /** Learns the leaves of the previous backup, then those of interrupted runs for backup `number`. */
+  /** The number of packs that the backup may use so far. */
+  get packCount(): number {
+    return this.#packs.length
+  }
+
+  /**
+   * Learns the leaves of the previous backup, then those of interrupted runs for backup `number`. It learns none if they
+   * are in more than `packsMax` packs.
+   */
   async load(
     { archive, job }: BackupRun,
     previous: BackupManifest | null,
-    number: number
+    number: number,
+    packsMax: number
   ): Promise<void> {
-    const files = await archive.target.list('packs')
+    const packs = previous?.packs ?? []
+    const isLeftOver = (name: string) => numberOf(name) === number && packNamePattern.test(name)
+    const names = new Set(packs.map(({ name }) => name))
+    const files = await archive.target.list('packs', (name) => names.has(name) || isLeftOver(name))
+    const leftOver = [...files.keys().filter(isLeftOver)]
+    if (packs.length + leftOver.length > packsMax) return
     const damaged = await archive.target.list('damaged')
     /** Returns the index of a pack, or null if this backup cannot use the pack. */
     const read = async (pack: PackFile): Promise<PackIndex | null> => {
@@ -50,7 +65,7 @@ export class StoredLeaves {
       try {
         checkInput(!damaged.has(pack.name), 'a check has found damage')
         checkInput(files.has(pack.name), 'it is missing')
-        checkInput(files.get(pack.name) === pack.bytes, 'its size has changed')
+        checkInput(hasFile(files, pack.name, pack.bytes), 'its size has changed')
         const index = await readIndex(archive, pack)
         return index.partitions === this.#partitions ? index : null
       } catch (thrown) {
@@ -59,7 +74,6 @@ export class StoredLeaves {
         return null
       }
     }
-    const packs = previous?.packs ?? []
     const dropped = fragmentsAmong(packs)
     // Each leaf is live in one pack, so the order does not matter.
     await forEachAtOnce(packs.entries(), indexesAtOnce, async ([position, pack]) => {
@@ -68,8 +82,8 @@ export class StoredLeaves {
       if (index !== null && liveShare(index, isLive) >= liveShareMin)
         this.#learn(pack, index, isLive)
     })
-    for (const [name, bytes] of files) {
-      if (!packNamePattern.test(name) || numberOf(name) !== number) continue
+    for (const name of leftOver) {
+      const bytes = files.get(name) ?? 0
       const index = await read({ name, bytes })
       if (index !== null) this.#learn({ name, bytes }, index, () => true)
     }

@@ -1,3 +1,4 @@
+import { hasFile, type Listing } from '../target/target.ts'
 import type { Archive } from './archive.ts'
 import {
   bytesOfPacks,
@@ -6,6 +7,7 @@ import {
   type Summary,
   type Unreadable
 } from './manifest.ts'
+import type { PackFile } from './pack.ts'
 
 /**
  * The part of a manifest that a catalog keeps. Its size is small and bounded, because a target can hold many manifests.
@@ -13,7 +15,7 @@ import {
 export interface CatalogEntry extends Omit<Summary, 'format' | 'partitions' | 'buckets' | 'packs'> {
   /** The size of all its packs. */
   readonly bytes: number
-  /** The first of its packs that are missing or marked as damaged. */
+  /** The first of its packs that are marked as damaged, or that an inventory finds missing. */
   readonly badPacks: readonly string[]
 }
 
@@ -21,21 +23,44 @@ export interface CatalogEntry extends Omit<Summary, 'format' | 'partitions' | 'b
 export interface Catalog {
   readonly backups: readonly CatalogEntry[]
   readonly unreadable: readonly Unreadable[]
-  /** The files in `packs` that no readable manifest names. */
-  readonly unusedPacks: ReadonlySet<string>
+}
+
+/** A catalog that has been compared with the files in `packs`. */
+export interface Inventory extends Catalog {
+  readonly packs: Listing
+  /** The files in `packs` that a readable manifest names. */
+  readonly usedPacks: ReadonlySet<string>
 }
 
 const badPacksMax = 20
 
-/** Reads all manifests of a target, one at a time. Errors: `backup_failed`. */
+/** Reads all manifests of a target, one at a time. It does not list the packs. Errors: `backup_failed`. */
 export async function readCatalog(archive: Archive): Promise<Catalog> {
+  return readEntries(archive, await listBackupIds(archive), () => true)
+}
+
+/** Like `readCatalog`, but it also finds the missing and the unused packs. */
+export async function readInventory(archive: Archive): Promise<Inventory> {
   // The ids come first, so the listing of the packs is not older than any manifest.
   const ids = await listBackupIds(archive)
-  const files = await archive.target.list('packs')
+  const packs = await archive.target.list('packs')
+  const usedPacks = new Set<string>()
+  const catalog = await readEntries(archive, ids, ({ name, bytes }) => {
+    if (packs.has(name)) usedPacks.add(name)
+    return hasFile(packs, name, bytes)
+  })
+  return { ...catalog, packs, usedPacks }
+}
+
+/** `isPresent` is called for every pack of every readable manifest. */
+async function readEntries(
+  archive: Archive,
+  ids: readonly string[],
+  isPresent: (pack: PackFile) => boolean
+): Promise<Catalog> {
   const damaged = await archive.target.list('damaged')
   const backups: CatalogEntry[] = []
   const unreadable: Unreadable[] = []
-  const unusedPacks = new Set(files.keys())
   for (const id of ids) {
     archive.signal.throwIfAborted()
     const manifest = await readBackupManifest(archive, id)
@@ -45,9 +70,8 @@ export async function readCatalog(archive: Archive): Promise<Catalog> {
     }
     const { release, cluster, startedMs, finishedMs, missingNodes, rows, addedBytes, packs } =
       manifest
-    for (const { name } of packs) unusedPacks.delete(name)
     const badPacks = packs
-      .filter(({ name, bytes }) => files.get(name) !== bytes || damaged.has(name))
+      .filter((pack) => !isPresent(pack) || damaged.has(pack.name))
       .slice(0, badPacksMax)
       .map(({ name }) => name)
     const bytes = bytesOfPacks(packs)
@@ -64,7 +88,7 @@ export async function readCatalog(archive: Archive): Promise<Catalog> {
       badPacks
     })
   }
-  return { backups, unreadable, unusedPacks }
+  return { backups, unreadable }
 }
 
 /** Whether the backup is complete and not known to be damaged. */

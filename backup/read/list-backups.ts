@@ -1,6 +1,6 @@
 import { isoTime } from '../../core/wording.ts'
 import type { Archive } from '../format/archive.ts'
-import { type CatalogEntry, readCatalog } from '../format/catalog.ts'
+import { type CatalogEntry, readInventory } from '../format/catalog.ts'
 
 /** One backup as the HTTP API and the command line show it. */
 interface ListedBackup {
@@ -30,7 +30,7 @@ export interface BackupList {
 
 /** Describes the backups of a target, oldest first. It reads no pack, but finds the missing ones. */
 export async function listBackups(archive: Archive): Promise<BackupList> {
-  const { backups, unreadable } = await readCatalog(archive)
+  const { backups, unreadable } = await readInventory(archive)
   return {
     target: archive.target.name,
     encrypted: archive.envelope.isEncrypted,

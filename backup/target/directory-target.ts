@@ -1,19 +1,25 @@
 import { constants } from 'node:fs'
-import { lstat, mkdir, open, opendir, rename, rm, stat, writeFile } from 'node:fs/promises'
+import { lstat, mkdir, open, opendir, rename, rm, stat, unlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { AnnealError, checkInput, codeOf, DecodeError, messageOf } from '../../core/errors.ts'
+import { forEachAtOnce } from '../../core/waiting.ts'
 import {
   backupFailed,
   checkFileCount,
   type FilePath,
   type FileRange,
   type Folder,
+  filesAtOnce,
+  type Listing,
   type Target
 } from './target.ts'
 
 /** The ending of a file that is being written. */
 export const partialSuffix = '.partial'
 
+/** A size costs a request to the file system, so the listing of a larger folder has only the sizes that are needed. */
+const sizedFilesMax = 2 ** 14
+const namesPerRead = 1024
 const pieceBytes = 512 * 1024
 /** The flags for reading. Without them, opening a named pipe would block a thread that the database needs. */
 const readFlags = constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOFOLLOW
@@ -36,14 +42,19 @@ export class DirectoryTarget implements Target {
     this.name = directory
   }
 
-  list(folder: Folder): Promise<ReadonlyMap<string, number>> {
+  list(folder: Folder, needsSize?: (name: string) => boolean): Promise<Listing> {
     return this.#attempt('list', folder, async (directory) => {
-      const sizes = new Map<string, number>()
-      for await (const { name } of (await unlessMissing(opendir(directory))) ?? []) {
+      const sizes = new Map<string, number | null>()
+      const entries = await unlessMissing(opendir(directory, { bufferSize: namesPerRead }))
+      for await (const { name } of entries ?? []) {
         checkFileCount(this, folder, sizes.size + 1)
+        sizes.set(name, null)
+      }
+      const sized = sizes.keys().filter((name) => sizes.size <= sizedFilesMax || needsSize?.(name))
+      await forEachAtOnce([...sized].values(), filesAtOnce, async (name) => {
         // A lock file may be replaced between `opendir` and `lstat`. The listing must still have it.
         sizes.set(name, (await unlessMissing(lstat(join(directory, name))))?.size ?? 0)
-      }
+      })
       return sizes
     })
   }
@@ -95,7 +106,7 @@ export class DirectoryTarget implements Target {
 
   remove(path: FilePath): Promise<void> {
     return this.#attempt('delete', path, async (file) => {
-      await rm(file, { force: true })
+      await unlessMissing(unlink(file))
       // Otherwise a power cut could bring back a manifest without its packs.
       if (path.startsWith('manifests/')) await syncDirectory(dirname(file))
     })

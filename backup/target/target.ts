@@ -8,15 +8,23 @@ export interface FileRange {
   readonly length: number
 }
 
-/** The most files that a listing reads. They bound the memory of a job. */
-const filesMax = { manifests: 50_000, packs: 2 ** 19, locks: 10_000, damaged: 2 ** 19 }
+/**
+ * The most files that a listing reads. They bound the memory of a job. They are well above the limits at which a backup
+ * is refused (`checkRoom`), so a target that backups have filled can still be listed and cleaned up.
+ */
+const filesMax = { manifests: 2 ** 16, packs: 2 ** 21, locks: 10_000, damaged: 2 ** 21 }
+/** The requests for single files that a job sends at once. */
+export const filesAtOnce = 16
+
+/** The names in a folder, with their sizes. A size is null if the target has not looked it up. */
+export type Listing = ReadonlyMap<string, number | null>
 
 /** A place for backups. A file appears whole or not at all. Errors of all methods: `backup_failed`. */
 export interface Target {
   /** The name for messages. It contains no secret. */
   readonly name: string
-  /** Maps the names in a folder to their sizes. */
-  list(folder: Folder): Promise<ReadonlyMap<string, number>>
+  /** Lists a folder. Of a very large one, it may have only the sizes for which `needsSize` returns true. */
+  list(folder: Folder, needsSize?: (name: string) => boolean): Promise<Listing>
   /**
    * Reads a range of a file, which must not be empty. Returns null if the file is missing, and fewer bytes if it ends
    * within the range. Errors: also DecodeError if it is not a regular file.
@@ -34,6 +42,12 @@ export function checkFileCount({ name }: Target, folder: Folder, count: number):
   throw backupFailed(
     `${name}/${folder} has more than ${filesMax[folder]} files; remove the foreign ones, or use a new target`
   )
+}
+
+/** Whether the listing has the file, and shows no other size for it. */
+export function hasFile(listing: Listing, name: string, bytes: number): boolean {
+  const size = listing.get(name)
+  return size === null || size === bytes
 }
 
 export function backupFailed(message: string): AnnealError {

@@ -20,7 +20,9 @@ import type { Clock, Timers } from '../../core/ports.ts'
 import type { Budget } from '../../repair/pacing/budget.ts'
 import type { ForegroundLatency } from '../../repair/pacing/foreground-latency.ts'
 import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
+import { allPartitions } from '../../ring/ring.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
+import { partitionRange, valuesOfRange } from '../../storage/rows/keys.ts'
 import { modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { checkBucketLimits } from '../cluster/buckets/bucket-limits.ts'
@@ -52,7 +54,7 @@ import type { NodeStorage } from './open-storage.ts'
 interface BackupNeeds {
   readonly ports: Pick<
     NodePorts,
-    'config' | 'timers' | 'log' | 'environment' | 'release' | 'keys' | 'machineClock'
+    'config' | 'timers' | 'log' | 'environment' | 'release' | 'keys' | 'machineClock' | 'database'
   >
   readonly storage: NodeStorage
   readonly network: NodeNetwork
@@ -274,6 +276,7 @@ function sourceOf(
     selfId,
     entryDigest: (...parts) => storage.trees.entryDigest(...parts),
     ring: () => cluster.ring,
+    estimateBytes: () => estimateBytes(ports, network),
     isFar: (id) => id !== selfId && cluster.isFar(id),
     catchUp: () => spread(links, [], { until: 'majority', timeoutMs: exchangeTimeoutMs }),
     describe: () => ({
@@ -319,6 +322,17 @@ function sourceOf(
       }
     }
   }
+}
+
+async function estimateBytes(
+  { database: { levels } }: BackupNeeds['ports'],
+  { selfId, cluster: { ring } }: NodeNetwork
+): Promise<number> {
+  const held = allPartitions(ring).filter((partition) => ring.holds(partition, selfId)).length
+  if (levels === null || held === 0) return 0
+  const rows = partitionRange(0, 1)
+  const bytes = (await levels.sizeOf(rows)) + (await levels.sizeOf(valuesOfRange(rows)))
+  return (bytes * ring.partitions) / held
 }
 
 async function askPeer(peers: Peers, id: string, request: SourceRequest): Promise<SourceResponse> {

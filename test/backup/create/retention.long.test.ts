@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
-import { readFile, rm, writeFile } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { backupId } from '../../../backup/format/manifest.ts'
 import { DirectoryTarget } from '../../../backup/target/directory-target.ts'
+import type { FilePath } from '../../../backup/target/target.ts'
 import { TargetLock } from '../../../backup/target/target-lock.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import {
@@ -35,13 +36,23 @@ test('a backup that is read back damaged does not count, and deletes no older on
   const { jobs, schedule } = cluster.node('n1').backup
   await create(cluster, { target })
   await cluster.sim.time.advance(60_000)
-  const pack = join(target, 'packs', (await filesIn(target, 'packs'))[0] ?? '')
-  const flipped = (await readFile(pack)).map((byte, at) => (at === 20 ? byte ^ 1 : byte))
-  await writeFile(pack, flipped)
+  const { write } = DirectoryTarget.prototype
+  const flipping = t.mock.method(
+    DirectoryTarget.prototype,
+    'write',
+    function (this: DirectoryTarget, path: FilePath, content?: Uint8Array) {
+      const flipped = content?.map((byte, at) => (at === 20 ? byte ^ 1 : byte))
+      return write.call(this, path, path.startsWith('packs/') ? flipped : content)
+    }
+  )
   const request = { target, keep: '1', verify: true }
-  const { state, problems, removed } = await finish(cluster, jobs.create(request))
+  const { state, problems, removed } = await finish(
+    cluster,
+    jobs.create({ ...request, full: true })
+  )
+  flipping.mock.restore()
   assert.deepEqual([state, removed], ['failed', []])
-  assert.match(problems.join(), /^packs\/000001-\w+ cannot be read/)
+  assert.match(problems.join(), /^packs\/000002-\w+ cannot be read/)
   assert.ok((schedule.ageMs ?? 0) >= 60_000)
   assert.equal((await create(cluster, request)).rowsSent, 5)
 })

@@ -1,0 +1,40 @@
+import { mebi } from '../../core/limits.ts'
+import { backupFailed } from '../target/target.ts'
+
+/** The size at which a pack of a small backup is closed. */
+export const packBytesMin = 16 * mebi
+/** A run has three packs in memory, so their size has a limit. */
+const growthMax = 8
+const packsPerStep = 4096
+/** A summary has room for these packs and the buckets. They hold over 30 TB. */
+export const manifestPacksMax = 250_000
+/** The most files that backups may add up to in a target. Release 0.5.0 can list no more. */
+const targetMax = { packs: 2 ** 19, manifests: 50_000 }
+
+/** Returns the factor by which the next pack is larger than `packBytesMin`, in a backup that has this many already. */
+export function packGrowth(packs: number): number {
+  return Math.min(growthMax, 1 + Math.floor(packs / packsPerStep))
+}
+
+/** Returns the number of packs in a full backup of this size. */
+export function packsFor(bytes: number): number {
+  let packs = 1
+  for (let left = bytes; left > packBytesMin; packs++) left -= packBytesMin * packGrowth(packs)
+  return packs
+}
+
+/** Refuses a backup of `newPacks` packs that would not fit a manifest or the target. Errors: `backup_failed`. */
+export function checkRoom(
+  { name, packs, manifests }: typeof targetMax & { readonly name: string },
+  newPacks: number
+): void {
+  if (newPacks > manifestPacksMax) {
+    throw backupFailed(
+      `the cluster is too large for a backup, whatever --keep says: it needs about ${newPacks} packs, and the limit is ${manifestPacksMax}; take snapshots of the volumes instead`
+    )
+  }
+  if (packs + newPacks <= targetMax.packs && manifests < targetMax.manifests) return
+  throw backupFailed(
+    `${name} has no room for another backup of about ${newPacks} packs: it has ${packs} of at most ${targetMax.packs} packs, and ${manifests} of at most ${targetMax.manifests} backups. Delete older backups with a stricter --keep or backup.keep, or use a new target`
+  )
+}
