@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto'
 import { assert } from '../core/assert.ts'
 import { ByteWriter, noBytes } from '../core/bytes.ts'
 import { AnnealError, checkInput, DecodeError } from '../core/errors.ts'
@@ -24,7 +25,12 @@ import type { Slice } from '../storage/rows/staged-rows.ts'
 import type { Store } from '../storage/rows/store.ts'
 import type { Generations } from '../storage/rows/stored-bucket.ts'
 import { isLockedObject } from '../storage/versions/object-codec.ts'
-import type { LeavesRead, SourceRequest, SourceResponse } from './create/cluster-source.ts'
+import type {
+  LeavesRead,
+  LeavesSummed,
+  SourceRequest,
+  SourceResponse
+} from './create/cluster-source.ts'
 import { writeRow } from './format/block.ts'
 import { compress } from './format/compression.ts'
 
@@ -50,6 +56,8 @@ export interface LeafSourceOptions {
   >
   readonly hints: Pick<HintStore, 'scanKeys'>
   readonly budget: BackgroundBudget
+  /** Counts the locks of atomic writes that this process has stored, and names their buckets. */
+  readonly lockedBuckets: { readonly count: number; since(count: number): string[] }
   readonly generations: Pick<Generations, 'isDropped'>
   /** Resolves when the tree of the partition is counted. Rejects if this node may not serve reads of it. */
   readonly checkReadable: (partition: number, asking: string | null) => Promise<void>
@@ -71,6 +79,8 @@ const notRequested = -1
 /** The replica's side of a backup. It keeps no state between requests. */
 export class LeafSource {
   readonly #options: LeafSourceOptions
+  /** Tells the lock marks of this process from those of an earlier one. */
+  readonly #processId = randomBytes(8).toString('hex')
 
   constructor(options: LeafSourceOptions) {
     this.#options = options
@@ -88,10 +98,21 @@ export class LeafSource {
     if (request.kind === 'listHints') return this.#listHints(request)
     if (request.kind === 'readLeaves') await this.#waitForBudget(asking ?? selfId)
     await checkReadable(partition, asking)
-    if (request.kind === 'sumLeaves') {
-      return { kind: 'leavesSummed', sums: trees.of(partition).leaves.toBytes() }
-    }
+    if (request.kind === 'sumLeaves') return this.#sumLeaves(request)
     return this.#readLeaves(partition, request.leaves, asking ?? selfId)
+  }
+
+  #sumLeaves({ partition, lockMark }: SourceRequest & { kind: 'sumLeaves' }): LeavesSummed {
+    const { trees, lockedBuckets } = this.#options
+    const [processId, count] = lockMark.split(' ', 2)
+    const knowsLocks = processId === this.#processId
+    return {
+      kind: 'leavesSummed',
+      sums: trees.of(partition).leaves.toBytes(),
+      lockMark: `${this.#processId} ${lockedBuckets.count}`,
+      knowsLocks,
+      lockedBuckets: knowsLocks ? lockedBuckets.since(Number(count)) : []
+    }
   }
 
   /** Lists one page of the keys for which this node holds hints. On the wire, an empty `next` marks the last page. */

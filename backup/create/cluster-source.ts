@@ -14,12 +14,10 @@ export type SourceRequest =
   | Message<'readLeaves', schema.ReadLeavesRequest>
   | Message<'listHints', schema.ListHintsRequest>
 
+export type LeavesSummed = Message<'leavesSummed', schema.LeavesSummed>
 export type LeavesRead = Message<'leavesRead', schema.LeavesRead>
 
-export type SourceResponse =
-  | Message<'leavesSummed', schema.LeavesSummed>
-  | LeavesRead
-  | Message<'hintsListed', schema.HintsListed>
+export type SourceResponse = LeavesSummed | LeavesRead | Message<'hintsListed', schema.HintsListed>
 
 /** The cluster, as the node that writes a backup sees it. */
 export interface ClusterSource {

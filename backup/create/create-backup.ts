@@ -5,6 +5,7 @@ import { type Archive, numberOf } from '../format/archive.ts'
 import {
   type Catalog,
   describeIncomplete,
+  describeTorn,
   type Inventory,
   readInventory
 } from '../format/catalog.ts'
@@ -32,6 +33,7 @@ import { cleanUp } from './clean-up.ts'
 import { PackWriter } from './pack-writer.ts'
 import { PartitionCopy } from './partition-copy.ts'
 import { StoredLeaves } from './stored-leaves.ts'
+import { TornBuckets } from './torn-buckets.ts'
 
 const partitionsAtOnce = 6
 
@@ -69,6 +71,8 @@ async function writeBackup(run: BackupRun): Promise<void> {
     backup: manifest.id,
     isEncrypted: archive.envelope.isEncrypted
   })
+  const tornNote = describeTorn(manifest)
+  if (tornNote !== null) job.note(tornNote)
   if (choices.verify) await readBack(run, manifest)
   job.enter('cleaning')
   await tryCleanUp(run, await readInventory(archive))
@@ -137,11 +141,13 @@ async function copyCluster(
   await stored.load(run, previous, backupNumber, manifestPacksMax - newPacks)
   await source.catchUp()
   const bucketsAtStart = source.describe().buckets
-  const missingNodes = await copyPartitions(run, stored, backupNumber)
+  const torn = new TornBuckets(source)
+  const missingNodes = await copyPartitions(run, stored, torn, backupNumber)
   // The buckets are described last. Otherwise the backup would keep a part of a bucket that was dropped meanwhile.
   await source.catchUp()
   const { release, cluster, buckets } = source.describe()
   noteDroppedBuckets(job, bucketsAtStart, buckets)
+  const tornBuckets = await torn.among(buckets, job.signal)
   const { packs, packOfLeaf, rows } = stored.toManifest()
   job.counts.rows = rows
   return {
@@ -150,6 +156,7 @@ async function copyCluster(
     release,
     cluster,
     buckets,
+    tornBuckets,
     startedMs: job.startedMs,
     finishedMs: job.nowMs(),
     missingNodes: [...missingNodes].sort().slice(0, missingNodesMax),
@@ -174,6 +181,7 @@ function nextBackupNumber({ target }: Archive, { backups, unreadable }: Catalog)
 async function copyPartitions(
   run: BackupRun,
   stored: StoredLeaves,
+  torn: TornBuckets,
   backupNumber: number
 ): Promise<ReadonlySet<string>> {
   const { source, job, choices } = run
@@ -181,7 +189,7 @@ async function copyPartitions(
   const packs = new PackWriter(run, stored, backupNumber)
   const missingNodes = new Set<string>()
   const allowsIncomplete = choices.allowIncomplete === true
-  const shared = { source, job, stored, packs, missingNodes, allowsIncomplete }
+  const shared = { source, job, stored, packs, torn, missingNodes, allowsIncomplete }
   let done = 0
   try {
     await forEachAtOnce(Array(partitions).keys(), partitionsAtOnce, async (partition) => {

@@ -9,6 +9,7 @@ import { forEachAtOnce } from '../../core/waiting.ts'
 import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
+import { bucketNameOf } from '../../storage/rows/stored-bucket.ts'
 import { decodeObject, encodeObject, isLockedObject } from '../../storage/versions/object-codec.ts'
 import { hashObject, hasIntent, type Versions } from '../../storage/versions/version.ts'
 import { blockOf, type Leaf, leavesIn, type PackedRow } from '../format/block.ts'
@@ -18,6 +19,7 @@ import type { ClusterSource } from './cluster-source.ts'
 import type { PackWriter } from './pack-writer.ts'
 import { PartitionView } from './partition-view.ts'
 import type { StoredLeaves } from './stored-leaves.ts'
+import type { TornBuckets } from './torn-buckets.ts'
 
 /** What the copies of all partitions of one backup share. */
 interface CopyOptions {
@@ -25,6 +27,7 @@ interface CopyOptions {
   readonly job: Job
   readonly stored: StoredLeaves
   readonly packs: PackWriter
+  readonly torn: TornBuckets
   /** The nodes that the backup has gone on without, in any partition. A copy adds to them. */
   readonly missingNodes: Set<string>
   /** Whether the backup goes on without nodes that stay unreadable. */
@@ -86,9 +89,10 @@ export class PartitionCopy {
   }
 
   async #attempt(): Promise<void> {
-    const { source, job } = this.#options
+    const { source, job, torn } = this.#options
     const view = await PartitionView.take(source, job, this.#partition)
     this.#requireCoverage(view, [...view.trees.keys()])
+    torn.begin(this.#partition, view.answers)
     for (const node of view.absences.keys()) {
       job.note(
         `replica ${node} did not always answer; a write with a lower w than usual may be only there`
@@ -238,12 +242,13 @@ export class PartitionCopy {
 
   /** An intent may be that of an acknowledged write, so it is resolved. A cluster that cannot do that still gets its backup. */
   async #read(key: ObjectKey, r: number): Promise<Versions> {
-    const { source, job } = this.#options
+    const { source, job, torn } = this.#options
     const versions = await source.read(key, r)
     if (!versions.some(hasIntent)) return versions
     return source.readResolved(key).catch((thrown) => {
       if (!(thrown instanceof AnnealError)) throw thrown
       job.note('an atomic write could not be resolved, so its keys may have their earlier values')
+      torn.add(bucketNameOf(key.bucket))
       return versions
     })
   }

@@ -8,7 +8,7 @@ import { LeafSums, leafBytes } from '../../storage/merkle/leaf-sums.ts'
 import { type ObjectKey, parseObjectKey } from '../../storage/rows/keys.ts'
 import type { Block } from '../format/block.ts'
 import type { Job } from '../job.ts'
-import type { ClusterSource } from './cluster-source.ts'
+import type { ClusterSource, LeavesSummed } from './cluster-source.ts'
 import { missingNodesOf } from './coverage.ts'
 
 export interface FetchedBlock extends Block {
@@ -23,6 +23,8 @@ export class PartitionView {
   readonly partition: number
   /** The trees of the replicas that have answered. */
   readonly trees = new Map<string, LeafSums>()
+  /** The answers that brought those trees. */
+  readonly answers = new Map<string, LeavesSummed>()
   /** Why each of the other replicas has not answered. */
   readonly absences = new Map<string, string>()
   /** The keys for which a replica awaits hints, by leaf. */
@@ -118,9 +120,11 @@ export class PartitionView {
   }
 
   async #sumLeaves(node: string): Promise<void> {
-    const response = await this.#source.ask(node, { kind: 'sumLeaves', partition: this.partition })
+    const request = { kind: 'sumLeaves', partition: this.partition, lockMark: '' } as const
+    const response = await this.#source.ask(node, request)
     if (response.kind !== 'leavesSummed') throw malformed(node)
     if (response.sums.length !== leavesPerPartition * leafBytes) throw malformed(node)
+    this.answers.set(node, response)
     this.trees.set(node, LeafSums.fromBytes(asBuffer(response.sums)))
   }
 

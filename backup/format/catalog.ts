@@ -12,7 +12,8 @@ import type { PackFile } from './pack.ts'
 /**
  * The part of a manifest that a catalog keeps. Its size is small and bounded, because a target can hold many manifests.
  */
-export interface CatalogEntry extends Omit<Summary, 'format' | 'partitions' | 'buckets' | 'packs'> {
+export interface CatalogEntry
+  extends Omit<Summary, 'format' | 'partitions' | 'buckets' | 'tornBuckets' | 'packs'> {
   /** The size of all its packs. */
   readonly bytes: number
   /** The first of its packs that are marked as damaged, or that an inventory finds missing. */
@@ -33,6 +34,8 @@ export interface Inventory extends Catalog {
 }
 
 const badPacksMax = 20
+const namedBucketsMax = 100
+const formatWithIntents = 4
 
 /** Reads all manifests of a target, one at a time. It does not list the packs. Errors: `backup_failed`. */
 export async function readCatalog(archive: Archive): Promise<Catalog> {
@@ -102,4 +105,20 @@ export function describeIncomplete({
   missingNodes
 }: Pick<Summary, 'id' | 'missingNodes'>): string {
   return `backup ${id} is incomplete: it may lack acknowledged writes, because ${missingNodes.join(', ')} could not be read`
+}
+
+/** Warns of the buckets, or of the wanted one, in which the backup may hold a part of an atomic write. Null if there are none. */
+export function describeTorn(summary: Summary, wanted?: string): string | null {
+  const { id, format, buckets, tornBuckets } = summary
+  // Release 0.5.0 has atomic writes, but its backups do not record them.
+  const consistent = buckets.filter(({ properties }) => properties.type === 'consistent')
+  const all = tornBuckets ?? (format < formatWithIntents ? [] : consistent.map(({ name }) => name))
+  const torn = all.filter((name) => wanted === undefined || name === wanted)
+  if (torn.length === 0) return null
+  const names = torn.slice(0, namedBucketsMax).map((name) => JSON.stringify(name))
+  const more = torn.length > names.length ? ` and ${torn.length - names.length} more` : ''
+  const cause = tornBuckets
+    ? 'Such writes may have run during the backup'
+    : 'Its release did not record whether any ran during the backup'
+  return `backup ${id} may hold only a part of an atomic write (a transaction) in ${torn.length === 1 ? 'bucket' : 'the buckets'} ${names.join(', ')}${more}. ${cause}. For a backup in which each is whole, pause the writers of those keys while \`anneal backup create\` runs`
 }

@@ -78,6 +78,8 @@ const summarySchema = Type.Object({
       properties: propertiesSchema
     })
   ),
+  /** The buckets of which the backup may hold a part of an atomic write. Releases up to 0.5.0 do not write it, and ignore it. */
+  tornBuckets: Type.Optional(Type.Array(Type.String({ maxLength: keyBytesCeiling }))),
   packs: Type.Array(
     Type.Object({
       name: Type.String({ pattern: packNamePattern.source }),
@@ -140,6 +142,7 @@ function storedSummaryOf(manifest: BackupManifest): Static<typeof summarySchema>
     release: manifest.release,
     cluster: manifest.cluster,
     buckets: manifest.buckets,
+    ...(manifest.tornBuckets && { tornBuckets: manifest.tornBuckets }),
     startedMs: manifest.startedMs,
     finishedMs: manifest.finishedMs,
     missingNodes: manifest.missingNodes,

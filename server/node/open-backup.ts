@@ -86,6 +86,7 @@ export function openNodeBackup(needs: BackupNeeds): NodeBackup {
     generations: cluster.generations,
     budget,
     hints,
+    lockedBuckets: needs.storage.lockedBuckets,
     async checkReadable(partition, asking) {
       if (!(await replica.standings.mayServeAfterStartup(partition, asking))) throw behindError()
       await keeper.ready(partition)

@@ -28,6 +28,7 @@ import { ReadRounds } from '../../storage/rows/read-rounds.ts'
 import { Store } from '../../storage/rows/store.ts'
 import type { StoreEvents } from '../../storage/rows/store-options.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
+import { LockedBuckets } from '../atomic/locked-buckets.ts'
 import { refuseContradictions } from '../config/config-error.ts'
 import { memoryBudget } from '../config/memory-budget.ts'
 import { processCount } from '../config/processes.ts'
@@ -45,6 +46,7 @@ export interface NodeStorage {
   readonly keeper: TreeKeeper
   readonly keyLog: KeyLog
   readonly counts: BucketCounts
+  readonly lockedBuckets: LockedBuckets
   readonly indexCheck: IndexCheck
   readonly disk: DiskWatch
   readonly space: SpaceCounters
@@ -123,7 +125,7 @@ export async function openNodeStorage(
   })
   const counts = new BucketCounts(trees)
   const keyLog = new KeyLog(trees, () => keyLogBytesMax(config, disk))
-  const derived = { trees, space, counts, keyLog }
+  const derived = { trees, space, counts, keyLog, lockedBuckets: new LockedBuckets() }
   const { events, storageState } = watchStore(ports, observers, disk, derived)
   const readRounds = new ReadRounds(timers)
   const store = await Store.open({
@@ -156,6 +158,7 @@ export async function openNodeStorage(
     keeper,
     keyLog,
     counts,
+    lockedBuckets: derived.lockedBuckets,
     indexCheck,
     timersAfterReads: readRounds.timersAfterReads,
     pendingBytesMax
@@ -289,7 +292,12 @@ function watchStore(
   ports: StoragePorts,
   { metrics, marks }: Observers,
   disk: DiskWatch,
-  { space, counts, keyLog }: Pick<NodeStorage, 'space' | 'counts' | 'keyLog'>
+  {
+    space,
+    counts,
+    keyLog,
+    lockedBuckets
+  }: Pick<NodeStorage, 'space' | 'counts' | 'keyLog' | 'lockedBuckets'>
 ): { events: StoreEvents; storageState: StorageState } {
   const { partitions } = ports.config.cluster
   const damageListeners: DamageListener[] = []
@@ -306,6 +314,7 @@ function watchStore(
       space.noteRow(key, before, after)
       counts.noteRow(key, before, after)
       keyLog.noteRow(key, before, after)
+      lockedBuckets.noteRow(key, after)
     },
     onBatchEnd: () => counts.closeBatch(),
     onDamage({ ringPosition, bucket, key }, reason) {

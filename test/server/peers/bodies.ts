@@ -370,8 +370,17 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     },
     plain
   ),
-  fc.record({ kind: kind('sumLeaves'), partition: uint32 }, plain),
-  fc.record({ kind: kind('leavesSummed'), sums: bytes }, plain),
+  fc.record({ kind: kind('sumLeaves'), partition: uint32, lockMark: text }, plain),
+  fc.record(
+    {
+      kind: kind('leavesSummed'),
+      sums: bytes,
+      lockMark: text,
+      knowsLocks: fc.boolean(),
+      lockedBuckets: fc.array(text)
+    },
+    plain
+  ),
   fc.record({ kind: kind('readLeaves'), partition: uint32, leaves: fc.array(uint32) }, plain),
   fc.record(
     {

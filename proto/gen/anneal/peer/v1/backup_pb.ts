@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/backup.proto.
  */
 export const file_anneal_peer_v1_backup: GenFile = /*@__PURE__*/
-  fileDesc("Chthbm5lYWwvcGVlci92MS9iYWNrdXAucHJvdG8SDmFubmVhbC5wZWVyLnYxIiUKEFN1bUxlYXZlc1JlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNIhwKDExlYXZlc1N1bW1lZBIMCgRzdW1zGAEgASgMIjYKEVJlYWRMZWF2ZXNSZXF1ZXN0EhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZsZWF2ZXMYAiADKA0iSgoKTGVhdmVzUmVhZBINCgVmcmFtZRgBIAEoDBIMCgRzdW1zGAIgASgMEg8KB2RhbWFnZWQYAyADKA0SDgoGbG9ja2VkGAQgAygNIkMKEExpc3RIaW50c1JlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNEg4KBnRhcmdldBgCIAEoCRIMCgRmcm9tGAMgASgMIikKC0hpbnRzTGlzdGVkEgwKBGtleXMYASADKAwSDAoEbmV4dBgCIAEoDCIUChJBc2tTY2hlZHVsZVJlcXVlc3QiOQoNU2NoZWR1bGVTdGF0ZRIUCgxoYXNfc2NoZWR1bGUYASABKAgSEgoKaXNfcnVubmluZxgCIAEoCCKiAQoTUmVzdG9yZVNsaWNlUmVxdWVzdBINCgVvcmRlchgBIAEoDBINCgVyYW5nZRgCIAEoDRIMCgRmcm9tGAMgASgBEg0KBXBhY2tzGAQgAygNEg8KB2lzX3JlZG8YBSABKAgSDwoHd29ya19tcxgGIAEoDRIQCgh1bnRpbF9tcxgHIAEoARIcChRieXRlc19wZXJfc2Vjb25kX21heBgIIAEoASL3AQoNU2xpY2VSZXN0b3JlZBIMCgRuZXh0GAEgASgBEgwKBHJvd3MYAiABKA0SDQoFYnl0ZXMYAyABKAESDAoEa2V5cxgEIAEoDRIPCgdleHBpcmVkGAUgASgNEhAKCHJlc3RvcmVkGAYgASgNEg8KB3NraXBwZWQYByABKA0SDgoGZmFpbGVkGAggASgNEhAKCHByb2JsZW1zGAkgAygJEhMKC3BhY2VkX2J5dGVzGAogASgBEg8KB2J1Y2tldHMYCyADKAkSDQoFcGFja3MYDCADKA0SEgoKaGFzX2J1Y2tldBgNIAEoCBIOCgZiYWxsb3QYDiABKAEylgMKBkJhY2t1cBJLCglTdW1MZWF2ZXMSIC5hbm5lYWwucGVlci52MS5TdW1MZWF2ZXNSZXF1ZXN0GhwuYW5uZWFsLnBlZXIudjEuTGVhdmVzU3VtbWVkEk0KClJlYWRMZWF2ZXMSIS5hbm5lYWwucGVlci52MS5SZWFkTGVhdmVzUmVxdWVzdBoaLmFubmVhbC5wZWVyLnYxLkxlYXZlc1JlYWQwARJKCglMaXN0SGludHMSIC5hbm5lYWwucGVlci52MS5MaXN0SGludHNSZXF1ZXN0GhsuYW5uZWFsLnBlZXIudjEuSGludHNMaXN0ZWQSUAoLQXNrU2NoZWR1bGUSIi5hbm5lYWwucGVlci52MS5Bc2tTY2hlZHVsZVJlcXVlc3QaHS5hbm5lYWwucGVlci52MS5TY2hlZHVsZVN0YXRlElIKDFJlc3RvcmVTbGljZRIjLmFubmVhbC5wZWVyLnYxLlJlc3RvcmVTbGljZVJlcXVlc3QaHS5hbm5lYWwucGVlci52MS5TbGljZVJlc3RvcmVkYgZwcm90bzM");
+  fileDesc("Chthbm5lYWwvcGVlci92MS9iYWNrdXAucHJvdG8SDmFubmVhbC5wZWVyLnYxIjgKEFN1bUxlYXZlc1JlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNEhEKCWxvY2tfbWFyaxgCIAEoCSJcCgxMZWF2ZXNTdW1tZWQSDAoEc3VtcxgBIAEoDBIRCglsb2NrX21hcmsYAiABKAkSEwoLa25vd3NfbG9ja3MYAyABKAgSFgoObG9ja2VkX2J1Y2tldHMYBCADKAkiNgoRUmVhZExlYXZlc1JlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNEg4KBmxlYXZlcxgCIAMoDSJKCgpMZWF2ZXNSZWFkEg0KBWZyYW1lGAEgASgMEgwKBHN1bXMYAiABKAwSDwoHZGFtYWdlZBgDIAMoDRIOCgZsb2NrZWQYBCADKA0iQwoQTGlzdEhpbnRzUmVxdWVzdBIRCglwYXJ0aXRpb24YASABKA0SDgoGdGFyZ2V0GAIgASgJEgwKBGZyb20YAyABKAwiKQoLSGludHNMaXN0ZWQSDAoEa2V5cxgBIAMoDBIMCgRuZXh0GAIgASgMIhQKEkFza1NjaGVkdWxlUmVxdWVzdCI5Cg1TY2hlZHVsZVN0YXRlEhQKDGhhc19zY2hlZHVsZRgBIAEoCBISCgppc19ydW5uaW5nGAIgASgIIqIBChNSZXN0b3JlU2xpY2VSZXF1ZXN0Eg0KBW9yZGVyGAEgASgMEg0KBXJhbmdlGAIgASgNEgwKBGZyb20YAyABKAESDQoFcGFja3MYBCADKA0SDwoHaXNfcmVkbxgFIAEoCBIPCgd3b3JrX21zGAYgASgNEhAKCHVudGlsX21zGAcgASgBEhwKFGJ5dGVzX3Blcl9zZWNvbmRfbWF4GAggASgBIvcBCg1TbGljZVJlc3RvcmVkEgwKBG5leHQYASABKAESDAoEcm93cxgCIAEoDRINCgVieXRlcxgDIAEoARIMCgRrZXlzGAQgASgNEg8KB2V4cGlyZWQYBSABKA0SEAoIcmVzdG9yZWQYBiABKA0SDwoHc2tpcHBlZBgHIAEoDRIOCgZmYWlsZWQYCCABKA0SEAoIcHJvYmxlbXMYCSADKAkSEwoLcGFjZWRfYnl0ZXMYCiABKAESDwoHYnVja2V0cxgLIAMoCRINCgVwYWNrcxgMIAMoDRISCgpoYXNfYnVja2V0GA0gASgIEg4KBmJhbGxvdBgOIAEoATKWAwoGQmFja3VwEksKCVN1bUxlYXZlcxIgLmFubmVhbC5wZWVyLnYxLlN1bUxlYXZlc1JlcXVlc3QaHC5hbm5lYWwucGVlci52MS5MZWF2ZXNTdW1tZWQSTQoKUmVhZExlYXZlcxIhLmFubmVhbC5wZWVyLnYxLlJlYWRMZWF2ZXNSZXF1ZXN0GhouYW5uZWFsLnBlZXIudjEuTGVhdmVzUmVhZDABEkoKCUxpc3RIaW50cxIgLmFubmVhbC5wZWVyLnYxLkxpc3RIaW50c1JlcXVlc3QaGy5hbm5lYWwucGVlci52MS5IaW50c0xpc3RlZBJQCgtBc2tTY2hlZHVsZRIiLmFubmVhbC5wZWVyLnYxLkFza1NjaGVkdWxlUmVxdWVzdBodLmFubmVhbC5wZWVyLnYxLlNjaGVkdWxlU3RhdGUSUgoMUmVzdG9yZVNsaWNlEiMuYW5uZWFsLnBlZXIudjEuUmVzdG9yZVNsaWNlUmVxdWVzdBodLmFubmVhbC5wZWVyLnYxLlNsaWNlUmVzdG9yZWRiBnByb3RvMw");
 
 /**
  * Asks a replica for all leaves of a partition's Merkle tree.
@@ -22,6 +22,13 @@ export type SumLeavesRequest = Message<"anneal.peer.v1.SumLeavesRequest"> & {
    * @generated from field: uint32 partition = 1;
    */
   partition: number;
+
+  /**
+   * `lock_mark` of an earlier response of this replica, or empty.
+   *
+   * @generated from field: string lock_mark = 2;
+   */
+  lockMark: string;
 };
 
 /**
@@ -41,6 +48,27 @@ export type LeavesSummed = Message<"anneal.peer.v1.LeavesSummed"> & {
    * @generated from field: bytes sums = 1;
    */
   sums: Uint8Array;
+
+  /**
+   * Names the replica's process, and the locks of atomic writes that it has stored so far. 0.5.0 sends none.
+   *
+   * @generated from field: string lock_mark = 2;
+   */
+  lockMark: string;
+
+  /**
+   * The mark in the request is from this process, so `locked_buckets` is complete.
+   *
+   * @generated from field: bool knows_locks = 3;
+   */
+  knowsLocks: boolean;
+
+  /**
+   * The buckets in which the replica has stored a lock since that mark, in any partition.
+   *
+   * @generated from field: repeated string locked_buckets = 4;
+   */
+  lockedBuckets: string[];
 };
 
 /**

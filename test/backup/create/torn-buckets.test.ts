@@ -1,0 +1,81 @@
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { changeBucket } from '../../../server/data/change-bucket.ts'
+import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
+import { runUntil, succeed, temporaryTarget } from '../backed-up-cluster.ts'
+
+const payload = { value: Buffer.from('v'), contentType: 'text/plain' }
+
+async function start(t: TestContext) {
+  const cluster = await OperatedCluster.start({ keys: 3, partitions: 16 })
+  const { sim } = cluster
+  const target = temporaryTarget(t)
+  for (const bucket of ['bank', 'locks'])
+    await sim.settle(changeBucket(cluster.node('n1'), bucket, { type: 'consistent' }))
+  const transfer = async () => {
+    const parts = new Map(['a', 'b'].map((key) => [key, { write: payload }]))
+    await sim.settle(cluster.node('n2').atomic.write('bank', parts, {}))
+    await sim.time.advance(500)
+  }
+  const lock = () => sim.settle(cluster.node('n2').data.put('locks', 'l', { ...payload, meta: [] }))
+  await transfer()
+
+  /** Runs `meanwhile` before n1 reads the last partition. Returns the buckets that the backup warns of. */
+  async function warnedOf(meanwhile: () => Promise<unknown>): Promise<string[]> {
+    const { leaves, jobs } = cluster.node('n1').backup
+    const answer = leaves.answer.bind(leaves)
+    const gate = Promise.withResolvers<void>()
+    let isHeld = false
+    leaves.answer = async (request, asking) => {
+      if (request.partition === 15) {
+        isHeld = true
+        await gate.promise
+      }
+      return answer(request, asking)
+    }
+    const job = jobs.create({ target })
+    await runUntil(cluster, () => isHeld && job.status().progress > 0.93)
+    await meanwhile()
+    gate.resolve()
+    const { notes } = await succeed(cluster, job)
+    leaves.answer = answer
+    const note = notes.find((one) => one.includes('atomic')) ?? ''
+    return ['bank', 'locks'].filter((bucket) => note.includes(`"${bucket}"`))
+  }
+  return { cluster, transfer, lock, warnedOf }
+}
+
+test('a backup names the buckets that had atomic writes meanwhile, and no others', async (t) => {
+  const { cluster, transfer, lock, warnedOf } = await start(t)
+  assert.deepEqual(await warnedOf(lock), [])
+  assert.deepEqual(await warnedOf(transfer), ['bank'])
+  await cluster.kill('n3')
+  assert.deepEqual(await warnedOf(lock), [])
+  assert.deepEqual(await warnedOf(transfer), ['bank'])
+})
+
+test('replicas that have restarted do not hide an atomic write', async (t) => {
+  const { cluster, transfer, warnedOf } = await start(t)
+  const warned = await warnedOf(async () => {
+    await transfer()
+    await cluster.kill('n2', 'n3')
+    await cluster.startNodes('n2', 'n3')
+    await cluster.sim.time.advance(5000)
+  })
+  assert.ok(warned.includes('bank'))
+})
+
+test('replicas of 0.5.0 do not hide an atomic write, and cause no warning without writes', async (t) => {
+  const { cluster, transfer, warnedOf } = await start(t)
+  for (const id of ['n2', 'n3']) {
+    const { leaves } = cluster.node(id).backup
+    const answer = leaves.answer.bind(leaves)
+    leaves.answer = async (request, asking) => {
+      const response = await answer(request, asking)
+      if (response.kind !== 'leavesSummed') return response
+      return { ...response, lockMark: '', knowsLocks: false, lockedBuckets: [] }
+    }
+  }
+  assert.deepEqual(await warnedOf(() => cluster.put('n1', 'all')), [])
+  assert.ok((await warnedOf(transfer)).includes('bank'))
+})
