@@ -40,7 +40,7 @@ export function registerBackup(program: CliCommand): void {
 function createCommand(backup: CliCommand): CliCommand {
   const command = addCommand(backup, 'create', {
     summary: 'write a backup',
-    details: `The backup holds every write that was acknowledged before it began. The node sends only the data that the target lacks, so an interrupted backup continues when you run the command again.\n\n${aboutTarget}`,
+    details: `The backup holds every write that was acknowledged before it began. The node sends each Merkle leaf that the target lacks, whole. In a large cluster in use nearly all leaves change, so every backup is a full one: set --keep, or take snapshots of the volumes instead. The command names the buckets in which the backup may hold a part of an atomic write.\n\n${aboutTarget}`,
     examples: [
       'backup create /var/backups/anneal',
       'backup create s3://backups/shop --keep 7d,4w --key-file backup.key'
@@ -48,7 +48,7 @@ function createCommand(backup: CliCommand): CliCommand {
   })
     .option('--keep <rule>', 'delete older backups except these, such as 7d,4w', keepRule)
     .option('--full', 'send all rows again')
-    .option('--verify', 'read the backup back before older ones are deleted')
+    .option('--verify', 'read the new files back before older backups are deleted')
     .option(
       '--allow-incomplete',
       'if needed nodes are down, save the rest; the exit code is still 1'

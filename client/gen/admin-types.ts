@@ -1297,7 +1297,7 @@ export interface BackupRequests {
      */
     readonly full?: boolean | undefined
     /**
-     * Read the backup back before it counts and older ones are deleted
+     * Read the new files back before the backup counts and older ones are deleted
      */
     readonly verify?: boolean | undefined
     /**

@@ -277,7 +277,11 @@ export const configSchema = {
       keepRule,
       'The rule for which older backups are kept after each scheduled backup. Default: all are kept.'
     ),
-    verify: setting(flag, true, 'Read each scheduled backup back before it counts as good.'),
+    verify: setting(
+      flag,
+      true,
+      'Read the new files of each scheduled backup back before it counts.'
+    ),
     key: optional(backupKey, 'The key that encrypts backups, unless the command gives another one.')
   },
   limits: {

@@ -84,6 +84,7 @@ export const scenes: readonly Scene[] = [
     before: `${lose('$(nodes)')}\nfor id in $(nodes); do install_node $id; done\nwait_for n1`
   },
   { page: operate, command: `for id in $(nodes); do on $id 'sudo systemctl start`, ...serves },
+  { page: operate, command: `for id in $(nodes); do\n  on $id 'sudo systemctl stop`, ...serves },
   { page: regions, command: 'anneal node leave', after: readsCart('us1') }
 ]
 

@@ -42,7 +42,7 @@ export const createBody = optionalFields({
   ...job,
   keep: text(`The backups to keep: ${keepWords}. Default: all`),
   full: yesOrNo('Use no pack of an earlier backup'),
-  verify: yesOrNo('Read the backup back before it counts and older ones are deleted'),
+  verify: yesOrNo('Read the new files back before the backup counts and older ones are deleted'),
   allowIncomplete: yesOrNo(
     'If nodes that it needs cannot be read, save the rest as an incomplete backup. The job still fails'
   ),
