@@ -1,4 +1,4 @@
-import { hasFile, type Listing } from '../target/target.ts'
+import { hasFile, type FolderListing } from '../target/target.ts'
 import type { Archive } from './archive.ts'
 import {
   bytesOfPacks,
@@ -28,7 +28,7 @@ export interface Catalog {
 
 /** A catalog that has been compared with the files in `packs`. */
 export interface Inventory extends Catalog {
-  readonly packs: Listing
+  readonly packs: FolderListing
   /** The files in `packs` that a readable manifest names. */
   readonly usedPacks: ReadonlySet<string>
 }

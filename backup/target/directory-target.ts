@@ -10,7 +10,7 @@ import {
   type FileRange,
   type Folder,
   filesAtOnce,
-  type Listing,
+  type FolderListing,
   type Target
 } from './target.ts'
 
@@ -42,7 +42,7 @@ export class DirectoryTarget implements Target {
     this.name = directory
   }
 
-  list(folder: Folder, needsSize?: (name: string) => boolean): Promise<Listing> {
+  list(folder: Folder, needsSize?: (name: string) => boolean): Promise<FolderListing> {
     return this.#attempt('list', folder, async (directory) => {
       const sizes = new Map<string, number | null>()
       const entries = await unlessMissing(opendir(directory, { bufferSize: namesPerRead }))

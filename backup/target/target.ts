@@ -17,14 +17,14 @@ const filesMax = { manifests: 2 ** 16, packs: 2 ** 21, locks: 10_000, damaged: 2
 export const filesAtOnce = 16
 
 /** The names in a folder, with their sizes. A size is null if the target has not looked it up. */
-export type Listing = ReadonlyMap<string, number | null>
+export type FolderListing = ReadonlyMap<string, number | null>
 
 /** A place for backups. A file appears whole or not at all. Errors of all methods: `backup_failed`. */
 export interface Target {
   /** The name for messages. It contains no secret. */
   readonly name: string
   /** Lists a folder. Of a very large one, it may have only the sizes for which `needsSize` returns true. */
-  list(folder: Folder, needsSize?: (name: string) => boolean): Promise<Listing>
+  list(folder: Folder, needsSize?: (name: string) => boolean): Promise<FolderListing>
   /**
    * Reads a range of a file, which must not be empty. Returns null if the file is missing, and fewer bytes if it ends
    * within the range. Errors: also DecodeError if it is not a regular file.
@@ -45,7 +45,7 @@ export function checkFileCount({ name }: Target, folder: Folder, count: number):
 }
 
 /** Whether the listing has the file, and shows no other size for it. */
-export function hasFile(listing: Listing, name: string, bytes: number): boolean {
+export function hasFile(listing: FolderListing, name: string, bytes: number): boolean {
   const size = listing.get(name)
   return size === null || size === bytes
 }

@@ -1,5 +1,8 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
+import { describeTorn } from '../../../backup/format/catalog.ts'
+import { openArchive } from '../../../backup/open-archive.ts'
+import { findBackups, openBackup } from '../../../backup/read/backup-reader.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import { runUntil, succeed, temporaryTarget } from '../backed-up-cluster.ts'
@@ -42,16 +45,22 @@ async function start(t: TestContext) {
     const note = notes.find((one) => one.includes('atomic')) ?? ''
     return ['bank', 'locks'].filter((bucket) => note.includes(`"${bucket}"`))
   }
-  return { cluster, transfer, lock, warnedOf }
+  return { cluster, target, transfer, lock, warnedOf }
 }
 
 test('a backup names the buckets that had atomic writes meanwhile, and no others', async (t) => {
-  const { cluster, transfer, lock, warnedOf } = await start(t)
+  const { cluster, target, transfer, lock, warnedOf } = await start(t)
   assert.deepEqual(await warnedOf(lock), [])
   assert.deepEqual(await warnedOf(transfer), ['bank'])
   await cluster.kill('n3')
   assert.deepEqual(await warnedOf(lock), [])
   assert.deepEqual(await warnedOf(transfer), ['bank'])
+  const archive = openArchive({ target }, t.signal)
+  const manifest = await openBackup(archive, (await findBackups(archive)).at(-1) ?? '')
+  assert.match(describeTorn(manifest, 'bank') ?? '', /"bank".*pause the writers/)
+  assert.equal(describeTorn(manifest, 'locks'), null)
+  const { tornBuckets: _, ...ofLastRelease } = manifest
+  assert.match(describeTorn(ofLastRelease, 'locks') ?? '', /did not record/)
 })
 
 test('replicas that have restarted do not hide an atomic write', async (t) => {
