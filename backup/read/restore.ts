@@ -5,7 +5,7 @@ import { hash128 } from '../../core/hash.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { ballotAt } from '../../storage/versions/acceptance.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
-import { describeIncomplete, isGood, readCatalog } from '../format/catalog.ts'
+import { describeIncomplete, describeTorn, isGood, readCatalog } from '../format/catalog.ts'
 import type { BackupManifest, SavedProperties } from '../format/manifest.ts'
 import type { BackupJobContext } from '../job-context.ts'
 import type { ArchiveAccess } from '../open-archive.ts'
@@ -77,6 +77,8 @@ class Restore {
     const manifest = await this.#chooseBackup()
     job.backup = manifest.id
     await this.#checkComplete(manifest)
+    const tornNote = describeTorn(manifest, bucket)
+    if (tornNote !== null) job.note(tornNote)
     await this.#source.catchUp()
     const order = this.#orderOf(manifest)
     const resumed = this.#resumedCursors(order)

@@ -5,7 +5,7 @@ import { openArchive } from '../../../backup/open-archive.ts'
 import { findBackups, openBackup } from '../../../backup/read/backup-reader.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
-import { runUntil, succeed, temporaryTarget } from '../backed-up-cluster.ts'
+import { finish, runUntil, succeed, temporaryTarget } from '../backed-up-cluster.ts'
 
 const payload = { value: Buffer.from('v'), contentType: 'text/plain' }
 
@@ -59,6 +59,8 @@ test('a backup names the buckets that had atomic writes meanwhile, and no others
   const manifest = await openBackup(archive, (await findBackups(archive)).at(-1) ?? '')
   assert.match(describeTorn(manifest, 'bank') ?? '', /"bank".*pause the writers/)
   assert.equal(describeTorn(manifest, 'locks'), null)
+  const restore = cluster.node('n1').backup.jobs.restore({ target, dryRun: true, bucket: 'bank' })
+  assert.match((await finish(cluster, restore)).notes.join(), /atomic write .* "bank"/)
   const { tornBuckets: _, ...ofLastRelease } = manifest
   assert.match(describeTorn(ofLastRelease, 'locks') ?? '', /did not record/)
 })
