@@ -1,4 +1,4 @@
-import { hasFile, type FolderListing } from '../target/target.ts'
+import { type FolderListing, hasFile } from '../target/target.ts'
 import type { Archive } from './archive.ts'
 import {
   bytesOfPacks,

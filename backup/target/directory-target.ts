@@ -9,8 +9,8 @@ import {
   type FilePath,
   type FileRange,
   type Folder,
-  filesAtOnce,
   type FolderListing,
+  filesAtOnce,
   type Target
 } from './target.ts'
 
