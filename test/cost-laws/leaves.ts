@@ -17,10 +17,10 @@ const partitions = 8
 /** Two leaves of each partition are in use. */
 const usedLeafEvery = leavesPerPartition / 2
 export const usedLeaves = (partitions * leavesPerPartition) / usedLeafEvery
-export const rowsPerLeaf = { thin: 2, full: 32 }
+const rowsPerLeaf = { thin: 2, full: 32 }
 
 /** Returns keys of which each used leaf has `count`. Any `usedLeaves` keys in a row lie in different leaves. */
-export function keysInLeaves(bucket: string, type: BucketType, count: number): string[] {
+function keysInLeaves(bucket: string, type: BucketType, count: number): string[] {
   const stored = storedBucket(bucket, { number: 1, type })
   const found = new Array<number>(usedLeaves).fill(0)
   const keys = new Array<string>(usedLeaves * count)
@@ -152,7 +152,7 @@ export async function onThinAndFullLeaves(
 }
 
 /** The rows that each replica has more if its leaves are full. */
-export const addedRows = usedLeaves * (rowsPerLeaf.full - rowsPerLeaf.thin)
+const addedRows = usedLeaves * (rowsPerLeaf.full - rowsPerLeaf.thin)
 
 /**
  * Asserts that a job costs no more on full leaves, except for `perAddedRow`. The tolerance is far less than what one node
