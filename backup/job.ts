@@ -149,7 +149,7 @@ export class Job {
     const { keys, restored, skipped, failed } = this.counts
     if (this.#state === 'failed' && keys > 0 && restored + skipped + failed === keys)
       return `the other ${restored + skipped} keys are done`
-    return `the restore is incomplete (${restored} of ${keys} keys were written), and continues when it is run again with --backup ${this.backup}`
+    return `the restore is incomplete (${restored} of ${keys} keys were written), and can be run again with --backup ${this.backup}`
   }
 
   /** Asks the work to stop. The state changes once it has stopped. */

@@ -120,7 +120,9 @@ export class Jobs {
       if (key !== undefined && (encryptionKey !== undefined || !mayBeBackupKey(key)))
         throw needsBucket('key')
     }
-    const access = { ...request, key: isAmbiguous ? key : encryptionKey }
+    if (key !== undefined && !isAmbiguous && request.prefix !== undefined)
+      throw new AnnealError('bad_parameter', 'give either key or prefix, but not both')
+    const access = { ...request, key: isAmbiguous ? key : encryptionKey || undefined }
     const earlier = this.all.filter(({ action }) => action === 'restore')
     return this.#start('restore', access, async (opened) => {
       const { job } = opened

@@ -13,6 +13,9 @@ import type { BackedUpKey } from './backup-reader.ts'
 /** Whether the key's leaf was empty. It is false if a replica or a hint holder did not answer. Never rejects. */
 export type EmptyLeafTest = (key: BackedUpKey, type: BucketType) => Promise<boolean>
 
+/** A frozen replica must not hold a slice up until it has run out of time. */
+const viewMsMax = 4000
+
 /**
  * Finds the leaves in which no replica and no hint held a row when a restore first came to their partition. A key in
  * such a leaf has no earlier version to supersede, so the restore need not read it. `found` keeps the result for each partition.
@@ -26,8 +29,9 @@ export function findEmptyLeaves(
   async function find(partition: number): Promise<Uint8Array> {
     const flags = new Uint8Array(leavesPerPartition)
     // Without a view, no leaf counts as empty, and the restore reads each key before it writes.
-    const view = await PartitionView.take(source, job, partition).catch(() => null)
-    if (view === null || view.absences.size > 0) return flags
+    const taking = PartitionView.take(source, job, partition)
+    const view = await Promise.race([taking, job.sleep(viewMsMax)]).catch(() => null)
+    if (!view || view.absences.size > 0) return flags
     const trees = [...view.trees.values()]
     return flags.map((_, leaf) =>
       Number(!view.hinted.has(leaf) && trees.every((tree) => tree.count(leaf) === 0))

@@ -6,6 +6,7 @@ import { leavesPerPartition } from '../../core/limits.ts'
 import { ballotAt } from '../../storage/versions/acceptance.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
 import { describeIncomplete, describeTorn, isGood, readCatalog } from '../format/catalog.ts'
+import { mayBeBackupKey } from '../format/encryption.ts'
 import type { BackupManifest, SavedProperties } from '../format/manifest.ts'
 import type { BackupJobContext } from '../job-context.ts'
 import type { ArchiveAccess } from '../open-archive.ts'
@@ -59,6 +60,10 @@ class Restore {
   readonly #request: RestoreRequest
   /** The buckets that the restore writes to, by their names in this cluster. */
   readonly #planned = new Map<string, RestoredBucket>()
+  /** Monotonic. */
+  readonly #sinceMs: number
+  /** This run, as the record of its progress names it. */
+  #run = { name: '', startedMs: 0 }
 
   constructor(context: BackupJobContext, cluster: RestoredCluster, request: RestoreRequest) {
     this.#context = context
@@ -67,6 +72,7 @@ class Restore {
     this.#members = cluster.members
     this.#access = cluster.access
     this.#request = request
+    this.#sinceMs = cluster.members.clock.monotonic()
   }
 
   async run(): Promise<void> {
@@ -83,10 +89,22 @@ class Restore {
     const order = this.#orderOf(manifest)
     const resumed = this.#resumedCursors(order)
     const cursors = resumed ?? Array<number>(order.ranges).fill(rangeStart)
-    const resumedAs = this.#progressName(order)
-    const passes = new SharedPasses(this.#context, this.#source, this.#members, manifest, cursors)
+    const startedMs = Math.max(
+      Math.floor(order.startedMs),
+      (this.#members.progress()?.startedMs ?? 0) + 1
+    )
+    this.#run = { name: this.#progressName(order), startedMs }
+    const passes = new SharedPasses(
+      this.#context,
+      this.#source,
+      this.#members,
+      manifest,
+      cursors,
+      this.#checkCurrent
+    )
     const { buckets, ballot } = await this.#survey(manifest, passes, order, resumed !== null)
     await this.#planBuckets(buckets)
+    this.#checkCurrent()
     const pin = { backup: manifest.id, clusterId: destination.clusterId() }
     const isRepeat = !dryRun && (resumed !== null || (await this.#ownPins()).length > 0)
     if (!dryRun) {
@@ -95,24 +113,38 @@ class Restore {
       job.enter('restoring')
       await retryTransient(job, () => destination.beginEra(ballot, into ?? bucket))
     }
-    if (resumed !== null && resumedAs !== this.#progressName(order))
+    if (resumed !== null && this.#run.name !== this.#progressName(order))
       throw backupFailed('a bucket was dropped or given another type during the restore')
     await this.#restoreProperties()
-    const name = this.#progressName(order)
-    await passes.write(
-      { ...order, writes: this.#writesOf(isRepeat) },
-      this.#saver(order, name, pin)
-    )
+    this.#run.name = this.#progressName(order)
+    const save = this.#saver(order, pin)
+    await passes.write({ ...order, writes: this.#writesOf(isRepeat) }, save)
     await this.#source.catchUp()
     for (const [one, { generation }] of this.#planned)
       if (destination.generationOf(one) !== generation) throw bucketDroppedMeanwhile(one)
     this.#checkIntact(manifest, passes)
     if (job.counts.failed > 0) throw backupFailed(`this cluster refused ${job.counts.failed} keys`)
     if (dryRun) return
-    if (this.#members.progress()?.name === name)
-      await this.#members.saveProgress({ name: '', savedMs: 0, cursors: [] })
+    await save([])
     // The restore has succeeded, even if the target is read-only.
     await removePins(archive.target, destination.nowMs(), pin).catch(() => {})
+  }
+
+  /**
+   * Ends a run that another may have replaced. Without this:
+   *
+   * 1. The node of a restore is frozen, and the operator finishes the restore through another node.
+   * 2. The applications start and write.
+   * 3. The node wakes, and replaces their values with those of the backup.
+   */
+  readonly #checkCurrent = (): void => {
+    const latest = this.#members.progress()
+    if (latest?.name === this.#run.name && latest.startedMs > this.#run.startedMs)
+      throw backupFailed('a later run of this restore has taken over')
+    if (this.#members.wasPausedSince(this.#sinceMs))
+      throw backupFailed(
+        'this node was paused for so long that another one may have finished the restore'
+      )
   }
 
   /** Opens the requested backup, or else the newest. It refuses to guess if the newest may be the wrong one. */
@@ -189,9 +221,9 @@ class Restore {
 
   /** Returns how far an interrupted run of this restore has come in each range, or null if this one begins anew. */
   #resumedCursors(order: RestoreOrder): readonly number[] | null {
-    const { dryRun, startAfresh } = this.#request
+    const { startAfresh } = this.#request
     const progress = this.#members.progress()
-    if (dryRun || startAfresh || progress?.name !== this.#progressName(order)) return null
+    if (startAfresh || progress?.name !== this.#progressName(order)) return null
     if (order.startedMs - progress.savedMs > pinMs || progress.cursors.length !== order.ranges)
       return null
     const finished = progress.cursors.filter((cursor) => cursor === rangeEnd).length
@@ -202,12 +234,12 @@ class Restore {
   }
 
   /** Returns the function that records the progress of the second pass, and renews the pin. */
-  #saver({ ranges }: RestoreOrder, name: string, pin: Pin) {
+  #saver({ ranges }: RestoreOrder, pin: Pin) {
     let pinnedMs = this.#destination.nowMs()
     return async (cursors: readonly number[]): Promise<void> => {
       if (this.#request.dryRun) return
       const nowMs = Math.floor(this.#destination.nowMs())
-      if (ranges > 1) await this.#members.saveProgress({ name, savedMs: nowMs, cursors })
+      if (ranges > 1) await this.#members.saveProgress({ ...this.#run, savedMs: nowMs, cursors })
       if (nowMs - pinnedMs < pinRenewalMs) return
       pinnedMs = nowMs
       await writePin(this.#context.archive.target, nowMs, pin).catch(() => {})
@@ -233,14 +265,18 @@ class Restore {
     if (bucket !== undefined && !isResumed && passes.damage.size === 0) {
       // The message does not quote the key, which may be a wrong key of the encryption.
       if (onlyKey !== undefined && job.counts.keys + job.counts.expired === 0) {
+        const orElse = mayBeBackupKey(onlyKey)
+          ? '. If it is the key of the encryption, it does not fit this backup'
+          : ''
         throw backupFailed(
-          `backup ${manifest.id} has no value for that key in bucket ${JSON.stringify(bucket)}; if it was deleted, choose an earlier --backup`
+          `backup ${manifest.id} has no value for that key in bucket ${JSON.stringify(bucket)}; if it was deleted, choose an earlier --backup${orElse}`
         )
       }
       if (!found.hasBucket && !saved.has(bucket))
         throw backupFailed(`backup ${manifest.id} has no bucket ${JSON.stringify(bucket)}`)
     }
-    if (!isResumed || job.counts.expired > 0) this.#noteExpiredOrNoKeys()
+    if (job.counts.expired > 0 || (!isResumed && passes.damage.size === 0))
+      this.#noteExpiredOrNoKeys()
     // A request for whole buckets also concerns those that have properties and no keys.
     const keyless =
       prefix || onlyKey ? [] : [...saved.keys()].filter((one) => one === (bucket ?? one))

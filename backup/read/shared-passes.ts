@@ -7,20 +7,21 @@ import type { BackupManifest } from '../format/manifest.ts'
 import type { BackupJobContext } from '../job-context.ts'
 import { rangeEnd } from './backup-reader.ts'
 import {
+  type RangeSlice,
   type RestoreOrder,
   RestoreSession,
-  type Slice,
   type SliceFindings,
   type SliceReport,
   type SliceWorker
 } from './slice-worker.ts'
 
 export interface RestoreProgress {
-  /** Identifies the backup and the request. It is empty once the restore has succeeded. */
+  /** Identifies the backup and the request. */
   readonly name: string
-  /** The cluster's time. The later record wins. */
+  /** These two are the cluster's time. The record of the later run wins, and then the later record of that run. */
+  readonly startedMs: number
   readonly savedMs: number
-  /** For each range, the cursor before which all keys are written. */
+  /** For each range, the cursor before which all keys are written. It is empty once the restore has succeeded. */
   readonly cursors: readonly number[]
 }
 
@@ -28,6 +29,8 @@ export interface RestoreProgress {
 export interface RestoreMembers {
   readonly own: SliceWorker
   readonly clock: Pick<Clock, 'monotonic'>
+  /** Whether this process has been paused for several seconds after that monotonic time. */
+  wasPausedSince(sinceMs: number): boolean
   /** Whether a peer may be given a slice now. */
   isFit(id: string): boolean
   /** Errors: `backup_failed` if the peer has given the slice up; `timeout` if it may go on until `limitMs` has passed. */
@@ -37,7 +40,7 @@ export interface RestoreMembers {
     limitMs: number
   ): Promise<SliceReport>
   progress(): RestoreProgress | null
-  /** Gives the record to a majority, as far as it answers. It replaces any record that this node knows. */
+  /** Gives the record to a majority, as far as it answers. It replaces the earlier records of its run. */
   saveProgress(progress: RestoreProgress): Promise<void>
 }
 
@@ -77,6 +80,8 @@ export class SharedPasses {
   readonly #source: ClusterSource
   readonly #members: RestoreMembers
   readonly #session: RestoreSession
+  /** Throws if the restore must not go on. */
+  readonly #checkCurrent: () => void
   readonly #ranges: readonly TokenRange[]
   /** The peers that have finished a slice, and so can read the target. */
   readonly #able = new Set<string>()
@@ -88,8 +93,10 @@ export class SharedPasses {
     source: ClusterSource,
     members: RestoreMembers,
     manifest: BackupManifest,
-    cursors: readonly number[]
+    cursors: readonly number[],
+    checkCurrent: () => void
   ) {
+    this.#checkCurrent = checkCurrent
     this.#context = context
     this.#source = source
     this.#members = members
@@ -147,6 +154,7 @@ export class SharedPasses {
     const failures: unknown[] = []
     try {
       for (let open = free(); open.length + running.size > 0; open = free()) {
+        this.#checkCurrent()
         const fit = this.#fitMembers()
         const workMs = grown(sliceMs, clock.monotonic() - startedMs)
         for (const range of open) {
@@ -193,11 +201,12 @@ export class SharedPasses {
     return idle.find((id) => id === range.member) ?? idle[0]
   }
 
-  async #runHere(order: RestoreOrder, range: TokenRange, slice: Slice): Promise<void> {
-    const { counts } = this.#context.job
+  async #runHere(order: RestoreOrder, range: TokenRange, slice: RangeSlice): Promise<void> {
+    const { archive, job } = this.#context
+    const { counts } = job
     const { failed } = counts
     const { damage, ...found } = await this.#members.own.run(
-      this.#context,
+      { archive, job, checkMayWrite: this.#checkCurrent },
       this.#session,
       order,
       slice
@@ -210,7 +219,7 @@ export class SharedPasses {
     member: string,
     order: RestoreOrder,
     range: TokenRange,
-    slice: Slice & { readonly order: Uint8Array },
+    slice: RangeSlice & { readonly order: Uint8Array },
     members: number
   ): Promise<void> {
     const { job } = this.#context

@@ -56,7 +56,7 @@ export interface RestoreOrder {
 }
 
 /** backup.proto documents the fields of these three types. */
-export type Slice = Pick<
+export type RangeSlice = Pick<
   Plain<RestoreSliceRequest>,
   'range' | 'from' | 'packs' | 'isRedo' | 'workMs'
 >
@@ -83,6 +83,14 @@ export interface SliceWorkerOptions extends ArchiveDefaults {
   readonly envelope: Envelope
   readonly clock: Pick<Clock, 'monotonic'>
   readonly timers: Timers
+}
+
+interface SliceContext extends BackupJobContext {
+  /**
+   * Throws if another node may have this slice by now. It is called right before each write, because a process that was frozen
+   * goes on with its tick before any timer fires. It would then replace what clients have written after the restore.
+   */
+  readonly checkMayWrite: () => void
 }
 
 /** A member forgets a restore when it has had no slice of it for this long. */
@@ -122,12 +130,12 @@ export class SliceWorker {
 
   /** Runs a slice, and adds to the counts of the job. `damage` names the files that could not be read. Errors: `backup_failed`. */
   run(
-    { archive, job }: Pick<BackupJobContext, 'archive' | 'job'>,
+    { archive, job, checkMayWrite }: Omit<SliceContext, 'courtesy'>,
     session: RestoreSession,
     order: RestoreOrder,
-    slice: Slice
+    slice: RangeSlice
   ) {
-    const context = { archive, job, courtesy: this.#options.courtesy }
+    const context = { archive, job, checkMayWrite, courtesy: this.#options.courtesy }
     const result = this.#latest.then(() =>
       new SliceRun(context, this.#options, order, slice).run(session)
     )
@@ -143,7 +151,11 @@ export class SliceWorker {
     const timer = timers.set(stop, Math.max(0, request.untilMs - clock.monotonic()))
     this.#closing.signal.addEventListener('abort', stop)
     try {
-      if (this.#closing.signal.aborted || clock.monotonic() >= request.untilMs) stop()
+      const checkMayWrite = () => {
+        if (this.#closing.signal.aborted || clock.monotonic() >= request.untilMs) stop()
+        stopping.signal.throwIfAborted()
+      }
+      checkMayWrite()
       const order: RestoreOrder = JSON.parse(
         String(envelope.open(orderPlace, asBuffer(request.order)))
       )
@@ -158,7 +170,12 @@ export class SliceWorker {
       const { buckets = [] } = order.writes ?? {}
       if (buckets.some((one) => destination.generationOf(one.name) < one.generation))
         await source.catchUp()
-      const { damage, ...findings } = await this.run({ archive, job }, session, order, request)
+      const { damage, ...findings } = await this.run(
+        { archive, job, checkMayWrite },
+        session,
+        order,
+        request
+      )
       const [problem] = damage
       if (problem !== undefined) throw backupFailed(problem)
       const { rowsSent: _, ...counts } = job.counts
@@ -199,19 +216,19 @@ export class SliceWorker {
 }
 
 class SliceRun {
-  readonly #context: BackupJobContext
+  readonly #context: SliceContext
   readonly #options: SliceWorkerOptions
   readonly #destination: Destination
   readonly #order: RestoreOrder
-  readonly #slice: Slice
+  readonly #slice: RangeSlice
   readonly #buckets: ReadonlyMap<string, Summary['buckets'][number]>
   #hasBucket = false
 
   constructor(
-    context: BackupJobContext,
+    context: SliceContext,
     options: SliceWorkerOptions,
     order: RestoreOrder,
-    slice: Slice
+    slice: RangeSlice
   ) {
     this.#context = context
     this.#options = options
@@ -335,8 +352,10 @@ class SliceRun {
       const hasValue = await this.#destination.rehearse(revived, properties)
       return !hasValue || !ifAbsent
     }
-    const set = (read: SetOptions['read']) =>
-      this.#destination.set(revived, { ifAbsent, read, type: properties.type })
+    const set = async (read: SetOptions['read']) => {
+      this.#context.checkMayWrite()
+      return this.#destination.set(revived, { ifAbsent, read, type: properties.type })
+    }
     if (isKnownAbsent) return set('none')
     return this.#order.writes?.isRepeat || this.#slice.isRedo
       ? set('all').catch(() => set('quorum'))

@@ -1383,7 +1383,7 @@ export interface BackupRequests {
      */
     readonly bucket?: string | undefined
     /**
-     * The encryption key. Default: backup.key, or no encryption
+     * The encryption key. If it is empty or absent: backup.key, or no encryption
      */
     readonly encryptionKey?: string | undefined
     /**

@@ -16,14 +16,21 @@ export const restoreProgressKind: RecordKind<RestoreProgress> = {
   encode,
   decode(bytes) {
     const reader = new ByteReader(bytes)
-    const [savedMs, name] = [reader.varint(), reader.string()]
-    return { savedMs, name, cursors: reader.list(() => reader.varint(), rangesMax) }
+    const [startedMs, savedMs, name] = [reader.varint(), reader.varint(), reader.string()]
+    return { startedMs, savedMs, name, cursors: reader.list(() => reader.varint(), rangesMax) }
   },
-  merge: (a, b) => ((a.savedMs - b.savedMs || Buffer.compare(encode(a), encode(b))) >= 0 ? a : b)
+  merge(a, b) {
+    const order = a.startedMs - b.startedMs || a.savedMs - b.savedMs
+    return (order || Buffer.compare(encode(a), encode(b))) >= 0 ? a : b
+  }
 }
 
-function encode({ savedMs, name, cursors }: RestoreProgress): Uint8Array {
-  const writer = new ByteWriter().varint(savedMs).string(name).varint(cursors.length)
+function encode({ startedMs, savedMs, name, cursors }: RestoreProgress): Uint8Array {
+  const writer = new ByteWriter()
+    .varint(startedMs)
+    .varint(savedMs)
+    .string(name)
+    .varint(cursors.length)
   for (const cursor of cursors) writer.varint(cursor)
   return writer.finish()
 }

@@ -162,6 +162,7 @@ function restoreMembersOf({ ports, network }: BackupNeeds, own: SliceWorker): Re
   return {
     own,
     clock: ports.machineClock,
+    wasPausedSince: (sinceMs) => peers.wasLongPausedSince(sinceMs),
     isFit: (id) => isShared() && health.isWithinReach(id),
     ask(id, slice, limitMs) {
       const request = {

@@ -85,6 +85,8 @@ test('six members share a restore', async (t) => {
 
 test('a restore whose node is killed halfway does little more than the rest through another node', async (t) => {
   const cluster = await empty(3)
+  // A slice then takes longer than the time between two records of the progress, as it does in a restore of many keys.
+  for (const { id } of cluster.running) cluster.host(id).disk.stallMs = 200
   const first = restore(cluster)
   await runUntil(cluster, () => first.counts.restored > keys.length / 2)
   await cluster.kill('n1')
@@ -123,6 +125,41 @@ for (const fault of ['killed', 'frozen'] as const) {
     )
   })
 }
+
+for (const fault of ['frozen', 'cut off'] as const) {
+  test(`a restore whose node was ${fault} does not go on after another has finished it`, async (t) => {
+    const cluster = await empty(3)
+    const first = restore(cluster, { maxBytesPerSecond: 10_000 })
+    await runUntil(cluster, () => first.counts.restored > 0)
+    if (fault === 'frozen') cluster.host('n1').pause()
+    else for (const id of ['n2', 'n3']) cluster.sim.network.cut('n1', id)
+    await cluster.sim.time.advance(10_000)
+    await succeed(cluster, restore(cluster, {}, 'n2'))
+    const writes = countWrites(t, cluster)
+    if (fault === 'frozen') cluster.host('n1').resume()
+    else cluster.sim.network.healAll()
+    assert.match((await finish(cluster, first)).reason ?? '', /paused|has taken over/)
+    if (fault === 'frozen') assert.equal(sum(writes()), 0)
+    assert.deepEqual(cluster.node('n2').restoreProgress.all[0]?.cursors, [])
+  })
+}
+
+test('a member starts no write after its deadline, even if its timers have yet to fire', async (t) => {
+  const cluster = await empty(3)
+  const { data, backup } = cluster.node('n3')
+  const writes = t.mock.method(data, 'set').mock
+  const answer = backup.slices.answer.bind(backup.slices)
+  // The deadline passes in the middle of a tick, right after the first write, as it does for a process that is frozen.
+  backup.slices.answer = (request) =>
+    answer({
+      ...request,
+      get untilMs() {
+        return writes.callCount() === 0 ? request.untilMs : 0
+      }
+    })
+  assert.equal((await succeed(cluster, restore(cluster))).restored, keys.length + 1)
+  assert.equal(writes.callCount(), 1)
+})
 
 test('an interrupted restore begins anew after a drop, or on request', async () => {
   const cluster = await empty(3)

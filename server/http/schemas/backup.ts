@@ -63,7 +63,7 @@ export const restoreBody = optionalFields({
   key: text(
     'With bucket: restore only this key. Without bucket, or if it decrypts the backup, it stands for encryptionKey'
   ),
-  encryptionKey: access.key,
+  encryptionKey: text('The encryption key. If it is empty or absent: backup.key, or no encryption'),
   prefix: text('Restore only the keys with this prefix'),
   into: text('Write to this bucket instead. Needs bucket'),
   ifAbsent: yesOrNo('Skip the keys that already have a value'),

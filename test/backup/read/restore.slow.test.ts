@@ -140,6 +140,14 @@ test('`key` names the one key to restore, unless it decrypts the backup', async 
     String(await outcomeOf({ target: plain, key: secret })),
     /^backup [^s]* has no value/
   )
+  assert.match(
+    String(await outcomeOf({ target: encrypted, key: secret, encryptionKey: '' })),
+    /give its key/
+  )
+  assert.throws(
+    () => restore(cluster, { bucket: 'c', key: 'a', prefix: 'b' }),
+    /either key or prefix/
+  )
   assert.throws(() => restore(cluster, { key: 'a' }), /key needs bucket/)
 })
 
