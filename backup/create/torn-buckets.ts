@@ -67,7 +67,7 @@ export class TornBuckets {
     const ring = this.#source.ring()
     const answered: string[] = []
     const ask = async (node: string) => {
-      // After a change of the members, a lock may have gone to replicas that are no longer asked.
+      // After a membership change, a lock may have gone to replicas that are no longer asked.
       const lockMark = (ring.epoch === first.epoch && first.lockMarks.get(node)) || ''
       const request = { kind: 'sumLeaves', partition, lockMark } as const
       const answer = await this.#source.ask(node, request).catch(() => null)
