@@ -93,7 +93,8 @@ for (const { name, commit, reason } of earlierReleases) {
     const [node, empty] = [await nodeIn(temporaryTarget(t)), await nodeIn(temporaryTarget(t))]
     const target = temporaryTarget(t)
     try {
-      await node.start()
+      // At a higher level, the directory would be refused for that, whatever its format.
+      await node.start(['cluster.maxFeatureLevel=1'])
       await writeContent(node)
       await runBackup(node, 'create', target)
       assert.equal(await node.end('SIGTERM'), 0, node.lastLines())
