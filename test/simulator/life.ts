@@ -607,11 +607,10 @@ class Life {
       const gone = versionsOfHint(row, bytes)
       this.#cluster.time.schedule(() => this.#checkWatermarks([history], gone), 0)
     }
-    const mode = this.#parameters.mode
     for (const detail of lostWithHint(
       this.#cluster.nodes,
       { keeper: id, row, bytes },
-      { mode, hintsExpire: hintsExpire(this.#parameters), layouts: this.#layouts }
+      { hintsExpire: hintsExpire(this.#parameters), layouts: this.#layouts }
     )) {
       this.#violate('hints', `at ${id} ${detail}`, history)
     }

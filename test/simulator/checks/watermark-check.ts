@@ -7,6 +7,7 @@ import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { parseHintRowKey } from '../../../storage/hints/hint-row.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { isLater } from '../../../storage/versions/merge.ts'
 import type { ConflictMode, Version, Versions } from '../../../storage/versions/version.ts'
 import { compareDots, covers, formatDot } from '../../../storage/versions/version-vector.ts'
@@ -104,14 +105,15 @@ export function lostWithHint(
   nodes: readonly SimNode[],
   gone: { readonly keeper: string; readonly row: Buffer; readonly bytes: Buffer },
   options: {
-    readonly mode: ConflictMode
     readonly hintsExpire: boolean
     readonly layouts: LayoutHistory
   }
 ): string[] {
-  const { mode, hintsExpire, layouts } = options
+  const { hintsExpire, layouts } = options
   const rings = nodes.flatMap(({ node }) => node?.cluster.ring ?? [])
   const { target, key } = parseHintRowKey(gone.row)
+  // A run also writes to buckets of other types than that of its main one.
+  const mode = modeOf(key)
   const partition = partitionOf(key.ringPosition, rings[0]?.partitions ?? 1)
   const isFormer = (ring: Ring) => !ring.replicas(partition).includes(target)
   const hasGivenUp = nodes.some((node) => node.id === target && layouts.hasGivenUp(node, key))
