@@ -68,6 +68,8 @@ export interface StorageApi {
   compaction(): CompactionReport
   /** Starts to compact all rows of this node, unless an earlier request is still running. */
   requestCompaction(): void
+  /** Says why the node with this id must not copy this node's database now, or returns undefined. Ask before opening the files. */
+  refusalToClone(receiverId: string): string | undefined
 }
 
 /** Lists, restores and drops the versions that this node has quarantined. `QuarantineAdmin` lists the errors of each call. */

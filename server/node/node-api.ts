@@ -48,6 +48,7 @@ import { describeSlowness } from '../health/slowness.ts'
 import { spread } from '../peers/spread-records.ts'
 import { describeTls } from '../tls/node-tls.ts'
 import type { Node } from './node.ts'
+import { refusalToClone } from './refusal-to-clone.ts'
 
 /** A scrape waits this long for the disk. It then repeats the previous sizes, because a node whose disk hangs must still report that. */
 const bucketSizesMs = 500
@@ -312,7 +313,8 @@ function storageOf(node: Node): StorageApi {
     },
     trees: ({ verify }) => treesReport({ trees, keeper, isReplica }, verify),
     compaction: () => ({ ...reclaim.requested, storage: storageReport({ space, throttle }) }),
-    requestCompaction: () => reclaim.request()
+    requestCompaction: () => reclaim.request(),
+    refusalToClone: (receiverId) => refusalToClone(node, receiverId)
   }
 }
 
