@@ -5,6 +5,7 @@ import { registerExport } from './bulk/export.ts'
 import { registerImport } from './bulk/import.ts'
 import { registerLs } from './bulk/ls.ts'
 import { registerCert } from './cert/cert.ts'
+import { registerClone } from './clone/clone.ts'
 import { registerCompact } from './compact.ts'
 import { registerCompletion } from './completion/completion.ts'
 import { registerConfig } from './config.ts'
@@ -65,6 +66,7 @@ export const commandGroups = {
   'Maintain the cluster:': [
     registerNode,
     registerRepair,
+    registerClone,
     registerRecover,
     registerSalvage,
     registerCompact,

@@ -4,7 +4,10 @@ import { allPartitions, type Ring } from './ring.ts'
  * Lists the twins of a member: the replicas that hold exactly its partitions, so that it can be cloned from them. The member
  * may still be pending, as a replacement is, but a twin counts in every partition. A member without partitions has no twin.
  */
-export function twinsOf(ring: Ring, id: string): string[] {
+export function twinsOf(
+  ring: Pick<Ring, 'partitions' | 'replicas' | 'holds'>,
+  id: string
+): string[] {
   const partitions = allPartitions(ring)
   const first = partitions.find((partition) => ring.holds(partition, id))
   if (first === undefined) return []

@@ -1,8 +1,7 @@
 import { InvalidArgumentError } from 'commander'
 import { keepPattern, keepWords } from '../../backup/create/retention-rule.ts'
-import { parseByteSize } from '../../server/config/byte-size.ts'
 import { addCommand, type CliCommand } from '../common/command.ts'
-import { reviveOption } from '../common/options.ts'
+import { rateOption, reviveOption } from '../common/options.ts'
 import {
   runBackupCancel,
   runBackupCreate,
@@ -118,17 +117,11 @@ function addTarget(command: CliCommand): CliCommand {
 
 function addJobOptions(command: CliCommand): CliCommand {
   return addTarget(command)
-    .option('--rate <size>', 'the maximum rate in bytes per second, such as 10MiB', rate)
+    .addOption(rateOption())
     .option('--watch', 'show progress on stderr if stdout is not a terminal')
 }
 
 function keepRule(text: string): string {
   if (new RegExp(keepPattern).test(text)) return text
   throw new InvalidArgumentError(`It takes ${keepWords}.`)
-}
-
-function rate(text: string): number {
-  const bytes = /^[0-9]+$/.test(text) ? Number(text) : parseByteSize(text)
-  if (bytes !== null && bytes >= 1024 && bytes <= 2 ** 40) return bytes
-  throw new InvalidArgumentError('It takes a size from 1KiB to 1TiB, such as 10MiB.')
 }

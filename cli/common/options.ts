@@ -2,6 +2,7 @@ import { InvalidArgumentError, Option } from 'commander'
 import type { Quorum } from '../../client/index.ts'
 import { quorumNames } from '../../ring/replication.ts'
 import { ttlSecondsMax } from '../../server/cluster/buckets/bucket-record.ts'
+import { parseByteSize } from '../../server/config/byte-size.ts'
 
 const unitSeconds: Readonly<Record<string, number>> = { w: 604_800, d: 86_400, h: 3600, m: 60 }
 
@@ -50,6 +51,15 @@ export function reviveOption(): Option {
     '--revive <ttl>',
     'give expired values this time to live, such as 7d; 0 for none'
   ).argParser(timeToLive)
+}
+
+export function rateOption(): Option {
+  const meaning = 'the maximum rate in bytes per second, such as 10MiB'
+  return new Option('--rate <size>', meaning).argParser((text) => {
+    const bytes = /^[0-9]+$/.test(text) ? Number(text) : parseByteSize(text)
+    if (bytes !== null && bytes >= 1024 && bytes <= 2 ** 40) return bytes
+    throw new InvalidArgumentError('It takes a size from 1KiB to 1TiB, such as 10MiB.')
+  })
 }
 
 /** Rejects an empty name. It usually comes from an unset variable and would mean the working directory. */

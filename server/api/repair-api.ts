@@ -68,8 +68,20 @@ export interface StorageApi {
   compaction(): CompactionReport
   /** Starts to compact all rows of this node, unless an earlier request is still running. */
   requestCompaction(): void
-  /** Says why the node with this id must not copy this node's database now, or returns undefined. Ask before opening the files. */
-  refusalToClone(receiverId: string): string | undefined
+  /**
+   * Yields the bytes of one round of a clone. Each buffer is valid until the next one is asked for.
+   *
+   * Errors: `not_ready` if this node must not be the source; `bad_body` for another format; `overloaded`.
+   */
+  cloneRound(request: CloneRequest): AsyncIterable<Buffer>
+}
+
+/** The body of `POST /admin/clone`. */
+export interface CloneRequest {
+  readonly receiver: string
+  readonly format: number
+  readonly opening: string
+  readonly tables: string
 }
 
 /** Lists, restores and drops the versions that this node has quarantined. `QuarantineAdmin` lists the errors of each call. */

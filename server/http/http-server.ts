@@ -26,6 +26,7 @@ import { registerBackupRoutes } from './routes/backups.ts'
 import { registerBatchRoute } from './routes/batch.ts'
 import { registerBucketRoutes } from './routes/buckets.ts'
 import { registerClientRingRoute } from './routes/client-ring.ts'
+import { registerCloneRoute } from './routes/clone.ts'
 import { registerClusterRoutes } from './routes/cluster-actions.ts'
 import { registerCompactRoutes } from './routes/compact.ts'
 import { registerConfigRoutes } from './routes/config.ts'
@@ -190,6 +191,7 @@ async function registerRoutes(app: App, http: HttpContext, api: NodeApi): Promis
   registerBackupRoutes(app, host, api.backups)
   registerHintAndTreeRoutes(app, api.repair, api.storage)
   registerCompactRoutes(app, host, api.storage)
+  registerCloneRoute(app, api.storage, environment.log)
   registerConfigRoutes(app, api.status)
   registerClusterRoutes(app, api.memberActions)
   registerHealthRoutes(app, http, api.health)

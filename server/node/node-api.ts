@@ -11,6 +11,7 @@ import { rowOverheadBytes } from '../../storage/leveldb/space-counters.ts'
 import { treesReport } from '../../storage/merkle/trees-report.ts'
 import { BackupAdmin } from '../admin/backup-admin.ts'
 import { BucketCatalog } from '../admin/bucket-catalog.ts'
+import { CloneSource } from '../admin/clone-source.ts'
 import { inspectKey } from '../admin/key-inspection.ts'
 import { type ActionTargets, MemberActions } from '../admin/member-actions.ts'
 import { NodeAdmission } from '../admin/node-admission.ts'
@@ -304,6 +305,7 @@ export function watermarkReportOf({
 
 function storageOf(node: Node): StorageApi {
   const { data, requests, trees, keeper, isReplica, reclaim, space, throttle } = node
+  const cloneSource = new CloneSource(node, (receiverId) => refusalToClone(node, receiverId))
   return {
     inspectKey: (bucket, name, asked) => inspectKey(node, data.checkKey(bucket, name), asked),
     async repairKey(bucket, name) {
@@ -314,7 +316,7 @@ function storageOf(node: Node): StorageApi {
     trees: ({ verify }) => treesReport({ trees, keeper, isReplica }, verify),
     compaction: () => ({ ...reclaim.requested, storage: storageReport({ space, throttle }) }),
     requestCompaction: () => reclaim.request(),
-    refusalToClone: (receiverId) => refusalToClone(node, receiverId)
+    cloneRound: (request) => cloneSource.round(request)
   }
 }
 

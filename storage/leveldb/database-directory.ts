@@ -20,6 +20,8 @@ export interface DatabasePaths {
   readonly salvaged: string
   /** The database that the last salvage has replaced. */
   readonly beforeSalvage: string
+  /** The files that `anneal clone` has copied so far. */
+  readonly partialClone: string
   /** Exists while `database` is known to be damaged. */
   readonly damagedMark: string
   /** Exists while every partition of this node has a replica on another node. */
@@ -34,6 +36,7 @@ export function databasePathsIn(data: string): DatabasePaths {
     setAside: join(data, 'db.damaged'),
     salvaged: join(data, 'db.salvaged'),
     beforeSalvage: join(data, 'db.before-salvage'),
+    partialClone: join(data, 'db.clone'),
     damagedMark: join(data, 'salvaging'),
     replicatedMark: join(data, 'replicated'),
     refillingMark: join(data, 'refilling')
@@ -127,6 +130,17 @@ export class DatabaseDirectory {
       await this.#setAside()
     }
     await this.#removeMark(damagedMark)
+  }
+
+  /** Deletes the files of an interrupted clone. A node that starts without them is filled, and needs their space. */
+  async deletePartialClone(): Promise<void> {
+    const { partialClone } = this.#paths
+    if (!existsSync(partialClone)) return
+    this.#log.warn(
+      { directory: partialClone },
+      'deleting an unfinished clone: the node starts empty, and fetches its data from the other replicas'
+    )
+    await removeAll(partialClone)
   }
 
   /** Keeps one damaged database at most, so that a failing disk does not fill up with them. */

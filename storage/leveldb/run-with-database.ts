@@ -67,6 +67,7 @@ export async function runWithDatabase(
     const times = await leaveOpeningMark(data)
     if (times === 1) log.info({ directory }, crashedOnce)
     if (times > 1) log.warn({ directory, times }, crashedRepeatedly)
+    await files.deletePartialClone()
     for (let replacements = 0; ; ) {
       await files.setAsideIfDamaged()
       const failure = await serveOnce(times)

@@ -18,7 +18,7 @@ const groups = {
   'Read and write keys': 'get put patch delete increment touch ls watch',
   'Manage buckets and data': 'buckets bucket export import backup',
   'Inspect the cluster': 'status doctor slow ring key hints',
-  'Maintain the cluster': 'node repair recover salvage compact quarantine',
+  'Maintain the cluster': 'node repair clone recover salvage compact quarantine',
   'Control access': 'token cert',
   Tools: 'bench completion help'
 }

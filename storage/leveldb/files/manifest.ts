@@ -1,5 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
 import { ByteReader } from '../../../core/bytes.ts'
 import { checkInput } from '../../../core/errors.ts'
 import { levelChecksum, rethrowAsCorruption } from './checksum.ts'
@@ -32,6 +33,9 @@ export async function readLevelManifest(directory: string): Promise<LevelManifes
     for (const { record, end } of intactRecords(await readFile(path))) {
       const edit = new ByteReader(record)
       while (edit.remaining > 0) applyField(manifest, edit)
+      // The manifest grows with every compaction, and the source of a clone reads it while it serves.
+      if (Math.floor(end / blockBytes) > Math.floor(manifest.intactBytes / blockBytes))
+        await setImmediate()
       manifest.intactBytes = end
     }
     checkInput(manifest.intactBytes !== 0, 'the manifest has no intact record')

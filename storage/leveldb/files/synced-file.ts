@@ -6,9 +6,15 @@ import type { Log } from '../../../core/ports.ts'
 import { decodeSealed, encodeSealed } from '../../rows/row-codec.ts'
 import type { SyncedMark } from '../batch-chain.ts'
 
-const fileName = 'synced'
-const sealKey = Buffer.from(fileName)
+export const syncedFileName = 'synced'
+const sealKey = Buffer.from(syncedFileName)
 const encode = (number: number) => encodeSealed(sealKey, new ByteWriter(8).uint48(number).finish())
+
+/** Reads the number of the `SyncedMark`. Errors: DecodeError; those of the disk. */
+export async function readSyncedNumber(data: string): Promise<number> {
+  const bytes = await readFile(join(data, syncedFileName))
+  return new ByteReader(decodeSealed(sealKey, bytes.subarray(0, encode(0).length))).uint48()
+}
 
 /**
  * Opens the file of a data directory that holds the `SyncedMark`. The file is overwritten in place and never synced. A
@@ -18,7 +24,7 @@ export async function openSyncedFile(
   data: string,
   log: Log
 ): Promise<SyncedMark & { close(): Promise<void> }> {
-  const path = join(data, fileName)
+  const path = join(data, syncedFileName)
   let hasWarned = false
   const warn = (thrown: unknown): null => {
     const message = 'cannot record the last synced batch: a shortened log may go unnoticed'
@@ -26,14 +32,11 @@ export async function openSyncedFile(
     hasWarned = true
     return null
   }
-  const number = await readFile(path)
-    .then((bytes) => decodeSealed(sealKey, bytes.subarray(0, encode(0).length)))
-    .then((content) => new ByteReader(content).uint48())
-    .catch((thrown: NodeJS.ErrnoException) => {
-      if (thrown.code !== 'ENOENT')
-        log.warn({ path, reason: thrown.message }, 'replacing an unreadable file')
-      return 0
-    })
+  const number = await readSyncedNumber(data).catch((thrown: NodeJS.ErrnoException) => {
+    if (thrown.code !== 'ENOENT')
+      log.warn({ path, reason: thrown.message }, 'replacing an unreadable file')
+    return 0
+  })
   // A full disk must not prevent the start.
   const file = await open(path, constants.O_WRONLY | constants.O_CREAT, 0o600).catch(warn)
   let latest = number

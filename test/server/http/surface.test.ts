@@ -159,6 +159,7 @@ const apiCalls = [
   'post /admin/backups/list',
   'post /admin/backups/restore',
   'post /admin/backups/verify',
+  'post /admin/clone',
   'post /admin/cluster/backups',
   'post /admin/cluster/quarantine/{id}/restore',
   'post /admin/cluster/repair',

@@ -15,6 +15,7 @@ import {
   bucketPatternCharactersMax,
   bucketPatternsMax
 } from '../../../server/cluster/access/token-record.ts'
+import { directoryFormat } from '../../../server/process/directory-format.ts'
 import type { ClusterProcess } from '../../processes/harness/cluster-process.ts'
 import { bearer } from '../../processes/harness/root-token.ts'
 import { jsonOf } from '../../support/http-request.ts'
@@ -257,6 +258,12 @@ const repairCases: Record<string, HttpCase> = {
   'POST /admin/cluster/quarantine/{id}/restore': fixed(200, '?node=n1'),
   'DELETE /admin/cluster/quarantine/{id}': fixed(200),
   'GET /admin/config': fixed(200),
+  'POST /admin/clone': fixed(200, '', {
+    receiver: 'n2',
+    format: directoryFormat,
+    opening: '',
+    tables: times(200_000, String).join()
+  }),
   'POST /admin/compact': fixed(202),
   'GET /admin/compact': fixed(200)
 }

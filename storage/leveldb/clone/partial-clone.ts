@@ -1,0 +1,157 @@
+/** The receiver's side of a clone. See docs/decisions/0112-clone.md. */
+
+import { createWriteStream } from 'node:fs'
+import { mkdir, open, readdir, readFile, rename, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import { mebi } from '../../../core/limits.ts'
+import { sumOf } from '../../../core/lists.ts'
+import { dropSourceRecords } from '../../rows/source-records.ts'
+import { openBatchChain } from '../batch-chain.ts'
+import { databasePathsIn, removeAll, syncDirectory } from '../database-directory.ts'
+import { checkFiles } from '../files/check-files.ts'
+import { checkTable } from '../files/check-table.ts'
+import { corruption } from '../files/checksum.ts'
+import { syncedFileName } from '../files/synced-file.ts'
+import { openLevel } from '../level.ts'
+import type { LevelOptions } from '../level-options.ts'
+import { removeOpeningMark } from '../run-with-database.ts'
+import type { RoundReader } from './round-reader.ts'
+import { numberOfFile, type RoundHead } from './send-round.ts'
+
+/** Says where the tables of a partial clone come from. */
+interface CloneSource {
+  /** The twin that a later run asks first. Null after it has sent a damaged file. */
+  readonly node: string | null
+  readonly opening: string
+  /** `prepare` opens the copy, and LevelDB then writes tables of its own. Their numbers are higher than this. */
+  readonly newestTable: number
+}
+
+const sourceFile = 'SOURCE'
+const noSource: CloneSource = { node: null, opening: '', newestTable: 0 }
+
+/** The copy of a twin's database, under a name that no node opens. The caller must hold the lock of the data directory. */
+export class PartialClone {
+  source = noSource
+  /** The bytes of the twin's tables, and of those that have not arrived, as of the latest round. */
+  totalBytes = 0
+  leftBytes = 0
+  readonly #data: string
+  readonly #directory: string
+
+  private constructor(data: string) {
+    this.#data = data
+    this.#directory = databasePathsIn(data).partialClone
+  }
+
+  /** Resumes the copy in a data directory. It writes nothing before the first round. */
+  static async open(data: string): Promise<PartialClone> {
+    const clone = new PartialClone(data)
+    clone.source = await readFile(join(clone.#directory, sourceFile), 'utf8')
+      .then((text) => ({ ...noSource, ...JSON.parse(text) }))
+      .catch(() => noSource)
+    return clone
+  }
+
+  /** Lists the numbers of the twin's tables that have arrived and were verified. */
+  async tables(): Promise<number[]> {
+    const names = await readdir(this.#directory).catch(() => [])
+    const numbers = names.filter((name) => name.endsWith('.ldb')).map(numberOfFile)
+    return numbers.filter((number) => number <= this.source.newestTable)
+  }
+
+  /** Deletes all files but the tables that the twin still has. Those of another opening go too, whatever their names. */
+  async beginRound(node: string, { opening, tables }: RoundHead): Promise<void> {
+    await mkdir(this.#directory, { recursive: true, mode: 0o700 })
+    const received = new Set(opening === this.source.opening ? await this.tables() : [])
+    const live = tables.filter(({ name }) => received.has(numberOfFile(name)))
+    const kept = new Set([sourceFile, ...live.map(({ name }) => name)])
+    for (const name of await readdir(this.#directory))
+      if (!kept.has(name)) await removeAll(join(this.#directory, name))
+    await syncDirectory(this.#directory)
+    const newestTable = tables.reduce((newest, { name }) => Math.max(newest, numberOfFile(name)), 0)
+    await this.record({ node, opening, newestTable })
+    this.totalBytes = sumOf(tables, ({ size }) => size)
+    this.leftBytes = this.totalBytes - sumOf(live, ({ size }) => size)
+  }
+
+  /** Replaces `source`, also for later runs. */
+  async record(source: CloneSource): Promise<void> {
+    const path = join(this.#directory, sourceFile)
+    await writeFile(`${path}.part`, JSON.stringify(source), { flush: true })
+    await rename(`${path}.part`, path)
+    await syncDirectory(this.#directory)
+    this.source = source
+  }
+
+  /** Stores the files of a round, and returns whether they have completed a checkpoint. Errors: a corruption; those of the reader. */
+  async receive(round: RoundReader): Promise<boolean> {
+    let isComplete = false
+    let storing = Promise.resolve()
+    try {
+      for (let file = await round.nextFile(); file !== null; file = await round.nextFile()) {
+        const path = join(this.#directory, file.name)
+        const part = createWriteStream(`${path}.part`, { highWaterMark: 4 * mebi })
+        await pipeline(this.#counted(round.bytes(file.size)), part)
+        // One file is synced and verified while the next one arrives.
+        await storing
+        storing = store(path, file.size)
+        storing.catch(() => {})
+        isComplete = file.name.startsWith('MANIFEST')
+        if (isComplete)
+          await writeFile(join(this.#directory, 'CURRENT'), `${file.name}\n`, { flush: true })
+      }
+    } finally {
+      await storing
+    }
+    return isComplete
+  }
+
+  async *#counted(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    for await (const chunk of chunks) {
+      this.leftBytes = Math.max(0, this.leftBytes - chunk.length)
+      yield chunk
+    }
+  }
+
+  /**
+   * Checks that the checkpoint has all batches up to `synced`, and deletes the records that speak for the twin. The deletions
+   * go through the chain, because its digest covers those records. Errors: a corruption.
+   */
+  async prepare(synced: number, options: LevelOptions): Promise<void> {
+    await checkFiles(this.#directory, 0)
+    const level = await openLevel(this.#directory, options)
+    try {
+      const ignore = () => {}
+      const log = { debug: ignore, info: ignore, warn: ignore, error: ignore }
+      const chain = await openBatchChain(level, { number: synced, record: ignore }, log)
+      if (chain.isSalvaged) throw corruption(this.#directory, 'its logs or records are incomplete')
+      await dropSourceRecords(chain.database)
+    } finally {
+      await level.close()
+    }
+  }
+
+  /** Makes the prepared copy the node's database. The marks of an earlier database go first, because a start would apply them to this one. */
+  async install(): Promise<void> {
+    const { database, damagedMark } = databasePathsIn(this.#data)
+    await removeAll(join(this.#data, syncedFileName))
+    await removeAll(damagedMark)
+    await removeOpeningMark(this.#data)
+    await syncDirectory(this.#data)
+    await syncDirectory(this.#directory)
+    await rename(this.#directory, database)
+    await syncDirectory(this.#data)
+    await removeAll(join(database, sourceFile))
+  }
+}
+
+/** Gives a received file its name. A table is verified first, because a compaction would give a damaged block new checksums. */
+async function store(path: string, size: number): Promise<void> {
+  const part = `${path}.part`
+  const file = await open(part)
+  await file.sync().finally(() => file.close())
+  if (path.endsWith('.ldb')) await checkTable(part, size)
+  await rename(part, path)
+}
