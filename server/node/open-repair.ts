@@ -172,11 +172,15 @@ export function openRepair(needs: RepairNeeds): NodeRepair {
   }
 }
 
-/** Trims the key log of each partition by its other replicas. A node that does not hold the partition needs no log of it. */
+/**
+ * Trims the key log of each partition by its other replicas. A pending one counts too, because it may be a clone that lacks
+ * only the logged keys. A node that does not hold the partition needs no log of it.
+ */
 function trimKeyLog({ storage, network: { selfId, cluster } }: RepairNeeds): Promise<void> {
   return storage.keyLog.trim((partition) => {
     const { ring } = cluster
-    return ring.holds(partition, selfId) ? except(ring.replicas(partition), selfId) : []
+    const holders = [...ring.replicas(partition), ...ring.pending(partition)]
+    return holders.includes(selfId) ? except(holders, selfId) : []
   })
 }
 
