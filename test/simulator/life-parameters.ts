@@ -145,8 +145,12 @@ export interface LifeParameters {
   readonly victimDies: boolean
   /** Whether operators only let the spare nodes join and leave. */
   readonly onlySpares: boolean
+  /** Whether operators only replace one member at a time. */
+  readonly onlyReplacements: boolean
   /** Whether the spare nodes are a second region, and operators add and retire the two regions. */
   readonly changesRegions: boolean
+  /** The probability that a wiped node or a replacement is cloned from a twin before it starts. */
+  readonly cloneProbability: number
   readonly lossyFault: LossyFault
   readonly faults: FaultRates
   readonly healing: HealingParameters
@@ -209,6 +213,7 @@ export function drawParameters(seed: number): LifeParameters {
     meets: new SeededRandom(seed).fork('meets').pick(['cluster', 'copies'] as const),
     meetingsPerMinute: mayMeet ? drawMeetings(new SeededRandom(seed).fork('meetings')) : 0,
     ...drawChanges(new SeededRandom(seed).fork('changes')),
+    cloneProbability: new SeededRandom(seed).fork('clones').pick([0, 0.5, 1]),
     lossyFault,
     faults: drawFaults(random, lossyFault),
     healing: drawHealing(new SeededRandom(seed).fork('healing'), nodesAtMost)
@@ -278,6 +283,7 @@ function drawChanges(random: SeededRandom) {
     autoJoin: random.chance(0.2),
     victimDies: random.chance(0.3),
     onlySpares: false,
+    onlyReplacements: false,
     changesRegions: false
   }
 }

@@ -74,6 +74,8 @@ export interface LifeReport {
   readonly faults: number
   /** How often each side of a row stream was crashed on purpose. */
   readonly streamCrashes?: Readonly<Record<'source' | 'receiver', number>>
+  /** How many nodes have become clones. */
+  readonly clones?: Readonly<Record<'wiped' | 'replacement', number>>
   /** A digest of every message and its time. Equal seeds give equal digests. */
   readonly traceDigest: string
 }
@@ -333,6 +335,7 @@ class Life {
       failed,
       faults: this.#faults.events.length,
       streamCrashes: this.#faults.streamCrashes,
+      clones: this.#faults.clones.counts,
       traceDigest: this.#cluster.network.traceDigest
     }
   }

@@ -3,7 +3,13 @@ import { after, describe, test } from 'node:test'
 import { drawParameters } from './life-parameters.ts'
 import { assertLifePasses, assertLivesPass } from './runner/assert-lives.ts'
 import { LifePool } from './runner/pool.ts'
-import { changingGroups, changingRegions, comingAndGoing, interruptedFills } from './situations.ts'
+import {
+  changingGroups,
+  changingRegions,
+  clones,
+  comingAndGoing,
+  interruptedFills
+} from './situations.ts'
 
 const repeatedSeeds = [2, 30]
 
@@ -28,12 +34,14 @@ describe('lives of whole clusters', () => {
 
   test('a node that waits to join in another region holds up no tombstone', async () => {
     const seed = 1798592361452
-    await assertLifePasses(pool, { seed, override: changingRegions(drawParameters(seed)) })
+    const override = { ...changingRegions(drawParameters(seed)), cloneProbability: 0 }
+    await assertLifePasses(pool, { seed, override })
   })
 
   test('a member that is no replica reads the hints that the replica cannot reach', async () => {
     const seed = 1798594136830
-    await assertLifePasses(pool, { seed, override: changingRegions(drawParameters(seed)) })
+    const override = { ...changingRegions(drawParameters(seed)), cloneProbability: 0 }
+    await assertLifePasses(pool, { seed, override })
   })
 
   test('a fill loses and resurrects nothing although its source and its receiver crash', async () => {
@@ -42,6 +50,15 @@ describe('lives of whole clusters', () => {
     for (const side of ['source', 'receiver'] as const) {
       const hasCrashed = reports.some(({ streamCrashes }) => (streamCrashes?.[side] ?? 0) > 0)
       assert.ok(hasCrashed, `no ${side} crashed during a stream`)
+    }
+  })
+
+  test('a wiped node and a replacement lose and resurrect nothing as clones', async () => {
+    const seeds = { wiped: 1798600000004, replacement: 1798600000101 }
+    for (const kind of ['wiped', 'replacement'] as const) {
+      const seed = seeds[kind]
+      const report = await assertLifePasses(pool, { seed, override: clones(drawParameters(seed)) })
+      assert.ok((report.clones?.[kind] ?? 0) > 0, `the life has no clone of the kind ${kind}`)
     }
   })
 

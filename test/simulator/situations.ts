@@ -634,6 +634,7 @@ export const interruptedFills: Situation = (drawn) => {
     partitions: 8,
     ballastKeys: 1000,
     streamCrashProbability: 0.15,
+    cloneProbability: 0,
     pausesPerMinute: 0,
     scarcePerMinute: 0,
     spares: 1,
@@ -649,6 +650,28 @@ export const interruptedFills: Situation = (drawn) => {
       latencyTargetMs: 60_000,
       scrubPeriodMs: 600_000
     }
+  }
+}
+
+/** Every member has twins. A wiped node or a replacement becomes a clone, while tombstones are collected early. */
+export const clones: Situation = ({ seed, faults, healing, lossyFault }) => {
+  const losesDisk = seed % 2 === 0
+  return {
+    nodes: 3,
+    replicas: [3],
+    spares: 1,
+    durationMs: 40_000,
+    clients: 4,
+    pauseMs: 300,
+    cloneProbability: 1,
+    deletes: true,
+    meetingsPerMinute: 0,
+    autoJoin: false,
+    onlyReplacements: true,
+    changesPerMinute: losesDisk ? 0 : 10,
+    lossyFault: losesDisk ? 'lostDisk' : lossyFault,
+    faults: { ...faults, lossy: losesDisk ? 4 : faults.lossy },
+    healing: { ...healing, graceMs: 0 }
   }
 }
 

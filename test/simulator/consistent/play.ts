@@ -4,6 +4,7 @@ import type { LifeReport } from '../life.ts'
 import { batchScripts } from './batch-scripts.ts'
 import { bucketScripts } from './bucket-scripts.ts'
 import { clockScripts } from './clock-scripts.ts'
+import { cloneScripts } from './clone-scripts.ts'
 import { documentScripts } from './document-scripts.ts'
 import { fillScripts } from './fill-scripts.ts'
 import { handoverScripts } from './handover-scripts.ts'
@@ -37,6 +38,7 @@ export type ScriptName =
   | keyof typeof restoreScripts
   | keyof typeof plainScripts
   | keyof typeof fillScripts
+  | keyof typeof cloneScripts
   | keyof typeof handoverScripts
   | keyof typeof receiptScripts
   | keyof typeof sickNodeScripts
@@ -59,6 +61,7 @@ export const scripts: Readonly<Record<string, Script>> = {
   ...restoreScripts,
   ...plainScripts,
   ...fillScripts,
+  ...cloneScripts,
   ...handoverScripts,
   ...receiptScripts,
   ...sickNodeScripts,

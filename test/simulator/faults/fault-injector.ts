@@ -7,6 +7,7 @@ import type { SimCluster } from '../world/sim-cluster.ts'
 import type { DiskImage } from '../world/sim-disk.ts'
 import type { MessageOrigin } from '../world/sim-endpoint.ts'
 import type { SimNode } from '../world/sim-node.ts'
+import { Clones } from './clones.ts'
 import { keyLogFaults, strikeKeyLog } from './key-log-faults.ts'
 import { WrongClocks } from './wrong-clocks.ts'
 
@@ -43,6 +44,7 @@ export class FaultInjector {
   /** The victim has lost no data after this time. */
   lastLossMs = 0
   readonly clocks: WrongClocks
+  readonly clones: Clones
   /** The number of silently corrupted rows. */
   tampered = 0
   /** How often each side of a row stream was crashed. */
@@ -57,6 +59,9 @@ export class FaultInjector {
     this.#calls = cluster.random.fork('calls')
     this.#victim = this.#random.pick(cluster.nodes)
     this.clocks = new WrongClocks(cluster, parameters, (text) => this.note(text))
+    // A clone would inherit the corrupted rows, and only the victim may have any.
+    const isSource = (host: SimNode) => host !== this.#victim || this.tampered === 0
+    this.clones = new Clones(cluster, parameters, isSource, (text) => this.note(text))
   }
 
   /** The only node whose disk loses synced data. A lost disk takes the other processes of its host along. */
@@ -237,6 +242,7 @@ export class FaultInjector {
       this.note(`${node.id} loses its disk`)
       node.crash()
       node.replaceDisk(new Map())
+      this.clones.afterWipe(node)
       this.#startLater(node)
     }
   }

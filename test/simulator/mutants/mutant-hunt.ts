@@ -32,7 +32,9 @@ export class MutantHunter {
     const lives = script === undefined ? livesMax : 1
     try {
       for (let seed = 1; seed <= lives; seed++) {
-        const task = { seed, script, override: mutant.situation?.(drawParameters(seed)) ?? {} }
+        // The rules of a clone have scripts, and a clone would take the place of the fill that another mutant needs.
+        const override = { ...mutant.situation?.(drawParameters(seed)), cloneProbability: 0 }
+        const task = { seed, script, override }
         const { violations } = await pool.run({ ...task, endsAt: mutant.caughtBy })
         const kill = violations.find(({ invariant }) => mutant.caughtBy.includes(invariant))
         if (kill === undefined) for (const { invariant } of violations) ignored.add(invariant)

@@ -2,6 +2,7 @@ import { atomicMutants } from './atomic-mutants.ts'
 import { batchMutants } from './batch-mutants.ts'
 import { bucketMutants } from './bucket-mutants.ts'
 import { clockMutants } from './clock-mutants.ts'
+import { cloneMutants } from './clone-mutants.ts'
 import { consistentMutants } from './consistent-mutants.ts'
 import { documentMutants } from './document-mutants.ts'
 import { fillMutants } from './fill-mutants.ts'
@@ -35,5 +36,6 @@ export const mutants: readonly Mutant[] = [
   ...receiptMutants,
   ...healthMutants,
   ...fillMutants,
-  ...keyLogMutants
+  ...keyLogMutants,
+  ...cloneMutants
 ]

@@ -118,6 +118,7 @@ const proposals: readonly Propose[] = [
         faults[kind] === 0 ? null : { faults: { ...faults, [kind]: 0 } }
   ),
   to('loseProbability', 0),
+  to('cloneProbability', 0),
   to('pausesPerMinute', 0),
   to('changedSettings', 0),
   to('meetingsPerMinute', 0),

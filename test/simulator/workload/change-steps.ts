@@ -60,6 +60,12 @@ export function drawSteps(random: SeededRandom, choices: Choices): Steps {
   return steps
 }
 
+/** Replaces the dead member, or any other one. */
+export function replacement(random: SeededRandom, { dead, replaceable, outside }: Choices): Steps {
+  if (outside.length === 0 || replaceable.length === 0) return {}
+  return { replace: { [dead ?? random.pick(replaceable)]: random.pick(outside) } }
+}
+
 /** Lets each of these nodes join or leave, or stay as it is. */
 export function toggle(
   random: SeededRandom,

@@ -16,6 +16,7 @@ import {
   drawSteps,
   keepsMajorities,
   regionSteps,
+  replacement,
   type Steps,
   toggle
 } from './change-steps.ts'
@@ -185,10 +186,11 @@ export class MemberChanges {
   }
 
   #drawSteps(node: Node): Steps {
-    const { onlySpares, changesRegions } = this.#options.parameters
+    const { onlySpares, onlyReplacements, changesRegions } = this.#options.parameters
     const choices = this.#choices(node)
     const spares = this.#spares.map(({ id }) => id)
     if (onlySpares) return toggle(this.#random, spares, choices)
+    if (onlyReplacements) return replacement(this.#random, choices)
     const { replication } = targetOf(node.cluster.ring)
     return changesRegions && (replication.has(unnamedRegion) || this.#random.chance(0.75))
       ? regionSteps(this.#random, choices, replication, node.cluster.regionOf)
@@ -228,7 +230,10 @@ export class MemberChanges {
     return this.#ask(node, async () => {
       const isStaged = node.cluster.metadata.staged.steps.length > 0
       if (isStaged && (this.#stopped || this.#random.chance(0.9))) await membership.discard()
-      await membership.stage(steps())
+      const request = steps()
+      for (const id of Object.values(request.replace ?? {}))
+        this.#options.faults.clones.beforeReplacement(id)
+      await membership.stage(request)
       const plan = await membership.plan()
       const status = await membership.status()
       const isDown = (id: string) => id !== node.id && !node.peers.isUp(id)
