@@ -7,6 +7,8 @@ export interface BudgetOptions {
   readonly timers: Timers
   /** See `NodePorts.cpuMs`. */
   readonly cpuMs: () => number
+  /** The setting `repair.cpuShare`. */
+  readonly cpuShare: number
   readonly bytesPerSecondMax: number
   readonly bytesPerSecondMaxAcrossRegions: number
   /** Whether the peer is in another region. */
@@ -30,9 +32,13 @@ const tickMsIdle = 8
 /**
  * While clients are active, repair works only as long as the whole process uses less than this share of one core. That
  * counts the threads of LevelDB, the garbage collector and the compiler, which work for repair long after its own step.
- * Urgent repair gets more, because one more failure would hurt the clients more.
+ * It is the default of `repair.cpuShare`.
  */
-const cpuShares = { usual: 1 / 3, urgent: 1 / 2 } as const
+export const defaultCpuShare = 1 / 2
+/** Repair that is not urgent gets this part of the share, because one more failure would hurt the clients less. */
+const usualPartOfShare = 2 / 3
+/** The share counts as the limit of repair if repair has slept for a quarter of about this much recent time. */
+const recentMs = 5000
 /** If the clients alone use more than the share, repair sleeps this many times as long as it works, and so still ends. */
 const usualSleepPerWorkMax = 9
 /** Below this many requests in a second, repair does not sleep at all. */
@@ -68,6 +74,8 @@ export class Budget {
   /** How much later than planned the last sleep ended. */
   #lateMs = 0
   #streamedMs = -Infinity
+  /** The time that repair has recently slept, and when that was computed. */
+  #slept = { ms: 0, atMs: 0 }
 
   constructor(options: BudgetOptions, owner: BudgetOwner) {
     this.#options = options
@@ -93,6 +101,25 @@ export class Budget {
   /** Whether a session is streaming rows. That makes repair urgent, because a copy of many rows is missing. */
   get isStreaming(): boolean {
     return this.#options.clock.monotonic() < this.#streamedMs + streamGapMs
+  }
+
+  /** Whether the share of processor time is what holds repair back. */
+  get isHeldByCpuShare(): boolean {
+    return this.#recentSleepMs > recentMs / 4
+  }
+
+  get #recentSleepMs(): number {
+    const { ms, atMs } = this.#slept
+    return ms * Math.exp(Math.min(0, atMs - this.#options.clock.monotonic()) / recentMs)
+  }
+
+  /** The share of a core that the process may use now. */
+  get #share(): number {
+    const { cpuShare } = this.#options
+    const fraction = Math.max(this.rateFraction, rateFractionMin)
+    if (!this.#owner.isUrgent()) return cpuShare * usualPartOfShare * fraction
+    // An operator who raises the share accepts slower requests. If they halved it, a fill would gain nothing.
+    return cpuShare > defaultCpuShare ? cpuShare : cpuShare * fraction
   }
 
   /** Records that a session has shipped a page of a stream. */
@@ -150,8 +177,7 @@ export class Budget {
   worked(sinceMs: number, sleepPerWorkMax = usualSleepPerWorkMax): void {
     const nowMs = this.#options.clock.monotonic()
     if (nowMs <= sinceMs || !this.isBusy) return
-    const fullShare = cpuShares[this.#owner.isUrgent() ? 'urgent' : 'usual']
-    const share = fullShare * Math.max(this.rateFraction, rateFractionMin)
+    const share = this.#share
     const cpuMs = this.#options.cpuMs()
     const before = this.#excess
     const excessMs = before.ms + cpuMs - before.cpuMs - share * (nowMs - before.atMs)
@@ -175,6 +201,7 @@ export class Budget {
     const { clock, timers } = this.#options
     const nowMs = clock.monotonic()
     const untilMs = Math.max(nowMs, this.#sleepUntilMs)
+    this.#slept = { ms: this.#recentSleepMs + untilMs - nowMs, atMs: nowMs }
     const wake = () => {
       // The step of the previous caller may have been charged meanwhile.
       if (this.#sleepUntilMs < clock.monotonic() + 1) {

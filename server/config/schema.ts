@@ -8,12 +8,14 @@ import {
   siblingsCeiling,
   valueBytesCeiling
 } from '../../core/limits.ts'
+import { defaultCpuShare } from '../../repair/pacing/budget.ts'
 import {
   address,
   addressList,
   backupKey,
   backupTarget,
   bytes,
+  cores,
   durationMs,
   flag,
   fraction,
@@ -248,6 +250,11 @@ export const configSchema = {
       durationMs(1),
       50,
       'The target for the p99 latency of client requests. Above it, repair slows down and then pauses.'
+    ),
+    cpuShare: setting(
+      cores,
+      defaultCpuShare,
+      'Beside clients, a fill or other urgent repair works only while the whole process uses less than this many cores. Other background work stops at two thirds of it. A higher value shortens a fill and slows requests: above the default, urgent repair keeps its share even if they miss `repair.latencyTargetMs`.'
     ),
     scrubPeriodMs: setting(
       durationMs(0, yearMs),

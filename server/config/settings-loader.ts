@@ -16,7 +16,8 @@ const reloadable = [
   'repair.intervalMs',
   'repair.maxBytesPerSecond',
   'repair.maxBytesPerSecondAcrossRegions',
-  'repair.latencyTargetMs'
+  'repair.latencyTargetMs',
+  'repair.cpuShare'
 ]
 
 /** What the thread of a node gets at its start and after each reload. It contains no secret. */

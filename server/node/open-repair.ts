@@ -90,6 +90,9 @@ export function openGovernor({ ports, storage, network, replica }: GovernorNeeds
     cpuMs: ports.cpuMs,
     log: ports.log,
     isFar: (id) => cluster.isFar(id),
+    get cpuShare() {
+      return repair.cpuShare
+    },
     get bytesPerSecondMax() {
       return repair.maxBytesPerSecond
     },
@@ -402,7 +405,7 @@ function openEntropyBudget(
 
 /** Connects membership changes to the work that they wait for: hints, the handover of leftover rows and the catch-ups. */
 function openMembership(
-  { ports, storage, network, handoff, history }: RepairNeeds,
+  { ports, storage, network, handoff, history, governor }: RepairNeeds,
   {
     service,
     ballots,
@@ -430,6 +433,7 @@ function openMembership(
     remoteHints: handoff.remoteHints,
     handover,
     entropy,
+    budget: governor.budget,
     membershipCatchUps: service.membershipCatchUps,
     ballotCatchUps: ballots.catchUps,
     onRecovery: (detail) =>

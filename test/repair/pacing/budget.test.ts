@@ -11,6 +11,9 @@ interface Load {
   /** The processor time that other threads spend for each millisecond of repair. */
   readonly otherThreads?: number
   readonly isUrgent?: boolean
+  readonly cpuShare?: number
+  /** The fraction of the full rate that the governor allows. */
+  readonly rateFraction?: number
   readonly waitMs?: number
   readonly sleepAtMost?: number
 }
@@ -27,7 +30,9 @@ async function workFor(durationMs: number, load: Load) {
   let workedAheadMs = 0
   const cpuMs = () => clients * clock.monotonic() + workedMs * (1 + otherThreads)
   const isUrgent = load.isUrgent ?? false
-  const budget = timeBudget({ clock, timers, cpuMs, isUrgent }, () => requests)
+  const { cpuShare = 0.5, rateFraction = 1 } = load
+  const budget = timeBudget({ clock, timers, cpuMs, isUrgent, cpuShare }, () => requests)
+  budget.rateFraction = rateFraction
   const tick = () => {
     const sinceMs = clock.monotonic()
     workedAheadMs = tickMs
@@ -48,7 +53,7 @@ async function workFor(durationMs: number, load: Load) {
   }
   tick()
   await time.run(durationMs)
-  return { part: workedMs / durationMs, core: cpuMs() / durationMs, longestSleepMs }
+  return { part: workedMs / durationMs, core: cpuMs() / durationMs, longestSleepMs, budget }
 }
 
 function assertNear(actual: number, expected: number): void {
@@ -72,6 +77,28 @@ describe('the time budget of repair', () => {
   it('lets urgent repair take the process to half a core', async () => {
     const { core } = await workFor(10_000, { tickMs: 4, clients: 0.2, isUrgent: true })
     assertNear(core, 1 / 2)
+  })
+
+  it('follows the configured share, of which usual repair gets two thirds', async () => {
+    const load = { tickMs: 4, clients: 0.2, cpuShare: 0.9 }
+    assertNear((await workFor(10_000, { ...load, isUrgent: true })).core, 0.9)
+    assertNear((await workFor(10_000, load)).core, 0.6)
+  })
+
+  it('lets slow requests halve any share but a raised one of urgent repair', async () => {
+    const load = { tickMs: 4, clients: 0.05, rateFraction: 0.5 }
+    assertNear((await workFor(10_000, { ...load, isUrgent: true })).core, 0.25)
+    assertNear((await workFor(10_000, { ...load, cpuShare: 0.9 })).core, 0.3)
+    assertNear((await workFor(10_000, { ...load, cpuShare: 0.9, isUrgent: true })).core, 0.9)
+  })
+
+  it('knows whether the share is what holds repair back', async () => {
+    const isHeld = async (load: Partial<Load>) =>
+      (await workFor(10_000, { tickMs: 4, clients: 0.3, ...load })).budget.isHeldByCpuShare
+    assert.equal(await isHeld({}), true)
+    assert.equal(await isHeld({ requests: 9 }), false)
+    assert.equal(await isHeld({ waitMs: 100 }), false)
+    assert.equal(await isHeld({ cpuShare: 2 }), false)
   })
 
   it('is a tenth if the clients leave nothing', async () => {

@@ -11,6 +11,7 @@ function setUp() {
     clock: time.clock,
     timers: time.timers,
     cpuMs: () => 0,
+    cpuShare: 0.5,
     log: silentLog,
     bytesPerSecondMax: 1000,
     bytesPerSecondMaxAcrossRegions: 100,

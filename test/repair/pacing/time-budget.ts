@@ -1,5 +1,5 @@
 import type { Clock, Timers } from '../../../core/ports.ts'
-import { Budget } from '../../../repair/pacing/budget.ts'
+import { Budget, defaultCpuShare } from '../../../repair/pacing/budget.ts'
 
 interface TimePorts {
   readonly clock: Clock
@@ -7,17 +7,24 @@ interface TimePorts {
   /** By default the process uses a whole core. */
   readonly cpuMs?: () => number
   readonly isUrgent?: boolean
+  readonly cpuShare?: number
 }
 
 /** A budget that limits processor time only, and leaves the bytes to `take`. */
 export function timeBudget(
-  { clock, timers, cpuMs = () => clock.monotonic(), isUrgent = false }: TimePorts,
+  {
+    clock,
+    timers,
+    cpuMs = () => clock.monotonic(),
+    isUrgent = false,
+    cpuShare = defaultCpuShare
+  }: TimePorts,
   requestsPerSecond: () => number,
   take: Budget['take'] = async () => {}
 ): Budget {
   const limits = { bytesPerSecondMax: 0, bytesPerSecondMaxAcrossRegions: 0, isFar: () => false }
   const budget = new Budget(
-    { clock, timers, cpuMs, ...limits },
+    { clock, timers, cpuMs, cpuShare, ...limits },
     { requestsPerSecond, onTake() {}, isUrgent: () => isUrgent }
   )
   return Object.assign(budget, { take })

@@ -88,6 +88,7 @@ test('every setting can be given by every one of its variables', () => {
     ['tracing.endpoint', 'http://127.0.0.1:4318'],
     ['storage.memory', '268435456'],
     ['repair.concurrency', '5'],
+    ['repair.cpuShare', '0.9'],
     ['seeds', '10.0.0.1:1, [::1]:2']
   ])
   const byKind = { text: '127.0.0.1:77', number: '2', fraction: '0.5', boolean: 'true' }
