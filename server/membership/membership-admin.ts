@@ -81,7 +81,8 @@ export class MembershipAdmin {
       membershipCatchUps,
       ballotCatchUps,
       handover,
-      entropy
+      entropy,
+      budget: parts.budget
     })
     this.driver = new ChangeDriver({
       selfId,

@@ -1,15 +1,16 @@
 import { ascending } from '../../core/order.ts'
-import { adviceIfDown, isoTime, optionalIsoTime } from '../../core/wording.ts'
+import { adviceIfDown, isoTime, names, optionalIsoTime } from '../../core/wording.ts'
 import { type ChangeStep, hasReached, type Layout } from '../../ring/layout.ts'
 import type { Member } from '../../ring/member.ts'
 import { pastChangesOf } from '../../ring/membership/history.ts'
 import { replicaCount } from '../../ring/replication.ts'
-import { isMoving, targetOf } from '../../ring/ring.ts'
+import { fillersOf, isMoving, targetOf } from '../../ring/ring.ts'
+import { twinsOf } from '../../ring/twins.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import { describeSlowness } from '../health/slowness.ts'
 import { hostNamesOf, type MembershipParts } from './membership-parts.ts'
 import type { Survey } from './phase-conditions.ts'
-import { estimateChange } from './time-left.ts'
+import { estimateChange, longFillSeconds } from './time-left.ts'
 
 const work = {
   filling: 'is receiving its data',
@@ -120,6 +121,9 @@ function describeChange(parts: StatusParts, layout: Layout, survey: Survey): Run
   const moving = before ? { ...ring, inForce: [before, ...ring.inForce] } : ring
   const total = layout.replicas.filter((_, i) => waiting.has(i) || isMoving(moving, i)).length
   const { moved } = survey
+  const estimate = estimateChange(ring, phase, survey, { total, waiting: waiting.size })
+  const isLong = (estimate.etaSeconds ?? 0) >= longFillSeconds && phase === 'filling'
+  const mayClone = isLong && layout.steps.every(({ action }) => action === 'replace')
   return {
     changes: layout.steps,
     started: isoTime(layout.startedMs),
@@ -127,14 +131,20 @@ function describeChange(parts: StatusParts, layout: Layout, survey: Survey): Run
     partitions: { done: total - waiting.size, total, waiting: [...waiting].sort(ascending) },
     rowsMoved: Math.max(moved.rowsMoved, layout.rowsMoved),
     bytesMoved: Math.max(moved.bytesMoved, layout.bytesMoved),
-    ...estimateChange(ring, phase, survey, { total, waiting: waiting.size }),
-    waitingFor: waitsOf(parts, survey, work[phase])
+    ...estimate,
+    waitingFor: waitsOf(parts, survey, work[phase], mayClone)
   }
 }
 
-function waitsOf(parts: StatusParts, { holdups, answers }: Survey, doing: string): AwaitedNode[] {
+function waitsOf(
+  parts: StatusParts,
+  { holdups, answers }: Survey,
+  doing: string,
+  mayClone: boolean
+): AwaitedNode[] {
   const hosts = hostNamesOf(parts)
   const { isOperational, hangs } = parts.health
+  const { ring } = parts.cluster
   return [...holdups].map(([node, partitions]) => {
     const name = hosts.awaitedAs(node, isOperational)
     const answer = answers.get(node)
@@ -144,7 +154,14 @@ function waitsOf(parts: StatusParts, { holdups, answers }: Survey, doing: string
     const activity = answer?.reason ? `${doing}; ${answer.reason}` : doing
     const slowness = isOperational(node) ? parts.health.slownessOf(node) : null
     const cause = slowness === null ? '' : `; it is slow: ${describeSlowness(slowness)}`
-    const reason = (answer === undefined ? silence : activity) + cause
+    const held = fillersOf(ring, node, partitions).filter((id) => answers.get(id)?.isHeldByCpuShare)
+    const isHeld = ring.phase === 'filling' && held.length > 0
+    const limit = isHeld
+      ? `; \`repair.cpuShare\` on ${names(hosts.hostsOf(held))} holds it back`
+      : ''
+    const hasTwin = mayClone && twinsOf(ring, node).length > 0
+    const clone = hasTwin ? '; `anneal status` says whether to use `anneal clone` instead' : ''
+    const reason = (answer === undefined ? silence : activity + limit + clone) + cause
     return { node, ...(name !== node && { name }), partitions: partitions.length, reason }
   })
 }

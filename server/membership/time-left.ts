@@ -7,6 +7,8 @@ import { rowsIn } from './progress.ts'
 
 /** The measured rates of one node without client traffic. They apply to the phases that have not begun. */
 const usualPerSecond = { rowsFilled: 20_000, partitionsProven: 250, rowsHandedOver: 20_000 }
+/** A shorter fill is not worth stopping the node for a clone. */
+export const longFillSeconds = 3600
 /** The minimum duration of a phase. Its sessions and messages take this long however few rows move. */
 const phaseSeconds = 1
 /** The share of the whole change at which each phase starts and ends. */

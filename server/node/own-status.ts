@@ -159,6 +159,7 @@ export class OwnStatus {
     return {
       ...this.#usage,
       memoryBudgetBytes: memoryBudget(ports.config.storage).totalBytes,
+      isHeldByCpuShare: repair.governor.budget.isHeldByCpuShare,
       cpu,
       requestsPerSecond,
       hotKeys,
@@ -237,6 +238,7 @@ export class OwnStatus {
         allowPlain,
         reloadFailure: files.failure ?? ''
       })),
+      hasHttps: ports.tls.http !== null,
       isChangingSecret: ports.keys.previous !== null,
       needsTokens: ports.config.http.auth.rootTokenFile !== null,
       processes: processCount(ports.config),

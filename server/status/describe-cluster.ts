@@ -6,6 +6,7 @@ import { type Availability, assessAvailability } from './assess/availability.ts'
 import { assessCopies, type PartitionState } from './assess/copies.ts'
 import { differingSettings } from './assess/differing-settings.ts'
 import { backlogsOf, divergenceFindings, entropyOf } from './assess/entropy.ts'
+import { fillFindings } from './assess/fills.ts'
 import { finding } from './assess/finding.ts'
 import { Liveness } from './assess/liveness.ts'
 import { nodeFindings } from './assess/node-findings.ts'
@@ -60,6 +61,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
     ...securityFindings(liveness, view.nowMs),
     ...divergenceFindings(backlogs, liveness),
     ...assessed.findings,
+    ...fillFindings(view, liveness, states, backlogs),
     ...view.dangers
   ].sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity))
   // The cluster is not healthy while a member is catching up, because a fault of another node would then do harm.
