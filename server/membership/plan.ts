@@ -1,9 +1,11 @@
 import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
-import { mapById, sum, sumOf } from '../../core/lists.ts'
+import { idsOf, mapById, splitBy, sum, sumOf } from '../../core/lists.ts'
 import { sortedByKey } from '../../core/order.ts'
+import { namesThat } from '../../core/wording.ts'
 import { type ChangeStep, copiesOn, type Placement } from '../../ring/layout.ts'
+import { HostNames } from '../../ring/membership/host-names.ts'
 import { firstFilledFor, sourcesFor } from '../../ring/membership/sources.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
 import { type Ring, targetOf } from '../../ring/ring.ts'
@@ -95,8 +97,27 @@ export function describePlan(
     partitions: shifts.map(({ id, before, after }) => ({ id, before, after })),
     etaSeconds: steps.length === 0 ? 0 : seconds,
     warnings,
-    notes
+    notes: [...notes, ...lostTwins(targetOf(ring), proposal)]
   }
+}
+
+/** Names the members that have no twin after a change, if it takes the twins of any of them. */
+function lostTwins(before: Placement, after: Placement): string[] {
+  const had = membersWithTwins(before)
+  const have = membersWithTwins(after)
+  const alone = idsOf(after.members).filter((id) => !have.has(id))
+  if (!alone.some((id) => had.has(id))) return []
+  const who = namesThat(new HostNames(after.members).hostsOf(alone), 'is', 'are')
+  return [
+    `${who} left without a twin, which is a member with exactly the same partitions. After the loss of a disk, \`anneal clone\` needs one, and a fill takes several times as long. With three replicas, all members have twins if a region has 3, 6, 9 or another multiple of three equal hosts, in equal zones`
+  ]
+}
+
+function membersWithTwins({ replicas }: Placement): Set<string> {
+  const copies = replicas.flatMap((ids, partition) => ids.map((id) => ({ id, partition })))
+  const held = [...Map.groupBy(copies, ({ id }) => id)]
+  const alike = splitBy(held, ([, own]) => own.map(({ partition }) => partition).join())
+  return new Set(alike.flatMap((group) => (group.length > 1 ? group.map(([id]) => id) : [])))
 }
 
 /**
