@@ -91,6 +91,37 @@ test('a bootstrapped cluster expects no nodes, and its pods need no restart for 
   assert.equal(configOf('anneal-0', '', container, changed).cluster.expectedNodes, 0)
 })
 
+test('only a named pod without a database is cloned, and no pod restarts for that', async (t) => {
+  const secured = 'tls.enabled=true,auth.enabled=true'
+  const changed = render(`${secured},clone.pods={anneal-1},clone.rate=50MiB`)
+  const templateOf = (among: readonly YamlNode[]) =>
+    find('StatefulSet', 'anneal', among).at('spec', 'template', 'spec')
+  assert.deepEqual(templateOf(changed).value, templateOf(render(secured)).value)
+  const init = templateOf(changed).at('initContainers', 0)
+  for (const field of ['image', 'env', 'volumeMounts', 'securityContext', 'resources']) {
+    assert.deepEqual(init.at(field).value, templateOf(changed).at('containers', 0, field).value)
+  }
+
+  // A folder stands for the pod's volumes, and `anneal` prints its arguments.
+  const folder = await mkdtemp(join(tmpdir(), 'anneal-pod-'))
+  t.after(() => rm(folder, { recursive: true }))
+  const files = find('ConfigMap', 'anneal-settings', changed).at('data').record
+  for (const [name, text] of Object.entries(files)) await writeFile(join(folder, name), text)
+  await writeFile(join(folder, 'anneal'), '#!/bin/sh\necho "$@"', { mode: 0o755 })
+  const script = init.at('command', 2).text.replaceAll('/etc/anneal/settings', folder)
+  const run = (id: string) => {
+    const env = { PATH: `${folder}:/usr/bin:/bin`, ANNEAL_ID: id, ANNEAL_DATA: folder }
+    return execFileSync('sh', ['-c', script], { env, encoding: 'utf8' }).trim()
+  }
+  const flags = '--from https://anneal.anneal:8801 --rate 50MiB'
+  assert.equal(run('anneal-1'), `clone --config ${folder}/anneal.yaml ${flags}`)
+  assert.equal(run('anneal-0'), '')
+  await mkdir(join(folder, 'db'))
+  assert.equal(run('anneal-1'), '')
+  const names = find('Certificate', 'anneal', changed).at('spec', 'dnsNames').texts
+  assert.ok(names.includes('anneal.anneal'))
+})
+
 test('variables in the values replace those of the chart', () => {
   const changed = render('env.ANNEAL_ZONE=b,env.ANNEAL_HTTP__DRAIN_MS=10000')
   const own = find('StatefulSet', 'anneal', changed).at('spec', 'template', 'spec', 'containers', 0)

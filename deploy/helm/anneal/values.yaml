@@ -35,6 +35,11 @@ redis:
 storage:
   size: 10Gi
   className: ''
+clone:
+  # These pods copy the files of a twin before their node starts, if their volume has no database. No pod restarts for a change.
+  pods: []
+  # Limits the bytes that they copy in a second, such as 50MiB.
+  rate: ''
 # There is no CPU limit, because a throttled node misses heartbeats, and its peers consider it down.
 # A node takes half of the memory limit as its budget, storage.memory. The page cache gets the rest.
 # Allow a limit of 2Gi for each 20 million keys of a node. `anneal doctor` checks that, and the limit on open files,

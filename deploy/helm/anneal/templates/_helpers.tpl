@@ -60,3 +60,51 @@ ANNEAL_CLIENT_CERT: /run/secrets/anneal-tls/tls.crt
 ANNEAL_CLIENT_KEY: /run/secrets/anneal-tls/tls.key
 {{- end }}
 {{- end }}
+
+{{/* The fields that the container of the node shares with the one that clones it. */}}
+{{- define "anneal.container" -}}
+image: {{ required "set image.repository to the repository to which you have pushed the image" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+env:
+  - name: ANNEAL_ID
+    valueFrom:
+      fieldRef:
+        fieldPath: metadata.name
+  {{- if not (hasKey .Values.env "ANNEAL_ZONE") }}
+  # Kubernetes 1.35 and later copy this label from the machine to the pod; before that it is empty.
+  - name: ANNEAL_ZONE
+    valueFrom:
+      fieldRef:
+        fieldPath: metadata.labels['topology.kubernetes.io/zone']
+  {{- end }}
+  {{- range $name, $value := mergeOverwrite (include "anneal.settings" . | fromYaml) .Values.env }}
+  - name: {{ $name }}
+    value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
+  {{- end }}
+{{- with .Values.resources }}
+resources:
+{{- toYaml . | nindent 2 }}
+{{- end }}
+securityContext:
+  {{- toYaml .Values.securityContext | nindent 2 }}
+volumeMounts:
+  - name: data
+    mountPath: /var/lib/anneal
+  - name: cluster-secret
+    mountPath: /run/secrets/anneal
+    readOnly: true
+  - name: hooks
+    mountPath: /etc/anneal/hooks
+    readOnly: true
+  {{- if .Values.tls.enabled }}
+  # Without subPath, so that a renewed certificate reaches the running node.
+  - name: tls
+    mountPath: /run/secrets/anneal-tls
+    readOnly: true
+  {{- end }}
+  - name: settings
+    mountPath: /etc/anneal/settings
+    readOnly: true
+  {{- with .Values.volumeMounts }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+{{- end }}

@@ -9,3 +9,6 @@ data:
   anneal.yaml: |
     cluster:
       expectedNodes: {{ if .Values.bootstrapped }}0{{ else }}{{ int .Values.initialReplicas }}{{ end }}
+  {{- range .Values.clone.pods }}
+  clone-{{ . }}: --from {{ ternary "https" "http" $.Values.tls.enabled }}://{{ $.Release.Name }}.{{ $.Release.Namespace }}:8801{{ with $.Values.clone.rate }} --rate {{ . }}{{ end }}
+  {{- end }}

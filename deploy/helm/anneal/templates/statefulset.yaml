@@ -26,10 +26,11 @@ spec:
     metadata:
       labels:
         {{- include "anneal.labels" . | nindent 8 }}
-      {{- with .Values.podAnnotations }}
       annotations:
-      {{- toYaml . | nindent 8 }}
-      {{- end }}
+        kubectl.kubernetes.io/default-container: anneal
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
     spec:
       # Nodes find each other by DNS and need no service variables.
       enableServiceLinks: false
@@ -68,9 +69,20 @@ spec:
           labelSelector:
             matchLabels:
               {{- include "anneal.labels" . | nindent 14 }}
+      initContainers:
+        # Does nothing unless `clone.pods` names this pod and its volume has no database.
+        - name: clone
+          {{- include "anneal.container" . | nindent 10 }}
+          command:
+            - sh
+            - -c
+            - >-
+              flags=/etc/anneal/settings/clone-$ANNEAL_ID;
+              [ ! -e $flags ] || [ -e $ANNEAL_DATA/db ] ||
+              exec anneal clone --config /etc/anneal/settings/anneal.yaml `cat $flags`
       containers:
         - name: anneal
-          image: {{ required "set image.repository to the repository to which you have pushed the image" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+          {{- include "anneal.container" . | nindent 10 }}
           args:
             - start
             - --config
@@ -84,26 +96,6 @@ spec:
             - name: redis
               containerPort: 6379
             {{- end }}
-          env:
-            - name: ANNEAL_ID
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.name
-            {{- if not (hasKey .Values.env "ANNEAL_ZONE") }}
-            # Kubernetes 1.35 and later copy this label from the machine to the pod; before that it is empty.
-            - name: ANNEAL_ZONE
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
-            {{- end }}
-            {{- range $name, $value := mergeOverwrite (include "anneal.settings" . | fromYaml) .Values.env }}
-            - name: {{ $name }}
-              value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
-            {{- end }}
-          {{- with .Values.resources }}
-          resources:
-          {{- toYaml . | nindent 12 }}
-          {{- end }}
           # Allows four hours to open the database. Salvaging a damaged one takes about a minute per GB,
           # and starts over if the pod is killed.
           startupProbe:
@@ -143,29 +135,6 @@ spec:
                   - >-
                     node /etc/anneal/hooks/pre-stop.ts /var/run/secrets/kubernetes.io/serviceaccount >/proc/1/fd/2 2>&1;
                     status=$?; sleep 5; exit $status
-          securityContext:
-            {{- toYaml .Values.securityContext | nindent 12 }}
-          volumeMounts:
-            - name: data
-              mountPath: /var/lib/anneal
-            - name: cluster-secret
-              mountPath: /run/secrets/anneal
-              readOnly: true
-            - name: hooks
-              mountPath: /etc/anneal/hooks
-              readOnly: true
-            {{- if .Values.tls.enabled }}
-            # Without subPath, so that a renewed certificate reaches the running node.
-            - name: tls
-              mountPath: /run/secrets/anneal-tls
-              readOnly: true
-            {{- end }}
-            - name: settings
-              mountPath: /etc/anneal/settings
-              readOnly: true
-            {{- with .Values.volumeMounts }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
       volumes:
         - name: hooks
           configMap:
