@@ -77,6 +77,7 @@ export const scenes: readonly Scene[] = [
   },
   { page: operate, command: 'install_node n2', before: lose('n2') },
   { page: operate, command: 'wait_for n2', ...serves },
+  { page: operate, command: 'on n2 "sudo -u anneal env', ...serves },
   { page: operate, command: '# On n2\nsudo systemctl stop anneal\nsudo -u', after: 'wait_for n2' },
   {
     page: operate,
