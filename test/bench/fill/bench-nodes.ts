@@ -10,9 +10,13 @@ import { parseMetrics } from '../../support/parse-metrics.ts'
 import type { ClusterOptions, Watcher } from '../cluster.ts'
 
 export const fillBucketName = 'bench-fill'
+/** With these settings, a stale replica stays stale until the benchmark repairs it. */
+export const noHealing = { ANNEAL_HINTS__ENABLED: 'false', ANNEAL_REPAIR__ENABLED: 'false' }
 
 export interface FillOptions extends ClusterOptions {
   readonly scenarios: readonly string[]
+  /** The scenarios with a wiped node among three. They replace `scenarios`, and `true` means all. */
+  readonly wiped?: readonly string[] | true
   readonly runs: number
   readonly keys: number
   readonly valueBytes: number
@@ -73,6 +77,28 @@ export async function withPair<T>(
   } finally {
     await Promise.all([pair.source.stop('SIGKILL'), pair.receiver.stop('SIGKILL')])
   }
+}
+
+/** Returns the same node with further settings. */
+export function withSettings({ options }: NodeProcess, env: NodeJS.ProcessEnv): NodeProcess {
+  return new NodeProcess({ ...options, env: { ...options.env, ...env } })
+}
+
+/** Runs a repair on a node, and returns its outcome with the duration that the node reports. */
+export async function runRepair(
+  node: NodeProcess,
+  mode: 'incremental' | 'full',
+  signal: AbortSignal
+) {
+  const client = patientClient(node)
+  let run = await client.repairRun(await client.startRepair({ mode }))
+  for (let pollMs = 20; run.state === 'running'; pollMs = Math.min(pollMs * 1.5, 500)) {
+    await sleep(pollMs, undefined, { signal })
+    run = await client.repairRun(run.id)
+  }
+  if (run.state !== 'done') throw new Error(`repair ${run.state}: ${run.reason}`)
+  const seconds = (Date.parse(run.finishedAt ?? run.startedAt) - Date.parse(run.startedAt)) / 1000
+  return { ...run, seconds }
 }
 
 export function patientClient({ url }: NodeProcess): AnnealClient {

@@ -4,7 +4,8 @@ import { addErrors } from '../measure-run.ts'
 import { addBenchOptions, benchOptions, runBenchmark } from '../run-benchmark.ts'
 import type { FillOptions } from './bench-nodes.ts'
 import { formatFillReport, summarizeFills } from './report.ts'
-import { runFillBenchmark } from './scenarios.ts'
+import { runFillBenchmark, withBench } from './scenarios.ts'
+import { formatWipedReport, runWipedScenarios, wipedScenarios } from './wiped-scenarios.ts'
 
 const allScenarios = 'copy,idle,saturated,half,2%,20%'
 
@@ -17,6 +18,11 @@ export function registerFillBench(bench: Command): void {
         .argParser(parseNames)
         .default(parseNames(allScenarios), allScenarios)
     )
+    .addOption(
+      new Option('--wiped [scenarios...]', 'instead, wipe one node of three, and clone or fill it')
+        .choices(wipedScenarios)
+        .conflicts(['scenarios', 'runs', 'writePercent', 'maxSeconds', 'cold', 'verify'])
+    )
     .option('--keys <n>', 'keys on the source', wholeNumber(100, 1e9), 3_000_000)
     .option('--runs <n>', 'runs of each scenario', wholeNumber(1, 100), 1)
     .option('--write-percent <n>', "the clients' share of writes", wholeNumber(0, 100), 0)
@@ -28,6 +34,11 @@ export function registerFillBench(bench: Command): void {
   addBenchOptions(command, { valueBytes: 1024, connections: 16 }).action(() => {
     const options = benchOptions<FillOptions>(command)
     return runBenchmark(command, options, async (watcher) => {
+      if (options.wiped) {
+        const scenarios = options.wiped === true ? wipedScenarios : options.wiped
+        const reports = await withBench({ ...options, scenarios }, watcher, runWipedScenarios)
+        return { report: { reports }, text: formatWipedReport(reports), errors: {} }
+      }
       const runs = await runFillBenchmark(options, watcher)
       const report = summarizeFills(runs)
       const loads = runs.flatMap(({ clients }) => (clients ? [clients.without, clients.with] : []))

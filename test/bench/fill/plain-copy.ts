@@ -1,5 +1,9 @@
-import { readFileSync } from 'node:fs'
+import { once } from 'node:events'
+import { createReadStream, createWriteStream, readFileSync } from 'node:fs'
+import { mkdir, readdir } from 'node:fs/promises'
+import { type AddressInfo, connect, createServer } from 'node:net'
 import { join } from 'node:path'
+import { pipeline } from 'node:stream/promises'
 import { loadConfig } from '../../../server/config/load-config.ts'
 import { memoryBudget } from '../../../server/config/memory-budget.ts'
 import { type LevelDb, openFiles } from '../../../storage/leveldb/level.ts'
@@ -50,4 +54,23 @@ async function copyRows(from: LevelDb, to: LevelDb, signal: AbortSignal): Promis
   }
   await writing
   await iterator.close()
+}
+
+/** Sends the files of a folder over loopback, one after the other, and syncs each. */
+export async function copyFiles(from: string, to: string, signal: AbortSignal): Promise<void> {
+  const chunks = { highWaterMark: pageBytes }
+  const server = createServer(chunks).listen(0, '127.0.0.1')
+  try {
+    await Promise.all([once(server, 'listening'), mkdir(to)])
+    for (const name of await readdir(from)) {
+      const sender = connect((server.address() as AddressInfo).port, '127.0.0.1')
+      const [receiver] = await once(server, 'connection')
+      await Promise.all([
+        pipeline(createReadStream(join(from, name), chunks), sender, { signal }),
+        pipeline(receiver, createWriteStream(join(to, name), { ...chunks, flush: true }))
+      ])
+    }
+  } finally {
+    server.close()
+  }
 }

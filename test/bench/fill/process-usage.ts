@@ -9,6 +9,7 @@ export interface ProcessUsage {
 }
 
 const sampleMs = 250
+const tickMicros = 10_000
 
 /** Starts to watch a process. The returned function ends that. */
 export async function watchUsage(pid: number): Promise<() => Promise<ProcessUsage>> {
@@ -25,6 +26,13 @@ export async function watchUsage(pid: number): Promise<() => Promise<ProcessUsag
     await sample()
     return { cpuMicros: (await cpuMicros()) - before, anonymousBytesMax }
   }
+}
+
+/** Returns the CPU time of the children of this process that have ended, including their own children. */
+export async function readChildrenCpuMicros(): Promise<number> {
+  const stat = await readFile('/proc/self/stat', 'latin1').catch(() => '')
+  const { 13: user, 14: system } = stat.slice(stat.lastIndexOf(') ') + 2).split(' ')
+  return (Number(user) + Number(system)) * tickMicros
 }
 
 /** Returns the bytes that a process has written to files, even if it deleted them before they reached the disk. */

@@ -1,11 +1,9 @@
 import { rmSync } from 'node:fs'
 import { mkdir, mkdtemp } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { type LoadPlan, runLoad } from '../../../cli/bench/run-load.ts'
 import { waitForMembers } from '../../../cli/common/wait-for.ts'
 import { readTrees } from '../../../cli/demo/differing-partitions.ts'
-import { NodeProcess } from '../../../cli/demo/node-process.ts'
 import { sum } from '../../../core/lists.ts'
 import { type Watcher, waitForEqualTrees } from '../cluster.ts'
 import { proveEqual, sampleKeys } from '../repair/prove-equal.ts'
@@ -14,11 +12,13 @@ import {
   type FillOptions,
   fillBucketName,
   type NodePair,
-  patientClient,
+  noHealing,
   readShipped,
+  runRepair,
   startAtRest,
   waitForCompactions,
   withPair,
+  withSettings,
   writeKeys
 } from './bench-nodes.ts'
 import { measureJoin } from './measure-join.ts'
@@ -27,12 +27,27 @@ import { watchUsage, writtenBytesOf } from './process-usage.ts'
 import type { FillRun } from './report.ts'
 import { fromTemplate, prepareTemplate } from './template.ts'
 
-/** Only the measured repair may heal a stale replica. */
-const noHealing = { ANNEAL_HINTS__ENABLED: 'false', ANNEAL_REPAIR__ENABLED: 'false' }
 const convergenceMs = 10_000
 
 /** Loads one node, and runs the scenarios on it in turns. Rejects if a node fails, or if the replicas differ. */
-export async function runFillBenchmark(options: FillOptions, watcher: Watcher): Promise<FillRun[]> {
+export function runFillBenchmark(options: FillOptions, watcher: Watcher): Promise<FillRun[]> {
+  return withBench(options, watcher, async (bench) => {
+    await prepareTemplate(bench)
+    const runs: FillRun[] = []
+    for (let run = 1; run <= options.runs; run++) {
+      const progress = (step: string) => watcher.progress(`run ${run}: ${step}`)
+      runs.push(...(await runTurn({ ...bench, progress })))
+    }
+    return runs
+  })
+}
+
+/** Runs `work` with the directories of a benchmark, and then removes those that are not kept. */
+export async function withBench<T>(
+  options: FillOptions,
+  watcher: Watcher,
+  work: (bench: FillBench) => Promise<T>
+): Promise<T> {
   const parent = options.keep ?? options.directory
   await mkdir(parent, { recursive: true })
   const scratch = await mkdtemp(join(parent, 'anneal-bench-'))
@@ -47,13 +62,7 @@ export async function runFillBenchmark(options: FillOptions, watcher: Watcher): 
   }
   process.on('exit', removeScratch)
   try {
-    await prepareTemplate(bench)
-    const runs: FillRun[] = []
-    for (let run = 1; run <= options.runs; run++) {
-      const progress = (step: string) => watcher.progress(`run ${run}: ${step}`)
-      runs.push(...(await runTurn({ ...bench, progress })))
-    }
-    return runs
+    return await work(bench)
   } finally {
     removeScratch()
     process.off('exit', removeScratch)
@@ -112,9 +121,8 @@ async function measureRepair(
   scenario: string
 ): Promise<FillRun> {
   const { progress, signal } = bench
-  const withoutHealing = ({ options }: NodeProcess) =>
-    new NodeProcess({ ...options, env: { ...options.env, ...noHealing } })
-  const [source, receiver] = [withoutHealing(stopped.source), withoutHealing(stopped.receiver)]
+  const source = withSettings(stopped.source, noHealing)
+  const receiver = withSettings(stopped.receiver, noHealing)
   const rows = Math.round((bench.keys * Number.parseInt(scenario, 10)) / 100)
   try {
     progress(`${scenario}: overwriting ${rows} keys`)
@@ -127,7 +135,7 @@ async function measureRepair(
     progress(`${scenario}: repairing`)
     const writtenBefore = await writtenBytesOf(receiver.pid)
     const watches = await Promise.all([watchUsage(source.pid), watchUsage(receiver.pid)])
-    const seconds = await repairSeconds(receiver, signal)
+    const { seconds } = await runRepair(receiver, 'incremental', signal)
     const usage = { source: await watches[0](), receiver: await watches[1]() }
     await waitForCompactions(receiver, signal)
     const writtenBytes = (await writtenBytesOf(receiver.pid)) - writtenBefore
@@ -138,18 +146,6 @@ async function measureRepair(
   } finally {
     await Promise.all([source.stop(), receiver.stop()])
   }
-}
-
-/** Runs a repair on a node, and returns the duration that the node reports. */
-async function repairSeconds(node: NodeProcess, signal: AbortSignal): Promise<number> {
-  const client = patientClient(node)
-  let run = await client.repairRun(await client.startRepair())
-  for (let pollMs = 20; run.state === 'running'; pollMs = Math.min(pollMs * 1.5, 500)) {
-    await sleep(pollMs, undefined, { signal })
-    run = await client.repairRun(run.id)
-  }
-  if (run.state !== 'done') throw new Error(`repair ${run.state}: ${run.reason}`)
-  return (Date.parse(run.finishedAt ?? run.startedAt) - Date.parse(run.startedAt)) / 1000
 }
 
 async function requireEqual(bench: FillBench, { source, receiver }: NodePair, scenario: string) {

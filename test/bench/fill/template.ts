@@ -13,15 +13,26 @@ const evictionMs = 1000
 
 /** Loads the source and saves its files as the template, unless an earlier benchmark has left one. */
 export async function prepareTemplate(bench: FillBench): Promise<void> {
-  const { template, sourceData, keys, valueBytes, progress, signal } = bench
+  await keepTemplate(bench, bench.template, () => loadSource(bench))
+}
+
+/** Calls `make`, unless `template` is complete already. */
+export async function keepTemplate(bench: FillBench, template: string, make: () => Promise<void>) {
   const label = `${template}.txt`
-  const wanted = `--keys ${keys} --value-bytes ${valueBytes}`
+  const wanted = `--keys ${bench.keys} --value-bytes ${bench.valueBytes}`
   if (existsSync(label)) {
     const found = await readFile(label, 'utf8')
     if (found === wanted) return
     throw new Error(`${template} was loaded with ${found}; pass those, or keep another directory`)
   }
-  for (const path of [template, sourceData]) await rm(path, { recursive: true, force: true })
+  await rm(template, { recursive: true, force: true })
+  await make()
+  await writeFile(label, wanted)
+}
+
+async function loadSource(bench: FillBench): Promise<void> {
+  const { template, sourceData, keys, progress, signal } = bench
+  await rm(sourceData, { recursive: true, force: true })
   progress(`writing ${keys} keys`)
   await withPair(bench, async ({ source }) => {
     await source.start(signal)
@@ -34,16 +45,13 @@ export async function prepareTemplate(bench: FillBench): Promise<void> {
     await source.stop()
   })
   await cloneFiles(sourceData, template)
-  await writeFile(label, wanted)
 }
 
 /** Runs `work` with the source's files as they were after loading, and without any files of a receiver. */
 export async function fromTemplate<T>(bench: FillBench, work: () => Promise<T>): Promise<T> {
   const { template, sourceData, receiverData } = bench
-  const used = (await readdir(sourceData)).filter((name) => name !== lockFolder)
-  for (const path of [receiverData, ...used.map((name) => join(sourceData, name))]) {
-    await rm(path, { recursive: true, force: true })
-  }
+  await rm(receiverData, { recursive: true, force: true })
+  await wipe(sourceData)
   await cloneFiles(template, sourceData)
   if (!bench.cold) return work()
   await evictTables(sourceData)
@@ -61,8 +69,15 @@ export async function fromTemplate<T>(bench: FillBench, work: () => Promise<T>):
   }
 }
 
+/** Empties the data directory of a stopped node. */
+export async function wipe(data: string): Promise<void> {
+  for (const name of await readdir(data)) {
+    if (name !== lockFolder) await rm(join(data, name), { recursive: true })
+  }
+}
+
 /** LevelDB never changes a table, so a hard link is as good as a copy. */
-async function cloneFiles(from: string, to: string): Promise<void> {
+export async function cloneFiles(from: string, to: string): Promise<void> {
   await mkdir(to, { recursive: true })
   for (const entry of await readdir(from, { withFileTypes: true })) {
     if (entry.name === lockFolder) continue
