@@ -2,7 +2,6 @@ import {
   AnnealClient,
   type AnnealClientOptions,
   type NodeIdentity,
-  type TokenOption,
   tokenFromEnvironment
 } from '../../client/index.ts'
 import { agentFor, tlsFromEnvironment } from '../../client/tls.ts'
@@ -26,6 +25,8 @@ const relearnAfterMs = 10 * 60_000
 
 type Member = KnownMembers['members'][number]
 
+type Credentials = Pick<AnnealClientOptions, 'token' | 'tls'>
+
 /** The nodes that a command may use. With `any member`, it remembers the members, and uses them if no given node answers. */
 type NodeScope = 'given nodes' | 'any member'
 
@@ -41,7 +42,7 @@ interface Reached extends NodeIdentity {
 export class ClusterConnection {
   readonly #terminal: Terminal
   readonly #given: readonly string[]
-  readonly #token: TokenOption
+  readonly #credentials: Credentials
   /** The file that remembers the members. Null if the command must use only the given addresses. */
   readonly #file: string | null
   #known: KnownMembers | null
@@ -53,7 +54,7 @@ export class ClusterConnection {
   /** Errors: CliExit if an address, a certificate or the token is invalid. */
   constructor(nodes: readonly string[], scope: NodeScope, terminal: Terminal) {
     this.#terminal = terminal
-    this.#token = checkCredentials(terminal)
+    this.#credentials = checkCredentials(terminal)
     this.#given = parseNodes(nodes)
     const [first] = this.#given
     assert(first !== undefined, 'a client refuses an empty list of nodes')
@@ -89,7 +90,8 @@ export class ClusterConnection {
   /** Returns a client with the user's credentials. Pass only URLs from another client or from `reach`, because they get the token. */
   clientFor(options: AnnealClientOptions): AnnealClient {
     // A command talks to the nodes that the user has named, and makes its own batches.
-    return new AnnealClient({ token: this.#token, ringAware: false, autoBatch: false, ...options })
+    const defaults = { ...this.#credentials, ringAware: false, autoBatch: false }
+    return new AnnealClient({ ...defaults, ...options })
   }
 
   /**
@@ -176,11 +178,12 @@ export class ClusterConnection {
   }
 }
 
-/** Checks the certificates and the token that the environment names, and returns the token. Errors: CliExit. */
-function checkCredentials({ env }: Terminal): TokenOption {
+/** Checks the certificates and the token that the environment names, and returns them. Errors: CliExit. */
+function checkCredentials({ env }: Terminal): Credentials {
   try {
-    agentFor(tlsFromEnvironment(env))
-    return tokenFromEnvironment(env)
+    const tls = tlsFromEnvironment(env)
+    agentFor(tls)
+    return { tls, token: tokenFromEnvironment(env) }
   } catch (thrown) {
     throw usageExit(messageOf(thrown))
   }
