@@ -1,5 +1,6 @@
 import { distinct, idsOf, mapById, sum, sumOf } from '../../core/lists.ts'
 import { namesThat } from '../../core/wording.ts'
+import { type Ring, targetOf } from '../../ring/ring.ts'
 import { describeSlowness } from '../health/slowness.ts'
 import { clusterHistory, runningRepairs, waitsOf } from './assess/activity.ts'
 import { type Availability, assessAvailability } from './assess/availability.ts'
@@ -66,7 +67,9 @@ export function describeCluster(view: ClusterView): ClusterDescription {
   ].sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity))
   // The cluster is not healthy while a member is catching up, because a fault of another node would then do harm.
   const impaired = liveness.answered.filter(({ facts }) => isImpaired(facts))
-  const catchingUp = distinct([...assessed.laggingNodes, ...idsOf(impaired)]).sort()
+  // A layout with a dead member counts until its change ends, even if the new members have all their data.
+  const newcomers = view.ring.dead.size > 0 ? newReplicasOf(view.ring) : []
+  const catchingUp = distinct([...assessed.laggingNodes, ...idsOf(impaired), ...newcomers]).sort()
   const map = mapOf(view, states)
   const overview: Overview = {
     health: healthOf(availability, votes.unavailable, findings, liveness.hosts.hostsOf(catchingUp)),
@@ -90,6 +93,12 @@ export function describeCluster(view: ClusterView): ClusterDescription {
 }
 
 /** Whether a member has unrepaired damage, or does not vote on some consistent keys. */
+/** Lists the members that the newest layout gives a partition which they lack in the oldest. */
+function newReplicasOf(ring: Ring): string[] {
+  const before = ring.inForce[0]?.replicas ?? []
+  return targetOf(ring).replicas.flatMap((ids, i) => ids.filter((id) => !before[i]?.includes(id)))
+}
+
 function isImpaired({ unrepaired, votes }: NodeFacts): boolean {
   const abstentions = votes?.abstentions ?? []
   return unrepaired > 0 || abstentions.length > 0

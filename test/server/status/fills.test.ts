@@ -92,3 +92,15 @@ test('a joining node is told only about the CPU share', async () => {
   assert.match(status, /fill of n4 is held back by `repair.cpuShare` on n1/)
   assert.doesNotMatch(status + change, /clone/)
 })
+
+test('the cluster is healthy only once the replacement of a dead node counts', async () => {
+  const cluster = await OperatedCluster.start({ keys: 0, nodes: 4 })
+  await cluster.kill('n3')
+  await cluster.startNodes('n4')
+  await cluster.commit({ replace: { n3: 'n4' } }, { force: true })
+  while (cluster.node('n1').cluster.ring.phase !== 'settled') {
+    const { health, tolerance } = (await describeFrom(cluster, 'n1')).overview
+    if (health.state === 'healthy') assert.match(tolerance.summary, /can lose any one node/)
+    await cluster.sim.time.advance(20)
+  }
+})
