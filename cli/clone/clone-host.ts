@@ -42,6 +42,8 @@ type Process = Pick<Config['node'], 'id' | 'data'>
 
 /** Without a terminal, the progress takes one line in this many seconds. */
 const secondsPerLine = 5
+/** The copy may make up for a pause of this length, such as the sync of a table. Otherwise it would stay well below `--rate`. */
+const burstMs = 250
 
 /** Clones each process of the host that has no database. No database gets its name before all are ready. */
 export async function cloneHost(flags: CloneFlags, given: Terminal): Promise<void> {
@@ -50,7 +52,7 @@ export async function cloneHost(flags: CloneFlags, given: Terminal): Promise<voi
   const all = Array.from({ length: processCount(config) }, (_, i) => processNode(config, i + 1))
   const empty = all.filter((process) => !hasDatabase(process))
   if (empty.length === 0) throw databaseExists(config.node)
-  const twins = await reachTwins(empty, config, flags.from, terminal)
+  const twins = await lookUpTwins(empty, config, flags.from, terminal)
   const locks: Awaited<ReturnType<typeof lockDirectory>>[] = []
   try {
     for (const process of empty) {
@@ -99,7 +101,7 @@ function databaseExists({ id, data }: Process): Error {
 }
 
 /** Returns the twins of each process, by its id. */
-async function reachTwins(
+async function lookUpTwins(
   processes: readonly Process[],
   config: Config,
   from: string,
@@ -116,11 +118,11 @@ async function reachTwins(
   const ring = await client.ring()
   const twins = new Map<string, Twin[]>()
   for (const { id } of processes) {
-    const reached = findTwins(id, status, ring).map(async (twin) => ({
-      id: twin.id,
-      url: await connection.reach(twin, status.cluster.id ?? null)
+    const found = findTwins(id, status, ring).map((twin) => ({
+      ...twin,
+      reach: () => connection.reach(twin, status.cluster.id ?? null)
     }))
-    twins.set(id, await Promise.all(reached))
+    twins.set(id, found)
   }
   return twins
 }
@@ -163,9 +165,9 @@ class HostCopy implements CopyContext {
     const budget = memoryBudget(this.#config.storage)
     const options = levelOptionsWithin({ ...budget, workingBytes: Infinity, openFiles: 0 })
     try {
-      const { synced, featureLevel } = await new TwinCopy(id, clone, this).run(twins)
-      await markFeatureLevel(data, featureLevel)
-      await clone.prepare(synced, options)
+      const head = await new TwinCopy(id, clone, this).run(twins)
+      await markFeatureLevel(data, head.featureLevel)
+      await clone.prepare(head, options)
     } catch (thrown) {
       if (thrown instanceof CliExit || thrown instanceof AnnealClientError) throw thrown
       if (Object(thrown).syscall !== undefined || rootMessage(thrown).startsWith('IO error'))
@@ -175,7 +177,7 @@ class HostCopy implements CopyContext {
       if (!areFilesDamaged(thrown)) throw thrown
       const { node } = clone.source
       await clone.record({ ...clone.source, node: null })
-      const other = twins.find((twin) => twin.id !== node && twin.url !== null)
+      const other = twins.find((twin) => twin.id !== node && twin.up)
       const advice = other ? `Give --from the URL of ${other.id}, or start` : 'Start'
       throw failedExit(
         `${node} has sent a damaged file (${rootMessage(thrown)}). Check the disk of ${node}. ${advice} ${id} empty`
@@ -185,7 +187,7 @@ class HostCopy implements CopyContext {
 
   readonly charge = (bytes: number): number => {
     this.receivedBytes += bytes
-    return this.#limit.charge(bytes, performance.now())
+    return this.#limit.charge(bytes, performance.now() - burstMs) - burstMs
   }
 
   readonly checkRound = async ({ featureLevel }: RoundHead): Promise<void> => {
@@ -211,12 +213,13 @@ class HostCopy implements CopyContext {
     this.#rate.observe(this.receivedBytes)
     const { perSecond } = this.#rate
     const doneBytes = totalBytes - leftBytes
-    const line = [
-      `${Math.floor((100 * doneBytes) / (totalBytes || 1))} %`,
-      `${showSize(doneBytes)} of ${showSize(totalBytes)}`,
+    const done = `${Math.floor((100 * doneBytes) / (totalBytes || 1))} %  ${showSize(doneBytes)} of ${showSize(totalBytes)}`
+    const pace = [
       `${showSize(perSecond)}/s`,
       ...timeLeft(perSecond > 0 ? leftBytes / perSecond : null)
-    ].join('  ')
+    ]
+    const isCopied = leftBytes === 0 && totalBytes > 0
+    const line = `${done}  ${isCopied ? 'preparing the database' : pace.join('  ')}`
     if (isStyled(terminal)) terminal.err(clearLine + line)
     else if (seconds % secondsPerLine === 2) notify(terminal, line)
   }

@@ -11,10 +11,11 @@ import type { RoundHead } from '../../storage/leveldb/clone/send-round.ts'
 import { failedExit, isTransientError } from '../common/exit.ts'
 import { notify, type Terminal } from '../common/terminal.ts'
 
-/** A twin. `url` is null if this machine cannot reach it. */
 export interface Twin {
   readonly id: string
-  readonly url: string | null
+  readonly up: boolean
+  /** Returns its URL, or null if this machine cannot reach it now. */
+  reach(): Promise<string | null>
 }
 
 /** What the copies of the processes of a host share. */
@@ -29,12 +30,13 @@ export interface CopyContext {
 
 /** A twin that sends nothing for this long counts as unreachable. */
 const silenceMsMax = 30_000
-/** A copy that has begun asks its twin again this often in a row, once a second. */
-const retriesMax = 30
+/** A twin from which tables have arrived is asked again for this long, because another one would have to send everything. */
+const patienceMs = 60_000
 /** After this many rounds in which the rest has not shrunk, the command says so. */
 const idleRoundsMax = 10
 /** A timer is too coarse for a shorter wait. The rate limit remembers the debt. */
 const waitMsMin = 20
+const unreached = 'it is down, or its advertised address does not lead to it from here'
 
 /** Copies the files of the first twin that agrees, in rounds. */
 export class TwinCopy {
@@ -42,7 +44,6 @@ export class TwinCopy {
   readonly clone: PartialClone
   readonly #context: CopyContext
   #hasBegun = false
-  #failures = 0
   #least = { leftBytes: Infinity, roundsAgo: 0 }
 
   constructor(id: string, clone: PartialClone, context: CopyContext) {
@@ -53,18 +54,20 @@ export class TwinCopy {
 
   /** Returns the head of the round that has brought a checkpoint. Errors: CliExit, AnnealClientError, a corruption. */
   async run(twins: readonly Twin[]): Promise<RoundHead> {
-    const isResumed = (twin: Twin) => Number(twin.id === this.clone.source.node)
+    const resumed = (await this.clone.tables()).length > 0 ? this.clone.source.node : null
+    const isResumed = (twin: Twin) => twin.id === resumed
     const refusals: string[] = []
-    for (const { id, url } of twins.toSorted((a, b) => isResumed(b) - isResumed(a))) {
+    for (const twin of twins.toSorted((a, b) => Number(isResumed(b)) - Number(isResumed(a)))) {
       try {
-        if (url !== null) return await this.#copyFrom(id, url)
-        refusals.push(`${id}: it is down, or has an address that this machine cannot reach`)
+        return await this.#copyFrom(twin, isResumed(twin))
       } catch (thrown) {
         // The other twins would refuse the token too.
-        const isRefusal = thrown instanceof AnnealClientError && ![401, 403].includes(thrown.status)
-        if (this.#hasBegun || !isRefusal) throw thrown
+        if (!(thrown instanceof AnnealClientError) || [401, 403].includes(thrown.status))
+          throw thrown
+        if (this.#hasBegun)
+          throw failedExit(`${twin.id}: ${thrown.message}. The same command resumes the copy`)
         const isOld = thrown.code === 'no_such_route'
-        refusals.push(`${id}: ${isOld ? 'its release cannot be cloned from' : thrown.message}`)
+        refusals.push(`${twin.id}: ${isOld ? 'its release cannot be cloned from' : thrown.message}`)
       }
     }
     for (const refusal of refusals) notify(this.#context.terminal, refusal)
@@ -73,20 +76,27 @@ export class TwinCopy {
     )
   }
 
-  async #copyFrom(twin: string, url: string): Promise<RoundHead> {
+  async #copyFrom(twin: Twin, isResumed: boolean): Promise<RoundHead> {
     const { terminal, signal } = this.#context
+    let url: string | null = null
+    let failed = { atMs: 0, leftBytes: -1 }
     for (;;) {
       try {
-        const head = await this.#round(twin, url)
+        url ??= await twin.reach()
+        if (url === null) throw AnnealClientError.unreachable(twin.id, unreached)
+        const head = await this.#round(twin.id, url)
         if (head !== null) return head
-        this.#failures = 0
       } catch (thrown) {
         signal.throwIfAborted()
         if (thrown instanceof DecodeError) throw failedExit(`${url}: ${thrown.message}`)
-        if (!this.#hasBegun || !isTransientError(thrown)) throw thrown
-        if (++this.#failures > retriesMax)
-          throw failedExit(`${thrown.message}. Run the same command again to resume the copy`)
-        if (this.#failures === 1) notify(terminal, `${thrown.message}; trying again`)
+        if (!(this.#hasBegun || isResumed) || !isTransientError(thrown)) throw thrown
+        // The patience begins anew whenever the copy has advanced.
+        const { leftBytes } = this.#least
+        if (failed.leftBytes !== leftBytes) {
+          failed = { atMs: performance.now(), leftBytes }
+          notify(terminal, `${thrown.message}; trying again for a minute`)
+        }
+        if (performance.now() > failed.atMs + patienceMs) throw thrown
         await sleep(1000, null, { signal })
       }
     }

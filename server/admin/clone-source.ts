@@ -7,7 +7,7 @@ import { directoryFormat } from '../process/directory-format.ts'
 
 interface CloneSourceParts {
   readonly config: Config
-  readonly cluster: { readonly featureLevel: number }
+  readonly cluster: { readonly id: string | null; readonly featureLevel: number }
 }
 
 /** Says why this node must not be the source of a member's clone. */
@@ -42,7 +42,11 @@ export class CloneSource {
     if (this.#rounds === roundsMax)
       throw new AnnealError('overloaded', `${id} is serving ${roundsMax} clones; try again later`)
     const received = new Set(opening === this.#opening ? tables.split(',').map(Number) : [])
-    const source = { opening: this.#opening, featureLevel: cluster.featureLevel }
+    const source = {
+      opening: this.#opening,
+      clusterId: cluster.id ?? '',
+      featureLevel: cluster.featureLevel
+    }
     this.#rounds++
     try {
       yield* sendRound(data, source, received)

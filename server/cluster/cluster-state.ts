@@ -223,9 +223,15 @@ export class ClusterState {
     return storedBucket(bucket, this.generationOf(bucket))
   }
 
-  /** Whether this node belongs to a cluster, and the id that a peer has sent is that of another cluster. */
+  /** The only cluster that this node may join, if it is a clone that belongs to none yet. Its rows would overwrite those of any other. */
+  get clonedFrom(): string | null {
+    return this.id === null ? (this.#options.clonedFrom ?? null) : null
+  }
+
+  /** Whether this node belongs to a cluster or is a clone, and the id that a peer has sent is that of another cluster. */
   isForeign(clusterId: string): boolean {
-    return this.id !== null && clusterId !== noClusterId && clusterId !== this.id
+    const own = this.id ?? this.clonedFrom
+    return own !== null && clusterId !== noClusterId && clusterId !== own
   }
 
   /** Whether all records may pass between this node and the peer, and not only the metadata. */
@@ -240,6 +246,7 @@ export class ClusterState {
    */
   receive(records: readonly EncodedRecord[], sender: Sender): boolean {
     if (this.isRemoved(sender.id)) return true
+    if (this.id === null && this.isForeign(sender.clusterId)) return true
     const admitted = this.sharesTableWith(sender)
       ? records.filter((record) => !this.absentees.isVoid(record, sender.id))
       : records.filter(isMetadata)

@@ -33,6 +33,7 @@ export function followReplication(
   const recordReplicas = () => {
     // An empty node does not know the ring, so the mark of its earlier database stays.
     if (cluster.id === null) return
+    record(() => files.noteJoined())
     if (isSoleReplica(cluster.ring, selfId)) record(() => files.noteSoleReplica())
     else record(() => files.noteReplicated())
   }

@@ -11,6 +11,8 @@ export interface OwnSettings {
   readonly self: Omit<Member, 'version' | 'state'>
   /** The replication counts only until the cluster is founded. */
   readonly ring: RingOptions
+  /** See `NodePorts.clonedFrom`. */
+  readonly clonedFrom?: string | null | undefined
   readonly log: Log
 }
 

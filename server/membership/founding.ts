@@ -36,6 +36,8 @@ const retryMs = 100
 const patienceMs = 3000
 const lostMetadata =
   'has data but has lost its cluster metadata: bring back the other members, or run `anneal init` if there are none'
+const unjoinedClone =
+  'is a clone, and waits for the cluster of its twin: check that its seeds lead to that cluster'
 const setAsideDatabase =
   'has set its damaged database aside, and waits for its cluster: bring back the other members, or stop it and run `anneal salvage` if they have lost their data too'
 
@@ -172,6 +174,7 @@ export class Founding {
 
   /** Says why a node that has rows belongs to no cluster, and what to do. */
   get #lostCluster(): string {
+    if (this.#parts.cluster.clonedFrom !== null) return unjoinedClone
     return this.#isSetAside ? setAsideDatabase : lostMetadata
   }
 

@@ -25,6 +25,8 @@ export interface NodePorts {
   readonly database: Database
   /** The database was salvaged, or has lost synced batches: any row may be missing or stale. */
   readonly isSalvaged: boolean
+  /** The id of the cluster that the database was cloned from, if the node has not joined it yet. */
+  readonly clonedFrom?: string | null
   readonly log: Log
   /** The log for audit events. Unlike `log`, it is not rate-limited. */
   readonly auditLog: Log

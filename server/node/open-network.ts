@@ -75,6 +75,7 @@ type NetworkPorts = Pick<
   | 'random'
   | 'transport'
   | 'log'
+  | 'clonedFrom'
   | 'release'
   | 'sharedHttp'
   | 'directoryMark'
@@ -97,8 +98,9 @@ export async function openNetwork(
   const { partitions, heartbeatMs } = config.cluster
   const memory = new RequestMemory(config, machineClock, timers)
   const self = describeSelf(ports)
+  const ring = { partitions, replication: replicationOf(config.replication) }
   const cluster = new ClusterState(
-    { self, ring: { partitions, replication: replicationOf(config.replication) }, log },
+    { self, ring, clonedFrom: ports.clonedFrom, log },
     await openTable(store, () => !storageState.accepts('value'))
   )
   cluster.standing.load(store)

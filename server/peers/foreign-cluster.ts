@@ -6,6 +6,8 @@ import { describeMisplaced } from '../cluster/cluster-state.ts'
 export interface OwnCluster {
   /** Null while this node is empty. */
   readonly id: string | null
+  /** See `ClusterState.clonedFrom`. */
+  readonly clonedFrom: string | null
   readonly featureLevel: number
   /** Whether this node's own record has another address than the one that it advertises. */
   readonly isMisplaced: boolean
@@ -20,7 +22,10 @@ export interface OwnCluster {
 
 /** Returns why a peer with the right cluster name belongs to another cluster, or null. */
 export function foreignClusterReason(cluster: OwnCluster, self: Hello, peer: Hello): string | null {
-  if (cluster.id === null || peer.clusterId === '' || peer.clusterId === cluster.id) return null
+  const own = cluster.id ?? cluster.clonedFrom
+  if (own === null || peer.clusterId === '' || peer.clusterId === own) return null
+  if (cluster.id === null)
+    return `${describe(peer)}, but node ${self.nodeId} was cloned from another cluster (id ${own}): check its seeds, or empty its data directory and clone it from a member of its own cluster`
   return `${describe(peer)}, ${describe(self)}: they stay two clusters. Remove the addresses of one cluster from the seeds of the other; to move a node, start it with an empty data directory`
 }
 

@@ -298,6 +298,9 @@ export class PeerMesh {
         get featureLevel() {
           return cluster.featureLevel
         },
+        get clonedFrom() {
+          return cluster.clonedFrom
+        },
         get isMisplaced() {
           return cluster.isMisplaced
         },

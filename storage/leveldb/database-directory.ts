@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { open, rename, rm, writeFile } from 'node:fs/promises'
+import { open, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { AnnealError } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
@@ -22,6 +22,8 @@ export interface DatabasePaths {
   readonly beforeSalvage: string
   /** The files that `anneal clone` has copied so far. */
   readonly partialClone: string
+  /** Holds the id of the cluster that `database` was cloned from, until the node has joined it. */
+  readonly clonedFrom: string
   /** Exists while `database` is known to be damaged. */
   readonly damagedMark: string
   /** Exists while every partition of this node has a replica on another node. */
@@ -30,6 +32,9 @@ export interface DatabasePaths {
   readonly refillingMark: string
 }
 
+/** This file lies among those of LevelDB, so that it goes wherever the database goes. */
+export const clonedFromFile = 'CLONED-FROM'
+
 export function databasePathsIn(data: string): DatabasePaths {
   return {
     database: join(data, 'db'),
@@ -37,6 +42,7 @@ export function databasePathsIn(data: string): DatabasePaths {
     salvaged: join(data, 'db.salvaged'),
     beforeSalvage: join(data, 'db.before-salvage'),
     partialClone: join(data, 'db.clone'),
+    clonedFrom: join(data, 'db', clonedFromFile),
     damagedMark: join(data, 'salvaging'),
     replicatedMark: join(data, 'replicated'),
     refillingMark: join(data, 'refilling')
@@ -78,6 +84,17 @@ export class DatabaseDirectory {
   /** Whether the node has set a database aside and still lacks data of it. Such a node must not found a cluster. */
   get isRefilling(): boolean {
     return existsSync(this.#paths.refillingMark)
+  }
+
+  /** Returns the id of the cluster that the database was cloned from, or null if the node has joined it since or is no clone. */
+  async readClonedFrom(): Promise<string | null> {
+    const { clonedFrom } = this.#paths
+    return existsSync(clonedFrom) ? readFile(clonedFrom, 'utf8') : null
+  }
+
+  /** Records that the node belongs to a cluster. */
+  async noteJoined(): Promise<void> {
+    await removeAll(this.#paths.clonedFrom)
   }
 
   /** Records that the node has received its data from the other replicas. */

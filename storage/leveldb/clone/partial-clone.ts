@@ -4,11 +4,12 @@ import { createWriteStream } from 'node:fs'
 import { mkdir, open, readdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
+import { DecodeError } from '../../../core/errors.ts'
 import { mebi } from '../../../core/limits.ts'
 import { sumOf } from '../../../core/lists.ts'
 import { dropSourceRecords } from '../../rows/source-records.ts'
 import { openBatchChain } from '../batch-chain.ts'
-import { databasePathsIn, removeAll, syncDirectory } from '../database-directory.ts'
+import { clonedFromFile, databasePathsIn, removeAll, syncDirectory } from '../database-directory.ts'
 import { checkFiles } from '../files/check-files.ts'
 import { checkTable } from '../files/check-table.ts'
 import { corruption } from '../files/checksum.ts'
@@ -34,7 +35,7 @@ const noSource: CloneSource = { node: null, opening: '', newestTable: 0 }
 /** The copy of a twin's database, under a name that no node opens. The caller must hold the lock of the data directory. */
 export class PartialClone {
   source = noSource
-  /** The bytes of the twin's tables, and of those that have not arrived, as of the latest round. */
+  /** The bytes of the twin's files, and of those that have not arrived, as of the latest round. */
   totalBytes = 0
   leftBytes = 0
   readonly #data: string
@@ -87,25 +88,30 @@ export class PartialClone {
 
   /** Stores the files of a round, and returns whether they have completed a checkpoint. Errors: a corruption; those of the reader. */
   async receive(round: RoundReader): Promise<boolean> {
-    let isComplete = false
+    let last: string | null = null
     let storing = Promise.resolve()
     try {
       for (let file = await round.nextFile(); file !== null; file = await round.nextFile()) {
         const path = join(this.#directory, file.name)
+        if (!file.name.endsWith('.ldb')) {
+          this.totalBytes += file.size
+          this.leftBytes += file.size
+        }
         const part = createWriteStream(`${path}.part`, { highWaterMark: 4 * mebi })
         await pipeline(this.#counted(round.bytes(file.size)), part)
         // One file is synced and verified while the next one arrives.
         await storing
         storing = store(path, file.size)
         storing.catch(() => {})
-        isComplete = file.name.startsWith('MANIFEST')
-        if (isComplete)
-          await writeFile(join(this.#directory, 'CURRENT'), `${file.name}\n`, { flush: true })
+        last = file.name
       }
     } finally {
       await storing
     }
-    return isComplete
+    if (last === null) throw new DecodeError('the round has no file')
+    if (!last.startsWith('MANIFEST')) return false
+    await writeFile(join(this.#directory, 'CURRENT'), `${last}\n`, { flush: true })
+    return true
   }
 
   async *#counted(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
@@ -119,7 +125,8 @@ export class PartialClone {
    * Checks that the checkpoint has all batches up to `synced`, and deletes the records that speak for the twin. The deletions
    * go through the chain, because its digest covers those records. Errors: a corruption.
    */
-  async prepare(synced: number, options: LevelOptions): Promise<void> {
+  async prepare({ synced, clusterId }: RoundHead, options: LevelOptions): Promise<void> {
+    await writeFile(join(this.#directory, clonedFromFile), clusterId, { flush: true })
     await checkFiles(this.#directory, 0)
     const level = await openLevel(this.#directory, options)
     try {

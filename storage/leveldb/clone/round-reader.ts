@@ -13,6 +13,7 @@ const fileSchema = Type.Object({
 })
 const headSchema = Type.Object({
   opening: Type.String(),
+  clusterId: Type.String(),
   featureLevel: whole,
   synced: whole,
   tables: Type.Array(fileSchema)

@@ -12,6 +12,7 @@ import { dataFiles } from '../level.ts'
 export interface RoundHead {
   /** Names one opening of one database. Any other may use the same numbers for other tables. */
   readonly opening: string
+  readonly clusterId: string
   readonly featureLevel: number
   /** The logs of a checkpoint must reach at least this batch. */
   readonly synced: number
@@ -41,7 +42,7 @@ const readBytes = 512 * 1024
  */
 export async function* sendRound(
   data: string,
-  source: Pick<RoundHead, 'opening' | 'featureLevel'>,
+  source: Pick<RoundHead, 'opening' | 'clusterId' | 'featureLevel'>,
   received: ReadonlySet<number>
 ): AsyncGenerator<Buffer> {
   const { database } = databasePathsIn(data)

@@ -79,7 +79,7 @@ class TableReader {
   }
 
   async #read(offset: number, length: number): Promise<Buffer> {
-    checkInput(offset + length <= this.#size, 'a block lies beyond its end')
+    checkInput(offset >= 0 && offset + length <= this.#size, 'a block lies outside it')
     const start = offset - this.#buffered.offset
     if (start >= 0 && start + length <= this.#buffered.bytes.length)
       return this.#buffered.bytes.subarray(start, start + length)

@@ -145,6 +145,33 @@ test('a replacement is cloned once its change is committed', async (t) => {
   await assertEqualReplicas(n4, n1)
 })
 
+test('a twin that is briefly silent keeps the copy from beginning anew with the other', async (t) => {
+  const { n1, n2, n3, frozenClone } = await wipedCluster(t)
+  const first = await frozenClone()
+  first.child.kill('SIGKILL')
+  await first.ended
+  await n1.freeze()
+  const second = startClone(n3, n2.url)
+  await n2.until('is not used', () => second.output.stderr.includes('trying again'))
+  n1.signal('SIGCONT')
+  const { stdout, stderr } = await assertSucceeds(second)
+  assert.doesNotMatch(stderr, /begins anew/)
+  assert.match(stdout, /from n1/)
+})
+
+test('a clone from another cluster with the same names cannot join', async (t) => {
+  const { n1: stranger } = await wipedCluster(t)
+  const own = await ClusterProcess.start()
+  t.after(() => own.stop())
+  const [n1, n3] = [own.node(1), own.node(3)]
+  await wipe(n3, n1)
+  await assertSucceeds(startClone(n3, stranger.url))
+  n3.spawn()
+  await n3.until('refuses its seeds', () => /was cloned from another cluster/.test(n3.lastLines()))
+  assert.equal((await clientOf(n3).status({ local: true })).cluster.id, null)
+  assert.equal((await clientOf(n1).get('large', 'k0')).kind, 'missing')
+})
+
 test('a node without a twin is refused', async (t) => {
   const cluster = await ClusterProcess.start({ nodes: 4 })
   t.after(() => cluster.stop())

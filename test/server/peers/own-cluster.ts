@@ -4,6 +4,7 @@ import type { OwnCluster } from '../../../server/peers/foreign-cluster.ts'
 export function ownCluster(id: string | null): OwnCluster {
   return {
     id,
+    clonedFrom: null,
     featureLevel: 1,
     isMisplaced: false,
     record: () => undefined,

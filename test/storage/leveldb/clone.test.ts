@@ -48,7 +48,11 @@ async function setUp(t: TestContext, tables: number) {
     const received = new Set(opening === clone.source.opening ? await clone.tables() : [])
     const names: string[] = []
     async function* answer() {
-      for await (const bytes of sendRound(from, { opening, featureLevel: 1 }, received)) {
+      for await (const bytes of sendRound(
+        from,
+        { opening, clusterId: 'c', featureLevel: 1 },
+        received
+      )) {
         names.push(...(/^\{"name":"(.+?)"/.exec(String(bytes))?.slice(1) ?? []))
         await onBytes(bytes)
         yield Buffer.from(bytes)
@@ -60,7 +64,7 @@ async function setUp(t: TestContext, tables: number) {
       const head = await reader.head()
       await clone.beginRound('n1', head)
       const isComplete = await clone.receive(reader)
-      return { clone, names, isComplete, prepare: () => clone.prepare(head.synced, options) }
+      return { clone, names, isComplete, prepare: () => clone.prepare(head, options) }
     } finally {
       await chunks.return()
     }
@@ -190,4 +194,12 @@ test('a reader refuses what no source sends', async () => {
   for (const name of ['../format', 'CURRENT', '000001.ldb/..', '000001.ldb\n'])
     await assert.rejects(readerOf(`${JSON.stringify({ name, size: 1 })}\n`).nextFile(), DecodeError)
   await assert.rejects(Readable.from(readerOf('short').bytes(6)).toArray(), DecodeError)
+})
+
+test('a round without a file, and a table without a footer, are refused', async (t) => {
+  const { clone } = await (await setUp(t, 1)).round()
+  const receive = (text: string) =>
+    clone.receive(new RoundReader(Readable.from([Buffer.from(text)])))
+  await assert.rejects(receive(''), DecodeError)
+  await assert.rejects(receive('{"name":"000099.ldb","size":3}\nabc'), areFilesDamaged)
 })
