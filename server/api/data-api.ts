@@ -13,8 +13,8 @@ export type KeysApi = Pick<
   'get' | 'put' | 'delete' | 'patch' | 'increment' | 'touch' | 'set' | 'typeOf'
 >
 
-/** Checks and writes several consistent keys, all or nothing. */
-export type AtomicApi = Pick<AtomicWrites, 'write'>
+/** Checks and writes several consistent keys, all or nothing, and reads several at one instant. */
+export type AtomicApi = Pick<AtomicWrites, 'write' | 'read'>
 export type { AtomicPart }
 
 /** Lists one page of keys and passes it to `show`, which may read their values and shorten the page. See `listKeys`. */

@@ -5,40 +5,42 @@
 
 import { assert } from '../../core/assert.ts'
 import { ByteReader, compareBytes } from '../../core/bytes.ts'
-import { AnnealError, badBody, withDetails } from '../../core/errors.ts'
+import { AnnealError, badBody, notReady, withDetails } from '../../core/errors.ts'
 import { checksum64 } from '../../core/hash.ts'
 import { keyText } from '../../core/key-text.ts'
 import { atomicKeysMax, atomicValueBytesMax } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
-import { backoffMs, pause } from '../../core/waiting.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Conditions } from '../data/conditions.ts'
-import type { Started, WriteRequest } from '../data/data-request.ts'
+import type { ConsistentKeys } from '../data/consistent-keys.ts'
+import type { KeyView, Started, WriteRequest } from '../data/data-request.ts'
 import type { DataService } from '../data/data-service.ts'
 import type { Requests } from '../data/open-requests.ts'
-import {
-  type Command,
-  type CommandIdentity,
-  type CommandReply,
-  findReceipt,
-  notApplied
-} from '../paxos/command.ts'
+import { type Command, type CommandReply, findReceipt, notApplied } from '../paxos/command.ts'
 import type { CommandRouter } from '../paxos/command-router.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'
+import type { Body } from '../peers/requests.ts'
 import { checkContentType, checkValueSize } from '../quorum/write/value-limits.ts'
+import { type AtomicCall, type CallOutcome, hasWrites, type KeyPart } from './atomic-call.ts'
+import { answerOfOutcome, forwardCall, forwardedCallOf, substituteFor } from './forward-call.ts'
+import type { Intent } from './intent-codec.ts'
 import { IntentResolver } from './intent-resolver.ts'
+import { OpenAttempts } from './open-attempts.ts'
 import {
+  askCommand,
   atomicSteps,
   type CommitFailure,
   checkCommand,
   commitCommand,
-  type Decision,
   decisionOf,
   failCommand,
   holds,
+  type LockKind,
   lockCommand,
   lockOutcomeOf,
-  noToken
+  noToken,
+  standingOf,
+  timeOfLock
 } from './steps.ts'
 
 /** What an atomic write checks and does on one of its keys. */
@@ -55,40 +57,43 @@ interface AtomicPut {
   readonly ttlSeconds?: number | undefined
 }
 
-type KeyPart = AtomicPart & { readonly key: ObjectKey }
+/** A part that still has the TTL as the client has given it. */
+type GivenPart = KeyPart & AtomicPart
 
-/** One call of a client. Its parts are in the order of their keys, so the first is the anchor. */
-interface Call {
-  readonly bucket: string
-  readonly anchor: KeyPart
-  readonly parts: readonly KeyPart[]
-  readonly identity: CommandIdentity | undefined
-  readonly request: Started<WriteRequest>
+/** The first attempt of a call is as fast as it can be. A later one locks the keys one after the other, and waits in line for each. */
+type Turn = 'first' | 'later'
+
+/** The locks of one attempt. `tokens` are those of the keys after the anchor. */
+interface Locks {
+  readonly token: bigint
+  readonly tokens: readonly bigint[]
 }
 
-/** A decision with a receipt holds for all attempts of the call. */
-type Outcome = Decision & { readonly hasReceipt?: boolean }
-
-/** After a conflict, a call starts again this often, unless half of its time is over. */
-const attemptsMax = 8
-const rivalry = { minMs: 4, maxMs: 100 }
-const attemptBytes = 16
+/** The outcome of a call that has written nothing, and whose checks or reads have held at one instant. */
+const proven = { kind: 'committed', isOwn: false } as const
 const oneEtag = /^"?\d+"?$/
 
-/** Coordinates the atomic writes that this node's clients send. */
+/** Coordinates the atomic writes and the snapshots that this node's clients send. */
 export class AtomicWrites {
   /** Since the node started. A call may meet several conflicts, and commit all the same. */
   readonly counters = { commits: 0, unmet: 0, conflicts: 0 }
+  readonly attempts: OpenAttempts
   readonly resolver: IntentResolver
   readonly #context: PaxosContext
   readonly #commands: CommandRouter
   readonly #data: DataService
+  readonly #keys: ConsistentKeys
 
-  constructor(context: PaxosContext, { commands, data }: Pick<Requests, 'commands' | 'data'>) {
+  constructor(
+    context: PaxosContext,
+    { commands, data, consistentKeys }: Pick<Requests, 'commands' | 'data' | 'consistentKeys'>
+  ) {
     this.#data = data
+    this.#keys = consistentKeys
     this.#context = context
     this.#commands = commands
-    this.resolver = new IntentResolver(context, commands)
+    this.attempts = new OpenAttempts(context)
+    this.resolver = new IntentResolver(context, commands, this.attempts)
     commands.register(atomicSteps)
     commands.intents = this.resolver
   }
@@ -123,109 +128,194 @@ export class AtomicWrites {
     // Rule 11: the keys name one generation of the bucket, and so does every step.
     await this.#data.writeKeys(bucket, [...parts.keys()], timed, puts.length > 0, (keys, request) =>
       this.#run(
-        bucket,
-        keys.map((key, i) => ({ ...given[i], key })),
+        keys.map((key, i) => this.#partOf(bucket, key, given[i] ?? {})),
         request
       )
     )
   }
 
-  async #run(bucket: string, given: KeyPart[], request: Started<WriteRequest>): Promise<void> {
-    const parts = given.toSorted((a, b) => compareBytes(a.key.key, b.key.key))
-    const [anchor] = parts
-    assert(anchor !== undefined, 'an atomic write has a key')
-    const writes = parts.some(({ write }) => write !== undefined)
-    const { idempotencyKey } = request
-    const identity =
-      idempotencyKey && writes
-        ? { ...idempotencyKey, fingerprint: fingerprintOf(parts) }
-        : undefined
-    const call = { bucket, anchor, parts, identity, request }
+  /**
+   * Resolves with the keys as they were at one instant, in the order of `names`, which is not empty.
+   *
+   * Errors: `conflict`, with the detail `key`; `not_ready` if it needs locks and this node is slow; those of `write` and `DataService.get`.
+   */
+  read(bucket: string, names: readonly string[], options: WriteRequest): Promise<KeyView[]> {
+    assert(names.length <= atomicKeysMax, 'the route has checked the number of keys')
+    return this.#data.writeKeys(
+      bucket,
+      names,
+      this.#data.timed(options),
+      false,
+      async (keys, request) => {
+        const parts = [...new Map(keys.map((key) => [key.id, { key }])).values()]
+        const call = callOf(parts, request)
+        const views = new Map<string, KeyView>()
+        const readAll = (holdsLocks: boolean) =>
+          Promise.all(
+            call.parts.map(async ({ key }) => {
+              const view = await this.#keys.getPart(key, request, holdsLocks)
+              views.set(key.id, view)
+              return view.revision
+            })
+          )
+        const outcome = await this.#untilNoConflict(call, async (turn) => {
+          if (!this.#locksToRead(turn)) return this.#secondPass(call, await readAll(false))
+          if (substituteFor(this.#context, call) === null) return this.#readLocked(call, readAll)
+          const message = `node ${this.#context.selfId} is slow, and the locks of a snapshot would hold up other clients: use another node`
+          throw notApplied(notReady(message))
+        })
+        if (outcome.kind !== 'committed') throw errorOf(call, outcome)
+        return keys.flatMap((key) => views.get(key.id) ?? [])
+      }
+    )
+  }
+
+  /** Runs the call of a slow peer. Errors: DecodeError; those of `CommandRouter.run`. */
+  async answerForwarded(request: Body<'transact'>): Promise<Body<'transacted'>> {
+    return answerOfOutcome(await this.#coordinate(forwardedCallOf(this.#context, request)))
+  }
+
+  async #run(parts: GivenPart[], request: Started<WriteRequest>): Promise<void> {
+    const call = callOf(parts, request)
     try {
       await request.stillWanted?.()
     } catch (thrown) {
       throw notApplied(thrown)
     }
-    let outcome = await this.#earlierOutcome(call)
-    if (outcome === null && request.refusal !== undefined) throw request.refusal
-    outcome ??= await this.#untilNoConflict(call, writes ? this.#attempt : this.#verify)
-    // Rule 5: the first attempt may still be on its way, and must not commit after its repeat has reported a failure.
-    if (outcome.kind !== 'committed' && !outcome.hasReceipt && identity?.isFirstAttempt === false)
-      outcome = await this.#decide(call, failCommand(outcome))
-    if (outcome.kind === 'unmet') this.counters.unmet++
+    const peer = request.refusal === undefined ? substituteFor(this.#context, call) : null
+    const forwarded = peer === null ? null : await forwardCall(this.#context, peer, call)
+    const outcome = forwarded ?? (await this.#coordinate(call, request.refusal))
     if (outcome.kind !== 'committed') throw errorOf(call, outcome)
   }
 
+  /** See `WriteRequest.refusal`. */
+  async #coordinate(call: AtomicCall, refusal?: AnnealError): Promise<CallOutcome> {
+    let outcome = await this.#earlierOutcome(call)
+    if (outcome === null && refusal !== undefined) throw refusal
+    outcome ??= await this.#untilNoConflict(call, (turn) => {
+      if (hasWrites(call.parts)) return this.#commit(call, turn)
+      return this.#locksToRead(turn) ? this.#readLocked(call) : this.#verify(call)
+    })
+    // Rule 5: the first attempt may still be on its way, and must not commit after its repeat has reported a failure.
+    if (
+      outcome.kind !== 'committed' &&
+      !outcome.hasReceipt &&
+      call.identity?.isFirstAttempt === false
+    )
+      outcome = await this.#decide(call, failCommand(outcome))
+    if (outcome.kind === 'unmet') this.counters.unmet++
+    return outcome
+  }
+
   /** Returns the outcome that an earlier attempt has left on the anchor, or null. */
-  async #earlierOutcome({ anchor, identity, request }: Call): Promise<Outcome | null> {
+  async #earlierOutcome({ anchor, identity, request }: AtomicCall): Promise<CallOutcome | null> {
     if (identity?.isFirstAttempt !== false) return null
     const reply = await this.#commands.run(anchor.key, { ...findReceipt, identity }, request)
     return reply.hasReceipt ? { ...decisionOf(reply), hasReceipt: true } : null
   }
 
-  /** Makes attempts. Between two of them, the call holds no lock, and waits for the transaction that was in its way. */
-  async #untilNoConflict(call: Call, attempt: (call: Call) => Promise<Outcome>): Promise<Outcome> {
-    const { timers, random } = this.#context
+  /** Makes attempts until half of the time is over. Between two of them, the call holds no lock. */
+  async #untilNoConflict(
+    call: AtomicCall,
+    attempt: (turn: Turn) => Promise<CallOutcome>
+  ): Promise<CallOutcome> {
     const { deadline } = call.request
-    for (let attempts = 1; ; attempts++) {
-      const outcome = await attempt(call)
+    for (let turn: Turn = 'first'; ; turn = 'later') {
+      const outcome = await attempt(turn)
       if (outcome.kind !== 'conflict') return outcome
       this.counters.conflicts++
-      const isLate = deadline.leftMs < deadline.timeoutMs / 2
-      if (outcome.hasReceipt || attempts === attemptsMax || isLate) return outcome
-      await pause(timers, backoffMs(attempts, rivalry, random))
+      if (outcome.hasReceipt || deadline.leftMs < deadline.timeoutMs / 2) return outcome
+      // The transaction that was in the way has probably made the check fail. A read finds that out without a lock.
       const { key, conditions } = call.parts[outcome.place] ?? call.anchor
-      if (holds(await this.#step(call, key, checkCommand(conditions)))) continue
-      return { kind: 'unmet', place: outcome.place }
+      if (conditions && !holds(await this.#step(call, key, checkCommand(conditions))))
+        return { kind: 'unmet', place: outcome.place }
     }
   }
 
-  /** Locks the anchor, then the other keys, and commits. The keys are released in the background. */
-  readonly #attempt = async (call: Call): Promise<Outcome> => {
+  #commit(call: AtomicCall, turn: Turn): Promise<CallOutcome> {
+    return this.#withLocks(call, turn, async ({ token, tokens }) => {
+      const outcome = await this.#decide(call, commitCommand(token, tokens), token)
+      if (outcome.kind === 'committed' && outcome.isOwn) this.counters.commits++
+      return outcome
+    })
+  }
+
+  /** Whether a call that writes nothing takes locks. For 0.5.0 peers: they would let no read pass a lock. */
+  #locksToRead(turn: Turn): boolean {
+    return turn === 'later' && this.#context.cluster.featureLevel >= 2
+  }
+
+  /** Proves the checks of a call that writes nothing by locking its keys, and runs `readAll` meanwhile. */
+  #readLocked(
+    call: AtomicCall,
+    readAll?: (holdsLocks: true) => Promise<unknown>
+  ): Promise<CallOutcome> {
+    return this.#withLocks(call, 'later', async ({ token }) => {
+      await readAll?.(true)
+      // Rule 13: a waiter may have aborted the transaction, and a write may then have changed a key that it had locked.
+      const standing = standingOf(await this.#step(call, call.anchor.key, askCommand(token, false)))
+      return standing?.isPending ? proven : { kind: 'conflict', place: 0 }
+    })
+  }
+
+  /** Locks the anchor, then the other keys, and calls `decide`. The keys are released in the background, and applied after an own commit. */
+  async #withLocks(
+    call: AtomicCall,
+    turn: Turn,
+    decide: (locks: Locks) => Promise<CallOutcome>
+  ): Promise<CallOutcome> {
     const { anchor, parts } = call
-    const attempt = this.#context.random.bytes(attemptBytes)
+    const attempt = this.attempts.open()
     const others = parts.slice(1)
     const names = others.map(({ key }) => key.key)
-    const lock = async (
-      { key, conditions, write }: KeyPart,
-      place: number,
-      transaction: bigint
-    ) => {
-      const next = write && {
-        bytes: write.value,
-        contentType: write.contentType,
-        meta: [],
-        expiresAtMs: 0
-      }
+    /** The values of one call with the same TTL expire together, because all count from the time of the anchor's lock. */
+    let sinceMs = 0
+    const lock = async (part: KeyPart, place: number, kind: LockKind, transaction: bigint) => {
+      const { key, conditions, write } = part
       const intent = {
         attempt,
         anchor: anchor.key.key,
         transaction,
         others: place === 0 ? names : [],
-        next
+        next: nextOf(part, sinceMs)
       }
-      const command = lockCommand(intent, conditions, this.#ttlMs(call.bucket, write))
-      return lockOutcomeOf(await this.#step(call, key, command), place)
+      try {
+        const reply = await this.#step(
+          call,
+          key,
+          lockCommand(kind, intent, conditions, write?.ttlMs ?? 0)
+        )
+        const outcome = lockOutcomeOf(reply, place)
+        if (kind === 'timedAnchor' && typeof outcome === 'bigint') sinceMs = timeOfLock(reply)
+        return outcome
+      } catch (thrown) {
+        if (AnnealError.from(thrown).code === 'conflict')
+          return { kind: 'conflict', place } as const
+        if (place === 0) void this.resolver.free(anchor.key)
+        throw thrown
+      }
     }
-    // Rule 1.
-    const token = await lock(anchor, 0, noToken)
-    if (typeof token !== 'bigint') return token
-    let committed: bigint[] | null = null
+    const isTimed =
+      others.some(({ write }) => write?.ttlMs) && this.#context.cluster.featureLevel >= 2
+    let token: bigint | CommitFailure | null = null
+    let applied: readonly bigint[] | null = null
     try {
+      // Rule 1.
+      token = await lock(anchor, 0, isTimed ? 'timedAnchor' : 'anchor', noToken)
+      if (typeof token !== 'bigint') return token
+      const transaction = token
       // Rule 2: a key that is only checked is locked too.
-      const locks = await Promise.all(others.map((part, i) => lock(part, i + 1, token)))
-      const failures = locks.filter((one) => typeof one !== 'bigint')
-      const failure = failures.find(({ kind }) => kind === 'unmet') ?? failures[0]
-      if (failure !== undefined) return failure
-      const tokens = locks.filter((one) => typeof one === 'bigint')
-      const outcome = await this.#decide(call, commitCommand(token, tokens), token)
-      if (outcome.kind === 'committed' && outcome.isOwn) {
-        committed = tokens
-        this.counters.commits++
-      }
+      const tokens = await lockOthers(others, turn, (part, place, kind) =>
+        lock(part, place, kind, transaction)
+      )
+      if (!Array.isArray(tokens)) return tokens
+      const outcome = await decide({ token, tokens })
+      if (outcome.kind === 'committed' && outcome.isOwn) applied = tokens
       return outcome
     } finally {
-      void this.resolver.finish({ anchor: anchor.key, token }, names, committed)
+      this.attempts.close(attempt)
+      if (typeof token === 'bigint')
+        void this.resolver.finish({ anchor: anchor.key, token }, names, applied)
     }
   }
 
@@ -233,29 +323,46 @@ export class AtomicWrites {
    * Proves the checks of a call that writes nothing, without a lock. Revisions only grow, so a key that still has the ETag which
    * the client has read has had it since the call began. Any other check needs the same revisions in a second pass.
    */
-  readonly #verify = async (call: Call): Promise<Outcome> => {
-    const pass = () =>
-      Promise.all(
-        call.parts.map(({ key, conditions }) => this.#step(call, key, checkCommand(conditions)))
-      )
-    const first = await pass()
+  async #verify(call: AtomicCall): Promise<CallOutcome> {
+    const first = await this.#checkAll(call)
     const unmet = first.findIndex((reply) => !holds(reply))
     if (unmet >= 0) return { kind: 'unmet', place: unmet }
     const namesEtags = call.parts.every(({ conditions }) => oneEtag.test(conditions?.ifMatch ?? ''))
-    const second = namesEtags || first.length === 1 ? first : await pass()
-    const changed = second.findIndex(({ revision }, i) => revision !== first[i]?.revision)
-    return changed < 0 ? { kind: 'committed', isOwn: true } : { kind: 'conflict', place: changed }
+    return namesEtags
+      ? proven
+      : this.#secondPass(
+          call,
+          first.map(({ revision }) => revision)
+        )
+  }
+
+  /** Rule 12: keys that still have the revisions of a first pass all had them between the two passes. */
+  async #secondPass(
+    call: AtomicCall,
+    first: readonly (bigint | undefined)[]
+  ): Promise<CallOutcome> {
+    if (first.length === 1) return proven
+    const changed = (await this.#checkAll(call)).findIndex(
+      ({ revision }, i) => revision !== first[i]
+    )
+    return changed < 0 ? proven : { kind: 'conflict', place: changed }
+  }
+
+  #checkAll(call: AtomicCall): Promise<CommandReply[]> {
+    return Promise.all(
+      call.parts.map(({ key, conditions }) => this.#step(call, key, checkCommand(conditions)))
+    )
   }
 
   /** Runs the one command that has the call's identity, and so finds or leaves its receipt. */
-  async #decide(call: Call, command: Command, token?: bigint): Promise<Outcome> {
+  async #decide(call: AtomicCall, command: Command, token?: bigint): Promise<CallOutcome> {
     const { anchor, identity, request } = call
     const reply = await this.#commands.run(anchor.key, { ...command, identity }, request)
     return { ...decisionOf(reply, token), hasReceipt: reply.hasReceipt }
   }
 
   /** Runs a step before the decision. However it fails, this attempt has no effect. */
-  #step({ request }: Call, key: ObjectKey, command: Command): Promise<CommandReply> {
+  #step({ request }: AtomicCall, key: ObjectKey, command: Command): Promise<CommandReply> {
     return this.#commands.run(key, command, request).catch((thrown) => {
       const error = AnnealError.from(thrown)
       if (error.details['applied'] !== 'unknown')
@@ -265,15 +372,58 @@ export class AtomicWrites {
     })
   }
 
-  #ttlMs(bucket: string, write: AtomicPart['write']): number {
-    if (!write) return 0
+  #partOf(bucket: string, key: ObjectKey, { conditions, write }: AtomicPart): GivenPart {
+    if (!write) return { key, conditions, write }
     const ttlSeconds = write.ttlSeconds ?? this.#context.cluster.propertiesOf(bucket).ttlSeconds
-    return Math.ceil(1000 * (ttlSeconds ?? 0))
+    return { key, conditions, write: { ...write, ttlMs: Math.ceil(1000 * (ttlSeconds ?? 0)) } }
   }
 }
 
+function callOf(given: readonly GivenPart[], request: Started<WriteRequest>): AtomicCall {
+  const parts = given.toSorted((a, b) => compareBytes(a.key.key, b.key.key))
+  const [anchor] = parts
+  assert(anchor !== undefined, 'an atomic call has a key')
+  const { idempotencyKey } = request
+  const identity =
+    idempotencyKey && hasWrites(parts)
+      ? { ...idempotencyKey, fingerprint: fingerprintOf(parts) }
+      : undefined
+  return { anchor, parts, identity, request }
+}
+
+/**
+ * Locks the keys after the anchor, and returns their tokens or the first failure. A first attempt waits for no key while it holds
+ * a lock. A later one waits only for a key that is greater than all that it holds. So there is no deadlock.
+ */
+async function lockOthers(
+  others: readonly KeyPart[],
+  turn: Turn,
+  lock: (part: KeyPart, place: number, kind: LockKind) => Promise<bigint | CommitFailure>
+): Promise<bigint[] | CommitFailure> {
+  if (turn === 'first') {
+    const locks = await Promise.all(others.map((part, i) => lock(part, i + 1, 'atOnce')))
+    const failures = locks.filter((one) => typeof one !== 'bigint')
+    const failure = failures.find(({ kind }) => kind === 'unmet') ?? failures[0]
+    return failure ?? locks.filter((one) => typeof one === 'bigint')
+  }
+  const tokens: bigint[] = []
+  for (const [i, part] of others.entries()) {
+    const token = await lock(part, i + 1, 'inLine')
+    if (typeof token !== 'bigint') return token
+    tokens.push(token)
+  }
+  return tokens
+}
+
+/** Returns what a key gets at the commit. With a `sinceMs` of 0, the key's proposer sets the expiry. */
+function nextOf({ write }: KeyPart, sinceMs: number): Intent['next'] {
+  if (!write) return write
+  const expiresAtMs = sinceMs > 0 && write.ttlMs > 0 ? sinceMs + write.ttlMs : 0
+  return { bytes: write.value, contentType: write.contentType, meta: [], expiresAtMs }
+}
+
 /** A checksum of what the client has asked for, which shows that an id was used for another call. */
-function fingerprintOf(parts: readonly KeyPart[]): number {
+function fingerprintOf(parts: readonly GivenPart[]): number {
   const fields = parts.map(({ key, conditions, write }) => [
     keyText(key.key),
     conditions?.ifMatch,
@@ -285,7 +435,7 @@ function fingerprintOf(parts: readonly KeyPart[]): number {
 }
 
 function errorOf(
-  call: Call,
+  call: AtomicCall,
   failure: CommitFailure & { readonly hasReceipt?: boolean }
 ): AnnealError {
   const key = keyText((call.parts[failure.place] ?? call.anchor).key.key)
@@ -294,6 +444,6 @@ function errorOf(
     const message = `the check of the key ${JSON.stringify(key)} has failed, so nothing was written: read the keys again`
     return new AnnealError('precondition_failed', message, details)
   }
-  const message = `the write conflicted with another transaction on the key ${JSON.stringify(key)}, so nothing was written: make the call again, with a new Idempotency-Key if it had one`
+  const message = `other requests kept the key ${JSON.stringify(key)} too busy for this call, so nothing was written: make the call again, with a new Idempotency-Key if it had one`
   return new AnnealError('conflict', message, details)
 }

@@ -9,8 +9,10 @@ import type { CommandRouter, IntentWaits } from '../paxos/command-router.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'
 import { ownRequest } from '../process/request-record.ts'
 import { decodeIntent } from './intent-codec.ts'
+import type { OpenAttempts } from './open-attempts.ts'
 import {
   askCommand,
+  checkCommand,
   mayUnlock,
   noToken,
   releaseCommand,
@@ -24,9 +26,9 @@ interface Transaction {
   readonly token: bigint
 }
 
-/** Most intents are released by their coordinator within this time, so the anchor is asked only afterwards, and then this often. */
+/** Most intents are released by their coordinator within this time, so a waiter asks about them only afterwards, and then this often. */
 const askEveryMs = 100
-/** A transaction that has been pending for this long is aborted. The time decides only who waits, and never what is safe. */
+/** A transaction of this age is aborted unless its coordinator vouches for it. The time decides only who waits, and never what is safe. */
 const abandonedAfterMs = 1000
 const stepTimeoutMs = 3000
 
@@ -36,10 +38,12 @@ export class IntentResolver implements IntentWaits {
   abandoned = 0
   readonly #context: PaxosContext
   readonly #commands: CommandRouter
+  readonly #attempts: OpenAttempts
   /** By the id of the key. All commands that wait for one key share one resolution, and go on in their order. */
   readonly #waits = new Map<string, PromiseWithResolvers<void>>()
 
-  constructor(context: PaxosContext, commands: CommandRouter) {
+  constructor(context: PaxosContext, commands: CommandRouter, attempts: OpenAttempts) {
+    this.#attempts = attempts
     this.#context = context
     this.#commands = commands
   }
@@ -77,6 +81,13 @@ export class IntentResolver implements IntentWaits {
     }
   }
 
+  /** Frees an anchor whose lock may have arrived, although its attempt is closed. Any command resolves the intent that it meets. */
+  async free(anchor: ObjectKey): Promise<void> {
+    await this.#run(anchor, checkCommand(undefined)).catch((thrown) =>
+      logIfBug(this.#context.log, thrown)
+    )
+  }
+
   /** Resolves when the intent has been released, when no command waits for it any more, or a moment after a failure. */
   async #resolve(key: ObjectKey, stored: StoredIntent, isAwaited: () => boolean): Promise<void> {
     const { clock, timers, log } = this.#context
@@ -87,12 +98,16 @@ export class IntentResolver implements IntentWaits {
       const transaction = { anchor: keyOf(key.bucket, intent.anchor), token: intent.transaction }
       if (ageMs() < askEveryMs) await pause(timers, askEveryMs)
       for (; isAwaited(); await pause(timers, askEveryMs)) {
-        const isAbandoned = ageMs() >= abandonedAfterMs
-        const standing = await this.#ask(transaction, isAbandoned)
+        const state = await this.#attempts.stateOf(intent.attempt)
+        if (state === 'open' || !isAwaited()) continue
+        const isOld = ageMs() >= abandonedAfterMs
+        let standing = await this.#ask(transaction, false)
+        if (standing?.isPending && (state === 'closed' || isOld))
+          standing = await this.#ask(transaction, true)
         if (standing?.isPending) continue
         const { others, committed } = standing ?? { others: [key.key], committed: null }
         const hasEnded = await this.#release(transaction, others, committed)
-        if (isAbandoned && standing !== null && hasEnded) this.abandoned++
+        if (isOld && standing !== null && hasEnded) this.abandoned++
         return
       }
     } catch (thrown) {

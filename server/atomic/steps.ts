@@ -36,6 +36,12 @@ export interface Standing {
 }
 
 const kinds = ['committed', 'unmet', 'conflict'] as const
+/**
+ * The first byte of a lock. `atOnce` fails if the key has an intent, and all others wait for it. `timedAnchor` also returns a
+ * time that the voters have confirmed, and needs feature level 2.
+ */
+const lockKinds = ['atOnce', 'anchor', 'inLine', 'timedAnchor'] as const
+export type LockKind = (typeof lockKinds)[number]
 const always = () => true
 /** No lock has this token. */
 export const noToken = 0n
@@ -51,28 +57,36 @@ const check: ChangeFunction = {
   })
 }
 
-/** The argument has the conditions, the TTL, and an intent that still lacks its token and its expiry. */
+/** The argument has the conditions, the TTL, and an intent that still lacks its token. Unless it has an expiry, the TTL counts from now. */
 const lock: ChangeFunction = {
   name: 'atomic lock',
   isReadOnly: false,
   isIdempotent: true,
-  // Only the lock of an anchor waits for another transaction. Its own holds no lock yet, so there is no deadlock.
-  passes: (held, argument) => argument[0] === 0 || isSameAttempt(held, argument),
+  isLock: true,
+  passes: (held, argument) =>
+    lockKinds[argument[0] ?? 0] === 'atOnce' || isSameAttempt(held, argument),
   apply(current, argument, { intent: held, newToken, nowMs, modifiedMs }) {
-    if (held !== null) {
-      if (!isSameAttempt(held, argument)) return { result: failureResult('conflict', 0) }
-      return { result: tokenResult(decodeIntent(held).token) }
-    }
+    if (held !== null && !isSameAttempt(held, argument))
+      return { result: failureResult('conflict', 0) }
     const reader = new ByteReader(argument)
-    const isAnchor = reader.uint8() === 1
+    const kind = lockKinds[reader.uint8()]
+    const isAnchor = kind === 'anchor' || kind === 'timedAnchor'
     reader.lengthPrefixed()
-    if (unmetConditionIn(reader, current, modifiedMs) !== null)
-      return { result: failureResult('unmet', 0) }
-    const [ttlMs, wanted, token] = [reader.varint(), decodeIntent(reader), newToken()]
-    const next = wanted.next && { ...wanted.next, expiresAtMs: ttlMs === 0 ? 0 : nowMs + ttlMs }
+    const unmet = unmetConditionIn(reader, current, modifiedMs)
+    const [ttlMs, wanted] = [reader.varint(), decodeIntent(reader)]
+    const restsOnTime = kind === 'timedAnchor' || (ttlMs > 0 && !wanted.next?.expiresAtMs)
+    if (held !== null) {
+      const { token, next } = decodeIntent(held)
+      const sinceMs = next?.expiresAtMs ? next.expiresAtMs - ttlMs : nowMs
+      return { result: tokenResult(token, sinceMs), restsOnTime }
+    }
+    if (unmet !== null) return { result: failureResult('unmet', 0) }
+    const token = newToken()
+    const expiresAtMs = wanted.next?.expiresAtMs || (ttlMs === 0 ? 0 : nowMs + ttlMs)
+    const next = wanted.next && { ...wanted.next, expiresAtMs }
     const transaction = isAnchor ? token : wanted.transaction
     const intent = encodeIntent({ ...wanted, transaction, token, next })
-    return { intent, result: tokenResult(token), restsOnTime: ttlMs > 0 }
+    return { intent, result: tokenResult(token, nowMs), restsOnTime }
   }
 }
 
@@ -164,13 +178,12 @@ export function holds({ result }: CommandReply): boolean {
 
 /** Locks a key if its conditions hold. The intent of an anchor has `noToken` as its transaction. A `ttlMs` of 0 means never. */
 export function lockCommand(
+  kind: LockKind,
   wanted: Omit<Intent, 'token' | 'committed'>,
   conditions: Conditions | undefined,
   ttlMs: number
 ): Command {
-  const head = new ByteWriter()
-    .uint8(Number(wanted.transaction === noToken))
-    .lengthPrefixed(wanted.attempt)
+  const head = new ByteWriter().uint8(lockKinds.indexOf(kind)).lengthPrefixed(wanted.attempt)
   const parts = [
     head.finish(),
     argumentOf(conditions).varint(ttlMs).finish(),
@@ -183,6 +196,13 @@ export function lockCommand(
 export function lockOutcomeOf({ result }: CommandReply, place: number): bigint | CommitFailure {
   if (result[0] === 0) return readToken(new ByteReader(result, 1))
   return { kind: result[0] === kinds.indexOf('unmet') ? 'unmet' : 'conflict', place }
+}
+
+/** Returns the time from which the TTLs of a call count, given the reply to a `timedAnchor` that has succeeded. */
+export function timeOfLock({ result }: CommandReply): number {
+  const reader = new ByteReader(result, 1)
+  readToken(reader)
+  return reader.varint()
 }
 
 /** `tokens` are those of the other keys. */
@@ -235,8 +255,8 @@ function isSameAttempt(held: Uint8Array, argument: Uint8Array): boolean {
   )
 }
 
-function tokenResult(token: bigint): Buffer {
-  return writeToken(new ByteWriter().uint8(0), token).finish()
+function tokenResult(token: bigint, timeMs = 0): Buffer {
+  return writeToken(new ByteWriter().uint8(0), token).varint(timeMs).finish()
 }
 
 function failureResult(kind: CommitFailure['kind'], place: number): Buffer {

@@ -68,6 +68,11 @@ export class ConsistentKeys implements KeyService {
     return (await this.#read(key, request)).view
   }
 
+  /** Reads one key of a snapshot. With `holdsLock`, the read does not wait for the key's intent, which is the caller's own. */
+  async getPart(key: ObjectKey, request: RequestRecord, holdsLock: boolean): Promise<KeyView> {
+    return (await this.#read(key, request, holdsLock)).view
+  }
+
   getStable(key: ObjectKey, request: RequestRecord): Promise<StableView> {
     return this.#read(key, request)
   }
@@ -134,16 +139,26 @@ export class ConsistentKeys implements KeyService {
     return isApplied(result) ? { outcome: 'written', written: 1 } : { outcome: 'kept', written: 0 }
   }
 
-  async #read(key: ObjectKey, request: RequestRecord): Promise<StableView> {
-    const first = await this.#commands.run(key, smallRead, request)
+  async #read(key: ObjectKey, request: RequestRecord, holdsLock = false): Promise<StableView> {
+    const first = await this.#commands.run(
+      key,
+      holdsLock ? reservedRead(0, true) : smallRead,
+      request
+    )
     const withheldBytes = withheldBytesOf(first.result)
-    const reply = withheldBytes === 0 ? first : await this.#readLarge(key, request, withheldBytes)
+    const reply =
+      withheldBytes === 0 ? first : await this.#readLarge(key, request, withheldBytes, holdsLock)
     const versions = reply.result.length === 0 ? [] : decodeObject(reply.result)
     return { view: viewOf(reply, versions), versions, isSloppy: false }
   }
 
   /** Repeats a read whose value was withheld, once this node has room for it. Errors: also `overloaded`. */
-  async #readLarge(key: ObjectKey, request: RequestRecord, size: number): Promise<CommandReply> {
+  async #readLarge(
+    key: ObjectKey,
+    request: RequestRecord,
+    size: number,
+    holdsLock: boolean
+  ): Promise<CommandReply> {
     const { memory } = this.#context
     const deadline = request.deadline.allowing(transferMs(size))
     const { trace } = request
@@ -152,7 +167,10 @@ export class ConsistentKeys implements KeyService {
       for (let bytes = size; ; ) {
         const hasRoom = await hold.reserve(bytes - hold.amount, deadline.leftMs)
         if (!hasRoom || request.caller?.isConnected === false) throw notApplied(outOfMemory(bytes))
-        const reply = await this.#commands.run(key, reservedRead(bytes), { deadline, trace })
+        const reply = await this.#commands.run(key, reservedRead(bytes, holdsLock), {
+          deadline,
+          trace
+        })
         const grownBytes = withheldBytesOf(reply.result)
         if (grownBytes === 0) return reply
         bytes = Math.ceil(grownBytes * growthMargin)

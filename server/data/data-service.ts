@@ -167,13 +167,13 @@ export class DataService {
    * Runs a write of several consistent keys in the current generation of their bucket. A full bucket refuses it if it `addsValues`.
    * Errors: those of `run` and `increment`.
    */
-  writeKeys(
+  writeKeys<T>(
     bucket: string,
     names: readonly string[],
     request: Started<WriteRequest>,
     addsValues: boolean,
-    run: (keys: ObjectKey[], request: Started<WriteRequest>) => Promise<void>
-  ): Promise<void> {
+    run: (keys: ObjectKey[], request: Started<WriteRequest>) => Promise<T>
+  ): Promise<T> {
     return this.#write('consistent', bucket, names[0] ?? '', request, () => {
       const keys = names.map((name) => this.checkKey(bucket, name))
       if (!addsValues) this.#quotas.noteWrite(bucket)

@@ -43,6 +43,7 @@ export function peerHandlersOf(
     ...replicaHandlersOf(node),
     ...coordinatorHandlersOf(node.requests, node.lifecycle),
     ...consistentHandlersOf(node),
+    ...atomicHandlersOf(node),
     ...repairHandlersOf(node),
     ...watchHandlersOf(node.watches.subscriptions),
     ...backupHandlersOf(node.backup),
@@ -186,6 +187,22 @@ function consistentHandlersOf(
       kind: 'ballots',
       ...(await repair.ballots.exchange.answer(request))
     })
+  }
+}
+
+function atomicHandlersOf({
+  atomic,
+  lifecycle
+}: Pick<Node, 'atomic' | 'lifecycle'>): HandlersOf<'askAttempt' | 'transact'> {
+  return {
+    askAttempt: ({ attempt }) => ({
+      kind: 'attemptState',
+      isOpen: atomic.attempts.isOpen(attempt)
+    }),
+    transact(request) {
+      if (!lifecycle.isReady) throw notReady('this node is starting or stopping')
+      return atomic.answerForwarded(request)
+    }
   }
 }
 

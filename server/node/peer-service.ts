@@ -67,8 +67,11 @@ const keyRequests = new Set<PeerRequestKind>([
   'coordinateRead',
   'storeHint',
   'propose',
+  'transact',
   'accept'
 ])
+/** The requests that this node runs in the place of the client's node. */
+const forwardedRequests = new Set<PeerRequestKind>(['coordinate', 'propose', 'transact'])
 /** The requests whose answers count towards the quorum of a write. */
 const confirmations = new Set<PeerRequestKind>(['replicate', 'storeHint', 'accept'])
 /** How long a request waits while this node asks the sender about an unknown generation. */
@@ -235,8 +238,7 @@ export class PeerService implements PeerHandler {
       if ('bucket' in request && confirmations.has(request.kind))
         response = this.#confirm(request.kind, request.bucket, response)
       if (!(response instanceof Promise)) return respond(response)
-      if (request.kind === 'coordinate' || request.kind === 'propose')
-        this.#parts.lifecycle.noteForwarded(response)
+      if (forwardedRequests.has(request.kind)) this.#parts.lifecycle.noteForwarded(response)
       const mustKeepEpoch = requestTable[request.kind].epoch === 'throughout'
       response.then((answer) => {
         const isOutdated = mustKeepEpoch && origin.epoch !== this.#parts.cluster.ring.epoch

@@ -58,7 +58,7 @@ type AttemptOutcome = CommandOutcome | 'passed' | 'lost' | 'interrupted'
 export interface IntentWaits {
   /** Resolves when the key may be free, or after the timeout. Never rejects. */
   wait(key: ObjectKey, intent: StoredIntent, timeoutMs: number): Promise<void>
-  /** Called after a command that may pass an intent has run on this node. */
+  /** Called when a command that may pass an intent is queued on this node, and again when it has run. */
   noteCommand(key: ObjectKey, change: ChangeFunction): void
 }
 
@@ -73,6 +73,8 @@ const pauseMs = 15
 const gossipMs = 800
 /** The time beyond the deadline in which the proposer's answer may still say that a command was not applied. */
 const lateAnswerMs = 100
+/** A lock waits for this share of its time. Otherwise a long line would give the key only to callers with no time left to use it. */
+const lockWaitShare = 2 / 3
 /** The rounds that evict receipts at once, and the time after which the collector goes on with its other work. */
 const eviction = { keysAtOnce: 128, timeoutMs: 2000 }
 /** The answer to a forwarded command names a wait of at least this duration, in at most this many characters. */
@@ -208,24 +210,34 @@ export class CommandRouter {
     })
   }
 
-  /** Proposes a command on this node. If the key has an intent, the command waits until that is resolved. */
+  /** Proposes a command on this node. If the key has an intent, the command waits in line until that is resolved. */
   async #propose(
     key: ObjectKey,
     command: Command,
     deadlineMs: number,
     trace?: Trace
   ): Promise<CommandOutcome> {
-    const { clock, partitionOf } = this.#context
+    const { clock, cluster, partitionOf } = this.#context
+    const { change } = command
+    let untilMs = deadlineMs
+    if (change.isLock) untilMs -= (deadlineMs - clock.monotonic()) * (1 - lockWaitShare)
     for (;;) {
-      const outcome = await this.proposer.submit(key, command, deadlineMs, trace)
+      const submitted = this.proposer.submit(key, command, deadlineMs, trace)
+      // The waiting commands are queued right behind a release, so that no later command overtakes them.
+      if (change.passes) this.intents?.noteCommand(key, change)
+      const outcome = await submitted
       if (!(outcome instanceof KeyLockedError) || this.intents === null) {
-        if (command.change.passes) this.intents?.noteCommand(key, command.change)
+        if (change.passes) this.intents?.noteCommand(key, change)
         return outcome
       }
       const sinceMs = clock.monotonic()
-      await this.intents.wait(key, outcome.intent, deadlineMs - sinceMs)
+      await this.intents.wait(key, outcome.intent, untilMs - sinceMs)
       noteWait(trace, 'an atomic write that had locked the key', clock.monotonic() - sinceMs)
-      if (clock.monotonic() + pauseMs >= deadlineMs) return outcome
+      if (clock.monotonic() + pauseMs >= untilMs) {
+        // For 0.5.0 peers: a coordinator would pass `conflict` on to its client without leaving a receipt.
+        if (!change.isLock || cluster.featureLevel < 2) return outcome
+        return notApplied(new AnnealError('conflict', 'other atomic writes kept the key locked'))
+      }
       if (!this.proposer.proposes(partitionOf(key))) return 'declined'
     }
   }

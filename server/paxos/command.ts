@@ -53,6 +53,8 @@ export interface ChangeFunction {
   readonly isIdempotent?: boolean
   /** Whether the command runs although the key has this intent. Otherwise it waits until the intent is resolved. */
   readonly passes?: (intent: Uint8Array, argument: Uint8Array) => boolean
+  /** The command sets an intent, and its caller needs time to remove it again. So it does not wait until its deadline. */
+  readonly isLock?: boolean
   /**
    * `current` is null for a key that is missing, deleted or expired. The argument may come from a peer. The function may be
    * called several times for one command, so it must have no side effect. If it throws, its command alone fails and changes
@@ -113,9 +115,15 @@ export type CommandOutcome = CommandReply | AnnealError | 'declined'
 /**
  * Reads a key. The round supplies the result: the encoded object with the version that is chosen at its end, or no bytes if
  * the key has no row. That version is a tombstone if the value has expired, so the caller must not consult its own clock.
+ * Only the holder of a lock may pass an intent: see `reservedRead`.
  */
 export const readVersion: Command = {
-  change: { name: 'read', isReadOnly: true, apply: () => ({}) },
+  change: {
+    name: 'read',
+    isReadOnly: true,
+    passes: (_intent, argument) => argument[6] === 1,
+    apply: () => ({})
+  },
   argument: noBytes
 }
 

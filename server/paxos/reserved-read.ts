@@ -9,14 +9,16 @@ import { type Command, readVersion } from './command.ts'
 /** No encoded object starts with this byte. */
 const withheldMark = 0
 
-/** A `readVersion` for a value of up to `bytes`. */
-export function reservedRead(bytes: number): Command {
-  return { change: readVersion.change, argument: new ByteWriter().uint48(bytes).finish() }
+/** A `readVersion` for a value of up to `bytes`. The holder of the key's lock passes its intent, which needs feature level 2. */
+export function reservedRead(bytes: number, holdsLock = false): Command {
+  const argument = new ByteWriter().uint48(bytes)
+  if (holdsLock) argument.uint8(1)
+  return { change: readVersion.change, argument: argument.finish() }
 }
 
 /** The reservation of a `reservedRead`. Null for any other command. */
 export function reservedBytesOf({ change, argument }: Command): number | null {
-  return change === readVersion.change && argument.length === 6
+  return change === readVersion.change && argument.length >= 6
     ? new ByteReader(argument).uint48()
     : null
 }

@@ -7,6 +7,7 @@ import type { Plain } from '../../core/protobuf.ts'
 import type { Trace } from '../../core/trace.ts'
 import { Admin } from '../../proto/gen/anneal/peer/v1/admin_pb.ts'
 import { AntiEntropy } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import { Atomic } from '../../proto/gen/anneal/peer/v1/atomic_pb.ts'
 import { Backup } from '../../proto/gen/anneal/peer/v1/backup_pb.ts'
 import * as cluster from '../../proto/gen/anneal/peer/v1/cluster_pb.ts'
 import type * as common from '../../proto/gen/anneal/peer/v1/common_pb.ts'
@@ -28,6 +29,7 @@ export const methods = {
   ...replica.Replica.method,
   ...Coordinator.method,
   ...Paxos.method,
+  ...Atomic.method,
   ...Tombstones.method,
   ...Watch.method,
   ...Backup.method,
@@ -90,6 +92,8 @@ export const requestTable = {
   confirm:        { channel: 'small',  epoch: 'throughout', repeat: true,  cause: 'consistent' },
   accept:         { channel: 'either', epoch: 'throughout', repeat: false, cause: 'consistent' },
   askBallots:     { channel: 'small',  epoch: 'throughout', repeat: false, cause: 'consistent' },
+  askAttempt:     { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'consistent' },
+  transact:       { channel: 'either', epoch: 'onArrival',  repeat: false, cause: 'consistent' },
   acceptLoss:     { channel: 'small',  epoch: 'any',        repeat: false, cause: 'admin' },
   report:         { channel: 'bulk',   epoch: 'throughout', repeat: false, cause: 'watermark' },
   subscribe:      { channel: 'small',  epoch: 'any',        repeat: false, cause: 'watch' },

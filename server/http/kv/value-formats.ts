@@ -63,8 +63,7 @@ export function siblingsAsJson(
 
 /** Encodes a JSON object with `fields` and a list of values that come in parts. `fields` must not be empty. */
 export function jsonWithList(fields: object, name: string, values: readonly Buffer[][]): Buffer[] {
-  assert(Object.keys(fields).length > 0, 'a field precedes the list')
-  const head = `${JSON.stringify(fields).slice(0, -1)},"${name}":[`
+  const head = JSON.stringify({ ...fields, [name]: [] }).slice(0, -2)
   const joined = values.flatMap((parts, i) => (i === 0 ? parts : [comma, ...parts]))
   return [Buffer.from(head), ...joined, Buffer.from(']}')]
 }

@@ -1,3 +1,4 @@
+import { totalLength } from '../../../core/bytes.ts'
 import { badBody } from '../../../core/errors.ts'
 import type { AtomicApi, AtomicPart } from '../../api/data-api.ts'
 import type { Conditions } from '../../data/conditions.ts'
@@ -5,14 +6,15 @@ import type { App } from '../http-context.ts'
 import { idempotencyKeyOf } from '../kv/idempotency-key.ts'
 import { decodeValue } from '../kv/json-values.ts'
 import { conditionsOf } from '../kv/preconditions.ts'
+import { readResult } from '../kv/read-result.ts'
 import { optionsOf } from '../kv/request-options.ts'
-import { defaultContentType } from '../kv/value-formats.ts'
+import { defaultContentType, jsonWithList } from '../kv/value-formats.ts'
 import { sendCommandError } from '../problem.ts'
 import { type AtomicBody, atomicPath, atomicSchema } from '../schemas/atomic.ts'
 
 type Operation = NonNullable<AtomicBody['ops']>[number]
 
-/** `POST /atomic/{bucket}`: checks and writes several keys, all or nothing. A call with checks alone needs only the role `read`. */
+/** `POST /atomic/{bucket}`: checks and writes several keys, all or nothing, or reads them. A call without `ops` needs only the role `read`. */
 export function registerAtomicRoute(app: App, atomic: AtomicApi): void {
   app.post(
     atomicPath,
@@ -20,12 +22,23 @@ export function registerAtomicRoute(app: App, atomic: AtomicApi): void {
       schema: atomicSchema,
       errorHandler: (thrown, _request, reply) => sendCommandError(reply, thrown)
     },
-    async ({ params: { bucket }, query, body, call }) => {
+    async ({ params: { bucket }, query, body, call }, reply) => {
       const { ticket, request, http } = call
       const refusal = body.ops?.length ? ticket.authorize('write', bucket) : null
       if (refusal !== null) throw refusal
       if (conditionsOf(request.headers) !== undefined)
         throw badBody('an atomic write takes its conditions in the body: move them into checks')
+      if (body.gets !== undefined) {
+        const keys = getsOf(body.gets, body)
+        ticket.charge(keys.length, 1)
+        for (const key of keys) http.gateway.statistics.observeKey('read', bucket, key)
+        const results = (await atomic.read(bucket, keys, optionsOf(call, query))).map((view) =>
+          readResult(view)
+        )
+        call.growResponse(totalLength(results.flat()))
+        const json = jsonWithList({}, 'results', results)
+        return reply.type('application/json; charset=utf-8').send(Buffer.concat(json))
+      }
       const parts = partsOf(body)
       // The request has paid for one key when it began.
       ticket.charge(parts.size, 1)
@@ -36,6 +49,16 @@ export function registerAtomicRoute(app: App, atomic: AtomicApi): void {
       return { committed: true } as const
     }
   )
+}
+
+/** Errors: `bad_body`. */
+function getsOf(gets: readonly string[], { checks = [], ops = [] }: AtomicBody): readonly string[] {
+  if (checks.length + ops.length > 0)
+    throw badBody(
+      'a call with gets takes no checks and no ops: read first, and then check the ETags in a second call'
+    )
+  if (gets.length === 0) throw badBody('gets needs at least one key')
+  return gets
 }
 
 /** Joins the check and the operation of each key. Errors: `bad_body`. */

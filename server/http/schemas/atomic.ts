@@ -8,7 +8,7 @@ import {
   optionalFields,
   text
 } from '../../../core/schema-parts.ts'
-import { etags } from './batch.ts'
+import { batchResult, etags } from './batch.ts'
 import { bucketParams, idempotencyKeySchema, quorumErrors, ttlSchema, writeQuery } from './data.ts'
 
 export const atomicPath = '/atomic/:bucket'
@@ -35,7 +35,11 @@ const write = Type.Object(
 const body = Type.Object(
   optionalFields({
     checks: Type.Array(check, { maxItems: atomicKeysMax }),
-    ops: Type.Array(write, { maxItems: atomicKeysMax })
+    ops: Type.Array(write, { maxItems: atomicKeysMax }),
+    gets: Type.Array(anyText, {
+      maxItems: atomicKeysMax,
+      description: 'Keys to read at one instant, without checks and ops'
+    })
   }).properties,
   closed
 )
@@ -47,10 +51,13 @@ const { timeout, bucketType } = writeQuery
 export const atomicSchema = {
   ...operation(
     'data',
-    'Check and write several keys of a consistent bucket, all or nothing',
+    'Check and write several keys of a consistent bucket, all or nothing, or read a snapshot',
     jsonResponse(
-      'All checks have held, and all writes have taken effect',
-      Type.Object({ committed: Type.Literal(true) })
+      'All checks have held, and all writes have taken effect. With gets: one result for each key, as in a batch',
+      Type.Union([
+        Type.Object({ committed: Type.Literal(true) }),
+        Type.Object({ results: Type.Array(batchResult) })
+      ])
     ),
     'bad_body',
     'wrong_type',

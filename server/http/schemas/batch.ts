@@ -71,7 +71,7 @@ const batchOperation = Type.Object(
 
 export type BatchOperation = Static<typeof batchOperation>
 
-const batchResult = Type.Object(
+export const batchResult = Type.Object(
   { status: count('The status that the operation would have as a single request') },
   {
     description:

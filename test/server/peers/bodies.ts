@@ -420,6 +420,35 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     plain
   ),
   fc.record({ kind: kind('notify'), paths: fc.array(bytes, { maxLength: 4 }) }, plain),
+  fc.record({ kind: kind('askAttempt'), attempt: bytes }, plain),
+  fc.record({ kind: kind('attemptState'), isOpen: bool }, plain),
+  fc.record(
+    {
+      kind: kind('transact'),
+      ...{
+        bucket: bytes,
+        notAfterMs: milliseconds,
+        id: bytes,
+        fingerprint: uint32,
+        isFirstAttempt: bool
+      },
+      parts: fc.array(
+        fc.record(
+          {
+            ...{ key: bytes, ifMatch: text, ifNoneMatch: text, isPut: bool, isDelete: bool },
+            ...{ value: bytes, contentType: text, ttlMs: milliseconds }
+          },
+          plain
+        ),
+        { maxLength: 3 }
+      )
+    },
+    plain
+  ),
+  fc.record(
+    { kind: kind('transacted'), isCommitted: bool, isUnmet: bool, place: uint32, hasReceipt: bool },
+    plain
+  ),
   fc.record({ kind: kind('askSchedule') }, plain),
   fc.record(
     {

@@ -117,8 +117,8 @@ export const atomicMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/paxos/command.ts',
-        find: "name: 'read', isReadOnly: true,",
-        replace: "name: 'read', isReadOnly: true, passes: () => true,"
+        find: 'argument[6] === 1',
+        replace: 'true'
       }
     ]
   },

@@ -1,0 +1,31 @@
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { Conditions } from '../data/conditions.ts'
+import type { CommandIdentity } from '../paxos/command.ts'
+import type { RequestRecord } from '../process/request-record.ts'
+import type { Decision } from './steps.ts'
+
+/** What a call checks and does on one of its keys. */
+export interface KeyPart {
+  readonly key: ObjectKey
+  readonly conditions?: Conditions | undefined
+  /** The new value, null for a delete, and undefined for a key that is only checked or read. A `ttlMs` of 0 means never. */
+  readonly write?:
+    | { readonly value: Uint8Array; readonly contentType: string; readonly ttlMs: number }
+    | null
+    | undefined
+}
+
+/** One call of a client. Its parts are in the order of their keys, so the first is the anchor. */
+export interface AtomicCall {
+  readonly anchor: KeyPart
+  readonly parts: readonly KeyPart[]
+  readonly identity: CommandIdentity | undefined
+  readonly request: RequestRecord
+}
+
+/** A decision with a receipt holds for all attempts of the call. */
+export type CallOutcome = Decision & { readonly hasReceipt?: boolean }
+
+export function hasWrites(parts: readonly KeyPart[]): boolean {
+  return parts.some(({ write }) => write !== undefined)
+}
