@@ -204,3 +204,24 @@ test('the metrics count commits and failed checks', async () => {
   for (const name of ['commits', 'failed_checks'])
     assert.match(text, new RegExp(`^anneal_atomic_${name}_total [1-9]`, 'm'))
 })
+
+test('a snapshot has a result for each key, and needs only the role read', async () => {
+  const large = 'x'.repeat(100_000)
+  await atomic({ ops: [put('seen/a', 'a', { ttl: 600 }), put('seen/b', large, { ttl: 600 })] })
+  const token = await createToken(node, 'reporter', { role: 'read' })
+  const answer = await atomic({ gets: ['seen/b', 'seen/none', 'seen/a', 'seen/a'] }, { token })
+  const { results } = jsonOf<{ results: Record<string, string>[] }>(answer)
+  assert.deepEqual(
+    results.map(({ status, value }) => (value === undefined ? status : atob(value))),
+    [large, 404, 'a', 'a']
+  )
+  assert.equal(results[0]?.['expires'], results[2]?.['expires'])
+})
+
+test('a snapshot takes 1 to 16 keys of a consistent bucket, and nothing else', async () => {
+  const tooMany = Array.from({ length: atomicKeysMax + 1 }, String)
+  for (const body of [{ gets: [] }, { gets: tooMany }, { gets: ['a'], ops: [put('a', '')] }])
+    expectRefusal(await atomic(body), 400, 'bad_body')
+  expectRefusal(await atomic({ gets: [''] }), 400, 'bad_key')
+  expectRefusal(await atomic({ gets: ['a'] }, { bucket: 'plain' }), 409, 'wrong_type')
+})

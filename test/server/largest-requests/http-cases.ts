@@ -137,6 +137,7 @@ const dataCases: Record<string, HttpCase> = {
     const value = Buffer.alloc(atomicValueBytesMax / atomicKeysMax).toString('base64')
     const ops = times(atomicKeysMax, (i) => ({ op: 'put', key: `atomic${i}`, value }))
     await http.expect(200, 'POST /atomic/consistent', { ops })
+    await http.expect(200, 'POST /atomic/consistent', { gets: ops.map(({ key }) => key) })
   },
   'POST /kv/batch': async (http) => {
     const each = (make: (i: number) => object) => times(batchOperationsMax, make)
