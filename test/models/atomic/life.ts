@@ -2,7 +2,8 @@
  * A model of docs/internals/atomic.md. Each key is a linearizable register with receipts. Commands are delayed and repeated,
  * nodes die at any step, clients repeat their calls through a second node, and a pending transaction may be aborted at any
  * moment, so no clock matters. Receipts are evicted, values expire, rows are collected, the bucket is dropped, and rows are
- * restored. A single map judges every read, every check at the instant of its commit, every answer, and the final state.
+ * restored. A single map judges every read, every snapshot, every check at the instant of its commit, every answer, and the
+ * final state. In the calm at the end, only abandoned transactions are aborted, so a deadlock would never end.
  */
 import { SeededRandom } from '../../simulator/world/seeded-random.ts'
 import type { Rule } from './rules.ts'
@@ -29,6 +30,8 @@ interface Call {
 interface Attempt {
   readonly call: Call
   readonly generation: number
+  /** The coordinator has finished, or has died. */
+  isOver?: boolean
 }
 
 interface Intent {
@@ -53,6 +56,7 @@ interface Answer {
   readonly token?: number
   readonly outcome?: Outcome | 'pending'
   readonly tokens?: Values | undefined
+  readonly value?: number
   /** The command was refused, so the outcome of earlier attempts is unknown. */
   readonly isRefused?: boolean
 }
@@ -69,18 +73,22 @@ const forKeys = <T>(create: (key: Key) => T) =>
 export function life(seed: number, without?: Rule) {
   const run = new Life(seed, without)
   run.live()
-  return { troubles: run.troubles, commits: run.calls.filter((one) => one.isCommitted).length }
+  const commits = run.calls.filter((one) => one.isCommitted).length
+  return { troubles: run.troubles, commits, snapshots: run.snapshots }
 }
 
 class Life {
   readonly troubles: string[] = []
   readonly calls: Call[] = []
+  snapshots = 0
   readonly #random: SeededRandom
   readonly #without: Rule | undefined
   /** The chance that a node dies at a step, that a command is late or repeated, and that a key of a call is checked. */
   readonly #chances: Readonly<Record<'death' | 'delay' | 'check', number>>
   #rows = forKeys(() => emptyRow())
   #truth = forKeys(() => 0)
+  /** Every state that the truth has had. */
+  readonly #history = [this.#truth]
   #events: { readonly at: number; readonly run: () => void }[] = []
   #now = 0
   #generation = 0
@@ -110,6 +118,7 @@ class Life {
       const named = keys.filter((other) => other === key || random.chance(0.5))
       if (random.chance(0.1)) backup[key] = { ...this.#rows[key], receipts: new Map() }
       if (faults.length > 0 && random.chance(0.15)) random.pick(faults)(key)
+      else if (named.length > 1 && random.chance(0.2)) this.#step(this.#snapshot(named))
       else if (named.length > 1 && random.chance(0.7)) this.#call(named)
       else this.#step(random.chance(0.5) ? this.#read(key) : this.#write(key))
     }
@@ -132,6 +141,11 @@ class Life {
 
   #expect(holds: boolean, what: string): void {
     if (!holds) this.troubles.push(`expected that ${what}`)
+  }
+
+  #change(values: Values): void {
+    this.#truth = { ...this.#truth, ...values }
+    this.#history.push(this.#truth)
   }
 
   #call([anchor = 'a', ...others]: readonly Key[]): void {
@@ -168,7 +182,7 @@ class Life {
   readonly #expire = (key: Key): void => {
     if (this.#rows[key].intent !== null && this.#has('intentStopsExpiry')) return
     this.#rows[key].value = 0
-    this.#truth[key] = 0
+    this.#change({ [key]: 0 })
   }
 
   /** Rule 10. A tombstone is collected after the window of its receipts, so every call so far is too old by then. */
@@ -183,7 +197,7 @@ class Life {
     const horizon = this.#has('stepsShareGeneration') ? this.calls.length - 1 : -1
     this.#generation++
     this.#rows = forKeys(() => emptyRow(horizon))
-    this.#truth = forKeys(() => 0)
+    this.#change(forKeys(() => 0))
   }
 
   /** All nodes stop, and each key returns to the time of its own copy. Tokens are revisions, so they do not repeat. */
@@ -247,7 +261,7 @@ class Life {
     )
     this.#expect(holds && !call.isCommitted, 'a call commits once, and only while its checks hold')
     call.isCommitted = true
-    Object.assign(this.#truth, call.writes)
+    this.#change(call.writes)
     for (const value of Object.values(call.writes)) this.#written.add(value)
   }
 
@@ -279,6 +293,14 @@ class Life {
   // The processes.
 
   *#coordinate(attempt: Attempt, isRepeat: boolean): Process {
+    try {
+      yield* this.#transact(attempt, isRepeat)
+    } finally {
+      attempt.isOver = true
+    }
+  }
+
+  *#transact(attempt: Attempt, isRepeat: boolean): Process {
     const { call } = attempt
     const tell = ({ outcome }: Answer) => {
       // A client that has repeated its call discards the first answer.
@@ -291,8 +313,12 @@ class Life {
     const earlyAnswers = early === null ? null : yield lockOthers(early)
     const { token } = yield* this.#untilFree(this.#lock(attempt, call.anchor, early ?? undefined))
     const transaction = early ?? token ?? 0
-    // A transaction that holds a lock waits for no other, so there is no deadlock.
-    const answers = token === undefined ? [] : (earlyAnswers ?? (yield lockOthers(transaction)))
+    let answers = earlyAnswers ?? []
+    // A first attempt locks side by side, and waits for no other. One that follows a conflict waits in line.
+    if (token !== undefined && earlyAnswers === null)
+      answers = this.#random.chance(0.6)
+        ? yield lockOthers(transaction)
+        : yield* this.#lockInOrder(lockOthers(transaction))
     const tokens: Values = { [call.anchor]: token }
     for (const [i, key] of call.others.entries()) tokens[key] = answers[i]?.token ?? 0
     const wish = token !== undefined && answers.every((one) => one.token) ? tokens : null
@@ -303,6 +329,51 @@ class Life {
     tell(answer)
     if (answer.token === transaction) yield* this.#releaseAll(attempt, transaction, tokens)
     else yield* this.#resolve(attempt, transaction, true)
+  }
+
+  /** Each lock waits only for a key that is greater than all that its transaction holds. It stops at the first that fails. */
+  *#lockInOrder(locks: readonly Command[]): Process<Answer[]> {
+    const answers: Answer[] = []
+    for (const lock of locks) {
+      const answer = yield* this.#untilFree(lock)
+      answers.push(answer)
+      if (answer.token === undefined) break
+    }
+    return answers
+  }
+
+  /** Locks the keys without a write, reads past the locks, and asks the anchor whether they have held. */
+  *#snapshot([anchor = 'a', ...others]: readonly Key[]): Process {
+    const call = {
+      id: -1,
+      anchor,
+      others,
+      checks: {},
+      writes: {},
+      isCommitted: false,
+      isRepeated: false
+    }
+    const attempt: Attempt = { call, generation: this.#generation }
+    const start = this.#history.length - 1
+    try {
+      const { token } = yield* this.#untilFree(this.#lock(attempt, anchor))
+      if (token === undefined) return
+      const locks = yield* this.#lockInOrder(others.map((key) => this.#lock(attempt, key, token)))
+      const named = [anchor, ...others]
+      const reads = yield named.map(
+        (key): Command => [key, attempt.generation, ({ value }) => ({ value })]
+      )
+      const [{ outcome } = {}] = yield [this.#ask(attempt, token, false)]
+      const isConfirmed = outcome === 'pending' || !this.#has('anchorConfirmsSnapshot')
+      if (isConfirmed && ![...locks, ...reads].some(({ isRefused }) => isRefused)) {
+        const matches = (state: Values) => named.every((key, i) => state[key] === reads[i]?.value)
+        this.#expect(this.#history.slice(start).some(matches), 'a snapshot shows one instant')
+        this.snapshots++
+      }
+      yield* this.#resolve(attempt, token, true)
+    } finally {
+      attempt.isOver = true
+    }
   }
 
   *#releaseAll(attempt: Attempt, transaction: number, tokens: Values | undefined): Process {
@@ -328,7 +399,12 @@ class Life {
       const [answer = {}] = yield [command]
       if (answer.met === undefined) return answer
       const { attempt, transaction } = answer.met
-      yield* this.#resolve(attempt, transaction, this.#isCalm || this.#random.chance(0.15))
+      const isAbandoned = attempt.isOver === true || this.#isRestored
+      yield* this.#resolve(
+        attempt,
+        transaction,
+        this.#isCalm ? isAbandoned : this.#random.chance(0.15)
+      )
     }
   }
 
@@ -350,7 +426,7 @@ class Life {
       if (row.intent !== null) return { met: row.intent }
       this.#written.add(value)
       row.value = value
-      this.#truth[key] = value
+      this.#change({ [key]: value })
       return {}
     }
     yield* this.#untilFree([key, this.#generation, change])
@@ -363,6 +439,7 @@ class Life {
     if (done) return
     const random = this.#random
     const dies = !this.#isCalm && random.chance(this.#chances.death)
+    if (dies) process.return()
     const got: Answer[] = []
     let open = commands.length
     for (const [i, command] of commands.entries()) {

@@ -7,9 +7,10 @@ import { ruleNames, ruleNumbers } from './rules.ts'
 const seedMax = 5000
 
 test('atomic writes are strictly serializable in every life', () => {
-  const { commits, failures } = lives(1, 500)
+  const { commits, snapshots, failures } = lives(1, 500)
   assert.deepEqual(failures, [])
   assert.ok(commits > 500, 'too few commits')
+  assert.ok(snapshots > 100, 'too few snapshots')
 })
 
 for (const rule of ruleNames) {

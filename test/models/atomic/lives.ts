@@ -1,11 +1,12 @@
 import { life } from './life.ts'
 import { type Rule, ruleNames } from './rules.ts'
 
-/** Runs lives. Returns their commits, and one line for each life that went wrong. */
+/** Runs lives. Returns their commits and snapshots, and one line for each life that went wrong. */
 export function lives(firstSeed: number, count: number, without?: Rule) {
   const all = Array.from({ length: count }, (_, i) => life(firstSeed + i, without))
   return {
     commits: all.reduce((sum, { commits }) => sum + commits, 0),
+    snapshots: all.reduce((sum, { snapshots }) => sum + snapshots, 0),
     failures: all.flatMap(({ troubles: [first] }, i) =>
       first === undefined ? [] : `seed ${firstSeed + i}: ${first}`
     )
@@ -20,8 +21,10 @@ function main([count = '1000', firstSeed = '1', name]: readonly string[]): numbe
     )
     return 2
   }
-  const { commits, failures } = lives(Number(firstSeed), Number(count), dropped)
-  console.log(`${failures.length} of ${count} went wrong; commits ${commits}`)
+  const { commits, snapshots, failures } = lives(Number(firstSeed), Number(count), dropped)
+  console.log(
+    `${failures.length} of ${count} went wrong; commits ${commits}; snapshots ${snapshots}`
+  )
   for (const failure of failures.slice(0, 5)) console.log(`  ${failure}`)
   return failures.length === 0 ? 0 : 1
 }

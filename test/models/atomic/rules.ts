@@ -13,7 +13,8 @@ export const ruleNumbers = {
   lockTakesEffectOnce: 9,
   intentStopsExpiry: 10,
   intentStopsCollection: 10,
-  stepsShareGeneration: 11
+  stepsShareGeneration: 11,
+  anchorConfirmsSnapshot: 13
 } as const
 
 export type Rule = keyof typeof ruleNumbers
