@@ -206,6 +206,10 @@ export class Notifier {
 function isVisibleChange(before: Row | null, after: Row | null): boolean {
   const old = before?.versions ?? []
   const current = after?.versions ?? []
+  // A lock, its release and a receipt each give a consistent key a new version, which keeps the revision of its value.
+  const [was, is] = [old[0], current[0]]
+  if (was?.acceptance && was.acceptance.revision === is?.acceptance?.revision)
+    return was.tombstone !== is.tombstone
   if (current.some(({ dot }) => !hasDot(old, dot))) return true
   const values = current.filter(({ tombstone }) => !tombstone)
   return old.some(({ tombstone, dot }) => !tombstone && !hasDot(values, dot))
