@@ -1,8 +1,9 @@
 import type { FastifyContextConfig, FastifyInstance, FastifyRequest } from 'fastify'
-import { AnnealError, badBody } from '../../core/errors.ts'
+import { AnnealError, badBody, codeOf } from '../../core/errors.ts'
 import { hasTooManyValues } from '../../core/json.ts'
-import { mebi } from '../../core/limits.ts'
+import { atomicValueBytesMax, mebi } from '../../core/limits.ts'
 import { parseJsonBody } from './json-body.ts'
+import { atomicPath } from './schemas/atomic.ts'
 
 /** A parsed item takes up to twenty times the memory of its text, so the size of a body does not bound the heap. */
 const itemsMax = 200_000
@@ -57,7 +58,9 @@ async function readJson(
   countParts: FastifyContextConfig['countParts']
 ): Promise<unknown> {
   const { call } = request
-  const body = await call.readBody(bytesMax)
+  const body = await call.readBody(bytesMax).catch((thrown: unknown) => {
+    throw codeOf(thrown) === 'value_too_large' ? tooLarge(request, bytesMax) : thrown
+  })
   const isSmall = body.length <= small.bytesMax
   if (countParts !== undefined && isSmall && !hasTooManyValues(body, small.itemsMax)) {
     const json = parseJson(request, body)
@@ -67,6 +70,16 @@ async function readJson(
   // Parsing takes time and memory, so the request is admitted first.
   await call.start(body.length)
   return parseJson(request, body)
+}
+
+/** Names the limit that the client has to keep on this route. A higher `limits.maxValueBytes` helps only a batch. */
+function tooLarge({ routeOptions: { url } }: FastifyRequest, bytesMax: number): AnnealError {
+  let limit = `a JSON body may have up to ${bytesMax} bytes; send less in one request`
+  if (url === '/kv/batch')
+    limit = `a batch may have up to ${bytesMax} bytes; split it, or raise limits.maxValueBytes`
+  if (url === atomicPath)
+    limit = `the values of an atomic write may have up to ${atomicValueBytesMax} bytes together; store the large ones under keys of their own first`
+  return new AnnealError('value_too_large', `the body is too large: ${limit}`)
 }
 
 function parseJson({ headers }: FastifyRequest, body: Buffer): unknown {

@@ -7,9 +7,9 @@ const withheld = new WeakSet<IncomingMessage>()
 
 /** Answers `Expect: 100-continue`, unless the value is going to be refused as too large. */
 export function answerExpectation(response: ServerResponse, maxValueBytes: number): void {
-  const { method, headers } = response.req
+  const { method, url, headers } = response.req
   const isTooLarge = Number(headers['content-length'] ?? 0) > maxValueBytes
-  if (method === 'PUT' && isTooLarge) withheld.add(response.req)
+  if (method === 'PUT' && url?.startsWith('/kv/') && isTooLarge) withheld.add(response.req)
   else response.writeContinue()
 }
 

@@ -295,6 +295,34 @@ test('Expect: 100-continue with an oversized value is refused at once', async ()
   assert.equal(received.split('HTTP/1.1 100 ').length, 2, received)
 })
 
+test('a JSON body that is larger than a value gets its 100 Continue', async () => {
+  const connection = await RawConnection.open(n1)
+  const body = '{"type":"lww"}'.padEnd(maxValueBytes + 1)
+  const head = `Host: a\r\nExpect: 100-continue\r\nContent-Length: ${body.length}\r\n\r\n`
+  await connection.send(`PUT /buckets/asked HTTP/1.1\r\n${head}`).receivedTimes('HTTP/1.1 100 ', 1)
+  await connection.send(body).receivedTimes('HTTP/1.1 200 ', 1)
+  connection.destroy()
+})
+
+test('the error for a large body names the limit of its route', async () => {
+  const jsonBytesMax = Math.ceil((maxValueBytes * 4) / 3) + 2 ** 20
+  const limits = [
+    ['PUT', '/kv/large/k', `a value may have up to ${maxValueBytes} bytes`, true],
+    ['POST', '/kv/batch', `a batch may have up to ${jsonBytesMax} bytes`, true],
+    ['POST', '/atomic/large', 'an atomic write may have up to 262144 bytes together', false],
+    ['PATCH', '/kv/large/k', `up to ${maxValueBytes} bytes`, true],
+    ['PUT', '/buckets/large', `up to ${jsonBytesMax} bytes`, false]
+  ] as const
+  for (const [method, path, limit, settingHelps] of limits) {
+    for (const chunked of [false, true]) {
+      const answer = await send(n1, method, path, { body: ' '.repeat(jsonBytesMax + 1), chunked })
+      expectProblem(answer, 413, 'value_too_large')
+      assert.ok(answer.text.includes(limit), answer.text)
+      assert.equal(answer.text.includes('maxValueBytes'), settingHelps, answer.text)
+    }
+  }
+})
+
 test('a client with Connection: close gets the response, however much it sends', async () => {
   const bytes = 8 * maxValueBytes
   const head = `Host: a\r\nConnection: close\r\nContent-Length: ${bytes}\r\n\r\n`
