@@ -2,7 +2,7 @@
 
 import type { Call } from './call.ts'
 import { AnnealClientError, hasCode } from './client-error.ts'
-import { call, checkOptions, segment, withQuery } from './requests.ts'
+import { call, checkArgument, checkKeys, checkOptions, kinds, segment, withQuery } from './requests.ts'
 import { repeatUntil } from './retry.ts'
 import { sleep } from './sleep.ts'
 import type { CallOptions, PutOptions, Sibling } from './types.ts'
@@ -74,6 +74,7 @@ export class AtomicWrite<T> {
         throw AnnealClientError.misused(
           'check takes an entry from get, or { key, etag: null } for a key that must have no value'
         )
+      checkKeys([entry.key])
       this.#checks.push({ key: entry.key, etag: entry.etag })
     }
     return this
@@ -84,7 +85,8 @@ export class AtomicWrite<T> {
     return this
   }
 
-  delete(key: string): this {
+  delete(key: string, ...none: never[]): this {
+    checkOnlyKey('delete', key, none)
     this.#writes.set(key, null)
     return this
   }
@@ -127,6 +129,7 @@ export class Transaction<T> {
     action: (tx: Transaction<T>) => Result | Promise<Result>,
     options: CommitOptions
   ): Promise<Result> {
+    checkArgument('the action', action, kinds.function)
     const limits = limitsOf(options)
     for (let losses = 1; ; losses++) {
       const startMs = performance.now()
@@ -145,7 +148,8 @@ export class Transaction<T> {
   }
 
   /** Reads a key. Resolves with null if it has no value. */
-  async get(key: string): Promise<TransactionEntry<T> | null> {
+  async get(key: string, ...none: never[]): Promise<TransactionEntry<T> | null> {
+    checkOnlyKey('get', key, none)
     this.#refuseIfEnded()
     const json = this.#writes.has(key)
       ? await this.#writes.get(key)?.json
@@ -154,7 +158,8 @@ export class Transaction<T> {
   }
 
   /** Reads several keys side by side. The results are in the order of the keys. */
-  getMany(keys: readonly string[]): Promise<(TransactionEntry<T> | null)[]> {
+  async getMany(keys: readonly string[]): Promise<(TransactionEntry<T> | null)[]> {
+    checkKeys(keys)
     return Promise.all(keys.map((key) => this.get(key)))
   }
 
@@ -165,7 +170,8 @@ export class Transaction<T> {
   }
 
   /** Deletes a key when the transaction commits. */
-  delete(key: string): void {
+  delete(key: string, ...none: never[]): void {
+    checkOnlyKey('delete', key, none)
     this.#refuseIfEnded()
     this.#writes.set(key, null)
   }
@@ -204,7 +210,15 @@ export class Transaction<T> {
   }
 }
 
+/** Refuses a further key or a condition, which the method would ignore. */
+function checkOnlyKey(method: string, key: string, others: readonly unknown[]): void {
+  checkKeys([key])
+  if (others.some((other) => other !== undefined))
+    throw AnnealClientError.misused(`this ${method} takes one key, and no options`)
+}
+
 function putOf<T>(bucket: AtomicBucket<T>, key: string, value: T, options: Ttl) {
+  checkKeys([key])
   checkOptions(options, 'ttlSeconds')
   const json = bucket.encode(key, value)
   // The commit reports an invalid value.

@@ -5,9 +5,10 @@ import { AnnealClientError, hasCode } from './client-error.ts'
 import { callOptions, rangeOptions } from './data-calls.ts'
 import type { DataClient } from './data-client.ts'
 import type { HttpCaller } from './http-caller.ts'
+import { jsonAdvice, lossIn, type NameIfJson } from './json.ts'
 import type { Lock, LockOptions } from './lock.ts'
 import type { PatchOf } from './patch-types.ts'
-import { checkOptions } from './requests.ts'
+import { checkArgument, checkOptions, kinds, checkKeys } from './requests.ts'
 import type {
   BucketProperties,
   CallOptions,
@@ -56,6 +57,11 @@ export interface SiblingsBucketOptions<T> extends BucketOptions<T> {
    */
   readonly resolve: (values: readonly T[]) => T
 }
+
+/** The name and the options of a handle. A type that JSON cannot hold compiles only with a schema, which may restore it. */
+export type HandleArguments<T, Options> =
+  | [name: NameIfJson<T>, options: Options]
+  | [name: string, options: Options & { readonly schema: StandardSchema<T> }]
 
 /** A key with its value. */
 export interface Entry<T> {
@@ -138,6 +144,9 @@ export interface HandleParts {
 }
 
 const contentType = 'application/json'
+const getOptions = [...callOptions, 'r']
+const deleteOptions = [...callOptions, 'w']
+const writeOptions = [...deleteOptions, 'ttlSeconds']
 
 /** The methods that all types of bucket have. The first call of any method gives the bucket its type. */
 abstract class Bucket<T, E extends Entry<T>> {
@@ -166,6 +175,7 @@ abstract class Bucket<T, E extends Entry<T>> {
 
   /** Reads a key. Resolves with null if it has no value. */
   async get(key: string, options: CallOptions = {}): Promise<E | null> {
+    checkOptions(options, ...getOptions)
     await this.ready()
     const read = await this.client.get(this.name, key, options)
     if (read.kind === 'missing') return null
@@ -174,11 +184,14 @@ abstract class Bucket<T, E extends Entry<T>> {
   }
 
   /** Reads several keys side by side. The results are in the order of the keys, and are no snapshot. */
-  getMany(keys: readonly string[], options: CallOptions = {}): Promise<(E | null)[]> {
+  async getMany(keys: readonly string[], options: CallOptions = {}): Promise<(E | null)[]> {
+    checkKeys(keys)
+    checkOptions(options, ...getOptions)
     return Promise.all(keys.map((key) => this.get(key, options)))
   }
 
-  delete(key: string, options: CallOptions = {}): Promise<void> {
+  async delete(key: string, options: CallOptions = {}): Promise<void> {
+    checkOptions(options, ...deleteOptions)
     return this.remove(key, options)
   }
 
@@ -259,12 +272,12 @@ abstract class Bucket<T, E extends Entry<T>> {
     try {
       parsed = JSON.parse(text)
     } catch {
-      throw this.#invalid(key, 'is not JSON')
+      throw this.invalid(key, 'is not JSON')
     }
     if (this.#schema === undefined) return parsed as T
     const result = await this.#schema['~standard'].validate(parsed)
     if (result.issues === undefined) return result.value
-    throw this.#invalid(
+    throw this.invalid(
       key,
       `fails the schema: ${result.issues.map(({ message }) => message).join('; ')}`
     )
@@ -272,21 +285,28 @@ abstract class Bucket<T, E extends Entry<T>> {
 
   /** Checks the JSON and not the given value, because that is what a reader will get. Errors: `invalid_value`. */
   protected async encode(key: string, value: T): Promise<string> {
-    let text: string | undefined
-    try {
-      text = JSON.stringify(value, refuseLossy)
-    } catch {
-      // A bigint, a cycle or a lossy value has no JSON, like undefined.
-    }
-    if (text === undefined) throw this.#invalid(key, 'cannot be written as JSON')
+    const loss = lossIn(value, 'value')
+    if (loss !== null && !(await this.#isRestored(key, value)))
+      throw this.invalid(key, `cannot be written, because ${loss}: ${jsonAdvice}`)
+    const text = JSON.stringify(value)
     if (this.#schema === undefined) return text
     // Each update passes the value through the schema again.
     const once = JSON.stringify(await this.decode(key, text))
     if (once === text || once === JSON.stringify(await this.decode(key, once))) return text
-    throw this.#invalid(
+    throw this.invalid(
       key,
       'would change at each update: the schema must leave its own output as it is'
     )
+  }
+
+  /** Whether the schema makes the value from its JSON again, as one that turns a string into a Date does. */
+  async #isRestored(key: string, value: T): Promise<boolean> {
+    try {
+      return lossIn(value, 'value', await this.decode(key, JSON.stringify(value))) === null
+    } catch {
+      // The value has a bigint or a cycle, or its JSON fails the schema.
+      return false
+    }
   }
 
   /**
@@ -314,11 +334,13 @@ abstract class Bucket<T, E extends Entry<T>> {
     return kept.length === 0 ? undefined : this.oneValueOf(key, kept)
   }
 
-  protected updateWith<Result extends T | NoValue>(
+  protected async updateWith<Result extends T | NoValue>(
     key: string,
     updater: Updater<T, Result>,
     options: WriteOptions
   ): Promise<Updated<T, Result>> {
+    checkOptions(options, ...writeOptions, 'r', 'retryForMs')
+    checkArgument('the updater', updater, kinds.function)
     const next = async (values: readonly Sibling[]) =>
       updater(values.length === 0 ? undefined : await this.oneValueOf(key, values))
     return this.change(key, next, options) as Promise<Updated<T, Result>>
@@ -345,7 +367,7 @@ abstract class Bucket<T, E extends Entry<T>> {
     return { ...options, ttlSeconds: options.ttlSeconds ?? this.ttlSeconds }
   }
 
-  #invalid(key: string, problem: string): AnnealClientError {
+  protected invalid(key: string, problem: string): AnnealClientError {
     const detail = `the value of key ${JSON.stringify(key)} in bucket ${JSON.stringify(this.name)} ${problem}`
     return AnnealClientError.misused(detail, { code: 'invalid_value', title: 'Invalid value' })
   }
@@ -392,16 +414,19 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
     return Transaction.run(this.#atomicBucket, action, options)
   }
 
-  put(key: string, value: T, options: WriteOptions & IfMatch = {}): Promise<void> {
+  async put(key: string, value: T, options: WriteOptions & IfMatch = {}): Promise<void> {
+    checkOptions(options, ...writeOptions, 'ifMatch')
     return this.store(key, value, options)
   }
 
-  override delete(key: string, options: CallOptions & IfMatch = {}): Promise<void> {
+  override async delete(key: string, options: CallOptions & IfMatch = {}): Promise<void> {
+    checkOptions(options, ...deleteOptions, 'ifMatch')
     return this.remove(key, options)
   }
 
   /** Stores a value unless the key has one, and resolves with whether it has done so. Of concurrent calls, exactly one does. */
   async create(key: string, value: T, options: WriteOptions = {}): Promise<boolean> {
+    checkOptions(options, ...writeOptions)
     try {
       await this.store(key, value, { ...options, ifNoneMatch: '*' })
       return true
@@ -426,12 +451,14 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
     key: string,
     options: WriteOptions & { readonly by?: number | undefined } = {}
   ): Promise<number> {
+    checkOptions(options, ...callOptions, 'ttlSeconds', 'by')
     const all = this.withTtl(options)
     return Number((await this.write(() => this.client.increment(this.name, key, all))).value)
   }
 
   /** Starts the time to live of a key again. Resolves with false if the key has no value. */
   async touch(key: string, options: WriteOptions = {}): Promise<boolean> {
+    checkOptions(options, ...callOptions, 'ttlSeconds')
     const all = this.withTtl(options)
     return (await this.write(() => this.client.touch(this.name, key, all))) !== null
   }
@@ -450,7 +477,8 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
 export class LwwBucket<T> extends Bucket<T, Entry<T>> {
   readonly type = 'lww'
 
-  put(key: string, value: T, options: WriteOptions = {}): Promise<void> {
+  async put(key: string, value: T, options: WriteOptions = {}): Promise<void> {
+    checkOptions(options, ...writeOptions)
     return this.store(key, value, options)
   }
 
@@ -465,6 +493,10 @@ export class CrdtBucket<T> extends Bucket<T, Entry<T>> {
 
   /** Applies operations to a document, all or none. Their paths and values follow the handle's type. The handle's time to live starts again with each patch. */
   async patch(key: string, ops: readonly PatchOf<T>[], options: WriteOptions = {}): Promise<void> {
+    checkOptions(options, ...writeOptions, 'context')
+    checkArgument('the operations', ops, kinds.array)
+    const loss = lossIn(ops, 'ops')
+    if (loss !== null) throw this.invalid(key, `cannot be patched, because ${loss}: ${jsonAdvice}`)
     const untyped = ops as readonly unknown[] as readonly PatchOperation[]
     await this.write(() => this.client.patch(this.name, key, untyped, this.withTtl(options)))
   }
@@ -493,6 +525,9 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
    * seen no value, so the resolver merges it with the present ones.
    */
   async put(key: string, value: T, options: WriteOptions & Replacing<T> = {}): Promise<void> {
+    checkOptions(options, ...writeOptions, 'replacing')
+    // The resolver could hide a part of the value that JSON would change.
+    await this.encode(key, value)
     const { replacing, ...rest } = options
     try {
       if (replacing) return await this.store(key, value, { ...rest, context: replacing.context })
@@ -506,7 +541,8 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
   }
 
   /** Deletes the entry `replacing`, and spares the writes that it has not seen. Without that entry, it deletes all present values. */
-  override delete(key: string, options: CallOptions & Replacing<T> = {}): Promise<void> {
+  override async delete(key: string, options: CallOptions & Replacing<T> = {}): Promise<void> {
+    checkOptions(options, ...deleteOptions, 'replacing')
     const { replacing, ...rest } = options
     return this.remove(key, { ...rest, context: replacing?.context })
   }
@@ -535,13 +571,6 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
     )
     return Promise.all(oldestFirst.map((sibling) => this.decode(key, sibling.text())))
   }
-}
-
-/** A replacer for `JSON.stringify`, which would silently write a set or a map as `{}`, and NaN or an infinity as null. */
-function refuseLossy(_field: string, value: unknown): unknown {
-  const isLossyNumber = typeof value === 'number' && !Number.isFinite(value)
-  if (isLossyNumber || value instanceof Set || value instanceof Map) throw new TypeError('no JSON')
-  return value
 }
 
 export function wrongType(detail: string): AnnealClientError {

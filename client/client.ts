@@ -1,5 +1,6 @@
 import {
   type BucketOptions,
+  type HandleArguments,
   ConsistentBucket,
   CrdtBucket,
   type HandleParts,
@@ -41,8 +42,9 @@ import type {
   TokenOptions,
   TreeStatus
 } from './gen/admin-types.ts'
+import type { NameIfJson } from './json.ts'
 import { Lease, type Lock, type LockOptions } from './lock.ts'
-import { call, callLimits, checkOptions, segment, withQuery } from './requests.ts'
+import { call, callLimits, checkArgument, checkOptions, kinds, oneOf, segment, withQuery } from './requests.ts'
 import type {
   BucketProperties,
   BucketSize,
@@ -78,30 +80,31 @@ export class AnnealClient extends DataClient {
   readonly #types = new Map<string, { type: BucketProperties['type']; done: Promise<void> }>()
 
   /** Returns a handle of a bucket in which the writes of a key happen one after the other. It behaves like a single server. */
-  consistentBucket<T>(name: string, options: BucketOptions<T> = {}): ConsistentBucket<T> {
+  consistentBucket<T>(...[name, options = {}]: HandleArguments<T, BucketOptions<T>> | [name: NameIfJson<T>]): ConsistentBucket<T> {
     checkOptions(options, 'schema', 'ttlSeconds')
     return new ConsistentBucket(this.#handleParts(name), options)
   }
 
   /** Returns a handle of a bucket in which the last write wins. */
-  lwwBucket<T>(name: string, options: BucketOptions<T> = {}): LwwBucket<T> {
+  lwwBucket<T>(...[name, options = {}]: HandleArguments<T, BucketOptions<T>> | [name: NameIfJson<T>]): LwwBucket<T> {
     checkOptions(options, 'schema', 'ttlSeconds')
     return new LwwBucket(this.#handleParts(name), options)
   }
 
   /** Returns a handle of a bucket of documents, whose concurrent changes merge. */
-  crdtBucket<T>(name: string, options: BucketOptions<T> = {}): CrdtBucket<T> {
+  crdtBucket<T>(...[name, options = {}]: HandleArguments<T, BucketOptions<T>> | [name: NameIfJson<T>]): CrdtBucket<T> {
     checkOptions(options, 'schema', 'ttlSeconds')
     return new CrdtBucket(this.#handleParts(name), options)
   }
 
   /** Returns a handle of a bucket that keeps all concurrent writes, and merges them with `options.resolve`. */
-  siblingsBucket<T>(name: string, options: SiblingsBucketOptions<T>): SiblingsBucket<T> {
+  siblingsBucket<T>(...[name, options]: HandleArguments<T, SiblingsBucketOptions<T>>): SiblingsBucket<T> {
     checkOptions(options, 'schema', 'ttlSeconds', 'resolve')
     return new SiblingsBucket(this.#handleParts(name), options)
   }
 
   #handleParts(name: string): HandleParts {
+    segment('bucket', name)
     const ensureType: HandleParts['ensureType'] = (type, outdated) => {
       const known = this.#types.get(name)
       if (known?.type === type && known.done !== outdated) return known.done
@@ -163,6 +166,7 @@ export class AnnealClient extends DataClient {
       'retryForMs'
     ] as const
     checkOptions(options, ...known, ...callOptions)
+    checkArgument('the merge', merge, kinds.function)
     const deadlineMs = performance.now() + (options.retryForMs ?? retryForMsDefault)
     const id = JSON.stringify([bucket, key])
     const start = () => runUpdate(this, bucket, key, merge, options, deadlineMs)
@@ -217,6 +221,7 @@ export class AnnealClient extends DataClient {
     bucket: string,
     properties: Partial<BucketProperties>
   ): Promise<BucketProperties> {
+    checkArgument('the properties', properties, kinds.object)
     return this.#bucketProperties(call('PATCH', bucketPath(bucket), properties))
   }
 
@@ -260,6 +265,7 @@ export class AnnealClient extends DataClient {
 
   /** Creates a token. It works on every reachable node when this resolves. */
   async createToken(name: string, options: TokenOptions = {}): Promise<CreatedToken> {
+    checkOptions(options, 'role', 'buckets', 'expiresInSeconds', 'requestsPerSecond')
     const request = call('POST', '/admin/tokens', { name, ...options })
     return this.caller.json(request, 'token', 'unreached')
   }
@@ -330,6 +336,7 @@ export class AnnealClient extends DataClient {
     action: Action,
     request: BackupRequests[Action]
   ): Promise<BackupJob> {
+    checkArgument('the action', action, oneOf('create', 'verify', 'restore'))
     const path = action === 'create' ? '/admin/backups' : `/admin/backups/${action}`
     return this.caller.json(call('POST', path, request), 'id', 'state')
   }
@@ -383,6 +390,7 @@ export class AnnealClient extends DataClient {
 
   /** Pauses or resumes the node's background repair. */
   async switchRepair(to: 'pause' | 'resume'): Promise<BackgroundRepair> {
+    checkArgument('the switch', to, oneOf('pause', 'resume'))
     return this.caller.json(call('POST', `/admin/repair/${to}`), 'state')
   }
 

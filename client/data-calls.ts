@@ -2,7 +2,7 @@
 import type { Answer } from './answer.ts'
 import type { Call } from './call.ts'
 import { AnnealClientError } from './client-error.ts'
-import { call, callLimits, checkOptions, type Query, segment, withQuery } from './requests.ts'
+import { call, callLimits, checkArgument, checkOptions, kinds, oneOf, type Query, segment, withQuery } from './requests.ts'
 import type {
   BatchOperation,
   BatchOptions,
@@ -85,13 +85,21 @@ export function putCall(
 ): Call {
   const put = keyCall('PUT', bucket, key, options, putOptions)
   setHeader(put.headers, 'content-type', options.contentType ?? 'application/octet-stream')
-  for (const [name, text] of entriesOf(options.meta))
+  for (const [name, text] of entriesOf(options.meta)) {
+    checkArgument('a name in meta', name, kinds.text)
+    checkArgument(`meta.${name}`, text, kinds.text)
+    if (put.headers.has(`x-meta-${name.toLowerCase()}`) || /^[\t\n\r ]|[\t\n\r ]$/.test(text))
+      throw AnnealClientError.misused(
+        `a header would change meta.${name}: give each name once, whatever its case, and no white space around its text`
+      )
     setHeader(put.headers, `x-meta-${name}`, asHeader(text))
+  }
   return { ...put, body: bytesOf(value) }
 }
 
 /** Builds a batch. It is safe to retry only if all its operations are gets. */
 export function batchCall(operations: readonly BatchOperation[], options: BatchOptions): Call {
+  checkArgument('the operations', operations, kinds.array)
   const ops = operations.map(operationAsJson)
   const isSafeToRetry = operations.every((operation) => operation.op === 'get')
   const path = withQuery('/kv/batch', {
@@ -120,7 +128,6 @@ export function waitCall(
   etag: string | null,
   options: WaitOptions
 ): Call {
-  checkOptions(options, 'r', 'signal', 'seconds')
   const { r, signal, seconds = waitSecondsMax } = options
   const endMs = performance.now() + seconds * 1000
   const secondsLeft = () => Math.max(1, Math.ceil((endMs - performance.now()) / 1000))
@@ -137,11 +144,13 @@ export function waitCall(
 /** Formats the `Range` header. Throws AnnealClientError unless the range has at least one byte. */
 export function rangeHeader(range: ByteRange): string {
   const isCount = (count: number, least: number) => Number.isSafeInteger(count) && count >= least
+  checkArgument('the range', range, kinds.object)
+  // Here `start` and `end` are numbers, unlike the options of a listing.
   if ('last' in range) {
     checkOptions(range, 'last')
     if (isCount(range.last, 1)) return `bytes=-${range.last}`
   } else if (isCount(range.start, 0)) {
-    checkOptions(range, 'start', 'end')
+    checkOptions({ ...range, start: undefined, end: undefined }, 'start', 'end')
     if (range.end === undefined) return `bytes=${range.start}-`
     if (isCount(range.end, range.start + 1)) return `bytes=${range.start}-${range.end - 1}`
   }
@@ -152,9 +161,6 @@ export function rangeHeader(range: ByteRange): string {
 function dataHeaders(options: ReadOptions & Conditions): Map<string, string> {
   const headers = new Map<string, string>()
   const { context, ifMatch, ifNoneMatch } = options
-  // The text "true" matches no ETag, so `ifNoneMatch: true` would overwrite any value.
-  if (!isValidCondition(ifMatch) || !isValidCondition(ifNoneMatch))
-    throw AnnealClientError.misused("a condition must be an ETag or '*'")
   const given = { 'causal-context': context, 'if-match': ifMatch, 'if-none-match': ifNoneMatch }
   for (const [name, text] of Object.entries(given)) {
     if (text !== undefined && text !== null) setHeader(headers, name, text)
@@ -162,19 +168,30 @@ function dataHeaders(options: ReadOptions & Conditions): Map<string, string> {
   return headers
 }
 
-function isValidCondition(etag: unknown): boolean {
-  if (etag === undefined || etag === null) return true
-  return typeof etag === 'string' && etag !== ''
-}
-
 function entriesOf(meta: PutOptions['meta']): Iterable<readonly [string, string]> {
   return meta instanceof Map ? meta : Object.entries(meta ?? {})
 }
 
+const writeFields = ['ifMatch', 'ifNoneMatch', 'idempotencyKey']
+/** The fields of each operation of a batch, besides `op`, `bucket` and `key`. The server would ignore those of another operation. */
+const fieldsByOperation = {
+  get: ['context', 'state'],
+  put: [...writeFields, 'context', 'ttl', 'value', 'contentType'],
+  patch: [...writeFields, 'context', 'ttl', 'ops'],
+  delete: [...writeFields, 'context'],
+  increment: [...writeFields, 'ttl', 'by'],
+  touch: [...writeFields, 'ttl'],
+  set: ['siblings', 'ifPresent', 'copies', 'type']
+}
+const operationKind = oneOf(...Object.keys(fieldsByOperation))
+
 function operationAsJson(operation: BatchOperation): object {
+  checkArgument('the op of an operation', operation?.op, operationKind)
+  checkOptions(operation, 'op', 'bucket', 'key', ...fieldsByOperation[operation.op])
   if (operation.op === 'put') return { ...operation, value: toBase64(bytesOf(operation.value)) }
   if (operation.op === 'increment') return { ...operation, by: operation.by?.toString() }
   if (operation.op !== 'set') return operation
+  checkArgument('the siblings', operation.siblings, kinds.array)
   const siblings = operation.siblings.map((sibling) => ({
     ...sibling,
     // A sibling from a read may have a revision, which is a bigint and has no form in JSON.

@@ -14,7 +14,7 @@ import {
   writeOptions
 } from './data-calls.ts'
 import { type AnnealClientOptions, HttpCaller, isUnavailable } from './http-caller.ts'
-import { checkOptions } from './requests.ts'
+import { checkArgument, checkOptions, jsonBody, kinds } from './requests.ts'
 import {
   type BatchResultJson,
   batchResultOf,
@@ -49,7 +49,6 @@ import type {
   TouchOptions,
   WriteResult
 } from './types.ts'
-import { bytesOf } from './values.ts'
 import { type WatchEvent, type WatchOptions, watch } from './watch.ts'
 
 const keysPerPage = 1000
@@ -116,9 +115,10 @@ export class DataClient {
     ops: readonly PatchOperation[],
     options: PatchOptions = {}
   ): Promise<PatchResult> {
+    checkArgument('the operations', ops, kinds.array)
     const patch = keyCall('PATCH', bucket, key, options, [...writeOptions, 'ttlSeconds'])
     patch.headers.set('content-type', 'application/json')
-    const answer = await this.caller.call({ ...patch, body: bytesOf(JSON.stringify({ ops })) })
+    const answer = await this.caller.call({ ...patch, body: jsonBody({ ops }) })
     const document =
       answer.status === 204 ? null : answer.json<NonNullable<PatchResult['document']>>()
     return { ...writeResultOf(answer), document }
@@ -232,6 +232,8 @@ export class DataClient {
     etag: string | null,
     options: WaitOptions = {}
   ): Promise<GetResult | null> {
+    checkOptions(options, 'r', 'signal', 'seconds')
+    checkArgument('the ETag', etag, kinds.textOrNull)
     for (let left = options.seconds ?? waitSecondsMax; ; left -= waitSecondsMax) {
       const seconds = Math.min(left, waitSecondsMax)
       const answer = await this.caller.call(waitCall(bucket, key, etag, { ...options, seconds }))

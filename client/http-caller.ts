@@ -83,6 +83,7 @@ export class HttpCaller {
     this.#credentials = credentialsFor(token)
     if (!Array.isArray(nodes) || nodes.length === 0)
       throw new TypeError("pass at least one URL, as in { nodes: ['http://127.0.0.1:8801'] }")
+    if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs is ${timeoutMs}: it must be above 0`)
     checkOptions(
       options,
       'nodes',
@@ -94,7 +95,6 @@ export class HttpCaller {
       'autoBatch'
     )
     checkOptions(tls, 'ca', 'cert', 'key')
-    if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs is ${timeoutMs}: it must be above 0`)
     this.#send = transportFor(tls)
     const hasTls = (tls.ca ?? tls.cert) !== undefined
     this.#scheme = hasTls ? 'https' : 'http'

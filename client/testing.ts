@@ -4,6 +4,7 @@
 
 import { AnnealClient } from './client.ts'
 import { environment, nodeModule } from './node-modules.ts'
+import { checkOptions } from './requests.ts'
 
 export interface TestNodeOptions {
   /** Also listen for Redis clients. */
@@ -31,6 +32,7 @@ export interface TestNode extends AsyncDisposable {
  * Errors: Error with the output of the node, if it cannot be started.
  */
 export async function startTestNode(options: TestNodeOptions = {}): Promise<TestNode> {
+  checkOptions(options, 'redis', 'settings', 'command')
   const { redis, settings = {}, command = installedCommand() } = options
   const [program = '', ...args] = [...command, 'start', '--temporary']
   if (redis) args.push('--redis=127.0.0.1:0')

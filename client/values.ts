@@ -4,15 +4,21 @@ import type { Revised, Sibling, Value, ValueInfo } from './types.ts'
 
 /** Encodes text as UTF-8 and returns bytes unchanged. Throws AnnealClientError for other types. */
 export function bytesOf(value: Uint8Array | string): Uint8Array {
-  if (typeof value === 'string') return new TextEncoder().encode(value)
+  if (typeof value === 'string') {
+    if (value.isWellFormed()) return new TextEncoder().encode(value)
+    throw AnnealClientError.misused('UTF-8 cannot encode a text with a lone surrogate: pass bytes')
+  }
   if (value instanceof Uint8Array) return value
   // JavaScript callers have no type checks.
   throw AnnealClientError.misused(`a value is a string or a Uint8Array, not ${kindOf(value)}`)
 }
 
-/** Names the type of a wrong argument. */
+/** Names the type or the class of a wrong argument. It shows no text, which may be a secret. */
 export function kindOf(argument: unknown): string {
-  return argument === null ? 'null' : typeof argument
+  const isOddNumber = typeof argument === 'number' && !(Number.isFinite(argument) && argument >= 0)
+  if (argument === null || isOddNumber) return String(argument)
+  if (typeof argument !== 'object') return typeof argument
+  return `an instance of ${argument.constructor?.name ?? 'Object'}`
 }
 
 const decoders: PropertyDescriptorMap = {
@@ -53,7 +59,7 @@ export function fromBase64(base64: string): Uint8Array {
 
 /** Encodes text as UTF-8 with one character per byte, as in a `HeaderMap`. */
 export function asHeader(text: string): string {
-  return Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join('')
+  return Array.from(bytesOf(text), (byte) => String.fromCharCode(byte)).join('')
 }
 
 function fromHeader(header: string): string {
