@@ -2,11 +2,21 @@
 
 import type { Call } from './call.ts'
 import { AnnealClientError, hasCode } from './client-error.ts'
-import { call, checkArgument, checkKeys, checkOptions, kinds, segment, withQuery } from './requests.ts'
-import { repeatUntil } from './retry.ts'
+import {
+  call,
+  callLimits,
+  checkArgument,
+  checkKeys,
+  checkOptions,
+  kinds,
+  segment,
+  withQuery
+} from './requests.ts'
+import type { BatchResultJson } from './results.ts'
+import { keptLosing, repeatUntil, retryForMsDefault } from './retry.ts'
 import { sleep } from './sleep.ts'
 import type { CallOptions, PutOptions, Sibling } from './types.ts'
-import { bytesOf, toBase64 } from './values.ts'
+import { bytesOf, siblingOf, toBase64 } from './values.ts'
 
 /** The state that a key must have. An entry from `get` is a check. With `etag: null`, the key must have no value. */
 export interface Check {
@@ -35,12 +45,18 @@ export interface AtomicBucket<T> {
   encode(key: string, value: T): Promise<string>
   decode(key: string, text: string): Promise<T>
   read(key: string, signal: AbortSignal | undefined): Promise<Sibling | null>
-  send(request: Call): Promise<unknown>
+  write(request: Call): Promise<unknown>
+  /** Sends a call that writes nothing, and returns a field of its answer. Returns null if the bucket has no type and no keys yet. */
+  ask(request: Call, field: string): Promise<unknown>
+  readonly backoff: Backoff
 }
 
 type Ttl = Pick<PutOptions, 'ttlSeconds'>
 /** The last write of each key. Null is a delete. A schema may be asynchronous, so the JSON of a put is a promise. */
 type Writes = Map<string, (Ttl & { readonly json: Promise<string> }) | null>
+
+/** The values that some keys had at one instant. Null means that a key had none. */
+type Snapshot = ReadonlyMap<string, Sibling | null>
 
 interface Limits extends Pick<CallOptions, 'signal'> {
   /** By `performance.now`. */
@@ -48,14 +64,40 @@ interface Limits extends Pick<CallOptions, 'signal'> {
 }
 
 const keysMax = 16
-const retryForMsDefault = 120_000
+/** The time for a snapshot that a node cannot take itself. It is the default time limit of a call. */
+const snapshotMsDefault = 10_000
+const pauseGrowth = 4
+const pauseDecay = 0.9
+const pauseFactorMax = 48
+const pauseMsMax = 2000
+
 /**
- * A writer that has lost a race pauses for up to this many times the duration of its attempt. Few writers then run at
- * once, which leaves gaps in which a reader of many keys gets its snapshot. The pause shrinks with each further loss:
- * the winner starts its next transaction at once, so a client that paused longer after each loss would starve.
+ * Chooses the pause after a lost race, as a multiple of the duration of the lost attempt. The multiple is 1 where conflicts are
+ * rare. It grows with each loss of the handle and falls slowly with each commit, so on a busy key few writers run at once.
  */
-const writerPauseFactor = 48
-const pauseMsMax = 8000
+export class Backoff {
+  #factor = 1
+
+  noteCommit(): void {
+    this.#factor = Math.max(1, this.#factor * pauseDecay)
+  }
+
+  /** Pauses after the attempt of a call that began at `startMs`. Errors: `conflict` if the time is over. */
+  async pause(
+    refusal: AnnealClientError,
+    { startMs, losses, isWriter }: { startMs: number; losses: number; isWriter: boolean },
+    limits: Limits
+  ): Promise<void> {
+    const nowMs = performance.now()
+    const leftMs = limits.deadlineMs - nowMs
+    if (leftMs <= 0) throw keptLosing(refusal, refusal.problem['key'])
+    const factor = isWriter ? this.#factor : 1
+    // A call that has lost often pauses less. It would otherwise starve, because the winner starts its next call at once.
+    const pauseMs = Math.min((nowMs - startMs) * factor, pauseMsMax) / Math.sqrt(losses)
+    if (isWriter) this.#factor = Math.min(factor * pauseGrowth, pauseFactorMax)
+    await sleep(Math.random() * Math.min(pauseMs, leftMs / 2), limits.signal)
+  }
+}
 
 /** Collects checks and writes on up to 16 keys, which `commit` applies all or not at all. The last write of a key wins. */
 export class AtomicWrite<T> {
@@ -67,12 +109,18 @@ export class AtomicWrite<T> {
     this.#bucket = bucket
   }
 
-  /** Requires that these entries are unchanged. For a key that must have no value, pass `{ key, etag: null }`. */
-  check(...entries: readonly Check[]): this {
-    for (const entry of entries) {
-      if (entry?.etag !== null && typeof entry?.etag !== 'string')
+  /** Requires that these entries are unchanged. */
+  check(...entries: readonly Check[]): this
+  /** Requires that a key is as `get` has found it. If that has found nothing, the key must still have no value. */
+  check(key: string, found: Check | null): this
+  check(...given: readonly (Check | string | null)[]): this {
+    const [key, found] = given
+    const isPair = typeof key === 'string' && given.length === 2 && typeof found === 'object'
+    const isOfKey = isPair && (found === null || found.key === key)
+    for (const entry of isOfKey ? [found ?? { key, etag: null }] : given) {
+      if (typeof entry !== 'object' || (entry?.etag !== null && typeof entry?.etag !== 'string'))
         throw AnnealClientError.misused(
-          'check takes an entry from get, or { key, etag: null } for a key that must have no value'
+          'check takes entries from get, or { key, etag: null }. If get may have found nothing, name its key: check(key, await bucket.get(key))'
         )
       checkKeys([entry.key])
       this.#checks.push({ key: entry.key, etag: entry.etag })
@@ -105,7 +153,11 @@ export class AtomicWrite<T> {
       const refusal = await attempt(this.#bucket, checks, writes, limits)
       if (refusal === null) return { ok: true }
       if (refusal.code !== 'conflict') return { ok: false, key: String(refusal.problem['key']) }
-      await pauseAfter(refusal, pauseMsOf(startMs, writes, losses), limits)
+      await this.#bucket.backoff.pause(
+        refusal,
+        { startMs, losses, isWriter: writes.size > 0 },
+        limits
+      )
     }
   }
 }
@@ -114,11 +166,13 @@ export class AtomicWrite<T> {
 export class Transaction<T> {
   readonly #bucket: AtomicBucket<T>
   readonly #limits: Limits
+  readonly #snapshot: Snapshot
   readonly #reads = new Map<string, Promise<Sibling | null>>()
   readonly #writes: Writes = new Map()
   #hasEnded = false
 
-  private constructor(bucket: AtomicBucket<T>, limits: Limits) {
+  private constructor(bucket: AtomicBucket<T>, limits: Limits, snapshot: Snapshot) {
+    this.#snapshot = snapshot
     this.#bucket = bucket
     this.#limits = limits
   }
@@ -131,9 +185,10 @@ export class Transaction<T> {
   ): Promise<Result> {
     checkArgument('the action', action, kinds.function)
     const limits = limitsOf(options)
+    let snapshot: Snapshot = new Map()
     for (let losses = 1; ; losses++) {
       const startMs = performance.now()
-      const tx = new Transaction(bucket, limits)
+      const tx: Transaction<T> = new Transaction(bucket, limits, snapshot)
       const outcome = (async () => action(tx))()
       // The reads of a function that has thrown are checked too, because a mix of old and new values may have made it throw.
       await outcome
@@ -143,24 +198,53 @@ export class Transaction<T> {
         })
       const refusal = await tx.#commit()
       if (refusal === null) return outcome
-      await pauseAfter(refusal, pauseMsOf(startMs, tx.#writes, losses), limits)
+      const isWriter = tx.#writes.size > 0
+      await bucket.backoff.pause(refusal, { startMs, losses, isWriter }, limits)
+      snapshot = (isWriter ? null : await tx.#nextSnapshot()) ?? new Map()
     }
   }
 
-  /** Reads a key. Resolves with null if it has no value. */
-  async get(key: string, ...none: never[]): Promise<TransactionEntry<T> | null> {
+  /** Implements `ConsistentBucket.getMany`. */
+  static async readInGroups<T>(
+    bucket: AtomicBucket<T>,
+    keys: readonly string[],
+    options: CallOptions
+  ): Promise<(readonly [string, Sibling | null])[]> {
+    const { timeoutMs: retryForMs = snapshotMsDefault, signal } = options
+    const readGroup = async (group: readonly string[]) => {
+      const readAll = (tx: Transaction<T>) =>
+        Promise.all(group.map(async (key) => [key, await tx.#read(key)] as const))
+      // For 0.5.0 peers: a transaction gets a snapshot by checking its reads.
+      const snapshot = await snapshotOf(bucket, group, options)
+      return [...(snapshot ?? (await Transaction.run(bucket, readAll, { retryForMs, signal })))]
+    }
+    const asked = [...keys]
+    const groups = await Promise.all(groupsOf([...new Set(asked)]).map(readGroup))
+    const found = new Map(groups.flat())
+    return asked.map((key) => [key, found.get(key) ?? null])
+  }
+
+  /** Reads a key. Resolves with null if it has no value. `Value` names the type of this key, and is not checked. */
+  async get<Value extends T = T>(
+    key: string,
+    ...none: never[]
+  ): Promise<TransactionEntry<NoInfer<Value>> | null> {
     checkOnlyKey('get', key, none)
     this.#refuseIfEnded()
     const json = this.#writes.has(key)
       ? await this.#writes.get(key)?.json
       : (await this.#read(key))?.text()
-    return json === undefined ? null : { key, value: await this.#bucket.decode(key, json) }
+    return json === undefined
+      ? null
+      : { key, value: (await this.#bucket.decode(key, json)) as Value }
   }
 
   /** Reads several keys side by side. The results are in the order of the keys. */
-  async getMany(keys: readonly string[]): Promise<(TransactionEntry<T> | null)[]> {
+  async getMany<Value extends T = T>(
+    keys: readonly string[]
+  ): Promise<(TransactionEntry<NoInfer<Value>> | null)[]> {
     checkKeys(keys)
-    return Promise.all(keys.map((key) => this.get(key)))
+    return Promise.all(keys.map((key) => this.get<Value>(key)))
   }
 
   /** Stores a value when the transaction commits. Like any put, it sets the expiry anew. */
@@ -178,15 +262,38 @@ export class Transaction<T> {
 
   #read(key: string): Promise<Sibling | null> {
     const { deadlineMs, signal } = this.#limits
+    const known = this.#snapshot.get(key)
     const read =
       this.#reads.get(key) ??
-      repeatUntil(deadlineMs, mayRepeat, () => this.#bucket.read(key, signal))
+      (known === undefined
+        ? repeatUntil(deadlineMs, mayRepeat, () => this.#bucket.read(key, signal))
+        : Promise.resolve(known))
     this.#reads.set(key, read)
     return read
   }
 
+  /**
+   * After a run that has only read, takes a snapshot of its keys for the next run, or else returns null. The keys of earlier runs
+   * fill the rest, because the values may decide which keys the function reads.
+   */
+  async #nextSnapshot(): Promise<Snapshot | null> {
+    if (this.#reads.size > keysMax) return null
+    const keys = [...new Set([...this.#reads.keys(), ...this.#snapshot.keys()])].slice(0, keysMax)
+    const { deadlineMs, signal } = this.#limits
+    try {
+      return await repeatUntil(deadlineMs, mayRepeat, () =>
+        snapshotOf(this.#bucket, keys, { signal })
+      )
+    } catch (thrown) {
+      if (hasCode(thrown, 'conflict')) return null
+      throw thrown
+    }
+  }
+
   /** Checks all reads and applies the writes. Returns the refusal, or null after a commit. */
   async #commit(): Promise<AnnealClientError | null> {
+    if (this.#writes.size === 0 && [...this.#reads.keys()].every((key) => this.#snapshot.has(key)))
+      return null
     const checkOf = async ([key, read]: [string, Promise<Sibling | null>]) => ({
       key,
       etag: (await read)?.etag ?? null
@@ -199,9 +306,7 @@ export class Transaction<T> {
     const refusal = await send(checks.filter(({ etag }) => etag === null))
     if (refusal !== null) return refusal
     const present = checks.filter(({ etag }) => etag !== null)
-    const calls = []
-    while (present.length > 0) calls.push(send(present.splice(0, keysMax)))
-    return (await Promise.all(calls)).find((one) => one !== null) ?? null
+    return (await Promise.all(groupsOf(present).map(send))).find((one) => one !== null) ?? null
   }
 
   #refuseIfEnded(): void {
@@ -232,6 +337,46 @@ function limitsOf(options: CommitOptions): Limits {
   return { deadlineMs: performance.now() + retryForMs, signal }
 }
 
+function groupsOf<Item>(items: readonly Item[]): Item[][] {
+  const length = Math.ceil(items.length / keysMax)
+  return Array.from({ length }, (_, index) => items.slice(index * keysMax, (index + 1) * keysMax))
+}
+
+function atomicCall(bucket: string, body: object, timeout?: number): Call {
+  const query = { bucketType: 'consistent', timeout }
+  return call('POST', withQuery(`/atomic/${segment('bucket', bucket)}`, query), body)
+}
+
+/** Reads up to 16 keys at one instant. Returns null if the node cannot do that. */
+async function snapshotOf<T>(
+  bucket: AtomicBucket<T>,
+  gets: readonly string[],
+  options: CallOptions
+): Promise<Snapshot | null> {
+  const request = {
+    ...atomicCall(bucket.name, { gets }, options.timeoutMs),
+    ...callLimits(options)
+  }
+  try {
+    const results = (await bucket.ask({ ...request, isSafeToRetry: true }, 'results')) as
+      | BatchResultJson[]
+      | null
+    return new Map(
+      gets.map((key, index) => {
+        const result = results?.[index]
+        return [
+          key,
+          result?.value === undefined ? null : siblingOf({ ...result, value: result.value })
+        ]
+      })
+    )
+  } catch (thrown) {
+    // For 0.5.0 peers: such a node does not know the field `gets`.
+    if (hasCode(thrown, 'bad_body')) return null
+    throw thrown
+  }
+}
+
 /** Sends one atomic write. Returns the error for a failed check or a conflict, or null after a commit. */
 async function attempt<T>(
   bucket: AtomicBucket<T>,
@@ -256,14 +401,25 @@ async function attempt<T>(
     ),
     ops: await Promise.all(ops)
   }
-  const path = withQuery(`/atomic/${segment('bucket', bucket.name)}`, { bucketType: 'consistent' })
-  const repeats: Partial<Call> =
+  const request = { ...atomicCall(bucket.name, body), signal }
+  const send = () =>
     writes.size === 0
-      ? { isSafeToRetry: true }
-      : { idempotency: 'supported', repeatUntilMs: deadlineMs }
-  const request = { ...call('POST', path, body), ...repeats, signal }
+      ? bucket.ask({ ...request, isSafeToRetry: true }, 'committed')
+      : bucket.write({ ...request, idempotency: 'supported', repeatUntilMs: deadlineMs })
   try {
-    await repeatUntil(deadlineMs, mayRepeat, () => bucket.send(request))
+    const isUntyped = (await repeatUntil(deadlineMs, mayRepeat, send)) === null
+    const key = isUntyped ? checks.find(({ etag }) => etag !== null)?.key : undefined
+    if (key !== undefined) {
+      const problem = {
+        code: 'precondition_failed',
+        title: 'The bucket is empty',
+        detail: '',
+        status: 412,
+        key
+      } as const
+      return new AnnealClientError('', problem, true)
+    }
+    if (writes.size > 0) bucket.backoff.noteCommit()
     return null
   } catch (thrown) {
     if (hasCode(thrown, 'precondition_failed', 'conflict') && !thrown.mayBeApplied) return thrown
@@ -273,24 +429,4 @@ async function attempt<T>(
 
 function mayRepeat(error: AnnealClientError): boolean {
   return error.isTransient && !error.mayBeApplied
-}
-
-/** Returns the longest pause after an attempt that began at `startMs` and has lost a race. */
-function pauseMsOf(startMs: number, writes: Writes, losses: number): number {
-  const factor = writes.size > 0 ? writerPauseFactor : 1
-  return Math.min((performance.now() - startMs) * factor, pauseMsMax) / losses
-}
-
-/** Pauses for a random part of `pauseMs`. Errors: `conflict` if the time is over. */
-async function pauseAfter(
-  refusal: AnnealClientError,
-  pauseMs: number,
-  limits: Limits
-): Promise<void> {
-  const leftMs = limits.deadlineMs - performance.now()
-  if (leftMs > 0) return sleep(Math.random() * Math.min(pauseMs, leftMs / 2), limits.signal)
-  const { key } = refusal.problem
-  const detail = `other clients kept changing the key ${JSON.stringify(key)}, so nothing was written: call again, or pass a longer retryForMs`
-  const problem = { code: 'conflict', title: 'Conflict', detail, status: 409, key } as const
-  throw new AnnealClientError(refusal.node, problem, true, refusal)
 }

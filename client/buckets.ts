@@ -1,14 +1,21 @@
 /** Typed handles of buckets. Each has the methods that suit its type of bucket, and stores its values as JSON. */
 
-import { type AtomicBucket, AtomicWrite, type CommitOptions, Transaction } from './atomic.ts'
+import {
+  type AtomicBucket,
+  AtomicWrite,
+  Backoff,
+  type CommitOptions,
+  Transaction
+} from './atomic.ts'
 import { AnnealClientError, hasCode } from './client-error.ts'
 import { callOptions, rangeOptions } from './data-calls.ts'
 import type { DataClient } from './data-client.ts'
 import type { HttpCaller } from './http-caller.ts'
 import { jsonAdvice, lossIn, type NameIfJson } from './json.ts'
-import type { Lock, LockOptions } from './lock.ts'
+import { type Lock, type LockOptions, lockOptions } from './lock.ts'
 import type { PatchOf } from './patch-types.ts'
-import { checkArgument, checkOptions, kinds, checkKeys } from './requests.ts'
+import { checkArgument, checkKeys, checkOptions, kinds } from './requests.ts'
+import { repeatUntil } from './retry.ts'
 import type {
   BucketProperties,
   CallOptions,
@@ -27,7 +34,13 @@ import {
   type UpdateResult,
   unchanged
 } from './update.ts'
-import type { WatchOptions } from './watch.ts'
+import {
+  type MirrorOptions,
+  mirror,
+  mirrorOptions,
+  type WatchEvent,
+  type WatchOptions
+} from './watch.ts'
 
 /** The part of [Standard Schema](https://standardschema.dev) that a handle uses. Zod, Valibot and ArkType implement it. */
 export interface StandardSchema<T> {
@@ -89,10 +102,12 @@ export type Change<T> =
   | { readonly type: 'delete'; readonly key: string; readonly cursor: string }
   | { readonly type: 'synced'; readonly cursor: string }
 
-export interface ListEntriesOptions extends RangeOfKeys {
-  /** Is called for each key that the listing skips because its value is invalid. If it throws, the listing ends with that error. */
+interface OnInvalid {
+  /** Is called for each key that is skipped because its value is invalid. If it throws, the iteration ends with that error. */
   readonly onInvalid?: ((key: string, error: AnnealClientError) => void) | undefined
 }
+
+export interface ListEntriesOptions extends RangeOfKeys, OnInvalid {}
 
 export interface WriteOptions extends CallOptions {
   /** Seconds until the value expires; 0 means never. */
@@ -141,6 +156,10 @@ export interface HandleParts {
   readonly name: string
   /** Resolves once the bucket has the type of the handle. It returns the same promise again, unless that is named as `outdated`. */
   readonly ensureType: (type: BucketProperties['type'], outdated?: Promise<void>) => Promise<void>
+  /** Asks whether the bucket is as a new one: empty, and of the default type instead of this one. Errors: `wrong_type` for any other type. */
+  readonly isUntyped: (type: BucketProperties['type']) => Promise<boolean>
+  /** Like `isUntyped`, but the client asks only once. */
+  readonly checkType: (type: BucketProperties['type']) => Promise<unknown>
 }
 
 const contentType = 'application/json'
@@ -148,20 +167,20 @@ const getOptions = [...callOptions, 'r']
 const deleteOptions = [...callOptions, 'w']
 const writeOptions = [...deleteOptions, 'ttlSeconds']
 
-/** The methods that all types of bucket have. The first call of any method gives the bucket its type. */
+/** The methods that all types of bucket have. The first write gives the bucket its type, and a read only checks it. */
 abstract class Bucket<T, E extends Entry<T>> {
   abstract readonly type: BucketProperties['type']
   readonly name: string
   protected readonly client: KeyCalls
   protected readonly ttlSeconds: number | undefined
-  readonly #ensureType: HandleParts['ensureType']
+  protected readonly parts: HandleParts
   readonly #schema: StandardSchema<T> | undefined
 
-  constructor({ client, name, ensureType }: HandleParts, { schema, ttlSeconds }: BucketOptions<T>) {
-    this.name = name
-    this.client = client
+  constructor(parts: HandleParts, { schema, ttlSeconds }: BucketOptions<T>) {
+    this.name = parts.name
+    this.client = parts.client
     this.ttlSeconds = ttlSeconds
-    this.#ensureType = ensureType
+    this.parts = parts
     this.#schema = schema
   }
 
@@ -170,13 +189,14 @@ abstract class Bucket<T, E extends Entry<T>> {
    * Errors: `bucket_not_empty` if the bucket has keys of another type; `wrong_type` if the token may not set the type.
    */
   ready(): Promise<void> {
-    return this.#ensureType(this.type)
+    return this.parts.ensureType(this.type)
   }
 
   /** Reads a key. Resolves with null if it has no value. */
   async get(key: string, options: CallOptions = {}): Promise<E | null> {
+    checkKeys([key])
     checkOptions(options, ...getOptions)
-    await this.ready()
+    await this.parts.checkType(this.type)
     const read = await this.client.get(this.name, key, options)
     if (read.kind === 'missing') return null
     const [first, ...others] = read.kind === 'value' ? [read] : read.siblings
@@ -198,19 +218,15 @@ abstract class Bucket<T, E extends Entry<T>> {
   /** Yields the entries of a range, in the order of their keys. It skips a value that is not JSON or fails the schema. */
   async *list(options: ListEntriesOptions = {}): AsyncGenerator<E, void> {
     checkOptions(options, 'onInvalid', ...rangeOptions, ...callOptions)
-    await this.ready()
+    await this.parts.checkType(this.type)
     let { onInvalid, ...range } = options
     for (;;) {
       let skipped = 0
       let last = ''
       for await (const item of this.client.items(this.name, range)) {
         last = item.key
-        const entry = await this.entryOf(item).catch((thrown) => {
-          if (!hasCode(thrown, 'invalid_value')) throw thrown
-          onInvalid?.(item.key, thrown)
-          return null
-        })
-        if (entry === null) skipped++
+        const entry = await ifValid(item.key, this.entryOf(item), onInvalid)
+        if (entry === undefined) skipped++
         else yield entry
       }
       if (skipped === 0 || range.limit === undefined) return
@@ -223,16 +239,55 @@ abstract class Bucket<T, E extends Entry<T>> {
     }
   }
 
-  /** Yields the present keys, then `synced`, and then each change. `AnnealClient.watch` has the rules. */
-  async *watch(options: Omit<WatchOptions, 'values'> = {}): AsyncGenerator<Change<T>, void> {
-    await this.ready()
-    for await (const event of this.client.watch(this.name, { ...options, values: true })) {
+  /** Yields the present keys, then `synced`, and then each change. It skips invalid values. `AnnealClient.watch` has the rules. */
+  async *watch(
+    options: Omit<WatchOptions, 'values'> & OnInvalid = {}
+  ): AsyncGenerator<Change<T>, void> {
+    checkOptions(options, ...mirrorOptions, 'initial', 'since', 'onInvalid')
+    const { onInvalid, ...rest } = options
+    for await (const event of this.#events(rest)) {
       if (event.type !== 'put') yield event
       else {
         const { type, key, siblings, cursor } = event
-        yield { type, key, value: await this.oneValueOf(key, siblings), cursor }
+        const value = await ifValid(key, this.oneValueOf(key, siblings), onInvalid)
+        if (value !== undefined) yield { type, key, value, cursor }
       }
     }
+  }
+
+  /** Yields a map of all values, and a new one after each change. It leaves out invalid values. `AnnealClient.mirror` has the rules. */
+  async *mirror(options: MirrorOptions & OnInvalid = {}): AsyncGenerator<Map<string, T>, void> {
+    checkOptions(options, ...mirrorOptions, 'onInvalid')
+    const { onInvalid, ...rest } = options
+    yield* mirror<T>(
+      () => this.#events(rest),
+      ({ key, siblings }) => ifValid(key, this.oneValueOf(key, siblings), onInvalid)
+    )
+  }
+
+  /** The first write gives a bucket its type, which expires the cursors. A watch that began before it goes on with the new keys. */
+  async *#events(options: WatchOptions): AsyncGenerator<WatchEvent, void> {
+    let mayRestart = await this.#isUntypedOnceReachable(options)
+    try {
+      for await (const event of this.client.watch(this.name, { ...options, values: true })) {
+        mayRestart &&= event.type === 'synced'
+        yield event
+      }
+    } catch (thrown) {
+      if (!mayRestart || options.since !== undefined || !hasCode(thrown, 'cursor_expired'))
+        throw thrown
+      yield* this.#events({ ...options, initial: true })
+    }
+  }
+
+  /** Like the watch that follows it, this outlasts transient errors. */
+  async #isUntypedOnceReachable({ signal, onRetry }: WatchOptions): Promise<boolean> {
+    const mayRepeat = (error: AnnealClientError) => {
+      if (error.isTransient) onRetry?.(error, false)
+      return error.isTransient
+    }
+    const ask = async () => !signal?.aborted && this.parts.isUntyped(this.type)
+    return repeatUntil(Infinity, mayRepeat, ask)
   }
 
   protected abstract entryOf(found: Found): Promise<E>
@@ -245,7 +300,7 @@ abstract class Bucket<T, E extends Entry<T>> {
       return await attempt()
     } catch (thrown) {
       if (!hasCode(thrown, 'wrong_type') || !('bucketType' in thrown.problem)) throw thrown
-      await this.#ensureType(this.type, ready)
+      await this.parts.ensureType(this.type, ready)
       return attempt()
     }
   }
@@ -341,6 +396,7 @@ abstract class Bucket<T, E extends Entry<T>> {
   ): Promise<Updated<T, Result>> {
     checkOptions(options, ...writeOptions, 'r', 'retryForMs')
     checkArgument('the updater', updater, kinds.function)
+    checkKeys([key])
     const next = async (values: readonly Sibling[]) =>
       updater(values.length === 0 ? undefined : await this.oneValueOf(key, values))
     return this.change(key, next, options) as Promise<Updated<T, Result>>
@@ -352,12 +408,14 @@ abstract class Bucket<T, E extends Entry<T>> {
     value: T,
     options: WriteOptions & DeleteOptions
   ): Promise<void> {
+    checkKeys([key])
     const text = await this.encode(key, value)
     const all = { ...this.withTtl(options), contentType, bucketType: this.type }
     await this.write(() => this.client.put(this.name, key, text, all))
   }
 
   protected async remove(key: string, options: DeleteOptions): Promise<void> {
+    checkKeys([key])
     await this.write(() =>
       this.client.delete(this.name, key, { ...options, bucketType: this.type })
     )
@@ -386,13 +444,35 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
       encode: (key, value) => this.encode(key, value),
       decode: (key, text) => this.decode(key, text),
       read: async (key, signal) => {
-        await this.ready()
+        await parts.checkType(this.type)
         const read = await this.client.get(this.name, key, { signal })
         if (read.kind === 'siblings') throw this.retyped(key)
         return read.kind === 'value' ? read : null
       },
-      send: (request) => this.write(() => parts.caller.field(request, 'committed'))
+      write: (request) => this.write(() => parts.caller.field(request, 'committed')),
+      ask: (request, field) =>
+        parts.caller.field(request, field).catch(async (thrown) => {
+          if (!hasCode(thrown, 'wrong_type')) throw thrown
+          return (await parts.isUntyped(this.type)) ? null : parts.caller.field(request, field)
+        }),
+      backoff: new Backoff()
     }
+  }
+
+  /**
+   * Reads up to 16 keys at one instant. The results are in the order of the keys. More keys are read in groups of 16, each at
+   * its own instant, so the whole is then no snapshot. Errors: `conflict` if the keys could not be read together in time.
+   */
+  override async getMany(
+    keys: readonly string[],
+    options: CallOptions = {}
+  ): Promise<(RevisedEntry<T> | null)[]> {
+    checkKeys(keys)
+    checkOptions(options, ...callOptions)
+    const found = await Transaction.readInGroups(this.#atomicBucket, keys, options)
+    return Promise.all(
+      found.map(([key, only]) => only && this.entryOf({ key, context: '', siblings: [only] }))
+    )
   }
 
   /** Starts a write of up to 16 keys that takes effect all or not at all: `atomic().check(entry).put(key, value).delete(other).commit()`. */
@@ -402,8 +482,8 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
 
   /**
    * Runs a function that reads and writes up to 16 keys at one instant, and resolves with its result. The function runs again if a key
-   * that it has read has changed, so it must have no other effects. If it throws, nothing is written. A function that writes nothing
-   * may read more keys, and its result is a snapshot.
+   * that it has read has changed, so it must have no other effects. If it throws, nothing is written. The result of a function that
+   * writes nothing is a snapshot. Such a function may read more than 16 keys, but then ends only if none of them changes while it runs.
    *
    * Transient errors are retried. Errors after `retryForMs`: `conflict`, or the last transient error, which may have `mayBeApplied`.
    */
@@ -436,11 +516,14 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
     }
   }
 
-  /** Changes a value by compare-and-set, and resolves with the new one. The key keeps its expiry unless the options name another. */
+  /**
+   * Changes a value by compare-and-set, and resolves with the new one. The key keeps its expiry unless the options name another.
+   * It has the time limit and the errors of `transaction`.
+   */
   update<Result extends T | NoValue>(
     key: string,
     updater: Updater<T, Result>,
-    options: WriteOptions = {}
+    options: WriteOptions & CommitOptions = {}
   ): Promise<Updated<T, Result>> {
     return this.updateWith(key, updater, options)
   }
@@ -452,6 +535,7 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
     options: WriteOptions & { readonly by?: number | undefined } = {}
   ): Promise<number> {
     checkOptions(options, ...callOptions, 'ttlSeconds', 'by')
+    checkKeys([key])
     const all = this.withTtl(options)
     return Number((await this.write(() => this.client.increment(this.name, key, all))).value)
   }
@@ -459,12 +543,15 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
   /** Starts the time to live of a key again. Resolves with false if the key has no value. */
   async touch(key: string, options: WriteOptions = {}): Promise<boolean> {
     checkOptions(options, ...callOptions, 'ttlSeconds')
+    checkKeys([key])
     const all = this.withTtl(options)
     return (await this.write(() => this.client.touch(this.name, key, all))) !== null
   }
 
   /** Takes a lock, as `AnnealClient.lock` does. Its value is not JSON, so keep locks in a bucket of their own. */
-  lock(key: string, options: LockOptions): Promise<Lock | null> {
+  async lock(key: string, options: LockOptions): Promise<Lock | null> {
+    checkKeys([key])
+    checkOptions(options, ...lockOptions)
     return this.write(() => this.client.lock(this.name, key, options))
   }
 
@@ -495,6 +582,7 @@ export class CrdtBucket<T> extends Bucket<T, Entry<T>> {
   async patch(key: string, ops: readonly PatchOf<T>[], options: WriteOptions = {}): Promise<void> {
     checkOptions(options, ...writeOptions, 'context')
     checkArgument('the operations', ops, kinds.array)
+    checkKeys([key])
     const loss = lossIn(ops, 'ops')
     if (loss !== null) throw this.invalid(key, `cannot be patched, because ${loss}: ${jsonAdvice}`)
     const untyped = ops as readonly unknown[] as readonly PatchOperation[]
@@ -526,6 +614,7 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
    */
   async put(key: string, value: T, options: WriteOptions & Replacing<T> = {}): Promise<void> {
     checkOptions(options, ...writeOptions, 'replacing')
+    checkKeys([key])
     // The resolver could hide a part of the value that JSON would change.
     await this.encode(key, value)
     const { replacing, ...rest } = options
@@ -551,7 +640,7 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
   update<Result extends T | NoValue>(
     key: string,
     updater: Updater<T, Result>,
-    options: WriteOptions = {}
+    options: WriteOptions & CommitOptions = {}
   ): Promise<Updated<T, Result>> {
     return this.updateWith(key, updater, options)
   }
@@ -571,6 +660,19 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
     )
     return Promise.all(oldestFirst.map((sibling) => this.decode(key, sibling.text())))
   }
+}
+
+/** Resolves with undefined in place of an invalid value, which it reports. */
+function ifValid<Value>(
+  key: string,
+  value: Promise<Value>,
+  onInvalid: OnInvalid['onInvalid']
+): Promise<Value | undefined> {
+  return value.catch((thrown) => {
+    if (!hasCode(thrown, 'invalid_value')) throw thrown
+    onInvalid?.(key, thrown)
+    return undefined
+  })
 }
 
 export function wrongType(detail: string): AnnealClientError {

@@ -1,8 +1,8 @@
 import {
   type BucketOptions,
-  type HandleArguments,
   ConsistentBucket,
   CrdtBucket,
+  type HandleArguments,
   type HandleParts,
   LwwBucket,
   SiblingsBucket,
@@ -44,7 +44,17 @@ import type {
 } from './gen/admin-types.ts'
 import type { NameIfJson } from './json.ts'
 import { Lease, type Lock, type LockOptions } from './lock.ts'
-import { call, callLimits, checkArgument, checkOptions, kinds, oneOf, segment, withQuery } from './requests.ts'
+import {
+  call,
+  callLimits,
+  checkArgument,
+  checkOptions,
+  kinds,
+  oneOf,
+  segment,
+  withQuery
+} from './requests.ts'
+import { retryForMsDefault } from './retry.ts'
 import type {
   BucketProperties,
   BucketSize,
@@ -56,7 +66,6 @@ import {
   type Merge,
   type Merged,
   type NoValue,
-  retryForMsDefault,
   runUpdate,
   type UpdateOptions,
   type UpdateResult
@@ -78,27 +87,43 @@ export class AnnealClient extends DataClient {
   readonly #updates = new Map<string, Promise<unknown>>()
   /** By bucket, the type that a handle has set or is setting. */
   readonly #types = new Map<string, { type: BucketProperties['type']; done: Promise<void> }>()
+  /** By type and bucket, the check that precedes the first read of a handle. */
+  readonly #typeChecks = new Map<string, Promise<unknown>>()
 
   /** Returns a handle of a bucket in which the writes of a key happen one after the other. It behaves like a single server. */
-  consistentBucket<T>(...[name, options = {}]: HandleArguments<T, BucketOptions<T>> | [name: NameIfJson<T>]): ConsistentBucket<T> {
+  consistentBucket<T>(
+    ...[name, options = {}]:
+      | HandleArguments<T, BucketOptions<T>>
+      | [name: NameIfJson<T>, options?: undefined]
+  ): ConsistentBucket<T> {
     checkOptions(options, 'schema', 'ttlSeconds')
     return new ConsistentBucket(this.#handleParts(name), options)
   }
 
   /** Returns a handle of a bucket in which the last write wins. */
-  lwwBucket<T>(...[name, options = {}]: HandleArguments<T, BucketOptions<T>> | [name: NameIfJson<T>]): LwwBucket<T> {
+  lwwBucket<T>(
+    ...[name, options = {}]:
+      | HandleArguments<T, BucketOptions<T>>
+      | [name: NameIfJson<T>, options?: undefined]
+  ): LwwBucket<T> {
     checkOptions(options, 'schema', 'ttlSeconds')
     return new LwwBucket(this.#handleParts(name), options)
   }
 
   /** Returns a handle of a bucket of documents, whose concurrent changes merge. */
-  crdtBucket<T>(...[name, options = {}]: HandleArguments<T, BucketOptions<T>> | [name: NameIfJson<T>]): CrdtBucket<T> {
+  crdtBucket<T>(
+    ...[name, options = {}]:
+      | HandleArguments<T, BucketOptions<T>>
+      | [name: NameIfJson<T>, options?: undefined]
+  ): CrdtBucket<T> {
     checkOptions(options, 'schema', 'ttlSeconds')
     return new CrdtBucket(this.#handleParts(name), options)
   }
 
   /** Returns a handle of a bucket that keeps all concurrent writes, and merges them with `options.resolve`. */
-  siblingsBucket<T>(...[name, options]: HandleArguments<T, SiblingsBucketOptions<T>>): SiblingsBucket<T> {
+  siblingsBucket<T>(
+    ...[name, options]: HandleArguments<T, SiblingsBucketOptions<T>>
+  ): SiblingsBucket<T> {
     checkOptions(options, 'schema', 'ttlSeconds', 'resolve')
     return new SiblingsBucket(this.#handleParts(name), options)
   }
@@ -114,7 +139,26 @@ export class AnnealClient extends DataClient {
       done.catch(() => this.#types.delete(name))
       return done
     }
-    return { client: this, caller: this.caller, name, ensureType }
+    const isUntyped: HandleParts['isUntyped'] = (type) => this.#isUntyped(name, type)
+    const checkType: HandleParts['checkType'] = (type) => {
+      const known = this.#types.get(name)
+      if (known?.type === type) return known.done
+      const id = `${type} ${name}`
+      const done = this.#typeChecks.get(id) ?? isUntyped(type)
+      this.#typeChecks.set(id, done)
+      done.catch(() => this.#typeChecks.delete(id))
+      return done
+    }
+    return { client: this, caller: this.caller, name, ensureType, isUntyped, checkType }
+  }
+
+  async #isUntyped(bucket: string, type: BucketProperties['type']): Promise<boolean> {
+    const present = await this.caller.json<BucketSummary>(call('GET', bucketPath(bucket)), 'type')
+    if (present.type === type) return false
+    if (present.type === 'siblings' && present.keys === 0) return true
+    throw wrongType(
+      `bucket ${JSON.stringify(bucket)} has the type ${present.type}, not ${type}: read it through ${present.type}Bucket`
+    )
   }
 
   /** A token without the role `admin` can only check the type. */
@@ -138,7 +182,7 @@ export class AnnealClient extends DataClient {
    * expiry, unless the options name others.
    *
    * In a consistent bucket it is a compare-and-set, and starts again if another client was first. If the outcome of its write
-   * stays unknown, it throws AnnealClientError with `mayBeApplied`.
+   * stays unknown, it throws AnnealClientError with `mayBeApplied`. If other clients are still first after `retryForMs`, the code is `conflict`.
    */
   update(bucket: string, key: string, merge: Merge, options?: UpdateOptions): Promise<UpdateResult>
   /** If `merge` returns `deleteKey` or `unchanged`, the update resolves with null. */

@@ -2,7 +2,17 @@
 import type { Answer } from './answer.ts'
 import type { Call } from './call.ts'
 import { AnnealClientError } from './client-error.ts'
-import { call, callLimits, checkArgument, checkOptions, kinds, oneOf, type Query, segment, withQuery } from './requests.ts'
+import {
+  call,
+  callLimits,
+  checkArgument,
+  checkOptions,
+  kinds,
+  oneOf,
+  type Query,
+  segment,
+  withQuery
+} from './requests.ts'
 import type {
   BatchOperation,
   BatchOptions,
@@ -203,7 +213,7 @@ function operationAsJson(operation: BatchOperation): object {
 }
 
 /** Returns the parameters that all calls share. Throws AnnealClientError for an option that is neither shared nor in `own`. */
-function callQuery<T extends CallOptions>(options: T, ...own: readonly (keyof T)[]): Query {
+function callQuery(options: CallOptions, ...own: readonly string[]): Query {
   checkOptions(options, ...own, ...callOptions)
   return { sloppy: options.sloppy, timeout: options.timeoutMs }
 }

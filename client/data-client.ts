@@ -46,10 +46,18 @@ import type {
   RangeOptions,
   RangeResult,
   ReadOptions,
+  Sibling,
   TouchOptions,
   WriteResult
 } from './types.ts'
-import { type WatchEvent, type WatchOptions, watch } from './watch.ts'
+import {
+  type MirrorOptions,
+  mirror,
+  mirrorOptions,
+  type WatchEvent,
+  type WatchOptions,
+  watch
+} from './watch.ts'
 
 const keysPerPage = 1000
 
@@ -220,6 +228,21 @@ export class DataClient {
    */
   watch(bucket: string, options: WatchOptions = {}): AsyncGenerator<WatchEvent, void> {
     return watch(this.caller, bucket, options)
+  }
+
+  /**
+   * Yields a new map of all keys with their values: once it has them all, and then after each change. It outlasts failed nodes,
+   * expired cursors and drops. Each change copies the map, so this suits small sets of keys, such as settings.
+   */
+  async *mirror(
+    bucket: string,
+    options: MirrorOptions = {}
+  ): AsyncGenerator<Map<string, readonly Sibling[]>, void> {
+    checkOptions(options, ...mirrorOptions)
+    yield* mirror(
+      () => this.watch(bucket, { ...options, values: true }),
+      ({ siblings }) => siblings
+    )
   }
 
   /**

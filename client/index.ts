@@ -41,4 +41,4 @@ export {
   type UpdateResult,
   unchanged
 } from './update.ts'
-export type { WatchEvent, WatchOptions, WatchPut } from './watch.ts'
+export type { MirrorOptions, WatchEvent, WatchOptions, WatchPut } from './watch.ts'

@@ -19,7 +19,8 @@ export function lossIn(
   const prototype = Object.getPrototypeOf(value)
   const isRevived = revived instanceof Object && Object.getPrototypeOf(revived) === prototype
   if (typeof Reflect.get(value, 'toJSON') === 'function') {
-    const isSame = isRevived && JSON.stringify(revived) === JSON.stringify(value)
+    const isSame =
+      isRevived && 'toJSON' in revived && JSON.stringify(revived) === JSON.stringify(value)
     return isSame ? null : `${path} is ${kindOf(value)} with a toJSON method`
   }
   // The prototypes are not compared with `Object.prototype`, because a test runner may have made the value in another realm.

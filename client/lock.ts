@@ -43,6 +43,7 @@ export interface Lock extends AsyncDisposable {
   release(): Promise<boolean>
 }
 
+export const lockOptions = ['ttlSeconds', 'waitSeconds', 'holder', 'autoRenew', 'signal']
 const ttlSecondsMax = 604_800
 /** The time to live of a claim, which is the first of the two writes that take a lock. */
 const claimSeconds = 5
@@ -85,7 +86,7 @@ export class Lease implements Lock {
   #timer: ReturnType<typeof setTimeout> | undefined
 
   constructor(keys: DataClient, bucket: string, key: string, options: LockOptions) {
-    checkOptions(options, 'ttlSeconds', 'waitSeconds', 'holder', 'autoRenew', 'signal')
+    checkOptions(options, ...lockOptions)
     if (!(options.ttlSeconds >= 1 && options.ttlSeconds <= ttlSecondsMax))
       throw AnnealClientError.misused(`a lock needs a ttlSeconds from 1 to ${ttlSecondsMax}`)
     this.#keys = keys

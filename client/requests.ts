@@ -37,13 +37,22 @@ const optionKinds: readonly (readonly [string, Kind])[] = [
   ['settings tls', kinds.object],
   // The text "true" matches no ETag, so `ifNoneMatch: true` would overwrite any value.
   ['ifMatch ifNoneMatch', ["an ETag or '*'", (given) => isText(given) && given !== '']],
-  ['r w', ['a number or the name of a quorum', (given) => isText(given) || Number.isInteger(given)]],
-  ['by', ['a safe integer or a bigint', (by) => Number.isSafeInteger(by) || typeof by === 'bigint']],
+  [
+    'r w',
+    ['a number or the name of a quorum', (given) => isText(given) || Number.isInteger(given)]
+  ],
+  [
+    'by',
+    ['a safe integer or a bigint', (by) => Number.isSafeInteger(by) || typeof by === 'bigint']
+  ],
   ['meta', ['an object or a Map', (given) => isRecord(given) || given instanceof Map]],
   ['signal', ['an AbortSignal', (given) => has(given, 'aborted')]],
   ['schema', ['a Standard Schema', (given) => has(given, '~standard')]],
   ['replacing', ['an entry from get, or null', (given) => given === null || has(given, 'context')]],
-  ['ringAware', ["true, false or 'auto'", (given) => typeof given === 'boolean' || given === 'auto']],
+  [
+    'ringAware',
+    ["true, false or 'auto'", (given) => typeof given === 'boolean' || given === 'auto']
+  ],
   ['token', ['a string, a function or null', (it) => it === null || isText(it) || isFunction(it)]]
 ]
 const kindByOption = new Map(

@@ -1,6 +1,8 @@
 import { AnnealClientError } from './client-error.ts'
 import { sleep } from './sleep.ts'
 
+/** The time limit of an update, an atomic write and a transaction. */
+export const retryForMsDefault = 120_000
 const retryForMs = 30_000
 const firstPauseMs = 50
 const longestPauseMs = 1000
@@ -8,6 +10,13 @@ const longestPauseMs = 1000
 /** Repeats an action after transient errors, for up to 30 seconds. It does so after `mayBeApplied` too, so the action must be safe to repeat. */
 export function retry<T>(action: () => Promise<T>): Promise<T> {
   return repeatUntil(performance.now() + retryForMs, (error) => error.isTransient, action)
+}
+
+/** Returns the error of an update or a transaction that has lost every race for a key until its time was over. */
+export function keptLosing(refusal: AnnealClientError, key: unknown): AnnealClientError {
+  const detail = `other clients kept changing the key ${JSON.stringify(key)}, so nothing was written: call again, or pass a longer retryForMs`
+  const problem = { code: 'conflict', title: 'Conflict', detail, status: 409, key } as const
+  return new AnnealClientError(refusal.node, problem, true, refusal)
 }
 
 /** Repeats an action after the errors that `mayRepeat` accepts, with growing pauses. The deadline is by `performance.now`. */

@@ -54,7 +54,7 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
         if (found !== null) resolve(found[0])
       })
     }
-    void ended.then(() => reject(new Error(`the test node did not start: ${output}`)))
+    void ended.then(() => reject(new Error(`the test node did not start: ${withAdvice(output)}`)))
   })
   // A node that a test forgets to stop must not keep this process alive.
   for (const handle of [child, child.stdout, child.stderr]) handle.unref()
@@ -66,6 +66,14 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
   const { url, redisUrl } = JSON.parse(line)
   const client = new AnnealClient({ nodes: [url] })
   return { url, redisUrl, client, stop, [Symbol.asyncDispose]: stop }
+}
+
+/** The server's own advice for an old Node.js is meant for a checkout of Anneal. */
+function withAdvice(output: string): string {
+  return output.replace(
+    /(Node\.js \S+ or later is needed, this is [^;]+);.*/,
+    "$1; run the tests with a newer Node.js, or give one to the server alone: startTestNode({ command: ['/path/to/node', 'node_modules/anneal/bin/anneal.js'] })"
+  )
 }
 
 /** `node_modules/.bin` is on the PATH only in npm scripts, so the package is looked up first. */

@@ -3,6 +3,7 @@
 import { AnnealClientError } from './client-error.ts'
 import type { DataClient } from './data-client.ts'
 import { checkOptions } from './requests.ts'
+import { keptLosing } from './retry.ts'
 import { sleep } from './sleep.ts'
 import type { GetResult, PutOptions, ReadOptions, Sibling, WriteResult } from './types.ts'
 import { bytesOf } from './values.ts'
@@ -32,7 +33,7 @@ export interface UpdateOptions
     Omit<PutOptions, 'ifMatch' | 'ifNoneMatch' | 'keepTtl'> {
   /** The time to live if the key has no value, and `ttlSeconds` is not given. Default: the bucket's `ttl`. */
   readonly ttlSecondsIfNew?: number | undefined
-  /** No further attempt starts after this time. Default: 10 seconds. */
+  /** No further attempt starts after this time. Default: two minutes. */
   readonly retryForMs?: number | undefined
 }
 
@@ -42,7 +43,6 @@ export interface UpdateResult extends WriteResult {
   readonly value: Uint8Array
 }
 
-export const retryForMsDefault = 10_000
 const firstPauseMs = 50
 const longestPauseMs = 1000
 
@@ -74,8 +74,10 @@ export async function runUpdate(
   /** Pauses and returns the next step, or rethrows an error that ends the update. */
   const pauseAfter = async (thrown: unknown): Promise<'read' | 'repeat'> => {
     if (!(thrown instanceof AnnealClientError) || thrown.mayBeApplied) throw thrown
-    const needsRead = ['precondition_failed', 'too_many_siblings', 'stale'].includes(thrown.code)
-    if (!(needsRead || thrown.isTransient) || performance.now() >= deadlineMs) throw thrown
+    const hasLost = ['precondition_failed', 'conflict'].includes(thrown.code)
+    const needsRead = hasLost || ['too_many_siblings', 'stale'].includes(thrown.code)
+    if (!(needsRead || thrown.isTransient)) throw thrown
+    if (performance.now() >= deadlineMs) throw hasLost ? keptLosing(thrown, key) : thrown
     const pauseMsMax = Math.min(longestPauseMs, firstPauseMs * 2 ** failures++)
     // An abort ends the wait early, and the next call reports it.
     await sleep(Math.random() * pauseMsMax, options.signal)

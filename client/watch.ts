@@ -1,4 +1,4 @@
-import { AnnealClientError } from './client-error.ts'
+import { AnnealClientError, hasCode } from './client-error.ts'
 import { readEventStream } from './event-stream.ts'
 import type { HttpCaller } from './http-caller.ts'
 import { checkOptions, segment, withQuery } from './requests.ts'
@@ -23,6 +23,9 @@ export interface WatchOptions {
    */
   readonly onRetry?: ((error: AnnealClientError, hasConnected: boolean) => void) | undefined
 }
+
+export type MirrorOptions = Pick<WatchOptions, 'prefix' | 'signal' | 'onRetry'>
+export const mirrorOptions = ['prefix', 'signal', 'onRetry']
 
 export interface WatchPut {
   readonly type: 'put'
@@ -59,7 +62,7 @@ export async function* watch(
   bucket: string,
   options: WatchOptions
 ): AsyncGenerator<WatchEvent, void> {
-  checkOptions(options, 'prefix', 'values', 'initial', 'since', 'signal', 'onRetry')
+  checkOptions(options, ...mirrorOptions, 'values', 'initial', 'since')
   const { prefix, values, initial, signal, onRetry } = options
   const path = `/watch/${segment('bucket', bucket)}`
   let since = options.since
@@ -85,6 +88,30 @@ export async function* watch(
     // The jitter keeps the watchers of a failed node from arriving at the next one together.
     retryMs = Math.min(Math.max(2 * retryMs, retryMsMin), retryMsMax)
     await sleep(retryMs * (0.5 + Math.random() / 2), signal)
+  }
+}
+
+/** Keeps a copy of the keys of a watch, and starts a new watch if its cursor expires. A value that is undefined leaves its key out. */
+export async function* mirror<Value>(
+  start: () => AsyncIterable<WatchEvent>,
+  read: (put: WatchPut) => Value | undefined | Promise<Value | undefined>
+): AsyncGenerator<Map<string, Value>, void> {
+  for (;;) {
+    const state = new Map<string, Value>()
+    let isComplete = false
+    try {
+      for await (const event of start()) {
+        const value = event.type === 'put' ? await read(event) : undefined
+        if (event.type === 'synced') isComplete = true
+        else if (value === undefined) state.delete(event.key)
+        else state.set(event.key, value)
+        if (isComplete) yield new Map(state)
+      }
+      return
+    } catch (thrown) {
+      if (!hasCode(thrown, 'cursor_expired')) throw thrown
+    }
+    await sleep(Math.random() * retryMsMin)
   }
 }
 

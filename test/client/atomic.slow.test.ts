@@ -128,3 +128,52 @@ test('a commit is made again with a new id after a conflict or a refusal', async
   const posts = node.requests.filter(({ method }) => method === 'POST')
   assert.equal(new Set(posts.map(({ headers }) => headers['idempotency-key'])).size, 3)
 })
+
+test('a check takes the result of a get that has found nothing', async () => {
+  const bucket = await bucketWith('absent', {})
+  const claim = bucket
+    .atomic()
+    .check('a', await bucket.get('a'))
+    .put('a', 1)
+  assert.deepEqual(await claim.commit(), { ok: true })
+  assert.deepEqual(await claim.commit(), { ok: false, key: 'a' })
+  const unchanged = bucket.atomic().check('a', await bucket.get('a'))
+  assert.deepEqual(await unchanged.commit(), { ok: true })
+})
+
+test('getMany returns the entries of get, also for repeated keys and for more than 16', async () => {
+  const bucket = await bucketWith('many', { 1: 1, 18: 18 })
+  const keys = ['18', ...Array.from({ length: 20 }, (_, index) => `${index}`)]
+  assert.deepEqual(
+    await bucket.getMany(keys),
+    await Promise.all(keys.map((key) => bucket.get(key)))
+  )
+  assert.deepEqual(await bucket.getMany([]), [])
+})
+
+test('a transaction that only reads ends although its keys change during every run', async () => {
+  const bucket = await bucketWith('report', { pointer: 0, 0: 10, 1: 11 })
+  let runs = 0
+  const report = bucket.transaction(async (tx) => {
+    runs++
+    const pointer = (await tx.get('pointer'))?.value ?? 0
+    const target = await tx.get(`${pointer % 2}`)
+    await bucket.increment('pointer')
+    throw new Error(`saw ${pointer} and ${target?.value}`)
+  })
+  await assert.rejects(report, /saw 2 and 10/)
+  assert.equal(runs, 3)
+})
+
+test('getMany checks its reads at a node that takes no snapshots', async (t) => {
+  let revision = 0
+  const node = await startFakeNode(t, ({ method, body, url }, response) => {
+    if (String(body).includes('gets')) return sendProblem(response, 400, 'bad_body')
+    if (method === 'POST' && revision === 1)
+      return sendProblem(response, 412, 'precondition_failed')
+    if (!url.startsWith('/kv')) return response.end('{"committed":true,"type":"consistent"}')
+    return response.writeHead(200, { 'x-revision': ++revision, etag: '"e"' }).end(`${revision}`)
+  })
+  const bucket = new AnnealClient({ nodes: [node.url] }).consistentBucket('old')
+  assert.equal((await bucket.getMany(['a']))[0]?.value, 2)
+})

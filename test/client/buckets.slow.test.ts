@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
+import { isDeepStrictEqual } from 'node:util'
 import { AnnealClient, deleteKey, type StandardSchema, unchanged } from '../../client/index.ts'
 import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { rootToken } from '../processes/harness/root-token.ts'
@@ -77,6 +78,7 @@ test('a schema checks what is written and what is read', async () => {
     }
   }
   const names = client.lwwBucket('names', { schema })
+  await names.ready()
   const invalid = { code: 'invalid_value', message: /"k" in bucket "names" .*expected a string/ }
   // @ts-expect-error: the schema gives the handle its type.
   await assert.rejects(names.put('k', 1), invalid)
@@ -240,4 +242,71 @@ test('disposing of a lock releases it', async () => {
   const lock = await locks.lock('k', { ttlSeconds: 3600 })
   await lock?.[Symbol.asyncDispose]()
   assert.notEqual(await locks.lock('k', { ttlSeconds: 3600 }), null)
+})
+
+test('a schema that restores a Date lets a handle store it', async () => {
+  const schema: StandardSchema<Date> = {
+    '~standard': { validate: (value) => ({ value: new Date(String(value)) }) }
+  }
+  const dates = client.lwwBucket('dates', { schema })
+  await dates.put('k', new Date(5))
+  assert.deepEqual((await dates.get('k'))?.value, new Date(5))
+  await assert.rejects(dates.put('k', new URL('http://a') as never), { code: 'invalid_value' })
+})
+
+test('a read neither sets nor replaces the type of a bucket', async () => {
+  await client.setBucket('given', { type: 'lww' })
+  for (const [name, type] of Object.entries({ given: 'lww', untouched: 'siblings' })) {
+    const handle = connect().consistentBucket(name)
+    const reads = [
+      () => handle.get('k'),
+      () => handle.getMany(['k']),
+      () => handle.list().next(),
+      () => handle.transaction((tx) => tx.get('k')),
+      () => handle.atomic().check('k', null).commit(),
+      async () => {
+        for await (const state of handle.mirror()) return state
+        return null
+      }
+    ]
+    for (const read of reads) {
+      if (name === 'given') await assert.rejects(read, { code: 'wrong_type' })
+      else await read()
+    }
+    assert.equal((await client.bucket(name)).type, type)
+  }
+})
+
+test('a watch outlasts the first write of its bucket, and an invalid value', async (t) => {
+  const flags = client.consistentBucket<number>('watched')
+  const invalid = Promise.withResolvers<string>()
+  const changes = flags.watch({ onInvalid: invalid.resolve })
+  t.after(() => changes.return())
+  assert.equal((await changes.next()).value?.type, 'synced')
+  await flags.ready()
+  await client.put('watched', 'a', 'no JSON')
+  const written = invalid.promise.then(() => flags.put('b', 1))
+  for await (const change of changes) {
+    if (change.type === 'synced') continue
+    assert.partialDeepStrictEqual(change, { key: 'b', value: 1 })
+    break
+  }
+  await written
+  assert.equal(await invalid.promise, 'a')
+})
+
+test('a mirror follows changes and a drop, and leaves out invalid values', async () => {
+  const flags = client.consistentBucket<number>('mirrored')
+  await flags.put('a', 1)
+  const steps: [object, () => Promise<unknown>][] = [
+    [{ a: 1 }, () => flags.put('b', 2)],
+    [{ a: 1, b: 2 }, () => client.put('mirrored', 'a', 'no JSON')],
+    [{ b: 2 }, () => client.dropBucket('mirrored')],
+    [{}, () => flags.put('c', 3)]
+  ]
+  for await (const state of flags.mirror()) {
+    if (state.has('c')) break
+    if (isDeepStrictEqual(Object.fromEntries(state), steps[0]?.[0])) await steps.shift()?.[1]()
+  }
+  assert.deepEqual(steps, [])
 })

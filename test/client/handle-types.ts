@@ -3,6 +3,7 @@ import {
   type AnnealClient,
   type AnnealClientError,
   deleteKey,
+  type StandardSchema,
   unchanged
 } from '../../client/index.ts'
 
@@ -58,4 +59,35 @@ export async function patches(client: AnnealClient, item: string): Promise<void>
     { op: 'delete', path: '/parent/nmae' }
   ])
   await client.crdtBucket('untyped').patch('k', [{ op: 'increment', path: item }])
+}
+
+export function handles<T>(
+  client: AnnealClient,
+  name: string,
+  schema: StandardSchema<{ at: Date }>
+) {
+  // @ts-expect-error: a Date would come back as a string.
+  client.consistentBucket<{ at?: Date }>(name)
+  // @ts-expect-error: bytes would come back as an object.
+  client.lwwBucket<Uint8Array[]>(name, { ttlSeconds: 1 })
+  // @ts-expect-error: a Set would come back empty.
+  client.siblingsBucket<Set<string>>(name, { resolve: () => new Set() })
+  // @ts-expect-error: JSON has no bigint.
+  client.crdtBucket<Record<string, bigint | null>>(name)
+  client.consistentBucket<{ id: string & { brand: 'id' }; pair: [number, string?] }>(
+    name,
+    undefined
+  )
+  return [
+    client.consistentBucket(name, { schema }).put('k', { at: new Date() }),
+    client.consistentBucket<T>(name, { ttlSeconds: 1 })
+  ]
+}
+
+export function mixed(client: AnnealClient): Promise<number | undefined> {
+  return client.consistentBucket<Profile | string>('mixed').transaction(async (tx) => {
+    // @ts-expect-error: the bucket has no numbers.
+    await tx.get<number>('k')
+    return (await tx.get<Profile>('k'))?.value.visits
+  })
 }

@@ -50,6 +50,9 @@ test('a node that cannot start says why', async () => {
   await assert.rejects(startTestNode({ command, settings: { colour: 1 } }), /colour/)
   const waiting = { command, settings: { 'cluster.expectedNodes': 3 } }
   await assert.rejects(startTestNode(waiting), /runs alone/)
+  const old = `data:text/javascript,Object.defineProperty(process.versions,'node',{value:'20.0.0'})`
+  const onOldNode = [process.execPath, '--import', old, join(root, 'bin/anneal.js')]
+  await assert.rejects(startTestNode({ command: onOldNode }), /is needed.*; run the tests with/)
   await assert.rejects(startTestNode({ command: ['no-such-program'] }), /install the package/)
   assert.deepEqual(await leftOver(), [])
 })

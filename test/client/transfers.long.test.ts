@@ -31,10 +31,9 @@ function transfer(bank: Bank, from: string, to: string, amount: number): Promise
   })
 }
 
-function balancesOf(bank: Bank, accounts: readonly string[], retryForMs?: number) {
-  return bank.transaction(
-    async (tx) => (await tx.getMany(accounts)).map((one) => one?.value ?? NaN),
-    { retryForMs }
+function balancesOf(bank: Bank, accounts: readonly string[]) {
+  return bank.transaction(async (tx) =>
+    (await tx.getMany(accounts)).map((one) => one?.value ?? NaN)
   )
 }
 
@@ -45,7 +44,7 @@ function pairOf(number: number, count: number): [number, number] {
 }
 
 test('transfers keep the total while nodes are killed and frozen, and no call fails', async (t) => {
-  const [accounts, transfers] = [accountsOf(20), 5000]
+  const [accounts, transfers] = [accountsOf(16), 5000]
   const { cluster, bank, connect } = await openBank(t, accounts)
   const expected = accounts.map(() => opening)
   const counts = { begun: 0, snapshots: 0, faults: 0, longestMs: 0 }
@@ -65,10 +64,9 @@ test('transfers keep the total while nodes are killed and frozen, and no call fa
       expected[to] = Number(expected[to]) + amount
     }
   }
-  // A snapshot takes no locks, and needs a moment without a transfer. On a busy machine, that may come only after the last one.
   const audit = async () => {
     for (; !isOver(); counts.snapshots++) {
-      const balances = await timed(balancesOf(bank, accounts, 3_600_000))
+      const balances = await timed(balancesOf(bank, accounts))
       assert.equal(sum(balances), opening * accounts.length)
     }
   }

@@ -120,3 +120,15 @@ test('a compare-and-set starts again after a 412, and never after an outcome tha
     ['11 1', '21 2', '21 2', '21 2']
   )
 })
+
+test('a compare-and-set that keeps losing ends with a conflict', async (t) => {
+  const node = await startFakeNode(t, ({ method }, response) =>
+    method === 'GET'
+      ? response.writeHead(200, { 'x-revision': 1, etag: '"1"' }).end('1')
+      : sendProblem(response, 412, 'precondition_failed')
+  )
+  const losing = new AnnealClient({ nodes: [node.url] }).update('b', 'k', plusOne, {
+    retryForMs: 0
+  })
+  await assert.rejects(losing, { code: 'conflict', message: /kept changing the key "k"/ })
+})
