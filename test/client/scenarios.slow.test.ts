@@ -106,6 +106,12 @@ test('the Python client writes several keys at one instant', { skip }, () => {
   runPython([join(import.meta.dirname, 'python/atomic.py'), cluster.node(1).url])
 })
 
+test('the Python client refuses wrong arguments, and values that it cannot return', {
+  skip
+}, () => {
+  runPython([join(import.meta.dirname, 'python/arguments.py')])
+})
+
 test('the idioms of the Python client hold: siblings, forks, mirrors and repeats', { skip }, () => {
   runPython([join(import.meta.dirname, 'python/idioms.py'), cluster.node(1).url])
 })

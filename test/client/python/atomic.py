@@ -34,6 +34,10 @@ for checks in [[old], [old, numbers.get("a")]]:
     assert numbers.atomic().check(*checks).put("a", 9).commit() == CommitResult(ok=False, key="a")
 with pytest.raises(InvalidRequestError, match="check_missing"):
     numbers.atomic().check(None)
+assert numbers.atomic().check("b", numbers.get("b")).check("a", numbers.get("a")).commit()
+assert numbers.atomic().check("a", None).commit() == CommitResult(ok=False, key="a")
+with pytest.raises(InvalidRequestError):
+    numbers.atomic().check("b", old)
 
 
 # A function that raises writes nothing, and its error is passed on only after a snapshot.
@@ -51,6 +55,18 @@ with pytest.raises(InvalidRequestError, match="AsyncConsistentBucket"):
     numbers.transaction(asyncio.sleep)
 with pytest.raises(ConflictError):
     numbers.transaction(lambda tx: tx.get("a") and numbers.increment("a"), retry_for=0)
+
+
+# A transaction that only reads ends with its second run, although its keys change during each run.
+def report(tx):
+    runs.append(values(tx.get_many(["a", "c"])))
+    numbers.increment("a")
+    return runs[-1]
+
+
+runs = []
+assert numbers.transaction(report) == [8, 3] and len(runs) == 2
+assert values(numbers.get_many(["c", "b", "a", "c"])) == [3, None, 9, 3]
 
 # Only a transaction that writes nothing may have more than 16 keys.
 keys = [str(number) for number in range(20)]

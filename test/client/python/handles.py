@@ -11,6 +11,7 @@ from anneal_client import (
     AsyncClient,
     AsyncConsistentBucket,
     Client,
+    ConflictError,
     ConsistentBucket,
     CrdtBucket,
     InvalidRequestError,
@@ -121,7 +122,7 @@ class Aliased:
         return {"visitCount" if by_alias else "visits": 5}
 
 
-lww.put("k", Aliased())
+LwwBucket(client, lww.name, parse=lambda _: Aliased()).put("k", Aliased())
 assert lww.get("k").value == {"visitCount": 5}
 
 # An update can leave a key unchanged, or delete it.
@@ -141,4 +142,31 @@ skipped = []
 listed = mixed.entries(limit=2, on_invalid=lambda key, _: skipped.append(key))
 assert ([entry.key for entry in listed], skipped) == (["b", "d"], ["a", "c"])
 assert [entry.key for entry in mixed.entries(limit=3, reverse=True, start="c")] == ["e", "d"]
+
+# A mirror leaves an invalid value out, and reports it once.
+skipped.clear()
+states = mixed.mirror(on_invalid=lambda key, _: skipped.append(key))
+assert list(next(states)) == ["b", "d", "e"]
+mixed.delete("b")
+assert {"d": 1, "e": 1} in states and sorted(skipped) == ["a", "c", "f"]
+states.close()
+
+# A read neither replaces the type of a bucket nor gives it one.
+ConsistentBucket(client, "read-typed").ready()
+for read in [
+    lambda h: h.get("k"),
+    lambda h: h.get_many(["a", "b"]),
+    lambda h: list(h.entries()),
+    lambda h: next(h.mirror()),
+]:
+    with pytest.raises(WrongTypeError):
+        read(LwwBucket(client, "read-typed"))
+    read(ConsistentBucket(client, "read-untyped"))
+untyped = ConsistentBucket(client, "read-untyped")
+assert untyped.get_many(["a", "b"]) == untyped.transaction(lambda tx: tx.get_many(["a", "b"])) == [None, None]
+assert [client.get_bucket(name).type for name in ["read-typed", "read-untyped"]] == ["consistent", "siblings"]
+
+# An update that keeps losing ends like a transaction.
+with pytest.raises(ConflictError):
+    consistent.update("busy", lambda _: consistent.increment("busy"), retry_for=0.1)
 client.close()

@@ -14,6 +14,7 @@ from weakref import WeakValueDictionary
 import httpx
 
 from . import _buckets, _httpx, _lease, _listing, _reads, _update, _watch, _writes
+from ._arguments import checked
 from ._caller import Caller
 from ._effects import (
     SILENCE_POLL_SECONDS,
@@ -39,9 +40,10 @@ def _method(
     operation: Callable[Concatenate[Caller, P], Steps[T]],
 ) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
     """Turns an operation with one result into a method of the client, with the same signature."""
+    start = checked(operation)
 
     async def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await self._run(operation(self._caller, *args, **kwargs))
+        return await self._run(start(self._caller, *args, **kwargs))
 
     functools.update_wrapper(method, operation)
     return method
@@ -51,9 +53,10 @@ def _iterator(
     operation: Callable[Concatenate[Caller, P], Stream[T]],
 ) -> Callable[Concatenate["AsyncClient", P], AsyncGenerator[T, None]]:
     """Turns an operation that emits items into a method that yields them."""
+    start = checked(operation)
 
     def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[T, None]:
-        return self._iterate(operation(self._caller, *args, **kwargs))
+        return self._iterate(start(self._caller, *args, **kwargs))
 
     functools.update_wrapper(method, operation)
     return method
@@ -90,6 +93,7 @@ class AsyncClient(BaseClient):
     set_bucket = _method(_buckets.set_bucket)
     drop_bucket = _method(_buckets.drop_bucket)
 
+    @checked
     @asynccontextmanager
     async def lock(
         self,
@@ -172,6 +176,7 @@ class AsyncLock(_lease.Lease):
         """Starts the lease again. Raises LockLostError if it had ended."""
         await self._run(self._renew())
 
+    @checked
     async def wait_until_lost(self, timeout: float = math.inf) -> bool:
         """Returns True as soon as `is_held` is false, or False after `timeout` seconds."""
         return bool(await self._run(self._wait_until_lost(timeout)))

@@ -5,29 +5,27 @@ import time
 from base64 import b64encode
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, Generic, TypeAlias, TypeVar, overload
 
-from . import _typed
-from ._caller import Call, Caller
+from . import _typed, batch
+from ._arguments import checked
+from ._caller import Answer, Call, Caller
 from ._effects import Sleep, Steps, T
-from ._errors import AnnealError, ConflictError, PreconditionFailedError, invalid
+from ._errors import AnnealError, ConflictError, PreconditionFailedError, WrongTypeError, invalid
 from ._requests import JSON_HEADERS, Ttl, json_body, seconds_of, segment, with_query
-from ._results import Missing, Siblings, Value
-from ._retry import Retries
+from ._results import Missing, Read, Siblings, Value
+from ._retry import RETRY_SECONDS, Retries, kept_losing
 from ._typed import Entry, Typed, V
 
-RETRY_SECONDS = 120
 _KEYS_MAX = 16
-# A writer that has lost a race pauses for up to this many times the duration of its attempt. Few writers then
-# run at once, which leaves gaps in which a reader of many keys gets its snapshot. The pause shrinks with each
-# further loss, because a client that paused longer after each loss would starve.
-_WRITER_PAUSE_FACTOR = 48
-_PAUSE_SECONDS_MAX = 8
+# `get_many` starts no further attempt at a snapshot after this time.
+_SNAPSHOT_SECONDS = 10
 
 _Check: TypeAlias = tuple[str, str | None]
 """A key with its ETag, or with None if it must have no value."""
 _Writes: TypeAlias = dict[str, tuple[bytes, int | None] | None]
 """The last write of each key: its JSON and its time to live, or None for a delete."""
+_Reads: TypeAlias = dict[str, Value | None]
 _Self = TypeVar("_Self", bound="_BaseAtomicWrite[Any]")
 
 
@@ -58,6 +56,8 @@ class Attempts:
         self._start = time.monotonic()
         self._deadline = self._start + seconds
         self._losses = 0
+        self.prefetched: _Reads = {}
+        """A snapshot from which the next run of a transaction reads."""
 
     def retrying(self, operation: Callable[[], Steps[T]]) -> Steps[T]:
         """Repeats an operation after transient errors that had no effect."""
@@ -85,25 +85,118 @@ class Attempts:
             for key, etag in checks
         ]
         body = json_body({"checks": conditions, "ops": [_operation_of(*write) for write in writes.items()]})
-        until = self._deadline if writes else None
+        try:
+            (yield from self.retrying(lambda: self._post(body, is_write=bool(writes)))).json("committed")
+            self._bucket.backoff.note_commit()
+        except WrongTypeError as error:
+            if writes or error.problem.get("bucketType") != "siblings":
+                raise
+            # Checks alone give the bucket no type. Until it has one, it has no keys.
+            if present := [key for key, etag in checks if etag is not None]:
+                self._bucket.has_type = self._bucket.is_readable = False
+                yield from _typed.check_type(self._bucket)
+                problem = {"key": present[0]}
+                raise PreconditionFailedError(
+                    "precondition_failed", error.detail, 412, error.node, problem
+                ) from error
 
-        def post(caller: Caller, name: str) -> Steps[None]:
-            path = with_query(f"/atomic/{segment('bucket', name)}", bucketType="consistent")
-            call = Call("POST", path, JSON_HEADERS, body, is_safe_to_retry=not writes, repeat_until=until)
-            (yield from caller.call(call)).json("committed")
-
-        yield from self.retrying(lambda: _typed.write(self._bucket, post))
-
-    def pause_after(self, refusal: AnnealError, writes: _Writes) -> Steps[None]:
+    def pause_after(self, refusal: AnnealError) -> Steps[None]:
         """Pauses after a lost race. Raises ConflictError if the time is over."""
         now = time.monotonic()
         if now >= self._deadline:
-            detail = f"other clients kept changing the key {refusal.problem.get('key')!r}"
-            raise ConflictError("conflict", detail, 409, refusal.node, refusal.problem) from refusal
+            raise kept_losing(refusal, refusal.problem.get("key")) from refusal
         self._losses += 1
-        pause = min((now - self._start) * (_WRITER_PAUSE_FACTOR if writes else 1), _PAUSE_SECONDS_MAX)
-        yield Sleep(random.uniform(0, min(pause / self._losses, (self._deadline - now) / 2)))
+        pause = self._bucket.backoff.longest_pause(now - self._start, self._losses)
+        yield Sleep(random.uniform(0, min(pause, (self._deadline - now) / 2)))
         self._start = time.monotonic()
+
+    def prepare_next_run(self, refusal: AnnealError, only_read: Sequence[str]) -> Steps[None]:
+        """Pauses after a run of a transaction has lost. If it has only read, the next run gets a snapshot."""
+        fits = 0 < len(only_read) <= _KEYS_MAX
+        # A function that reads new keys on each run loses in spite of its snapshots.
+        if not fits or self.prefetched or time.monotonic() >= self._deadline:
+            yield from self.pause_after(refusal)
+        # The next run may choose other keys, so the snapshot also has the earlier keys that fit.
+        keys = list(dict.fromkeys([*only_read, *self.prefetched]))[:_KEYS_MAX]
+        self.prefetched = (yield from self.retrying(lambda: self.snapshot(keys))) if fits else {}
+
+    def confirm(self, reads: _Reads) -> Steps[None]:
+        """Proves that any number of reads were a snapshot. Raises as `send` does."""
+        checks = _checks_of(reads)
+        groups = [checks]
+        if len(checks) > _KEYS_MAX:
+            # An ETag never returns, so a key that still has it has had it since the read. A missing key may
+            # have had a value meanwhile. So the missing keys are checked first and together.
+            present = [check for check in checks if check[1] is not None]
+            groups = [[check for check in checks if check[1] is None]]
+            groups += [present[start : start + _KEYS_MAX] for start in range(0, len(present), _KEYS_MAX)]
+        for group in groups:
+            yield from self.send(group, {})
+
+    def _post(self, body: bytes, *, is_write: bool) -> Steps[Answer]:
+        def post(caller: Caller, name: str) -> Steps[Answer]:
+            path = with_query(f"/atomic/{segment('bucket', name)}", bucketType="consistent")
+            until = self._deadline if is_write else None
+            return caller.call(
+                Call("POST", path, JSON_HEADERS, body, is_safe_to_retry=not is_write, repeat_until=until)
+            )
+
+        return _typed.write(self._bucket, post) if is_write else post(self._bucket.caller, self._bucket.name)
+
+    def snapshot(self, keys: Sequence[str]) -> Steps[_Reads]:
+        """Reads up to 16 different keys at one instant."""
+        while True:
+            try:
+                return (yield from self._try_snapshot(keys))
+            except (PreconditionFailedError, ConflictError) as refusal:
+                yield from self.pause_after(refusal)
+
+    def _try_snapshot(self, keys: Sequence[str]) -> Steps[_Reads]:
+        try:
+            answer = yield from self._post(json_body({"gets": keys}), is_write=False)
+        except AnnealError as error:
+            # A node of release 0.5.0 knows no `gets`, and a bucket may not have its type yet.
+            if error.code not in ("bad_body", "wrong_type"):
+                raise
+            reads = yield from _read(self._bucket, keys)
+            yield from self.confirm(reads)
+            return reads
+        results = zip(keys, answer.json("results")["results"], strict=True)
+        return _reads_of(
+            self._bucket, [batch.get(self._bucket.name, key)._decode(result) for key, result in results]
+        )
+
+
+def get_many(bucket: Typed[V], keys: Iterable[str]) -> Steps[list[Entry[V] | None]]:
+    """Reads several keys. The results are in the order of the keys.
+
+    In a consistent bucket, up to 16 different keys are a snapshot. More keys are none, so read them in a
+    `transaction` if you need one.
+    """
+    listed = list(keys)
+    different = list(dict.fromkeys(listed))
+    if bucket.type == "consistent" and 1 < len(different) <= _KEYS_MAX:
+        reads = yield from Attempts(bucket, _SNAPSHOT_SECONDS).snapshot(different)
+        return [None if read is None else bucket.entry_of(read) for read in map(reads.get, listed)]
+    found = yield from _typed.read_many(bucket, listed)
+    return [None if isinstance(read, Missing) else bucket.entry_of(read) for read in found]
+
+
+def _read(bucket: Typed[Any], keys: Sequence[str]) -> Steps[_Reads]:
+    return _reads_of(bucket, (yield from _typed.read_many(bucket, keys)))
+
+
+def _reads_of(bucket: Typed[Any], found: Sequence[Read]) -> _Reads:
+    reads: _Reads = {}
+    for read in found:
+        if isinstance(read, Siblings):
+            raise bucket.retyped(read.key)
+        reads[read.key] = None if isinstance(read, Missing) else read
+    return reads
+
+
+def _checks_of(reads: _Reads) -> list[_Check]:
+    return [(key, read.etag if read else None) for key, read in reads.items()]
 
 
 def _operation_of(key: str, put: tuple[bytes, int | None] | None) -> Mapping[str, object]:
@@ -120,22 +213,39 @@ class _BaseAtomicWrite(Generic[V]):
         self._checks: list[_Check] = []
         self._writes: _Writes = {}
 
-    def check(self: _Self, *entries: Entry[Any]) -> _Self:
-        """Requires that these entries, which `get` has returned, are unchanged."""
-        if not all(isinstance(entry, Entry) for entry in entries):
-            raise invalid("check takes an entry from get; for a key that has no value, use check_missing")
-        self._checks += [(entry.key, entry.etag) for entry in entries]
+    @overload
+    def check(self: _Self, *entries: Entry[Any]) -> _Self: ...
+    @overload
+    def check(self: _Self, key: str, found: Entry[Any] | None, /) -> _Self: ...
+    def check(self: _Self, *entries: object) -> _Self:
+        """Requires that these entries, which `get` has returned, are unchanged.
+
+        `check(key, bucket.get(key))` also takes a get that has found nothing. The key must then stay missing.
+        """
+        match entries:
+            case (str(key), None):
+                return self.check_missing(key)
+            case (str(key), Entry() as found) if found.key == key:
+                entries = (found,)
+        checks = [(entry.key, entry.etag) for entry in entries if isinstance(entry, Entry)]
+        if len(checks) < len(entries):
+            advice = "if that may have found nothing, call check(key, bucket.get(key)) or check_missing(key)"
+            raise invalid(f"check takes entries from get: {advice}")
+        self._checks += checks
         return self
 
+    @checked
     def check_missing(self: _Self, *keys: str) -> _Self:
         """Requires that these keys have no value."""
         self._checks += [(key, None) for key in keys]
         return self
 
+    @checked
     def put(self: _Self, key: str, value: V, *, ttl: Ttl | None = None) -> _Self:
         self._writes[key] = (self._bucket.encode(key, value), seconds_of(self._bucket.ttl_or(ttl)))
         return self
 
+    @checked
     def delete(self: _Self, key: str) -> _Self:
         self._writes[key] = None
         return self
@@ -154,12 +264,13 @@ class _BaseAtomicWrite(Generic[V]):
             except PreconditionFailedError as error:
                 return CommitResult(ok=False, key=error.problem.get("key"))
             except ConflictError as error:
-                yield from attempts.pause_after(error, self._writes)
+                yield from attempts.pause_after(error)
 
 
 class AtomicWrite(_BaseAtomicWrite[V]):
     """Collects checks and writes on up to 16 keys. The last write of a key wins."""
 
+    @checked
     def commit(self, *, retry_for: float = RETRY_SECONDS) -> CommitResult:
         """Applies all writes if all checks hold. It retries conflicts and transient errors."""
         result: CommitResult = self._run(self._commit(retry_for))
@@ -169,6 +280,7 @@ class AtomicWrite(_BaseAtomicWrite[V]):
 class AsyncAtomicWrite(_BaseAtomicWrite[V]):
     """Collects checks and writes on up to 16 keys. The last write of a key wins."""
 
+    @checked
     async def commit(self, *, retry_for: float = RETRY_SECONDS) -> CommitResult:
         """Applies all writes if all checks hold. It retries conflicts and transient errors."""
         result: CommitResult = await self._run(self._commit(retry_for))
@@ -180,15 +292,18 @@ class _BaseTransaction(Generic[V]):
         self._bucket = bucket
         self._run = run
         self._attempts = attempts
-        self._reads: dict[str, Value | None] = {}
+        self._snapshot = attempts.prefetched
+        self._reads: _Reads = {}
         self._writes: _Writes = {}
         self._has_ended = False
 
+    @checked
     def put(self, key: str, value: V, *, ttl: Ttl | None = None) -> None:
         """Stores a value when the transaction commits. Like any put, it sets the expiry anew."""
         self._refuse_if_ended()
         self._writes[key] = (self._bucket.encode(key, value), seconds_of(self._bucket.ttl_or(ttl)))
 
+    @checked
     def delete(self, key: str) -> None:
         """Deletes a key when the transaction commits."""
         self._refuse_if_ended()
@@ -196,13 +311,13 @@ class _BaseTransaction(Generic[V]):
 
     def _get_many(self, keys: Iterable[str]) -> Steps[list[TransactionEntry[V] | None]]:
         self._refuse_if_ended()
-        listed = _typed.list_of_keys(keys)
+        listed = list(keys)
         unread = [key for key in listed if key not in self._writes and key not in self._reads]
-        for read in (yield from self._attempts.retrying(lambda: _typed.read_many(self._bucket, unread))):
-            if isinstance(read, Siblings):
-                raise self._bucket.retyped(read.key)
+        absent = [key for key in unread if key not in self._snapshot]
+        found = self._snapshot | (yield from self._attempts.retrying(lambda: _read(self._bucket, absent)))
+        for key in unread:
             # Another task may have read the key meanwhile, and the function must not see two values.
-            self._reads.setdefault(read.key, None if isinstance(read, Missing) else read)
+            self._reads.setdefault(key, found[key])
         return [self._entry_of(key) for key in listed]
 
     def _entry_of(self, key: str) -> TransactionEntry[V] | None:
@@ -220,19 +335,13 @@ class _BaseTransaction(Generic[V]):
         """
         self._has_ended = True
         writes = {} if has_raised else self._writes
-        checks = [(key, read.etag if read else None) for key, read in self._reads.items()]
-        groups = [checks]
-        if not writes and len(checks) > _KEYS_MAX:
-            # An ETag never returns, so a key that still has it has had it since the read. A missing key may
-            # have had a value meanwhile. So the missing keys are checked first and together.
-            present = [check for check in checks if check[1] is not None]
-            groups = [[check for check in checks if check[1] is None]]
-            groups += [present[start : start + _KEYS_MAX] for start in range(0, len(present), _KEYS_MAX)]
         try:
-            for group in groups:
-                yield from self._attempts.send(group, writes)
+            if writes:
+                yield from self._attempts.send(_checks_of(self._reads), writes)
+            elif not self._reads.keys() <= self._snapshot.keys():
+                yield from self._attempts.confirm(self._reads)
         except (PreconditionFailedError, ConflictError) as refusal:
-            yield from self._attempts.pause_after(refusal, writes)
+            yield from self._attempts.prepare_next_run(refusal, [] if writes else list(self._reads))
             return False
         return True
 
@@ -244,10 +353,12 @@ class _BaseTransaction(Generic[V]):
 class Transaction(_BaseTransaction[V]):
     """One run of a transaction's function. It sees its own writes, and reads each key only once."""
 
+    @checked
     def get(self, key: str) -> TransactionEntry[V] | None:
         """Reads a key. Returns None if it has no value."""
         return self.get_many([key])[0]
 
+    @checked
     def get_many(self, keys: Iterable[str]) -> list[TransactionEntry[V] | None]:
         """Reads several keys. The results are in the order of the keys."""
         return list(self._run(self._get_many(keys)))
@@ -256,10 +367,12 @@ class Transaction(_BaseTransaction[V]):
 class AsyncTransaction(_BaseTransaction[V]):
     """One run of a transaction's function. It sees its own writes, and reads each key only once."""
 
+    @checked
     async def get(self, key: str) -> TransactionEntry[V] | None:
         """Reads a key. Returns None if it has no value."""
         return (await self.get_many([key]))[0]
 
+    @checked
     async def get_many(self, keys: Iterable[str]) -> list[TransactionEntry[V] | None]:
         """Reads several keys. The results are in the order of the keys."""
         return list(await self._run(self._get_many(keys)))

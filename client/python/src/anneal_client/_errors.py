@@ -79,7 +79,7 @@ class PreconditionFailedError(AnnealError):
 
 
 class ConflictError(AnnealError):
-    """An atomic write or a transaction has lost to other clients until its time was over."""
+    """An update, an atomic write or a transaction has lost to other clients until its time was over."""
 
     advice = "Nothing was written. Call again, or pass a longer `retry_for`."
 

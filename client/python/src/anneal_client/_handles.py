@@ -6,14 +6,16 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from typing import Any, Concatenate, Generic, ParamSpec
 
-from . import _typed
+from . import _atomic, _typed
+from ._arguments import checked
 from ._async_client import AsyncClient, AsyncLock
-from ._atomic import RETRY_SECONDS, AsyncAtomicWrite, AsyncTransaction, AtomicWrite, Attempts, Transaction
+from ._atomic import AsyncAtomicWrite, AsyncTransaction, AtomicWrite, Attempts, Transaction
 from ._buckets import BucketType
 from ._client import Client, Lock
 from ._effects import Steps, Stream, T
 from ._errors import WrongTypeError, invalid
 from ._requests import Ttl
+from ._retry import RETRY_SECONDS
 from ._typed import Parse, Resolve, Typed, V
 
 P = ParamSpec("P")
@@ -22,8 +24,10 @@ P = ParamSpec("P")
 def _method(
     operation: Callable[Concatenate[Typed[V], P], Steps[T]],
 ) -> Callable[Concatenate["_Handle[V]", P], T]:
+    start = checked(operation)
+
     def method(self: "_Handle[V]", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return self._client._run(operation(self._typed, *args, **kwargs))
+        return self._client._run(start(self._typed, *args, **kwargs))
 
     functools.update_wrapper(method, operation)
     return method
@@ -32,8 +36,10 @@ def _method(
 def _iterator(
     operation: Callable[Concatenate[Typed[V], P], Stream[T]],
 ) -> Callable[Concatenate["_Handle[V]", P], Generator[T, None, None]]:
+    start = checked(operation)
+
     def method(self: "_Handle[V]", /, *args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
-        yield from self._client._iterate(operation(self._typed, *args, **kwargs))
+        return self._client._iterate(start(self._typed, *args, **kwargs))
 
     functools.update_wrapper(method, operation)
     return method
@@ -44,6 +50,7 @@ class _Handle(Generic[V]):
 
     _type: BucketType
 
+    @checked
     def __init__(
         self, client: Client, name: str, *, parse: Parse[V] | None = None, ttl: Ttl | None = None
     ) -> None:
@@ -54,7 +61,7 @@ class _Handle(Generic[V]):
 
     ready = _method(_typed.ready)
     get = _method(_typed.get)
-    get_many = _method(_typed.get_many)
+    get_many = _method(_atomic.get_many)
     delete = _method(_typed.delete)
     entries = _iterator(_typed.entries)
     mirror = _iterator(_typed.mirror)
@@ -75,6 +82,7 @@ class ConsistentBucket(_Handle[V]):
         """Starts a write of up to 16 keys that takes effect all or not at all."""
         return AtomicWrite(self._typed, self._client._run)
 
+    @checked
     def transaction(self, function: Callable[[Transaction[V]], T], *, retry_for: float = RETRY_SECONDS) -> T:
         """Runs a function that reads and writes up to 16 keys at one instant, and returns its result.
 
@@ -82,8 +90,6 @@ class ConsistentBucket(_Handle[V]):
         raises, nothing is written. A function that writes nothing may read more keys, and sees a snapshot.
         After `retry_for` seconds, the call raises ConflictError or the last transient error.
         """
-        if inspect.iscoroutinefunction(function):
-            raise invalid("an async function needs the transaction of an AsyncConsistentBucket")
         attempts = Attempts(self._typed, retry_for)
         while True:
             tx = Transaction(self._typed, self._client._run, attempts)
@@ -93,9 +99,13 @@ class ConsistentBucket(_Handle[V]):
                 if self._client._run(tx._end(has_raised=True)):
                     raise
             else:
+                if inspect.iscoroutine(result):
+                    result.close()
+                    raise invalid("an async function needs the transaction of an AsyncConsistentBucket")
                 if self._client._run(tx._end(has_raised=False)):
                     return result
 
+    @checked
     @contextmanager
     def lock(
         self, key: str, *, ttl: Ttl, wait: float = 0, holder: str | None = None, auto_renew: bool = False
@@ -130,6 +140,7 @@ class SiblingsBucket(_Handle[V]):
 
     _type = "siblings"
 
+    @checked
     def __init__(
         self,
         client: Client,
@@ -151,8 +162,10 @@ class SiblingsBucket(_Handle[V]):
 def _async_method(
     operation: Callable[Concatenate[Typed[V], P], Steps[T]],
 ) -> Callable[Concatenate["_AsyncHandle[V]", P], Coroutine[Any, Any, T]]:
+    start = checked(operation)
+
     async def method(self: "_AsyncHandle[V]", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await self._client._run(operation(self._typed, *args, **kwargs))
+        return await self._client._run(start(self._typed, *args, **kwargs))
 
     functools.update_wrapper(method, operation)
     return method
@@ -161,8 +174,10 @@ def _async_method(
 def _async_iterator(
     operation: Callable[Concatenate[Typed[V], P], Stream[T]],
 ) -> Callable[Concatenate["_AsyncHandle[V]", P], AsyncGenerator[T, None]]:
+    start = checked(operation)
+
     def method(self: "_AsyncHandle[V]", /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[T, None]:
-        return self._client._iterate(operation(self._typed, *args, **kwargs))
+        return self._client._iterate(start(self._typed, *args, **kwargs))
 
     functools.update_wrapper(method, operation)
     return method
@@ -173,6 +188,7 @@ class _AsyncHandle(Generic[V]):
 
     _type: BucketType
 
+    @checked
     def __init__(
         self, client: AsyncClient, name: str, *, parse: Parse[V] | None = None, ttl: Ttl | None = None
     ) -> None:
@@ -183,7 +199,7 @@ class _AsyncHandle(Generic[V]):
 
     ready = _async_method(_typed.ready)
     get = _async_method(_typed.get)
-    get_many = _async_method(_typed.get_many)
+    get_many = _async_method(_atomic.get_many)
     delete = _async_method(_typed.delete)
     entries = _async_iterator(_typed.entries)
     mirror = _async_iterator(_typed.mirror)
@@ -204,6 +220,7 @@ class AsyncConsistentBucket(_AsyncHandle[V]):
         """Starts a write of up to 16 keys that takes effect all or not at all."""
         return AsyncAtomicWrite(self._typed, self._client._run)
 
+    @checked
     async def transaction(
         self, function: Callable[[AsyncTransaction[V]], Awaitable[T]], *, retry_for: float = RETRY_SECONDS
     ) -> T:
@@ -220,6 +237,7 @@ class AsyncConsistentBucket(_AsyncHandle[V]):
                 if await self._client._run(tx._end(has_raised=False)):
                     return result
 
+    @checked
     @asynccontextmanager
     async def lock(
         self, key: str, *, ttl: Ttl, wait: float = 0, holder: str | None = None, auto_renew: bool = False
@@ -254,6 +272,7 @@ class AsyncSiblingsBucket(_AsyncHandle[V]):
 
     _type = "siblings"
 
+    @checked
     def __init__(
         self,
         client: AsyncClient,

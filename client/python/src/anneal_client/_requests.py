@@ -72,6 +72,8 @@ def with_query(path: str, server_timeout: float | None = None, **query: object) 
     """
     if _FRAGILE.search(path):
         path = "/~" + path.replace("~", "%7E").replace("%", "~")
+    if server_timeout == math.inf:
+        raise invalid("server_timeout must be a finite number of seconds")
     if server_timeout is not None:
         query["timeout"] = math.ceil(server_timeout * 1000)
     pairs = [f"{name}={_parameter(name, value)}" for name, value in query.items() if value is not None]
@@ -110,6 +112,27 @@ def json_body(document: object) -> bytes:
         return json.dumps(document, allow_nan=False, separators=(",", ":")).encode()
     except (TypeError, ValueError) as error:
         raise invalid(f"an argument cannot be sent as JSON: {error}") from None
+
+
+def change_by_json(value: object, integer_max: float = math.inf) -> str | None:
+    """Names a part of the value that JSON would change, or returns None."""
+    parts, seen = [value], set()
+    while parts:
+        part = parts.pop()
+        if type(part) is list or type(part) is dict:
+            if type(part) is dict and any(type(name) is not str for name in part):
+                return "a dict with a key that is not a str"
+            # A value that contains itself is left to `json.dumps`, which refuses it.
+            if id(part) not in seen:
+                seen.add(id(part))
+                parts += part.values() if type(part) is dict else part
+        elif (type(part) is int and abs(part) > integer_max) or (
+            type(part) is float and not math.isfinite(part)
+        ):
+            return f"the number {part}"
+        elif part is not None and type(part) not in (str, bool, int, float):
+            return f"a value of the type {type(part).__name__}"
+    return None
 
 
 def headers_of(given: Mapping[str, str | None]) -> dict[str, bytes]:

@@ -3,17 +3,24 @@
 import asyncio
 import functools
 import inspect
+import math
 import random
 import time
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar, cast
 
-from ._errors import AnnealError, OutcomeUnknownError
+from ._errors import AnnealError, ConflictError, OutcomeUnknownError, invalid
 
 F = TypeVar("F", bound=Callable[..., Any])
+RETRY_SECONDS = 120
+"""The default time limit of an update, an atomic write and a transaction."""
 _REPEAT_SECONDS = 30
 _FIRST_PAUSE_SECONDS = 0.05
 _LONGEST_PAUSE_SECONDS = 1.0
+_PAUSE_GROWTH = 4
+_PAUSE_DECAY = 0.9
+_PAUSE_FACTOR_MAX = 48
+_RACE_PAUSE_SECONDS_MAX = 2
 
 
 class Retries:
@@ -37,11 +44,38 @@ class Retries:
         raise error
 
 
+class Backoff:
+    """Chooses the pause after a lost race, as a multiple of the duration of the lost attempt.
+
+    The multiple is 1 where conflicts are rare. It grows with each loss of the handle and falls slowly with
+    each commit, so on a busy key few writers run at once.
+    """
+
+    _factor = 1.0
+
+    def note_commit(self) -> None:
+        self._factor = max(1, self._factor * _PAUSE_DECAY)
+
+    def longest_pause(self, attempt_seconds: float, losses: int) -> float:
+        # A call that has lost often pauses less, because the winner starts its next call at once.
+        pause = min(attempt_seconds * self._factor, _RACE_PAUSE_SECONDS_MAX) / math.sqrt(losses)
+        self._factor = min(self._factor * _PAUSE_GROWTH, _PAUSE_FACTOR_MAX)
+        return pause
+
+
+def kept_losing(refusal: AnnealError, key: object) -> ConflictError:
+    """Returns the error of an update or a transaction that has lost every race until its time was over."""
+    detail = f"other clients kept changing the key {key!r}"
+    return ConflictError("conflict", detail, 409, refusal.node, {**refusal.problem, "key": key})
+
+
 def repeatable(function: F) -> F:
     """Marks a plain or async function as safe to run twice, and repeats it after transient errors.
 
     It does so for 30 seconds, also after OutcomeUnknownError, and then raises the last error.
     """
+    if not callable(function):
+        raise invalid(f"repeatable takes a function, not {type(function).__name__}")
 
     def blocking(*args: Any, **kwargs: Any) -> Any:
         attempt = functools.partial(function, *args, **kwargs)

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Literal, TypeAlias
 from urllib.parse import urlsplit
 
+from ._arguments import checked
 from ._caller import Caller
 from ._idempotency import IdempotencyKeys
 from ._node_table import NodeTable, RoutingMode
@@ -27,6 +28,7 @@ class _Default(enum.Enum):
 class BaseClient:
     """The settings and the state that both clients have."""
 
+    @checked
     def __init__(
         self,
         nodes: str | Sequence[str],
@@ -153,6 +155,6 @@ def _checked(token: str, source: str) -> str:
 
     Without this check, the error for an invalid header would quote the token.
     """
-    if not re.fullmatch("[!-~]+", token.strip()):
+    if not isinstance(token, str) or not re.fullmatch("[!-~]+", token.strip()):
         raise ValueError(f"{source} does not hold a token, which is ASCII text without spaces")
     return token.strip()

@@ -21,8 +21,9 @@ from ._errors import (
     WrongTypeError,
     invalid,
 )
-from ._requests import Ttl
+from ._requests import Ttl, change_by_json
 from ._results import Missing, Read, Siblings, Value, Version
+from ._retry import RETRY_SECONDS, Backoff
 from ._update import NoValue
 from .ops import Op
 
@@ -31,6 +32,7 @@ V = TypeVar("V")
 Parse: TypeAlias = Callable[[Any], V]
 """Checks parsed JSON and returns the application's value, as `Model.model_validate` of pydantic does."""
 Resolve: TypeAlias = Callable[[list[V]], V]
+OnInvalid: TypeAlias = Callable[[str, AnnealError], object]
 _JSON = "application/json"
 _KEYS_PER_BATCH = 100
 
@@ -59,22 +61,29 @@ class Typed(Generic[V]):
     ttl: Ttl | None
     resolve: Resolve[V] | None = None
     has_type: bool = False
+    is_readable: bool = False
+    backoff: Backoff = dataclasses.field(default_factory=Backoff)
 
     def decode(self, key: str, data: bytes) -> V:
         try:
             parsed = json.loads(data)
             value: V = parsed if self.parse is None else self.parse(parsed)
-        except (ValueError, TypeError, KeyError) as error:
+        except Exception as error:
             raise self._invalid(key, error) from error
         return value
 
     def encode(self, key: str, value: V) -> bytes:
         """Checks the JSON and not the given value, because that is what a reader will get."""
         data = self._dump(key, value)
-        if self.parse is None:
+        change = change_by_json(value)
+        if self.parse is None and change is None:
             return data
+        returned = self.decode(key, data)
+        if change is not None and (self.parse is None or not _is_same(returned, value)):
+            advice = "convert it to plain JSON, or give the handle a `parse` that restores it"
+            raise self._invalid(key, f"a read would not return {change} unchanged: {advice}")
         # Each update passes the value through `parse` again.
-        once = self._dump(key, self.decode(key, data))
+        once = self._dump(key, returned)
         if once == data or once == self._dump(key, self.decode(key, once)):
             return data
         raise self._invalid(key, "it would change at each update, because `parse` changes its own output")
@@ -82,7 +91,7 @@ class Typed(Generic[V]):
     def _dump(self, key: str, value: V) -> bytes:
         try:
             return json.dumps(value, default=_plain, allow_nan=False).encode()
-        except (ValueError, TypeError) as error:
+        except (ValueError, TypeError, RecursionError) as error:
             raise self._invalid(key, error) from error
 
     def values_of(self, key: str, versions: Sequence[Version]) -> list[V]:
@@ -115,6 +124,12 @@ class Typed(Generic[V]):
         return invalid(detail, "invalid_value")
 
 
+def _is_same(returned: object, given: object) -> bool:
+    """The objects of a class without `__eq__` never compare as equal, so only their type counts."""
+    has_equality = type(given).__eq__ is not object.__eq__
+    return type(returned) is type(given) and (not has_equality or returned == given)
+
+
 def _plain(value: object) -> object:
     """Turns a dataclass or a model of pydantic into plain data."""
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
@@ -125,7 +140,7 @@ def _plain(value: object) -> object:
 
 
 def ready(bucket: Typed[V]) -> Steps[None]:
-    """Gives the bucket its type, unless it has it. The first call of any other method does so too.
+    """Gives the bucket its type, unless it has it. The first write does so too.
 
     A token without the role `admin` can only check the type, and gets WrongTypeError for another.
     """
@@ -140,6 +155,18 @@ def ready(bucket: Typed[V]) -> Steps[None]:
             detail = f"bucket {bucket.name!r} has the type {present}, and this token may not change that"
             raise WrongTypeError("wrong_type", f"{detail}: {advice}") from error
     bucket.has_type = True
+
+
+def check_type(bucket: Typed[V]) -> Steps[None]:
+    """Raises WrongTypeError if the bucket has another type. A read calls it, and so sets no type."""
+    if bucket.has_type or bucket.is_readable:
+        return
+    present = yield from _buckets.get_bucket(bucket.caller, bucket.name)
+    # An empty bucket of the default type may still be waiting for its first write.
+    if present.type != bucket.type and (present.type != "siblings" or present.keys > 0):
+        detail = f"bucket {bucket.name!r} has the type {present.type}, not {bucket.type}"
+        raise WrongTypeError("wrong_type", f"{detail}: use a handle of its type, or another bucket")
+    bucket.is_readable = True
 
 
 def ready_again(bucket: Typed[V]) -> Steps[None]:
@@ -170,26 +197,14 @@ def write(
 
 def get(bucket: Typed[V], key: str) -> Steps[Entry[V] | None]:
     """Reads a key. Returns None if it has no value."""
-    yield from ready(bucket)
+    yield from check_type(bucket)
     read = yield from _reads.get(bucket.caller, bucket.name, key)
     return None if isinstance(read, Missing) else bucket.entry_of(read)
 
 
-def get_many(bucket: Typed[V], keys: Iterable[str]) -> Steps[list[Entry[V] | None]]:
-    """Reads several keys. The results are in the order of the keys, and are no snapshot."""
-    reads = yield from read_many(bucket, list_of_keys(keys))
-    return [None if isinstance(read, Missing) else bucket.entry_of(read) for read in reads]
-
-
-def list_of_keys(keys: Iterable[str]) -> list[str]:
-    if isinstance(keys, str):
-        raise invalid("get_many takes a list of keys, not one str")
-    return list(keys)
-
-
 def read_many(bucket: Typed[V], keys: Sequence[str]) -> Steps[list[Read]]:
     """Reads keys in batches. A key whose read fails there is read again alone, which can fail over."""
-    yield from ready(bucket)
+    yield from check_type(bucket)
     reads: list[Read] = []
     for start in range(0, len(keys), _KEYS_PER_BATCH):
         some = keys[start : start + _KEYS_PER_BATCH]
@@ -218,8 +233,14 @@ def delete_if(bucket: Typed[V], key: str, *, if_match: str | None = None) -> Ste
 
 def delete_seen(bucket: Typed[V], key: str, *, replacing: Entry[V] | None = None) -> Steps[None]:
     """Deletes the entry `replacing` and spares later writes, or without that entry all present values."""
-    context = None if replacing is None else replacing.context
+    context = None if replacing is None else _context_of(replacing, key)
     yield from write(bucket, _writes.delete, key, context=context, bucket_type=bucket.type)
+
+
+def _context_of(replacing: Entry[V], key: str) -> str | None:
+    if replacing.key != key:
+        raise invalid(f"`replacing` is an entry of the key {replacing.key!r}: pass one of the key {key!r}")
+    return replacing.context
 
 
 def entries(
@@ -230,13 +251,13 @@ def entries(
     end: str | None = None,
     reverse: bool = False,
     limit: int | None = None,
-    on_invalid: Callable[[str, AnnealError], object] | None = None,
+    on_invalid: OnInvalid | None = None,
 ) -> Stream[Entry[V]]:
     """Yields the entries of a range, in the order of their keys.
 
     It skips a value that is not JSON or fails `parse`, and passes its key and the error to `on_invalid`.
     """
-    yield from ready(bucket)
+    yield from check_type(bucket)
     skipped, last = 0, ""
 
     def convert(read: Value | Siblings) -> Entry[V] | None:
@@ -262,11 +283,29 @@ def entries(
         start, end = (start, last) if reverse else (last + "\0", end)
 
 
-def mirror(bucket: Typed[V], *, prefix: str | None = None) -> Stream[dict[str, V]]:
-    """Yields all values by their keys once it has loaded them, and again after each change."""
-    yield from ready(bucket)
-    states = _watch.mirror(bucket.caller, bucket.name, prefix=prefix)
-    yield from _mapped(states, lambda state: {key: bucket.entry_of(state[key]).value for key in state})
+def mirror(
+    bucket: Typed[V], *, prefix: str | None = None, on_invalid: OnInvalid | None = None
+) -> Stream[dict[str, V]]:
+    """Yields all values by their keys once it has loaded them, and again after each change.
+
+    It leaves out a value that is not JSON or fails `parse`, and passes its key and the error to `on_invalid`.
+    """
+    yield from check_type(bucket)
+    previous: dict[str, Value | Siblings] = {}
+
+    def convert(state: dict[str, Value | Siblings]) -> dict[str, V]:
+        nonlocal previous
+        values = {}
+        for key, read in state.items():
+            try:
+                values[key] = bucket.entry_of(read).value
+            except InvalidRequestError as error:
+                if on_invalid is not None and previous.get(key) != read:
+                    on_invalid(key, error)
+        previous = state
+        return values
+
+    yield from _mapped(_watch.mirror(bucket.caller, bucket.name, prefix=prefix), convert)
 
 
 def _mapped(stream: Stream[T], convert: Callable[[T], V | None]) -> Stream[V]:
@@ -306,7 +345,9 @@ def put_merging(
     if replacing is not None:
         # If many puts have replaced the same entry, this one merges what they have left.
         with suppress(TooManySiblingsError):
-            return (yield from _store(bucket, key, value, ttl, context=replacing.context))
+            return (yield from _store(bucket, key, value, ttl, context=_context_of(replacing, key)))
+    # The resolver might hide a value that the handle cannot return.
+    bucket.encode(key, value)
     yield from _change(bucket, key, lambda held: bucket.merged(key, [*held, value]), bucket.ttl_or(ttl))
 
 
@@ -326,23 +367,32 @@ def create(bucket: Typed[V], key: str, value: V, *, ttl: Ttl | None = None) -> S
 
 
 def update(
-    bucket: Typed[V], key: str, updater: Callable[[V | None], V | NoValue], *, ttl: Ttl | None = None
+    bucket: Typed[V],
+    key: str,
+    updater: Callable[[V | None], V | NoValue],
+    *,
+    ttl: Ttl | None = None,
+    retry_for: float = RETRY_SECONDS,
 ) -> Steps[V | None]:
     """Passes the value of a key, or None, to `updater`, and stores and returns the result.
 
     `updater` runs again if another client was first. If it raises, nothing is written. The key keeps its
     expiry unless `ttl` is given. If `updater` returns `DELETE_KEY` or `UNCHANGED`, the update returns what
-    the key then has.
+    the key then has. After `retry_for` seconds, it raises ConflictError or the last transient error.
     """
 
     def compute(held: list[V]) -> V | NoValue:
         return updater(bucket.merged(key, held) if held else None)
 
-    return (yield from _change(bucket, key, compute, ttl))
+    return (yield from _change(bucket, key, compute, ttl, retry_for))
 
 
 def _change(
-    bucket: Typed[V], key: str, compute: Callable[[list[V]], V | NoValue], ttl: Ttl | None
+    bucket: Typed[V],
+    key: str,
+    compute: Callable[[list[V]], V | NoValue],
+    ttl: Ttl | None,
+    retry_for: float = RETRY_SECONDS,
 ) -> Steps[V | None]:
     kept: list[Version] = []
 
@@ -354,7 +404,14 @@ def _change(
         return _update.Content(bucket.encode(key, value), content_type=None if versions else _JSON)
 
     updated = yield from write(
-        bucket, _update.update, key, merge, ttl=ttl, ttl_if_new=bucket.ttl, bucket_type=bucket.type
+        bucket,
+        _update.update,
+        key,
+        merge,
+        ttl=ttl,
+        ttl_if_new=bucket.ttl,
+        bucket_type=bucket.type,
+        retry_for=retry_for,
     )
     if updated is None:
         return bucket.merged(key, bucket.values_of(key, kept)) if kept else None

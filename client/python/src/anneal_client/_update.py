@@ -12,7 +12,7 @@ from ._errors import AnnealError, PreconditionFailedError
 from ._reads import get
 from ._requests import Data, Quorum, Ttl, bytes_of, key_path
 from ._results import Missing, Read, Siblings, Version, Written
-from ._retry import Retries
+from ._retry import RETRY_SECONDS, Retries, kept_losing
 from ._writes import delete, put
 
 
@@ -56,7 +56,7 @@ def update(
     content_type: str | None = None,
     meta: Mapping[str, str] | None = None,
     bucket_type: BucketType | None = None,
-    retry_for: float = 10,
+    retry_for: float = RETRY_SECONDS,
     r: Quorum | None = None,
     w: Quorum | None = None,
     sloppy: bool | None = None,
@@ -69,8 +69,8 @@ def update(
     If it returns `DELETE_KEY` or `UNCHANGED`, the update returns None.
 
     In a consistent bucket this is a compare-and-set, which starts again if another client was first.
-    Transient errors are retried for `retry_for` seconds, but an unknown outcome is not. Updates of one key by
-    one client run one after the other, so `merge` must not update its own key.
+    After `retry_for` seconds, it raises ConflictError or the last transient error. An unknown outcome is not
+    retried. Updates of one key by one client run one after the other, so `merge` must not update its own key.
     The key keeps its expiry and its content type unless others are given, but not its metadata.
     `ttl_if_new` applies only to a key without a value.
     """
@@ -115,9 +115,12 @@ def update(
                 )
                 return Updated(**vars(written), value=value)
             except AnnealError as error:
-                needs_read = error.code in ("precondition_failed", "too_many_siblings", "stale")
+                has_lost = error.code in ("precondition_failed", "conflict") and not error.may_be_applied
+                needs_read = has_lost or error.code in ("too_many_siblings", "stale")
                 may_retry = not error.may_be_applied and (needs_read or error.is_transient)
-                yield Sleep(retries.pause_after(error, may_retry=may_retry))
+                yield Sleep(
+                    retries.pause_after(kept_losing(error, key) if has_lost else error, may_retry=may_retry)
+                )
 
 
 def _versions_of(read: Read) -> list[Version]:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeAlias, TypeVar
 
+from ._arguments import checked
 from ._caller import Call, Caller, is_node_unavailable
 from ._effects import Steps
 from ._errors import AnnealError, BatchError, error_of
@@ -31,6 +32,7 @@ class Operation(Generic[_T_co]):
         return bool(self._fields["op"] != "get")
 
 
+@checked
 def get(bucket: str, key: str) -> Operation[Read]:
     def decode(result: _Fields) -> Read:
         return missing_of_json(key, result) if result["status"] == 404 else read_of_json(key, result)
@@ -38,6 +40,7 @@ def get(bucket: str, key: str) -> Operation[Read]:
     return Operation(_fields("get", bucket, key), decode)
 
 
+@checked
 def put(
     bucket: str,
     key: str,
@@ -63,6 +66,7 @@ def put(
     return Operation(fields, written_of_json)
 
 
+@checked
 def delete(
     bucket: str,
     key: str,
@@ -75,6 +79,7 @@ def delete(
     return Operation(fields, written_of_json)
 
 
+@checked
 def patch(
     bucket: str,
     key: str,
@@ -102,6 +107,7 @@ def patch(
     return Operation(fields, decode)
 
 
+@checked
 def increment(
     bucket: str,
     key: str,
@@ -120,6 +126,7 @@ def increment(
     return Operation(fields, decode)
 
 
+@checked
 def touch(
     bucket: str,
     key: str,

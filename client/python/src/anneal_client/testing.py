@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+from ._arguments import checked
 from ._client import Client
 
 
@@ -20,6 +21,7 @@ class TemporaryNode:
     client: Client
 
 
+@checked
 @contextmanager
 def temporary_node(
     *, redis: bool = False, settings: Mapping[str, object] = {}, command: Sequence[str] = ("anneal",)
