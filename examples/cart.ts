@@ -1,47 +1,18 @@
-/** A cart that several devices change at once. No added item is lost, and no removed item returns. */
-import { type AnnealClient, connect, retry } from './anneal.ts'
+/** A cart that several devices change at once. No change is lost, and each takes effect once. */
+import { type AnnealClient, connect } from './anneal.ts'
 
-type Line = { readonly id: string; readonly item: string; readonly quantity: number }
-type Cart = { readonly added?: readonly Line[]; readonly removed?: readonly string[] }
+type Line = { readonly item: string; readonly quantity: number }
+const cartsOf = (client: AnnealClient) => client.consistentBucket<Line[]>('carts')
 
-const cartsOf = (client: AnnealClient) =>
-  client.crdtBucket<Cart>('carts', { ttlSeconds: 30 * 86_400 })
-
-export async function add(client: AnnealClient, cart: string, item: string, quantity: number) {
-  // A set holds this line once, however often the patch is applied.
-  const line: Line = { id: crypto.randomUUID(), item, quantity }
-  await retry(() => cartsOf(client).patch(cart, [{ op: 'add', path: '/added', value: line }]))
-}
-
-/** Removes the lines of an item that this device can see. A line that is added meanwhile stays. */
-export async function remove(client: AnnealClient, cart: string, item: string) {
-  const lines = (await linesOf(client, cart)).filter((line) => line.item === item)
-  const ops = lines.map(({ id }) => ({ op: 'add', path: '/removed', value: id }) as const)
-  if (ops.length > 0) await retry(() => cartsOf(client).patch(cart, ops))
-}
-
-export async function discard(client: AnnealClient, cart: string) {
-  await retry(() => cartsOf(client).delete(cart))
-}
-
-export async function quantities(client: AnnealClient, cart: string) {
-  const sums = new Map<string, number>()
-  for (const { item, quantity } of await linesOf(client, cart)) {
-    sums.set(item, (sums.get(item) ?? 0) + quantity)
-  }
-  return sums
-}
-
-async function linesOf(client: AnnealClient, cart: string): Promise<Line[]> {
-  const entry = await retry(() => cartsOf(client).get(cart))
-  const { added = [], removed = [] } = entry?.value ?? {}
-  return added.filter(({ id }) => !removed.includes(id))
-}
+export const add = (client: AnnealClient, cart: string, line: Line) =>
+  cartsOf(client).update(cart, (lines = []) => [...lines, line])
+export const remove = (client: AnnealClient, cart: string, item: string) =>
+  cartsOf(client).update(cart, (lines = []) => lines.filter((line) => line.item !== item))
 
 if (import.meta.main) {
   const [phone, laptop] = [connect(), connect()]
   const cart = crypto.randomUUID()
-  await Promise.all([add(phone, cart, 'milk', 1), add(laptop, cart, 'tea', 1)])
-  await Promise.all([remove(phone, cart, 'milk'), add(laptop, cart, 'tea', 2)])
-  console.log('the cart has', Object.fromEntries(await quantities(phone, cart)))
+  await add(phone, cart, { item: 'milk', quantity: 1 })
+  await Promise.all([remove(phone, cart, 'milk'), add(laptop, cart, { item: 'tea', quantity: 2 })])
+  console.log('the cart has', (await cartsOf(phone).get(cart))?.value)
 }

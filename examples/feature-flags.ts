@@ -1,5 +1,5 @@
 /** Feature flags that every instance of an application keeps in memory, and that follow each change. */
-import { type AnnealClient, connect, hasCode } from './anneal.ts'
+import { type AnnealClient, connect } from './anneal.ts'
 
 const flagsOf = (client: AnnealClient) => client.consistentBucket<boolean>('flags')
 
@@ -13,22 +13,8 @@ export async function deleteFlag(client: AnnealClient, name: string): Promise<vo
 }
 
 /** Yields all flags once they are loaded, and again after each change, until the signal aborts. */
-export async function* followFlags(client: AnnealClient, signal: AbortSignal) {
-  while (!signal.aborted) {
-    const flags = new Map<string, boolean>()
-    let isLoaded = false
-    try {
-      for await (const event of flagsOf(client).watch({ signal })) {
-        if (event.type === 'put') flags.set(event.key, event.value)
-        else if (event.type === 'delete') flags.delete(event.key)
-        else isLoaded = true
-        if (isLoaded) yield new Map(flags)
-      }
-    } catch (error) {
-      // The watch may have missed a delete, so the loop loads all flags again.
-      if (!hasCode(error, 'cursor_expired')) throw error
-    }
-  }
+export function followFlags(client: AnnealClient, signal: AbortSignal) {
+  return flagsOf(client).mirror({ signal })
 }
 
 if (import.meta.main) {

@@ -13,6 +13,12 @@ export function transfer(client: AnnealClient, from: string, to: string, amount:
   })
 }
 
+/** Returns the sum of up to 16 balances at one instant. */
+export async function total(client: AnnealClient, accounts: readonly string[]): Promise<number> {
+  const entries = await balancesOf(client).getMany(accounts)
+  return entries.reduce((sum, entry) => sum + (entry?.value ?? 0), 0)
+}
+
 if (import.meta.main) {
   const client = connect()
   const balances = balancesOf(client)
@@ -29,7 +35,8 @@ if (import.meta.main) {
     .commit()
   if (!renamed.ok) console.log(`the check of ${renamed.key} has failed`)
 
-  const entries = await balances.transaction((tx) => tx.getMany(['countess', 'bob']))
+  const entries = await balances.getMany(['countess', 'bob'])
   console.log('the balances:', entries.map((entry) => entry?.value).join(', '))
+  console.log('the total:', await total(client, ['countess', 'bob']))
   await balances.delete('countess')
 }

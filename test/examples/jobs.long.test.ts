@@ -11,10 +11,11 @@ import * as cart from '../../examples/cart.ts'
 import * as tenants from '../../examples/drop-tenant.ts'
 import * as flags from '../../examples/feature-flags.ts'
 import * as orders from '../../examples/last-orders.ts'
+import * as mergingCart from '../../examples/merging-cart.ts'
 import * as limits from '../../examples/rate-limit.ts'
 import * as sessions from '../../examples/sessions.ts'
 import * as accounts from '../../examples/sign-up.ts'
-import { transfer } from '../../examples/transfer.ts'
+import { total, transfer } from '../../examples/transfer.ts'
 import * as names from '../../examples/unique-name.ts'
 import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { outputs } from './outputs.ts'
@@ -132,9 +133,11 @@ const jobs: Record<string, (application: Application) => Promise<void>> = {
     const [from, to] = [`from-${round}`, `to-${round}`]
     const balances = checker.consistentBucket<number>('balances')
     await balances.atomic().put(from, 30).put(to, 0).commit()
-    const refused = await times(4, (index) =>
-      transfer(either(index), from, to, 10).catch((error) => error.message)
-    )
+    const [refused, totals] = await Promise.all([
+      times(4, (index) => transfer(either(index), from, to, 10).catch((error) => error.message)),
+      times(2, () => retry(() => total(checker, [from, to])))
+    ])
+    assert.deepEqual(totals, [30, 30])
     assert.deepEqual(refused.filter(Boolean), ['the amount is not available'])
     const entries = await balances.transaction((tx) => tx.getMany([from, to]))
     assert.deepEqual(
@@ -165,13 +168,25 @@ const jobs: Record<string, (application: Application) => Promise<void>> = {
     assert.ok(await limits.allow(either(0), `other-${round}`, 1000, 3600))
   },
 
-  async 'a cart counts each addition once, and a removed item stays removed'(application) {
+  async 'a cart loses no change of two devices'({ checker, round }) {
+    const [id, other] = [`cart-${round}`, new AnnealClient({ nodes: cluster.urls.toReversed() })]
+    const tea = { item: 'tea', quantity: 2 }
+    await cart.add(checker, id, { item: 'milk', quantity: 1 })
+    await Promise.all([cart.remove(checker, id, 'milk'), times(3, () => cart.add(other, id, tea))])
+    const entry = await retry(() => checker.consistentBucket('carts').get(id))
+    assert.deepEqual(entry?.value, [tea, tea, tea])
+  },
+
+  async 'a merging cart counts each addition once, and a removed item stays removed'(application) {
     const { a, b, checker, either, round, deliverLateWrites } = application
     const id = `cart-${round}`
-    await times(6, (index) => cart.add(either(index), id, 'milk', 1))
-    await Promise.all([cart.remove(a, id, 'milk'), times(6, () => cart.add(b, id, 'tea', 2))])
+    await times(6, (index) => mergingCart.add(either(index), id, 'milk', 1))
+    await Promise.all([
+      mergingCart.remove(a, id, 'milk'),
+      times(6, () => mergingCart.add(b, id, 'tea', 2))
+    ])
     await deliverLateWrites()
-    assert.deepEqual(await cart.quantities(checker, id), new Map([['tea', 12]]))
+    assert.deepEqual(await mergingCart.quantities(checker, id), new Map([['tea', 12]]))
   },
 
   async 'the last orders come once each, the newest first'({ either, round, ...application }) {

@@ -6,9 +6,10 @@ export const outputs: Readonly<Record<string, RegExp>> = {
   sessions: /login: .*ada.*dark.*\n.*refreshes: null\n$/,
   'unique-name': /^1 of 20 users got the name\n$/,
   'sign-up': /^1 of 20 sign-ups got the address\nit belongs to Ada\n$/,
-  transfer: /^the balances: 70, 30\n$/,
+  transfer: /^the balances: 70, 30\nthe total: 100\n$/,
   'rate-limit': /^10 of 30 requests were allowed\n$/,
-  cart: /^the cart has \{ tea: 3 \}\n$/,
+  cart: /^the cart has \[ \{ item: 'tea', quantity: 2 \} \]\n$/,
+  'merging-cart': /^the cart has \{ tea: 3 \}\n$/,
   'last-orders': /^the last three orders: jam, bread, tea\n$/,
   'feature-flags': /^(new-checkout is off\n)+new-checkout is on\n$/,
   'drop-tenant': /^the tenant has 50 keys\nafter the drop it has 0\n$/
