@@ -1,5 +1,6 @@
 /** Atomic writes and transactions on several keys of one consistent bucket. */
 
+import type { Backoff, Limits } from './backoff.ts'
 import type { Call } from './call.ts'
 import { AnnealClientError, hasCode } from './client-error.ts'
 import {
@@ -13,8 +14,7 @@ import {
   withQuery
 } from './requests.ts'
 import type { BatchResultJson } from './results.ts'
-import { keptLosing, repeatUntil, retryForMsDefault } from './retry.ts'
-import { sleep } from './sleep.ts'
+import { repeatUntil, retryForMsDefault } from './retry.ts'
 import type { CallOptions, PutOptions, Sibling } from './types.ts'
 import { bytesOf, siblingOf, toBase64 } from './values.ts'
 
@@ -58,46 +58,9 @@ type Writes = Map<string, (Ttl & { readonly json: Promise<string> }) | null>
 /** The values that some keys had at one instant. Null means that a key had none. */
 type Snapshot = ReadonlyMap<string, Sibling | null>
 
-interface Limits extends Pick<CallOptions, 'signal'> {
-  /** By `performance.now`. */
-  readonly deadlineMs: number
-}
-
 const keysMax = 16
 /** The time for a snapshot that a node cannot take itself. It is the default time limit of a call. */
 const snapshotMsDefault = 10_000
-const pauseGrowth = 4
-const pauseDecay = 0.9
-const pauseFactorMax = 48
-const pauseMsMax = 2000
-
-/**
- * Chooses the pause after a lost race, as a multiple of the duration of the lost attempt. The multiple is 1 where conflicts are
- * rare. It grows with each loss of the handle and falls slowly with each commit, so on a busy key few writers run at once.
- */
-export class Backoff {
-  #factor = 1
-
-  noteCommit(): void {
-    this.#factor = Math.max(1, this.#factor * pauseDecay)
-  }
-
-  /** Pauses after the attempt of a call that began at `startMs`. Errors: `conflict` if the time is over. */
-  async pause(
-    refusal: AnnealClientError,
-    { startMs, losses, isWriter }: { startMs: number; losses: number; isWriter: boolean },
-    limits: Limits
-  ): Promise<void> {
-    const nowMs = performance.now()
-    const leftMs = limits.deadlineMs - nowMs
-    if (leftMs <= 0) throw keptLosing(refusal, refusal.problem['key'])
-    const factor = isWriter ? this.#factor : 1
-    // A call that has lost often pauses less. It would otherwise starve, because the winner starts its next call at once.
-    const pauseMs = Math.min((nowMs - startMs) * factor, pauseMsMax) / Math.sqrt(losses)
-    if (isWriter) this.#factor = Math.min(factor * pauseGrowth, pauseFactorMax)
-    await sleep(Math.random() * Math.min(pauseMs, leftMs / 2), limits.signal)
-  }
-}
 
 /** Collects checks and writes on up to 16 keys, which `commit` applies all or not at all. The last write of a key wins. */
 export class AtomicWrite<T> {

@@ -1,12 +1,7 @@
 /** Typed handles of buckets. Each has the methods that suit its type of bucket, and stores its values as JSON. */
 
-import {
-  type AtomicBucket,
-  AtomicWrite,
-  Backoff,
-  type CommitOptions,
-  Transaction
-} from './atomic.ts'
+import { type AtomicBucket, AtomicWrite, type CommitOptions, Transaction } from './atomic.ts'
+import { Backoff } from './backoff.ts'
 import { AnnealClientError, hasCode } from './client-error.ts'
 import { callOptions, rangeOptions } from './data-calls.ts'
 import type { DataClient } from './data-client.ts'
