@@ -17,15 +17,13 @@ interface Loss {
 
 const attemptsRemembered = 24
 /** Each recent loss on the same key multiplies the pause by this. */
-const growth = 12
-/** A loss on another key says less about this one, so it counts as this part of a loss. */
-const otherKeyWeight = 1 / 6
-const factorMax = 96
+const growth = 24
+const factorMax = 144
 const pauseMsMax = 8000
 
 /**
  * Chooses the pause after a lost race, as a multiple of the duration of the lost attempt. The multiple is 1 where conflicts are
- * rare. It grows with the recent losses of the handle, because the attempts of many writers on a busy key only delay the winner.
+ * rare. It grows with the client's recent losses on the same key, because the attempts of many writers on a busy key only delay the winner.
  */
 export class Backoff {
   /** The latest attempts to write: the key on which each has lost, or null for a commit. */
@@ -49,10 +47,9 @@ export class Backoff {
 
   /** Notes the loss of a writer, and returns the multiple for its pause. */
   factorAfterLoss(key: string): number {
-    const lost = this.#recent.filter((other) => other !== null)
-    const score = lost.reduce((sum, other) => sum + (other === key ? 1 : otherKeyWeight), 0)
+    const losses = this.#recent.filter((other) => other === key).length
     this.#note(key)
-    return Math.min(growth ** score, factorMax)
+    return Math.min(growth ** losses, factorMax)
   }
 
   #note(key: string | null): void {

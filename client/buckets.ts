@@ -1,7 +1,7 @@
 /** Typed handles of buckets. Each has the methods that suit its type of bucket, and stores its values as JSON. */
 
 import { type AtomicBucket, AtomicWrite, type CommitOptions, Transaction } from './atomic.ts'
-import { Backoff } from './backoff.ts'
+import type { Backoff } from './backoff.ts'
 import { AnnealClientError, hasCode } from './client-error.ts'
 import { callOptions, rangeOptions } from './data-calls.ts'
 import type { DataClient } from './data-client.ts'
@@ -148,6 +148,7 @@ interface KeyCalls extends DataClient {
 export interface HandleParts {
   readonly client: KeyCalls
   readonly caller: HttpCaller
+  readonly backoff: Backoff
   readonly name: string
   /** Resolves once the bucket has the type of the handle. It returns the same promise again, unless that is named as `outdated`. */
   readonly ensureType: (type: BucketProperties['type'], outdated?: Promise<void>) => Promise<void>
@@ -438,8 +439,8 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
       ttlSeconds: this.ttlSeconds,
       encode: (key, value) => this.encode(key, value),
       decode: (key, text) => this.decode(key, text),
+      // The commit checks the type of the bucket.
       read: async (key, signal) => {
-        await parts.checkType(this.type)
         const read = await this.client.get(this.name, key, { signal })
         if (read.kind === 'siblings') throw this.retyped(key)
         return read.kind === 'value' ? read : null
@@ -450,7 +451,7 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
           if (!hasCode(thrown, 'wrong_type')) throw thrown
           return (await parts.isUntyped(this.type)) ? null : parts.caller.field(request, field)
         }),
-      backoff: new Backoff()
+      backoff: parts.backoff
     }
   }
 

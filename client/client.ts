@@ -1,3 +1,4 @@
+import { Backoff } from './backoff.ts'
 import {
   type BucketOptions,
   ConsistentBucket,
@@ -89,6 +90,8 @@ export class AnnealClient extends DataClient {
   readonly #types = new Map<string, { type: BucketProperties['type']; done: Promise<void> }>()
   /** By type and bucket, the check that precedes the first read of a handle. */
   readonly #typeChecks = new Map<string, Promise<unknown>>()
+  /** All handles share it, because an application may make a new one for each call. */
+  readonly #backoff = new Backoff()
 
   /** Returns a handle of a bucket in which the writes of a key happen one after the other. It behaves like a single server. */
   consistentBucket<T>(
@@ -149,7 +152,8 @@ export class AnnealClient extends DataClient {
       done.catch(() => this.#typeChecks.delete(id))
       return done
     }
-    return { client: this, caller: this.caller, name, ensureType, isUntyped, checkType }
+    const backoff = this.#backoff
+    return { client: this, caller: this.caller, backoff, name, ensureType, isUntyped, checkType }
   }
 
   async #isUntyped(bucket: string, type: BucketProperties['type']): Promise<boolean> {

@@ -5,7 +5,7 @@ import { Backoff } from '../../client/backoff.ts'
 test('the pause is about one attempt for a rare conflict, and long only while a key is busy', () => {
   const backoff = new Backoff()
   assert.equal(backoff.factorAfterLoss('rare'), 1)
-  assert.ok(backoff.factorAfterLoss('busy') < 2)
+  assert.equal(backoff.factorAfterLoss('busy'), 1)
   backoff.factorAfterLoss('busy')
   backoff.noteCommit()
   assert.ok(backoff.factorAfterLoss('busy') >= 48)

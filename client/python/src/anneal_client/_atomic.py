@@ -87,7 +87,7 @@ class Attempts:
         body = json_body({"checks": conditions, "ops": [_operation_of(*write) for write in writes.items()]})
         try:
             (yield from self.retrying(lambda: self._post(body, is_write=bool(writes)))).json("committed")
-            self._bucket.backoff.note_commit()
+            self._bucket.backoff.note()
         except WrongTypeError as error:
             if writes or error.problem.get("bucketType") != "siblings":
                 raise
@@ -102,12 +102,12 @@ class Attempts:
 
     def pause_after(self, refusal: AnnealError) -> Steps[None]:
         """Pauses after a lost race. Raises ConflictError if the time is over."""
-        now = time.monotonic()
+        now, key = time.monotonic(), str(refusal.problem.get("key"))
         if now >= self._deadline:
-            raise kept_losing(refusal, refusal.problem.get("key")) from refusal
+            raise kept_losing(refusal, key) from refusal
         self._losses += 1
-        pause = self._bucket.backoff.longest_pause(now - self._start, self._losses)
-        yield Sleep(random.uniform(0, min(pause, (self._deadline - now) / 2)))
+        pause = self._bucket.backoff.longest_pause(key, now - self._start, self._losses)
+        yield Sleep(random.uniform(0.5, 1) * min(pause, (self._deadline - now) / 2))
         self._start = time.monotonic()
 
     def prepare_next_run(self, refusal: AnnealError, only_read: Sequence[str]) -> Steps[None]:

@@ -3,7 +3,6 @@
 import asyncio
 import functools
 import inspect
-import math
 import random
 import time
 from collections.abc import Awaitable, Callable
@@ -17,10 +16,10 @@ RETRY_SECONDS = 120
 _REPEAT_SECONDS = 30
 _FIRST_PAUSE_SECONDS = 0.05
 _LONGEST_PAUSE_SECONDS = 1.0
-_PAUSE_GROWTH = 4
-_PAUSE_DECAY = 0.9
-_PAUSE_FACTOR_MAX = 48
-_RACE_PAUSE_SECONDS_MAX = 2
+_ATTEMPTS_REMEMBERED = 24
+_PAUSE_GROWTH = 24
+_PAUSE_FACTOR_MAX = 144
+_RACE_PAUSE_SECONDS_MAX = 8
 
 
 class Retries:
@@ -47,20 +46,22 @@ class Retries:
 class Backoff:
     """Chooses the pause after a lost race, as a multiple of the duration of the lost attempt.
 
-    The multiple is 1 where conflicts are rare. It grows with each loss of the handle and falls slowly with
-    each commit, so on a busy key few writers run at once.
+    The multiple is 1 where conflicts are rare. It grows with the recent losses on the same key, because the
+    attempts of many writers on a busy key only delay the winner.
     """
 
-    _factor = 1.0
+    def __init__(self) -> None:
+        # The latest attempts: the key on which each has lost, or None for a commit.
+        self._recent: tuple[object, ...] = ()
 
-    def note_commit(self) -> None:
-        self._factor = max(1, self._factor * _PAUSE_DECAY)
+    def note(self, lost_key: object = None) -> None:
+        self._recent = (*self._recent, lost_key)[-_ATTEMPTS_REMEMBERED:]
 
-    def longest_pause(self, attempt_seconds: float, losses: int) -> float:
+    def longest_pause(self, key: object, attempt_seconds: float, losses: int) -> float:
+        factor: int = min(_PAUSE_GROWTH ** self._recent.count(key), _PAUSE_FACTOR_MAX)
+        self.note(key)
         # A call that has lost often pauses less, because the winner starts its next call at once.
-        pause = min(attempt_seconds * self._factor, _RACE_PAUSE_SECONDS_MAX) / math.sqrt(losses)
-        self._factor = min(self._factor * _PAUSE_GROWTH, _PAUSE_FACTOR_MAX)
-        return pause
+        return min(attempt_seconds * factor, _RACE_PAUSE_SECONDS_MAX) / losses
 
 
 def kept_losing(refusal: AnnealError, key: object) -> ConflictError:
