@@ -1,3 +1,4 @@
+import { AnnealError } from '../../../core/errors.ts'
 import type { Node } from '../../../server/node/node.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
@@ -17,7 +18,7 @@ const repeatsAfterMs = [5, 50, 1500]
 const sweepMs = 60_000
 const patientMs = 30_000
 
-/** Sends atomic writes and single commands on the same few keys through random nodes. */
+/** Sends atomic writes, snapshots and single commands on the same few keys through random nodes. */
 export class AtomicClients {
   readonly history: AtomicHistory
   readonly #options: AtomicClientsOptions
@@ -61,12 +62,18 @@ export class AtomicClients {
   }
 
   async #act(): Promise<void> {
-    const [{ nodes, violation }, random, { history }] = [this.#options, this.#random, this]
+    const [{ nodes }, random, { history }] = [this.#options, this.#random, this]
     const anyNode = () => nodes()[random.int(Math.max(1, nodes().length))]
     const first = random.pick(names)
     const keys = names.filter((name) => name === first || random.chance(0.35))
     const node = anyNode()
     if (node === undefined) return
+    // A snapshot runs beside the call, so that it often needs its locks.
+    if (random.chance(0.3))
+      void this.#snapshot(
+        node,
+        names.filter((name) => name === first || random.chance(0.6))
+      )
     if (random.chance(0.2)) return void (await history.put(node, first))
     const checks = keys.filter(() => random.chance(0.7))
     await Promise.all(checks.map((key) => history.get(node, key)))
@@ -82,9 +89,17 @@ export class AtomicClients {
       timeoutMs: random.pick(timeoutsMs),
       ...(random.chance(0.4) && { repeat })
     })
-    if (error?.code === 'internal') {
-      if (!/database|storage|write/.test(error.message)) violation('error', error.message)
-    }
+    this.#checkError(error)
+  }
+
+  async #snapshot(node: Node, keys: readonly string[]): Promise<void> {
+    this.#checkError(await this.history.snapshot(node, keys, this.#random.pick(timeoutsMs)))
+  }
+
+  #checkError(answer: unknown): void {
+    if (!(answer instanceof AnnealError) || answer.code !== 'internal') return
+    if (!/database|storage|write/.test(answer.message))
+      this.#options.violation('error', answer.message)
   }
 
   #judge(): void {

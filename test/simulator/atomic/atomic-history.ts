@@ -58,6 +58,27 @@ export class AtomicHistory {
     }
   }
 
+  /** Reads several keys at one instant. Resolves like `get`. */
+  async snapshot(
+    node: Node,
+    keys: readonly string[],
+    timeoutMs = 5000
+  ): Promise<Values | AnnealError> {
+    const name = `snapshot ${++this.#calls} of ${keys}`
+    const startMs = this.#note(`${node.id}: ${name}`)
+    try {
+      const views = await node.atomic.read(consistentBucket, keys, { timeoutMs })
+      const reads = Object.fromEntries(
+        keys.map((key, i) => [key, String(views[i]?.siblings[0]?.value ?? '')])
+      )
+      const endMs = this.#note(`${name} has found ${JSON.stringify(reads)}`)
+      if (!this.#isExcused) this.#transactions.add({ name, startMs, endMs, reads, writes: {} })
+      return reads
+    } catch (thrown) {
+      return AnnealError.from(thrown)
+    }
+  }
+
   /** Writes one key by an ordinary command. Resolves with null on success, or with the error. */
   put(node: Node, key: string): Promise<AnnealError | null> {
     const value = String(++this.#calls)

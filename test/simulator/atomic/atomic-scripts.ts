@@ -44,7 +44,8 @@ class Bank {
     const run = requests.commands.run.bind(requests.commands)
     const held: HeldStep[] = []
     requests.commands.run = (key, command: Command, request) => {
-      const matches = `${command.change.name} ${Buffer.from(key.key)}` === `atomic ${step}`
+      const matches =
+        `${command.change.name.replace('atomic ', '')} ${Buffer.from(key.key)}` === step
       if (!matches || held.length > 0) return run(key, command, request)
       const again = () => run(key, command, ownRequest(clock, 5000))
       return new Promise((resolve) => {
@@ -71,13 +72,17 @@ class Bank {
 
 const only = (held: readonly HeldStep[]) => held[0] ?? assert.fail('the node has reached the step')
 
-/** The script ends with a read of all keys, and its history must be strictly serializable. */
+/**
+ * The script ends with a read of all keys, and its history must be strictly serializable. No coordinator vouches for its
+ * attempts, as if it were cut off, so a waiter aborts any transaction that is held for a second.
+ */
 function script(play: (bank: Bank, s: Stage) => Promise<void>, isJudged = true): Script {
   return {
     sweeps: true,
     async play(s) {
       const bank = new Bank(s)
       s.connect('ABC')
+      for (const name of 'ABC') s.node(name).atomic.attempts.stateOf = async () => 'unknown'
       try {
         await play(bank, s)
         for (const key of 'abc') assert.equal(typeof (await bank.get(key)), 'string')
@@ -189,6 +194,29 @@ export const atomicScripts = {
     await bank.begin({ checks: ['a', 'b'] })
     await bank.begin({ puts: ['a'], deletes: ['b'] }, 'B')
     await only(check).send()
+  }),
+
+  'a snapshot sees one instant without a lock': script(async (bank, s) => {
+    const read = bank.hold('read b')
+    const snapshot = bank.history.snapshot(s.node('C'), ['a', 'b'], 200_000)
+    await s.wait(300)
+    await bank.begin(both, 'B')
+    await only(read).send()
+    assert.deepEqual(await bank.settle(snapshot), { a: '2', b: '2' })
+  }),
+
+  'a snapshot whose locks were broken reads again': script(async (bank, s) => {
+    const check = bank.hold('check b')
+    const snapshot = bank.history.snapshot(s.node('C'), ['a', 'b'], 200_000)
+    await s.wait(300)
+    await bank.put('b')
+    const read = bank.hold('read b')
+    await only(check).send()
+    assert.notEqual(bank.history.lockedKey(), null)
+    assert.equal(await bank.settle((await bank.begin(both, 'B')).answer), null)
+    await s.wait(300)
+    await only(read).send()
+    assert.deepEqual(await bank.settle(snapshot), { a: '3', b: '3' })
   }),
 
   'a locked row is neither expired nor collected': script(async (bank, s) => {

@@ -17,9 +17,8 @@ export const atomicMutants: readonly Mutant[] = [
     edits: [
       {
         file: writes,
-        find: 'const token = await lock(anchor, 0, noToken)',
-        replace:
-          'for (const part of others) void lock(part, 1, 1n)\nconst token = await lock(anchor, 0, noToken)'
+        find: 'let applied: readonly bigint[] | null = null',
+        replace: "for (const part of others) void lock(part, 1, 'atOnce', 1n)\nlet applied = null"
       }
     ]
   },
@@ -58,8 +57,8 @@ export const atomicMutants: readonly Mutant[] = [
     edits: [
       {
         file: resolver,
-        find: 'await this.#ask(transaction, isAbandoned)',
-        replace: 'isAbandoned ? null : await this.#ask(transaction, false)'
+        find: 'standing = await this.#ask(transaction, true)',
+        replace: 'standing = null'
       }
     ]
   },
@@ -204,7 +203,21 @@ export const atomicMutants: readonly Mutant[] = [
     rule: 'Rule 12: checks without a lock need the same revisions in two passes.',
     caughtBy: ['serializable'],
     script: 'a call with checks alone sees one instant',
-    edits: [{ file: writes, find: 'namesEtags || first.length === 1', replace: 'true' }]
+    edits: [{ file: writes, find: 'return namesEtags', replace: 'return true' }]
+  },
+  {
+    name: 'snapshot-in-one-pass',
+    rule: 'Rule 12: a snapshot without a lock needs the same revisions in two passes.',
+    caughtBy: ['serializable'],
+    script: 'a snapshot sees one instant without a lock',
+    edits: [{ file: writes, find: 'if (first.length === 1)', replace: 'if (true)' }]
+  },
+  {
+    name: 'snapshot-without-confirmation',
+    rule: 'Rule 13: the values of a snapshot count only if its transaction was still pending after the last read.',
+    caughtBy: ['serializable'],
+    script: 'a snapshot whose locks were broken reads again',
+    edits: [{ file: writes, find: 'standing?.isPending ? proven', replace: 'true ? proven' }]
   },
   {
     name: 'no-sweep',
