@@ -8,6 +8,7 @@ import {
   callLimits,
   checkArgument,
   checkKeys,
+  checkNoMore,
   checkOptions,
   kinds,
   segment,
@@ -173,13 +174,15 @@ export class Transaction<T> {
     keys: readonly string[],
     options: CallOptions
   ): Promise<(readonly [string, Sibling | null])[]> {
-    const { timeoutMs: retryForMs = snapshotMsDefault, signal } = options
+    const { timeoutMs = snapshotMsDefault, signal } = options
+    const endMs = performance.now() + timeoutMs
     const readGroup = async (group: readonly string[]) => {
       const readAll = (tx: Transaction<T>) =>
         Promise.all(group.map(async (key) => [key, await tx.#read(key)] as const))
-      // For 0.5.0 peers: a transaction gets a snapshot by checking its reads.
       const snapshot = await snapshotOf(bucket, group, options)
-      return [...(snapshot ?? (await Transaction.run(bucket, readAll, { retryForMs, signal })))]
+      // For 0.5.0 peers: a transaction gets a snapshot by checking its reads.
+      const rest = { retryForMs: Math.max(0, endMs - performance.now()), signal }
+      return [...(snapshot ?? (await Transaction.run(bucket, readAll, rest)))]
     }
     const asked = [...keys]
     const groups = await Promise.all(groupsOf([...new Set(asked)]).map(readGroup))
@@ -204,8 +207,10 @@ export class Transaction<T> {
 
   /** Reads several keys side by side. The results are in the order of the keys. */
   async getMany<Value extends T = T>(
-    keys: readonly string[]
+    keys: readonly string[],
+    ...none: never[]
   ): Promise<(TransactionEntry<NoInfer<Value>> | null)[]> {
+    checkNoMore('getMany', none)
     checkKeys(keys)
     return Promise.all(keys.map((key) => this.get<Value>(key)))
   }
@@ -243,14 +248,7 @@ export class Transaction<T> {
     if (this.#reads.size > keysMax) return null
     const keys = [...new Set([...this.#reads.keys(), ...this.#snapshot.keys()])].slice(0, keysMax)
     const { deadlineMs, signal } = this.#limits
-    try {
-      return await repeatUntil(deadlineMs, mayRepeat, () =>
-        snapshotOf(this.#bucket, keys, { signal })
-      )
-    } catch (thrown) {
-      if (hasCode(thrown, 'conflict')) return null
-      throw thrown
-    }
+    return repeatUntil(deadlineMs, mayRepeat, () => snapshotOf(this.#bucket, keys, { signal }))
   }
 
   /** Checks all reads and applies the writes. Returns the refusal, or null after a commit. */
@@ -281,8 +279,7 @@ export class Transaction<T> {
 /** Refuses a further key or a condition, which the method would ignore. */
 function checkOnlyKey(method: string, key: string, others: readonly unknown[]): void {
   checkKeys([key])
-  if (others.some((other) => other !== undefined))
-    throw AnnealClientError.misused(`this ${method} takes one key, and no options`)
+  checkNoMore(method, others)
 }
 
 function putOf<T>(bucket: AtomicBucket<T>, key: string, value: T, options: Ttl) {
@@ -334,8 +331,8 @@ async function snapshotOf<T>(
       })
     )
   } catch (thrown) {
-    // For 0.5.0 peers: such a node does not know the field `gets`.
-    if (hasCode(thrown, 'bad_body')) return null
+    // For 0.5.0 peers: such a node does not know the field `gets`, and no node of its cluster locks the keys.
+    if (hasCode(thrown, 'bad_body', 'conflict')) return null
     throw thrown
   }
 }

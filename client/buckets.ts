@@ -9,7 +9,7 @@ import type { HttpCaller } from './http-caller.ts'
 import { jsonAdvice, lossIn, type NameIfJson } from './json.ts'
 import { type Lock, type LockOptions, lockOptions } from './lock.ts'
 import type { PatchOf } from './patch-types.ts'
-import { checkArgument, checkKeys, checkOptions, kinds } from './requests.ts'
+import { checkArgument, checkKeys, checkNoMore, checkOptions, kinds } from './requests.ts'
 import { repeatUntil } from './retry.ts'
 import type {
   BucketProperties,
@@ -154,8 +154,8 @@ export interface HandleParts {
   readonly ensureType: (type: BucketProperties['type'], outdated?: Promise<void>) => Promise<void>
   /** Asks whether the bucket is as a new one: empty, and of the default type instead of this one. Errors: `wrong_type` for any other type. */
   readonly isUntyped: (type: BucketProperties['type']) => Promise<boolean>
-  /** Like `isUntyped`, but the client asks only once. */
-  readonly checkType: (type: BucketProperties['type']) => Promise<unknown>
+  /** Like `isUntyped`, but the client asks only once. With `mayHaveKeys`, it asks again if the bucket had no type then. */
+  readonly checkType: (type: BucketProperties['type'], mayHaveKeys: boolean) => Promise<void>
 }
 
 const contentType = 'application/json'
@@ -184,7 +184,8 @@ abstract class Bucket<T, E extends Entry<T>> {
    * Gives the bucket its type, unless it has it. Await this at the start of an application in order to fail early.
    * Errors: `bucket_not_empty` if the bucket has keys of another type; `wrong_type` if the token may not set the type.
    */
-  ready(): Promise<void> {
+  async ready(...none: never[]): Promise<void> {
+    checkNoMore('ready', none)
     return this.parts.ensureType(this.type)
   }
 
@@ -192,8 +193,8 @@ abstract class Bucket<T, E extends Entry<T>> {
   async get(key: string, options: CallOptions = {}): Promise<E | null> {
     checkKeys([key])
     checkOptions(options, ...getOptions)
-    await this.parts.checkType(this.type)
     const read = await this.client.get(this.name, key, options)
+    await this.parts.checkType(this.type, read.kind !== 'missing')
     if (read.kind === 'missing') return null
     const [first, ...others] = read.kind === 'value' ? [read] : read.siblings
     return first ? this.entryOf({ key, context: read.context, siblings: [first, ...others] }) : null
@@ -214,7 +215,7 @@ abstract class Bucket<T, E extends Entry<T>> {
   /** Yields the entries of a range, in the order of their keys. It skips a value that is not JSON or fails the schema. */
   async *list(options: ListEntriesOptions = {}): AsyncGenerator<E, void> {
     checkOptions(options, 'onInvalid', ...rangeOptions, ...callOptions)
-    await this.parts.checkType(this.type)
+    await this.parts.checkType(this.type, true)
     let { onInvalid, ...range } = options
     for (;;) {
       let skipped = 0
@@ -290,7 +291,7 @@ abstract class Bucket<T, E extends Entry<T>> {
 
   /** Runs a write that the cluster refuses in a bucket of another type. After a drop, it gives the bucket its type again, and writes once more. */
   protected async write<Result>(attempt: () => Promise<Result>): Promise<Result> {
-    const ready = this.ready()
+    const ready = this.parts.ensureType(this.type)
     await ready
     try {
       return await attempt()
@@ -472,7 +473,8 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
   }
 
   /** Starts a write of up to 16 keys that takes effect all or not at all: `atomic().check(entry).put(key, value).delete(other).commit()`. */
-  atomic(): AtomicWrite<T> {
+  atomic(...none: never[]): AtomicWrite<T> {
+    checkNoMore('atomic', none)
     return new AtomicWrite(this.#atomicBucket)
   }
 
@@ -629,6 +631,8 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
   override async delete(key: string, options: CallOptions & Replacing<T> = {}): Promise<void> {
     checkOptions(options, ...deleteOptions, 'replacing')
     const { replacing, ...rest } = options
+    // A get that has found nothing has seen no write.
+    if (replacing === null) return checkKeys([key])
     return this.remove(key, { ...rest, context: replacing?.context })
   }
 

@@ -49,6 +49,7 @@ import {
   call,
   callLimits,
   checkArgument,
+  checkNoMore,
   checkOptions,
   kinds,
   oneOf,
@@ -89,7 +90,7 @@ export class AnnealClient extends DataClient {
   /** By bucket, the type that a handle has set or is setting. */
   readonly #types = new Map<string, { type: BucketProperties['type']; done: Promise<void> }>()
   /** By type and bucket, the check that precedes the first read of a handle. */
-  readonly #typeChecks = new Map<string, Promise<unknown>>()
+  readonly #typeChecks = new Map<string, Promise<boolean>>()
   /** All handles share it, because an application may make a new one for each call. */
   readonly #backoff = new Backoff()
 
@@ -143,14 +144,16 @@ export class AnnealClient extends DataClient {
       return done
     }
     const isUntyped: HandleParts['isUntyped'] = (type) => this.#isUntyped(name, type)
-    const checkType: HandleParts['checkType'] = (type) => {
+    const checkType: HandleParts['checkType'] = async (type, mayHaveKeys) => {
       const known = this.#types.get(name)
       if (known?.type === type) return known.done
       const id = `${type} ${name}`
-      const done = this.#typeChecks.get(id) ?? isUntyped(type)
+      const earlier = this.#typeChecks.get(id)
+      if (earlier !== undefined && !((await earlier) && mayHaveKeys)) return
+      const done = isUntyped(type)
       this.#typeChecks.set(id, done)
       done.catch(() => this.#typeChecks.delete(id))
-      return done
+      await done
     }
     const backoff = this.#backoff
     return { client: this, caller: this.caller, backoff, name, ensureType, isUntyped, checkType }
@@ -236,7 +239,8 @@ export class AnnealClient extends DataClient {
   }
 
   /** Returns the buckets that have keys or properties, in the order of their names' bytes. */
-  async buckets(): Promise<readonly BucketSummary[]> {
+  async buckets(...none: never[]): Promise<readonly BucketSummary[]> {
+    checkNoMore('buckets', none)
     type Page = { readonly buckets: readonly BucketSummary[]; readonly cursor?: string }
     const buckets: BucketSummary[] = []
     let cursor: string | undefined

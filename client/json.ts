@@ -35,7 +35,10 @@ export function lossIn(
   for (const [name, part] of isList ? value.entries() : Object.entries(value)) {
     if (part === undefined && !isList) continue
     const at = isList ? `${path}[${name}]` : `${path}.${name}`
-    const loss = lossIn(part, at, isRevived ? Reflect.get(revived, name) : undefined, inside)
+    const returned = isRevived ? Reflect.get(revived, name) : undefined
+    if (!isPlain && typeof part !== 'object' && returned !== part)
+      return `the schema does not restore ${at}`
+    const loss = lossIn(part, at, returned, inside)
     if (loss !== null) return loss
   }
   return null
@@ -52,13 +55,15 @@ export const jsonAdvice =
 /** Is `true` if a type has a bigint, a symbol or a method, as a Date has, and otherwise `never`. A recursive type ends at the depth 8. */
 type HasLoss<T, Depth extends unknown[] = []> = Depth['length'] extends 8
   ? never
-  : T extends string | number | boolean | null | undefined
+  : unknown extends T
     ? never
-    : T extends bigint | symbol | ((...parameters: never[]) => unknown)
-      ? true
-      : T extends readonly (infer Element)[]
-        ? HasLoss<Element, [...Depth, 0]>
-        : { [Name in keyof T]-?: HasLoss<T[Name], [...Depth, 0]> }[keyof T]
+    : T extends string | number | boolean | null | undefined
+      ? never
+      : T extends bigint | symbol | ((...parameters: never[]) => unknown)
+        ? true
+        : T extends readonly (infer Element)[]
+          ? HasLoss<Element, [...Depth, 0]>
+          : { [Name in keyof T]-?: HasLoss<T[Name], [...Depth, 0]> }[keyof T]
 
 /**
  * Is `string` if JSON can hold a `T`, and otherwise only a text for the compiler's error. Unlike a plain conditional type, the

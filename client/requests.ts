@@ -65,6 +65,12 @@ export function checkArgument(name: string, given: unknown, [expected, fits]: Ki
     throw AnnealClientError.misused(`${name} must be ${expected}, not ${kindOf(given)}`)
 }
 
+/** Refuses arguments beyond those that a method takes, such as options that it would ignore. */
+export function checkNoMore(method: string, others: readonly unknown[]): void {
+  if (others.some((other) => other !== undefined))
+    throw AnnealClientError.misused(`this ${method} takes no options, and no further argument`)
+}
+
 /** Returns the kind of an argument that is one of these texts. */
 export function oneOf(...texts: readonly string[]): Kind {
   return [`one of ${texts.join(', ')}`, (given) => texts.some((text) => text === given)]

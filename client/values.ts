@@ -24,12 +24,12 @@ export function kindOf(argument: unknown): string {
 const decoders: PropertyDescriptorMap = {
   text: {
     value(this: Value) {
-      return new TextDecoder().decode(this.value)
+      return new TextDecoder('utf-8', { ignoreBOM: true }).decode(this.value)
     }
   },
   json: {
     value(this: Value) {
-      return JSON.parse(this.text())
+      return JSON.parse(new TextDecoder().decode(this.value))
     }
   }
 }

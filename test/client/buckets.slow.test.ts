@@ -310,3 +310,34 @@ test('a mirror follows changes and a drop, and leaves out invalid values', async
   }
   assert.deepEqual(steps, [])
 })
+
+test('a handle notices another type that its new bucket gets later', async () => {
+  const handle = connect().consistentBucket('typed-later')
+  assert.equal(await handle.get('k'), null)
+  await client.lwwBucket('typed-later').put('k', 1)
+  await assert.rejects(handle.get('k'), { code: 'wrong_type' })
+  await assert.rejects(handle.list().next(), { code: 'wrong_type' })
+})
+
+test('a delete that replaces nothing spares a later write', async () => {
+  const handle = client.siblingsBucket<number>('spared', { resolve: (all) => Math.max(...all) })
+  const replacing = await handle.get('k')
+  await handle.put('k', 2)
+  await handle.delete('k', { replacing })
+  assert.equal((await handle.get('k'))?.value, 2)
+})
+
+test('a schema must restore each field of an instance, and a text keeps its byte order mark', async () => {
+  const { prototype } = class Point {}
+  const validate = (json: unknown) => ({
+    value: Object.setPrototypeOf({ ...(json as object), y: 0 }, prototype)
+  })
+  const points = client.lwwBucket<object>('points', { schema: { '~standard': { validate } } })
+  await points.put('k', Object.setPrototypeOf({ x: 1, y: 0 }, prototype))
+  await assert.rejects(points.put('k', Object.setPrototypeOf({ x: 1, y: 2 }, prototype)), {
+    code: 'invalid_value'
+  })
+  await client.put('points', 'text', '\ufeffx')
+  const read = await client.get('points', 'text')
+  assert.equal(read.kind === 'value' && read.text(), '\ufeffx')
+})

@@ -78,6 +78,8 @@ export function handles<T>(
     name,
     undefined
   )
+  // biome-ignore lint/suspicious/noExplicitAny: applications use it for JSON.
+  client.consistentBucket<{ id: string; data: any; rest: Record<string, any> }>(name)
   return [
     client.consistentBucket(name, { schema }).put('k', { at: new Date() }),
     client.consistentBucket<T>(name, { ttlSeconds: 1 })

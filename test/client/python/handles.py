@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from http import HTTPStatus
 
 import pytest
 
@@ -169,4 +170,24 @@ assert [client.get_bucket(name).type for name in ["read-typed", "read-untyped"]]
 # An update that keeps losing ends like a transaction.
 with pytest.raises(ConflictError):
     consistent.update("busy", lambda _: consistent.increment("busy"), retry_for=0.1)
+
+# A handle notices another type that its new bucket gets later, and so do its checks.
+client.put("read-untyped", "k", "7")
+for read in [lambda: untyped.get("k"), lambda: untyped.atomic().check_missing("k").commit()]:
+    with pytest.raises(WrongTypeError):
+        read()
+
+# A delete that replaces nothing spares a later write.
+spared = SiblingsBucket(client, "spared", resolve=max)
+nothing = spared.get("k")
+spared.put("k", 2)
+spared.delete("k", replacing=nothing)
+assert spared.get("k").value == 2
+
+# `parse` must restore the parts of a value too.
+with pytest.raises(InvalidRequestError, match="unchanged"):
+    LwwBucket(client, lww.name, parse=dict).put("k", {"status": HTTPStatus.OK})
+for changed in [{"if_none_match": ""}, {"meta": {"a": " b "}}]:
+    with pytest.raises(InvalidRequestError):
+        client.put("spared", "k", "3", **changed)
 client.close()

@@ -92,9 +92,9 @@ class Attempts:
             if writes or error.problem.get("bucketType") != "siblings":
                 raise
             # Checks alone give the bucket no type. Until it has one, it has no keys.
+            self._bucket.has_type, self._bucket.seen_type = False, None
+            yield from _typed.check_type(self._bucket)
             if present := [key for key, etag in checks if etag is not None]:
-                self._bucket.has_type = self._bucket.is_readable = False
-                yield from _typed.check_type(self._bucket)
                 problem = {"key": present[0]}
                 raise PreconditionFailedError(
                     "precondition_failed", error.detail, 412, error.node, problem

@@ -151,6 +151,8 @@ def headers_of(given: Mapping[str, str | None]) -> dict[str, bytes]:
 
 
 def conditions(context: str | None, if_match: str | None, if_none_match: str | None) -> dict[str, bytes]:
+    if "" in (if_match, if_none_match):
+        raise invalid("a condition must be an ETag or '*'")
     return headers_of(
         {"causal-context": context or None, "if-match": if_match, "if-none-match": if_none_match}
     )

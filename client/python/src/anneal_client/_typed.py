@@ -1,7 +1,9 @@
 """The operations of typed handles, which store their values as JSON. `_handles.py` makes methods of them."""
 
 import dataclasses
+import enum
 import json
+import math
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -11,7 +13,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeAlias, TypeVar
 from . import _buckets, _listing, _reads, _update, _watch, _writes, batch
 from ._buckets import BucketType
 from ._caller import Caller
-from ._effects import Emit, Steps, Stream, T
+from ._effects import Emit, Sleep, Steps, Stream, T
 from ._errors import (
     AccessDeniedError,
     AnnealError,
@@ -23,7 +25,7 @@ from ._errors import (
 )
 from ._requests import Ttl, change_by_json
 from ._results import Missing, Read, Siblings, Value, Version
-from ._retry import RETRY_SECONDS, Backoff
+from ._retry import RETRY_SECONDS, Backoff, Retries
 from ._update import NoValue
 from .ops import Op
 
@@ -61,7 +63,7 @@ class Typed(Generic[V]):
     ttl: Ttl | None
     resolve: Resolve[V] | None = None
     has_type: bool = False
-    is_readable: bool = False
+    seen_type: BucketType | None = None
     backoff: Backoff = dataclasses.field(default_factory=Backoff)
 
     def decode(self, key: str, data: bytes) -> V:
@@ -124,10 +126,22 @@ class Typed(Generic[V]):
         return invalid(detail, "invalid_value")
 
 
-def _is_same(returned: object, given: object) -> bool:
-    """The objects of a class without `__eq__` never compare as equal, so only their type counts."""
-    has_equality = type(given).__eq__ is not object.__eq__
-    return type(returned) is type(given) and (not has_equality or returned == given)
+def _is_same(returned: Any, given: Any) -> bool:
+    """Compares the types too, and at every depth, because `==` takes the member of an enum for its value."""
+    if type(returned) is not type(given):
+        return False
+    if isinstance(given, dict):
+        return returned.keys() == given.keys() and all(
+            _is_same(returned[name], given[name]) for name in given
+        )
+    if isinstance(given, list | tuple):
+        return len(returned) == len(given) and all(map(_is_same, returned, given))
+    if dataclasses.is_dataclass(given):
+        names = [field.name for field in dataclasses.fields(given)]
+        return all(_is_same(getattr(returned, name), getattr(given, name)) for name in names)
+    if hasattr(given, "model_dump"):
+        return _is_same(vars(returned), vars(given))
+    return bool(returned == given)
 
 
 def _plain(value: object) -> object:
@@ -157,16 +171,16 @@ def ready(bucket: Typed[V]) -> Steps[None]:
     bucket.has_type = True
 
 
-def check_type(bucket: Typed[V]) -> Steps[None]:
+def check_type(bucket: Typed[V], *, may_have_keys: bool = True) -> Steps[None]:
     """Raises WrongTypeError if the bucket has another type. A read calls it, and so sets no type."""
-    if bucket.has_type or bucket.is_readable:
+    if bucket.has_type or bucket.seen_type == bucket.type or (bucket.seen_type and not may_have_keys):
         return
     present = yield from _buckets.get_bucket(bucket.caller, bucket.name)
     # An empty bucket of the default type may still be waiting for its first write.
     if present.type != bucket.type and (present.type != "siblings" or present.keys > 0):
         detail = f"bucket {bucket.name!r} has the type {present.type}, not {bucket.type}"
         raise WrongTypeError("wrong_type", f"{detail}: use a handle of its type, or another bucket")
-    bucket.is_readable = True
+    bucket.seen_type = present.type
 
 
 def ready_again(bucket: Typed[V]) -> Steps[None]:
@@ -197,14 +211,13 @@ def write(
 
 def get(bucket: Typed[V], key: str) -> Steps[Entry[V] | None]:
     """Reads a key. Returns None if it has no value."""
-    yield from check_type(bucket)
     read = yield from _reads.get(bucket.caller, bucket.name, key)
+    yield from check_type(bucket, may_have_keys=not isinstance(read, Missing))
     return None if isinstance(read, Missing) else bucket.entry_of(read)
 
 
 def read_many(bucket: Typed[V], keys: Sequence[str]) -> Steps[list[Read]]:
     """Reads keys in batches. A key whose read fails there is read again alone, which can fail over."""
-    yield from check_type(bucket)
     reads: list[Read] = []
     for start in range(0, len(keys), _KEYS_PER_BATCH):
         some = keys[start : start + _KEYS_PER_BATCH]
@@ -218,6 +231,7 @@ def read_many(bucket: Typed[V], keys: Sequence[str]) -> Steps[list[Read]]:
                 reads.append(result)
             else:
                 reads.append((yield from _reads.get(bucket.caller, bucket.name, key)))
+    yield from check_type(bucket, may_have_keys=not all(isinstance(read, Missing) for read in reads))
     return reads
 
 
@@ -231,9 +245,17 @@ def delete_if(bucket: Typed[V], key: str, *, if_match: str | None = None) -> Ste
     yield from write(bucket, _writes.delete, key, if_match=if_match, bucket_type=bucket.type)
 
 
-def delete_seen(bucket: Typed[V], key: str, *, replacing: Entry[V] | None = None) -> Steps[None]:
-    """Deletes the entry `replacing` and spares later writes, or without that entry all present values."""
-    context = None if replacing is None else _context_of(replacing, key)
+class _Present(enum.Enum):
+    ALL = enum.auto()
+
+
+def delete_seen(
+    bucket: Typed[V], key: str, *, replacing: Entry[V] | _Present | None = _Present.ALL
+) -> Steps[None]:
+    """Deletes what a get has returned as `replacing`, and spares later writes. By default, it deletes all."""
+    if replacing is None:
+        return
+    context = None if replacing is _Present.ALL else _context_of(replacing, key)
     yield from write(bucket, _writes.delete, key, context=context, bucket_type=bucket.type)
 
 
@@ -290,7 +312,13 @@ def mirror(
 
     It leaves out a value that is not JSON or fails `parse`, and passes its key and the error to `on_invalid`.
     """
-    yield from check_type(bucket)
+    retries = Retries(math.inf)
+    while not bucket.caller.is_closed:
+        try:
+            yield from check_type(bucket)
+            break
+        except AnnealError as error:
+            yield Sleep(retries.pause_after(error, may_retry=error.is_transient))
     previous: dict[str, Value | Siblings] = {}
 
     def convert(state: dict[str, Value | Siblings]) -> dict[str, V]:

@@ -6,6 +6,7 @@ from typing import Any
 from ._buckets import BucketType
 from ._caller import Caller
 from ._effects import Steps
+from ._errors import invalid
 from ._requests import (
     JSON_HEADERS,
     Data,
@@ -49,6 +50,10 @@ def put(
     expiry instead. With `bucket_type`, a bucket of another type refuses the write with WrongTypeError.
     """
     described = {f"x-meta-{name}": text for name, text in (meta or {}).items()}
+    if len({name.lower() for name in described}) < len(described) or any(
+        text != text.strip("\t\n\r ") for text in described.values()
+    ):
+        raise invalid("a header would change `meta`: give each name once, and no white space around its text")
     described["content-type"] = content_type or "application/octet-stream"
     headers = conditions(context, if_match, if_none_match) | headers_of(described)
     query: dict[str, Any] = {"w": w, "sloppy": sloppy, "ttl": seconds_of(ttl), "keepTtl": keep_ttl or None}
