@@ -44,25 +44,9 @@ interface Misses {
 export function assessAvailability(view: ClusterView, liveness: Liveness): Availability {
   const { ring } = view
   const { isUp, answered, down, full, hung, slow, silent } = liveness
-  const isBehind = liveness.listedIn(({ behind }) => behind)
   const canWrite = (id: string) => isUp(id) && !full.includes(id) && !hung.includes(id)
   const isMet = quorumCheck(view, liveness)
-  const missesOf = (from: string | null): Misses => {
-    const failsReads = (partition: number) => {
-      const canRead = (id: string) =>
-        liveness.reaches(from, id) &&
-        !isBehind(id, partition) &&
-        !(hung.includes(id) && slow.get(id)?.symptom === 'read')
-      // Fallbacks have only the latest writes, so a read needs a replica too.
-      return !ring.replicas(partition).some(canRead) || !isMet('r', partition, from, canRead)
-    }
-    const failsWrites = (partition: number) =>
-      ring.replicas(partition).length === 0 || !isMet('w', partition, from, canWrite)
-    return {
-      reads: allPartitions(ring).filter(failsReads),
-      writes: allPartitions(ring).filter(failsWrites)
-    }
-  }
+  const missesOf = missesThrough(view, liveness, canWrite)
   const everywhere = missesOf(null)
   const countOf = ({ reads, writes }: Misses) => reads.length + writes.length
   const worseOff = liveness.partlyCutOff
@@ -104,6 +88,40 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
   )
   const advice = adviceFor(liveness, { ...obstacles, down: down.filter((id) => needed.has(id)) })
   return { unreadable, unwritable, copiesMissing, waits, text, effect, advice }
+}
+
+/** Returns a function that finds the partitions whose requests fail through a member. Null stands for one with intact links. */
+function missesThrough(view: ClusterView, liveness: Liveness, canWrite: ReplicaFilter) {
+  const { ring } = view
+  const { hung, slow } = liveness
+  const isBehind = liveness.listedIn(({ behind }) => behind)
+  const isMet = quorumCheck(view, liveness)
+  const failsReads = (partition: number, from: string | null) => {
+    const canRead = (id: string) =>
+      liveness.reaches(from, id) &&
+      !isBehind(id, partition) &&
+      !(hung.includes(id) && slow.get(id)?.symptom === 'read')
+    // Fallbacks have only the latest writes, so a read needs a replica too.
+    return !ring.replicas(partition).some(canRead) || !isMet('r', partition, from, canRead)
+  }
+  const failsWrites = (partition: number, from: string | null) =>
+    ring.replicas(partition).length === 0 || !isMet('w', partition, from, canWrite)
+  /** The replicas to which a member that is none may forward a request. They may reach replicas that the member cannot. */
+  const coordinatorsFor = (partition: number, from: string | null) => {
+    const replicas = ring.replicas(partition)
+    if (from === null || replicas.includes(from)) return []
+    const isNear = (id: string) => ring.regionOf(id) === ring.regionOf(from)
+    return replicas.filter((id) => liveness.reaches(from, id) && isNear(id) && !slow.has(id))
+  }
+  return (from: string | null): Misses => {
+    const failing = (fails: typeof failsReads) =>
+      allPartitions(ring).filter((partition) => {
+        if (!fails(partition, from)) return false
+        const coordinators = coordinatorsFor(partition, from)
+        return coordinators.length === 0 || coordinators.some((id) => fails(partition, id))
+      })
+    return { reads: failing(failsReads), writes: failing(failsWrites) }
+  }
 }
 
 /** The members that keep requests from their quorums, by cause. */
