@@ -4,7 +4,7 @@ import { registerBackgroundBench } from './background.ts'
 import { registerCassandraBench } from './cassandra/command.ts'
 import { registerChart } from './chart.ts'
 import { registerCompareBench } from './compare/command.ts'
-import { registerFillBench } from './fill/command.ts'
+import { registerFillBench, registerJobsBench } from './fill/command.ts'
 import { registerIllnessBench } from './illness/command.ts'
 import { registerMemberBench } from './member.ts'
 import { registerRegionsBench } from './regions/command.ts'
@@ -20,6 +20,7 @@ registerBackgroundBench(bench)
 registerRepairBench(bench)
 registerCassandraBench(bench)
 registerFillBench(bench)
+registerJobsBench(bench)
 registerRegionsBench(bench)
 registerChart(bench)
 await bench.parseAsync()

@@ -3,6 +3,7 @@ import { wholeNumber } from '../../../cli/common/options.ts'
 import { addErrors } from '../measure-run.ts'
 import { addBenchOptions, benchOptions, runBenchmark } from '../run-benchmark.ts'
 import type { FillOptions } from './bench-nodes.ts'
+import { dataJobs, formatDataJobs, runDataJobs } from './data-jobs.ts'
 import { formatFillReport, summarizeFills } from './report.ts'
 import { runFillBenchmark, withBench } from './scenarios.ts'
 import { formatWipedReport, runWipedScenarios, wipedScenarios } from './wiped-scenarios.ts'
@@ -43,6 +44,24 @@ export function registerFillBench(bench: Command): void {
       const report = summarizeFills(runs)
       const loads = runs.flatMap(({ clients }) => (clients ? [clients.without, clients.with] : []))
       return { report, text: formatFillReport(report), errors: addErrors(loads) }
+    })
+  })
+}
+
+export function registerJobsBench(bench: Command): void {
+  const command = bench
+    .command('jobs')
+    .description('time each job that moves a whole data set, on three nodes with full leaves')
+    .addOption(
+      new Option('--scenarios <jobs...>', 'what to measure').choices(dataJobs).default(dataJobs)
+    )
+    .option('--keys <n>', 'keys on each node', wholeNumber(100, 1e9), 3_200_000)
+    .option('--keep <dir>', 'keep the loaded nodes in this directory, or reuse them from there')
+  addBenchOptions(command, { valueBytes: 1024, connections: 16 }).action(() => {
+    const options = benchOptions<FillOptions>(command)
+    return runBenchmark(command, options, async (watcher) => {
+      const reports = await withBench(options, watcher, runDataJobs)
+      return { report: { reports }, text: formatDataJobs(options, reports), errors: {} }
     })
   })
 }

@@ -30,3 +30,10 @@ test('the scenarios are measured and compared, and a kept template is used again
   const kept = ['fill-source', 'fill-template', 'fill-template.txt']
   assert.deepEqual((await readdir(directory)).sort(), kept)
 })
+
+test('each job that moves a whole data set is timed', async () => {
+  const { code, stdout, stderr } = await runBench('jobs', '--keys', '3000')
+  assert.equal(code, 0, stderr)
+  for (const job of ['export', 'backup', 'clone', 'fill', 'handover', 'restore'])
+    assert.match(stdout, new RegExp(`^${job}( +[0-9.,]+){4}$`, 'm'))
+})

@@ -56,7 +56,7 @@ export async function withFullCluster<T>(bench: FillBench, work: (nodes: Cluster
 }
 
 /** Starts the nodes with further settings, runs `work` once they are at rest, and stops them. */
-async function whileRunning<T>(
+export async function whileRunning<T>(
   { signal }: FillBench,
   [first, second, third]: Cluster,
   env: NodeJS.ProcessEnv,

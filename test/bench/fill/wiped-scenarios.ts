@@ -65,7 +65,10 @@ export function runWipedScenarios(bench: FillBench): Promise<WipedRun[]> {
   })
 }
 
-async function wipeThird({ signal }: FillBench, [first, second, third]: Cluster): Promise<void> {
+export async function wipeThird(
+  { signal }: FillBench,
+  [first, second, third]: Cluster
+): Promise<void> {
   await third.stop('SIGKILL')
   await wipe(third.options.flags.data)
   for (const node of [first, second]) await waitForCompactions(node, signal)
