@@ -9,6 +9,7 @@ await users.update('ada', (user) => ({ name: 'Ada', visits: (user?.visits ?? 0) 
 const entry = await users.get('ada')
 console.log(entry?.value.name)
 
+// A union is a correct merge only if nothing is ever removed. A sum never is, because a value may come twice.
 const tags = client.siblingsBucket<string[]>('tags', {
   resolve: (values) => [...new Set(values.flat())].sort()
 })

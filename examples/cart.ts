@@ -1,4 +1,7 @@
-/** A cart that several devices change at once. No change is lost, and each takes effect once. */
+/**
+ * A cart that several devices change at once. No change is lost, and each takes effect once.
+ * Do not wrap `update` in `retry`, which could add a line twice.
+ */
 import { type AnnealClient, connect } from './anneal.ts'
 
 type Line = { readonly item: string; readonly quantity: number }

@@ -1,4 +1,8 @@
-/** Keeps each tenant in a bucket of its own, and deletes all its data with one call. */
+/**
+ * Keeps each tenant in a bucket of its own, and deletes all its data with one call. A write after the drop creates the
+ * bucket again, so `dropTenant` closes the tenant first. The token needs the role `admin` for the buckets `tenant*`.
+ * At most 16,384 buckets can have a type, and at most 250,000 names can ever be dropped, which limits the tenants.
+ */
 import { type AnnealClient, connect, hasCode, retry } from './anneal.ts'
 
 const tenantsOf = (client: AnnealClient) => client.consistentBucket<'open' | 'closed'>('tenants')

@@ -1,4 +1,7 @@
-/** Feature flags that every instance of an application keeps in memory, and that follow each change. */
+/**
+ * Feature flags that every instance of an application keeps in memory, and that follow each change. Run the loop over
+ * `followFlags` in the background. While the cluster is unreachable, the application keeps the last flags that it has seen.
+ */
 import { type AnnealClient, connect } from './anneal.ts'
 
 const flagsOf = (client: AnnealClient) => client.consistentBucket<boolean>('flags')

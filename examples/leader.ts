@@ -1,4 +1,7 @@
-/** Electing a leader among several processes. */
+/**
+ * Electing a leader among several processes. Each calls `lead` with its own name. One of them works, and the others wait
+ * until it returns, dies or is cut off. `work` must stop when `lock.signal` aborts.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Lock } from '../client/index.ts'
 import { connect } from './anneal.ts'

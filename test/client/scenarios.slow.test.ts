@@ -85,13 +85,20 @@ for (const [number, [title, scenario]] of Object.entries(lockScenarios).entries(
   })
 }
 
-test('the code of the Python README runs as written, and in races', { skip }, () => {
+test('the code of the Python README runs as written', { skip }, () => {
   const input = codeBlocks(readFileSync(join(root, 'client/python/README.md'), 'utf8'))
     .flatMap(({ lines }) => lines)
     .join('\n')
     .replaceAll(/http:\/\/127\.0\.0\.1:880(\d)/g, (_, number) => cluster.node(Number(number)).url)
+  assert.match(input, /assert /)
+  runPython(['-'], input)
+})
+
+test('the Python recipes run as a program, a second time, and in races', { skip }, () => {
+  const recipes = join(root, 'examples/recipes.py')
+  runPython([recipes])
   assert.match(
-    runPython([join(import.meta.dirname, 'python/recipes.py')], input),
+    runPython([join(import.meta.dirname, 'python/recipes.py')], readFileSync(recipes, 'utf8')),
     /fencing token \d+/
   )
 })
@@ -117,7 +124,7 @@ test('the idioms of the Python client hold: siblings, forks, mirrors and repeats
 })
 
 function runPython(args: readonly string[], input = ''): string {
-  const env = { ...process.env, ANNEAL_TOKEN: token }
+  const env = { ...process.env, ANNEAL_TOKEN: token, ANNEAL_NODE: cluster.urls.join() }
   const options = { input, env, encoding: 'utf8', timeout: 300_000 } as const
   const { status, stdout, stderr } = spawnSync(python, ['-B', ...args], options)
   assert.deepEqual({ status, stderr }, { status: 0, stderr: '' })

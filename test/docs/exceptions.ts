@@ -12,8 +12,6 @@ const started = 'the run has started a cluster already'
 const container = 'needs a container engine; `npm run suite -- compose` does it'
 const kubernetes = 'needs a Kubernetes cluster'
 const long = 'takes minutes'
-const packs = 'builds and packs the project'
-const application = "needs the reader's application"
 const install = 'docs/how-to/install.md'
 const regions = 'docs/how-to/run-in-several-regions.md'
 
@@ -29,10 +27,6 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench', why: long },
   { page: 'docs/how-to/back-up.md', command: 'export AWS_', why: 'needs an S3 store' },
   { page: 'docs/how-to/benchmark.md', command: 'wrk', why: 'needs wrk' },
-  { page: 'docs/how-to/write-an-application.md', command: 'npm pack', why: packs },
-  { page: 'docs/how-to/write-an-application.md', command: 'cd ../', why: application },
-  { page: 'docs/how-to/write-an-application.md', command: 'npm install', why: application },
-  { page: 'docs/how-to/write-an-application.md', command: 'npm pkg', why: application },
   { page: install, command: 'for id in n1 n2 n3; do\n', why: '`npm run suite -- release` does it' },
   { page: install, command: 'sudo cryptsetup', why: 'needs a spare disk' },
   { page: 'docs/how-to/operate.md', command: 'anneal node set', why: 'needs a copy of a node' },

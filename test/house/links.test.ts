@@ -8,6 +8,7 @@ const topPages = readdirSync(root).filter((name) => name.endsWith('.md'))
 const docsPages = readdirSync(join(root, 'docs'), { recursive: true, encoding: 'utf8' })
   .filter((name) => name.endsWith('.md'))
   .map((name) => join('docs', name))
+const otherPages = globSync('{client,client/python,examples,test/bench}/README.md', { cwd: root })
 
 interface Link {
   readonly target: string
@@ -41,7 +42,7 @@ function anchors(page: string): Set<string> {
 
 test('every link points to an existing file and heading', () => {
   const broken: string[] = []
-  for (const page of [...topPages, ...docsPages]) {
+  for (const page of [...topPages, ...docsPages, ...otherPages]) {
     for (const { target, anchor } of localLinks(page)) {
       if (!existsSync(join(root, target))) broken.push(`${page}: no file ${target}`)
       else if (anchor !== '' && !anchors(target).has(anchor)) {

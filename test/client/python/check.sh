@@ -10,6 +10,6 @@ if ! python3 -m venv "$venv"; then
   exit 1
 fi
 "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile -r "$tests/requirements.txt" --editable .
-"$venv/bin/ruff" check --no-cache --config pyproject.toml src "$tests"
-"$venv/bin/ruff" format --no-cache --check --config pyproject.toml src "$tests"
+"$venv/bin/ruff" check --no-cache --config pyproject.toml src "$tests" ../../examples/recipes.py
+"$venv/bin/ruff" format --no-cache --check --config pyproject.toml src "$tests" ../../examples/recipes.py
 "$venv/bin/mypy" --cache-dir "$venv/mypy-cache" src

@@ -1,4 +1,4 @@
-"""Runs the code of the README, which comes on stdin, and then races its recipes with unlucky writes."""
+"""Runs examples/recipes.py, which comes on stdin, and then races its recipes with unlucky writes."""
 
 import itertools
 import sys
@@ -9,9 +9,9 @@ from datetime import datetime, timezone
 
 from anneal_client import AnnealError, Client, ConsistentBucket, CrdtBucket, LwwBucket, OutcomeUnknownError
 
-readme = types.ModuleType("readme")
-exec(sys.stdin.read(), vars(readme))
-checker = Client(readme.client.nodes)
+recipes = types.ModuleType("recipes")
+exec(sys.stdin.read(), vars(recipes))
+checker = Client(recipes.client.nodes)
 turns = itertools.count()
 late_writes = []
 
@@ -46,13 +46,13 @@ class Unlucky:
                 late_writes.pop()()
 
 
-for name, value in list(vars(readme).items()):
+for name, value in list(vars(recipes).items()):
     if isinstance(value, ConsistentBucket | CrdtBucket | LwwBucket):
-        # The client of the README is closed by now.
+        # The client of the recipes is closed by now.
         handle = type(value)(checker, value.name, parse=value._typed.parse, ttl=value._typed.ttl)
-        setattr(readme, name, Unlucky(handle))
-readme.client = Unlucky(checker)
-readme.data_of = lambda tenant: Unlucky(ConsistentBucket(checker, f"tenant-{tenant}"))
+        setattr(recipes, name, Unlucky(handle))
+recipes.client = Unlucky(checker)
+recipes.data_of = lambda tenant: Unlucky(ConsistentBucket(checker, f"tenant-{tenant}"))
 
 
 def race(*actions):
@@ -64,30 +64,32 @@ def race(*actions):
 
     with ThreadPoolExecutor(len(actions)) as pool:
         results = list(pool.map(run, actions))
-    readme.client.deliver_late_writes()
+    recipes.client.deliver_late_writes()
     return results
 
 
-for session in race(*[(readme.log_in, "ada")] * 5):
-    race((readme.set_theme, session, "dark"), (readme.refresh, session), (readme.log_out, session))
-    assert readme.refresh(session) is None
+for session in race(*[(recipes.log_in, "ada")] * 5):
+    race((recipes.set_theme, session, "dark"), (recipes.refresh, session), (recipes.log_out, session))
+    assert recipes.refresh(session) is None
 
-won = race(*[(readme.claim, "raced", str(user)) for user in range(6)])
+won = race(*[(recipes.claim, "raced", str(user)) for user in range(6)])
 assert [str(user) for user in range(6) if won[user]] == [checker.get("names", "raced").json()]
 
-assert sum(race(*[(readme.allow, "raced", 5)] * 10)) <= 5
+assert sum(race(*[(recipes.allow, "raced", 5)] * 10)) <= 5
 
-race(*[(readme.add, "raced", "milk", 1)] * 5)
-race((readme.remove, "raced", "milk"), *[(readme.add, "raced", "tea", 2)] * 5)
-assert readme.quantities("raced") == {"tea": 10}
+race(*[(recipes.add, "raced", "milk", 1)] * 5)
+race((recipes.remove, "raced", "milk"), *[(recipes.add, "raced", "tea", 2)] * 5)
+assert recipes.quantities("raced") == {"tea": 10}
 
-race(*[(readme.place, "raced", "o", datetime(2030, 1, day, tzinfo=timezone.utc), day) for day in range(1, 7)])
-assert readme.last_orders("raced", 9) == [{"item": day} for day in range(6, 0, -1)]
+race(
+    *[(recipes.place, "raced", "o", datetime(2030, 1, day, tzinfo=timezone.utc), day) for day in range(1, 7)]
+)
+assert recipes.last_orders("raced", 9) == [{"item": day} for day in range(6, 0, -1)]
 
-gone, kept = race((readme.create_tenant,), (readme.create_tenant,))
-race(*[(readme.save, tenant, str(key), "x") for tenant in (gone, kept) for key in range(3)])
-race((readme.drop_tenant, gone), *[(readme.save, gone, f"racing-{key}", "x") for key in range(5)])
+gone, kept = race((recipes.create_tenant,), (recipes.create_tenant,))
+race(*[(recipes.save, tenant, str(key), "x") for tenant in (gone, kept) for key in range(3)])
+race((recipes.drop_tenant, gone), *[(recipes.save, gone, f"racing-{key}", "x") for key in range(5)])
 # The list of buckets comes from counters, which may lag behind a write.
 while list(checker.keys(f"tenant-{gone}")):
-    readme.sweep()
+    recipes.sweep()
 assert list(checker.keys(f"tenant-{kept}")) == ["0", "1", "2"]

@@ -1,0 +1,402 @@
+"""The common jobs in Python. Each recipe ends with a few lines that use it."""
+
+import math
+import os
+import secrets
+import threading
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+from datetime import datetime, timezone
+from functools import lru_cache
+from typing import Any
+from urllib.parse import quote
+
+from anneal_client import (
+    Client,
+    ConsistentBucket,
+    CrdtBucket,
+    LockLostError,
+    LwwBucket,
+    SiblingsBucket,
+    Transaction,
+    WrongTypeError,
+    ops,
+    repeatable,
+)
+
+local = "http://127.0.0.1:8801,http://127.0.0.1:8802,http://127.0.0.1:8803"
+client = Client(os.environ.get("ANNEAL_NODE", local).split(","))
+
+# Each run has users of its own, so that the file can run again on the same cluster.
+run = secrets.token_hex(4)
+ada, bob = f"ada-{run}", f"bob-{run}"
+
+# --- A transfer ---
+# A transaction reads and writes up to 16 keys of one `ConsistentBucket` atomically. Its function runs again
+# if a key that it has read has changed, so it must have no other effects. If it raises, nothing is written. A
+# transaction retries by itself for two minutes (`retry_for=`) and takes effect once, so do not mark it
+# `@repeatable`.
+
+balances = ConsistentBucket[int](client, "balances")
+
+
+def transfer(source: str, target: str, amount: int) -> None:
+    def move(tx: Transaction[int]) -> None:
+        payer, payee = tx.get_many([source, target])
+        if not payer or not payee or source == target or not 0 < amount <= payer.value:
+            raise ValueError("the transfer is not possible")
+        tx.put(source, payer.value - amount)
+        tx.put(target, payee.value + amount)
+
+    balances.transaction(move)
+
+
+assert balances.atomic().check_missing(ada, bob).put(ada, 100).put(bob, 0).commit().ok
+transfer(ada, bob, 30)
+
+
+# --- A report ---
+# On a `ConsistentBucket`, `get_many` of up to 16 keys is a snapshot, so it never sees half of a transfer.
+# More keys are no snapshot, unless you read them in a transaction.
+
+assert [entry.value for entry in balances.get_many([ada, bob]) if entry] == [70, 30]
+
+
+# --- A change of address ---
+# One key holds the address of an account, and another holds the owner of an address. A transaction changes
+# both, and frees the old address.
+
+accounts = ConsistentBucket[str](client, "accounts")
+
+
+def set_email(user_id: str, email: str) -> bool:
+    def change(tx: Transaction[str]) -> bool:
+        old, owner = tx.get_many([f"id/{user_id}", f"email/{email}"])
+        if owner:
+            return owner.value == user_id
+        if old:
+            tx.delete(f"email/{old.value}")
+        tx.put(f"id/{user_id}", email)
+        tx.put(f"email/{email}", user_id)
+        return True
+
+    return accounts.transaction(change)
+
+
+assert set_email(ada, f"{ada}@example.com") and not set_email(bob, f"{ada}@example.com")
+assert set_email(ada, f"{ada}@example.org") and set_email(bob, f"{ada}@example.com")
+
+
+# --- Sessions ---
+# `touch` extends a session. Unlike a `put`, it cannot bring back a session that a logout has deleted.
+
+sessions = ConsistentBucket[dict[str, str]](client, "sessions", ttl=1800)
+
+
+@repeatable
+def log_in(user: str) -> str:
+    session_id = secrets.token_urlsafe()
+    sessions.put(session_id, {"user": user})
+    return session_id
+
+
+@repeatable
+def refresh(session_id: str) -> dict[str, str] | None:
+    entry = sessions.get(session_id) if sessions.touch(session_id) else None
+    return entry.value if entry else None
+
+
+@repeatable
+def set_theme(session_id: str, theme: str) -> None:
+    # If another client writes first, this function runs again. If it raises, nothing is written.
+    def change(session: dict[str, str] | None) -> dict[str, str]:
+        if session is None:
+            raise LookupError("the session has ended")
+        return {**session, "theme": theme}
+
+    sessions.update(session_id, change)
+
+
+@repeatable
+def log_out(session_id: str) -> None:
+    sessions.delete(session_id)
+
+
+session_id = log_in(ada)
+set_theme(session_id, "dark")
+assert refresh(session_id) == {"user": ada, "theme": "dark"}
+log_out(session_id)
+assert refresh(session_id) is None
+
+
+# --- A unique name ---
+# Of concurrent claims, exactly one succeeds. Delete the key to free the name.
+
+names = ConsistentBucket[str](client, "names")
+
+
+def claim(name: str, user_id: str) -> bool:
+    def take(tx: Transaction[str]) -> bool:
+        if owner := tx.get(name):
+            return owner.value == user_id
+        tx.put(name, user_id)
+        return True
+
+    return names.transaction(take)
+
+
+def release(name: str, user_id: str) -> None:
+    def free(tx: Transaction[str]) -> None:
+        if (owner := tx.get(name)) and owner.value == user_id:
+            tx.delete(name)
+
+    names.transaction(free)
+
+
+nickname = f"countess-{run}"
+assert claim(nickname, ada) and not claim(nickname, bob)
+release(nickname, ada)
+assert claim(nickname, bob)
+
+
+# --- A rate limit ---
+# Only the first increment of a window sets the `ttl`. An increment counts once, even if its node dies. A
+# retry after an outage may be counted twice, so the limiter may reject too early but never too late.
+
+limits = ConsistentBucket[int](client, "limits")
+
+
+@repeatable
+def allow(user: str, limit: int) -> bool:
+    return limits.increment(user, ttl=600) <= limit
+
+
+assert [allow(ada, 2) for _ in range(3)] == [True, True, False]
+
+
+# --- A cart on two devices ---
+# `update` runs its function again if another device was first. It takes effect once, so do not mark it
+# `@repeatable`.
+
+baskets = ConsistentBucket[list[str]](client, "carts")
+baskets.update(ada, lambda items: [*(items or []), "milk", "tea"])
+baskets.update(ada, lambda items: [item for item in items or [] if item != "milk"])
+assert (basket := baskets.get(ada)) and basket.value == ["tea"]
+
+
+# --- A cart that merges ---
+# This cart stays writable in a region that is cut off. A document has sets (`ops.add`, `ops.remove`),
+# counters (`ops.increment`) and registers (`ops.set`), and `ops.delete` removes a field. A path is a name, or
+# a list of names such as `["stock", item]`. A repeated `ops.increment` would count twice, so this cart keeps
+# a set of lines, each with an id that is chosen before the first attempt.
+
+carts = CrdtBucket[dict[str, Any]](client, "merging-carts")
+
+
+@repeatable
+def lines_of(cart: str) -> list[dict[str, Any]]:
+    found = carts.get(cart)
+    document = found.value if found else {}
+    return [line for line in document.get("added", []) if line["id"] not in document.get("removed", [])]
+
+
+def add(cart: str, item: str, quantity: int) -> None:
+    line = {"id": secrets.token_hex(8), "item": item, "quantity": quantity}
+    repeatable(carts.patch)(cart, [ops.add("added", line)])
+
+
+def remove(cart: str, item: str) -> None:
+    # A line that another device adds meanwhile stays, and a removed line never returns.
+    if removals := [ops.add("removed", line["id"]) for line in lines_of(cart) if line["item"] == item]:
+        repeatable(carts.patch)(cart, removals)
+
+
+def quantities(cart: str) -> Counter[str]:
+    return sum((Counter({line["item"]: line["quantity"]}) for line in lines_of(cart)), Counter())
+
+
+add(ada, "milk", 1)
+add(ada, "tea", 2)
+remove(ada, "milk")
+assert quantities(ada) == {"tea": 2}
+
+
+# --- The last orders ---
+# Keys are listed in byte order. Put the owner first, and then a time of fixed width in UTC. An order can be
+# stored after newer ones, so a listing cannot serve as a queue.
+
+orders = LwwBucket[dict[str, str]](client, "orders")
+
+
+def prefix_of(user: str) -> str:
+    # The quoting keeps the orders of the user "ada/b" out of the prefix of the user "ada".
+    return quote(user, safe="") + "/"
+
+
+@repeatable
+def place(user: str, order_id: str, at: datetime, item: str) -> None:
+    stamp = at.astimezone(timezone.utc).isoformat(timespec="microseconds")
+    orders.put(f"{prefix_of(user)}{stamp}/{order_id}", {"item": item})
+
+
+@repeatable
+def last_orders(user: str, count: int) -> list[Any]:
+    found = orders.entries(prefix=prefix_of(user), reverse=True, limit=count)
+    return [order.value for order in found]
+
+
+for day, item in enumerate(["milk", "tea", "jam"], 1):
+    place(ada, f"order-{day}", datetime(2030, 1, day, tzinfo=timezone.utc), item)
+assert last_orders(ada, 2) == [{"item": "jam"}, {"item": "tea"}]
+
+
+# --- Feature flags ---
+# `mirror` yields all keys once it has loaded them, and again after each change. It survives failed nodes and
+# expired cursors, and ends when the client is closed.
+
+stored_flags = ConsistentBucket[bool](client, "flags")
+flags: dict[str, bool] = {}
+loaded = threading.Event()
+
+
+def set_flag(name: str, is_on: bool) -> None:
+    # Unlike a repeatable put, an atomic write takes effect once, so no late copy can undo a newer change.
+    stored_flags.atomic().put(name, is_on).commit()
+
+
+def delete_flag(name: str) -> None:
+    stored_flags.atomic().delete(name).commit()
+
+
+def follow_flags() -> None:
+    global flags
+    for state in stored_flags.mirror():
+        flags = state
+        loaded.set()
+
+
+set_flag("new-checkout", True)
+threading.Thread(target=follow_flags, daemon=True).start()
+assert loaded.wait(60) and flags["new-checkout"]
+
+
+# --- Dropping a tenant ---
+# Give each tenant a bucket, and never reuse its name. A write after the drop creates the bucket again, so
+# close the tenant first, and clean up after writes that were already in flight.
+
+tenants = ConsistentBucket[str](client, "tenants")
+
+
+# Each new handle asks the cluster for the type of its bucket, so the handles are kept.
+@lru_cache(maxsize=10_000)
+def data_of(tenant: str) -> ConsistentBucket[str]:
+    return ConsistentBucket(client, f"tenant-{tenant}")
+
+
+def state_of(tenant: str) -> str | None:
+    state = tenants.get(tenant)
+    return state.value if state else None
+
+
+@repeatable
+def create_tenant() -> str:
+    # Each attempt has its own id, so a failed put that arrives late cannot reopen a closed tenant.
+    tenant = secrets.token_hex(16)
+    data_of(tenant).ready()
+    tenants.put(tenant, "open")
+    return tenant
+
+
+@repeatable
+def save(tenant: str, key: str, value: str) -> None:
+    def if_open(_: str | None) -> str:
+        if state_of(tenant) != "open":
+            raise LookupError("the tenant is closed")
+        return value
+
+    try:
+        data_of(tenant).update(key, if_open)
+    except WrongTypeError as error:
+        # The bucket loses its type if it is dropped meanwhile, and a late write may then give it a key.
+        raise LookupError("the tenant is closed") from error
+
+
+def drop_tenant(tenant: str) -> None:
+    repeatable(tenants.put)(tenant, "closed")
+    repeatable(client.drop_bucket)(f"tenant-{tenant}")
+
+
+def sweep() -> None:
+    """Drops what is left of closed tenants, after a crash or a late write. Run it daily."""
+    for name in repeatable(lambda: [bucket.name for bucket in client.buckets()])():
+        if name.startswith("tenant-") and repeatable(state_of)(name.removeprefix("tenant-")) == "closed":
+            repeatable(client.drop_bucket)(name)
+
+
+tenant = create_tenant()
+save(tenant, "note", "text")
+drop_tenant(tenant)
+sweep()
+assert list(client.keys(f"tenant-{tenant}")) == []
+
+
+# --- A lock ---
+# A lease can end while its holder is paused. Pass `lock.token` to the protected resource, which must refuse a
+# token below the greatest that it has seen. Entering raises `LockHeldError` after `wait` seconds. `renew` and
+# leaving raise `LockLostError` if the lease had ended.
+
+locks = ConsistentBucket[object](client, "locks")
+with locks.lock("invoices", ttl=60, wait=10) as lock:
+    print("writing with the fencing token", lock.token)
+    lock.renew()
+
+
+# --- Electing a leader ---
+# Every process calls `lead` with its own name. One of them works, and the others wait until it leaves, dies
+# or is cut off. A leader that has lost the lock takes part in the next election. Keep each step of the work
+# short, and pass the token on.
+
+
+def lead(name: str, step: Callable[[int], None]) -> None:
+    while True:
+        term = locks.lock("leader", ttl=10, wait=math.inf, holder=name, auto_renew=True)
+        with suppress(LockLostError), term as lock:
+            while lock.is_held:
+                step(lock.token)
+
+
+leaders: list[str] = []
+
+
+def note_leader_and_exit(token: int) -> None:
+    leader = client.get("locks", "leader").one()
+    leaders.append(leader.text() if leader else "none")
+    raise SystemExit
+
+
+workers = [threading.Thread(target=lead, args=(name, note_leader_and_exit)) for name in ["ada", "bob"]]
+for worker in workers:
+    worker.start()
+for worker in workers:
+    worker.join()
+assert sorted(leaders) == ["ada", "bob"]
+
+
+# --- Siblings ---
+# A `SiblingsBucket` passes the values of concurrent writes to `resolve`, which must cope with two equal
+# values: a union does, and a sum does not. `put` merges its value with the present ones, unless it names the
+# entry that it replaces. `delete` can name an entry too, and then keeps later writes. `update` replaces what
+# it has read.
+
+tags = SiblingsBucket[list[str]](client, "tags", resolve=lambda values: sorted(set().union(*values)))
+tea = f"tea-{run}"
+tags.put(tea, ["green"])
+tags.put(tea, ["hot"])
+seen = tags.get(tea)
+assert seen is not None and seen.value == ["green", "hot"]
+tags.put(tea, ["iced"], replacing=seen)
+assert tags.update(tea, lambda held: [*(held or []), "sweet"]) == ["iced", "sweet"]
+
+
+client.close()
