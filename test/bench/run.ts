@@ -1,4 +1,4 @@
-/** `npm run bench -- NAME`: the benchmarks that start their own clusters. docs/how-to/benchmark.md describes them. */
+/** `npm run bench -- NAME`: the benchmarks that start their own clusters. test/bench/README.md describes them. */
 import { Command } from 'commander'
 import { registerBackgroundBench } from './background.ts'
 import { registerCassandraBench } from './cassandra/command.ts'

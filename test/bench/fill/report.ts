@@ -2,7 +2,7 @@ import type { LoadResult } from '../../../cli/bench/run-load.ts'
 import { row, spread } from '../figures.ts'
 import type { ProcessUsage } from './process-usage.ts'
 
-/** One measurement of one scenario. docs/how-to/benchmark.md defines the figures. */
+/** One measurement of one scenario. test/bench/README.md defines the figures. */
 export interface FillRun {
   readonly scenario: string
   readonly seconds: number

@@ -11,7 +11,7 @@ export interface RepairScenario {
   readonly underLoad: boolean
 }
 
-/** The figures of one repair. docs/how-to/benchmark.md defines them. */
+/** The figures of one repair. test/bench/README.md defines them. */
 export interface RepairRunReport {
   readonly seconds: number
   readonly roundTrips: number

@@ -1,6 +1,6 @@
 -- Blind writes of random bytes to random keys, as `anneal bench --workloads put` sends them.
 --   wrk -t1 -c64 -d5s --latency -s put.lua http://127.0.0.1:8801 -- [KEYS] [VALUE_BYTES] [BUCKET]
--- The bucket must be last-writer-wins; see docs/how-to/benchmark.md.
+-- The bucket must be last-writer-wins; see test/bench/README.md.
 
 local keys = 100000
 local value_bytes = 256
