@@ -1,4 +1,4 @@
-/** The NDJSON form of export and import: one line for each key. docs/how-to/export-and-import.md describes it. */
+/** The NDJSON form of export and import: one line for each key. docs/reference/export-format.md describes it. */
 
 import { isUtf8 } from 'node:buffer'
 import type { ListedItem, NewSibling } from '../../client/index.ts'

@@ -1,19 +1,13 @@
 import assert from 'node:assert/strict'
 import { execFile, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { promisify } from 'node:util'
-import { codeBlocks } from './code-blocks.ts'
 
-const page = join(import.meta.dirname, '../../docs/how-to/export-and-import.md')
-const script = codeBlocks(readFileSync(page, 'utf8'))
-  .filter(({ language }) => language === 'python')
-  .flatMap(({ lines }) => lines)
-  .join('\n')
+const script = join(import.meta.dirname, '../../examples/from-riak.py')
 const skip = spawnSync('python3', ['--version']).status !== 0 && 'NOT TRIED: install python3'
 
 /** Runs the script against a server that answers as Riak's documentation says. */
@@ -33,7 +27,7 @@ async function readRiak(t: TestContext, listing: string) {
   await once(server.listen(0, '127.0.0.1'), 'listening')
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
   const env = { PATH: process.env['PATH'] }
-  const { stdout } = await promisify(execFile)('python3', ['-c', script, url], { env })
+  const { stdout } = await promisify(execFile)('python3', [script, url], { env })
   return stdout
     .trim()
     .split('\n')
