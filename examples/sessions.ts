@@ -27,6 +27,10 @@ export function refresh(client: AnnealClient, id: string): Promise<Session | nul
   })
 }
 
+export async function logOut(client: AnnealClient, id: string): Promise<void> {
+  await retry(() => sessionsOf(client).delete(id))
+}
+
 /** Changes a session. Throws if it has ended. */
 export async function setTheme(client: AnnealClient, id: string, theme: string): Promise<void> {
   await retry(() =>
@@ -35,10 +39,6 @@ export async function setTheme(client: AnnealClient, id: string, theme: string):
       return { ...session, theme }
     })
   )
-}
-
-export async function logOut(client: AnnealClient, id: string): Promise<void> {
-  await retry(() => sessionsOf(client).delete(id))
 }
 
 if (import.meta.main) {
