@@ -77,6 +77,7 @@ services:
     environment:
       <<: *environment
       ANNEAL_ID: n1
+      # Set ADVERTISE_HOST if Redis clients reach the nodes under another host than 127.0.0.1.
       ANNEAL_REDIS__ADVERTISE: '${ADVERTISE_HOST:-127.0.0.1}:6381'
     ports:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8801:8801'

@@ -9,7 +9,10 @@ import { checkOptions } from './requests.ts'
 export interface TestNodeOptions {
   /** Also listen for Redis clients. */
   readonly redis?: boolean
-  /** Further settings by their paths, such as `{ 'limits.maxValueBytes': 1024 }`. */
+  /**
+   * Further settings by their paths, such as `{ 'limits.maxValueBytes': 1024 }`. TLS and `cluster.expectedNodes` are not
+   * supported. The node's `client` has no token, so make your own if the settings require one.
+   */
   readonly settings?: Readonly<Record<string, string | number | boolean>>
   /** The server's program and its first arguments. Default: the installed package `anneal`, or else `anneal` on the PATH. */
   readonly command?: readonly string[]

@@ -23,10 +23,13 @@ auth:
   # Without tokens, every client that the network policy admits may do anything.
   enabled: false
 tls:
+  # To secure a running cluster, use two rolling updates. In the first, set this, and ANNEAL_TLS__ALLOW_PLAIN: true under `env`.
+  # In the second, remove that variable and set `auth.enabled`.
   enabled: false
   # The secret with tls.crt, tls.key and ca.crt. The default is the name of the release, followed by -tls.
   secretName: ""
-  # Lets cert-manager create and renew that secret.
+  # Lets cert-manager create and renew that secret. If you create it yourself, the certificate for the release anneal in the
+  # namespace anneal needs the names localhost, anneal, anneal.anneal, anneal.anneal.svc, and anneal-N.anneal-peers for each pod.
   certManager: true
 redis:
   # Serves Redis clients on port 6379.
@@ -56,11 +59,16 @@ terminationGracePeriodSeconds: 7200
 
 # Two replicas on one machine would fail together. Turn this off only for a trial.
 onePodPerMachine: true
+# Before Kubernetes 1.35, a pod does not learn its zone. To spread the replicas over zones there, install one release per zone
+# in one namespace, each with its own nodeSelector and ANNEAL_ZONE under `env`. There, also name all pods in ANNEAL_SEEDS and
+# count them in ANNEAL_CLUSTER__EXPECTED_NODES, which overrides `bootstrapped`. With TLS, they need certificates from one CA,
+# so create the secret of each release yourself. Each release has its own disruption budget, so drain one zone at a time.
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 
-# The defaults meet the restricted Pod Security Standard. Set a field to null to remove it.
+# The defaults meet the restricted Pod Security Standard. Your values are merged with them. Set a field to null to remove it.
+# If your platform assigns the ids, as OpenShift does, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1000
