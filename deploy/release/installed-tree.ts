@@ -58,6 +58,7 @@ export async function writeStandalone(folder: string): Promise<void> {
   const copies = {
     'bin/anneal': join(root, 'deploy/release/anneal.sh'),
     'lib/node': join(node, 'bin/node'),
+    'admin.sh': join(root, 'deploy/admin.sh'),
     'anneal.service': join(root, 'deploy/systemd/anneal.service'),
     LICENSE: join(root, 'LICENSE'),
     'NODE-LICENSE': join(node, 'LICENSE'),

@@ -56,15 +56,16 @@ test('the page leads from the archive to a secured cluster, without Node.js', as
   await cp(file('archive'), join(folder, fileNames.archive))
   await cp(join(release, 'SHA256SUMS'), join(folder, 'SHA256SUMS'))
   await mkdir(join(folder, 'tools'))
-  const tools = 'base64 cat cp curl gzip head mkdir readlink seq sha256sum sleep tar'
+  const tools =
+    'base64 bash cat cp curl dirname gzip head mkdir paste readlink rm sed setsid sha256sum sleep tar'
   for (const path of (await shell(folder, `type -P ${tools}`)).trim().split('\n')) {
     await symlink(path, join(folder, 'tools', path.replace(/.*\//, '')))
   }
   const steps = codeBlocks(await readFile(join(root, 'docs/how-to/install.md'), 'utf8'))
     .map(({ lines }) => lines.join('\n'))
-    .filter((block) => !/\b(sudo|install_node)\b/.test(block))
+    .filter((block) => !block.includes('cryptsetup'))
   const stranger = `curl -s -o /dev/null -w ' %{http_code}' --cacert n1/ca.crt https://$N2:8801/kv/cart/alice`
-  const script = [...steps, stranger].join('\n')
+  const script = ["trap 'stop $(nodes)' EXIT", ...steps, stranger].join('\n')
   const output = await shell(folder, script, { PATH: join(folder, 'tools') })
   assert.match(output, /healthy.*\["milk"\]\s+401$/s)
 })

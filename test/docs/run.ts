@@ -5,7 +5,15 @@ import { delimiter, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import type { Command } from './code-blocks.ts'
 import { failing, whyNot } from './exceptions.ts'
-import { adminShell, commandsOfPage, installation, isForServers, scriptOf } from './servers.ts'
+import {
+  adminShell,
+  commandsOfPage,
+  installation,
+  isForServers,
+  scriptOf,
+  type Way,
+  ways
+} from './servers.ts'
 
 const root = join(import.meta.dirname, '../..')
 const commandSeconds = 60
@@ -14,7 +22,8 @@ const help = `npm run check:docs [-- PAGE...]
 
 Runs the commands of README.md, the tutorial and the how-to guides, as written. Each page gets its own demo
 cluster on ports 8801 to 8803. A guide for servers gets a cluster that install.md has installed from the release
-archive instead, on machines that are Linux namespaces; that needs root. Lists the skipped commands with their reasons.`
+archive instead, on machines that are Linux namespaces; that needs root. At the same time, it runs as a trial
+on one machine. Lists the skipped commands with their reasons.`
 
 interface Page {
   readonly name: string
@@ -114,7 +123,7 @@ async function stopDemo(child: ChildProcess): Promise<void> {
 }
 
 /** Installs a cluster, and pastes the blocks of a guide into its admin shell. Stops at the first that fails. */
-async function runGuide(name: string, todo: readonly Command[]): Promise<number> {
+async function runGuide(name: string, todo: readonly Command[], way: Way): Promise<number> {
   const install = commandsOfPage(installation).filter(
     ({ text }) => whyNot(installation, text) === null
   )
@@ -123,12 +132,14 @@ async function runGuide(name: string, todo: readonly Command[]): Promise<number>
     ...todo.map((block) => ({ page: name, ...block }))
   ]
   const directory = mkdtempSync(join(tmpdir(), 'anneal-docs-'))
-  const shell = new Shell(directory, adminShell(directory))
+  const shell = new Shell(directory, adminShell(directory, way))
   try {
     for (const { page, line, text } of steps) {
-      const { exitCode, output } = await shell.run(scriptOf(page, text), blockSeconds)
+      const { exitCode, output } = await shell.run(scriptOf(page, text, way), blockSeconds)
       if (exitCode === 0) continue
-      console.log(`  ${page}:${line}: exit code ${exitCode}\n${output.replaceAll(/^/gm, '    ')}`)
+      console.log(
+        `  ${page}:${line} (${way}): exit code ${exitCode}\n${output.replaceAll(/^/gm, '    ')}`
+      )
       return 1
     }
     return 0
@@ -143,7 +154,11 @@ async function runPage({ name, commands }: Page): Promise<number> {
   const todo = commands.filter(({ text }) => whyNot(name, text) === null)
   console.log(`${name}: ${todo.length} of ${commands.length} commands`)
   if (todo.length === 0) return 0
-  if (isForServers(name)) return runGuide(name, todo)
+  if (isForServers(name)) {
+    // Both ways run at once, because a guide spends much of its time waiting.
+    const failures = await Promise.all(ways.map((way) => runGuide(name, todo, way)))
+    return failures.reduce((sum, count) => sum + count)
+  }
   const directory = workingCopy()
   const demo = await startDemo(directory)
   const shell = new Shell(directory)

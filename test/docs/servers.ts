@@ -1,6 +1,7 @@
 /**
- * The guides for servers, and the machines that `npm run check:docs` runs them on. The programs in `machines/` stand in
- * for SSH, sudo and systemd. The archive, the unit file, the users, the paths, TLS and the tokens are the real ones.
+ * The guides for servers, and the machines that `npm run check:docs` runs them on. Each guide runs in both ways of the admin shell.
+ * For real machines, the programs in `machines/` stand in for SSH, sudo and systemd. The archive, the unit file, the users,
+ * the paths, TLS and the tokens are the real ones. A trial runs as an ordinary user, without those programs.
  */
 import { execFileSync } from 'node:child_process'
 import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
@@ -24,6 +25,9 @@ export const guides = [
   regions,
   'docs/how-to/export-and-import.md'
 ]
+
+export const ways = ['machines', 'trial'] as const
+export type Way = (typeof ways)[number]
 
 export const isForServers = (page: string): boolean => guides.includes(page)
 export const canBeMachines = process.platform === 'linux' && process.getuid?.() === 0
@@ -52,7 +56,7 @@ function stepsToAdd(node: number, count: number): string {
   return blocks.map(({ text }) => text.replaceAll(/(?<=[nN.])4\b/g, String(node))).join('\n')
 }
 
-const lose = (ids: string) => `for id in ${ids}; do lose-machine $(address $id); done`
+const lose = (ids: string) => `for id in ${ids}; do lose $id; done`
 const readsCart = (id: string) =>
   `ANNEAL_TOKEN_FILE=shop-token anneal get cart alice --node $(address ${id}):8801 | grep milk`
 const serves = { after: readsCart('n2') }
@@ -70,35 +74,39 @@ export const scenes: readonly Scene[] = [
   },
   { page: backUp, command: "sed -i 's/^  target", before: lose('$(nodes)') },
   { page: backUp, command: 'cat tokens.txt', ...serves },
-  {
-    page: operate,
-    command: '# On n2\nsudo systemctl stop anneal\nsudo sh',
-    after: `wait_for n2\n${readsCart('n2')}`
-  },
+  { page: operate, command: 'wipe n2 && start', after: `wait_for n2\n${readsCart('n2')}` },
   { page: operate, command: 'install_node n2', before: lose('n2') },
   { page: operate, command: 'wait_for n2', ...serves },
-  { page: operate, command: 'on n2 "sudo -u anneal env', ...serves },
-  { page: operate, command: '# On n2\nsudo systemctl stop anneal\nsudo -u', after: 'wait_for n2' },
+  { page: operate, command: 'anneal_on n2', ...serves },
+  { page: operate, command: 'stop n2 && anneal_on', after: 'wait_for n2' },
   {
     page: operate,
-    command: `for id in $(nodes); do on $id 'sudo systemctl stop anneal'; done\nfor id in $(nodes); do\n`,
-    before: `${lose('$(nodes)')}\nfor id in $(nodes); do install_node $id; done\nwait_for n1`
+    command: 'stop $(nodes) && for',
+    before: `${lose('$(nodes)')}\ninstall_node $(nodes)\nwait_for n1`
   },
-  { page: operate, command: `for id in $(nodes); do on $id 'sudo systemctl start`, ...serves },
-  { page: operate, command: `for id in $(nodes); do\n  on $id 'sudo systemctl stop`, ...serves },
+  { page: operate, command: 'start $(nodes)', ...serves },
+  { page: operate, command: 'stop $(nodes)\n', ...serves },
   { page: regions, command: 'anneal node leave', after: readsCart('us1') }
 ]
 
-/** Returns the script for a block. It fails if any command fails. A first line `# On n2` sends the block to that node. */
-export function scriptOf(page: string, block: string): string {
+/** Defines `lose ID`, which kills a node and deletes all files of its machine. */
+const losing: Record<Way, string> = {
+  machines: 'lose() { lose-machine $(address $1); }',
+  trial: 'lose() { kill -KILL $(cat ../trial/$1/pid) && stop $1 && rm -r ../trial/$1; }'
+}
+
+/** Returns the script for a block. It fails if any command fails. */
+export function scriptOf(page: string, block: string, way: Way): string {
   const scene = scenes.find((one) => one.page === page && block.startsWith(one.command))
-  const [, id] = /^# On (\w+)\n/.exec(block) ?? []
-  const pasted = id === undefined ? block : `on ${id} '${block.replaceAll("'", `'\\''`)}'`
   // The trap does not see the first commands of a list with `&&`, so the exit code of each part counts too.
-  const parts = [scene?.before, pasted, scene?.after]
+  const parts = [scene?.before, block, scene?.after]
     .filter((part) => part !== undefined)
     .map((part) => `{ ${part}\n} < /dev/null 2>&1; failed=$((failed | $?))`)
-  return [`failed=0; trap 'failed=1' ERR`, ...parts, '(exit $failed)'].join('\n')
+  const script = [losing[way], `failed=0; trap 'failed=1' ERR`, ...parts, '(exit $failed)'].join(
+    '\n'
+  )
+  // The reader of a guide puts in the addresses of real machines.
+  return way === 'machines' ? script.replaceAll('=127.0.', '=10.0.') : script
 }
 
 let release: string | null = null
@@ -122,10 +130,12 @@ function builtRelease(): string {
  * Prepares an empty directory for the machines, and returns the command that runs a program on the operator's machine.
  * The machines share a private network, and all their processes end with that program.
  */
-export function adminShell(directory: string): string[] {
+export function adminShell(directory: string, way: Way): string[] {
   cpSync(join(import.meta.dirname, 'machines'), join(directory, 'bin'), { recursive: true })
   cpSync(builtRelease(), join(directory, 'machines/admin/home'), { recursive: true })
   const namespaces = ['unshare', '--net', '--pid', '--mount-proc', '--kill-child']
-  const setUp = `ip link set lo up; chmod 755 .; mkdir backups; mount --bind . /mnt; exec /mnt/bin/machine admin "$@"`
-  return [...namespaces, 'sh', '-ec', setUp, 'sh']
+  const setUp = `ip link set lo up; ip address add 10.0.0.1/16 dev lo; chmod 755 .; mkdir backups
+    chown -R 1000 machines/admin/home; mount --bind . /mnt; exec /mnt/bin/machine admin "$@"`
+  const user = way === 'trial' ? ['sudo', '-u', '1000', 'env', 'PATH=/usr/bin:/bin'] : []
+  return [...namespaces, 'sh', '-ec', setUp, 'sh', ...user]
 }
