@@ -61,9 +61,9 @@ test('the page leads from the archive to a secured cluster, without Node.js', as
   for (const path of (await shell(folder, `type -P ${tools}`)).trim().split('\n')) {
     await symlink(path, join(folder, 'tools', path.replace(/.*\//, '')))
   }
-  const steps = codeBlocks(await readFile(join(root, 'docs/how-to/install.md'), 'utf8'))
-    .map(({ lines }) => lines.join('\n'))
-    .filter((block) => !block.includes('cryptsetup'))
+  const steps = codeBlocks(await readFile(join(root, 'docs/how-to/install.md'), 'utf8')).map(
+    ({ lines }) => lines.join('\n')
+  )
   const stranger = `curl -s -o /dev/null -w ' %{http_code}' --cacert n1/ca.crt https://$N2:8801/kv/cart/alice`
   const script = ["trap 'stop $(nodes)' EXIT", ...steps, stranger].join('\n')
   const output = await shell(folder, script, { PATH: join(folder, 'tools') })

@@ -12,7 +12,6 @@ const started = 'the run has started a cluster already'
 const container = 'needs a container engine; `npm run suite -- compose` does it'
 const kubernetes = 'needs a Kubernetes cluster'
 const long = 'takes minutes'
-const install = 'docs/how-to/install.md'
 const regions = 'docs/how-to/run-in-several-regions.md'
 
 export const notRun: readonly NotRun[] = [
@@ -26,7 +25,6 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/benchmark.md', command: 'npm start', why: started },
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench', why: long },
   { page: 'docs/how-to/back-up.md', command: 'export AWS_', why: 'needs an S3 store' },
-  { page: install, command: 'sudo cryptsetup', why: 'needs a spare disk' },
   { page: 'docs/how-to/operate.md', command: 'anneal node set', why: 'needs a copy of a node' },
   { page: 'docs/how-to/export-and-import.md', command: 'python3', why: 'needs Riak KV' },
   {
