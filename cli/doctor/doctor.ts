@@ -13,14 +13,16 @@ export function registerDoctor(program: CliCommand): void {
     summary: 'diagnose problems and suggest fixes',
     details:
       'The command checks this machine (Node.js, open files, disk, fsync, read-ahead) and the cluster (availability, reachability, members, versions, clocks, disks, limits, certificates, repair, hints, copies, quorums, processes, backups).\n\n' +
+      'It prints what it has found, and counts the checks that have passed. The JSON output always has all checks.\n\n' +
       'The exit code is 1 if a check of this machine fails or no node answers, and 3 if the cluster is degraded.',
-    examples: ['doctor --data /var/lib/anneal']
+    examples: ['doctor --data /var/lib/anneal', 'doctor --all']
   })
     .option(
       '--data <dir>',
       'a directory on the disk to check (default: ANNEAL_DATA, or the current directory)'
     )
-    .clusterAction<{ data?: string }>(async ({ client, options, print, terminal }) => {
+    .option('--all', 'also list the checks that have passed, and the recent history')
+    .clusterAction<{ data?: string; all?: true }>(async ({ client, options, print, terminal }) => {
       // The command does not know the node's id, so it checks the directory above the one that `{id}` names.
       const nodeData = terminal.env['ANNEAL_DATA']?.replace(/[^/]*\{id\}.*/, '')
       const machine = await checkMachine(options.data ?? (nodeData || '.'))
@@ -28,7 +30,8 @@ export function registerDoctor(program: CliCommand): void {
       const checks = [...machine, ...cluster.checks]
       const exitCode = exitCodeFor(checks)
       await print({ exitCode, checks, history }, (paint) => {
-        const rows = checks.map(({ name, outcome, finding }) => [
+        const shown = checks.filter(({ outcome }) => options.all || outcome !== 'ok')
+        const rows = shown.map(({ name, outcome, finding }) => [
           paint(tones[outcome], outcome),
           name,
           printable(finding)
@@ -37,8 +40,11 @@ export function registerDoctor(program: CliCommand): void {
           .filter((check) => check.advice !== '')
           .map((check) => `  ${check.name}: ${printable(check.advice)}\n`)
         const toDo = advice.length === 0 ? '' : `\nWhat to do:\n${advice.join('')}`
-        const past = historyTable(history.slice(0, historyShown), paint)
-        return [table(['', 'check', 'found'], rows) + toDo, past].filter(Boolean).join('\n')
+        const found = rows.length === 0 ? '' : table(['', 'check', 'found'], rows) + toDo
+        const rest = options.all
+          ? historyTable(history.slice(0, historyShown), paint)
+          : `${checks.length - shown.length} of ${checks.length} checks have passed. Add --all to list them.\n`
+        return [found, rest].filter(Boolean).join('\n')
       })
       if (exitCode !== exitCodes.ok) throw new CliExit(exitCode)
     })

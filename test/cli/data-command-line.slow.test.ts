@@ -75,7 +75,7 @@ test('status, ring, key and doctor show the cluster as text and as JSON', async 
     anneal(n1, 'status'),
     anneal(n1, 'ring'),
     anneal(n1, 'key', 'cli', 'key'),
-    anneal(n1, 'doctor')
+    anneal(n1, 'doctor', '--all')
   ])
   for (const run of [status, ring, key, doctor]) {
     const text = run.stdout

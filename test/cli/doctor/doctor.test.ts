@@ -59,7 +59,10 @@ test('doctor checks the machine and the cluster, and leaves no file behind', asy
   }
   assert.match(checks.get('fsync')?.finding ?? '', /median [0-9.]+ ms/)
   assert.deepEqual(readdirSync(directory), [])
-  const screen = await run(args)
+  const brief = await run(args)
+  assert.doesNotMatch(brief.stdout, /^ok |reachability/m)
+  assert.match(brief.stdout, RegExp(`^\\d+ of ${checks.size} checks have passed\\. Add --all`, 'm'))
+  const screen = await run([...args, '--all'])
   assert.match(screen.stdout, /ok +reachability +2 of 2 members answer/)
   assert.match(screen.stdout, /ok +disks +50\.0 GiB or more free on every node/)
 })

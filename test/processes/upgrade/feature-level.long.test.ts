@@ -102,7 +102,10 @@ test('nodes can go back until all run a release with a new kind of record', asyn
       )
       await node.until('has the new format', async () => (await formatOf(node)) > oldFormat)
     }
-    for (const command of [['status', '--all'], ['doctor']]) {
+    for (const command of [
+      ['status', '--all'],
+      ['doctor', '--all']
+    ]) {
       const { stdout } = await runAnneal([...command, '--node', n2.url])
       assert.match(String(stdout), RegExp(`feature level ${nextFeatureLevel}`))
     }

@@ -129,7 +129,8 @@ async function assertCommandsWork(program: string, node: ServerProcess): Promise
   await run(program, node, 'put', 'lww', 'command', node.id)
   assert.equal(await run(program, node, 'get', 'lww', 'command'), node.id)
   assert.match(await run(program, node, 'status', '--all'), /n1.*n2.*n3/s)
-  assert.match(await run(program, node, 'doctor'), /feature level/)
+  const doctor = program === newProgram ? ['doctor', '--all'] : ['doctor']
+  assert.match(await run(program, node, ...doctor), /feature level/)
   await run(program, node, 'repair', 'status')
 }
 
