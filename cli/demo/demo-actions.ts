@@ -61,7 +61,8 @@ async function run(
       return heal(cluster, say)
     case 'fill':
       requireAllRunning(cluster)
-      return fill(runningNode(cluster, null), command.keys, say)
+      // The other commands restart the last node, which would then forget this load.
+      return fill(runningNode(cluster, cluster.running[0]?.id ?? null), command.keys, say)
     case 'diverge': {
       const node = nodeToDiverge(cluster, command.node)
       const result = await diverge(cluster, node, command.keys, say)

@@ -384,7 +384,7 @@ export interface ClusterStatus {
            */
           readonly cpu: number | null
           /**
-           * The rate of the data requests that clients send to it
+           * The rate of the data requests that clients send to it. Each key of a batch counts
            */
           readonly requestsPerSecond: number | null
           /**

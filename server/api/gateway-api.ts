@@ -51,6 +51,9 @@ export interface AdmissionApi {
 /** Gauges by their names in Prometheus. */
 type GaugeTable = Readonly<Record<string, readonly [help: string, value: number]>>
 
+/** What a data request adds to the load: one read or write, or one for each key of a batch. */
+export type LoadCounts = Record<'reads' | 'writes' | 'errors', number>
+
 /** Takes the figures of client requests, for the metrics, the status and the pacing of repair. */
 export interface StatisticsApi {
   /** The node's Prometheus registry. */
@@ -63,8 +66,8 @@ export interface StatisticsApi {
   countTokenRequests(tokenName: string, count: number): void
   countTokenRefusals(tokenName: string, count: number): void
   countTokenBytes(tokenName: string, bytes: number): void
-  /** Records the latency of a data request from its arrival, for the load that the status shows. */
-  observeLoad(kind: 'read' | 'write', durationMs: number, status: number): void
+  /** Records a data request and its latency from its arrival, for the load that the status shows. */
+  observeLoad(counts: LoadCounts, durationMs: number): void
   /** Records the latency of a data request from its admission. Repair slows down when it rises. */
   observeForeground(durationMs: number): void
   /** Records the use of a key, for the list of hot keys. */

@@ -4,7 +4,7 @@ import { AnnealError, notReady } from '../../core/errors.ts'
 import { describeWait, noteWait, type Span, type Trace, type Tracer } from '../../core/trace.ts'
 import { deadlinesOf, tooLate, withTimeLimit } from '../../core/waiting.ts'
 import type { NodeEnvironment } from '../api/environment.ts'
-import type { AdmissionApi, StatisticsApi } from '../api/gateway-api.ts'
+import type { AdmissionApi, LoadCounts, StatisticsApi } from '../api/gateway-api.ts'
 import {
   checkAllBuckets,
   checkGrant,
@@ -108,6 +108,8 @@ export class Ticket implements Trace, RequestRecord {
   /** The number of single requests that this request combines; null if it is one request. */
   #parts: number | null = null
   #recordedParts = 0
+  /** The finished operations of a batch without parts. */
+  #keys: LoadCounts | null = null
   #isFinished = false
   readonly #buckets: string[] = []
 
@@ -310,6 +312,13 @@ export class Ticket implements Trace, RequestRecord {
     metrics.record(operation, status, this.#arrivedMs, this.#startedMs, nowMs)
   }
 
+  /** Counts one operation of a batch without parts in the load. The batch remains one request in the metrics. */
+  countKey(isRead: boolean, status: number): void {
+    this.#keys ??= { reads: 0, writes: 0, errors: 0 }
+    this.#keys[isRead ? 'reads' : 'writes']++
+    if (status >= 500) this.#keys.errors++
+  }
+
   /** Authenticates the request again. Errors: `unauthenticated` or `not_ready` if the access token is no longer valid. */
   checkToken(): void {
     const rejection = this.reauthenticate()
@@ -349,7 +358,7 @@ export class Ticket implements Trace, RequestRecord {
     const { metrics, environment } = this.#gateway
     const nowMs = environment.clock.monotonic()
     for (let i = this.#recordedParts; i < (this.#parts ?? 1); i++)
-      metrics.record(this.#operation, status, this.#arrivedMs, this.#startedMs, nowMs)
+      metrics.record(this.#operation, status, this.#arrivedMs, this.#startedMs, nowMs, this.#keys)
     this.span?.end(status >= 500 ? String(status) : null, {
       'http.response.status_code': status,
       'anneal.waited_for': this.#waitedFor(nowMs) ?? ''

@@ -1,5 +1,5 @@
 import { Histogram } from 'prom-client'
-import type { StatisticsApi } from '../api/gateway-api.ts'
+import type { LoadCounts, StatisticsApi } from '../api/gateway-api.ts'
 import { type GatewayOperation, requestTreatments } from './request-treatments.ts'
 
 export type RequestStatistics = Pick<
@@ -25,14 +25,15 @@ export class RequestMetrics {
 
   /**
    * Records a response. `startedMs` is when the request had arrived completely and was admitted, or null if it never
-   * was.
+   * was. `keys` counts the operations of a batch that is recorded as one response.
    */
   record(
     operation: GatewayOperation,
     status: number,
     arrivedMs: number,
     startedMs: number | null,
-    nowMs: number
+    nowMs: number,
+    keys: LoadCounts | null = null
   ): void {
     const statistics = this.#statistics
     const { isData, isWatch, isRead, turns } = requestTreatments[operation]
@@ -41,7 +42,8 @@ export class RequestMetrics {
     if (!isData || isWatch || status === 401 || status === 403 || status === 429) return
     const durationMs = nowMs - arrivedMs
     this.#durations.observe({ operation }, durationMs / 1000)
-    statistics.observeLoad(isRead ? 'read' : 'write', durationMs, status)
+    const own = { reads: Number(isRead), writes: Number(!isRead), errors: Number(status >= 500) }
+    statistics.observeLoad(keys ?? own, durationMs)
     // The time of an upload is left out. Otherwise a client could pause repair by sending slowly.
     if (turns === null && startedMs !== null && status < 500)
       statistics.observeForeground(nowMs - startedMs)

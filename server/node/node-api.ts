@@ -113,8 +113,7 @@ function statisticsOf({ metrics, overview, foreground, cluster }: Node): Statist
     countTokenRequests: (tokenName, count) => usage.tokenRequests.add(tokenName, count),
     countTokenRefusals: (tokenName, count) => usage.tokenRefusals.add(tokenName, count),
     countTokenBytes: (tokenName, bytes) => usage.tokenBytes.add(tokenName, bytes),
-    observeLoad: (kind, durationMs, status) =>
-      overview.load.observe(kind === 'read', durationMs, status),
+    observeLoad: (counts, durationMs) => overview.load.observe(counts, durationMs),
     observeForeground: (durationMs) => foreground.observe(durationMs),
     observeKey: (kind, bucket, key) => overview.hotKeys.observe(bucket, key, kind === 'read'),
     addSlowRequest: (record) => overview.slowRequests.add(record)

@@ -215,7 +215,9 @@ const node = Type.Object({
   ),
   memoryBytes: figure('The resident memory of its process'),
   cpu: figure('The processor time that it uses, in cores'),
-  requestsPerSecond: figure('The rate of the data requests that clients send to it'),
+  requestsPerSecond: figure(
+    'The rate of the data requests that clients send to it. Each key of a batch counts'
+  ),
   syncMs: figure('The longest of its recent syncs. An unfinished sync counts with its age'),
   roundTripMs: figure(
     'The median of its round trips to its peers. A usual round trip to another region counts as 0'
@@ -342,7 +344,7 @@ export const loadSchema = Type.Object({
     Type.Object({
       at: count('Unix time of the start of the step'),
       reads: number(
-        'The reads per second. `writes`, `errors` and `rowsRepaired` are per second too'
+        'The reads per second. `writes`, `errors` and `rowsRepaired` are per second too. Each key of a batch counts'
       ),
       writes: anyNumber,
       errors: anyNumber,

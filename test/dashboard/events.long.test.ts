@@ -85,6 +85,27 @@ test('any node counts the keys of all buckets, and the requests at all nodes', a
   })
 })
 
+test('the load counts each key of a large batch, as a read or as a write', async () => {
+  const node = cluster.node(1)
+  const ops = Array.from({ length: 500 }, (_, i) => ({
+    bucket: 'a',
+    key: `batch${i}`,
+    ...(i < 300 ? { op: 'get' } : { op: 'put', value: 'eA==' })
+  }))
+  const headers = { 'content-type': 'application/json' }
+  const answer = await send(node.url, 'POST', '/kv/batch', {
+    body: JSON.stringify({ ops }),
+    headers
+  })
+  assert.equal(answer.status, 200)
+  await node.until('has booked the keys, besides the three earlier writes', async () => {
+    const { samples } = jsonOf<ClusterLoad>(await send(node.url, 'GET', '/admin/load?step=10'))
+    const total = (field: 'reads' | 'writes') =>
+      Math.round(samples.reduce((sum, sample) => sum + sample[field] * 10, 0))
+    return total('reads') === 300 && total('writes') === 203
+  })
+})
+
 test('a listener beyond the limit gets Retry-After, and the others continue', async () => {
   const { url } = cluster.node(2)
   const leave = new AbortController()

@@ -159,7 +159,7 @@ class BatchRun {
     if (ticket.hasParts) {
       if (operation.op !== 'set') ticket.finishPart(operation.op, status)
       if (code !== undefined) this.#route.statistics.countProblem(code)
-    }
+    } else ticket.countKey(operation.op === 'get', status)
     return json
   }
 

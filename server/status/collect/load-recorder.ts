@@ -1,5 +1,6 @@
 import { sum } from '../../../core/lists.ts'
 import { getOrCreate } from '../../../core/maps.ts'
+import type { LoadCounts } from '../../api/gateway-api.ts'
 import type { LoadStep } from '../cluster-view.ts'
 import type { ClusterLoad } from '../schemas.ts'
 
@@ -34,11 +35,11 @@ export class LoadRecorder {
   #last: Meters | null = null
 
   /** Records one data request. */
-  observe(isRead: boolean, durationMs: number, status: number): void {
+  observe({ reads, writes, errors }: LoadCounts, durationMs: number): void {
     const open = this.#open
-    if (isRead) open.reads++
-    else open.writes++
-    if (status >= 500) open.errors++
+    open.reads += reads
+    open.writes += writes
+    open.errors += errors
     const wanted = Math.ceil(2 * Math.log2(durationMs * 8))
     const latency = Math.max(0, Math.min(latencyClasses - 1, wanted))
     open.latencies[latency] = (open.latencies[latency] ?? 0) + 1
