@@ -15,6 +15,7 @@ import {
   portOption,
   requireFreePorts
 } from './plan.ts'
+import { showLogLine } from './show-log-line.ts'
 
 /** Prints a line of progress. */
 export type Say = (line: string) => void
@@ -56,7 +57,7 @@ export class DemoCluster {
 
   #createNode(flags: DemoNodeFlags): NodeProcess {
     const { options, network, terminal, signal } = this.#parts
-    const onLine = (line: string) => terminal.err(`${flags.id} | ${line}\n`)
+    const onLine = (line: string) => terminal.err(`${flags.id} | ${showLogLine(line)}\n`)
     const onCrash = (how: string) => {
       if (signal.aborted) return
       notify(terminal, `${flags.id} ${how}; ${this.running.length} still running`)

@@ -78,9 +78,9 @@ export async function requireFreePorts(nodes: readonly DemoNodeFlags[]): Promise
 export function demoEnvironment(nodes: number, env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   // With fewer nodes than replicas, the quorum `all` could never be reached.
   const replicas = nodes < 3 ? { ANNEAL_REPLICATION__N: String(nodes) } : {}
-  const logging = { ANNEAL_LOG__LEVEL: 'warn', ANNEAL_LOG__PRETTY: 'true' }
+  const quiet = { ANNEAL_LOG__LEVEL: 'warn', ANNEAL_BACKUP__WARN_IF_MISSING: 'false' }
   // With the default of a day, a user would never see a tombstone being collected.
-  return { ...logging, ANNEAL_TOMBSTONES__GRACE_MS: '5000', ...replicas, ...env }
+  return { ...quiet, ANNEAL_TOMBSTONES__GRACE_MS: '5000', ...replicas, ...env }
 }
 
 /** Returns the option that selects this demo in a command; empty for the default port. */

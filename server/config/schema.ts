@@ -279,6 +279,11 @@ export const configSchema = {
       24 * hourMs,
       'The time between two scheduled backups. The alert expects a backup this often.'
     ),
+    warnIfMissing: setting(
+      flag,
+      true,
+      'Warn in the status, `anneal doctor` and the dashboard if there is no recent backup. The demo turns this off.'
+    ),
     at: setting(timeOfDay, '02:00', 'The time of day, in UTC, that the interval is aligned to.'),
     keep: optional(
       keepRule,

@@ -201,6 +201,7 @@ function* fewerProcesses(
 }
 
 function* missingBackup({ backupTimes, clock, config }: Setup): Iterable<SetupDanger> {
+  if (!config.backup.warnIfMissing) return
   const ages = [...backupTimes].map(([, { startedMs }]) => clock.now() - startedMs)
   const ageMs = Math.min(...ages.filter((one) => one >= -aheadMsMax))
   if (ageMs <= overdueIntervals * config.backup.intervalMs) return

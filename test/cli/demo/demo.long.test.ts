@@ -36,6 +36,9 @@ test('the demo prints its URLs, serves requests, and cleans up on Ctrl-C', async
     assert.equal((await send(`http://127.0.0.1:${http + 1}`, 'GET', path)).text, 'hello')
     const status = await send(`http://127.0.0.1:${http + 2}`, 'GET', '/admin/status')
     assert.match(JSON.stringify(jsonOf(status)), /"zone":"z1"/)
+    const findings = await runAnneal(['status', '--node', `http://127.0.0.1:${http}`])
+    assert.match(String(findings.stdout), /3 members/)
+    assert.doesNotMatch(String(findings.stdout), /backup/)
 
     // A second demo on these ports names the port in use and leaves the first alone.
     const second = await runAnneal(['demo', ...ports])
