@@ -40,7 +40,7 @@ export function BackupsView({
 }): JSX.Element {
   const isEnabled = polling.isEnabled && isAdmin
   const { data: activity, error } = usePolled(fetchActivity, { ...polling, isEnabled })
-  const scheduler = activity?.scheduler
+  const { scheduler, jobs = [], failure } = activity ?? {}
   const aside = (
     <>
       <Note>
@@ -71,9 +71,9 @@ export function BackupsView({
           <EmptyNote text={placeholder} />
         )}
       </ScrollCard>
-      <ScrollCard id="jobs" heading="Recent jobs" data-needs="admin">
-        {activity?.failure && <Notice text={activity.failure} />}
-        {activity ? <JobTable jobs={activity.jobs} /> : <EmptyNote text="Loading…" />}
+      <ScrollCard id="jobs" heading="Recent jobs" hidden={jobs.length === 0 && !failure}>
+        {failure && <Notice text={failure} />}
+        {jobs.length > 0 && <JobTable jobs={jobs} />}
       </ScrollCard>
     </>
   )
@@ -138,6 +138,7 @@ function StoredBackups({ activity, polling }: { activity: BackupActivity; pollin
         <Notice text={text} />
       ))}
       <DataTable
+        isWide
         head={['Backup', 'State', 'Started', 'Took', 'Rows', 'Size', 'Added']}
         emptyText="The target holds no backup yet."
       >
@@ -168,10 +169,7 @@ function backupMark({ badPacks, complete, missingNodes }: BackupListing['backups
 
 function JobTable({ jobs }: { jobs: BackupActivity['jobs'] }) {
   return (
-    <DataTable
-      head={['Job', 'Outcome', 'Node', 'Started', 'Took', 'Rows', 'Transferred']}
-      emptyText="No member has run a job since it started."
-    >
+    <DataTable isWide head={['Job', 'Outcome', 'Node', 'Started', 'Took', 'Rows', 'Transferred']}>
       {jobs.map((job) => (
         <TableRow
           key={`${job.node} ${job.id}`}

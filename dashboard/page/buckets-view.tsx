@@ -29,6 +29,7 @@ export function BucketsView({ polling }: { polling: Polling }) {
       >
         {page ? (
           <DataTable
+            isWide
             head={head}
             emptyText="There are no buckets yet. The first write to a bucket creates it."
           >

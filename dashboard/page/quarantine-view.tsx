@@ -43,7 +43,7 @@ function VersionList({ answers, failure }: MemberAnswers<QuarantineEntry[]>) {
   return (
     <>
       <Notice text={failure} />
-      <DataTable head={head} emptyText="No version was found in quarantine.">
+      <DataTable isWide head={head} emptyText="No version was found in quarantine.">
         {rows}
       </DataTable>
       {answers.some(({ result }) => result.length >= listedPerMemberMax) && (

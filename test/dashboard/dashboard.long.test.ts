@@ -55,6 +55,8 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await page.keyboard.press('ArrowRight')
     await untilText(page, '#map-detail', /Partition 0 · n1 not verified yet · n2 /)
     assert.equal(await page.locator('#backups-tab, #quarantine-tab').count(), 0)
+    assert.equal(await page.locator('#hot-keys:visible').count(), 0, 'an empty panel is hidden')
+    assert.equal(await page.getByText('Hints waiting').locator('visible=true').count(), 0)
     await page.click('#members-tab')
     await untilText(page, '#nodes tbody tr:nth-child(2)', /n2.*ready.*MiB/s)
     assert.doesNotMatch((await page.textContent('#nodes')) ?? '', /host|process/i)
@@ -368,11 +370,19 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     ]) {
       await page.goto(`${cluster.node(2).url}/#${view}`)
       await page.locator(`#${view}-view`).waitFor()
+      const table = { ring: '#ranges', repair: '#sessions', buckets: '#bucket-table' }[view]
+      if (table) await page.locator(`${table} tbody tr`).first().waitFor()
+      const scrolling = await page.evaluate(
+        `[...document.querySelectorAll('.scroll')].filter((e) => e.scrollWidth > e.clientWidth).map((e) => e.ariaLabel)`
+      )
+      assert.deepEqual(scrolling, [], `no table of the view ${view} scrolls sideways`)
+      if (view === 'repair') {
+        const label = await page.locator('.merkle-tree').getByText('1 root').boundingBox()
+        assert.ok((label?.height ?? 0) >= 12, 'the labels of the tree can be read')
+      }
       const width = await page.evaluate('document.documentElement.scrollWidth')
       assert.equal(width, 360, `nothing makes the view ${view} wider than the screen`)
     }
-    const hidden = await page.locator('#history').evaluate((e) => e.scrollWidth - e.clientWidth)
-    assert.equal(hidden, 0, 'the history shows its outcomes and times without scrolling sideways')
     const unnamed = await page.evaluate(
       `[...document.querySelectorAll('button, input, a, main section')].filter((e) => {
         const label = e.getAttribute('aria-label') ?? e.getAttribute('aria-labelledby') ?? e.textContent.trim()

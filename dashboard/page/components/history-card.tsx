@@ -8,10 +8,9 @@ interface HistoryCardProps {
   id?: string
   heading: string
   events: ClusterSnapshot['history']
-  emptyText: string
 }
 
-export function HistoryCard({ events, emptyText, ...card }: HistoryCardProps) {
+export function HistoryCard({ events, ...card }: HistoryCardProps) {
   const rows = events.map((event) => (
     <TableRow
       cells={[
@@ -26,10 +25,8 @@ export function HistoryCard({ events, emptyText, ...card }: HistoryCardProps) {
     />
   ))
   return (
-    <ScrollCard kind="events" {...card}>
-      <DataTable head={['Event', 'Outcome', 'Started', 'Took']} emptyText={emptyText}>
-        {rows}
-      </DataTable>
+    <ScrollCard kind="events" hidden={events.length === 0} {...card}>
+      <DataTable head={['Event', 'Outcome', 'Started', 'Took']}>{rows}</DataTable>
     </ScrollCard>
   )
 }

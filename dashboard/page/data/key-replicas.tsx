@@ -21,7 +21,7 @@ export function KeyReplicas(props: { inspection: KeyStatus; isDocument: boolean 
         {missed > 0 && ` ${amount(missed, 'replica')} could not be reached.`}
       </p>
       <ScrollRegion aria-label="Replicas">
-        <DataTable head={['Version', ...replicas.map(({ node }) => node)]}>
+        <DataTable isWide head={['Version', ...replicas.map(({ node }) => node)]}>
           <TableRow
             cells={[
               'State',

@@ -34,16 +34,14 @@ export function KeysCard(props: KeysCardProps) {
   const hasPrevious = page !== null && page.start !== ''
   const hasNext = page !== null && page.next !== null
 
-  const heading = selection
-    ? `Keys of ${printableName(bucket)}${prefix && ` that start with ${prefix}`}`
-    : 'Keys'
+  const heading = `Keys of ${printableName(bucket)}${prefix && ` that start with ${prefix}`}`
   const status = (
     <small id="keys-live" role="status">
       {watch !== 'starting' && <Mark {...watchMarks[watch]} />}
     </small>
   )
   return (
-    <Card heading={heading} aside={status}>
+    <Card heading={heading} aside={status} hidden={selection === null}>
       {/* The key scrolls another page to its top. */}
       <ChoiceList
         key={page?.start}
@@ -53,7 +51,7 @@ export function KeysCard(props: KeysCardProps) {
         onChoose={(key) => onOpen(bucket, key)}
       />
       <div id="keys-note">
-        {selection ? <ListNote {...state} /> : <Note>Choose a bucket.</Note>}
+        <ListNote {...state} />
       </div>
       <div class="actions" hidden={!hasPrevious && !hasNext}>
         <button

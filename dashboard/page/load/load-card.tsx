@@ -27,9 +27,10 @@ function latencyText(ms: number): string {
 const plots: PlotKind[] = [
   {
     caption: 'Requests per second',
+    isAlwaysShown: true,
     lines: [
       { field: 'reads', label: 'reads' },
-      { field: 'writes', label: 'writes, batches' },
+      { field: 'writes', label: 'writes' },
       { field: 'errors', label: 'errors' }
     ],
     headline: ({ reads, writes }) => reads + writes,
@@ -86,6 +87,11 @@ export function LoadCard({ name, nodes, nowMs, isShown }: LoadCardProps) {
       reloadOn: rangeSeconds
     }
   )
+  const hasValues = ({ lines }: PlotKind) =>
+    history?.samples.some((sample) => lines.some(({ field }) => sample[field]))
+  const shown = plots
+    .concat(name === '' ? [] : machinePlots)
+    .filter((kind) => kind.isAlwaysShown || hasValues(kind))
   const aside = (
     <>
       <Note>{history?.note}</Note>
@@ -107,8 +113,8 @@ export function LoadCard({ name, nodes, nowMs, isShown }: LoadCardProps) {
   return (
     <Card heading="Load" aside={aside}>
       <div class="plots">
-        {plots.concat(name === '' ? [] : machinePlots).map((kind) => (
-          <LoadPlot kind={kind} history={history} />
+        {shown.map((kind) => (
+          <LoadPlot key={kind.caption} kind={kind} history={history} />
         ))}
       </div>
     </Card>

@@ -6,6 +6,8 @@ import type { LoadHistory, LoadPoint } from './load-history.ts'
 export interface PlotKind {
   readonly caption: string
   readonly lines: readonly { field: keyof LoadPoint; label: string }[]
+  /** The plot is shown even while all its values are zero. */
+  readonly isAlwaysShown?: true
   /** The figure in the caption. */
   headline(latest: LoadPoint): number | null
   format(value: number): string

@@ -31,7 +31,7 @@ export function MemberTable({
   )
   const subject = hosts.length < all.length ? 'Host' : 'Node'
   return (
-    <DataTable head={[subject, 'State', ...columns.map(([heading]) => heading)]}>
+    <DataTable isWide head={[subject, 'State', ...columns.map(([heading]) => heading)]}>
       {hosts.flatMap((host) => [
         row(host, 'host'),
         ...processGroups(host)

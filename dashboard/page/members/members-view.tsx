@@ -34,7 +34,6 @@ export function MembersView({ snapshot }: { snapshot: ClusterSnapshot }) {
       <HistoryCard
         heading="Membership changes"
         events={history.filter(({ kind }) => kind === 'members')}
-        emptyText="There has been no membership change yet."
       />
     </>
   )

@@ -58,7 +58,6 @@ function NodeDetails({ snapshot, group }: { snapshot: ClusterSnapshot; group: No
         id="node-history"
         heading="Outages and history"
         events={snapshot.history.filter((event) => concerns(event, group))}
-        emptyText={`No outage, repair, backup or alarm of ${name} is recorded.`}
       />
     </div>
   )

@@ -59,12 +59,7 @@ export function OverviewView({
       <ReplicasCard snapshot={snapshot} />
       <div class="columns">
         <HotKeysCard hotKeys={snapshot.hotKeys} />
-        <HistoryCard
-          id="history"
-          heading="History"
-          events={snapshot.history}
-          emptyText="There has been no repair, membership change, backup or alarm yet."
-        />
+        <HistoryCard id="history" heading="History" events={snapshot.history} />
       </div>
       <SlowRequestsCard polling={polling} />
     </>
@@ -109,13 +104,8 @@ function HotKeysCard({ hotKeys }: { hotKeys: ClusterSnapshot['hotKeys'] }) {
     />
   ))
   return (
-    <ScrollCard id="hot-keys" heading="Hottest keys">
-      <DataTable
-        head={['Key', '', 'Reads/s', 'Writes/s']}
-        emptyText="No key is requested often at the moment."
-      >
-        {rows}
-      </DataTable>
+    <ScrollCard id="hot-keys" heading="Hottest keys" hidden={rows.length === 0}>
+      <DataTable head={['Key', '', 'Reads/s', 'Writes/s']}>{rows}</DataTable>
     </ScrollCard>
   )
 }

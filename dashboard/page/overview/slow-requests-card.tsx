@@ -15,11 +15,12 @@ export function SlowRequestsCard({ polling }: { polling: Polling }) {
       id="slow-requests"
       kind="events"
       heading="Slow requests"
+      hidden={requests.length === 0 && !error}
       aside={<Note>{note}</Note>}
     >
       <DataTable
+        isWide
         head={['Ended', 'Node', 'Operation', 'Bucket', 'Token', 'Status', 'Took', 'Waited for']}
-        emptyText="No recent request was slow."
       >
         {requests.map(({ at, node, operation, buckets, token, status, durationMs, waitedFor }) => (
           <TableRow

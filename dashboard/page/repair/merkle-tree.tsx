@@ -5,10 +5,6 @@ interface DifferingNodes {
   readonly leaves: readonly number[]
 }
 
-const labelWidth = 110
-const treeWidth = 1024
-const rowHeight = 64
-const margin = 14
 const levels = [
   { name: '1 root', count: 1, radius: 9 },
   { name: '16 subtrees', count: 16, radius: 7 },
@@ -16,6 +12,7 @@ const levels = [
   { name: '1,024 leaves', count: 1024, radius: 4 }
 ]
 
+/** A place in the drawing, in percent of its width and its height. */
 interface Point {
   readonly x: number
   readonly y: number
@@ -23,7 +20,7 @@ interface Point {
 
 function pointOf(level: number, node: number): Point {
   const count = levels[level]?.count ?? 1
-  return { x: labelWidth + ((node + 0.5) * treeWidth) / count, y: margin + level * rowHeight }
+  return { x: (100 * (node + 0.5)) / count, y: (100 * (level + 0.5)) / levels.length }
 }
 
 /** Returns the lines from the given nodes of a level up to their parents, as the data of an SVG path. */
@@ -44,26 +41,30 @@ const wholeTree = levels
 export function MerkleTree({ differing }: { differing: DifferingNodes | null }) {
   const { subtrees = [], branches = [], leaves = [] } = differing ?? {}
   const marked = [differing ? [0] : [], subtrees, branches, leaves]
-  const height = 2 * margin + (levels.length - 1) * rowHeight
   return (
-    <svg
+    <div
       class="merkle-tree"
-      viewBox={`0 0 ${labelWidth + treeWidth + margin} ${height}`}
       role="img"
       aria-label={`The tree differs in ${subtrees.length} of 16 subtrees, ${branches.length} of 256 branches and ${leaves.length} of 1,024 leaves`}
     >
-      <path class="equal" d={wholeTree} />
-      {levels.map(({ name, radius }, level) => (
-        <g>
-          <text x={0} y={pointOf(level, 0).y + 4}>
-            {name}
-          </text>
-          <path class="differs" d={edgesOf(level, marked[level] ?? [])} />
-          {marked[level]?.map((node) => (
-            <circle cx={pointOf(level, node).x} cy={pointOf(level, node).y} r={radius} />
-          ))}
-        </g>
-      ))}
-    </svg>
+      <div class="levels">
+        {levels.map(({ name }) => (
+          <span>{name}</span>
+        ))}
+      </div>
+      <svg aria-hidden="true">
+        {/* Only the lines stretch with the screen. The labels and the marks keep their size. */}
+        <svg aria-hidden="true" viewBox="0 0 100 100" preserveAspectRatio="none">
+          <path class="equal" d={wholeTree} />
+          <path class="differs" d={marked.map((nodes, level) => edgesOf(level, nodes)).join('')} />
+        </svg>
+        {levels.map(({ radius }, level) =>
+          marked[level]?.map((node) => {
+            const { x, y } = pointOf(level, node)
+            return <circle cx={`${x}%`} cy={`${y}%`} r={radius} />
+          })
+        )}
+      </svg>
+    </div>
   )
 }

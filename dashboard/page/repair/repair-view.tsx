@@ -25,7 +25,7 @@ export function RepairView({ snapshot, polling }: { snapshot: ClusterSnapshot; p
   return (
     <>
       <SessionsCard
-        sessions={data?.sessions ?? null}
+        sessions={data?.sessions ?? []}
         failure={error || (data?.failure ?? '')}
         nowMs={snapshot.state.at}
       />
@@ -76,7 +76,9 @@ function HealingCard({ snapshot: { nodes, summary } }: { snapshot: ClusterSnapsh
         Read repairs and collected tombstones count from the start of each node.
       </Note>
       <ScrollRegion aria-label={`${heading} by node`}>
-        <DataTable head={head}>{rows}</DataTable>
+        <DataTable isWide head={head}>
+          {rows}
+        </DataTable>
       </ScrollRegion>
       {summary.waits.map((wait) => (
         <p>{asSentence(wait.summary)}</p>

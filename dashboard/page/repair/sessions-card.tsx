@@ -24,8 +24,8 @@ const head = [
 ]
 
 interface SessionsCardProps {
-  /** The newest first. Null until they are loaded. */
-  sessions: readonly NodeSession[] | null
+  /** The newest first. */
+  sessions: readonly NodeSession[]
   /** Says which members did not answer, or is empty. */
   failure: string
   nowMs: number
@@ -33,12 +33,11 @@ interface SessionsCardProps {
 
 /** Lists the latest anti-entropy sessions of the cluster, and the latest ones that found differences. */
 export function SessionsCard({ sessions, failure, nowMs }: SessionsCardProps) {
-  const all = sessions ?? []
   const shown = new Set([
-    ...all.filter(({ differences }) => differences > 0).slice(0, shownMax.withDifferences),
-    ...all.filter(({ differences }) => differences === 0).slice(0, shownMax.others)
+    ...sessions.filter(({ differences }) => differences > 0).slice(0, shownMax.withDifferences),
+    ...sessions.filter(({ differences }) => differences === 0).slice(0, shownMax.others)
   ])
-  const rows = all
+  const rows = sessions
     .filter((session) => shown.has(session))
     .map((session) => (
       <TableRow
@@ -59,14 +58,14 @@ export function SessionsCard({ sessions, failure, nowMs }: SessionsCardProps) {
     ))
   const heading = 'Anti-entropy sessions'
   return (
-    <Card id="sessions" heading={heading}>
+    <Card id="sessions" heading={heading} hidden={rows.length === 0 && !failure}>
       <Note>
         In the background, pairs of replicas compare their Merkle trees. Where a leaf differs, the
         key log names the keys that have changed, which spares a scan of all rows in the leaf.
       </Note>
       <Notice text={failure} />
       <ScrollRegion aria-label={heading}>
-        <DataTable head={head} emptyText={sessions ? 'No session has ended yet.' : 'Loading…'}>
+        <DataTable isWide head={head} emptyText="No session has ended yet.">
           {rows}
         </DataTable>
       </ScrollRegion>
