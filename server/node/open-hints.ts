@@ -137,7 +137,7 @@ function senderOf({ selfId, relays }: NodeNetwork, { local }: Replica): HintPass
       cause: 'hint',
       channel: 'bulk',
       timeoutMs: deliveryTimeoutMsMin + bytesInFlight / peerBytesPerMsMin,
-      pace: 'prompt',
+      pace: 'backlog',
       onOutcome: ({ node }, outcome) => done(node, classify(outcome))
     })
   }

@@ -38,9 +38,10 @@ export interface Shipment {
   readonly timeoutMs: number
   /**
    * How it crosses to other regions. `awaited`: at once, and a slow relay is bypassed, because a client waits.
-   * `prompt`: at once. `batched`: within `batchMs`, together with other objects.
+   * `prompt`: at once. `batched`: within `batchMs`, together with other objects. `backlog`: within `backlogMs`, together
+   * with the next objects of the same backlog.
    */
-  readonly pace: 'awaited' | 'prompt' | 'batched'
+  readonly pace: 'awaited' | 'prompt' | 'batched' | 'backlog'
   readonly cancellation?: Cancellation | undefined
   readonly trace?: Trace | undefined
   /** Called once for each receiver, possibly before `send` returns. */
@@ -62,6 +63,8 @@ const farTimeoutMsMin = 4000
 const takeOverMs = 500
 /** How long a relay that has failed is chosen last. */
 const avoidMs = 5000
+/** The batch time of a backlog. It is short, because the sender has a limited window and waits for the outcomes. */
+const backlogMs = 20
 
 /** The share of the batch time that the relay gets. In its region, objects mostly join messages that leave anyway. */
 const relayShare = 0.25
@@ -107,7 +110,7 @@ export class Relays {
       peers.request(receiver.node, channel, requestFor(receiver, write), timeoutMs, done, options)
     }
     if (far.length === 0) return
-    const batchMs = shipment.pace === 'batched' ? this.#nextBatchMs() : 0
+    const batchMs = this.#nextBatchMs(shipment.pace)
     const { byRegion } = membersOf(this.#options)
     for (const [region, group] of Map.groupBy(far, ({ node }) => cluster.regionOf(node))) {
       const crossing = {
@@ -122,7 +125,9 @@ export class Relays {
   }
 
   /** Returns how long the next object may wait for a batch. After an idle period it would wait alone, so it leaves at once. */
-  #nextBatchMs(): number {
+  #nextBatchMs(pace: Shipment['pace']): number {
+    if (pace === 'backlog') return Math.min(this.#batchMs, backlogMs)
+    if (pace !== 'batched') return 0
     const nowMs = this.#options.clock.monotonic()
     const wasQuiet = nowMs - this.#lastBatchedMs > 2 * this.#batchMs
     this.#lastBatchedMs = nowMs

@@ -202,6 +202,19 @@ describe('after a cut', () => {
     assert.equal(cluster.crossed('write', 'hint').requests, names.length)
   })
 
+  it('hints cross in batches', async () => {
+    const cluster = await twoRegions()
+    await cutOffUs(cluster)
+    await writeAll(cluster)
+    let messages = 0
+    cluster.sim.network.onReceive = (_from, _to, _message, about) => {
+      if (about?.method.localName === 'relay' && about.sender === 'client') messages++
+    }
+    cluster.sim.network.healAll()
+    await cluster.until('the hints are delivered', () => cluster.hints === 0)
+    assert.ok(messages <= names.length / 5, `${messages} messages for ${names.length} hints`)
+  })
+
   it('a hint stays if its own target has not stored it', async () => {
     const cluster = await twoRegions()
     await cutOffUs(cluster)
