@@ -3,6 +3,7 @@ import type { ErrorCode } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
 import type { TokenRecord } from '../cluster/access/token-record.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
+import type { LoadCounts } from '../status/collect/load-recorder.ts'
 import type { SlowRecord } from '../status/collect/slow-requests.ts'
 import type { NodeEnvironment } from './environment.ts'
 
@@ -50,9 +51,6 @@ export interface AdmissionApi {
 
 /** Gauges by their names in Prometheus. */
 type GaugeTable = Readonly<Record<string, readonly [help: string, value: number]>>
-
-/** What a data request adds to the load: one read or write, or one for each key of a batch. */
-export type LoadCounts = Record<'reads' | 'writes' | 'errors', number>
 
 /** Takes the figures of client requests, for the metrics, the status and the pacing of repair. */
 export interface StatisticsApi {

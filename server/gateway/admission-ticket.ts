@@ -4,7 +4,7 @@ import { AnnealError, notReady } from '../../core/errors.ts'
 import { describeWait, noteWait, type Span, type Trace, type Tracer } from '../../core/trace.ts'
 import { deadlinesOf, tooLate, withTimeLimit } from '../../core/waiting.ts'
 import type { NodeEnvironment } from '../api/environment.ts'
-import type { AdmissionApi, LoadCounts, StatisticsApi } from '../api/gateway-api.ts'
+import type { AdmissionApi, StatisticsApi } from '../api/gateway-api.ts'
 import {
   checkAllBuckets,
   checkGrant,
@@ -15,6 +15,7 @@ import { type FairShare, type Hold, openGroup, strangers } from '../process/fair
 import type { Party } from '../process/party-usage.ts'
 import { transferMs } from '../process/request-memory.ts'
 import { RequestDeadline, type RequestRecord } from '../process/request-record.ts'
+import type { LoadCounts } from '../status/collect/load-recorder.ts'
 import type { AuditedCaller } from './audit-log.ts'
 import { type Authenticator, isRejection, type Rejection } from './authenticator.ts'
 import type { Credential } from './credential.ts'

@@ -1,5 +1,6 @@
 import { Histogram } from 'prom-client'
-import type { LoadCounts, StatisticsApi } from '../api/gateway-api.ts'
+import type { StatisticsApi } from '../api/gateway-api.ts'
+import type { LoadCounts } from '../status/collect/load-recorder.ts'
 import { type GatewayOperation, requestTreatments } from './request-treatments.ts'
 
 export type RequestStatistics = Pick<

@@ -1,8 +1,10 @@
 import { sum } from '../../../core/lists.ts'
 import { getOrCreate } from '../../../core/maps.ts'
-import type { LoadCounts } from '../../api/gateway-api.ts'
 import type { LoadStep } from '../cluster-view.ts'
 import type { ClusterLoad } from '../schemas.ts'
+
+/** What a data request adds to the load: one read or write, or one for each key of a batch. */
+export type LoadCounts = Record<'reads' | 'writes' | 'errors', number>
 
 /** The current readings of a node's meters. All except `hints` and `diskUsed` only increase. */
 export interface Meters {
