@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import { AnnealError, badBody, notReady } from '../../core/errors.ts'
+import { AnnealError, notReady } from '../../core/errors.ts'
 import { sendRound } from '../../storage/leveldb/clone/send-round.ts'
 import type { CloneRequest } from '../api/repair-api.ts'
 import type { Config } from '../config/schema.ts'
@@ -33,7 +33,8 @@ export class CloneSource {
     const { config, cluster } = this.#parts
     const { id, data } = config.node
     if (format !== directoryFormat) {
-      throw badBody(
+      throw new AnnealError(
+        'conflict',
         `${id} writes format ${directoryFormat}, and the release of the command writes format ${format}: run the release of ${id} for the clone`
       )
     }

@@ -25,7 +25,7 @@ const body = Type.Object(
 const round = adminRoute(
   'Send one round of files to `anneal clone`',
   { 200: files },
-  ['not_ready', 'overloaded'],
+  ['conflict', 'not_ready', 'overloaded'],
   { body }
 )
 

@@ -140,7 +140,7 @@ test('a null body is not accepted as an object', async () => {
         : [[method.toUpperCase(), path.replace('{bucket}', 'b')] as const]
     )
   )
-  assert.equal(calls.length, 12)
+  assert.equal(calls.length, 13)
   for (const [method, path] of calls) {
     const answer = await send(url, method, path, { headers, body: 'null' })
     assert.equal(answer.status, 400, describe(answer))
