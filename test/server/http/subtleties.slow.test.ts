@@ -299,7 +299,7 @@ test('a JSON body that is larger than a value gets its 100 Continue', async () =
   const connection = await RawConnection.open(n1)
   const body = '{"type":"lww"}'.padEnd(maxValueBytes + 1)
   const head = `Host: a\r\nExpect: 100-continue\r\nContent-Length: ${body.length}\r\n\r\n`
-  await connection.send(`PUT /buckets/asked HTTP/1.1\r\n${head}`).receivedTimes('HTTP/1.1 100 ', 1)
+  await connection.send(`PUT /buckets/padded HTTP/1.1\r\n${head}`).receivedTimes('HTTP/1.1 100 ', 1)
   await connection.send(body).receivedTimes('HTTP/1.1 200 ', 1)
   connection.destroy()
 })
