@@ -9,7 +9,7 @@ step() { echo "=== $SECONDS s: $*"; }
 anneal() { kubectl exec -i anneal-0 -- anneal "$@"; }
 eventually() { for _ in $(seq 90); do "$@" >/dev/null 2>&1 && return; sleep 2; done; "$@"; }
 deploy() {
-  helm upgrade --install anneal "$root/deploy/helm/anneal" --set image.repository=anneal,onePodPerMachine=false \
+  helm upgrade --install anneal "${CHECKOUT:-$root}/deploy/helm/anneal" --set image.repository=anneal,onePodPerMachine=false \
     --set tls.enabled=true,tls.certManager=false,auth.enabled=true,redis.enabled=true \
     --set resources.requests.cpu=100m,resources.requests.memory=256Mi "${options[@]}" "$@" >/dev/null
   kubectl rollout status statefulset/anneal --timeout 300s | tail -n 1
@@ -49,11 +49,23 @@ spec:
 END
 done
 
-step 'three pods found a cluster'
-deploy
+step 'three pods of the last release found a cluster'
+CHECKOUT=$WORK/last-release deploy --set image.tag=last-release
 token=$(anneal token create life --role write)
 [ "$(keys '' --request PUT --data kept | grep -c 204)" -eq 50 ]
 eventually is_whole 3
+
+step 'the update of the chart upgrades one pod at a time, and all keys can be read meanwhile'
+deploy &
+update=$!
+while kill -0 $update 2>/dev/null; do
+  [ "$(keys '' --retry 3 --retry-all-errors | grep -c 'kept 200$')" -eq 50 ]
+  sleep 1
+done
+wait $update
+eventually is_whole 3
+has_latest_level() { anneal status --all | grep 'feature level 2'; }
+eventually has_latest_level
 
 step 'a fourth pod joins'
 deploy --set replicas=4
