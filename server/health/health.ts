@@ -103,6 +103,8 @@ const warmUpMs = 8000
 const probeMs = 1000
 /** A disk that has completed no sync for this long is probed when the node is asked about its health. */
 const idleDiskMs = 5000
+/** Only pings show lost packets, so a near peer that serves clients is pinged this often. The default heartbeat is a little faster. */
+const usedLinkPingMs = 1200
 /** A link is slow once its evidence spans this time. A single pause of the peer delays several pings too. */
 const slowLinkAfterMs = 2000
 
@@ -394,6 +396,11 @@ export class Health {
     for (const [id, { atMs }] of this.#links)
       if (nowMs - atMs >= forgiveAfterMs) this.#links.delete(id)
     // The traffic between regions costs money.
+    const used = compared.filter(({ id }) => {
+      const askedMs = peers.ifUp(id)?.askedForClientMs ?? -Infinity
+      return !cluster.isFar(id) && nowMs - askedMs <= awaitedForMs
+    })
+    this.#pingAll(used, nowMs - usedLinkPingMs)
     const doubtful = this.#diagnosis
       .doubtfulLinks(compared, nowMs)
       .filter(({ id }) => !cluster.isFar(id))

@@ -45,6 +45,20 @@ function restartsWithoutA(stallMs: number): Script {
 export const sickNodeScripts = {
   'one of three nodes has a slow link': harmsNoClient(illnesses['has a slow link'], 3),
   'one of three nodes loses packets': harmsNoClient(illnesses['loses packets'], 3),
+  'a link that serves clients is sampled for lost packets, although heartbeats are rare': {
+    settings: ['cluster.heartbeatMs=10000'],
+    async play(s) {
+      s.connect('ABC')
+      await s.wait(10_000)
+      const pingsMs = new Set<number | undefined>()
+      for (let i = 0; i < 80; i++) {
+        await s.run('A', 'put')
+        await s.wait(100)
+        pingsMs.add(s.node('A').peers.ifUp(s.id('B'))?.pingedAtMs)
+      }
+      assert.ok(pingsMs.size >= 6, `B got ${pingsMs.size} pings in eight seconds`)
+    }
+  },
   'one of three nodes has a disk that often stalls': harmsNoClient(
     illnesses['has a disk that often stalls'],
     3
