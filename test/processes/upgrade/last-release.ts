@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../../deploy/release/manifest.ts'
 
-/** The present code must be able to share a cluster with this release. Only a new release changes it, through `make-fixture.ts`. */
+/** The present code must be able to share a cluster with this release. It changes only when the work on a new release begins. */
 export const lastRelease = { name: '0.5.0', commit: 'cc35227f030f99c405bc69205b9871c382970140' }
 
 /** The releases that speak another peer protocol, and what a node of this one says about their nodes. */

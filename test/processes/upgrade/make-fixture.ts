@@ -1,22 +1,21 @@
 /**
- * `node test/processes/upgrade/make-fixture.ts`: saves a data directory and backups of the present version, and points the test of a
- * rolling upgrade at the present commit. Run it once for each release, when all of its code is committed.
+ * `node test/processes/upgrade/make-fixture.ts`: saves a data directory and backups of the present version.
+ * Run it once for each release, when its stored forms are final.
  */
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { cp, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { cp, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { root, version } from '../../../deploy/release/manifest.ts'
+import { version } from '../../../deploy/release/manifest.ts'
 import { assertContent, clientOf, fixtures, nodeIn, runBackup, writeContent } from './fixture.ts'
 
 const archive = join(fixtures, `${version}.tar.gz`)
 assert.ok(!existsSync(archive), `${archive} exists, and the fixture of a release must not change`)
 
-const commit = execFileSync('git', ['rev-parse', 'HEAD'], { cwd: root, encoding: 'utf8' }).trim()
 const folder = await mkdtemp(join(tmpdir(), 'anneal-fixture-'))
 const saved = join(folder, 'saved')
 const node = await nodeIn(folder)
@@ -40,11 +39,7 @@ try {
   await runBackup(node, 'create', join(saved, 'encrypted-backup'), '--key-file', keyFile)
   // LevelDB's files named LOG hold only messages.
   execFileSync('tar', ['-czf', archive, '--exclude=LOG*', '--numeric-owner', '-C', saved, '.'])
-  const pin = join(import.meta.dirname, 'last-release.ts')
-  const source = await readFile(pin, 'utf8')
-  const release = `lastRelease = { name: '${version}', commit: '${commit}' }`
-  await writeFile(pin, source.replace(/lastRelease = \{[^}]+\}/, release))
-  console.log(`saved ${archive}, and set the last release to ${commit}`)
+  console.log(`saved ${archive}`)
 } finally {
   await node.end('SIGKILL')
   await rm(folder, { recursive: true })
