@@ -1,5 +1,6 @@
 import { join } from 'node:path'
-import { waitForMembers } from '../../../cli/common/wait-for.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { waitFor, waitForMembers } from '../../../cli/common/wait-for.ts'
 import { NodeProcess } from '../../../cli/demo/node-process.ts'
 import {
   addressesIn,
@@ -8,6 +9,8 @@ import {
   type Path
 } from '../../processes/harness/network/network.ts'
 import type { ClusterOptions, Watcher } from '../cluster.ts'
+
+const healthPollMs = 5000
 
 export const regionNames = ['eu', 'us', 'ap', 'sa', 'af']
 const copiesMax = 3
@@ -87,6 +90,11 @@ export async function withRegions<T>(
   try {
     await Promise.all(cluster.nodes.map((node) => node.start(signal)))
     await waitForMembers(cluster.nodes, signal)
+    // Twelve nodes that start together keep two cores so busy that a request would time out. So would frequent questions.
+    await waitFor('the cluster to be healthy', signal, async () => {
+      await sleep(healthPollMs, undefined, { signal })
+      return (await cluster.nodes[0]?.client.status())?.overview?.health.state === 'healthy'
+    })
     return await work(cluster)
   } finally {
     await Promise.all(cluster.nodes.map((node) => node.stop('SIGKILL')))
