@@ -61,7 +61,8 @@ export function SessionsCard({ sessions, failure, nowMs }: SessionsCardProps) {
     <Card id="sessions" heading={heading} hidden={rows.length === 0 && !failure}>
       <Note>
         In the background, pairs of replicas compare their Merkle trees. Where a leaf differs, the
-        key log names the keys that have changed, which spares a scan of all rows in the leaf.
+        key log names the keys that have changed, which spares a scan of all rows in the leaf. A
+        node forgets its sessions when it restarts.
       </Note>
       <Notice text={failure} />
       <ScrollRegion aria-label={heading}>
