@@ -16,6 +16,13 @@ test('commands are separated from output and keep their line numbers', () => {
   assert.throws(() => codeBlocks('```sh\na\n'), /no end/)
 })
 
+test('a command continues in the next line after a pipe or a backslash', () => {
+  assert.deepEqual(codeBlocks('```sh\na |\n  b \\\n  c\nd\n```\n').flatMap(commandsOf), [
+    { line: 2, text: 'a |\n  b \\\n  c' },
+    { line: 5, text: 'd' }
+  ])
+})
+
 test('every exception refers to an existing command', () => {
   for (const { page, command } of [...notRun, ...failing, ...scenes]) {
     const commands = commandsOfPage(page)

@@ -28,12 +28,23 @@ export interface Command {
   readonly text: string
 }
 
-/** Returns the lines of an `sh` block without comments and blanks, or the prompted lines of a `console` block. */
+/** Returns the commands of an `sh` block without comments and blanks, or the prompted lines of a `console` block. */
 export function commandsOf({ language, line, lines }: CodeBlock): Command[] {
   const numbered = lines.map((text, index) => ({ line: line + index, text }))
-  if (language === 'sh') return numbered.filter(({ text }) => !/^\s*(#.*)?$/.test(text))
+  if (language === 'sh') return joined(numbered.filter(({ text }) => !/^\s*(#.*)?$/.test(text)))
   if (language !== 'console') return []
   return numbered.flatMap((command) =>
     command.text.startsWith('$ ') ? [{ ...command, text: command.text.slice(2) }] : []
   )
+}
+
+/** Joins each line that ends in a pipe or a backslash with the next one, as the shell does. */
+function joined(lines: readonly Command[]): Command[] {
+  const commands: Command[] = []
+  for (const next of lines) {
+    const last = commands.at(-1)
+    if (last === undefined || !/[|\\]$/.test(last.text)) commands.push(next)
+    else commands.splice(-1, 1, { ...last, text: `${last.text}\n${next.text}` })
+  }
+  return commands
 }
