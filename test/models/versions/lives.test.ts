@@ -27,6 +27,11 @@ test('a life in which a hint gives a reverted row a gap below its last write is 
   assert.ok(!isBad(outcome), JSON.stringify(outcome))
 })
 
+test('a life ends although the sweep of stray values stages a batch just before a restart', async () => {
+  const outcome = await life(1798979435, { faults: { crash: true, damage: true } })
+  assert.ok(!isBad(outcome), JSON.stringify(outcome))
+})
+
 test('a life in which a node stores a dot from before its epoch counts as bad', async () => {
   const rewinding = brokenKinds.find(({ rules }) => rules?.afterCrash === 'rewind')
   // In the second life, the row is first read when a hint is deleted.

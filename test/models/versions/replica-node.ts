@@ -207,7 +207,10 @@ export class ReplicaNode {
 
   async restart(): Promise<void> {
     await this.settle()
-    const { store, disk } = this.#session
+    const { store, disk, tick } = this.#session
+    // The sweep of stray values may have staged a batch since, and `close` waits for it.
+    tick.isEnding = true
+    for (const callback of tick.waiting.splice(0)) callback()
     await store.close()
     this.#cleanDisk ??= disk.image
     await this.#reopen(disk.image)
