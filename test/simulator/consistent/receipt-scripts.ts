@@ -83,6 +83,15 @@ export const receiptScripts = {
     }
   },
 
+  'a forwarded write takes effect once at a replica that has taken over meanwhile': {
+    async play(s) {
+      // Unless B knows of the crash, it passes the repeat on to A, and only a repeat with an id survives that.
+      const error = await loseProposer(s, () => s.run('B', 'get', s.l))
+      await s.run('C', 'get')
+      assert.deepEqual([error, s.k.lastValue], [null, '1,2,'])
+    }
+  },
+
   'a repeat that is refused has an unknown outcome': {
     async play(s) {
       const touches = () =>

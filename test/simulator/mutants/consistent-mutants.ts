@@ -141,7 +141,7 @@ export const consistentMutants: readonly Mutant[] = [
     name: 'forwarded-command-repeated',
     rule: 'Rule 4: a forwarded write is sent again only with its id.',
     caughtBy: ['linearizable'],
-    script: 'a forwarded write takes effect once although its proposer crashes',
+    script: 'a forwarded write takes effect once at a replica that has taken over meanwhile',
     edits: [
       {
         file: 'server/paxos/command-router.ts',
