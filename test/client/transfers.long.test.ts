@@ -43,7 +43,10 @@ function pairOf(number: number, count: number): [number, number] {
   return [from, (from + 1 + (Math.floor(number / count) % (count - 1))) % count]
 }
 
-test('transfers keep the total while nodes are killed and frozen, and no call fails', async (t) => {
+// Beside other clusters, two cores make about ten transfers a second. Each call keeps the client's own time limit.
+test('transfers keep the total while nodes are killed and frozen, and no call fails', {
+  timeout: 1_800_000
+}, async (t) => {
   const [accounts, transfers] = [accountsOf(16), 5000]
   const { cluster, bank, connect } = await openBank(t, accounts)
   const expected = accounts.map(() => opening)
