@@ -16,19 +16,21 @@ import {
   bucketPatternsMax
 } from '../../../server/cluster/access/token-record.ts'
 import { directoryFormat } from '../../../server/process/directory-format.ts'
-import type { ClusterProcess } from '../../processes/harness/cluster-process.ts'
-import { bearer } from '../../processes/harness/root-token.ts'
-import { jsonOf } from '../../support/http-request.ts'
+import type { RoundHead } from '../../../storage/leveldb/clone/send-round.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { bearer, rootToken } from '../../processes/harness/root-token.ts'
+import { jsonOf, send } from '../../support/http-request.ts'
 import {
   documentKeys,
   documentLevels,
-  type HttpCaller,
+  HttpCaller,
   largestPatch,
   largestValue,
   longestName,
   meta,
   times
 } from './http-data.ts'
+import { whileOthersAreServed } from './probe.ts'
 
 /** `call` is the route with the longest name for each parameter of its path. */
 type HttpCase = (http: HttpCaller, call: string, cluster: ClusterProcess) => Promise<unknown>
@@ -237,6 +239,27 @@ const membershipCases: Record<string, HttpCase> = {
 
 const versionId = '0'.repeat(32)
 
+/** Only a twin is served, and only a later round reads the list of tables. So this case needs a cluster of its own. */
+async function cloneWithMostTables(alone: HttpCaller, call: string): Promise<void> {
+  const tables = times(200_000, String).join()
+  const first = { receiver: 'n2', format: directoryFormat, opening: '', tables }
+  await alone.expect(503, call, first)
+  const twins = await ClusterProcess.start({ needsTokens: true })
+  try {
+    const source = twins.node(1)
+    const http = new HttpCaller(source.url)
+    const asked = { headers: bearer(rootToken), body: JSON.stringify(first) }
+    const mayBeCloned = async () =>
+      (await send(source.url, 'POST', '/admin/clone', asked)).status !== 503
+    await source.until('has heard from its twins', mayBeCloned)
+    const [head = ''] = (await http.expect(200, call, first)).text.split('\n', 1)
+    const { opening }: RoundHead = JSON.parse(head)
+    await whileOthersAreServed(source, () => http.expect(200, call, { ...first, opening }))
+  } finally {
+    await twins.stop()
+  }
+}
+
 const repairCases: Record<string, HttpCase> = {
   'GET /admin/trees': fixed(200, '?verify=true'),
   'POST /admin/repair': fixed(202, '', { mode: 'full', partitions: times(16, (i) => i) }),
@@ -259,12 +282,7 @@ const repairCases: Record<string, HttpCase> = {
   'POST /admin/cluster/quarantine/{id}/restore': fixed(200, '?node=n1'),
   'DELETE /admin/cluster/quarantine/{id}': fixed(200),
   'GET /admin/config': fixed(200),
-  'POST /admin/clone': fixed(200, '', {
-    receiver: 'n2',
-    format: directoryFormat,
-    opening: '',
-    tables: times(200_000, String).join()
-  }),
+  'POST /admin/clone': cloneWithMostTables,
   'POST /admin/compact': fixed(202),
   'GET /admin/compact': fixed(200)
 }
