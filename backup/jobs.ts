@@ -144,7 +144,7 @@ export class Jobs {
 
   /**
    * Returns the archive in which to restore the one key that a request names, or null if its `key` is that of the encryption.
-   * The clients of 0.5.0 know only that meaning.
+   * The clients of 0.6.0 send the key of the encryption in that field.
    */
   async #unlessKeyDecrypts({ archive, job }: BackupJobContext, request: RestoreBackupRequest) {
     if (request.bucket === undefined || (await opensBackup(archive, request.backup))) return null

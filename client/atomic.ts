@@ -180,7 +180,7 @@ export class Transaction<T> {
       const readAll = (tx: Transaction<T>) =>
         Promise.all(group.map(async (key) => [key, await tx.#read(key)] as const))
       const snapshot = await snapshotOf(bucket, group, options)
-      // For 0.5.0 peers: a transaction gets a snapshot by checking its reads.
+      // A transaction tries again for the rest of the time.
       const rest = { retryForMs: Math.max(0, endMs - performance.now()), signal }
       return [...(snapshot ?? (await Transaction.run(bucket, readAll, rest)))]
     }
@@ -307,7 +307,7 @@ function atomicCall(bucket: string, body: object, timeout?: number): Call {
   return call('POST', withQuery(`/atomic/${segment('bucket', bucket)}`, query), body)
 }
 
-/** Reads up to 16 keys at one instant. Returns null if the node cannot do that. */
+/** Reads up to 16 keys at one instant. Returns null if other atomic writes have kept them locked. */
 async function snapshotOf<T>(
   bucket: AtomicBucket<T>,
   gets: readonly string[],
@@ -331,8 +331,7 @@ async function snapshotOf<T>(
       })
     )
   } catch (thrown) {
-    // For 0.5.0 peers: such a node does not know the field `gets`, and no node of its cluster locks the keys.
-    if (hasCode(thrown, 'bad_body', 'conflict')) return null
+    if (hasCode(thrown, 'conflict')) return null
     throw thrown
   }
 }

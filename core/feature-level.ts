@@ -4,6 +4,8 @@
  * docs/internals/membership.md#feature-levels.
  */
 export const latestFeatureLevel = 2
+/** This program writes the forms of this level at all times, so it shares no cluster with a program that is held below it. */
+export const oldestFeatureLevel = 2
 
 /** Says why a node cannot be in a cluster at `level`, and what to do; null if it can. */
 export function featureLevelProblem(node: string, levelMax: number, level: number): string | null {

@@ -43,8 +43,7 @@ export async function runBackupRestore(
     throw usageExit(`${flag} needs --bucket, the one bucket to restore`)
   }
   const request = jobRequest(call, target)
-  // For 0.5.0 peers: they know no `encryptionKey`, so only a restore of one key sends it, and they refuse that.
-  const body = key === undefined ? request : { ...request, key, encryptionKey: request.key ?? '' }
+  const body = { ...request, key, encryptionKey: request.key ?? '' }
   await followBackupJob(call, await startJobOnNode(call.client, 'restore', body))
 }
 

@@ -38,7 +38,6 @@ export interface HandoverOptions {
   /** False while this node may not know the cluster's ring. */
   readonly isRingKnown: () => boolean
   readonly isWithinReach: (id: string) => boolean
-  readonly featureLevel: () => number
   /** Asks a replica in which leaves it has the same rows as this node. Resolves with null if it does not answer. */
   readonly compare: (
     peer: string,
@@ -262,10 +261,8 @@ export class Handover {
     { silent }: Compared,
     rows: readonly ScannedRow[]
   ): Promise<ReadonlySet<string>> {
-    const { featureLevel, isWithinReach, compareRows } = this.#options
+    const { isWithinReach, compareRows } = this.#options
     const known = new Set<string>()
-    // For 0.5.0 peers: they cannot compare rows, so all rows of a leaf that differs become hints.
-    if (featureLevel() < 2) return known
     const quorum = handoverQuorum(ring, partition)
     const isPrompt = (id: string) => isWithinReach(id) && !silent.has(id)
     const intact = rows.flatMap(({ key, row }) =>

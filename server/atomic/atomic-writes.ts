@@ -159,7 +159,7 @@ export class AtomicWrites {
             })
           )
         const outcome = await this.#untilNoConflict(call, async (turn) => {
-          if (!this.#locksToRead(turn)) return this.#secondPass(call, await readAll(false))
+          if (turn === 'first') return this.#secondPass(call, await readAll(false))
           if (substituteFor(this.#context, call) === null) return this.#readLocked(call, readAll)
           const message = `node ${this.#context.selfId} is slow, and the locks of a snapshot would hold up other clients: use another node`
           throw notApplied(notReady(message))
@@ -194,7 +194,7 @@ export class AtomicWrites {
     if (outcome === null && refusal !== undefined) throw refusal
     outcome ??= await this.#untilNoConflict(call, (turn) => {
       if (hasWrites(call.parts)) return this.#commit(call, turn)
-      return this.#locksToRead(turn) ? this.#readLocked(call) : this.#verify(call)
+      return turn === 'later' ? this.#readLocked(call) : this.#verify(call)
     })
     // Rule 5: the first attempt may still be on its way, and must not commit after its repeat has reported a failure.
     if (
@@ -238,11 +238,6 @@ export class AtomicWrites {
       if (outcome.kind === 'committed' && outcome.isOwn) this.counters.commits++
       return outcome
     })
-  }
-
-  /** Whether a call that writes nothing takes locks. For 0.5.0 peers: they would let no read pass a lock. */
-  #locksToRead(turn: Turn): boolean {
-    return turn === 'later' && this.#context.cluster.featureLevel >= 2
   }
 
   /** Proves the checks of a call that writes nothing by locking its keys, and runs `readAll` meanwhile. */
@@ -295,8 +290,7 @@ export class AtomicWrites {
         throw thrown
       }
     }
-    const isTimed =
-      others.some(({ write }) => write?.ttlMs) && this.#context.cluster.featureLevel >= 2
+    const isTimed = others.some(({ write }) => write?.ttlMs)
     let token: bigint | CommitFailure | null = null
     let applied: readonly bigint[] | null = null
     try {

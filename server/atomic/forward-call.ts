@@ -23,8 +23,8 @@ const lateAnswerMs = 100
 
 /** Returns the node that should coordinate a call in the place of this one. Returns null unless this node is slow and that one is not. */
 export function substituteFor(context: PaxosContext, { anchor }: AtomicCall): string | null {
-  const { selfId, cluster, health, isRunning, replicasOf } = context
-  if (cluster.featureLevel < 2 || health.isWithinReach(selfId)) return null
+  const { selfId, health, isRunning, replicasOf } = context
+  if (health.isWithinReach(selfId)) return null
   const fit = replicasOf(anchor.key).filter((id) => isRunning(id) && health.isWithinReach(id))
   return fit.toSorted((a, b) => health.rankOf(a) - health.rankOf(b))[0] ?? null
 }

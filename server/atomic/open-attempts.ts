@@ -2,7 +2,7 @@ import { latin1Of } from '../../core/bytes.ts'
 import { outOfReach } from '../health/health.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'
 
-/** An attempt begins with this many random bytes. From feature level 2 on, the id of its coordinator follows. */
+/** An attempt begins with this many random bytes. The id of its coordinator follows, except in a lock that 0.5.0 has stored. */
 const randomBytes = 16
 const askTimeoutMs = 3000
 
@@ -17,9 +17,8 @@ export class OpenAttempts {
 
   /** Returns the name of a new attempt. It is open until `close`. */
   open(): Uint8Array {
-    const { selfId, cluster, random } = this.#context
-    const coordinator = cluster.featureLevel >= 2 ? selfId : ''
-    const attempt = Buffer.concat([random.bytes(randomBytes), Buffer.from(coordinator)])
+    const { selfId, random } = this.#context
+    const attempt = Buffer.concat([random.bytes(randomBytes), Buffer.from(selfId)])
     this.#open.add(latin1Of(attempt))
     return attempt
   }

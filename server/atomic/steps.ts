@@ -38,7 +38,7 @@ export interface Standing {
 const kinds = ['committed', 'unmet', 'conflict'] as const
 /**
  * The first byte of a lock. `atOnce` fails if the key has an intent, and all others wait for it. `timedAnchor` also returns a
- * time that the voters have confirmed, and needs feature level 2.
+ * time that the voters have confirmed.
  */
 const lockKinds = ['atOnce', 'anchor', 'inLine', 'timedAnchor'] as const
 export type LockKind = (typeof lockKinds)[number]

@@ -7,7 +7,6 @@ const rangesMax = 4096
 
 /**
  * How far the latest large restore has come. The record lies with the data and not in the target, which may be read-only.
- * It is written from feature level 2 on.
  */
 export const restoreProgressKind: RecordKind<RestoreProgress> = {
   name: 'restore-progress',

@@ -1,3 +1,4 @@
+import { oldestFeatureLevel } from '../../core/feature-level.ts'
 import {
   gibi,
   keyBytesCeiling,
@@ -148,7 +149,7 @@ export const configSchema = {
       'How long an empty node waits for its former cluster to connect to it, before it starts a single-node cluster. With less than the default, a member that has lost its disk and has no seeds may bootstrap a second cluster.'
     ),
     maxFeatureLevel: optional(
-      integer(1, 1_000_000),
+      integer(oldestFeatureLevel, 1_000_000),
       'The highest feature level that this node follows. Set it to the present level on any node before an upgrade, so that all nodes can go back to the old release until you remove it. A node needs an empty directory for that if the data format has changed.'
     ),
     autoJoin: setting(

@@ -42,14 +42,7 @@ interface HealthParts {
   readonly cluster: Pick<ClusterState, 'others' | 'isFar' | 'isInCircle'>
   readonly peers: Pick<
     Peers,
-    | 'ifUp'
-    | 'ping'
-    | 'alertAll'
-    | 'noteClient'
-    | 'isIdle'
-    | 'polls'
-    | 'roundTripTo'
-    | 'hasWorkingStorage'
+    'ifUp' | 'ping' | 'alertAll' | 'noteClient' | 'isIdle' | 'polls' | 'roundTripTo'
   >
   /** The clock of this machine. */
   readonly clock: Clock
@@ -439,11 +432,8 @@ export class Health {
     }
     for (const [id, { atMs }] of this.#late)
       if (nowMs - atMs >= forgiveAfterMs) this.#late.delete(id)
-    for (const [id, waiters] of this.#waiters) {
-      // For 0.5.0 peers: a proposer whose disk has failed keeps its commands until it exits.
-      const hasFailed = peers.ifUp(id) !== undefined && !peers.hasWorkingStorage(id)
-      if (hasFailed || !this.isWithinReach(id)) for (const giveUp of waiters) giveUp()
-    }
+    for (const [id, waiters] of this.#waiters)
+      if (!this.isWithinReach(id)) for (const giveUp of waiters) giveUp()
   }
 
   /** Logs the nodes that have become slow or have recovered. */

@@ -136,7 +136,7 @@ function openSessions(
   onCallFailed: (code: string) => void
 ): SessionFactory {
   const { config, timers, random } = needs.ports
-  const { selfId, cluster, peers, health, clock } = needs.network
+  const { selfId, peers, health, clock } = needs.network
   const { budget } = needs.governor
   const { concurrency } = config.repair
   const scopes = {
@@ -162,8 +162,6 @@ function openSessions(
     startSession: (session) =>
       new InitiatorSession(initiator, {
         ...session,
-        // For 0.5.0 peers: they compare no candidates if the remainders differ.
-        mayFollowLogs: cluster.featureLevel >= 2 ? session.mayFollowLogs : undefined,
         partitions: session.partitions.toSorted((a, b) => copies(a) - copies(b)),
         table: currentTableOf(scopes[session.scope ?? 'allKeys'].facts),
         connectedSinceMs: clock.now() - peers.upForMs(session.peer)

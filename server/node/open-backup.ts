@@ -157,13 +157,11 @@ function jobPartsOf(needs: BackupNeeds, leaves: LeafSource): SliceWorkerOptions 
 function restoreMembersOf({ ports, network }: BackupNeeds, own: SliceWorker): RestoreMembers {
   const { cluster, peers, health, restoreProgress: records } = network
   const links = { cluster, peers, timers: ports.timers }
-  // For 0.5.0 peers: they neither restore slices nor know the record of the progress.
-  const isShared = () => cluster.featureLevel >= 2
   return {
     own,
     clock: ports.machineClock,
     wasPausedSince: (sinceMs) => peers.wasLongPausedSince(sinceMs),
-    isFit: (id) => isShared() && health.isWithinReach(id),
+    isFit: (id) => health.isWithinReach(id),
     ask(id, slice, limitMs) {
       const request = {
         kind: 'restoreSlice',
@@ -178,7 +176,6 @@ function restoreMembersOf({ ports, network }: BackupNeeds, own: SliceWorker): Re
     },
     progress: () => records.get(soleKey) ?? null,
     async saveProgress(progress) {
-      if (!isShared()) return
       const savedMs = Math.max(progress.savedMs, (records.get(soleKey)?.savedMs ?? 0) + 1)
       const record = records.put(soleKey, { ...progress, savedMs })
       await spread(links, [record], { until: 'majority', timeoutMs: exchangeTimeoutMs })

@@ -140,7 +140,6 @@ function openReclaim({ ports, storage, network, repair }: OperationsNeeds): Spac
     throttle: storage.throttle,
     disk: storage.disk,
     counters: storage.space,
-    cluster: network.cluster,
     budget: repair.governor.budget
   })
 }

@@ -371,7 +371,6 @@ function openHandover({ storage, network, governor, handoff }: RepairNeeds): Han
     isRingKnown: () =>
       cluster.id !== null && peers.awaited.length === 0 && cluster.self?.state !== 'removed',
     isWithinReach: health.isWithinReach,
-    featureLevel: () => cluster.featureLevel,
     async compare(peer, partition, digests) {
       if (health.hangs(peer)) return null
       const body = { kind: 'compareLeaves', partition, digests } as const

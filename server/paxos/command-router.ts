@@ -217,7 +217,7 @@ export class CommandRouter {
     deadlineMs: number,
     trace?: Trace
   ): Promise<CommandOutcome> {
-    const { clock, cluster, partitionOf } = this.#context
+    const { clock, partitionOf } = this.#context
     const { change } = command
     let untilMs = deadlineMs
     if (change.isLock) untilMs -= (deadlineMs - clock.monotonic()) * (1 - lockWaitShare)
@@ -234,8 +234,7 @@ export class CommandRouter {
       await this.intents.wait(key, outcome.intent, untilMs - sinceMs)
       noteWait(trace, 'an atomic write that had locked the key', clock.monotonic() - sinceMs)
       if (clock.monotonic() + pauseMs >= untilMs) {
-        // For 0.5.0 peers: a coordinator would pass `conflict` on to its client without leaving a receipt.
-        if (!change.isLock || cluster.featureLevel < 2) return outcome
+        if (!change.isLock) return outcome
         return notApplied(new AnnealError('conflict', 'other atomic writes kept the key locked'))
       }
       if (!this.proposer.proposes(partitionOf(key))) return 'declined'
@@ -273,8 +272,7 @@ export class CommandRouter {
       if (chosen === null || outcome === 'declined') {
         passed.clear()
         await pause(timers, pauseMs)
-      } else if (outcome === 'passed' || this.#blamesOwnDisk(routed, chosen, outcome, passed))
-        passed.add(chosen)
+      } else if (outcome === 'passed') passed.add(chosen)
       else if (
         typeof outcome === 'string' ||
         (outcome instanceof AnnealError && isUnknown(outcome))
@@ -292,28 +290,6 @@ export class CommandRouter {
       } else return open === null || hasReceipt(outcome) ? outcome : open
     }
     return open ?? 'declined'
-  }
-
-  /**
-   * For 0.5.0 peers: a proposer whose disk has failed does not decline a command. It refuses it with that failure, or with
-   * `disk_full` although no replica is full. The attempt has had no effect, so the command can go to the next replica.
-   */
-  #blamesOwnDisk(
-    routed: RoutedCommand,
-    proposer: string,
-    outcome: AttemptOutcome,
-    passed: ReadonlySet<string>
-  ): boolean {
-    const { selfId, cluster, peers, fullDisk } = this.#context
-    if (cluster.featureLevel >= 2 || proposer === selfId) return false
-    if (!(outcome instanceof AnnealError) || isUnknown(outcome)) return false
-    if (outcome.message.startsWith('a write to the database failed')) return true
-    const hasRoom = (id: string) => (id === selfId ? fullDisk() : peers.fullDisk(id)) === null
-    return (
-      outcome.code === 'disk_full' &&
-      cluster.ring.replicas(routed.partition).every(hasRoom) &&
-      this.#choose(routed, new Set([...passed, proposer])) !== null
-    )
   }
 
   /** Returns the first of the healthiest replicas that may propose, or null if there is none. A silent one is never asked. */
@@ -362,7 +338,7 @@ export class CommandRouter {
     lost: ReadonlySet<string>,
     isDetour: boolean
   ): Promise<AttemptOutcome> {
-    const { selfId, health, clock, isRunning } = this.#context
+    const { selfId, health, clock } = this.#context
     const { key, command, deadlineMs, trace } = routed
     const rank = health.rankOf(proposer)
     const answer =
@@ -373,8 +349,6 @@ export class CommandRouter {
     if (!mayMoveOn) return answer
     const givenMs = clock.monotonic()
     const outcome = await health.whileWithinReach(proposer, answer, () => {
-      // For 0.5.0 peers: a proposer whose disk has failed keeps its commands until it exits.
-      if (proposer !== selfId && !isRunning(proposer)) return true
       const next = this.#choose(routed, new Set())
       const rankNow = health.rankOf(proposer)
       return rankNow > rank && next !== null && health.rankOf(next) < rankNow

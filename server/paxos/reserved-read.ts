@@ -9,7 +9,7 @@ import { type Command, readVersion } from './command.ts'
 /** No encoded object starts with this byte. */
 const withheldMark = 0
 
-/** A `readVersion` for a value of up to `bytes`. The holder of the key's lock passes its intent, which needs feature level 2. */
+/** A `readVersion` for a value of up to `bytes`. The holder of the key's lock passes its intent. */
 export function reservedRead(bytes: number, holdsLock = false): Command {
   const argument = new ByteWriter().uint48(bytes)
   if (holdsLock) argument.uint8(1)

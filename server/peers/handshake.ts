@@ -2,7 +2,11 @@
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
 import { ByteWriter, equalBytes, noBytes, ownBytes } from '../../core/bytes.ts'
 import { checkInput, DecodeError, tryDecode } from '../../core/errors.ts'
-import { featureLevelProblem, latestFeatureLevel } from '../../core/feature-level.ts'
+import {
+  featureLevelProblem,
+  latestFeatureLevel,
+  oldestFeatureLevel
+} from '../../core/feature-level.ts'
 import { messageBytesMax } from '../../core/limits.ts'
 import type { Channel, Clock, Connection, RandomSource } from '../../core/ports.ts'
 import {
@@ -154,9 +158,6 @@ export class DialerHandshake {
     if (step?.case === 'welcome' && step.value.hello && this.#agreed === null)
       return this.#onWelcome(step.value.hello, step.value.proof, binding)
     if (step?.case !== 'accepted' || this.#agreed === null) return unexpected(step)
-    // The level may have risen since the greeting.
-    if (isProofObsolete(this.#options.cluster.featureLevel, this.#agreed))
-      return obsoleteProof(this.#agreed)
     return { kind: 'ready', send: null, peer: this.#agreed, acceptorClockMs: step.value.clockMs }
   }
 
@@ -226,8 +227,7 @@ export class AcceptorHandshake {
     const self = this.greeting
     if (!equalDigests(theirProof, prove(keys, 'dialer', peer, self, binding)))
       return wrongProof(self, peer)
-    // A relay can hold the proof back until the level has risen, or until an empty node has entered its cluster.
-    if (isProofObsolete(cluster.featureLevel, peer)) return obsoleteProof(peer)
+    // A relay can hold the proof back until an empty node has entered its cluster.
     const misplaced = wrongAddressReason(cluster, peer) ?? misdialedReason(cluster, peer, self)
     if (misplaced !== null) return refuse('address', misplaced)
     const clockMs = clock.monotonic()
@@ -244,6 +244,7 @@ function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
     ...self,
     clusterId,
     featureLevel: cluster.featureLevel,
+    featureLevelMin: oldestFeatureLevel,
     seeds,
     nonce,
     bindsProof: true,
@@ -288,7 +289,13 @@ function refuseMismatch(
   const lower = peer.featureLevelMax < self.featureLevelMax ? peer : self
   const problem = featureLevelProblem(`node ${lower.nodeId}`, lower.featureLevelMax, level)
   if (problem !== null) return refuse('feature_level', problem)
-  if (isProofObsolete(Math.max(level, peer.featureLevelMax), peer)) return obsoleteProof(peer)
+  if (level < oldestFeatureLevel && isHeldAtOldLevel(peer)) {
+    const both = `node ${peer.nodeId} of release ${peer.release} is at feature level ${level}, and node ${self.nodeId} needs level ${oldestFeatureLevel}`
+    return refuse(
+      'feature_level',
+      `${both}: run release 0.6.0 on all nodes, without cluster.maxFeatureLevel, until \`anneal status --all\` shows level 2. Or stop all nodes, and start them with the release of ${self.nodeId}`
+    )
+  }
   return peer.nodeId === self.nodeId ? sameId(self.nodeId) : null
 }
 
@@ -296,14 +303,13 @@ function describeVersion({ nodeId, release, protocolVersion }: Greeting): string
   return `node ${nodeId} of release ${release} speaks version ${protocolVersion} of the peer protocol`
 }
 
-/** For 0.5.0 peers: their proofs are not bound to the connection, and count only at feature level 1. */
-export function isProofObsolete(featureLevel: number, peer: Greeting): boolean {
-  return !peer.bindsProof && featureLevel > 1
-}
-
-function obsoleteProof({ nodeId }: Greeting): Refusal {
-  const problem = `node ${nodeId} does not bind its proof to the connection, which only feature level 1 allows`
-  return refuse('feature_level', `${problem}: run the release of the other members`)
+/**
+ * Whether a peer that knows of no higher level may serve beside nodes that cannot read what this program writes. An empty
+ * node serves no one yet. A peer of this release has only opened an old directory, and waits for the level to rise.
+ */
+function isHeldAtOldLevel({ clusterId, featureLevelMin, featureLevelMax }: Greeting): boolean {
+  if (featureLevelMax < oldestFeatureLevel) return true
+  return clusterId !== '' && featureLevelMin < oldestFeatureLevel
 }
 
 function prove(
@@ -318,8 +324,7 @@ function prove(
     .string(role)
     .lengthPrefixed(toBinary(HelloSchema, dialer))
     .lengthPrefixed(toBinary(HelloSchema, acceptor))
-  // For 0.5.0 peers: they know no binding. The proof covers both flags, so a relay cannot remove one.
-  if (dialer.bindsProof && acceptor.bindsProof) writer.lengthPrefixed(binding)
+    .lengthPrefixed(binding)
   return (sharedKeys(keys, dialer, acceptor) ?? keys).handshake(writer.finish())
 }
 

@@ -22,7 +22,6 @@ import {
   type AcceptorHandshakeOptions,
   type Greeting,
   handshakeTimeoutMs,
-  isProofObsolete,
   type SelfDescription,
   shakeHands
 } from './handshake.ts'
@@ -136,7 +135,6 @@ export class PeerMesh {
     })
     this.startup = this.#createStartupWait()
     cluster.onChange(() => this.#onClusterChange())
-    cluster.featureLevels.onChange(() => this.#dropRefused())
   }
 
   /** Errors: AnnealError if the address cannot be bound. */
@@ -330,7 +328,6 @@ export class PeerMesh {
   #dropRefused(): void {
     const isRefused = (peer: Greeting) =>
       this.#cluster.isForeign(peer.clusterId) ||
-      isProofObsolete(this.#cluster.featureLevel, peer) ||
       wrongAddressReason(this.#handshake.cluster, peer) !== null ||
       misdialedReason(this.#handshake.cluster, peer, this.#options.self) !== null
     this.discovery.dropRefused(isRefused)

@@ -12,7 +12,7 @@ import { makeDirectory } from '../../storage/leveldb/level.ts'
  */
 export const directoryFormat = 11
 /** The format of the last release. A directory keeps it while its node may go back to that release. */
-const lastReleaseFormat = 10
+const lastReleaseFormat = 11
 /** The format of releases 0.3.0 and 0.4.0. This release reads all forms from this one on. */
 const oldestFormat = 8
 

@@ -106,14 +106,14 @@ export class SpaceCounters {
     }
   }
 
-  /** live bytes as a float 8 | dead bytes of each area as a float 4 | from feature level 2 on, freed bytes as a float 8 */
-  encode(featureLevel: number): Buffer {
+  /** live bytes as a float 8 | dead bytes of each area as a float 4 | freed bytes as a float 8, which 0.5.0 did not write */
+  encode(): Buffer {
     const content = Buffer.alloc(encodedBytes + 8)
     content.writeDoubleLE(this.freedBytes, encodedBytes)
     content.writeDoubleLE(this.liveBytes)
     for (const [area, bytes] of this.#dead.entries()) content.writeFloatLE(bytes, 8 + 4 * area)
     this.isChanged = false
-    return featureLevel >= 2 ? content : content.subarray(0, encodedBytes)
+    return content
   }
 
   /** Adds the counters of an earlier run. */

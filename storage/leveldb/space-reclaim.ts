@@ -14,7 +14,6 @@ export interface ReclaimOptions {
   readonly levels: Levels | null
   readonly store: Pick<Store, 'written' | 'changeSystemRows' | 'scanReadableSystemRows'>
   readonly counters: SpaceCounters
-  readonly cluster: { readonly featureLevel: number }
   readonly throttle: Pick<Throttle, 'isSlowing'>
   readonly disk: {
     /** Describes the lack of space while the disk refuses values; otherwise null. */
@@ -163,9 +162,9 @@ export class SpaceReclaim {
   }
 
   async #save(): Promise<void> {
-    const { store, counters, cluster } = this.#options
+    const { store, counters } = this.#options
     if (!counters.isChanged) return
-    const content = counters.encode(cluster.featureLevel)
+    const content = counters.encode()
     // The write is not awaited, because a full disk holds it back.
     void store.changeSystemRows([{ type: 'put', key: spaceRange.from, content }])
   }

@@ -24,7 +24,6 @@ class Database {
   counters = new SpaceCounters()
   rewrittenBytes = 0
   overwrittenBytes = 0
-  featureLevel = 2
   saved: Buffer | null = null
   #reclaim: SpaceReclaim | null = null
 
@@ -69,7 +68,6 @@ class Database {
       levels: this.#levels as Levels,
       store: store as unknown as ReclaimOptions['store'],
       counters: this.counters,
-      cluster: this,
       throttle: { isSlowing: false },
       disk: { full: null, spareBytes: async () => Infinity },
       budget: { rateFraction, isBusy: false },
@@ -80,8 +78,9 @@ class Database {
     this.#reclaim.start()
   }
 
-  async restart(): Promise<void> {
+  async restart(edit = (saved: Buffer) => saved): Promise<void> {
     await this.#reclaim?.stop()
+    this.saved &&= edit(this.saved)
     this.counters = new SpaceCounters()
     this.start()
   }
@@ -168,14 +167,12 @@ test('a restart compacts the deletes that were waiting, but not the overwrites',
   }
 })
 
-test('at feature level 1 the counters keep the form of 0.5.0, and a restart takes all dead rows for deleted', async () => {
+test('after a start from the counters of 0.5.0, all dead rows count as deleted', async () => {
   const database = new Database(30 * gibi)
-  database.featureLevel = 1
   database.start(0)
   database.change(3 * gibi, 0)
   await database.time.advance(minuteMs)
-  await database.restart()
-  assert.equal(database.saved?.length, 8 + 4 * areas.length)
+  await database.restart((saved) => saved.subarray(0, 8 + 4 * areas.length))
   await database.time.advance(10 * minuteMs)
   assert.equal(database.deadShare, 0)
 })

@@ -45,10 +45,9 @@ const interruptions = {
 /** Lets n1 miss one write in each leaf, and counts the rows that its handover then sends. */
 async function rowsSent(
   interrupt: (cluster: ScriptedCluster) => Promise<void>,
-  rowsInLeaf: number,
-  settings = noRepair
+  rowsInLeaf: number
 ): Promise<number> {
-  const cluster = await ScriptedCluster.open(3, 1, settings)
+  const cluster = await ScriptedCluster.open(3, 1, noRepair)
   const leaves = keysInLeaves(cluster, rowsInLeaf)
   await write(cluster, leaves.flat())
   await interrupt(cluster)
@@ -69,9 +68,3 @@ for (const [name, interrupt] of Object.entries(interruptions)) {
     assert.deepEqual([await rowsSent(interrupt, 1), await rowsSent(interrupt, 12)], [0, 0])
   })
 }
-
-// For 0.5.0 peers: they cannot compare rows.
-test('at feature level 1, a handover sends all rows of the leaves that differ', async () => {
-  const settings = [...noRepair, 'cluster.maxFeatureLevel=1']
-  assert.equal(await rowsSent(interruptions['was down during the change'], 2, settings), 16)
-})

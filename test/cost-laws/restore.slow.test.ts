@@ -177,12 +177,3 @@ test('an interrupted restore begins anew after a drop, or on request', async () 
     await cluster.sim.settle(dropBucket(cluster.node('n2'), 'b'))
   }
 })
-
-// For 0.5.0 peers: they know neither slices nor the record of the progress.
-test('at feature level 1, the node restores alone and records no progress', async (t) => {
-  const cluster = await empty(3, ['cluster.maxFeatureLevel=1'])
-  const writes = countWrites(t, cluster)
-  await succeed(cluster, restore(cluster))
-  assert.deepEqual(writes(), [keys.length + 1, 0, 0])
-  assert.deepEqual(cluster.node('n1').restoreProgress.all, [])
-})

@@ -115,13 +115,7 @@ const triesPerNodeMax = 1 + epochRetriesMax
 /** A write that has lost this many coordinators may be the cause, so it goes to no further one. */
 const lostCoordinatorsMax = 2
 /** The errors after which another coordinator may succeed. The first one may still have stored the write. */
-const localErrors: ReadonlySet<string> = new Set([
-  'overloaded',
-  'quorum_unavailable',
-  'timeout',
-  // For 0.5.0 peers: a coordinator whose disk has failed calls it full.
-  'disk_full'
-])
+const localErrors: ReadonlySet<string> = new Set(['overloaded', 'quorum_unavailable', 'timeout'])
 
 /**
  * Offers one step of a forwarded write to one coordinator after another. It moves on if a coordinator refuses. A step that

@@ -54,14 +54,14 @@ function heldByCpuShare(
 
 /** Advises a clone for the processes of one host, if it is possible and if their directory can be emptied safely. */
 function cloneAdvice(
-  { ring, featureLevel, change }: ClusterView,
+  { ring, change }: ClusterView,
   liveness: Liveness,
   processes: readonly AnsweredMember[],
   seconds: number
 ): Finding[] {
   const ids = idsOf(processes)
   const [id] = ids
-  if (id === undefined || seconds < longFillSeconds || featureLevel < 2) return []
+  if (id === undefined || seconds < longFillSeconds) return []
   const host = liveness.hosts.hostOf(id)
   const isReplacement = change?.changes.some(
     (step) => step.action === 'replace' && liveness.hosts.idsOf(step.by ?? '').includes(id)

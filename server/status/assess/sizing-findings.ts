@@ -31,10 +31,9 @@ const rules: readonly SizingRule[] = [
   {
     problem: 'storage.memory is too small for the keys of',
     advice: 'raise storage.memory to 1 GiB for each 20 million keys of a node, or add nodes',
-    shortfall({ keys, figures: { memoryBudgetBytes } }) {
+    shortfall({ keys, figures: { memoryBudgetBytes = 0 } }) {
       const wanted = (sumOf(keys.counts, (count) => count) / keysPerGibi) * gibi
-      // For 0.5.0 peers: they report no budget.
-      if (memoryBudgetBytes === undefined || memoryBudgetBytes >= wanted) return null
+      if (memoryBudgetBytes >= wanted) return null
       return `has ${showSize(memoryBudgetBytes)}, and needs ${showSize(wanted)}`
     }
   },

@@ -76,7 +76,7 @@ test('replicas that have restarted do not hide an atomic write', async (t) => {
   assert.ok(warned.includes('bank'))
 })
 
-test('replicas of 0.5.0 do not hide an atomic write, and cause no warning without writes', async (t) => {
+test('replicas that cannot name their locks do not hide an atomic write, and cause no warning without writes', async (t) => {
   const { cluster, transfer, warnedOf } = await start(t)
   for (const id of ['n2', 'n3']) {
     const { leaves } = cluster.node(id).backup

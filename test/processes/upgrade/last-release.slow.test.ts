@@ -129,8 +129,7 @@ async function assertCommandsWork(program: string, node: ServerProcess): Promise
   await run(program, node, 'put', 'lww', 'command', node.id)
   assert.equal(await run(program, node, 'get', 'lww', 'command'), node.id)
   assert.match(await run(program, node, 'status', '--all'), /n1.*n2.*n3/s)
-  const doctor = program === newProgram ? ['doctor', '--all'] : ['doctor']
-  assert.match(await run(program, node, ...doctor), /feature level/)
+  assert.match(await run(program, node, 'doctor', '--all'), /feature level/)
   await run(program, node, 'repair', 'status')
 }
 
@@ -237,6 +236,8 @@ test(`a cluster of ${lastRelease.name} is upgraded one node at a time, and no ca
 
   assert.equal(await n3.end('SIGTERM'), 0, n3.lastLines())
   n3.program = oldProgram
+  // A release without a new level leaves the way back open.
+  if (oldLevel === latestFeatureLevel) return n3.start()
   await assert.rejects(
     n3.start(),
     RegExp(`at feature level ${latestFeatureLevel}, .* follows only level ${oldLevel}`)

@@ -5,9 +5,9 @@ import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../../deploy/release/manifest.ts'
 
 /** The present code must be able to share a cluster with this release. It changes only when the work on a new release begins. */
-export const lastRelease = { name: '0.5.0', commit: 'cc35227f030f99c405bc69205b9871c382970140' }
+export const lastRelease = { name: '0.6.0', commit: '59a15a866046a7ffe32a56020aa5bcf653407fb9' }
 
-/** The releases that speak another peer protocol, and what a node of this one says about their nodes. */
+/** The releases that cannot share a cluster with this one, and what a node of this one says about their nodes. */
 export const earlierReleases = [
   {
     name: '0.3.0',
@@ -18,6 +18,11 @@ export const earlierReleases = [
     name: '0.4.0',
     commit: 'fc217ce179e41e81cf1cfab32ef26eb1e413bf74',
     reason: /speaks version 17 of the peer protocol/
+  },
+  {
+    name: '0.5.0',
+    commit: 'cc35227f030f99c405bc69205b9871c382970140',
+    reason: /is at feature level 1, .* needs level 2: run release 0\.6\.0 on all nodes/
   }
 ]
 

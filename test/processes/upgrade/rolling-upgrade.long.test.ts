@@ -6,7 +6,7 @@ import { ClusterProcess } from '../harness/cluster-process.ts'
 import { program } from '../harness/program.ts'
 import type { ServerProcess } from '../harness/server-process.ts'
 import { nodeIn, runBackup, writeContent } from './fixture.ts'
-import { buildRelease, earlierReleases, lacksReleases } from './last-release.ts'
+import { buildRelease, earlierReleases, lacksReleases, lastRelease } from './last-release.ts'
 import { buildNextRelease } from './next-release.ts'
 import {
   assertNothingLost,
@@ -56,6 +56,36 @@ test('a cluster is upgraded to the next release under load, and loses nothing', 
 
 const skip = lacksReleases()
 
+test('a node that meets a cluster held at level 1 leaves it there, and its advice works', {
+  skip
+}, async (t) => {
+  const oldProgram = await buildRelease(lastRelease.commit, temporaryTarget(t))
+  const cluster = await ClusterProcess.start({
+    program: oldProgram,
+    env: { ANNEAL_CLUSTER__MAX_FEATURE_LEVEL: '1' }
+  })
+  t.after(() => cluster.stop())
+  await createBuckets(cluster)
+  const [n1, n2, n3] = [cluster.node(1), cluster.node(2), cluster.node(3)]
+  const client = new AnnealClient({ nodes: [n1.url], ringAware: false })
+  const levelIs = async (level: number) => (await client.status()).overview?.featureLevel === level
+  const restart = async (node: ServerProcess, next: string) => {
+    assert.equal(await node.end('SIGTERM'), 0, node.lastLines())
+    node.program = next
+    await node.start(['cluster.maxFeatureLevel=2'])
+  }
+  await restart(n2, oldProgram)
+  await restart(n3, program)
+  assert.match(JSON.stringify(await n3.logged(/peer refused/)), /run release 0\.6\.0 on all nodes/)
+  await client.put('consistent', 'k', 'v')
+  assert.ok(await levelIs(1))
+
+  for (const node of [n3, n1]) await restart(node, oldProgram)
+  await n1.until('at level 2', () => levelIs(2))
+  await restart(n3, program)
+  await cluster.settled()
+})
+
 for (const { name, commit, reason } of earlierReleases) {
   test(`a cluster of ${name} is stopped and upgraded, and loses nothing`, { skip }, async (t) => {
     const cluster = await start(t, await buildRelease(commit, temporaryTarget(t)))
@@ -88,18 +118,23 @@ for (const { name, commit, reason } of earlierReleases) {
     await assert.rejects(put(upgraded, 'minority'), { isTransient: true })
   })
 
-  test(`${name} refuses a directory and a backup of this release`, { skip }, async (t) => {
+  test(`${name} refuses a directory of this release, and a backup that it cannot read`, {
+    skip
+  }, async (t) => {
     const oldProgram = await buildRelease(commit, temporaryTarget(t))
     const [node, empty] = [await nodeIn(temporaryTarget(t)), await nodeIn(temporaryTarget(t))]
     const target = temporaryTarget(t)
     try {
-      // At a higher level, the directory would be refused for that, whatever its format.
-      await node.start(['cluster.maxFeatureLevel=1'])
+      await node.start()
       await writeContent(node)
       await runBackup(node, 'create', target)
       assert.equal(await node.end('SIGTERM'), 0, node.lastLines())
       node.program = oldProgram
-      await assert.rejects(node.start(), /has format \d+, and this release reads only format 8/)
+      await assert.rejects(
+        node.start(),
+        /has format \d+, and this release reads|follows only level 1/
+      )
+      if (name === '0.5.0') return
       empty.program = oldProgram
       await empty.start()
       await assert.rejects(runBackup(empty, 'restore', target), /a release with another format/)

@@ -31,8 +31,8 @@ const calls: Record<string, (node: Node, key: string) => Promise<unknown>> = {
   patch: ({ data }, key) => data.patch('crdt', key, { operations })
 }
 
-async function startCluster(settings: readonly string[] = []) {
-  const cluster = new SimCluster({ seed: 1, nodes: 4, partitions: 8, readMsMax: 1, settings })
+async function startCluster() {
+  const cluster = new SimCluster({ seed: 1, nodes: 4, partitions: 8, readMsMax: 1 })
   assert.ok(await cluster.start())
   for (const type of ['consistent', 'lww', 'crdt'] as const)
     await cluster.settle(changeBucket(cluster.nodeAt(0), type, { type }))
@@ -109,41 +109,5 @@ test('a replica whose disk has failed gets a fallback, and is not called full', 
   await cluster.time.advance(200)
   assert.deepEqual([sick.failures.length, sick.state], [1, 'up'])
   const puts = [...'abcdefgh'].map((key) => data.put('lww', key, { ...value, w: 'all' }))
-  await cluster.settle(Promise.all(puts))
-})
-
-// For 0.5.0 peers: these are the answers of a node whose disk has failed.
-const diskFailure = 'a write to the database failed: IO error. The node stops serving.'
-for (const [code, message] of [
-  ['internal', diskFailure],
-  ['disk_full', "the disks of the key's replicas are full"]
-] as const) {
-  test(`no call fails if a node of 0.5.0 answers with ${code}`, async () => {
-    const { cluster, sick } = await startCluster(['cluster.maxFeatureLevel=1'])
-    const refuseForwarded = ({ peers }: Node) => {
-      const request = peers.request.bind(peers)
-      peers.request = (to, channel, body, timeoutMs, done, options) => {
-        const isStamped = body.kind === 'coordinate' && body.stamp.length > 0
-        if (to !== sick.id || !(body.kind === 'propose' || isStamped))
-          return request(to, channel, body, timeoutMs, done, options)
-        done({ kind: 'failure', code, message, details: isStamped ? '' : '{"applied":false}' })
-      }
-    }
-    await assertServes(cluster, () => {
-      for (const index of [0, 1, 2]) refuseForwarded(cluster.nodeAt(index))
-    })
-  })
-}
-
-// For 0.5.0 peers: a proposer whose disk has failed keeps its commands until it exits.
-test('a command does not wait for a node of 0.5.0 whose disk has failed', async () => {
-  const { cluster, sick } = await startCluster(['cluster.maxFeatureLevel=1'])
-  const { commands } = sick.node?.requests ?? assert.fail()
-  commands.answerForwarded = () => new Promise(() => {})
-  const { data } = cluster.nodeAt(0)
-  const puts = [...'abcdefghijklmnop'].map((key) =>
-    data.put('consistent', key, { ...value, timeoutMs: 800 })
-  )
-  void failWrite(sick)
   await cluster.settle(Promise.all(puts))
 })

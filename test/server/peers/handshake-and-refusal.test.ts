@@ -9,6 +9,7 @@ import {
   DialerHandshake,
   decodeHandshake,
   encodeHandshake,
+  type Greeting,
   type HandshakeOutcome,
   hasOtherSecret,
   spokenVersions
@@ -71,7 +72,7 @@ function meet(
 describe('nodes of different releases', () => {
   test('link if and only if both follow the highest feature level that either knows of', () => {
     const levels = fc
-      .tuple(fc.integer({ min: 1, max: 3 }), fc.nat({ max: 2 }))
+      .tuple(fc.integer({ min: 2, max: 4 }), fc.nat({ max: 2 }))
       .map(([featureLevel, more]) => ({ featureLevel, featureLevelMax: featureLevel + more }))
     fc.assert(
       fc.property(levels, levels, (a, b) => {
@@ -90,9 +91,30 @@ describe('nodes of different releases', () => {
     )
   })
 
+  test('refuse a running cluster of an earlier release below level 2, and say what to do', () => {
+    const id = '1'.repeat(32)
+    const outcomeWith = (own: OwnCluster, greeting: Partial<Greeting>) => {
+      const dialer = new DialerHandshake(node('old', 1, spokenVersions))
+      Object.assign(dialer.greeting, { featureLevelMin: 0, featureLevel: 1, ...greeting })
+      const acceptor = new AcceptorHandshake({ ...node('new', 2, spokenVersions), cluster: own })
+      const outcome = acceptor.receive(dialer.start())
+      return outcome.kind === 'refused' ? outcome.detail : outcome.kind
+    }
+    const advice = /node old .* is at feature level 1, .* run release 0\.6\.0 on all nodes/
+    for (const own of [ownCluster(id), ownCluster(null)]) {
+      assert.match(outcomeWith(own, { clusterId: id }), advice)
+      assert.match(outcomeWith(own, { featureLevelMax: 1 }), advice)
+      assert.equal(outcomeWith(own, {}), 'continue', 'an empty node')
+      assert.equal(outcomeWith(own, { clusterId: id, featureLevel: 2 }), 'continue')
+      assert.equal(outcomeWith(own, { clusterId: id, featureLevelMin: 2 }), 'continue')
+    }
+    const risen = { ...ownCluster(id), featureLevel: 2 }
+    assert.equal(outcomeWith(risen, { clusterId: id }), 'continue', 'it has missed the rise')
+  })
+
   test('that refuse each other say which of them has to be upgraded', () => {
-    const old = node('n1', 1, { protocolVersion: 2, featureLevelMax: 1 })
-    const latest = node('n2', 9, { protocolVersion: 5, featureLevelMax: 1 })
+    const old = node('n1', 1, { protocolVersion: 2, featureLevelMax: 2 })
+    const latest = node('n2', 9, { protocolVersion: 5, featureLevelMax: 2 })
     for (const { dialer, acceptor } of [meet(old, latest), meet(latest, old)]) {
       assert.ok(dialer.kind === 'refused' && acceptor.kind === 'refused')
       assert.equal(dialer.detail, acceptor.detail)
@@ -103,7 +125,7 @@ describe('nodes of different releases', () => {
   })
 
   test('include unknown fields of a greeting in their proofs', () => {
-    const both = { protocolVersion: 3, featureLevelMax: 1 }
+    const both = { protocolVersion: 3, featureLevelMax: 2 }
     const added = [{ no: 99, wireType: 2, data: Buffer.of(2, 0x68, 0x69) }] as const
     const dialer = new DialerHandshake(node('a', 1, both))
     dialer.greeting.$unknown = [...added]
@@ -121,7 +143,7 @@ describe('nodes of different releases', () => {
 })
 
 describe('nodes with the same cluster name and secret', () => {
-  const versions = { protocolVersion: 3, featureLevelMax: 1 }
+  const versions = { protocolVersion: 3, featureLevelMax: 2 }
   const [x = '', y = ''] = ['1', '2'].map((digit) => digit.repeat(32))
   const cases: readonly [string, OwnCluster, OwnCluster, 'ready' | 'refused'][] = [
     ['have the same cluster id', ownCluster(x), ownCluster(x), 'ready'],
@@ -149,7 +171,7 @@ describe('nodes with the same cluster name and secret', () => {
 })
 
 describe('secrets', () => {
-  const versions = { protocolVersion: 3, featureLevelMax: 1 }
+  const versions = { protocolVersion: 3, featureLevelMax: 2 }
   const withSecrets = async (id: string, byte: number, [secret = '', previous]: string[]) => ({
     ...node(id, byte, versions),
     keys: await deriveKeys('anneal', secret, previous)

@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, type TestContext, test } from 'node:test'
-import { latestFeatureLevel } from '../../../core/feature-level.ts'
 import type { Connection, Transport } from '../../../core/ports.ts'
-import { describeReplication, replicationOf } from '../../../server/config/replicas-setting.ts'
 import { createGrpcTransport } from '../../../server/peers/grpc/transport.ts'
 import {
   AcceptorHandshake,
@@ -127,59 +125,5 @@ describe('without TLS', () => {
     const proof = dialer.receive(welcome).send ?? assert.fail()
     memberAt = 'n3'
     assert.equal(acceptor.receive(proof).kind, 'refused')
-  })
-})
-
-// For 0.5.0 peers: these tests end with the proof that has no binding.
-describe('the proof of 0.5.0', () => {
-  function dialAsOldNode(cluster: SimCluster, index: number, featureLevelMax = 1) {
-    const replicas = describeReplication(replicationOf(cluster.nodeAt(index).config.replication))
-    const handshake = new DialerHandshake(emptyNode('old', replicas))
-    Object.assign(handshake.greeting, { bindsProof: false, featureLevelMax })
-    const address = cluster.nodes[index]?.address ?? assert.fail()
-    return cluster.settle(dial(cluster.network.transportFor('old'), address, handshake))
-  }
-
-  async function assertRefused(cluster: SimCluster, index: number): Promise<void> {
-    for (const claimedLevel of [1, latestFeatureLevel]) {
-      const { outcome } = await dialAsOldNode(cluster, index, claimedLevel)
-      assert.ok(outcome?.kind === 'refused' && outcome.code === 'feature_level')
-    }
-  }
-
-  test('is refused by a new cluster from its first moment, and after a restart', async () => {
-    const cluster = new SimCluster({ seed: 1, nodes: 3 })
-    const levels: number[] = []
-    const [founder] = cluster.nodes
-    cluster.onNodeUp = (host) => {
-      const state = host.node?.cluster
-      if (host === founder) state?.onChange(() => state.id && levels.push(state.featureLevel))
-    }
-    assert.ok(await cluster.start())
-    assert.deepEqual(new Set(levels), new Set([latestFeatureLevel]))
-    for (const index of cluster.nodes.keys()) await assertRefused(cluster, index)
-
-    await cluster.time.run(cluster.time.nowMs + 1000)
-    for (const node of cluster.nodes) node.crash()
-    await cluster.settle(cluster.nodes[1]?.start() ?? assert.fail())
-    await assertRefused(cluster, 1)
-  })
-
-  test('counts until the level rises, and its connection ends then', async () => {
-    const cluster = new SimCluster({ seed: 1, nodes: 3 })
-    const holder = cluster.nodes[2] ?? assert.fail()
-    holder.changeSettings(['cluster.maxFeatureLevel=1'])
-    assert.ok(await cluster.start())
-    const { connection, outcome } = await dialAsOldNode(cluster, 0)
-    assert.equal(outcome?.kind, 'ready')
-
-    holder.crash()
-    holder.changeSettings([])
-    await cluster.time.run(cluster.time.nowMs + 5000)
-    assert.equal(connection.isClosed, false)
-    await cluster.settle(holder.start())
-    await cluster.settle(connection.closed)
-    assert.equal(cluster.nodeAt(0).cluster.featureLevel, latestFeatureLevel)
-    await assertRefused(cluster, 0)
   })
 })

@@ -15,8 +15,8 @@ function wiped(convergingPerSecond: number, own = 1000): FakeNode {
   return { facts: { behind: [0, 1, 2, 3] }, answer: keys(own), figures }
 }
 
-function notesOn(nodes: readonly FakeNode[], featureLevel = 2): string {
-  const { findings } = describeCluster(fakeView(nodes, { featureLevel })).overview
+function notesOn(nodes: readonly FakeNode[]): string {
+  const { findings } = describeCluster(fakeView(nodes)).overview
   const notes = findings.filter(({ kind }) => kind === 'repair')
   return notes.map(({ text, advice }) => `${text}: ${advice}`).join('\n')
 }
@@ -31,7 +31,6 @@ test('a fill of hours gets the command that clones the node', () => {
 test('no clone is advised if it gains little, is impossible, or would put writes at risk', () => {
   assert.equal(notesOn([source, source, wiped(10_000)]), '')
   assert.equal(notesOn([source, source, wiped(100, 600_000)]), '')
-  assert.equal(notesOn([source, source, wiped(100)], 1), '')
   assert.equal(notesOn([source, { isDown: true }, wiped(100)]), '')
   assert.equal(notesOn([source, { ...source, facts: { unrepaired: 1 } }, wiped(100)]), '')
 })

@@ -18,7 +18,6 @@ const put = (value: unknown, ttlSeconds?: number) => ({
   write: { value: Buffer.from(String(value)), contentType: 'text/plain', ttlSeconds }
 })
 const roundTripOf = (ms: number) => ({ latencyMs: { minMs: ms / 2, maxMs: ms / 2 + 1 } })
-const levelOne = { settings: ['cluster.maxFeatureLevel=1'] }
 const get = (node: Node, key: string) => node.data.get(consistentBucket, key, {})
 const balanceOf = (view?: KeyView) => Number(String(view?.siblings[0]?.value))
 
@@ -216,33 +215,25 @@ test('the keys of one call that have the same TTL expire together', async () => 
   }
 })
 
-for (const [level, options] of [
-  [1, levelOne],
-  [2, {}]
-] as const) {
-  test(`at feature level ${level}, busy keys stay serializable while nodes are sick`, async () => {
-    const sim = await start([], { ...options, ...roundTripOf(6) })
-    assert.equal(sim.nodeAt(0).cluster.featureLevel, level)
-    const violations: string[] = []
-    const clients = new AtomicClients({
-      cluster: sim,
-      callsPerMinute: 400,
-      nodes: () =>
-        sim.nodes.flatMap(({ node, isPaused }) =>
-          node?.lifecycle.isReady && !isPaused ? node : []
-        ),
-      violation: (_, detail) => violations.push(detail)
-    })
-    clients.start()
-    for (const name of ['is frozen', 'has a slow link', 'has crashed', 'cannot send'] as const) {
-      const cure = illnesses[name].begin(sim, sim.random.pick(sim.nodes))
-      await sim.time.advance(4000)
-      cure()
-      await sim.time.advance(3000)
-    }
-    clients.stop()
-    await clients.checkEnd()
-    assert.deepEqual(violations, [])
-    assert.ok(sumOf(range(3), (i) => sim.nodeAt(i).atomic.counters.commits) > 10)
+test('busy keys stay serializable while nodes are sick', async () => {
+  const sim = await start([], roundTripOf(6))
+  const violations: string[] = []
+  const clients = new AtomicClients({
+    cluster: sim,
+    callsPerMinute: 400,
+    nodes: () =>
+      sim.nodes.flatMap(({ node, isPaused }) => (node?.lifecycle.isReady && !isPaused ? node : [])),
+    violation: (_, detail) => violations.push(detail)
   })
-}
+  clients.start()
+  for (const name of ['is frozen', 'has a slow link', 'has crashed', 'cannot send'] as const) {
+    const cure = illnesses[name].begin(sim, sim.random.pick(sim.nodes))
+    await sim.time.advance(4000)
+    cure()
+    await sim.time.advance(3000)
+  }
+  clients.stop()
+  await clients.checkEnd()
+  assert.deepEqual(violations, [])
+  assert.ok(sumOf(range(3), (i) => sim.nodeAt(i).atomic.counters.commits) > 10)
+})

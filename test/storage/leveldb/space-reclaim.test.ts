@@ -54,8 +54,7 @@ async function setUp(t: TestContext) {
       budget,
       clock,
       timers,
-      log,
-      cluster: { featureLevel: 2 }
+      log
     }
     const reclaim = new SpaceReclaim({ ...parts, levels: database.levels, counters: own })
     running.push(reclaim)

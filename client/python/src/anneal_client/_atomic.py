@@ -155,8 +155,8 @@ class Attempts:
         try:
             answer = yield from self._post(json_body({"gets": keys}), is_write=False)
         except AnnealError as error:
-            # A node of release 0.5.0 knows no `gets`, and a bucket may not have its type yet.
-            if error.code not in ("bad_body", "wrong_type"):
+            # The bucket may not have its type yet.
+            if error.code != "wrong_type":
                 raise
             reads = yield from _read(self._bucket, keys)
             yield from self.confirm(reads)

@@ -160,12 +160,6 @@ const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegEx
     /^info sizing/
   ],
   [
-    'a node that reports no memory budget',
-    [large({ memoryBudgetBytes: undefined })],
-    'healthy',
-    /^info sizing/
-  ],
-  [
     'too few open files for the tables',
     [large({ openFilesMax: 65_536 })],
     'healthy',

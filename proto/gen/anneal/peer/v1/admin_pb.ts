@@ -248,7 +248,7 @@ export type NodeFacts = Message<"anneal.peer.v1.NodeFacts"> & {
   processes: number;
 
   /**
-   * Its HTTP listener has TLS. Absent if the node runs a release that does not report it.
+   * Its HTTP listener has TLS.
    *
    * @generated from field: optional bool has_https = 76;
    */

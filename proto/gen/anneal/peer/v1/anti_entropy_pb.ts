@@ -511,7 +511,7 @@ export type LeavesRequest = Message<"anneal.peer.v1.LeavesRequest"> & {
   remainders: Uint8Array;
 
   /**
-   * Compare the candidates even if the remainders differ. No proof follows from that. Needs feature level 2.
+   * Compare the candidates even if the remainders differ. No proof follows from that.
    *
    * @generated from field: bool ignores_remainders = 10;
    */

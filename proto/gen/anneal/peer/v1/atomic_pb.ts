@@ -189,7 +189,7 @@ export const TransactedSchema: GenMessage<Transacted> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_atomic, 3);
 
 /**
- * Serves the atomic writes of docs/internals/atomic.md. Their steps are commands of Paxos. Both methods need feature level 2.
+ * Serves the atomic writes of docs/internals/atomic.md. Their steps are commands of Paxos.
  *
  * @generated from service anneal.peer.v1.Atomic
  */

@@ -50,7 +50,7 @@ export type LeavesSummed = Message<"anneal.peer.v1.LeavesSummed"> & {
   sums: Uint8Array;
 
   /**
-   * Names the replica's process, and the locks of atomic writes that it has stored so far. 0.5.0 sends none.
+   * Names the replica's process, and the locks of atomic writes that it has stored so far.
    *
    * @generated from field: string lock_mark = 2;
    */
@@ -450,8 +450,6 @@ export const Backup: GenService<{
     output: typeof ScheduleStateSchema;
   },
   /**
-   * From feature level 2 on.
-   *
    * @generated from rpc anneal.peer.v1.Backup.RestoreSlice
    */
   restoreSlice: {

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/handshake.proto.
  */
 export const file_anneal_peer_v1_handshake: GenFile = /*@__PURE__*/
-  fileDesc("Ch5hbm5lYWwvcGVlci92MS9oYW5kc2hha2UucHJvdG8SDmFubmVhbC5wZWVyLnYxIukBCglIYW5kc2hha2USJgoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsb0gAEioKB3dlbGNvbWUYAiABKAsyFy5hbm5lYWwucGVlci52MS5XZWxjb21lSAASJgoFcHJvb2YYAyABKAsyFS5hbm5lYWwucGVlci52MS5Qcm9vZkgAEiwKCGFjY2VwdGVkGAQgASgLMhguYW5uZWFsLnBlZXIudjEuQWNjZXB0ZWRIABIqCgdyZWZ1c2VkGAUgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVmdXNlZEgAQgYKBHN0ZXAi4AIKBUhlbGxvEhgKEHByb3RvY29sX3ZlcnNpb24YASABKA0SFAoMY2x1c3Rlcl9uYW1lGAIgASgJEhIKCnBhcnRpdGlvbnMYAyABKA0SDwoHbm9kZV9pZBgEIAEoCRIPCgdyZWxlYXNlGAUgASgJEg0KBW5vbmNlGAYgASgMEg8KB3Byb2Nlc3MYByABKAwSEAoIcmVwbGljYXMYCCABKAkSEgoKY2x1c3Rlcl9pZBgLIAEoCRIUCgxwZWVyX2FkZHJlc3MYDSABKAkSDQoFc2VlZHMYDiADKAkSFQoNZmVhdHVyZV9sZXZlbBgPIAEoDRIZChFmZWF0dXJlX2xldmVsX21heBgQIAEoDRIPCgdpc19idWxrGBEgASgIEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMEhMKC2JpbmRzX3Byb29mGD0gASgIEhYKDmRpYWxlZF9hZGRyZXNzGD4gASgJIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJMlEKDkF1dGhlbnRpY2F0aW9uEj8KBVNoYWtlEhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlGhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlKAFiBnByb3RvMw");
+  fileDesc("Ch5hbm5lYWwvcGVlci92MS9oYW5kc2hha2UucHJvdG8SDmFubmVhbC5wZWVyLnYxIukBCglIYW5kc2hha2USJgoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsb0gAEioKB3dlbGNvbWUYAiABKAsyFy5hbm5lYWwucGVlci52MS5XZWxjb21lSAASJgoFcHJvb2YYAyABKAsyFS5hbm5lYWwucGVlci52MS5Qcm9vZkgAEiwKCGFjY2VwdGVkGAQgASgLMhguYW5uZWFsLnBlZXIudjEuQWNjZXB0ZWRIABIqCgdyZWZ1c2VkGAUgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVmdXNlZEgAQgYKBHN0ZXAi+wIKBUhlbGxvEhgKEHByb3RvY29sX3ZlcnNpb24YASABKA0SFAoMY2x1c3Rlcl9uYW1lGAIgASgJEhIKCnBhcnRpdGlvbnMYAyABKA0SDwoHbm9kZV9pZBgEIAEoCRIPCgdyZWxlYXNlGAUgASgJEg0KBW5vbmNlGAYgASgMEg8KB3Byb2Nlc3MYByABKAwSEAoIcmVwbGljYXMYCCABKAkSEgoKY2x1c3Rlcl9pZBgLIAEoCRIUCgxwZWVyX2FkZHJlc3MYDSABKAkSDQoFc2VlZHMYDiADKAkSFQoNZmVhdHVyZV9sZXZlbBgPIAEoDRIZChFmZWF0dXJlX2xldmVsX21heBgQIAEoDRIPCgdpc19idWxrGBEgASgIEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMEhMKC2JpbmRzX3Byb29mGD0gASgIEhYKDmRpYWxlZF9hZGRyZXNzGD4gASgJEhkKEWZlYXR1cmVfbGV2ZWxfbWluGD8gASgNIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJMlEKDkF1dGhlbnRpY2F0aW9uEj8KBVNoYWtlEhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlGhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlKAFiBnByb3RvMw");
 
 /**
  * The steps are Hello, Welcome, Proof, Accepted; or Refused at any step, from either side. Each has at most 16 KiB.
@@ -169,8 +169,8 @@ export type Hello = Message<"anneal.peer.v1.Hello"> & {
   secretDigests: Uint8Array[];
 
   /**
-   * The sender can bind its proof to the connection. If both sides can, both proofs also cover the channel binding of
-   * TLS (RFC 9266), which is empty without TLS. Only 0.5.0 cannot.
+   * For 0.6.0 peers: always true, because they refuse a sender without it. Both proofs cover the channel binding of TLS
+   * (RFC 9266), which is empty without TLS.
    *
    * @generated from field: bool binds_proof = 61;
    */
@@ -182,6 +182,13 @@ export type Hello = Message<"anneal.peer.v1.Hello"> & {
    * @generated from field: string dialed_address = 62;
    */
   dialedAddress: string;
+
+  /**
+   * The level whose forms the sender writes even if its cluster has not reached it. 0.6.0 sends none.
+   *
+   * @generated from field: uint32 feature_level_min = 63;
+   */
+  featureLevelMin: number;
 };
 
 /**

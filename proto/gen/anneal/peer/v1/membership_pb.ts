@@ -305,8 +305,6 @@ export const Membership: GenService<{
     output: typeof LeavesComparedSchema;
   },
   /**
-   * Needs feature level 2.
-   *
    * @generated from rpc anneal.peer.v1.Membership.CompareRows
    */
   compareRows: {
