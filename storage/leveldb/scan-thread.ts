@@ -10,6 +10,12 @@ export type ScanTask =
   | { readonly kind: 'leaves'; readonly request: LeafScanRequest; readonly treeKey: Uint8Array }
   | { readonly kind: 'table'; readonly path: string; readonly size: number }
 
+/** Tells the thread to close its handle and exit. It sets `hasClosed[0]` for an owner that cannot wait for an event. */
+export interface ScanStop {
+  readonly kind: 'stop'
+  readonly hasClosed: Int32Array
+}
+
 interface PendingTask {
   readonly resolve: (answer: unknown) => void
   readonly timer: NodeJS.Timeout
@@ -23,10 +29,14 @@ const idleMs = 10_000
  * and goes on doing so until the thread has answered.
  */
 const answerMsMax = 2000
+/** An owner that exits while the thread runs waits this long for it. */
+const exitWaitMs = 10_000
 
 /**
  * Runs long reads of an open LevelDB in a thread of the lowest priority, which has a heap of its own. The thread only
  * confirms that data is intact. Whenever it does not, for whatever reason, the caller repeats the work on the event loop.
+ *
+ * The thread always ends itself. `terminate` may interrupt a native call of classic-level, which then aborts the process.
  */
 export class ScanThread {
   readonly #directory: string
@@ -35,6 +45,7 @@ export class ScanThread {
   readonly #pending: PendingTask[] = []
   /** `ended` is final: the database is closing, or the thread has failed. */
   #worker: Worker | 'idle' | 'ended' = 'idle'
+  #askToStop = () => {}
   #idleTimer: NodeJS.Timeout | undefined
   /** Resolves when all threads that were started have exited. */
   #exited = Promise.resolve()
@@ -72,6 +83,15 @@ export class ScanThread {
           maxOldGenerationSizeMb: scanThreadHeapMib.old
         }
       })
+      const stop: ScanStop = { kind: 'stop', hasClosed: new Int32Array(new SharedArrayBuffer(4)) }
+      this.#askToStop = () => worker.postMessage(stop)
+      // Node.js terminates the threads of an owner that exits or has an uncaught exception, so this one must close first.
+      const stopAndWait = () => {
+        worker.postMessage(stop)
+        Atomics.wait(stop.hasClosed, 0, 0, exitWaitMs)
+      }
+      process.on('exit', stopAndWait)
+      worker.once('exit', () => process.off('exit', stopAndWait))
       const exited = new Promise<void>((resolve) => worker.once('exit', () => resolve()))
       this.#exited = this.#exited.then(() => exited)
       worker.on('message', (answer) => this.#answer(answer))
@@ -115,7 +135,7 @@ export class ScanThread {
   }
 
   #stop(next: 'idle' | 'ended'): void {
-    if (typeof this.#worker !== 'string') void this.#worker.terminate()
+    if (typeof this.#worker !== 'string') this.#askToStop()
     this.#worker = next
     while (this.#pending.length > 0) this.#answer(null)
     clearTimeout(this.#idleTimer)

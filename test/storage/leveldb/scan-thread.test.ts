@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
 import { readdirSync } from 'node:fs'
 import { getPriority } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setImmediate as nextTick } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
 import { openFiles, openLevel } from '../../../storage/leveldb/level.ts'
 import { ScanThread } from '../../../storage/leveldb/scan-thread.ts'
 import type { Database } from '../../../storage/rows/database.ts'
@@ -140,3 +142,14 @@ test('a thread that fails is logged once and not started again', async (t) => {
   await thread.close()
   assert.equal(warn.mock.callCount(), 1)
 })
+
+for (const [ending, exitCode] of Object.entries({ close: 0, exit: 3, throw: 1 })) {
+  test(`a process survives a native call of the thread, and ends by ${ending}`, async (t) => {
+    const { database, directory } = await temporaryLevel(t)
+    await database.close()
+    const program = new URL('end-during-scan.ts', import.meta.url)
+    const args = ['--import', program.href, fileURLToPath(program), directory, ending]
+    const { status, signal, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
+    assert.deepEqual({ status, signal }, { status: exitCode, signal: null }, stderr)
+  })
+}
