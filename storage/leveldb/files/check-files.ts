@@ -16,7 +16,11 @@ export async function checkFiles(directory: string, bytesMax: number, signal?: A
   if (log !== null && !existsSync(join(directory, log)))
     throw corruption(directory, `the log ${log} is missing`)
   let checkedBytes = 0
-  for (const [name, size] of [...tables].reverse()) {
+  // Each start writes the manifest anew, level by level, so only the number of a table tells its age.
+  const newestFirst = [...tables].sort(
+    ([a], [b]) => Number.parseInt(b, 10) - Number.parseInt(a, 10)
+  )
+  for (const [name, size] of newestFirst) {
     signal?.throwIfAborted()
     const path = join(directory, name)
     const found = await stat(path).catch((thrown) => rethrowAsCorruption(path, thrown))

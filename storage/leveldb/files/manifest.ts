@@ -12,7 +12,7 @@ export interface LevelManifest {
   intactBytes: number
   /** The name of the oldest log whose rows are in no table. Null in a database that was never opened. */
   log: string | null
-  /** The size of each table by its name, in the order of their addition. */
+  /** The size of each table by its name. */
   readonly tables: Map<string, number>
 }
 
