@@ -124,7 +124,7 @@ export class DemoCluster {
 
   async kill(node: NodeProcess): Promise<void> {
     await node.stop('SIGKILL')
-    // Otherwise the next start would warn of a crash while opening the database.
+    // Otherwise the next start would report a crash.
     await removeOpeningMark(node.options.flags.data)
   }
 

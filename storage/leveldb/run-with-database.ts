@@ -18,12 +18,10 @@ type Serve = (
 
 /** One process replaces a damaged database this often. A disk that keeps corrupting data must be replaced. */
 const replacementsMax = 3
-/** A process that ends within this time may have been aborted by LevelDB at a damaged table. */
-const openingMs = 300_000
 /** A start verifies this much of the tables, and leaves the rest to the scrub. */
 const checkedBytesMax = 512 * mebi
 /**
- * From the second quick crash on, each one multiplies those bytes by this. If a damaged table aborts every process before
+ * From the second crash on, each one multiplies those bytes by this. If a damaged table aborts every process before
  * the scrub has reached it, a start thus finds it at last.
  */
 const checkedGrowth = 4
@@ -49,13 +47,13 @@ export async function runWithDatabase(
   const { directory } = files
   const serveOnce = async (crashes: number): Promise<AnnealError | null> => {
     let opened: OpenedDatabase | null = null
-    const onServing = () => {
-      opened?.onStarted()
-      setTimeout(() => removeOpeningMark(data), openingMs).unref()
-    }
     try {
       opened = await files.open(checkedBytesMax * checkedGrowth ** Math.max(0, crashes - 1), signal)
-      return await serve(crashes > 1 ? withHurriedScrub(opened) : opened, files, onServing)
+      return await serve(
+        crashes > 0 ? afterCrashes(opened, crashes, data) : opened,
+        files,
+        opened.onStarted
+      )
     } catch (thrown) {
       await opened?.database.close().catch(() => {})
       const explained = explainFirstReads(directory, thrown)
@@ -84,34 +82,43 @@ export async function runWithDatabase(
   }
 }
 
-/** Adds one early pass to the checks of the tables that the scrub asks for. The governor's bandwidth still limits them. */
-function withHurriedScrub(opened: OpenedDatabase): OpenedDatabase {
+/**
+ * Forgets the crashes once the scrub has verified all tables. The time between them proves nothing, because the damaged key
+ * may be read once a day. After repeated crashes, that pass comes early. The governor's bandwidth still limits it.
+ */
+function afterCrashes(opened: OpenedDatabase, crashes: number, data: string): OpenedDatabase {
   const { levels } = opened.database
   if (levels === null) return opened
   let owedPasses = 1
-  const checkTables = (passes: number) => {
-    const added = Math.min(owedPasses, passes * scrubHurry)
-    owedPasses -= added
-    return levels.checkTables(passes + added)
+  const checkTables = async (passes: number) => {
+    if (owedPasses <= 0) return levels.checkTables(passes)
+    const added = crashes > 1 ? Math.min(owedPasses, passes * scrubHurry) : 0
+    const bytes = await levels.checkTables(passes + added)
+    owedPasses -= crashes > 1 ? added : passes
+    if (owedPasses <= 0) await writeOpeningMark(data, 0)
+    return bytes
   }
   return { ...opened, database: { ...opened.database, levels: { ...levels, checkTables } } }
 }
 
 const crashedOnce =
-  'the previous process ended unexpectedly soon after its start: it was killed or ran out of memory'
+  'the previous process ended unexpectedly: it was killed, ran out of memory or crashed, or the machine lost power'
 const crashedRepeatedly =
-  'several processes in a row ended unexpectedly soon after opening the database; the node checks more of its files at each start, and the rest while it serves; if it keeps crashing, move the directory away and start again to fetch the data from the other replicas'
+  'several processes in a row ended unexpectedly, perhaps at a damaged table; the node checks more of its files at each start, and the rest while it serves; if it keeps crashing, move the directory away and start again to fetch the data from the other replicas'
 
 /**
- * Writes a file that exists while the database is opening, and returns how many processes in a row have left it behind.
+ * Writes a file that exists while the database is open, and returns how many processes in a row have left it behind.
  * Some damage makes LevelDB abort the process, so only the next process can react.
  */
 async function leaveOpeningMark(data: string): Promise<number> {
-  const file = join(data, 'opening')
-  const left = await readFile(file, 'utf8').catch(() => null)
+  const left = await readFile(join(data, 'opening'), 'utf8').catch(() => null)
   const times = left === null ? 0 : (Number(left) || 0) + 1
-  await writeFile(file, String(times)).catch(() => {})
+  await writeOpeningMark(data, times)
   return times
+}
+
+function writeOpeningMark(data: string, crashes: number): Promise<void> {
+  return writeFile(join(data, 'opening'), String(crashes)).catch(() => {})
 }
 
 /** Records that the database did not crash the process. */
