@@ -22,6 +22,7 @@ const clientRequests: ReadonlySet<Request['kind']> = new Set([
   'coordinate',
   'coordinateRead',
   'propose',
+  'transact',
   'listKeys'
 ])
 
