@@ -46,34 +46,6 @@ interface PeerServiceParts {
   readonly handlersOf: (service: PeerService) => PeerHandlers
 }
 
-/** The requests that a node answers before it belongs to a cluster. */
-const servedWhileEmpty = new Set<PeerRequestKind>([
-  'ping',
-  'gossip',
-  'init',
-  'askStatus',
-  'askLoad'
-])
-/** The requests that read or write keys for a client. */
-const keyRequests = new Set<PeerRequestKind>([
-  'read',
-  'listKeys',
-  'readAccepted',
-  'confirm',
-  'replicate',
-  'relay',
-  'stamp',
-  'coordinate',
-  'coordinateRead',
-  'storeHint',
-  'propose',
-  'transact',
-  'accept'
-])
-/** The requests that this node runs in the place of the client's node. */
-const forwardedRequests = new Set<PeerRequestKind>(['coordinate', 'propose', 'transact'])
-/** The requests whose answers count towards the quorum of a write. */
-const confirmations = new Set<PeerRequestKind>(['replicate', 'storeHint', 'accept'])
 /** How long a request waits while this node asks the sender about an unknown generation. */
 const learnTimeoutMs = 2000
 
@@ -136,7 +108,7 @@ export class PeerService implements PeerHandler {
     const calls =
       traceparent === undefined ? received : received.map((one) => this.#sampled(one, traceparent))
     const answer = () => this.#answerAll(first, calls)
-    if (!('bucket' in request && keyRequests.has(request.kind))) return answer()
+    if (!('bucket' in request && requestTable[request.kind].onKeys)) return answer()
 
     const { cluster, peers } = this.#parts
     const fail = (thrown: unknown) => {
@@ -199,7 +171,7 @@ export class PeerService implements PeerHandler {
     const { generations, standing, isAbsentee } = cluster
     if (isAbsentee) throw notReady(`node ${selfId} has missed a recovery`)
     if (generations.isDropped(bucket)) throw notStored(bucketDropped(bucketNameOf(bucket)))
-    if (keyRequests.has(kind) && (!standing.isWhole || generations.isUnknown(bucket)))
+    if (requestTable[kind].onKeys && (!standing.isWhole || generations.isUnknown(bucket)))
       throw notReady(
         `node ${selfId} has not yet learned that the bucket was dropped or has a new type`
       )
@@ -218,7 +190,7 @@ export class PeerService implements PeerHandler {
   #refusalOf({ request, origin }: PeerCall): Response | null {
     const { cluster, selfId } = this.#parts
     try {
-      if (cluster.id === null && !servedWhileEmpty.has(request.kind))
+      if (cluster.id === null && !requestTable[request.kind].whileEmpty)
         throw notReady(`node ${selfId} belongs to no cluster yet`)
       if (requestTable[request.kind].epoch !== 'any') {
         if (origin.epoch !== cluster.ring.epoch) return this.#epochMismatch(origin)
@@ -235,10 +207,10 @@ export class PeerService implements PeerHandler {
     const fail = (thrown: unknown) => respond(this.#failure(request.kind, origin, thrown))
     try {
       let response = callHandler(this.#handlers, request.kind, request, origin)
-      if ('bucket' in request && confirmations.has(request.kind))
+      if ('bucket' in request && requestTable[request.kind].confirms)
         response = this.#confirm(request.kind, request.bucket, response)
       if (!(response instanceof Promise)) return respond(response)
-      if (forwardedRequests.has(request.kind)) this.#parts.lifecycle.noteForwarded(response)
+      if (requestTable[request.kind].forwarded) this.#parts.lifecycle.noteForwarded(response)
       const mustKeepEpoch = requestTable[request.kind].epoch === 'throughout'
       response.then((answer) => {
         const isOutdated = mustKeepEpoch && origin.epoch !== this.#parts.cluster.ring.epoch

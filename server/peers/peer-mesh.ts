@@ -31,7 +31,7 @@ import { gossip } from './metadata-gossip.ts'
 import { PeerServer, type PeerServerOptions, type RequestHandler } from './peer-server.ts'
 import { RefusalLog } from './refusal-log.ts'
 import type { RemoteNode } from './remote-node.ts'
-import type { NodeCondition, Pong, Speed } from './requests.ts'
+import { type NodeCondition, type Pong, requestTable, type Speed } from './requests.ts'
 import { StartupWait } from './startup-wait.ts'
 import { Traffic } from './traffic.ts'
 
@@ -53,9 +53,6 @@ export interface PeerMeshOptions {
   readonly log: Log
   readonly keys: ClusterKeys
 }
-
-/** The requests with which a coordinator or a proposer reaches the replicas of a key. */
-const ofCoordinators = new Set(['read', 'replicate', 'readAccepted', 'confirm', 'accept'])
 
 /** The local node, as the links see it. */
 export interface PeerHandler {
@@ -239,7 +236,7 @@ export class PeerMesh {
       serveProbes: (stream) => responder.serve(stream, route),
       handle: (calls) => {
         const kind = calls[0]?.request.kind
-        if (kind !== undefined && ofCoordinators.has(kind)) this.heartbeats.useRegion()
+        if (kind !== undefined && requestTable[kind].toReplica) this.heartbeats.useRegion()
         if (kind === 'ping' && !wasPinged) {
           this.discovery.noteFirstPing(peer, connection)
           this.#closeReplaced(connection, peer)

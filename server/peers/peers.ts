@@ -13,18 +13,10 @@ import { gossip } from './metadata-gossip.ts'
 import { type PeerHandler, PeerMesh, type PeerMeshOptions } from './peer-mesh.ts'
 import type { RemoteNode } from './remote-node.ts'
 import type { ChannelOf, OnOutcome, Outcome, Ping, Request, SendOptions } from './requests.ts'
+import { requestTable } from './requests.ts'
 import type { RoundTrip, Traffic } from './traffic.ts'
 
 const announceRetryMs = 25
-const clientRequests: ReadonlySet<Request['kind']> = new Set([
-  'read',
-  'stamp',
-  'coordinate',
-  'coordinateRead',
-  'propose',
-  'transact',
-  'listKeys'
-])
 
 /** The other nodes, as the rest of this node uses them: it sends them requests, and reports what their links and heartbeats show. */
 export class Peers {
@@ -86,7 +78,7 @@ export class Peers {
     const remote = this.#mesh.ifUp(id)
     if (remote === undefined) return callback({ kind: 'noResponse', reason: 'unreachable' })
     const cluster = this.#cluster
-    const keepsTimeout = clientRequests.has(body.kind) || !cluster.isFar(id)
+    const keepsTimeout = requestTable[body.kind].client || !cluster.isFar(id)
     // A client's request depends on recent heartbeats, which report the peer's hints, clock and round trip. With
     // `replication.n`, any node may hold hints for a read. Other work for another region causes pings only while it
     // waits for a response.
@@ -97,7 +89,7 @@ export class Peers {
     const nowMs = this.#nowMs
     if (!needsPings) remote.unansweredSinceMs ??= nowMs
     if (!remote.hasRequests) remote.quietSinceMs = nowMs
-    if (clientRequests.has(body.kind) || options?.isAwaited) remote.askedForClientMs = nowMs
+    if (requestTable[body.kind].client || options?.isAwaited) remote.askedForClientMs = nowMs
     this.#mesh.heartbeats.use(isForClients && needsPings ? remote : null)
     const extraMs = keepsTimeout ? 0 : this.roundTripTo(id).boundMs
     const done = 'bucket' in body ? this.#learningOfDrops(id, timeoutMs, callback) : callback

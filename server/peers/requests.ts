@@ -60,6 +60,18 @@ interface RequestRule {
    * twice, and the first copy may arrive last.
    */
   readonly repeat: boolean
+  /** Whether a client waits for every such request. Its timeout is then a deadline, which does not grow for another region. */
+  readonly client: boolean
+  /** Whether the request reads or writes keys for a client. It waits for the bucket's generation and fence. */
+  readonly onKeys: boolean
+  /** Whether a coordinator or a proposer reaches the replicas of a key with it. The receiver keeps its region's heartbeats recent. */
+  readonly toReplica: boolean
+  /** Whether the response counts towards the quorum of a write. */
+  readonly confirms: boolean
+  /** Whether the receiver runs the request in the place of the client's node. */
+  readonly forwarded: boolean
+  /** Whether a node answers the request before it belongs to a cluster. */
+  readonly whileEmpty: boolean
   /** The label in the traffic metrics, unless the sender names another. */
   readonly cause: string
 }
@@ -67,46 +79,46 @@ interface RequestRule {
 /** The compiler demands a row for each method, and a handler in server/node/peer-handlers.ts. */
 // biome-ignore format: a table
 export const requestTable = {
-  ping:           { channel: 'small',  epoch: 'any',        repeat: false, cause: 'heartbeat' },
-  gossip:         { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'metadata' },
-  init:           { channel: 'small',  epoch: 'any',        repeat: false, cause: 'membership' },
-  askProgress:    { channel: 'small',  epoch: 'throughout', repeat: true,  cause: 'membership' },
-  compareLeaves:  { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'membership' },
-  compareRows:    { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'membership' },
-  read:           { channel: 'either', epoch: 'throughout', repeat: true,  cause: 'read' },
-  replicate:      { channel: 'either', epoch: 'throughout', repeat: true,  cause: 'write' },
-  storeHint:      { channel: 'either', epoch: 'onArrival',  repeat: true,  cause: 'hint' },
-  relay:          { channel: 'either', epoch: 'throughout', repeat: true,  cause: 'write' },
-  peerCheck:      { channel: 'small',  epoch: 'throughout', repeat: true,  cause: 'peer_check' },
-  inspect:        { channel: 'small',  epoch: 'throughout', repeat: true,  cause: 'admin' },
-  listKeys:       { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'read' },
-  countBuckets:   { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'admin' },
-  coordinateRead: { channel: 'small',  epoch: 'onArrival',  repeat: true,  cause: 'read' },
-  stamp:          { channel: 'small',  epoch: 'onArrival',  repeat: true,  cause: 'write' },
-  coordinate:     { channel: 'either', epoch: 'onArrival',  repeat: false, cause: 'write' },
-  sharedTable:    { channel: 'bulk',   epoch: 'any',        repeat: true,  cause: 'metadata' },
-  propose:        { channel: 'either', epoch: 'onArrival',  repeat: false, cause: 'consistent' },
-  resign:         { channel: 'small',  epoch: 'onArrival',  repeat: false, cause: 'consistent' },
-  prepare:        { channel: 'small',  epoch: 'throughout', repeat: false, cause: 'consistent' },
-  readAccepted:   { channel: 'small',  epoch: 'throughout', repeat: true,  cause: 'consistent' },
-  confirm:        { channel: 'small',  epoch: 'throughout', repeat: true,  cause: 'consistent' },
-  accept:         { channel: 'either', epoch: 'throughout', repeat: false, cause: 'consistent' },
-  askBallots:     { channel: 'small',  epoch: 'throughout', repeat: false, cause: 'consistent' },
-  askAttempt:     { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'consistent' },
-  transact:       { channel: 'either', epoch: 'onArrival',  repeat: false, cause: 'consistent' },
-  acceptLoss:     { channel: 'small',  epoch: 'any',        repeat: false, cause: 'admin' },
-  report:         { channel: 'bulk',   epoch: 'throughout', repeat: false, cause: 'watermark' },
-  subscribe:      { channel: 'small',  epoch: 'any',        repeat: false, cause: 'watch' },
-  notify:         { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'watch' },
-  checkBookmark:  { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'watch' },
-  sumLeaves:      { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'backup' },
-  readLeaves:     { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'backup' },
-  listHints:      { channel: 'bulk',   epoch: 'throughout', repeat: true,  cause: 'backup' },
-  restoreSlice:   { channel: 'bulk',   epoch: 'any',        repeat: false, cause: 'backup' },
-  askSchedule:    { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'admin' },
-  askStatus:      { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'admin' },
-  askLoad:        { channel: 'small',  epoch: 'any',        repeat: true,  cause: 'admin' },
-  act:            { channel: 'bulk',   epoch: 'any',        repeat: false, cause: 'admin' }
+  ping:           { channel: 'small',  epoch: 'any',        repeat: false, client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: true,  cause: 'heartbeat' },
+  gossip:         { channel: 'small',  epoch: 'any',        repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: true,  cause: 'metadata' },
+  init:           { channel: 'small',  epoch: 'any',        repeat: false, client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: true,  cause: 'membership' },
+  askProgress:    { channel: 'small',  epoch: 'throughout', repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'membership' },
+  compareLeaves:  { channel: 'bulk',   epoch: 'throughout', repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'membership' },
+  compareRows:    { channel: 'bulk',   epoch: 'throughout', repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'membership' },
+  read:           { channel: 'either', epoch: 'throughout', repeat: true,  client: true,  onKeys: true,  toReplica: true,  confirms: false, forwarded: false, whileEmpty: false, cause: 'read' },
+  replicate:      { channel: 'either', epoch: 'throughout', repeat: true,  client: false, onKeys: true,  toReplica: true,  confirms: true,  forwarded: false, whileEmpty: false, cause: 'write' },
+  storeHint:      { channel: 'either', epoch: 'onArrival',  repeat: true,  client: false, onKeys: true,  toReplica: false, confirms: true,  forwarded: false, whileEmpty: false, cause: 'hint' },
+  relay:          { channel: 'either', epoch: 'throughout', repeat: true,  client: false, onKeys: true,  toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'write' },
+  peerCheck:      { channel: 'small',  epoch: 'throughout', repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'peer_check' },
+  inspect:        { channel: 'small',  epoch: 'throughout', repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'admin' },
+  listKeys:       { channel: 'bulk',   epoch: 'throughout', repeat: true,  client: true,  onKeys: true,  toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'read' },
+  countBuckets:   { channel: 'bulk',   epoch: 'throughout', repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'admin' },
+  coordinateRead: { channel: 'small',  epoch: 'onArrival',  repeat: true,  client: true,  onKeys: true,  toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'read' },
+  stamp:          { channel: 'small',  epoch: 'onArrival',  repeat: true,  client: true,  onKeys: true,  toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'write' },
+  coordinate:     { channel: 'either', epoch: 'onArrival',  repeat: false, client: true,  onKeys: true,  toReplica: false, confirms: false, forwarded: true,  whileEmpty: false, cause: 'write' },
+  sharedTable:    { channel: 'bulk',   epoch: 'any',        repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'metadata' },
+  propose:        { channel: 'either', epoch: 'onArrival',  repeat: false, client: true,  onKeys: true,  toReplica: false, confirms: false, forwarded: true,  whileEmpty: false, cause: 'consistent' },
+  resign:         { channel: 'small',  epoch: 'onArrival',  repeat: false, client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'consistent' },
+  prepare:        { channel: 'small',  epoch: 'throughout', repeat: false, client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'consistent' },
+  readAccepted:   { channel: 'small',  epoch: 'throughout', repeat: true,  client: false, onKeys: true,  toReplica: true,  confirms: false, forwarded: false, whileEmpty: false, cause: 'consistent' },
+  confirm:        { channel: 'small',  epoch: 'throughout', repeat: true,  client: false, onKeys: true,  toReplica: true,  confirms: false, forwarded: false, whileEmpty: false, cause: 'consistent' },
+  accept:         { channel: 'either', epoch: 'throughout', repeat: false, client: false, onKeys: true,  toReplica: true,  confirms: true,  forwarded: false, whileEmpty: false, cause: 'consistent' },
+  askBallots:     { channel: 'small',  epoch: 'throughout', repeat: false, client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'consistent' },
+  askAttempt:     { channel: 'small',  epoch: 'any',        repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'consistent' },
+  transact:       { channel: 'either', epoch: 'onArrival',  repeat: false, client: true,  onKeys: true,  toReplica: false, confirms: false, forwarded: true,  whileEmpty: false, cause: 'consistent' },
+  acceptLoss:     { channel: 'small',  epoch: 'any',        repeat: false, client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'admin' },
+  report:         { channel: 'bulk',   epoch: 'throughout', repeat: false, client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'watermark' },
+  subscribe:      { channel: 'small',  epoch: 'any',        repeat: false, client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'watch' },
+  notify:         { channel: 'small',  epoch: 'any',        repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'watch' },
+  checkBookmark:  { channel: 'small',  epoch: 'any',        repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'watch' },
+  sumLeaves:      { channel: 'bulk',   epoch: 'throughout', repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'backup' },
+  readLeaves:     { channel: 'bulk',   epoch: 'throughout', repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'backup' },
+  listHints:      { channel: 'bulk',   epoch: 'throughout', repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'backup' },
+  restoreSlice:   { channel: 'bulk',   epoch: 'any',        repeat: false, client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'backup' },
+  askSchedule:    { channel: 'small',  epoch: 'any',        repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'admin' },
+  askStatus:      { channel: 'small',  epoch: 'any',        repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: true,  cause: 'admin' },
+  askLoad:        { channel: 'small',  epoch: 'any',        repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: true,  cause: 'admin' },
+  act:            { channel: 'bulk',   epoch: 'any',        repeat: false, client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'admin' }
 } as const satisfies Record<PeerRequestKind, RequestRule>
 
 /** The connections on which a request of this kind may be sent. */
