@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { assert } from '../core/assert.ts'
 import { ByteWriter, noBytes } from '../core/bytes.ts'
-import { AnnealError, checkInput, DecodeError } from '../core/errors.ts'
+import { AnnealError, checkInput } from '../core/errors.ts'
 import {
   batchBytesMax,
   chunkedBytesMax,
@@ -86,24 +86,21 @@ export class LeafSource {
     this.#options = options
   }
 
-  /**
-   * Answers one request of a backup. `asking` is the id of the peer that sent it, or null for this node.
-   *
-   * Errors: `not_ready`; `overloaded` while clients need the node; DecodeError.
-   */
-  async answer(request: SourceRequest, asking: string | null): Promise<SourceResponse> {
-    const { trees, checkReadable, selfId } = this.#options
-    const { partition } = request
-    if (partition >= trees.partitions) throw new DecodeError(`there is no partition ${partition}`)
-    if (request.kind === 'listHints') return this.#listHints(request)
-    if (request.kind === 'readLeaves') await this.#waitForBudget(asking ?? selfId)
-    await checkReadable(partition, asking)
-    if (request.kind === 'sumLeaves') return this.#sumLeaves(request)
-    return this.#readLeaves(partition, request.leaves, asking ?? selfId)
+  /** Answers one request of this node's own backup. Errors: `not_ready`; `overloaded` while clients need the node; DecodeError. */
+  answer(request: SourceRequest): Promise<SourceResponse> {
+    if (request.kind === 'listHints') return this.listHints(request)
+    if (request.kind === 'sumLeaves') return this.sumLeaves(request, null)
+    return this.readLeaves(request, null)
   }
 
-  #sumLeaves({ partition, lockMark }: SourceRequest & { kind: 'sumLeaves' }): LeavesSummed {
-    const { trees, lockedBuckets } = this.#options
+  /** Returns the sums of a partition's leaves. `asking` is the id of the peer that sent the request, or null for this node. */
+  async sumLeaves(
+    { partition, lockMark }: SourceRequest & { kind: 'sumLeaves' },
+    asking: string | null
+  ): Promise<LeavesSummed> {
+    const { trees, lockedBuckets, checkReadable } = this.#options
+    checkInput(partition < trees.partitions, `there is no partition ${partition}`)
+    await checkReadable(partition, asking)
     const [processId, count] = lockMark.split(' ', 2)
     const knowsLocks = processId === this.#processId
     return {
@@ -116,12 +113,13 @@ export class LeafSource {
   }
 
   /** Lists one page of the keys for which this node holds hints. On the wire, an empty `next` marks the last page. */
-  async #listHints({
+  async listHints({
     partition,
     target,
     from
-  }: SourceRequest & { kind: 'listHints' }): Promise<SourceResponse> {
+  }: SourceRequest & { kind: 'listHints' }): Promise<SourceResponse & { kind: 'hintsListed' }> {
     const { hints, trees } = this.#options
+    checkInput(partition < trees.partitions, `there is no partition ${partition}`)
     const { from: first, to } = partitionRange(partition, trees.partitions)
     const range = { from: Buffer.compare(from, first) > 0 ? Buffer.from(from) : first, to }
     const { keys, next } = await hints.scanKeys(target, range, sliceRowsMax)
@@ -148,12 +146,15 @@ export class LeafSource {
     })
   }
 
-  async #readLeaves(
-    partition: number,
-    leaves: readonly number[],
-    peer: string
+  async readLeaves(
+    { partition, leaves }: SourceRequest & { kind: 'readLeaves' },
+    asking: string | null
   ): Promise<LeavesRead> {
-    const { store, trees, generations, budget } = this.#options
+    const { store, trees, generations, budget, checkReadable, selfId } = this.#options
+    checkInput(partition < trees.partitions, `there is no partition ${partition}`)
+    const peer = asking ?? selfId
+    await this.#waitForBudget(peer)
+    await checkReadable(partition, asking)
     checkLeaves(leaves)
     const response = new ResponseBuilder({ store, trees, generations }, leaves)
     // One scan passes over unwanted leaves if they are likely to hold fewer rows than a new scan costs.

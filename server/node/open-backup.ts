@@ -303,8 +303,7 @@ function sourceOf(
       [...requests.hintHoldersOf(partition)]
         .filter(([replica]) => peers.isRunning(replica))
         .flatMap(([replica, holders]) => holders.map((holder) => [holder, replica] as const)),
-    ask: (id, request) =>
-      id === selfId ? leaves.answer(request, null) : askPeer(peers, id, request),
+    ask: (id, request) => (id === selfId ? leaves.answer(request) : askPeer(peers, id, request)),
     async readResolved(key) {
       const request = ownRequest(network.clock, readTimeoutMs)
       return (await requests.consistentKeys.getStable(key, request)).versions

@@ -1,4 +1,3 @@
-import type { SourceRequest } from '../../backup/create/cluster-source.ts'
 import type { NodeBackup } from '../../backup/node-backup.ts'
 import { noBytes } from '../../core/bytes.ts'
 import { checkInput, notReady } from '../../core/errors.ts'
@@ -14,7 +13,7 @@ import { answerGossip } from '../peers/metadata-gossip.ts'
 import type { PeerHandler } from '../peers/peer-mesh.ts'
 import type { RequestOrigin } from '../peers/peer-server.ts'
 import { actAsRelay } from '../peers/regions/act-as-relay.ts'
-import type { Body, PeerRequestKind, Response } from '../peers/requests.ts'
+import type { Body, PeerRequestKind, Response, ResponseTo } from '../peers/requests.ts'
 import { ReplicaService } from '../replica/replica-service.ts'
 import type { Subscriptions } from '../watch/subscriptions.ts'
 import type { Lifecycle } from './lifecycle.ts'
@@ -25,7 +24,7 @@ import { actionTargetsOf } from './node-api.ts'
 type Handler<Kind extends PeerRequestKind> = (
   request: Body<Kind>,
   origin: RequestOrigin
-) => Response | Promise<Response>
+) => ResponseTo<Kind> | Promise<ResponseTo<Kind>>
 
 export type PeerHandlers = { readonly [Kind in PeerRequestKind]: Handler<Kind> }
 
@@ -254,13 +253,11 @@ function backupHandlersOf({
 }: NodeBackup): HandlersOf<
   'askSchedule' | 'sumLeaves' | 'readLeaves' | 'listHints' | 'restoreSlice'
 > {
-  const answer = (request: SourceRequest, { nodeId }: RequestOrigin) =>
-    leaves.answer(request, nodeId)
   return {
     askSchedule: () => ({ kind: 'scheduleState', ...schedule.state }),
-    sumLeaves: answer,
-    readLeaves: answer,
-    listHints: answer,
+    sumLeaves: (request, { nodeId }) => leaves.sumLeaves(request, nodeId),
+    readLeaves: (request, { nodeId }) => leaves.readLeaves(request, nodeId),
+    listHints: (request) => leaves.listHints(request),
     restoreSlice: async (request) => ({ kind: 'sliceRestored', ...(await slices.answer(request)) })
   }
 }
@@ -276,8 +273,8 @@ function operatorHandlersOf(
       repair.ballots.catchUps.acceptLoss(partitions, absent)
       return acknowledged
     },
-    askStatus: (request) => overview.answer(request),
-    askLoad: (request) => overview.answer(request),
+    askStatus: (request) => overview.answerStatus(request),
+    askLoad: (request) => overview.answerLoad(request),
     act(request, { nodeId }) {
       checkNotRemoved(cluster, nodeId)
       return runAction(request)
@@ -286,12 +283,12 @@ function operatorHandlersOf(
 }
 
 /** Stores a large object once the disk has caught up. Its reservation bounds the requests that wait here. */
-function afterBacklog(
+function afterBacklog<Stored>(
   store: Store,
   cluster: ClusterState,
   request: { readonly object: Uint8Array },
-  write: () => Promise<Response>
-): Promise<Response> {
+  write: () => Promise<Stored>
+): Promise<Stored> {
   if (!store.mustWait(request.object.length)) return write()
   const { epoch } = cluster.ring
   return store.written().then(() => {

@@ -9,13 +9,15 @@ import { failureReasonOf } from '../quorum/peer-outcome.ts'
 import type { PaxosContext } from './paxos-context.ts'
 import { VoteTally } from './vote-tally.ts'
 
+type VoteMethod = 'prepare' | 'readAccepted' | 'confirm' | 'accept'
+
 /** One request of a proposer to the replicas of a partition. */
 export interface VoteRequest {
   readonly partition: number
   /** Monotonic. */
   readonly deadlineMs: number
   /** Builds the message from the start counters that this node knows when it sends it (rule 12). */
-  readonly body: (starts: Uint8Array) => Body<'prepare' | 'readAccepted' | 'confirm' | 'accept'>
+  readonly body: (starts: Uint8Array) => Body<VoteMethod>
   /** This node's own vote counts once this has resolved. Null if it counts at once. */
   readonly ownVote: Promise<unknown> | null
   /** The commands that wait for the request. The first sampled one gets its spans. */
@@ -118,7 +120,7 @@ class VoteGathering {
     const isFirstAccept = this.#sends++ === 0 && body.kind === 'accept'
     const trace = this.#sampled
     for (const id of others) {
-      const done = (outcome: Outcome) => this.#onOutcome(tally, id, outcome)
+      const done = (outcome: Outcome<VoteMethod>) => this.#onOutcome(tally, id, outcome)
       peers.request(id, channel, body, leftMs, done, { isAwaited: true, trace })
     }
     if (!isFirstAccept) return
@@ -158,7 +160,7 @@ class VoteGathering {
     else traceDisk(this.#sampled, ownVote).then(grant, () => this.#end(null))
   }
 
-  #onOutcome(tally: VoteTally, replica: string, outcome: Outcome): void {
+  #onOutcome(tally: VoteTally, replica: string, outcome: Outcome<VoteMethod>): void {
     if (failureReasonOf(outcome) === 'epoch')
       this.#context.peers.gossipMetadata(replica, resend.maxMs, () => {})
     if (failureReasonOf(outcome) === 'unreachable') this.#unheard.peers.delete(replica)

@@ -67,9 +67,11 @@ export class Peers {
     channel: ChannelOf<Body['kind']>,
     body: Body,
     timeoutMs: number,
-    callback: OnOutcome,
+    onOutcome: OnOutcome<Body['kind']>,
     options?: SendOptions
   ): void {
+    // The link decodes a response with the schema of the request's method, which the compiler cannot see.
+    const callback = onOutcome as OnOutcome
     const span = options?.trace?.span?.child(`${body.kind} ${id}`, 'client', { 'anneal.peer': id })
     if (span) {
       const sampled = { ...options, trace: undefined, traceparent: span.traceparent }
@@ -111,7 +113,7 @@ export class Peers {
     body: Body,
     timeoutMs: number,
     options?: SendOptions
-  ): Promise<Outcome> {
+  ): Promise<Outcome<Body['kind']>> {
     return new Promise((resolve) => this.request(id, channel, body, timeoutMs, resolve, options))
   }
 

@@ -182,8 +182,13 @@ export type Body<Kind extends keyof Messages> = Kind extends unknown
   ? { readonly kind: Kind } & Fields<Kind>
   : never
 
+/** The response that the .proto file declares for a method. */
+export type ResponseTo<Kind extends PeerRequestKind> = {
+  [Method in PeerRequestKind]: Body<KindOf<MessageOf<Method, 'output'>>>
+}[Kind]
+
 export type Request = Body<PeerRequestKind>
-export type Response = Body<Exclude<keyof Messages, PeerRequestKind>>
+export type Response = ResponseTo<PeerRequestKind> | Failure
 export type Failure = Body<'failure'>
 
 /**
@@ -195,8 +200,14 @@ export interface NoResponse {
   readonly reason: 'unreachable' | 'lost' | 'interrupted' | 'timeout' | 'overloaded'
 }
 
-export type Outcome = Response | NoResponse
-export type OnOutcome = (outcome: Outcome) => void
+/** How a request of this kind ends. Without a kind, it is the outcome of any request. */
+export type Outcome<Kind extends PeerRequestKind = PeerRequestKind> =
+  | ResponseTo<Kind>
+  | Failure
+  | NoResponse
+export type OnOutcome<Kind extends PeerRequestKind = PeerRequestKind> = (
+  outcome: Outcome<Kind>
+) => void
 
 export interface SendOptions {
   /** Default: the usual cause of this kind of request. */
@@ -227,7 +238,9 @@ export class Cancellation {
 export type Ping = Body<'ping'>
 export type Pong = Body<'pong'>
 export type ReadRequest = Body<'read'>
+export type ReadReply = Body<'readReply'>
 export type ReplicateRequest = Body<'replicate'>
+export type Acknowledged = Body<'acknowledged'>
 export type RelayRequest = Body<'relay'>
 export type Relayed = Body<'relayed'>
 export type StoreHintRequest = Body<'storeHint'>

@@ -24,10 +24,12 @@ import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { RequestOrigin } from '../peers/peer-server.ts'
 import type {
+  Acknowledged,
+  Body,
   PeerCheckRequest,
+  ReadReply,
   ReadRequest,
   ReplicateRequest,
-  Response,
   StoreHintRequest
 } from '../peers/requests.ts'
 import { outOfMemory } from '../process/request-memory.ts'
@@ -72,7 +74,7 @@ export class ReplicaService {
    *
    * Errors: `overloaded`, `not_ready`.
    */
-  read(request: ReadRequest, origin: RequestOrigin): Response | Promise<Response> {
+  read(request: ReadRequest, origin: RequestOrigin): ReadReply | Promise<ReadReply> {
     const key = keyOf(request.bucket, request.key)
     const { reservedBytes, waitMs } = request
     if (reservedBytes === 0) return this.#readKey(key, request, origin)
@@ -86,7 +88,7 @@ export class ReplicaService {
     key: ObjectKey,
     request: ReadRequest,
     origin: RequestOrigin
-  ): Response | Promise<Response> {
+  ): ReadReply | Promise<ReadReply> {
     const { store, handoff, standings } = this.#parts
     if (request.fallback)
       return handoff.store.withAllHints(key, () => this.#readHints(key, request))
@@ -110,7 +112,7 @@ export class ReplicaService {
   replicate(
     { bucket, key: name, object, isHint }: ReplicateRequest,
     sender: string
-  ): Promise<Response> {
+  ): Promise<Acknowledged> {
     const { local, store, cluster } = this.#parts
     if (isHint) this.#admitHint(object.length)
     const key = keyOf(bucket, name)
@@ -127,7 +129,7 @@ export class ReplicaService {
   }
 
   /** Stores a write for an unreachable replica, as its fallback. Resolves once the hint is durable. */
-  async storeHint({ bucket, key, object, target }: StoreHintRequest): Promise<Response> {
+  async storeHint({ bucket, key, object, target }: StoreHintRequest): Promise<Acknowledged> {
     const { handoff, cluster } = this.#parts
     if (handoff.local === null) throw hintsDisabled()
     checkInput(typeOf({ bucket }) !== 'consistent', 'a hint for a consistent key')
@@ -146,7 +148,7 @@ export class ReplicaService {
   }
 
   /** Tells a peer, for each version in its peer check, what this replica knows of that version. */
-  async vote(request: PeerCheckRequest): Promise<Response> {
+  async vote(request: PeerCheckRequest): Promise<Body<'peerCheckReply'>> {
     const key = keyOf(request.bucket, request.key)
     const { votes, floor } = await this.#parts.ingest.voter.votesForPeer(
       key,
@@ -169,7 +171,7 @@ export class ReplicaService {
     }
   }
 
-  #readRow(key: ObjectKey, request: ReadRequest, origin: RequestOrigin): Response {
+  #readRow(key: ObjectKey, request: ReadRequest, origin: RequestOrigin): ReadReply {
     const { store, ingest, standings } = this.#parts
     if (!standings.may('serve', key, origin.nodeId)) throw behindError()
     try {
@@ -187,7 +189,7 @@ export class ReplicaService {
     }
   }
 
-  #readHints(key: ObjectKey, { objectHash, reservedBytes }: ReadRequest): Response {
+  #readHints(key: ObjectKey, { objectHash, reservedBytes }: ReadRequest): ReadReply {
     const { handoff } = this.#parts
     if (handoff.local === null && handoff.store.targets.length === 0) throw hintsDisabled()
     const versions = handoff.store.heldFor(key)
@@ -224,7 +226,7 @@ export function reservedVersions({ versions }: Row, reservedBytes: number): Vers
   return unreservedBytes(versions, reservedBytes) > 0 ? [] : versions
 }
 
-function acknowledge(outcome: ReceiveOutcome): Response {
+function acknowledge(outcome: ReceiveOutcome): Acknowledged {
   if (outcome.kind === 'taken') return acknowledged
   if (outcome.kind === 'refused') throw notReady(outcome.reason)
   return { kind: 'acknowledged', quarantined: encodeDots(outcome.dots) }

@@ -1,5 +1,5 @@
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
-import type { OverviewRequest, Response } from '../peers/requests.ts'
+import type { Body } from '../peers/requests.ts'
 import type { ClusterView, NodeLoad, NodeStatus } from './cluster-view.ts'
 import { HotKeys } from './collect/hot-keys.ts'
 import { LoadRecorder, loadStepSeconds, type Meters, sumLoads } from './collect/load-recorder.ts'
@@ -97,11 +97,12 @@ export class OverviewService {
     return { stepSeconds, missing, samples }
   }
 
-  /** Answers a peer that is collecting the status or the load. */
-  async answer(request: OverviewRequest): Promise<Response> {
-    if (request.kind === 'askLoad') {
-      return { kind: 'load', samples: this.load.since(request.fromMs, request.stepSeconds) }
-    }
+  answerLoad({ fromMs, stepSeconds }: Body<'askLoad'>): Body<'load'> {
+    return { kind: 'load', samples: this.load.since(fromMs, stepSeconds) }
+  }
+
+  /** Answers a peer that is collecting the status. */
+  async answerStatus(request: Body<'askStatus'>): Promise<Body<'nodeStatus'>> {
     this.#checkAlarms()
     await this.#sources.measure()
     return statusReply(this.#ownStatus, request.known)

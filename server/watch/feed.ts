@@ -12,7 +12,7 @@ export interface FeedOwner {
   /** See `Bookmark`. */
   readonly run: number
   /** Sends a request to the notifier of a node. */
-  ask(node: string, request: Body<'subscribe'>): Promise<Outcome>
+  ask(node: string, request: Body<'subscribe'>): Promise<Outcome<'subscribe'>>
   isWanted(topic: Topic): boolean
   /** The node sends notices for these topics from now on. */
   onSubscribed(topics: readonly Topic[]): void

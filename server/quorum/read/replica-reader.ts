@@ -121,7 +121,7 @@ export class ReplicaReader {
       reservedBytes,
       waitMs: isLarge ? peerWaitMs(leftMs) : 0
     } as const
-    const onOutcome = (outcome: Outcome) => {
+    const onOutcome = (outcome: Outcome<'read'>) => {
       const isUsual = outcome.kind === 'readReply' && !isLarge && !cluster.isFar(node)
       if (isUsual)
         getOrCreate(this.#latencies, node, () => new PeerLatency()).observe(
@@ -160,7 +160,7 @@ export class ReplicaReader {
   }
 }
 
-function toAnswer(outcome: Outcome, own: VersionsAnswer | null): NodeAnswer {
+function toAnswer(outcome: Outcome<'read'>, own: VersionsAnswer | null): NodeAnswer {
   if (outcome.kind !== 'readReply') return { kind: readFailureOf(outcome) }
   const { object, watermark, mayLackWrites } = outcome
   if (outcome.damaged) return { kind: 'damaged' }

@@ -61,7 +61,7 @@ export function sendWrite(
   kind: ForwardedWrite['kind'],
   { key, change, terms, request }: KeyWrite,
   cancellation: Cancellation
-): Promise<Outcome> {
+): Promise<Outcome<ForwardedWrite['kind']>> {
   const { w, sloppy, returnObject } = terms
   const { trace } = request
   const timeoutMs = request.deadline.leftMs

@@ -86,7 +86,7 @@ interface Step<T> {
   readonly first: string | null
   readonly here: (write: KeyWrite) => Promise<T>
   /** Returns undefined if the outcome is a failure. Errors: DecodeError. */
-  readonly decode: (outcome: Outcome, node: string) => T | undefined
+  readonly decode: (outcome: Outcome<'stamp' | 'coordinate'>, node: string) => T | undefined
 }
 
 interface Success<T> {

@@ -1,12 +1,15 @@
 import { toHex } from '../../../core/bytes.ts'
 import { hash64 } from '../../../core/hash.ts'
 import type { Clock } from '../../../core/ports.ts'
-import type { NodeStatusReply, Request, Response } from '../../peers/requests.ts'
+import type { NodeStatusReply, Outcome, OverviewRequest } from '../../peers/requests.ts'
 import type { MemberStatus, NodeStatus } from '../cluster-view.ts'
 import { sanitizeMessage } from './sanitize-message.ts'
 
 /** Sends a request to a peer. Resolves with null if there is no response. */
-export type AskPeer = (peer: string, request: Request) => Promise<Response | null>
+export type AskPeer = (
+  peer: string,
+  request: OverviewRequest
+) => Promise<Outcome<OverviewRequest['kind']> | null>
 
 export type Answers = ReadonlyMap<string, MemberStatus | null>
 

@@ -69,10 +69,10 @@ test('a leaf that changes after the comparison is stored once, and the rest of i
   const { partition } = trees.leafOf(data.checkKey('b', changed))
   let writing: Promise<unknown> | undefined
   for (const { backup } of cluster.running) {
-    const answer = backup.leaves.answer.bind(backup.leaves)
-    backup.leaves.answer = async (request, asking) => {
+    const answer = backup.leaves.readLeaves.bind(backup.leaves)
+    backup.leaves.readLeaves = async (request, asking) => {
       const sibling = { value: Buffer.from('late'), contentType: 'text/plain', meta: [] }
-      if (request.kind === 'readLeaves' && request.partition === partition) {
+      if (request.partition === partition) {
         writing ??= data.put('b', changed, { ...sibling, w: 'all' })
         await writing
       }
@@ -267,13 +267,11 @@ test('a long copy compares the replicas again, and reads leaves that changed mea
   const readers = new Set<string>()
   let writing: Promise<unknown> | undefined
   for (const { backup, id } of cluster.running) {
-    const answer = backup.leaves.answer.bind(backup.leaves)
-    backup.leaves.answer = async (request, asking) => {
-      if (request.kind === 'readLeaves') {
-        readers.add(id)
-        writing ??= Promise.all(late.map(write))
-        await writing
-      }
+    const answer = backup.leaves.readLeaves.bind(backup.leaves)
+    backup.leaves.readLeaves = async (request, asking) => {
+      readers.add(id)
+      writing ??= Promise.all(late.map(write))
+      await writing
       return answer(request, asking)
     }
   }

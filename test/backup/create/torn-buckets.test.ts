@@ -29,12 +29,12 @@ async function start(t: TestContext) {
     const answer = leaves.answer.bind(leaves)
     const gate = Promise.withResolvers<void>()
     let isHeld = false
-    leaves.answer = async (request, asking) => {
+    leaves.answer = async (request) => {
       if (request.partition === 15) {
         isHeld = true
         await gate.promise
       }
-      return answer(request, asking)
+      return answer(request)
     }
     const job = jobs.create({ target })
     await runUntil(cluster, () => isHeld && job.status().progress > 0.93)
@@ -80,10 +80,9 @@ test('replicas that cannot name their locks do not hide an atomic write, and cau
   const { cluster, transfer, warnedOf } = await start(t)
   for (const id of ['n2', 'n3']) {
     const { leaves } = cluster.node(id).backup
-    const answer = leaves.answer.bind(leaves)
-    leaves.answer = async (request, asking) => {
+    const answer = leaves.sumLeaves.bind(leaves)
+    leaves.sumLeaves = async (request, asking) => {
       const response = await answer(request, asking)
-      if (response.kind !== 'leavesSummed') return response
       return { ...response, lockMark: '', knowsLocks: false, lockedBuckets: [] }
     }
   }

@@ -35,11 +35,15 @@ export function largeCluster(size: number, down: readonly string[] = []) {
     traffic.bytes += bytes.length
     return fromMessage<Body>(body.kind, decodeMessage(schema, bytes))
   }
-  const ask = async (peer: string, request: Request) => {
+  const ask = async (peer: string, request: OverviewRequest) => {
     if (down.includes(peer)) return null
     traffic.requests++
     const { input, output } = methods[request.kind]
-    const response = await services.get(peer)?.answer(overWire(request as OverviewRequest, input))
+    const [service, received] = [services.get(peer), overWire(request, input)]
+    const response =
+      received.kind === 'askLoad'
+        ? service?.answerLoad(received)
+        : await service?.answerStatus(received)
     return response === undefined ? null : overWire(response, output)
   }
   const view: OverviewServiceView = (answers) => ({

@@ -8,7 +8,7 @@ import type { Peers } from '../../../../server/peers/peers.ts'
 import { actAsRelay } from '../../../../server/peers/regions/act-as-relay.ts'
 import { replicaReceiver } from '../../../../server/peers/regions/relay-protocol.ts'
 import { Relays } from '../../../../server/peers/regions/relays.ts'
-import type { Outcome, Request } from '../../../../server/peers/requests.ts'
+import type { OnOutcome, Outcome, Request } from '../../../../server/peers/requests.ts'
 import { RoundTrip } from '../../../../server/peers/traffic.ts'
 import { systemTimers } from '../../../../server/process/system-ports.ts'
 import { foundedRing, memberOf } from '../../../ring/arbitraries.ts'
@@ -25,7 +25,7 @@ const receivers = ['us1', 'us2', 'us3'].map(replicaReceiver)
 function scriptedPeers() {
   const sent: { to: string; body: Request; answer: (outcome: Outcome) => void }[] = []
   const request: Peers['request'] = (to, _channel, body, _timeoutMs, answer) => {
-    sent.push({ to, body, answer })
+    sent.push({ to, body, answer: answer as OnOutcome })
   }
   const shown = () => sent.map(({ to, body }) => `${body.kind} to ${to}`)
   return { sent, request, shown }
