@@ -4,6 +4,7 @@ import { join, relative, resolve, sep } from 'node:path'
 import { run } from 'node:test'
 import { ProgressReport } from './house/progress-report.ts'
 import { groupTestFiles, writeGroupModule } from './house/shared-processes.ts'
+import { TestProcesses } from './house/test-processes.ts'
 import { buildProgram } from './processes/harness/program.ts'
 
 const usage = `npm test [-- SELECTION | FILE_OR_FOLDER...]
@@ -55,6 +56,7 @@ for (const group of groupTestFiles(files.map((file) => join(root, file)))) {
 }
 
 buildProgram()
+const processes = new TestProcesses()
 const events = run({
   files: [...titles.keys()],
   cwd: root,
@@ -69,7 +71,7 @@ const events = run({
 })
 // An aborted run must fail.
 process.exitCode = 1
-const report = new ProgressReport(titles.size, {
+const report = new ProgressReport(titles.size, processes, {
   forbidsSkips: 'TEST_FORBID_SKIPS' in process.env,
   titles
 })

@@ -10,14 +10,21 @@ const directory = mkdtempSync(join(tmpdir(), 'anneal-report-'))
 after(() => rmSync(directory, { recursive: true, force: true }))
 
 const reporter = pathToFileURL(join(import.meta.dirname, 'progress-report.ts'))
+const watcher = pathToFileURL(join(import.meta.dirname, 'test-processes.ts'))
 const runner = join(directory, 'run.mjs')
 writeFileSync(
   runner,
-  `import { run } from 'node:test'
+  `import { writeFileSync } from 'node:fs'
+import { run } from 'node:test'
 import { ProgressReport } from '${reporter}'
+import { TestProcesses } from '${watcher}'
 const files = process.argv.slice(2)
-const report = new ProgressReport(files.length, { forbidsSkips: files.includes('strict.test.mjs') })
-for await (const event of run({ files, concurrency: 1 })) process.stdout.write(report.add(event))
+const processes = new TestProcesses()
+const forbidsSkips = files.includes('strict.test.mjs')
+const report = new ProgressReport(files.length, processes, { forbidsSkips })
+const events = run({ files, concurrency: files.includes('waits.test.mjs') ? 2 : 1 })
+events.on('test:complete', ({ name }) => name === 'crash.test.mjs' && writeFileSync('reported', ''))
+for await (const event of events) process.stdout.write(report.add(event))
 console.log(report.isSuccess ? 'success' : 'failure')
 `
 )
@@ -72,6 +79,25 @@ test('a file whose process ends early is a failure that names the exit code', ()
   assert.match(lines[0] ?? '', /^✖ exit\.test\.mjs /)
   assert.ok(lines.some((line) => line.includes('exitCode: 3')))
   assert.equal(isSuccess, false)
+})
+
+test('the stderr of a crashed process is under its failure, also while an earlier one runs', () => {
+  const { lines } = report({
+    // It ends when the runner has reported the crash.
+    'waits.test.mjs': `import { existsSync } from 'node:fs'
+while (!existsSync('reported')) await new Promise((resolve) => setTimeout(resolve, 10))`,
+    'crash.test.mjs': "console.error('last words')\nprocess.kill(process.pid, 'SIGKILL')"
+  })
+  assert.match(lines.join('\n'), /^✖ crash\.test\.mjs .*^ {4}last words\n✖ 1\/2 crash/ms)
+  assert.equal(lines.filter((line) => line.includes('last words')).length, 1)
+})
+
+test('a crash is reported although a test of the process has failed before it', () => {
+  const { lines } = report({
+    'both.test.mjs': `test('a', () => { throw new Error('broken') })
+process.on('exit', () => process.kill(process.pid, 'SIGKILL'))`
+  })
+  assert.match(lines.join('\n'), /^✖ both\.test\.mjs .*signal: 'SIGKILL'/ms)
 })
 
 test('a skipped test or suite fails a run that forbids skips, and is named with its reason', () => {

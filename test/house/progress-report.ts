@@ -2,11 +2,19 @@ import { relative, resolve } from 'node:path'
 import type { EventData } from 'node:test'
 import type { TestEvent } from 'node:test/reporters'
 import { inspect } from 'node:util'
+import type { TestProcesses } from './test-processes.ts'
 
 /**
  * Adds `entryFile`, which the types of Node.js lack: the file that sent the event. Absent in events about a whole file.
  */
 type Complete = EventData.TestComplete & { readonly entryFile?: string }
+
+interface Failure {
+  readonly failureType?: string
+  readonly cause?: unknown
+  /** Only the failure of a whole process has it. Failed tests make it 1, and a signal makes it null. */
+  readonly exitCode?: number | null
+}
 
 interface ReportOptions {
   /** Whether a skipped test or suite counts as a failure. */
@@ -18,15 +26,22 @@ interface ReportOptions {
 /** Formats a test run: a line per finished process, each failure immediately and again at the end, then the totals. */
 export class ProgressReport {
   readonly #files: number
+  readonly #processes: TestProcesses
   readonly #forbidsSkips: boolean
   readonly #titles: ReadonlyMap<string, string>
   readonly #passed = new Map<string, number>()
   readonly #failed: string[] = []
+  readonly #crashed = new Set<string>()
   #ended = 0
   #isSuccess = false
 
-  constructor(files: number, { forbidsSkips = false, titles = new Map() }: ReportOptions = {}) {
+  constructor(
+    files: number,
+    processes: TestProcesses,
+    { forbidsSkips = false, titles = new Map() }: ReportOptions = {}
+  ) {
     this.#files = files
+    this.#processes = processes
     this.#forbidsSkips = forbidsSkips
     this.#titles = titles
   }
@@ -42,8 +57,9 @@ export class ProgressReport {
   add({ type, data }: TestEvent): string {
     switch (type) {
       case 'test:stdout':
-      case 'test:stderr':
         return data.message
+      case 'test:stderr':
+        return this.#crashed.has(data.file) ? '' : data.message
       case 'test:complete':
         return this.#complete(data)
       case 'test:plan':
@@ -85,13 +101,17 @@ export class ProgressReport {
   }
 
   /** Returns an empty string for a suite or file whose failed test has already been reported. */
-  #failure({ name, file = '', line, column, details }: Complete): string {
+  #failure({ name, file = '', line, column, details, entryFile }: Complete): string {
     const { error } = details
-    const { failureType, cause } = (error ?? {}) as { failureType?: string; cause?: unknown }
-    if (failureType === 'subtestsFailed') return ''
+    const { failureType, cause, exitCode = 1 } = (error ?? {}) as Failure
+    if (failureType === 'subtestsFailed' && exitCode === 1) return ''
     const title = `✖ ${this.#titles.get(name) ?? name} (${relative('.', file)}:${line}:${column})\n`
     this.#failed.push(title)
-    const reason = inspect(cause instanceof Error ? cause : error)
+    let reason = inspect(cause instanceof Error ? cause : error)
+    if (entryFile === undefined) {
+      this.#crashed.add(name)
+      reason = `${reason}\n${this.#processes.stderrOf(name)}`.trimEnd()
+    }
     return `${title}${reason.replaceAll(/^/gm, '    ')}\n`
   }
 }
