@@ -56,7 +56,9 @@ for (const group of groupTestFiles(files.map((file) => join(root, file)))) {
 }
 
 buildProgram()
-const processes = new TestProcesses()
+// A test that waits too long should reach its own timeout first, which is up to 30 minutes in a long file.
+const hasLongFile = files.some((file) => selects('long', file))
+const processes = new TestProcesses((hasLongFile ? 1_800_000 : testTimeoutMs) + 60_000)
 const events = run({
   files: [...titles.keys()],
   cwd: root,

@@ -19,7 +19,7 @@ import { run } from 'node:test'
 import { ProgressReport } from '${reporter}'
 import { TestProcesses } from '${watcher}'
 const files = process.argv.slice(2)
-const processes = new TestProcesses()
+const processes = new TestProcesses(files.includes('hangs.test.mjs') ? 1000 : 600_000)
 const forbidsSkips = files.includes('strict.test.mjs')
 const report = new ProgressReport(files.length, processes, { forbidsSkips })
 const events = run({ files, concurrency: files.includes('waits.test.mjs') ? 2 : 1 })
@@ -98,6 +98,15 @@ test('a crash is reported although a test of the process has failed before it', 
 process.on('exit', () => process.kill(process.pid, 'SIGKILL'))`
   })
   assert.match(lines.join('\n'), /^✖ both\.test\.mjs .*signal: 'SIGKILL'/ms)
+})
+
+test('a process that spins or does not exit is killed, and fails', () => {
+  for (const hang of ['while (performance.now() < 20_000);', 'setTimeout(() => {}, 20_000)']) {
+    const text = `test('a', () => { ${hang} })`
+    const { lines, isSuccess } = report({ 'hangs.test.mjs': text })
+    assert.match(lines.join('\n'), /^✖ hangs\.test\.mjs .*^ {4}The runner killed this process/ms)
+    assert.equal(isSuccess, false)
+  }
 })
 
 test('a skipped test or suite fails a run that forbids skips, and is named with its reason', () => {

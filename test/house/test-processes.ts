@@ -2,11 +2,17 @@ import type { ChildProcess } from 'node:child_process'
 import { subscribe } from 'node:diagnostics_channel'
 import { resolve } from 'node:path'
 
-/** Watches the processes that `run` of `node:test` starts from now on. */
+/**
+ * Watches the processes that `run` of `node:test` starts from now on, and kills one that hangs. The timeout of a test
+ * cannot end an endless loop, or a process that an open handle keeps alive.
+ */
 export class TestProcesses {
   readonly #stderr = new Map<string, string>()
+  readonly #hangMs: number
 
-  constructor() {
+  /** A process hangs if it reports nothing for `hangMs`. */
+  constructor(hangMs: number) {
+    this.#hangMs = hangMs
     subscribe('child_process', (message) => {
       const { process: child } = message as { process: ChildProcess }
       child.once('spawn', () => this.#watch(child, resolve(child.spawnargs.at(-1) ?? '')))
@@ -19,6 +25,19 @@ export class TestProcesses {
   }
 
   #watch(child: ChildProcess, file: string): void {
-    child.stderr?.on('data', (chunk) => this.#stderr.set(file, this.stderrOf(file) + chunk))
+    const append = (text: string) => this.#stderr.set(file, this.stderrOf(file) + text)
+    const timer = setTimeout(() => {
+      append(
+        `The runner killed this process, which reported nothing for ${this.#hangMs / 1000} s.\n`
+      )
+      child.kill('SIGKILL')
+      // A process that it has started may keep the pipes open.
+      child.stdout?.destroy()
+      child.stderr?.destroy()
+    }, this.#hangMs)
+    // A process reports the start and the end of each test on stdout.
+    child.stdout?.on('data', () => timer.refresh())
+    child.stderr?.on('data', append)
+    child.once('close', () => clearTimeout(timer))
   }
 }
