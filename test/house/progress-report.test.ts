@@ -109,6 +109,16 @@ test('a process that spins or does not exit is killed, and fails', () => {
   }
 })
 
+test('the diagnostics of a test are printed only if its process fails or is the only one', () => {
+  const noting = (note: string) => `test('a', (t) => t.diagnostic('note ${note}'))`
+  const notesOf = (texts: Record<string, string>) =>
+    report(texts).lines.filter((line) => line.startsWith('ℹ note'))
+  const good = { 'good.test.mjs': noting('good') }
+  const bad = { 'bad.test.mjs': `${noting('bad')}\nprocess.exitCode = 1` }
+  assert.deepEqual(notesOf({ ...bad, ...good }), ['ℹ note bad'])
+  assert.deepEqual(notesOf(good), ['ℹ note good'])
+})
+
 test('a skipped test or suite fails a run that forbids skips, and is named with its reason', () => {
   for (const kind of ['test', 'describe']) {
     const text = `test('a', () => {})\n${kind}('b', { skip: 'no browser' }, () => {})`

@@ -32,6 +32,8 @@ export class ProgressReport {
   readonly #passed = new Map<string, number>()
   readonly #failed: string[] = []
   readonly #crashed = new Set<string>()
+  readonly #failedFiles = new Set<string>()
+  readonly #diagnostics: { entryFile: string; line: string }[] = []
   #ended = 0
   #isSuccess = false
 
@@ -64,11 +66,9 @@ export class ProgressReport {
         return this.#complete(data)
       case 'test:plan':
         // The event without a file covers the whole run and precedes the totals.
-        return data.file === undefined && this.#failed.length > 0
-          ? `\nfailed tests:\n${this.#failed.join('')}\n`
-          : ''
+        return data.file === undefined && this.#failed.length > 0 ? this.#listFailures() : ''
       case 'test:diagnostic':
-        return `ℹ ${data.message}\n`
+        return this.#diagnostic(data)
       case 'test:summary': {
         const { tests, skipped, todo } = data.counts
         const hasRun = tests > skipped + todo
@@ -78,6 +78,21 @@ export class ProgressReport {
       default:
         return ''
     }
+  }
+
+  /** Holds back the diagnostics of tests, which are mostly raw counts, unless the run has only one process. */
+  #diagnostic({ message, entryFile }: { message: string; entryFile?: string }): string {
+    const line = `ℹ ${message}\n`
+    if (entryFile === undefined || this.#files === 1) return line
+    this.#diagnostics.push({ entryFile, line })
+    return ''
+  }
+
+  #listFailures(): string {
+    const diagnostics = this.#diagnostics
+      .filter(({ entryFile }) => this.#failedFiles.has(entryFile))
+      .map(({ line }) => line)
+    return `${diagnostics.join('')}\nfailed tests:\n${this.#failed.join('')}\n`
   }
 
   #complete(test: Complete): string {
@@ -93,6 +108,7 @@ export class ProgressReport {
       this.#passed.set(entryFile, (this.#passed.get(entryFile) ?? 0) + Number(isPassed))
       return failure
     }
+    if (!details.passed) this.#failedFiles.add(resolve(name))
     const place = `${String(++this.#ended).padStart(String(this.#files).length)}/${this.#files}`
     const seconds = (details.duration_ms / 1000).toFixed(1)
     const tests = this.#passed.get(resolve(name)) ?? 0
