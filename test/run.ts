@@ -1,10 +1,10 @@
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
-import { availableParallelism, tmpdir } from 'node:os'
+import { availableParallelism, tmpdir, totalmem } from 'node:os'
 import { join, relative, resolve, sep } from 'node:path'
 import { run } from 'node:test'
 import { ProgressReport } from './house/progress-report.ts'
 import { groupTestFiles, writeGroupModule } from './house/shared-processes.ts'
-import { TestProcesses } from './house/test-processes.ts'
+import { concurrencyFor, TestProcesses } from './house/test-processes.ts'
 import { buildProgram } from './processes/harness/program.ts'
 
 const usage = `npm test [-- SELECTION | FILE_OR_FOLDER...]
@@ -62,8 +62,11 @@ const processes = new TestProcesses((hasLongFile ? 1_800_000 : testTimeoutMs) + 
 const events = run({
   files: [...titles.keys()],
   cwd: root,
-  // One extra process, because some tests wait for a disk or a timer.
-  concurrency: availableParallelism() + 1,
+  concurrency: concurrencyFor({
+    cores: availableParallelism(),
+    totalBytes: totalmem(),
+    constrainedBytes: process.constrainedMemory()
+  }),
   timeout: testTimeoutMs,
   execArgv: ['--import', join(root, 'test/house/untracked-promises.ts')],
   env: {

@@ -2,6 +2,22 @@ import type { ChildProcess } from 'node:child_process'
 import { subscribe } from 'node:diagnostics_channel'
 import { resolve } from 'node:path'
 
+/** The largest process of the fast tests takes about 600 MiB, and some tests also start nodes. */
+const bytesPerProcess = 1024 ** 3
+
+interface Machine {
+  readonly cores: number
+  readonly totalBytes: number
+  /** The memory limit of the container. Without one, it is 0 or larger than the machine's memory. */
+  readonly constrainedBytes: number
+}
+
+/** How many test processes run at once. There is one more than cores, because some tests wait for a disk or a timer. */
+export function concurrencyFor({ cores, totalBytes, constrainedBytes }: Machine): number {
+  const bytes = Math.min(totalBytes, constrainedBytes || totalBytes)
+  return Math.max(1, Math.min(cores + 1, Math.floor(bytes / bytesPerProcess)))
+}
+
 /**
  * Watches the processes that `run` of `node:test` starts from now on, and kills one that hangs. The timeout of a test
  * cannot end an endless loop, or a process that an open handle keeps alive.
