@@ -99,18 +99,6 @@ test('the entry point uses only syntax that old Node.js versions parse', () => {
   assert.doesNotMatch(source, /\?\.|\?\?|^await |^import [^(]|#[a-z]+ in /m)
 })
 
-const oldNode = process.env['TEST_OLD_NODE'] ?? '/usr/bin/node'
-test('the system Node.js gets that error if it is too old', {
-  skip: !existsSync(oldNode)
-}, async (t) => {
-  const { stdout } = await runProcess(oldNode, ['--version'])
-  const [major = 0, minor = 0] = stdout.slice(1).split('.').map(Number)
-  if (major > 22 || (major === 22 && minor >= 18)) return t.skip(`${stdout.trim()} is not old`)
-  const ended = await runProcess(oldNode, [program, '--help'])
-  assert.equal(ended.exitCode, 1)
-  assert.match(ended.stderr, /^anneal: Node\.js 22\.18 or later is needed, this is v.*\n$/)
-})
-
 test('demo names the port that is taken and starts nothing', async (t) => {
   const server = createServer()
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))

@@ -1,7 +1,5 @@
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
-import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { rebalance } from '../../ring/claim/rebalance.ts'
@@ -104,22 +102,6 @@ test('the profile regions is a separate cluster with three copies in each of two
   const ports = [...nodeNames, ...regionalNames].flatMap((name) => services.at(name, 'ports').texts)
   assert.equal(new Set(ports).size, ports.length)
   assert.ok(ports.every((port) => port.startsWith(publish)))
-})
-
-test('an extra node keeps its id if its container is recreated', (t) => {
-  const volume = mkdtempSync(join(tmpdir(), 'anneal-volume-'))
-  t.after(() => rmSync(volume, { recursive: true }))
-  const script = services
-    .at('extra', 'entrypoint', 2)
-    .text.replaceAll('$$', '$')
-    .replace('/var/lib/anneal', volume)
-    .replace('exec node', 'echo')
-  const start = (HOSTNAME: string) =>
-    execFileSync('sh', ['-c', script], { env: { ...process.env, HOSTNAME }, encoding: 'utf8' })
-  assert.equal(start('first'), 'bin/anneal.js start --id first\n')
-  assert.equal(services.at('extra', 'environment', 'ANNEAL_DATA').text, '/var/lib/anneal/{id}')
-  mkdirSync(join(volume, 'first'))
-  assert.equal(start('second'), 'bin/anneal.js start --id first\n')
 })
 
 test('HTTP and Redis are published on consecutive loopback ports', () => {

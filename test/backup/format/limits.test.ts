@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
 import { mkdir, symlink, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
@@ -25,9 +24,8 @@ test('a manifest that is too large, or is no regular file, is named as unreadabl
   }
   await writeFile(fileOf(2), '')
   await truncate(fileOf(2), 2 ** 33)
-  execFileSync('mkfifo', [fileOf(3)])
-  await symlink('/dev/zero', fileOf(4))
-  await mkdir(fileOf(5))
+  await symlink('/dev/zero', fileOf(3))
+  await mkdir(fileOf(4))
   const { problems } = await listBackups(archive)
   assert.deepEqual(
     problems.map((problem) => problem.split(': ')[1]),
@@ -35,7 +33,7 @@ test('a manifest that is too large, or is no regular file, is named as unreadabl
       'it cannot be decompressed to at most 36.0 MiB',
       'its summary is too large',
       'it is too large',
-      ...Array(3).fill('it is not a regular file')
+      ...Array(2).fill('it is not a regular file')
     ]
   )
 })

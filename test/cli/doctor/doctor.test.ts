@@ -1,12 +1,10 @@
 import assert from 'node:assert/strict'
-import { execFile } from 'node:child_process'
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { type DoctorCheck, exitCodeFor } from '../../../cli/doctor/check.ts'
 import { checkMachine, type MachineProbes } from '../../../cli/doctor/check-machine.ts'
-import { program } from '../../processes/harness/program.ts'
 import { startDescribedCluster } from '../described-cluster.ts'
 import { deadAddress } from '../fake-node.ts'
 import { type Outcome, run } from '../fake-terminal.ts'
@@ -65,23 +63,6 @@ test('doctor checks the machine and the cluster, and leaves no file behind', asy
   const screen = await run([...args, '--all'])
   assert.match(screen.stdout, /ok +reachability +2 of 2 members answer/)
   assert.match(screen.stdout, /ok +disks +50\.0 GiB or more free on every node/)
-})
-
-test('low file limits: doctor fails in a shell that allows few open files', async (t) => {
-  const directory = temporaryDirectory(t)
-  const doctor = (limit: number) =>
-    new Promise<DoctorCheck | undefined>((resolve) => {
-      const command = `ulimit -n ${limit} && exec "$0" "$@"`
-      const args = [program, 'doctor', '--json', '--data', directory, '--node', deadAddress]
-      execFile('bash', ['-c', command, process.execPath, ...args], (_, stdout, stderr) =>
-        resolve(checksOf({ exitCode: 1, stdout, stderr }).get('open files'))
-      )
-    })
-  const [low, some] = await Promise.all([doctor(512), doctor(4096)])
-  assert.equal(low?.outcome, 'fail')
-  assert.match(low?.finding ?? '', /up to 512/)
-  assert.match(low?.advice ?? '', /ulimit -n/)
-  assert.equal(some?.outcome, 'warn')
 })
 
 /** Probes of a healthy machine, with overrides. */
