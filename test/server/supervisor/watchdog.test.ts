@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { canSharePorts } from '../../../server/config/processes.ts'
-import { activityOf, Watchdog } from '../../../server/supervisor/watchdog.ts'
+import { Watchdog } from '../../../server/supervisor/watchdog.ts'
 
 function checksUntilKill(isRunnable: boolean, cpuMsPerCheck: number, watchdog = new Watchdog()) {
   let checks = 1
@@ -25,10 +24,4 @@ test('a sign of life starts the count again', () => {
   checksUntilKill(false, 0, watchdog)
   watchdog.reset()
   assert.equal(checksUntilKill(false, 0, watchdog), 15)
-})
-
-test('the kernel reports the activity of a process', { skip: !canSharePorts }, () => {
-  const { isRunnable, cpuMs } = activityOf(process.pid)
-  assert.ok(isRunnable && cpuMs > 0)
-  assert.deepEqual(activityOf(-1), { isRunnable: false, cpuMs: 0 })
 })

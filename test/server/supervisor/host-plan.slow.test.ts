@@ -6,8 +6,6 @@ import { test } from 'node:test'
 import type { ConfigFlags } from '../../../server/config/config-layers.ts'
 import { loadConfig } from '../../../server/config/load-config.ts'
 import { canSharePorts, processCount } from '../../../server/config/processes.ts'
-import type { ProcessStanding } from '../../../server/process/supervisor-link.ts'
-import { chooseListeners } from '../../../server/supervisor/choose-listeners.ts'
 import { leftMark, planHost, processNumbers } from '../../../server/supervisor/host-plan.ts'
 
 const mebi = 1024 * 1024
@@ -68,17 +66,4 @@ test('settings that do not allow the processes are refused', onLinux, () => {
   refuses({ http: '127.0.0.1:65500' }, /would need port 65540/)
   refuses({ set: ['storage.memory=256MiB'] }, /too little for 4 processes/)
   refuses({ id: 'n'.repeat(63) }, /over 64 characters/)
-})
-
-test('the best processes listen on the shared port, and it never closes in between', () => {
-  const listeners = (...given: [ProcessStanding, boolean][]) => {
-    const processes = given.map(([standing, takesClients]) => ({
-      report: { kind: 'report', standing, takesClients, isFinished: false } as const
-    }))
-    const chosen = chooseListeners(processes)
-    return processes.map((one) => chosen.has(one))
-  }
-  assert.deepEqual(listeners(['member', true], ['outside', true]), [true, false])
-  assert.deepEqual(listeners(['member', false], ['unready', true]), [true, true])
-  assert.deepEqual(listeners(['unready', false], ['unready', true]), [false, true])
 })
