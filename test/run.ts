@@ -68,7 +68,6 @@ const events = run({
     constrainedBytes: process.constrainedMemory()
   }),
   timeout: testTimeoutMs,
-  execArgv: ['--import', join(root, 'test/house/untracked-promises.ts')],
   env: {
     ...process.env,
     NODE_COMPILE_CACHE: join(cache, 'compiled')
