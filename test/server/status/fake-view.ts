@@ -87,7 +87,14 @@ export function fakeView(
       agreedMs: nowMs,
       entropy: [],
       hotKeys: [],
-      ...{ memoryBytes: gibi, openFiles: 90, openFilesMax: 65_536, cpu: 0, requestsPerSecond: 0 },
+      ...{
+        memoryBytes: gibi,
+        openFiles: 90,
+        memoryBudgetBytes: 2 ** 31,
+        openFilesMax: 65_536,
+        cpu: 0,
+        requestsPerSecond: 0
+      },
       ...figures
     },
     repairs: [],
