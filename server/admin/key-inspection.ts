@@ -72,7 +72,7 @@ export async function inspectKey(
   }
 }
 
-function describeRow(outcome: Outcome, nowMs: number, writerOf: WriterOf) {
+function describeRow(outcome: Outcome<'inspect'>, nowMs: number, writerOf: WriterOf) {
   if (outcome.kind !== 'inspected') return { state: 'unreachable' } as const
   if (outcome.state === 'missing') return { state: 'missing' } as const
   if (outcome.state !== 'ok') return { state: 'damaged' } as const

@@ -205,6 +205,8 @@ export type Outcome<Kind extends PeerRequestKind = PeerRequestKind> =
   | ResponseTo<Kind>
   | Failure
   | NoResponse
+/** How the sending of a copy to a replica or its fallback ends. */
+export type CopyOutcome = Outcome<'replicate' | 'storeHint'>
 export type OnOutcome<Kind extends PeerRequestKind = PeerRequestKind> = (
   outcome: Outcome<Kind>
 ) => void

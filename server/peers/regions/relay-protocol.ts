@@ -1,4 +1,4 @@
-import type { Receiver, ReplicateRequest, Request } from '../requests.ts'
+import type { Body, Receiver, ReplicateRequest } from '../requests.ts'
 
 /** The most receivers of one relayed write. The relay's response has one bit for each. */
 export const receiversMax = 31
@@ -9,7 +9,10 @@ export function replicaReceiver(node: string): Receiver {
 }
 
 /** The request that makes one receiver store the object. */
-export function requestFor({ hintFor }: Receiver, write: ReplicateRequest): Request {
+export function requestFor(
+  { hintFor }: Receiver,
+  write: ReplicateRequest
+): Body<'replicate' | 'storeHint'> {
   if (hintFor === '') return write
   const { bucket, key, object } = write
   return { kind: 'storeHint', bucket, key, object, target: hintFor }

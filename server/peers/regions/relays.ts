@@ -8,13 +8,14 @@ import type { Ring } from '../../../ring/ring.ts'
 import type { ClusterState } from '../../cluster/cluster-state.ts'
 import type { Peers } from '../peers.ts'
 import type {
+  Body,
   Cancellation,
   Cause,
+  CopyOutcome,
+  Failure,
   OnOutcome,
-  Outcome,
   Receiver,
-  ReplicateRequest,
-  Request
+  ReplicateRequest
 } from '../requests.ts'
 import { receiversMax, requestFor } from './relay-protocol.ts'
 
@@ -45,7 +46,7 @@ export interface Shipment {
   readonly cancellation?: Cancellation | undefined
   readonly trace?: Trace | undefined
   /** Called once for each receiver, possibly before `send` returns. */
-  readonly onOutcome: (receiver: Receiver, outcome: Outcome) => void
+  readonly onOutcome: (receiver: Receiver, outcome: CopyOutcome) => void
 }
 
 /** The state of a shipment to one other region. */
@@ -69,8 +70,8 @@ const backlogMs = 20
 /** The share of the batch time that the relay gets. In its region, objects mostly join messages that leave anyway. */
 const relayShare = 0.25
 
-const acknowledged: Outcome = { kind: 'acknowledged', quarantined: noBytes }
-const ringChanged: Outcome = {
+const acknowledged: CopyOutcome = { kind: 'acknowledged', quarantined: noBytes }
+const ringChanged: Failure = {
   kind: 'failure',
   code: 'epoch',
   message: 'the ring has changed',
@@ -105,7 +106,7 @@ export class Relays {
     const { ring } = cluster
     const far = receivers.filter(({ node }) => cluster.isFar(node))
     for (const receiver of receivers.filter(({ node }) => !cluster.isFar(node))) {
-      const done = (outcome: Outcome) => onOutcome(receiver, outcome)
+      const done = (outcome: CopyOutcome) => onOutcome(receiver, outcome)
       const options = { cause, cancellation, trace }
       peers.request(receiver.node, channel, requestFor(receiver, write), timeoutMs, done, options)
     }
@@ -200,7 +201,12 @@ export class Relays {
   }
 
   /** Sends nothing once the ring has changed, because the caller would add up the acknowledgements of two epochs. */
-  #request(crossing: Crossing, node: string, body: Request, done: OnOutcome) {
+  #request<B extends Body<'relay' | 'replicate' | 'storeHint'>>(
+    crossing: Crossing,
+    node: string,
+    body: B,
+    done: OnOutcome<B['kind']>
+  ) {
     const { peers, cluster } = this.#options
     const { channel, cause, batchMs, pace, timeoutMs, cancellation, trace } = crossing
     if (cluster.ring !== crossing.ring) {
@@ -242,6 +248,6 @@ function membersOf({ cluster: { ring, regionOf }, selfId }: RelaysOptions) {
 }
 
 /** Reports only the first outcome of a receiver, because a relay that was replaced may still answer. */
-function report({ open, onOutcome }: Crossing, receiver: Receiver, outcome: Outcome): void {
+function report({ open, onOutcome }: Crossing, receiver: Receiver, outcome: CopyOutcome): void {
   if (open.delete(receiver)) onOutcome(receiver, outcome)
 }
