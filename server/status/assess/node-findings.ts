@@ -224,7 +224,7 @@ function versionFindings({ members }: ClusterView): Finding[] {
 function featureLevelFindings({ members, featureLevel }: ClusterView, hosts: HostNames): Finding[] {
   const behind = idsOf(members.filter(({ featureLevelMax }) => featureLevelMax <= featureLevel))
   if (behind.length === 0 || behind.length === members.length) return []
-  const text = `the feature level stays at ${featureLevel} because of ${names(hosts.shorten(behind))}, so nodes can still go back to the old release`
+  const text = `the feature level stays at ${featureLevel} because of ${names(hosts.shorten(behind))}`
   const advice =
     'to raise it, run the new release on all nodes, without cluster.maxFeatureLevel. If a node is permanently lost, use `anneal node remove`'
   return [finding('info', 'versions', text, advice)]
@@ -267,7 +267,6 @@ function diskFindings({ name, nodes }: Machine): Finding[] {
     ({ figures }) => figures.diskFreeBytes - figures.diskMinFreeBytes
   ).figures
   if (diskFreeBytes >= warningBytesOf(diskBytes, diskMinFreeBytes)) return []
-  // A node of an older release reports no limit.
   const limit =
     diskMinFreeBytes > 0 ? `, and the node refuses values below ${showSize(diskMinFreeBytes)}` : ''
   const text = `the disk of ${name} has ${showFreeShare(diskFreeBytes, diskBytes)}${limit}`

@@ -62,6 +62,7 @@ test('a node that meets a cluster held at level 1 leaves it there, and its advic
   const oldProgram = await buildRelease(lastRelease.commit, temporaryTarget(t))
   const cluster = await ClusterProcess.start({
     program: oldProgram,
+    spares: 1,
     env: { ANNEAL_CLUSTER__MAX_FEATURE_LEVEL: '1' }
   })
   t.after(() => cluster.stop())
@@ -75,15 +76,27 @@ test('a node that meets a cluster held at level 1 leaves it there, and its advic
     await node.start(['cluster.maxFeatureLevel=2'])
   }
   await restart(n2, oldProgram)
-  await restart(n3, program)
+  assert.equal(await n3.end('SIGTERM'), 0, n3.lastLines())
+  n3.program = program
+  n3.spawn(['cluster.maxFeatureLevel=2'])
   assert.match(JSON.stringify(await n3.logged(/peer refused/)), /run release 0\.6\.0 on all nodes/)
   await client.put('consistent', 'k', 'v')
   assert.ok(await levelIs(1))
+  const n4 = cluster.add()
+  n4.program = program
+  n4.spawn(['cluster.maxFeatureLevel=2'])
+  await n4.until('in the cluster', async () =>
+    (await fetch(`${n4.url}/livez`)).headers.has('x-cluster-id')
+  )
+  for (const node of [n3, n4]) {
+    const checks = await (await fetch(`${node.url}/readyz`)).text()
+    assert.match(checks, /run release 0\.6\.0 on all nodes.*not ready/s)
+  }
 
-  for (const node of [n3, n1]) await restart(node, oldProgram)
+  for (const node of [n4, n3, n1]) await restart(node, oldProgram)
   await n1.until('at level 2', () => levelIs(2))
   await restart(n3, program)
-  await cluster.settled()
+  await assertRepairs(n3)
 })
 
 for (const { name, commit, reason } of earlierReleases) {
