@@ -8,7 +8,7 @@ const growthMax = 8
 const packsPerStep = 4096
 /** A summary has room for these packs and the buckets. They hold over 30 TB. */
 export const manifestPacksMax = 250_000
-/** The most files that backups may add up to in a target. Release 0.5.0 can list no more. */
+/** The most files that backups may add up to in a target. A listing holds all their names in memory. */
 const targetMax = { packs: 2 ** 19, manifests: 50_000 }
 
 /** Returns the factor by which the next pack is larger than `packBytesMin`, in a backup that has this many already. */

@@ -550,8 +550,6 @@ export type NodeFigures = Message<"anneal.peer.v1.NodeFigures"> & {
   hotKeys: NodeFigures_HotKey[];
 
   /**
-   * Absent if the node runs a release that does not measure it.
-   *
    * @generated from field: anneal.peer.v1.NodeSpeed speed = 31;
    */
   speed?: NodeSpeed | undefined;
@@ -569,7 +567,7 @@ export type NodeFigures = Message<"anneal.peer.v1.NodeFigures"> & {
   healing?: NodeHealing | undefined;
 
   /**
-   * Its `storage.memory`. Absent if the node runs a release that does not report it.
+   * Its `storage.memory`.
    *
    * @generated from field: optional double memory_budget_bytes = 34;
    */
