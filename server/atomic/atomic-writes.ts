@@ -25,6 +25,7 @@ import { type AtomicCall, type CallOutcome, hasWrites, type KeyPart } from './at
 import { answerOfOutcome, forwardCall, forwardedCallOf, substituteFor } from './forward-call.ts'
 import type { Intent } from './intent-codec.ts'
 import { IntentResolver } from './intent-resolver.ts'
+import { KeyLines } from './key-lines.ts'
 import { OpenAttempts } from './open-attempts.ts'
 import {
   askCommand,
@@ -83,6 +84,7 @@ export class AtomicWrites {
   readonly #commands: CommandRouter
   readonly #data: DataService
   readonly #keys: ConsistentKeys
+  readonly #lines: KeyLines
 
   constructor(
     context: PaxosContext,
@@ -92,6 +94,7 @@ export class AtomicWrites {
     this.#keys = consistentKeys
     this.#context = context
     this.#commands = commands
+    this.#lines = new KeyLines(context.deadlines)
     this.attempts = new OpenAttempts(context)
     this.resolver = new IntentResolver(context, commands, this.attempts)
     commands.register(atomicSteps)
@@ -192,10 +195,11 @@ export class AtomicWrites {
   async #coordinate(call: AtomicCall, refusal?: AnnealError): Promise<CallOutcome> {
     let outcome = await this.#earlierOutcome(call)
     if (outcome === null && refusal !== undefined) throw refusal
-    outcome ??= await this.#untilNoConflict(call, (turn) => {
-      if (hasWrites(call.parts)) return this.#commit(call, turn)
-      return turn === 'later' ? this.#readLocked(call) : this.#verify(call)
-    })
+    outcome ??= await (hasWrites(call.parts)
+      ? this.#commitInTurn(call)
+      : this.#untilNoConflict(call, (turn) =>
+          turn === 'later' ? this.#readLocked(call) : this.#verify(call)
+        ))
     // Rule 5: the first attempt may still be on its way, and must not commit after its repeat has reported a failure.
     if (
       outcome.kind !== 'committed' &&
@@ -219,16 +223,38 @@ export class AtomicWrites {
     call: AtomicCall,
     attempt: (turn: Turn) => Promise<CallOutcome>
   ): Promise<CallOutcome> {
-    const { deadline } = call.request
+    const { deadline, caller } = call.request
     for (let turn: Turn = 'first'; ; turn = 'later') {
       const outcome = await attempt(turn)
       if (outcome.kind !== 'conflict') return outcome
       this.counters.conflicts++
       if (outcome.hasReceipt || deadline.leftMs < deadline.timeoutMs / 2) return outcome
+      if (caller?.isConnected === false) return outcome
       // The transaction that was in the way has probably made the check fail. A read finds that out without a lock.
       const { key, conditions } = call.parts[outcome.place] ?? call.anchor
       if (conditions && !holds(await this.#step(call, key, checkCommand(conditions))))
         return { kind: 'unmet', place: outcome.place }
+    }
+  }
+
+  async #commitInTurn(call: AtomicCall): Promise<CallOutcome> {
+    const entered: string[] = []
+    let hasWaited = false
+    try {
+      for (const [place, { key, conditions }] of call.parts.entries()) {
+        // Calls that name a key's ETag form no long line, because one commit makes them all fail.
+        if (oneEtag.test(conditions?.ifMatch ?? '')) continue
+        const turn = this.#lines.enter(key.id, call.request)
+        hasWaited ||= turn !== true
+        if (turn !== true && !(await turn)) return { kind: 'conflict', place }
+        entered.push(key.id)
+      }
+      // A call that has waited knows that a key is busy, and a first attempt would only find that out.
+      return await this.#untilNoConflict(call, (turn) =>
+        this.#commit(call, hasWaited ? 'later' : turn)
+      )
+    } finally {
+      for (const id of entered) this.#lines.leave(id)
     }
   }
 
