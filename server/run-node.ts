@@ -176,7 +176,7 @@ async function serve(
     await stopNode(node).finally(stopFollowing)
     throw thrown
   }
-  const shared = [http.sharedPort, redis.sharedPort].filter((port) => port !== null)
+  const shared = [http.sharedPort, redis.port].filter((port) => port !== null)
   const supervised =
     supervisor === null
       ? null

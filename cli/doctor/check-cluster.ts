@@ -14,7 +14,7 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   availability: ['availability', ({ health }) => health.summary],
   votes: ['votes', () => 'all consistent keys have a quorum'],
   reachability: ['reachability', showAnswers],
-  speed: ['speed', () => 'no member is slow'],
+  speed: ['speed', () => 'no member is slow or overloaded'],
   members: [
     'members',
     ({ change }) =>

@@ -60,12 +60,14 @@ export interface StatisticsApi {
   exposeGauges(read: () => GaugeTable): void
   countResponse(operation: string, status: number): void
   countProblem(code: ErrorCode): void
+  /** Counts a data request that this node has not served because it has too many. */
+  countShed(): void
   countBucketRequests(bucket: string, count: number): void
   countTokenRequests(tokenName: string, count: number): void
   countTokenRefusals(tokenName: string, count: number): void
   countTokenBytes(tokenName: string, bytes: number): void
   /** Records a data request and its latency from its arrival, for the load that the status shows. */
-  observeLoad(counts: LoadCounts, durationMs: number): void
+  observeLoad(counts: LoadCounts, durationMs: number | null): void
   /** Records the latency of a data request from its admission. Repair slows down when it rises. */
   observeForeground(durationMs: number): void
   /** Records the use of a key, for the list of hot keys. */

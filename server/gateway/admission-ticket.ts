@@ -23,7 +23,7 @@ import type { RequestMetrics } from './request-metrics.ts'
 import { type GatewayOperation, requestTreatments } from './request-treatments.ts'
 import type { ResumeGate } from './resume-gate.ts'
 import { reportSlowRequest } from './slow-request.ts'
-import { joinBatch, loadOf } from './tick-batching.ts'
+import { loadOf, patienceMsMin, type TickQueue } from './tick-queue.ts'
 import type { TokenRates } from './token-rates.ts'
 
 /** What the gateway needs to know about the sender of a request. Each protocol implements it. */
@@ -49,6 +49,7 @@ interface TicketChecks {
     'unreadiness' | 'untilStarted' | 'wasPaused' | 'stalledMsSince'
   >
   readonly resumeGate: Pick<ResumeGate, 'opened'>
+  readonly queue: Pick<TickQueue, 'join' | 'refuses' | 'isBehind' | 'noteUnserved' | 'ticks'>
   readonly memory: Pick<FairShare, 'hold'>
   readonly dataRequests: Pick<FairShare, 'hold' | 'used'>
   readonly adminRequests: Pick<FairShare, 'hold' | 'used'>
@@ -81,6 +82,16 @@ const notedBucketsMax = 8
 const explainingShareMin = 0.25
 /** A request notes its time in the queue only from this duration on. */
 const queuedMsMin = 1
+/** The status under which a request is counted if its client has left before the response, as in nginx. */
+export const abandonedStatus = 499
+
+/** The refusal of a full queue. It has no stack trace, because an overloaded node sends thousands in a second. */
+export const queueIsFull = {
+  code: 'overloaded',
+  message:
+    'this node is overloaded: it gets more requests than it can serve; try again in a second, or use another node',
+  details: { stored: false, applied: false }
+} as const
 
 /**
  * Takes one request through the gateway. A protocol calls `authorize` and `checkReady` when the request begins,
@@ -214,6 +225,14 @@ export class Ticket implements Trace, RequestRecord {
     throw notReady(detail)
   }
 
+  /** Returns the refusal of a data request that would wait too long, or null. A protocol asks before it spends work on the request. */
+  checkQueue(): typeof queueIsFull | null {
+    const { queue, statistics } = this.#gateway
+    if (!requestTreatments[this.#operation].isData || !queue.refuses(this.party)) return null
+    statistics.countShed()
+    return queueIsFull
+  }
+
   /**
    * Admits the request, and resolves when it may run. A request over a limit fails at once instead of waiting in memory
    * for its timeout. A second call does nothing.
@@ -224,7 +243,7 @@ export class Ticket implements Trace, RequestRecord {
    * Errors:
    * - `overloaded` if the request is over a limit.
    * - `unauthenticated` or `not_ready` if the access token is no longer valid.
-   * - `not_ready` if the client of a write has disconnected during a process pause.
+   * - `not_ready` if the client has disconnected.
    */
   async start(bodyBytes: number, parts: number | null = null): Promise<void> {
     if (this.#running !== null) return
@@ -239,7 +258,10 @@ export class Ticket implements Trace, RequestRecord {
     if (!isWatch && !this.#running.tryGrow(count)) {
       const waitMs = config.http.defaultTimeoutMs
       const isAdmitted = isPipelined && (await this.#running.reserve(count, waitMs))
-      if (!isAdmitted) throw overloaded(`${requests.used} requests are in progress`)
+      if (!isAdmitted) {
+        if (isData) this.#noteShed()
+        throw overloaded(`${requests.used} requests are in progress`)
+      }
     }
     this.#startedMs = clock.monotonic()
     this.#deadline = this.#deadlineFrom(this.#startedMs, bodyBytes)
@@ -251,13 +273,36 @@ export class Ticket implements Trace, RequestRecord {
     const queuedAtMs = resumed === null ? this.#startedMs : clock.monotonic()
     try {
       if (turns !== null && !this.hasParts) await this.#awaitTurn(turns)
-      await joinBatch(this.party, loadOf(bodyBytes, count))
+      await this.#awaitBatch(loadOf(bodyBytes, count))
     } finally {
       const queuedMs = clock.monotonic() - queuedAtMs
       if (queuedMs >= queuedMsMin) noteWait(this, `the queue of ${nodeId}`, queuedMs)
     }
     // The token is checked again, because a client with a stolen token could delay the body until after the revocation.
     this.checkToken()
+  }
+
+  /** Waits in the queue for the event loop. Errors: `not_ready` if the client has left; `overloaded`. */
+  async #awaitBatch(load: number): Promise<void> {
+    const { queue, environment } = this.#gateway
+    const { ticks } = queue
+    const outcome = await queue.join(this.party, load)
+    // The end of a connection becomes visible one poll after its request. A client may close its sending side and still
+    // want the response, so only a node that is behind looks for it.
+    if (queue.ticks === ticks + 1 && queue.isBehind) await setImmediate()
+    if (!this.caller.isConnected) {
+      queue.noteUnserved()
+      throw abandoned(environment.nodeId)
+    }
+    if (outcome === 'expired' && requestTreatments[this.#operation].isData) {
+      this.#noteShed()
+      throw new AnnealError(queueIsFull.code, queueIsFull.message, queueIsFull.details)
+    }
+  }
+
+  #noteShed(): void {
+    this.#gateway.queue.noteUnserved()
+    this.#gateway.statistics.countShed()
   }
 
   /** The time of an upload does not count, because the client chooses it. A default timeout grows with its size. */
@@ -270,16 +315,13 @@ export class Ticket implements Trace, RequestRecord {
     return new RequestDeadline(clock, admittedMs, defaultMs, 'default')
   }
 
-  /** Waits until the node has caught up after a process pause. Errors: `overloaded`, `not_ready`. */
+  /** Waits until the node has caught up after a process pause. Errors: `overloaded`. */
   async #awaitResume(resumed: Promise<void>): Promise<void> {
     const { nodeId, timers, clock } = this.#gateway.environment
     const sinceMs = clock.monotonic()
     const outcome = await withTimeLimit(deadlinesOf(timers), this.deadline.leftMs, resumed)
     noteWait(this, `a pause of ${nodeId}`, clock.monotonic() - sinceMs)
     if (outcome === tooLate) throw overloaded('it is catching up after a pause')
-    // After this wait, `stillWanted` may no longer notice the pause, so the client is checked here.
-    if (!requestTreatments[this.#operation].isRead && !this.caller.isConnected)
-      throw abandoned(nodeId)
   }
 
   /** Waits until a scan or a batch may run. Its default timeout starts only then. Errors: `overloaded`. */
@@ -291,6 +333,11 @@ export class Ticket implements Trace, RequestRecord {
     const hasTurn = await this.#turn.reserve(1, waitMs)
     if (!hasTurn || !this.caller.isConnected) throw overloaded(`too many ${turns} are in progress`)
     if (!isChosen) this.#deadline = this.deadline.restarted()
+  }
+
+  /** Resolves when a long request may fill another tick. */
+  nextTurn(): Promise<unknown> {
+    return this.#gateway.queue.join(this.party, 1)
   }
 
   /** Treats the get as a watch, because it will wait for its key to change. Call it before `start`. */
@@ -310,7 +357,8 @@ export class Ticket implements Trace, RequestRecord {
     assert(this.#recordedParts <= this.#parts, 'each part is recorded at most once')
     const { metrics, environment } = this.#gateway
     const nowMs = environment.clock.monotonic()
-    metrics.record(operation, status, this.#arrivedMs, this.#startedMs, nowMs)
+    const counted = this.caller.isConnected ? status : abandonedStatus
+    metrics.record(operation, counted, this.#arrivedMs, this.#startedMs, nowMs)
   }
 
   /** Counts one operation of a batch without parts in the load. The batch remains one request in the metrics. */
@@ -327,17 +375,21 @@ export class Ticket implements Trace, RequestRecord {
   }
 
   /**
-   * Refuses a write whose client gave up during a process pause. Without this check a write could be lost: the client times
+   * Refuses a write whose client has given up, as during a process pause. Without this check a write could be lost: the client times
    * out and writes a newer value through another node, this node resumes, and the abandoned write supersedes the newer one.
    * The remaining writes of a batch are refused after any disconnect.
    *
    * Returns the monotonic time at which the client was known to be waiting. Errors: `not_ready`.
    */
   readonly stillWanted = (): number | Promise<number> => {
-    const { admission, environment } = this.#gateway
+    const { admission, environment, queue } = this.#gateway
     if (admission.wasPaused()) return this.#checkAfterPause()
-    if (this.#operation === 'batch' && !this.caller.isConnected) throw abandoned(environment.nodeId)
-    return environment.clock.monotonic()
+    const nowMs = environment.clock.monotonic()
+    if (this.caller.isConnected) return nowMs
+    // A client that has closed so soon may have closed only its sending side.
+    const isPrompt = nowMs - (this.#startedMs ?? nowMs) < patienceMsMin && !queue.isBehind
+    if (this.#operation === 'batch' || !isPrompt) throw abandoned(environment.nodeId)
+    return nowMs
   }
 
   async #checkAfterPause(): Promise<number> {
@@ -351,9 +403,10 @@ export class Ticket implements Trace, RequestRecord {
   }
 
   /** Ends the request, records its outcome as an HTTP status, and reports it if it was slow. A second call does nothing. */
-  finish(status: number): void {
+  finish(outcome: number): void {
     if (this.#isFinished) return
     this.#isFinished = true
+    const status = this.caller.isConnected ? outcome : abandonedStatus
     this.#running?.release()
     this.#turn?.release()
     const { metrics, environment } = this.#gateway

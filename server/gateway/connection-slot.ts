@@ -1,10 +1,6 @@
 import type { Socket } from 'node:net'
 import { type FairShare, type Hold, strangers } from '../process/fair-share.ts'
 import type { Party } from '../process/party-usage.ts'
-import { joinBatch } from './tick-batching.ts'
-
-/** The share of a tick that a handshake fills. The handshakes of one address thus leave time for other clients. */
-const handshakeLoad = 1 / 4
 
 /** A connection's place within the limit. It counts as unauthenticated until it is assigned to a party. */
 export class ConnectionSlot {
@@ -31,11 +27,6 @@ export class ConnectionSlot {
 
   get party(): Party {
     return this.#hold.party
-  }
-
-  /** Resolves when the TLS handshake may begin. */
-  handshakeTurn(): Promise<void> {
-    return joinBatch(this.party, handshakeLoad)
   }
 
   assignTo(party: Party): void {

@@ -7,6 +7,7 @@ import { AuditLog } from './audit-log.ts'
 import { Authenticator } from './authenticator.ts'
 import { RequestMetrics } from './request-metrics.ts'
 import { ResumeGate } from './resume-gate.ts'
+import { TickQueue } from './tick-queue.ts'
 import { TokenRates } from './token-rates.ts'
 
 export const streamsMax = 32
@@ -35,6 +36,7 @@ export class Gateway {
   readonly metrics: RequestMetrics
   readonly rates: TokenRates
   readonly resumeGate: ResumeGate
+  readonly queue: TickQueue
   readonly dataRequests: FairShare
   /** Separate from the data requests, so that an overloaded node still answers its operator. */
   readonly adminRequests: FairShare
@@ -62,6 +64,7 @@ export class Gateway {
     this.metrics = new RequestMetrics(statistics)
     this.rates = new TokenRates(clock)
     this.resumeGate = new ResumeGate(environment, admission)
+    this.queue = new TickQueue(clock)
 
     const share = (rules: FairShare['rules']) => new FairShare(rules, clock, timers)
     // A request that is running is never evicted.

@@ -5,7 +5,7 @@ import { type GatewayOperation, requestTreatments } from './request-treatments.t
 
 export type RequestStatistics = Pick<
   StatisticsApi,
-  'registry' | 'countResponse' | 'observeLoad' | 'observeForeground'
+  'registry' | 'countResponse' | 'observeLoad' | 'observeForeground' | 'countShed' | 'countProblem'
 >
 
 /** Counts responses and measures the latency of data requests, up to the start of the response. */
@@ -22,6 +22,19 @@ export class RequestMetrics {
       buckets: [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10],
       registers: [statistics.registry]
     })
+  }
+
+  /** Records a request that was abandoned or refused before it had a ticket. It has no latency. */
+  recordUnread(operation: GatewayOperation, status: number): void {
+    const statistics = this.#statistics
+    const { isData, isRead } = requestTreatments[operation]
+    statistics.countResponse(operation, status)
+    if (!isData) return
+    const errors = Number(status >= 500)
+    statistics.observeLoad({ reads: Number(isRead), writes: Number(!isRead), errors }, null)
+    if (errors === 0) return
+    statistics.countProblem('overloaded')
+    statistics.countShed()
   }
 
   /**

@@ -134,6 +134,8 @@ function checkHead(request: FastifyRequest, rules: RouteRules): void {
   const refusal = authorizeCall(call, role, scope)
   if (refusal !== null) throw refusal
   checkRequest(call)
+  const overload = call.ticket.checkQueue()
+  if (overload !== null) throw overload
   if (refusesIdempotencyKey && 'idempotency-key' in call.request.headers) {
     const message =
       'only a write of consistent keys can honour an Idempotency-Key, so nothing was changed: leave the header out. In a batch, give each operation an idempotencyKey'

@@ -3,7 +3,7 @@ import Fastify from 'fastify'
 import { unescapePath } from '../../core/escaped-path.ts'
 import type { NodeApi } from '../api/node-api.ts'
 import type { Gateway } from '../gateway/gateway.ts'
-import type { SharedPort } from '../process/shared-port.ts'
+import type { ClientPort } from '../process/client-port.ts'
 import type { SupervisorLink } from '../process/supervisor-link.ts'
 import { givenContextCharactersMax } from '../quorum/signed-context.ts'
 import type { TlsEndpoint } from '../tls/endpoint.ts'
@@ -13,6 +13,7 @@ import { onClientError } from './connections/malformed-request.ts'
 import { afterEarlierRequests } from './connections/pipelining.ts'
 import { stalledSocketMs } from './connections/socket-timeout.ts'
 import { answerExpectation } from './connections/unread-body.ts'
+import { refuseEarly } from './connections/early-refusal.ts'
 import { allowOrigins } from './cors.ts'
 import { hostCheck } from './cross-origin-checks.ts'
 import { guardRoutes, refuseUnrouted } from './guard-routes.ts'
@@ -46,7 +47,7 @@ export interface HttpServer {
   /** The bound address, with the actual port. */
   readonly address: string
   /** The port that the processes of the host share, still closed. Null if the node runs alone. */
-  readonly sharedPort: SharedPort | null
+  readonly sharedPort: ClientPort | null
   /** Stops accepting connections, and gives the requests in flight up to `drainMs` to finish. */
   close(drainMs: number): Promise<void>
 }
@@ -95,7 +96,7 @@ export async function startHttpServer(
   const sharedAddress = supervisor?.assignment.sharedHttp ?? null
   const listener = new HttpListener(app.server, gateway, tls, sharedAddress)
   return {
-    address: await listener.listen(config.node.http),
+    address: await listener.listen(),
     sharedPort: listener.sharedPort,
     close: (drainMs) => listener.close(drainMs, () => app.close())
   }
@@ -106,10 +107,11 @@ function createApp(http: HttpContext): App {
   const noCompiler = (): never => {
     throw new Error('a route was registered without a schema compiler')
   }
+  const idOf = requestIds(nodeId)
   return Fastify({
-    serverFactory: (route) => createNodeServer(http, route),
+    serverFactory: (route) => createNodeServer(http, route, idOf),
     rewriteUrl: ({ url = '' }) => unescapePath(url),
-    genReqId: requestIds(nodeId),
+    genReqId: idOf,
     clientErrorHandler: onClientError,
     frameworkErrors: (error, _request, reply) => refuseUnrouted(http, reply, error),
     return503OnClosing: false,
@@ -124,7 +126,11 @@ function createApp(http: HttpContext): App {
 }
 
 /** Returns a server that passes the requests of each connection to `route`, one after the other. */
-function createNodeServer({ environment, gateway }: HttpContext, route: RequestListener): Server {
+function createNodeServer(
+  { environment, gateway }: HttpContext,
+  route: RequestListener,
+  idOf: (request: IncomingMessage) => string
+): Server {
   const { limits, http } = environment.config
   const encodedKeyBytes = limits.maxKeyBytes * charactersPerKeyByte
   const options = {
@@ -137,7 +143,9 @@ function createNodeServer({ environment, gateway }: HttpContext, route: RequestL
     maxHeaderSize: keysPerHead * encodedKeyBytes + givenContextCharactersMax + otherHeadBytes
   }
   const serve: RequestListener = (request, response) =>
-    afterEarlierRequests(response, gateway.memory, () => route(request, response))
+    afterEarlierRequests(response, gateway.memory, () => {
+      if (!refuseEarly(gateway, response, () => idOf(request))) route(request, response)
+    })
   const server = createServer(options, serve).setTimeout(stalledSocketMs + http.defaultTimeoutMs)
   // Without this listener, Node.js refuses an unknown expectation itself, with no body.
   server.on('checkExpectation', serve)

@@ -91,6 +91,7 @@ function sendFailure(reply: FastifyReply, failure: RequestFailure, thrown: unkno
   else if (code === 'internal')
     environment.log.error({ ...call.describe(), error: thrown }, 'a request failed')
   else environment.log.debug({ requestId: call.id, code }, 'a request was refused')
+  if (!call.isConnected) return
   void discardBody(call.response).then(() => {
     if (call.response.headersSent) {
       call.response.destroy()

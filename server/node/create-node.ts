@@ -187,7 +187,7 @@ function exposeMetrics(node: Node, { isSalvaged }: NodePorts): void {
     () => storageMetrics({ store, disk, space, throttle }),
     () => damageMetrics(repair.scrub, isSalvaged ? clock.now() - lifecycle.uptimeMs : null),
     () => peerMetrics(cluster, peers, requests.reads),
-    () => speedMetrics(node.id, node.health),
+    () => speedMetrics(node.id, node.health, node.overview),
     () => tlsMetrics(node.tls, clock),
     () => atomicMetrics(node.atomic),
     () => consistentMetrics(requests.commands, repair.ballots.catchUps),

@@ -114,6 +114,7 @@ function statisticsOf({ metrics, overview, foreground, cluster }: Node): Statist
     countTokenRefusals: (tokenName, count) => usage.tokenRefusals.add(tokenName, count),
     countTokenBytes: (tokenName, bytes) => usage.tokenBytes.add(tokenName, bytes),
     observeLoad: (counts, durationMs) => overview.load.observe(counts, durationMs),
+    countShed: () => overview.load.countShed(),
     observeForeground: (durationMs) => foreground.observe(durationMs),
     observeKey: (kind, bucket, key) => overview.hotKeys.observe(bucket, key, kind === 'read'),
     addSlowRequest: (record) => overview.slowRequests.add(record)

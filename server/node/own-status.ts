@@ -148,6 +148,7 @@ export class OwnStatus {
     requestsPerSecond,
     hotKeys,
     p99Ms,
+    shedShare,
     transactionsAcrossKeys
   }: NodeLoad): NodeStatus['figures'] {
     const { ports, storage, network, repair, hints, metrics } = this.#sources
@@ -168,6 +169,7 @@ export class OwnStatus {
         syncMs,
         linkMs,
         p99Ms,
+        ...(shedShare ? { shedShare } : {}),
         slowNodes: slowNodesSeenBy(selfId, health),
         slowLinks: health.slowLinks
       },

@@ -7,9 +7,14 @@ import { formatAddress, parseAddress } from '../config/address.ts'
  * Binds a server, and resolves with its address, which has the actual port. `clients` names them in the error.
  * Errors: `bad_parameter` if the address is malformed, in use, or not local.
  */
-export async function listenOn(server: Server, address: string, clients: string): Promise<string> {
+export async function listenOn(
+  server: Server,
+  address: string,
+  clients: string,
+  backlog = 4096
+): Promise<string> {
   const { host, port } = parseAddress(address)
-  server.listen({ host, port, backlog: 4096 })
+  server.listen({ host, port, backlog })
   await once(server, 'listening').catch((cause: NodeJS.ErrnoException) => {
     const why =
       cause.code === 'EADDRINUSE'

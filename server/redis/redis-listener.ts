@@ -1,11 +1,11 @@
-import { createServer, type Socket } from 'node:net'
+import type { Socket } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { RedisApi } from '../api/redis-api.ts'
 import { formatAddress, parseAddress } from '../config/address.ts'
 import type { Config } from '../config/schema.ts'
 import { ConnectionSlot } from '../gateway/connection-slot.ts'
 import type { Gateway } from '../gateway/gateway.ts'
-import { listenOn } from '../process/listen.ts'
-import { SharedPort } from '../process/shared-port.ts'
+import { ClientPort, lastRequestsMs } from '../process/client-port.ts'
 import { clientCertificateProblem } from '../tls/client-certificate.ts'
 import { RedisConnection } from './connection/redis-connection.ts'
 import { Databases } from './databases.ts'
@@ -24,13 +24,12 @@ const socketOptions = {
 
 /** Accepts the connections of Redis clients. */
 export class RedisListener {
-  /** The processes of a host open this port instead of calling `listen`. Null without `redis.listen`. */
-  readonly sharedPort: SharedPort | null
+  /** The processes of a host open this port together, instead of calling `listen`. Null without `redis.listen`. */
+  readonly port: ClientPort | null
   readonly #gateway: Gateway
   readonly #tls: RedisApi['tls']
   readonly #services: CommandServices
   readonly #sessions = new Set<Session>()
-  readonly #listener = createServer(socketOptions, (socket) => this.#accept(socket))
   /** The connection is null during a TLS handshake. */
   readonly #sockets = new Map<Socket, RedisConnection | null>()
 
@@ -51,10 +50,16 @@ export class RedisListener {
       reportFailure: (thrown) => reportFailure(thrown, statistics, log)
     }
     const address = config.redis.listen
-    this.sharedPort =
+    this.port =
       address === null
         ? null
-        : new SharedPort(address, socketOptions, (socket) => this.#accept(socket))
+        : new ClientPort({
+            address,
+            socketOptions,
+            queue: gateway.queue,
+            accept: (socket) => this.#accept(socket),
+            onError: ({ message }) => log.warn({ reason: message }, 'cannot accept a Redis client')
+          })
     if (address !== null) sharedTables.publishAddress(advertisedAddress(config, address))
     statistics.exposeGauges(() => ({
       anneal_redis_connections: ['Open connections of Redis clients', this.#sockets.size],
@@ -68,18 +73,15 @@ export class RedisListener {
 
   /** Does nothing without `redis.listen`. Errors: AnnealError if the address cannot be bound. */
   async listen(): Promise<void> {
-    const { config, log } = this.#services.environment
-    const address = config.redis.listen
-    if (address === null) return
-    await listenOn(this.#listener, address, 'Redis clients')
-    this.#listener.on('error', ({ message }) =>
-      log.warn({ reason: message }, 'cannot accept a Redis client')
-    )
+    await this.port?.openAlone('Redis clients')
   }
 
   /** Stops accepting connections, and gives the commands in flight up to `drainMs` to finish. */
   async close(drainMs: number): Promise<void> {
-    this.#listener.close()
+    const deadlineMs = performance.now() + drainMs
+    const graceMs = Math.min(lastRequestsMs, drainMs / 4)
+    await this.port?.close(graceMs)
+    if (this.#sockets.size > 0) await sleep(graceMs)
     const closed = [...this.#sockets.keys()].map(
       (socket) => new Promise((done) => socket.once('close', done))
     )
@@ -87,15 +89,19 @@ export class RedisListener {
       if (connection === null) socket.destroy()
       else connection.drain()
     }
-    const timer = setTimeout(() => {
-      for (const socket of this.#sockets.keys()) socket.destroy()
-    }, drainMs)
+    const timer = setTimeout(
+      () => {
+        for (const socket of this.#sockets.keys()) socket.destroy()
+      },
+      Math.max(0, deadlineMs - performance.now())
+    )
     await Promise.all(closed)
     clearTimeout(timer)
   }
 
   #accept(socket: Socket): void {
     socket.on('error', () => {})
+    const { queue } = this.#gateway
     const place = ConnectionSlot.take(socket, this.#gateway.connections)
     if (place === null) return turnAway(socket, 'ERR max number of clients reached')
     this.#sockets.set(socket, null)
@@ -103,7 +109,10 @@ export class RedisListener {
     const serve = (stream: Socket) => this.#serve(socket, stream, place)
     if (this.#tls === null) return serve(socket)
     const plainReply = '-ERR this port takes only TLS: use a URL that starts with rediss://\r\n'
-    this.#tls.accept(socket, serve, { plainReply, takeTurn: () => place.handshakeTurn() })
+    this.#tls.accept(socket, serve, {
+      plainReply,
+      takeTurn: (begin) => queue.queueHandshake(place.party, begin)
+    })
   }
 
   /** `stream` carries the commands. It is the TCP `socket` itself, or the TLS socket on top of it. */

@@ -82,8 +82,8 @@ export class Session implements Caller {
   /** Whether the client can still be waiting for its replies. */
   get isConnected(): boolean {
     if (!this.socket.writable) return false
-    // A client may close its side and still read. After a process pause, it has more likely given up.
-    return !this.socket.readableEnded || !this.#gateway.admission.wasPaused()
+    // A client may close its side and still read. If the node is behind, it has more likely given up.
+    return !this.socket.readableEnded || !this.#gateway.queue.isBehind
   }
 
   get ageMs(): number {

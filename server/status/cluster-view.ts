@@ -13,7 +13,7 @@ export type NodeLoad = Pick<
   NodeFigures,
   'cpu' | 'requestsPerSecond' | 'hotKeys' | 'transactionsAcrossKeys'
 > &
-  Pick<NodeSpeed, 'p99Ms'>
+  Pick<NodeSpeed, 'p99Ms' | 'shedShare'>
 export type PeerLedger = Plain<schema.NodeLedger_Peer>
 export type RunningRepair = Plain<schema.RunningRepair>
 export type HistoryEntry = Plain<schema.HistoryEntry>

@@ -1,7 +1,7 @@
 import { messageOf } from '../../core/errors.ts'
 import type { NodeEnvironment } from '../api/environment.ts'
 import type { HealthApi, SupervisedApi } from '../api/health-api.ts'
-import type { SharedPort } from '../process/shared-port.ts'
+import type { ClientPort } from '../process/client-port.ts'
 import type { ProcessReport, ProcessStanding, SupervisorLink } from '../process/supervisor-link.ts'
 
 /** Readiness has no event, so it is polled: often while the node is not ready, and rarely afterwards. */
@@ -13,7 +13,7 @@ export class SupervisedNode {
   readonly #health: HealthApi
   readonly #member: SupervisedApi
   readonly #link: SupervisorLink
-  readonly #ports: readonly SharedPort[]
+  readonly #ports: readonly ClientPort[]
   #timer: NodeJS.Timeout | undefined
   /** The steps run one after the other, because a port takes time to open and to close. */
   #steps = Promise.resolve()
@@ -25,7 +25,7 @@ export class SupervisedNode {
     health: HealthApi,
     member: SupervisedApi,
     link: SupervisorLink,
-    ports: readonly SharedPort[]
+    ports: readonly ClientPort[]
   ) {
     this.#environment = environment
     this.#health = health
@@ -67,7 +67,7 @@ export class SupervisedNode {
   }
 
   /** The next step tries again after a failure. */
-  #open(port: SharedPort): Promise<void> {
+  #open(port: ClientPort): Promise<void> {
     return port.open().catch((thrown: unknown) => {
       const fields = { address: port.address, reason: messageOf(thrown) }
       this.#environment.log.error(

@@ -11,7 +11,7 @@ import type { Assignment, SiblingCall } from '../process/supervisor-link.ts'
 import { Child, type ChildOwner, type Ending } from './child.ts'
 import { chooseListeners } from './choose-listeners.ts'
 import { foundingSettingsOf, leftMark } from './host-plan.ts'
-import { claimSharedPort } from './port-claim.ts'
+import { claimPort } from '../process/port-claim.ts'
 
 /**
  * Runs the processes of a host until SIGTERM or SIGINT, and resolves with the exit code.
@@ -26,7 +26,7 @@ export async function supervise(
   if (first === undefined) return 0
   const { config, sharedHttp, surplus } = first
   const redis = config.redis.listen
-  for (const address of [sharedHttp, redis]) if (address !== null) await claimSharedPort(address)
+  for (const address of [sharedHttp, redis]) if (address !== null) await claimPort(address)
   const log = createLog({
     level: config.log.level,
     pretty: config.log.pretty,

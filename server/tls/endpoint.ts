@@ -22,8 +22,8 @@ export interface TlsEndpointOptions {
 interface AcceptOptions {
   /** Is sent to a connection without TLS before it is refused. Other refused connections are closed without a reply. */
   readonly plainReply?: string
-  /** Resolves when the handshake may begin. */
-  readonly takeTurn?: () => Promise<void>
+  /** Calls `begin` when the handshake may begin. That returns false if the connection has ended. */
+  readonly takeTurn?: (begin: () => boolean) => void
 }
 
 /** A dialed node was reached, but TLS failed because one side is misconfigured. */
@@ -63,7 +63,7 @@ export class TlsEndpoint {
   accept(
     socket: Socket,
     serve: (ready: Socket) => void,
-    { plainReply, takeTurn = () => Promise.resolve() }: AcceptOptions = {}
+    { plainReply, takeTurn = queueMicrotask }: AcceptOptions = {}
   ): void {
     const timer = setTimeout(() => socket.destroy(), handshakeTimeoutMs).unref()
     socket.on('error', () => {}).once('close', () => clearTimeout(timer))
@@ -80,7 +80,15 @@ export class TlsEndpoint {
       }
       socket.unshift(first)
       if (first[0] === handshakeRecord) {
-        void takeTurn().then(() => this.#pace(socket, (secure) => ready('tls', secure)))
+        // A stream shows its end only when all its bytes have been read.
+        const hello: Buffer = socket.read()
+        takeTurn(() => {
+          if (socket.readableEnded) socket.destroy()
+          if (socket.destroyed) return false
+          socket.unshift(hello)
+          this.#pace(socket, (secure) => ready('tls', secure))
+          return true
+        })
       } else if (
         this.options.listener === 'peer' &&
         this.options.allowPlain &&

@@ -169,6 +169,16 @@ groups:
           description: '{{ $value | humanize }} requests per second ended with quorum_unavailable or timeout.'
           runbook: docs/how-to/alerts.md#annealquorumfailures
 
+      - alert: AnnealNodeOverloaded
+        expr: max without (node) (label_replace(anneal_http_shed_ratio, "instance", "$1", "host", "(.+)")) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.instance }} is overloaded'
+          description: 'It does not serve {{ $value | humanizePercentage }} of its requests. Send fewer, spread the clients over all nodes, or add processes or nodes.'
+          runbook: docs/how-to/alerts.md#annealnodeoverloaded
+
       - alert: AnnealRepairAge
         # 20 times the default of repair.intervalMs. Pairs that were never compared count as infinitely old.
         expr: >-

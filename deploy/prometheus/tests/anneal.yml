@@ -181,6 +181,24 @@ tests:
               description: '10 keys per second are found to differ.'
               runbook: docs/how-to/alerts.md#annealdivergencegrowing
 
+  - interval: 15s
+    input_series:
+      - series: 'anneal_http_shed_ratio{job="anneal", instance="a"}'
+        values: '0.4x20 0x20'
+      - series: 'anneal_http_shed_ratio{job="anneal", instance="b"}'
+        values: '0x14 0.9 0.9 0x24'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: AnnealNodeOverloaded
+        exp_alerts:
+          - exp_labels: { severity: critical, job: anneal, instance: a }
+            exp_annotations:
+              summary: 'a is overloaded'
+              description: 'It does not serve 40% of its requests. Send fewer, spread the clients over all nodes, or add processes or nodes.'
+              runbook: docs/how-to/alerts.md#annealnodeoverloaded
+      - eval_time: 7m
+        alertname: AnnealNodeOverloaded
+
   - interval: 1m
     input_series:
       - series: 'anneal_storage_throttled_seconds_total{job="anneal", instance="a"}'

@@ -1,22 +1,20 @@
 import type { Server } from 'node:http'
-import { createServer, type Socket } from 'node:net'
+import type { Socket } from 'node:net'
 import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises'
 import { ConnectionSlot } from '../../gateway/connection-slot.ts'
 import type { Gateway } from '../../gateway/gateway.ts'
-import { listenOn } from '../../process/listen.ts'
-import { acceptBacklog, SharedPort } from '../../process/shared-port.ts'
+import { ClientPort, lastRequestsMs } from '../../process/client-port.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
 import { type HttpConnection, registerConnection } from './http-connection.ts'
 import { closingResponse, refuseOverdueRequest } from './malformed-request.ts'
 import { type ArrivalLimits, RequestArrival } from './request-arrival.ts'
+import { screenConnection } from './early-refusal.ts'
 
 /** The options with which `node:http` accepts its own connections. */
 const socketOptions = { allowHalfOpen: true, noDelay: true }
 const pollMs = 20
 const headersMsMax = 10_000
 const timeoutCheckMsMax = 1000
-/** How long the drain waits for further requests. A busy client sends its next one within this time. */
-const lastRequestsMs = 200
 /** The share of the drain time that may be spent on accepting connections. */
 const acceptingShare = 0.2
 const httpsOnly = 'this port takes only HTTPS: use a URL that starts with https://'
@@ -28,17 +26,17 @@ const httpsOnly = 'this port takes only HTTPS: use a URL that starts with https:
  */
 export class HttpListener {
   /** The port that the processes of the host share, still closed. Null if the node runs alone. */
-  readonly sharedPort: SharedPort | null
+  readonly sharedPort: ClientPort | null
   readonly #server: Server
   readonly #gateway: Gateway
   readonly #tls: TlsEndpoint | null
-  readonly #ownPort = createServer(socketOptions, (socket) => this.#accept(socket, null))
+  readonly #ownPort: ClientPort
   /** The open TCP sockets, and the TLS sockets above them. */
   readonly #sockets = new Set<Socket>()
   /** The connections that the HTTP server has got, until they close or time out. */
   readonly #served = new Map<Socket, HttpConnection>()
   #timeoutChecks: NodeJS.Timeout | undefined
-  #acceptedCount = 0
+  #stallChecks: NodeJS.Timeout | undefined
 
   constructor(
     server: Server,
@@ -49,24 +47,29 @@ export class HttpListener {
     this.#server = server
     this.#gateway = gateway
     this.#tls = tls
-    this.sharedPort =
-      sharedAddress === null
-        ? null
-        : new SharedPort(sharedAddress, socketOptions, (socket) =>
-            this.#accept(socket, this.sharedPort)
-          )
+    const { config, log } = gateway.environment
+    const portAt = (address: string): ClientPort => {
+      const port = new ClientPort({
+        address,
+        socketOptions,
+        queue: gateway.queue,
+        accept: (socket) => this.#accept(socket, port === this.#ownPort ? null : port),
+        onError: ({ message }) => log.warn({ reason: message }, 'cannot accept an HTTP client')
+      })
+      return port
+    }
+    this.#ownPort = portAt(config.node.http)
+    this.sharedPort = sharedAddress === null ? null : portAt(sharedAddress)
   }
 
   /** Resolves with the bound address, which has the actual port. Errors: AnnealError if the address cannot be bound. */
-  async listen(address: string): Promise<string> {
-    const bound = await listenOn(this.#ownPort, address, 'HTTP')
-    this.#ownPort.on('error', ({ message }) =>
-      this.#gateway.environment.log.warn({ reason: message }, 'cannot accept an HTTP client')
-    )
+  async listen(): Promise<string> {
+    const bound = await this.#ownPort.openAlone('HTTP')
     const requestMs = this.#gateway.environment.config.http.requestTimeoutMs
     const limits = { headersMs: Math.min(headersMsMax, requestMs), requestMs }
     const intervalMs = Math.ceil(Math.min(timeoutCheckMsMax, requestMs / 10))
     this.#timeoutChecks = setInterval(() => this.#refuseOverdue(limits), intervalMs).unref()
+    this.#stallChecks = this.#gateway.queue.watchForStalls()
     return bound
   }
 
@@ -76,9 +79,8 @@ export class HttpListener {
    */
   async close(drainMs: number, endStreams: () => Promise<unknown>): Promise<void> {
     const deadlineMs = performance.now() + drainMs
-    await acceptBacklog(() => this.#acceptedCount, performance.now() + drainMs * acceptingShare)
     // Idle connections stay open for now: a client whose request is already on the wire would not learn its outcome.
-    const closed = new Promise((resolve) => this.#ownPort.close(resolve))
+    await this.#ownPort.close(drainMs * acceptingShare)
     const lastRequestMs = Math.min(performance.now() + lastRequestsMs, deadlineMs)
     await waitWhile(() => this.#sockets.size > 0, lastRequestMs)
     // A busy process may not have read those last requests yet.
@@ -90,18 +92,19 @@ export class HttpListener {
     this.#closeIdleConnections()
     await waitWhile(() => this.#sockets.size > 0, deadlineMs)
     for (const socket of this.#sockets) socket.destroy()
-    await closed
+    await waitWhile(() => this.#sockets.size > 0, Infinity)
+    clearInterval(this.#stallChecks)
   }
 
-  #accept(socket: Socket, sharedPort: SharedPort | null): void {
-    this.#acceptedCount++
+  #accept(socket: Socket, sharedPort: ClientPort | null): void {
+    const { queue } = this.#gateway
     const slot = ConnectionSlot.take(socket, this.#gateway.connections)
     if (slot === null) {
       socket.destroy()
       return
     }
     this.#track(socket)
-    const isDraining = () => !this.#ownPort.listening || sharedPort?.isOpen === false
+    const isDraining = () => !this.#ownPort.isOpen || sharedPort?.isOpen === false
     const serve = (ready: Socket) => {
       if (ready !== socket) this.#track(ready)
       const arrival = new RequestArrival(ready, performance.now())
@@ -119,9 +122,15 @@ export class HttpListener {
       // This event is the documented way to pass a connection to an HTTP server.
       this.#server.emit('connection', ready)
     }
-    if (this.#tls === null) return serve(socket)
+    if (this.#tls === null) {
+      if (!queue.isBehind) return serve(socket)
+      return screenConnection(this.#gateway, socket, slot.party, () => serve(socket))
+    }
     const plainReply = closingResponse({ code: 'bad_request', message: httpsOnly })
-    this.#tls.accept(socket, serve, { plainReply, takeTurn: () => slot.handshakeTurn() })
+    this.#tls.accept(socket, serve, {
+      plainReply,
+      takeTurn: (begin) => queue.queueHandshake(slot.party, begin)
+    })
   }
 
   #track(socket: Socket): void {

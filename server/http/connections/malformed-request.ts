@@ -54,7 +54,12 @@ function refuse(socket: Socket, failure: RequestFailure): void {
     })
     return
   }
-  socket.end(closingResponse(failure))
+  endWith(socket, closingResponse(failure))
+}
+
+/** Sends the last bytes of a connection. */
+export function endWith(socket: Socket, response: string): void {
+  socket.end(response)
   // Closing at once could lose the response, but a client that keeps sending must not stay connected.
   const timer = setTimeout(() => socket.destroy(), lingerMs)
   socket.once('close', () => clearTimeout(timer))
@@ -64,8 +69,9 @@ function refuse(socket: Socket, failure: RequestFailure): void {
 export function closingResponse(failure: RequestFailure): string {
   const problem = problemOf(failure)
   const body = JSON.stringify(problem)
+  const retry = problem.status === 503 ? 'Retry-After: 1\r\n' : ''
   return (
     `HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status]}\r\nContent-Type: ${problemType}\r\n` +
-    `Content-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${body}`
+    `${retry}Content-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${body}`
   )
 }

@@ -6,7 +6,7 @@ import type { KeysApi } from '../../api/data-api.ts'
 import type { StatisticsApi } from '../../api/gateway-api.ts'
 import type { KeyView, WriteReply, WriteRequest } from '../../data/data-request.ts'
 import type { AuditLog } from '../../gateway/audit-log.ts'
-import { joinBatch, requestsPerTick } from '../../gateway/tick-batching.ts'
+import { requestsPerTick } from '../../gateway/tick-queue.ts'
 import type { FairShare } from '../../process/fair-share.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { App } from '../http-context.ts'
@@ -146,7 +146,7 @@ class BatchRun {
       }
       if (results.length === operations.length) break
       // The reads finish before more operations start, because their values take memory.
-      await Promise.all([joinBatch(ticket.party, 1), ...reads])
+      await Promise.all([ticket.nextTurn(), ...reads])
       // The remaining operations are refused if the access token has expired or has been revoked.
       ticket.reauthenticate()
     }

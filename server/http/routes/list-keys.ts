@@ -7,7 +7,6 @@ import { answerHeadBytesMax, mebi } from '../../../core/limits.ts'
 import type { NodeApi } from '../../api/node-api.ts'
 import type { RequestOptions, Started } from '../../data/data-request.ts'
 import type { ListedPage } from '../../data/list-keys.ts'
-import { joinBatch } from '../../gateway/tick-batching.ts'
 import { costOfKeys } from '../../gateway/token-rates.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import type { HttpCall } from '../http-call.ts'
@@ -133,7 +132,7 @@ async function readValues(
   while (done < entries.length) {
     if (done > 0) {
       // Reads from the row cache never yield to the event loop, so the page waits here to let other requests run.
-      await joinBatch(call.ticket.party, 1)
+      await call.ticket.nextTurn()
       if (clock.monotonic() > endMs) return upToDone()
     }
     const some = entries.slice(done, done + readsAtOnce).map(({ key }) => read(keyText(key)))

@@ -159,7 +159,11 @@ export function peerMetrics(
 }
 
 /** The metrics of slow nodes. A node also reports its slow peers, because a slow node may miss its own scrape. */
-export function speedMetrics(selfId: string, health: Health): MetricTable {
+export function speedMetrics(
+  selfId: string,
+  health: Health,
+  { load }: OverviewService
+): MetricTable {
   // Samples with equal labels add up, so these only make the node's own series exist.
   const zeros = ownSymptoms.map((symptom) => [[selfId, symptom], 0] as const)
   const slow = slowNodesSeenBy(selfId, health).map(({ id, symptom }) => [[id, symptom], 1] as const)
@@ -169,6 +173,10 @@ export function speedMetrics(selfId: string, health: Health): MetricTable {
       [...zeros, ...slow],
       'member',
       'symptom'
+    ],
+    anneal_http_shed_ratio: [
+      'The share of the latest data requests that this node has shed; 0 unless it is overloaded',
+      load.current.shedShare
     ],
     anneal_link_round_trip_seconds: [
       'The median of the round trips of this node to its peers',

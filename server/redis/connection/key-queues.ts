@@ -212,6 +212,10 @@ export class KeyQueues {
       const starting = ticket.untilStarted()
       if (starting !== null) await starting
       ticket.checkReady()
+      // A pipeline is held back instead, because its connection reads no further.
+      const overload = this.length === 1 ? ticket.checkQueue() : null
+      if (overload !== null)
+        throw new AnnealError(overload.code, overload.message, overload.details)
       // After the client has disconnected, its pipeline could otherwise read gigabytes or run scripts for minutes in vain.
       if ((isReadOnly || scriptLists > 0) && session.socket.destroyed)
         throw notReady('the client has disconnected')

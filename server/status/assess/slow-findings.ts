@@ -3,7 +3,7 @@ import { names } from '../../../core/wording.ts'
 import { describeSlowness, type Slowness } from '../../health/slowness.ts'
 import type { Finding } from '../schemas.ts'
 import { finding } from './finding.ts'
-import type { Liveness } from './liveness.ts'
+import type { AnsweredMember, Liveness } from './liveness.ts'
 
 const diskAdvice =
   'check its disk with `iostat -x` and `dmesg`, and look for other programs that use the disk'
@@ -16,9 +16,22 @@ const adviceBySymptom: Record<Slowness['symptom'], string> = {
   answers: 'the node reports no cause itself, so check its log and its links to the other members'
 }
 
-/** Reports the slow members and the slow links. */
+/** Reports the slow members, the slow links and the overloaded members. */
 export function slowFindings(liveness: Liveness): Finding[] {
-  return [...memberFindings(liveness), ...linkFindings(liveness)]
+  return [...memberFindings(liveness), ...linkFindings(liveness), ...overloadFindings(liveness)]
+}
+
+/** Reports each host that sheds requests, with the share of its worst process. */
+function overloadFindings({ answered, hosts }: Liveness): Finding[] {
+  const advice =
+    'send fewer requests, spread the clients over all nodes, or add processes or nodes. A restart does not help'
+  const shareOf = ({ figures }: AnsweredMember) => figures.speed?.shedShare ?? 0
+  const overloaded = answered.filter((member) => shareOf(member) > 0)
+  return [...Map.groupBy(overloaded, ({ id }) => hosts.hostOf(id))].map(([host, members]) => {
+    const percent = Math.ceil(100 * Math.min(1, shareOf(maxBy(members, shareOf))))
+    const text = `${host} is overloaded: it has not served ${percent}% of its latest requests`
+    return finding('problem', 'speed', text, advice)
+  })
 }
 
 /** Reports the slow links. Each is a problem, because the quorums would depend on it after one more fault. */

@@ -1,4 +1,4 @@
-import { sum } from '../../../core/lists.ts'
+import { sum, sumOf } from '../../../core/lists.ts'
 import { getOrCreate } from '../../../core/maps.ts'
 import type { LoadStep } from '../cluster-view.ts'
 import type { ClusterLoad } from '../schemas.ts'
@@ -27,24 +27,35 @@ export const loadStepSeconds = 10
 export const loadKeptSeconds = 6 * 3600
 /** The number of latency classes. There are two for each doubling, from 0.125 ms to 23 s. */
 const latencyClasses = 36
+/** A node is overloaded if it has shed that much in this many ticks. */
+const shedMin = { requests: 20, share: 0.01 }
+const shedTicks = 4
 
 /** Keeps the load of this node over the last hours, in memory. */
 export class LoadRecorder {
   /** The load between the last two ticks. */
-  current = { cpu: 0, requestsPerSecond: 0, p99Ms: 0 }
+  current = { cpu: 0, requestsPerSecond: 0, p99Ms: 0, shedShare: 0 }
   readonly #samples = new Map<number, LoadSums>()
   #open = noSums(0)
   #last: Meters | null = null
+  #shed = 0
+  /** The data requests of the last ticks, and how many of them the node has shed. */
+  #recent: { readonly requests: number; readonly shed: number }[] = []
 
-  /** Records one data request. */
-  observe({ reads, writes, errors }: LoadCounts, durationMs: number): void {
+  /** Records one data request. A request that was never read has no duration. */
+  observe({ reads, writes, errors }: LoadCounts, durationMs: number | null): void {
     const open = this.#open
     open.reads += reads
     open.writes += writes
     open.errors += errors
+    if (durationMs === null) return
     const wanted = Math.ceil(2 * Math.log2(durationMs * 8))
     const latency = Math.max(0, Math.min(latencyClasses - 1, wanted))
     open.latencies[latency] = (open.latencies[latency] ?? 0) + 1
+  }
+
+  countShed(): void {
+    this.#shed++
   }
 
   /** Records the load since the previous tick. */
@@ -58,7 +69,18 @@ export class LoadRecorder {
     open.hintSeconds = (meters.hints * elapsedMs) / 1000
     open.cpuSeconds = (meters.cpuMs - last.cpuMs) / 1000
     open.diskUsed = meters.diskUsed
+    const latest = { requests: open.reads + open.writes, shed: this.#shed }
+    this.#recent = [...this.#recent, latest].slice(-shedTicks)
+    this.#shed = 0
+    const shed = sumOf(this.#recent, (tick) => tick.shed)
+    const share =
+      shed /
+      Math.max(
+        shed,
+        sumOf(this.#recent, (tick) => tick.requests)
+      )
     this.current = {
+      shedShare: shed >= shedMin.requests && share >= shedMin.share ? share : 0,
       cpu: (meters.cpuMs - last.cpuMs) / elapsedMs,
       requestsPerSecond: ((open.reads + open.writes) * 1000) / elapsedMs,
       p99Ms: percentileMs(open.latencies, 0.99) ?? 0

@@ -148,6 +148,8 @@ test('listings, batches and the time of an upload do not pace repair', () => {
     registry: new Registry(),
     countResponse: () => {},
     observeForeground: (ms) => observed.push(ms),
+    countProblem: () => {},
+    countShed: () => {},
     observeLoad: () => {}
   }
   const metrics = new RequestMetrics(parts)

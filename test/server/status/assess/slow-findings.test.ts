@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { LoadRecorder } from '../../../../server/status/collect/load-recorder.ts'
 import { describeCluster } from '../../../../server/status/describe-cluster.ts'
 import { type FakeNode, fakeView } from '../fake-view.ts'
 
@@ -52,4 +53,23 @@ test('the healthy members are not blamed for pausing their repair', () => {
   const busy = { facts: { repairState: 'paused', repairReason: 'paused: requests are slow' } }
   assert.match(textsOf(busy, busy, {}).join(), /no background repair runs on n1 and n2/)
   assert.deepEqual(textsOf(busy, busy, reports('sync', 700)), [slowDisk])
+})
+
+test('a node that sheds requests is named as overloaded, until some seconds after the last', () => {
+  const load = new LoadRecorder()
+  let nowMs = 0
+  const textsAfter = (served: number, shed: number) => {
+    load.observe({ reads: served + shed, writes: 0, errors: shed }, null)
+    for (let i = 0; i < shed; i++) load.countShed()
+    nowMs += 2000
+    load.tick({ nowMs, cpuMs: 0, rowsRepaired: 0, hints: 0, diskUsed: 0 })
+    const speed = { syncMs: 1, linkMs: 1, slowNodes: [], slowLinks: [], ...load.current }
+    return textsOf({}, { figures: { speed } }, {})
+  }
+  assert.deepEqual([textsAfter(0, 0), textsAfter(95, 5)], [[], []])
+  assert.deepEqual(textsAfter(405, 495), [
+    'n2 is overloaded: it has not served 50% of its latest requests'
+  ])
+  const later = Array.from({ length: 4 }, () => textsAfter(100, 0).length)
+  assert.deepEqual(later, [1, 1, 1, 0])
 })

@@ -1,0 +1,132 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { setImmediate as nextTick } from 'node:timers/promises'
+import { loadOf, TickQueue } from '../../../server/gateway/tick-queue.ts'
+import { acceptsPerTick } from '../../../server/process/client-port.ts'
+import { systemClock, systemTimers } from '../../../server/process/system-ports.ts'
+
+const queue = new TickQueue(systemClock)
+
+/** The order of events for requests that arrive in one tick and each send a message at its end. */
+async function orderOf(requests: number, bytes = 0): Promise<string[]> {
+  const order: string[] = []
+  const send = () => order.push('sent')
+  const carryOut = async () => {
+    await queue.join({ group: 'shop', address: 'a' }, loadOf(bytes))
+    order.push('begun')
+    systemTimers.atEndOfTick(send)
+  }
+  const ended = Array.from({ length: requests }, carryOut)
+  for (let tick = 1; tick <= 3; tick++) {
+    await nextTick()
+    order.push(`tick ${tick}`)
+  }
+  await Promise.all(ended)
+  return order
+}
+
+const ticks = ['tick 1', 'tick 2', 'tick 3']
+
+test('a single request runs and sends in the same tick', async () => {
+  assert.deepEqual(await orderOf(1), ['begun', 'sent', ...ticks])
+})
+
+test('all requests of a batch run before anything is sent', async () => {
+  assert.deepEqual(await orderOf(2), ['begun', 'begun', 'sent', 'sent', ...ticks])
+})
+
+test('one batch sends before the next one runs', async () => {
+  const some = (count: number) => [
+    ...Array.from({ length: count }, () => 'begun'),
+    ...Array.from({ length: count }, () => 'sent')
+  ]
+  const expected = [...some(32), 'tick 1', ...some(32), 'tick 2', ...some(6), 'tick 3']
+  assert.deepEqual(await orderOf(70), expected)
+})
+
+test('a large value is written in a tick of its own', async () => {
+  const expected = ['tick 1', 'tick 2', 'tick 3'].flatMap((tick) => ['begun', 'sent', tick])
+  assert.deepEqual(await orderOf(3, 1024 * 1024), expected)
+})
+
+test('the backlog of one access token does not delay another', async () => {
+  const order: string[] = []
+  const join = (group: string) =>
+    queue.join({ group, address: 'a' }, 1).then(() => order.push(group))
+  await Promise.all(['flood', 'flood', 'flood', 'shop'].map(join))
+  assert.deepEqual(order, ['flood', 'shop', 'flood', 'flood'])
+})
+
+const flood = { group: 'flood', address: 'a' }
+const shop = { group: 'shop', address: 'b' }
+
+/** Returns a queue with a clock that the test sets, and a function that adds whole batches of `flood`. */
+function queueAt() {
+  const time = { ms: 0 }
+  const own = new TickQueue({ now: () => time.ms, monotonic: () => time.ms })
+  const fill = (batches: number) => Array.from({ length: batches }, () => own.join(flood, 1))
+  return { own, time, fill }
+}
+
+test('patient clients may queue up, and none of their requests is refused or expires', async () => {
+  const { own, time, fill } = queueAt()
+  const waiting = fill(30)
+  time.ms = 4000
+  assert.equal(own.refuses(flood), false)
+  assert.deepEqual(new Set(await Promise.all(waiting)), new Set(['started']))
+})
+
+test('once a client has given up, the queue takes only what starts within a tenth of a second', async () => {
+  const { own, time, fill } = queueAt()
+  await Promise.all(fill(4))
+  const waiting = fill(4)
+  own.noteUnserved()
+  assert.equal(own.refuses(flood), false)
+  waiting.push(...fill(1))
+  assert.deepEqual([own.refuses(flood), own.refuses(shop)], [true, false])
+  await Promise.all(waiting)
+  assert.equal(own.refuses(flood), false)
+  time.ms = 2000
+  assert.equal(own.isOverloaded, false)
+})
+
+test('the old requests of an overloaded queue end in one tick, and the new ones start in it', async () => {
+  const { own, time, fill } = queueAt()
+  const old = fill(20)
+  time.ms = 600
+  const young = fill(1)
+  own.noteUnserved()
+  const outcomes = await Promise.all([...old, ...young])
+  assert.deepEqual(outcomes, [...Array(20).fill('expired'), 'started'])
+  assert.equal(own.ticks, 1)
+})
+
+test('a client that leaves an empty queue shows no overload', () => {
+  const { own } = queueAt()
+  own.noteUnserved()
+  assert.equal(own.isOverloaded, false)
+})
+
+test('a flood of connections delays a batch by two ticks at most', async () => {
+  const { own, fill } = queueAt()
+  let hasStarted = false
+  void Promise.all(fill(1)).then(() => {
+    hasStarted = true
+  })
+  while (!hasStarted) {
+    for (let i = 0; i < acceptsPerTick; i++) own.noteAccept()
+    await nextTick()
+  }
+  assert.equal(own.ticks, 3)
+})
+
+test('the newest handshakes go first, those without a client take no turn, and requests pass them', async () => {
+  const { own } = queueAt()
+  const begun: number[] = []
+  for (let i = 0; i < 1000; i++) own.queueHandshake(flood, () => i % 100 === 0 && begun.push(i) > 0)
+  await own.join(flood, 1)
+  assert.equal(own.ticks, 1)
+  while (begun.length < 10) await nextTick()
+  assert.deepEqual(begun, [900, 800, 700, 600, 500, 400, 300, 200, 100, 0])
+  assert.ok(own.ticks <= 4)
+})

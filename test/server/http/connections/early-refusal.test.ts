@@ -1,0 +1,39 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { RawConnection } from '../../../support/raw-connection.ts'
+import { nothing, serve } from '../in-process-server.ts'
+
+const get = (path: string, header = '') =>
+  `GET ${path} HTTP/1.1\r\nHost: 127.0.0.1\r\n${header}\r\n`
+
+test('a full queue refuses reads unread, keeps their connection, and lets probes through', async (t) => {
+  const read = t.mock.fn(async () => nothing)
+  const { gateway, url } = await serve(t, 2 ** 24, read)
+  t.mock.getter(gateway.queue, 'isOverloaded', () => true)
+  const refuses = t.mock.method(gateway.queue, 'refuses', () => true)
+  const kept = await RawConnection.open(url)
+  t.after(() => kept.destroy())
+  kept.send(get('/kv/b/k') + get('/kv/b') + get('/livez'))
+  const statuses = (await kept.receivedTimes('ok\n', 1)).match(/(?<=HTTP\/1.1 )\d+/g)
+  assert.deepEqual(statuses, ['503', '503', '200'])
+  const single = (await RawConnection.open(url)).send(get('/kv/b/k', 'Connection: close\r\n'))
+  for (const text of [kept.received, await single.closed()])
+    assert.match(text, /^HTTP\/1.1 503.*retry-after: 1.*"code":"overloaded".*"stored":false/is)
+  assert.equal(read.mock.callCount(), 0)
+
+  refuses.mock.restore()
+  await kept.send(get('/kv/b/k')).receivedTimes('HTTP/1.1 404', 1)
+})
+
+test('a node without a queue runs the request of a client that has closed only its sending side', async (t) => {
+  const wasRead = Promise.withResolvers<void>()
+  const { url } = await serve(t, 2 ** 24, async () => {
+    wasRead.resolve()
+    return nothing
+  })
+  const connection = await RawConnection.open(url, true)
+  t.after(() => connection.destroy())
+  connection.socket.end(get('/kv/b/k'))
+  assert.match(await connection.closed(), /^HTTP\/1.1 404/)
+  await wasRead.promise
+})
