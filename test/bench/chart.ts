@@ -109,7 +109,7 @@ function drawPanel({ title, measurements }: Panel): { svg: string; height: numbe
   return { svg: lines.join('\n'), height: y - layout.line }
 }
 
-function colourOf(store: string): string {
+export function colourOf(store: string): string {
   if (store.startsWith('Anneal')) return '#0b4f9e'
   return store.startsWith('Cassandra') ? '#009e73' : '#e69f00'
 }

@@ -54,7 +54,7 @@ function measureMember(options: CompareOptions, watcher: Watcher): Promise<Membe
 }
 
 /** Confines all threads of a process, and its later children, to a list of cores. */
-function confine(pid: number, cores: string): Promise<string> {
+export function confine(pid: number, cores: string): Promise<string> {
   return runCommand('taskset', '--all-tasks', '--cpu-list', '--pid', cores, String(pid))
 }
 

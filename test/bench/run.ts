@@ -7,6 +7,7 @@ import { registerCompareBench } from './compare/command.ts'
 import { registerFillBench, registerJobsBench } from './fill/command.ts'
 import { registerIllnessBench } from './illness/command.ts'
 import { registerMemberBench } from './member.ts'
+import { registerOverloadBench } from './overload/command.ts'
 import { registerRegionsBench } from './regions/command.ts'
 import { registerRepairBench } from './repair/command.ts'
 import { registerScaleBench } from './scale.ts'
@@ -14,6 +15,7 @@ import { registerScaleBench } from './scale.ts'
 const bench = new Command('npm run bench --')
 registerCompareBench(bench)
 registerIllnessBench(bench)
+registerOverloadBench(bench)
 registerMemberBench(bench)
 registerScaleBench(bench)
 registerBackgroundBench(bench)

@@ -2,6 +2,7 @@ import { execFile } from 'node:child_process'
 import { rmSync } from 'node:fs'
 import { mkdir, mkdtemp } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { build as buildHistogram } from 'hdr-histogram-js'
 import { type ErrorCounts, loadResultOf } from '../../../cli/bench/run-load.ts'
@@ -25,6 +26,14 @@ export interface GoPlan {
   readonly durationMs?: number
 }
 
+/** The fields of that type for an open loop. */
+export interface OpenLoopPlan
+  extends Pick<GoPlan, 'store' | 'addresses' | 'bucket' | 'keys' | 'valueBytes'> {
+  readonly rates: readonly number[]
+  readonly patienceMs: number
+  readonly noKeepAlive?: boolean
+}
+
 /** The type `result` of go-generator/main.go. */
 interface GoResult {
   readonly latencies: Record<string, number>
@@ -34,7 +43,11 @@ interface GoResult {
   readonly cpuMicros: number
   readonly counter: number
   readonly setupWrites: number
+  readonly successes: readonly number[]
 }
+
+/** The generator gets this time to start before an open loop. */
+const startupMs = 200
 
 const execute = promisify(execFile)
 
@@ -80,7 +93,21 @@ export class GoGenerator {
     })
   }
 
-  async run(plan: GoPlan): Promise<GoResult> {
+  run(plan: GoPlan): Promise<GoResult> {
+    return this.#execute(plan)
+  }
+
+  /** Runs an open loop, and calls `beside` at the time of its first request. */
+  async offer(plan: OpenLoopPlan, beside = async () => {}): Promise<GoResult> {
+    const startAtMs = Date.now() + startupMs
+    const [result] = await Promise.all([
+      this.#execute({ ...plan, operation: 'open-loop', startAtMs, seed: startAtMs }),
+      sleep(startupMs).then(beside)
+    ])
+    return result
+  }
+
+  async #execute(plan: object): Promise<GoResult> {
     const options = { signal: this.#signal, maxBuffer: Number.POSITIVE_INFINITY }
     const { stdout } = await execute(this.#program, [JSON.stringify(plan)], options)
     return JSON.parse(stdout)

@@ -110,6 +110,11 @@ export async function withOtherStores<T>(
   }
 }
 
+/** Starts three members of etcd, which keep their data in `folder`. The caller must kill them. */
+export function startEtcd(program: string, folder: string): Promise<Server[]> {
+  return startServers(etcd, program, folder)
+}
+
 async function startServers(kind: Kind, program: string, parent: string): Promise<Server[]> {
   const free = await withAnyPorts(Array(6).fill('127.0.0.1:0'))
   const all = [0, 2, 4].map((i) => ({ client: free[i] ?? '', peer: free[i + 1] ?? '' }))

@@ -1,4 +1,4 @@
-// The load generator of `npm run bench -- compare`. It runs the plan in its argument, which is JSON,
+// The load generator of `npm run bench`. It runs the plan in its argument, which is JSON,
 // and prints the result as JSON. ../go-generator.ts has the other side.
 package main
 
@@ -34,11 +34,17 @@ type plan struct {
 	Addresses []string
 	// The bucket of the keys, for Anneal over HTTP.
 	Bucket string
-	// One of the workloads, or "ready", "preload" or "counter".
+	// One of the workloads, or "ready", "preload", "counter" or "open-loop".
 	Operation                                string
 	Keys, KeysPerBatch, ValueBytes, InFlight int
 	Seed                                     uint64
 	DurationMs                               float64
+	// The remaining fields are for the open loop. Rates has the number of requests for each second.
+	Rates []int
+	// The start is in Unix time. With 0 the loop starts at once.
+	StartAtMs, PatienceMs int64
+	// These two apply to HTTP. The certificate is not verified.
+	NoKeepAlive, TLS bool
 }
 
 type result struct {
@@ -51,6 +57,8 @@ type result struct {
 	Counter   int64          `json:"counter"`
 	// The writes before the clock started. They are part of the servers' CPU time.
 	SetupWrites int64 `json:"setupWrites"`
+	// For each second of an open loop, the number of its requests that have succeeded.
+	Successes []int `json:"successes"`
 }
 
 // A client has at most one outstanding operation. Each method checks the answer.
@@ -82,6 +90,10 @@ var setupWrites atomic.Int64
 func main() {
 	var p plan
 	check(json.Unmarshal([]byte(os.Args[1]), &p))
+	if p.Operation == "open-loop" {
+		check(json.NewEncoder(os.Stdout).Encode(offer(p)))
+		return
+	}
 	connect := dialers[p.Store](p)
 	var r result
 	switch p.Operation {
