@@ -11,11 +11,13 @@ import { registerOverloadBench } from './overload/command.ts'
 import { registerRegionsBench } from './regions/command.ts'
 import { registerRepairBench } from './repair/command.ts'
 import { registerScaleBench } from './scale.ts'
+import { registerTailBench } from './tail/command.ts'
 
 const bench = new Command('npm run bench --')
 registerCompareBench(bench)
 registerIllnessBench(bench)
 registerOverloadBench(bench)
+registerTailBench(bench)
 registerMemberBench(bench)
 registerScaleBench(bench)
 registerBackgroundBench(bench)

@@ -48,7 +48,7 @@ export async function runDataJobs(bench: FillBench): Promise<JobRun[]> {
   const stopped = await withFullCluster(bench, async (nodes) => {
     if (wants('export')) await measure('export', nodes, () => exportAll(bench, nodes))
     if (wants('backup') || wants('restore'))
-      await measure('backup', nodes, () => runCommand(bench, nodes, 'backup', 'create', target))
+      await measure('backup', nodes, () => runCliJob(bench, nodes, 'backup', 'create', target))
     for (const job of (['clone', 'fill'] as const).filter(wants)) {
       await wipeThird(bench, nodes)
       await measure(job, nodes, async () => {
@@ -63,7 +63,7 @@ export async function runDataJobs(bench: FillBench): Promise<JobRun[]> {
   if (!wants('restore')) return runs
   for (const { options } of stopped) await rm(options.flags.data, { recursive: true })
   await whileRunning(bench, stopped, {}, async (nodes) => {
-    await measure('restore', nodes, () => runCommand(bench, nodes, 'backup', 'restore', target))
+    await measure('restore', nodes, () => runCliJob(bench, nodes, 'backup', 'restore', target))
     const { keys } = await patientClient(nodes[0]).bucketSize(fillBucketName)
     if (keys !== bench.keys)
       throw new Error(`the restore has written ${keys} of ${bench.keys} keys`)
@@ -72,7 +72,7 @@ export async function runDataJobs(bench: FillBench): Promise<JobRun[]> {
 }
 
 async function exportAll(bench: FillBench, nodes: Cluster): Promise<void> {
-  const lines = await runCommand(bench, nodes, 'export', fillBucketName)
+  const lines = await runCliJob(bench, nodes, 'export', fillBucketName)
   if (lines < bench.keys) throw new Error(`the export has ${lines} lines for ${bench.keys} keys`)
 }
 
@@ -85,7 +85,11 @@ async function handOver({ signal }: FillBench, [first, , third]: Cluster): Promi
 }
 
 /** Runs `anneal` against the first node, and returns the number of lines that it has printed. */
-async function runCommand({ program, signal }: FillBench, [{ url }]: Cluster, ...args: string[]) {
+export async function runCliJob(
+  { program, signal }: FillBench,
+  [{ url }]: Cluster,
+  ...args: string[]
+) {
   const child = spawn(process.execPath, [program, ...args, '--node', url], {
     stdio: ['ignore', 'pipe', 'inherit'],
     signal

@@ -27,7 +27,7 @@ import { cloneFiles, keepTemplate, wipe } from './template.ts'
 /** The nodes vote only in a cluster that has a consistent bucket. */
 const consistentBucketName = 'bench-votes'
 const consistentKeys = 100
-const fastRounds = { ANNEAL_REPAIR__INTERVAL_MS: '1000' }
+export const fastRounds = { ANNEAL_REPAIR__INTERVAL_MS: '1000' }
 /** A key log of this size no longer lists the loaded keys. */
 const keyLogBytesMax = 1_000_000
 const pollMs = 500
@@ -45,7 +45,7 @@ export async function withFullCluster<T>(bench: FillBench, work: (nodes: Cluster
   await keepTemplate(bench, template, async () => {
     await keepTemplate(bench, nodes[0].options.flags.data, () => loadFirst(bench, nodes))
     await whileRunning(bench, nodes, noHealing, (all) => cloneOthers(bench, all))
-    await whileRunning(bench, nodes, fastRounds, (all) => settle(bench, all))
+    await whileRunning(bench, nodes, fastRounds, (all) => quiesce(bench, all))
     for (const { id, options } of nodes) await cloneFiles(options.flags.data, join(template, id))
   })
   for (const { id, options } of nodes) {
@@ -76,7 +76,7 @@ export async function whileRunning<T>(
   }
 }
 
-async function createNodes({ program, template }: FillBench): Promise<Cluster> {
+export async function createNodes({ program, template }: FillBench): Promise<Cluster> {
   // The members of a kept cluster must return at their addresses.
   const file = join(dirname(template), 'wiped-addresses.txt')
   const kept = existsSync(file) ? (await readFile(file, 'utf8')).split(' ') : null
@@ -124,7 +124,7 @@ async function cloneOthers(bench: FillBench, nodes: Cluster): Promise<void> {
 }
 
 /** Adds the consistent keys, and waits until the nodes have no work left that would disturb a measurement. */
-async function settle(bench: FillBench, nodes: Cluster): Promise<void> {
+export async function quiesce(bench: FillBench, nodes: Cluster): Promise<void> {
   const { progress, signal } = bench
   progress('waiting until the nodes are proven equal')
   await prepareBucket(nodes.map(patientClient), consistentBucketName, 'consistent')
