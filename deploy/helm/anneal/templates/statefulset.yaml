@@ -112,7 +112,8 @@ spec:
               port: http
               scheme: {{ $scheme }}
             periodSeconds: 10
-            timeoutSeconds: 5
+            # The probe of a busy node may need several of TCP's attempts to connect.
+            timeoutSeconds: 10
             failureThreshold: 6
             # A node that hangs must not get the long grace period of the pod.
             terminationGracePeriodSeconds: 60
