@@ -49,7 +49,8 @@ interface TicketChecks {
     'unreadiness' | 'untilStarted' | 'wasPaused' | 'stalledMsSince'
   >
   readonly resumeGate: Pick<ResumeGate, 'opened'>
-  readonly queue: Pick<TickQueue, 'join' | 'refuses' | 'isBehind' | 'noteUnserved' | 'ticks'>
+  readonly queue: Pick<TickQueue, 'join' | 'isBehind' | 'noteUnserved' | 'noteFinished' | 'ticks'>
+  refuses(party: Party): boolean
   readonly memory: Pick<FairShare, 'hold'>
   readonly dataRequests: Pick<FairShare, 'hold' | 'used'>
   readonly adminRequests: Pick<FairShare, 'hold' | 'used'>
@@ -122,6 +123,7 @@ export class Ticket implements Trace, RequestRecord {
   #recordedParts = 0
   /** The finished operations of a batch without parts. */
   #keys: LoadCounts | null = null
+  #hasRun = false
   #isFinished = false
   readonly #buckets: string[] = []
 
@@ -227,9 +229,9 @@ export class Ticket implements Trace, RequestRecord {
 
   /** Returns the refusal of a data request that would wait too long, or null. A protocol asks before it spends work on the request. */
   checkQueue(): typeof queueIsFull | null {
-    const { queue, statistics } = this.#gateway
-    if (!requestTreatments[this.#operation].isData || !queue.refuses(this.party)) return null
-    statistics.countShed()
+    const { isData, isWatch } = requestTreatments[this.#operation]
+    if (!isData || isWatch || !this.#gateway.refuses(this.party)) return null
+    this.#gateway.statistics.countShed()
     return queueIsFull
   }
 
@@ -259,7 +261,9 @@ export class Ticket implements Trace, RequestRecord {
       const waitMs = config.http.defaultTimeoutMs
       const isAdmitted = isPipelined && (await this.#running.reserve(count, waitMs))
       if (!isAdmitted) {
-        if (isData) this.#noteShed()
+        if (isData) gateway.statistics.countShed()
+        // The refusals of an overload must not keep it going.
+        if (requests.used >= config.limits.maxInFlightRequests) gateway.queue.noteUnserved()
         throw overloaded(`${requests.used} requests are in progress`)
       }
     }
@@ -289,20 +293,16 @@ export class Ticket implements Trace, RequestRecord {
     const outcome = await queue.join(this.party, load)
     // The end of a connection becomes visible one poll after its request. A client may close its sending side and still
     // want the response, so only a node that is behind looks for it.
-    if (queue.ticks === ticks + 1 && queue.isBehind) await setImmediate()
-    if (!this.caller.isConnected) {
-      queue.noteUnserved()
-      throw abandoned(environment.nodeId)
-    }
-    if (outcome === 'expired' && requestTreatments[this.#operation].isData) {
-      this.#noteShed()
+    const isPrompt = queue.ticks === ticks + 1
+    const { isBehind } = queue
+    if (isPrompt && isBehind) await setImmediate()
+    if ((isBehind || !isPrompt) && !this.caller.isConnected) throw abandoned(environment.nodeId)
+    const { isData, isPipelined } = requestTreatments[this.#operation]
+    if (outcome === 'expired' && isData && !isPipelined) {
+      this.#gateway.statistics.countShed()
       throw new AnnealError(queueIsFull.code, queueIsFull.message, queueIsFull.details)
     }
-  }
-
-  #noteShed(): void {
-    this.#gateway.queue.noteUnserved()
-    this.#gateway.statistics.countShed()
+    this.#hasRun = true
   }
 
   /** The time of an upload does not count, because the client chooses it. A default timeout grows with its size. */
@@ -407,9 +407,12 @@ export class Ticket implements Trace, RequestRecord {
     if (this.#isFinished) return
     this.#isFinished = true
     const status = this.caller.isConnected ? outcome : abandonedStatus
+    const { metrics, environment, queue } = this.#gateway
+    const { isData, isWatch } = requestTreatments[this.#operation]
+    if (isData && !isWatch && this.#hasRun) queue.noteFinished(this.#parts ?? 1)
+    if (isData && !isWatch && status === abandonedStatus) queue.noteUnserved()
     this.#running?.release()
     this.#turn?.release()
-    const { metrics, environment } = this.#gateway
     const nowMs = environment.clock.monotonic()
     for (let i = this.#recordedParts; i < (this.#parts ?? 1); i++)
       metrics.record(this.#operation, status, this.#arrivedMs, this.#startedMs, nowMs, this.#keys)

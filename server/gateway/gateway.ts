@@ -2,6 +2,7 @@ import type { Tracer } from '../../core/trace.ts'
 import type { NodeEnvironment } from '../api/environment.ts'
 import type { AdmissionApi, GatewayApi, StatisticsApi } from '../api/gateway-api.ts'
 import { FairShare, type Hold } from '../process/fair-share.ts'
+import type { Party } from '../process/party-usage.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
 import { AuditLog } from './audit-log.ts'
 import { Authenticator } from './authenticator.ts'
@@ -70,7 +71,18 @@ export class Gateway {
     // A request that is running is never evicted.
     const running = (limit: number) =>
       share({ limit, reserve: Math.max(2, limit), patienceMs: never, ownPatienceMs: never })
-    this.dataRequests = running(config.limits.maxInFlightRequests)
+    const { queue } = this
+    const { maxInFlightRequests } = config.limits
+    this.dataRequests = share({
+      get limit() {
+        return Math.min(maxInFlightRequests, queue.requestsMax)
+      },
+      get reserve() {
+        return Math.max(2, Math.min(maxInFlightRequests, queue.requestsMax / 2))
+      },
+      patienceMs: never,
+      ownPatienceMs: never
+    })
     this.adminRequests = running(adminRequestsMax)
     this.memory = api.memory.clients
     this.#pausedUploads = running(
@@ -107,6 +119,15 @@ export class Gateway {
         clients.waiting + forwarded.waiting + rounds.waiting + replica.waiting
       ]
     }))
+  }
+
+  /** Whether an overloaded node has no room for another data request of this party. */
+  refuses(party: Party): boolean {
+    if (this.dataRequests.used < this.queue.requestsMax) return false
+    const trial = this.dataRequests.hold(party)
+    const hasRoom = trial.tryGrow(1)
+    trial.release()
+    return !hasRoom
   }
 
   /** Counts requests to a bucket, for the metrics. */

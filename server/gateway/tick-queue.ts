@@ -1,8 +1,8 @@
 import { setImmediate as nextTick } from 'node:timers/promises'
 import { getOrCreate, increaseCount } from '../../core/maps.ts'
 import type { Clock } from '../../core/ports.ts'
-import { openGroup, strangers } from '../process/fair-share.ts'
 import { acceptsPerTick } from '../process/client-port.ts'
+import { openGroup, strangers } from '../process/fair-share.ts'
 import type { Party } from '../process/party-usage.ts'
 import { scheduleEndOfTick } from '../process/system-ports.ts'
 
@@ -20,21 +20,22 @@ const batchLoadMax = 2
 /** A batch lets this many ticks pass that find the kernel's queue long, so that a node accepts more than it serves. */
 const heldTicksMax = 2
 const shortTickMs = 0.2
-/** An overloaded node refuses a request that would wait longer than this. */
-const waitMsMax = 100
-/** It gives up the requests that have waited this long, which it has admitted before the overload. */
-const expiredMs = 500
-/** A request needs about six ticks, so an overloaded node with longer ticks than this halves its batches. */
-const longTickMs = 40
-/** The overload ends this long after its last sign. */
-const overloadLastsMs = 2000
+/** An overloaded node runs as many requests as it finishes in this time, which thus becomes their latency. */
+const latencyMs = 500
+/** That time grows by this share of the time since clients last left, so that patient clients get their queue back. */
+const latencyGrowth = 0.1
+const overloadLastsMs = 8000
+/** Fewer unserved requests than this, in number or as a share of the finished ones, show no overload. */
+const unservedMin = { count: 8, share: 0.02 }
+/** Fewer requests in progress would make the batches so small that the node falls further behind. */
+const requestsMin = 2 * requestsPerTick
+/** A node whose event loop is busy for a smaller share of the time is not the reason why its clients leave. */
+const utilizationMin = 0.8
 /** A client may have given up after a wait of this length. */
 export const patienceMsMin = 250
 
 interface Batch {
   load: number
-  /** The share of the usual size that this batch may have. */
-  readonly size: number
   readonly sinceMs: number
   readonly loadByClient: Map<string, number>
   readonly start: PromiseWithResolvers<'started' | 'expired'>
@@ -51,7 +52,7 @@ export function loadOf(bodyBytes: number, keys = 1): number {
  * to back, so they share one message to each replica and one group commit.
  *
  * The node finishes its peers' requests in every tick, so a surplus collects here. Patient clients may let the queue grow.
- * Once a client has given up in it, the node is overloaded, and keeps the queue short. See docs/decisions/0113-overload.md.
+ * Once clients give up on a busy node, it is overloaded, and lowers its limit of requests. See docs/decisions/0113-overload.md.
  * All times are monotonic.
  */
 export class TickQueue {
@@ -61,21 +62,23 @@ export class TickQueue {
   readonly #batches: Batch[] = []
   /** By address, the newest last. */
   readonly #handshakes = new Map<string, (() => boolean)[]>()
-  /** When the batches of the last `waitMsMax` have started. */
-  readonly #startsMs: number[] = []
+  readonly #finished = new FadingCount()
+  readonly #unserved = new FadingCount()
   /** Since when every tick has left work waiting or has accepted a connection. Null if no tick is scheduled. */
   #busySinceMs: number | null = null
-  #overloadedUntilMs = -Infinity
+  /** The latest sign of an overload. */
+  #overloadedMs = -Infinity
   /** The connections since the start, and since the last tick. */
   readonly #accepted = { all: 0, inTick: 0 }
   #heldTicks = 0
-  /** The time between the starts of the last two batches. */
-  #tickMs = 0
+  /** Since when every tick has found the kernel's queue long, or null. */
+  #floodedSinceMs: number | null = null
+  #utilization = 0
   /** The running calls of `acceptBacklog`. */
   #holds = 0
-  /** When `watchForStalls` last saw the event loop run, and when it saw the end of a stall. */
+  /** When `watchEventLoop` last saw the event loop run, and until when the requests from its latest stall may arrive. */
   #aliveMs = Infinity
-  #stalledMs = -Infinity
+  #behindUntilMs = -Infinity
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -102,46 +105,51 @@ export class TickQueue {
     this.#wake()
   }
 
-  /** Notes that a client has given up, or that a limit has refused it. That shows an overload if work is waiting. */
+  /** Notes that a client has given up, or has met `limits.maxInFlightRequests`. Several show an overload if the event loop is busy. */
   noteUnserved(): void {
-    if (this.#batches.length > 0)
-      this.#overloadedUntilMs = this.#clock.monotonic() + overloadLastsMs
+    const nowMs = this.#clock.monotonic()
+    const countMin = Math.max(unservedMin.count, unservedMin.share * this.#finished.at(nowMs))
+    const isBusy = this.#batches.length > 1 || this.#utilization >= utilizationMin
+    if (this.#unserved.add(1, nowMs) >= countMin && isBusy) this.#overloadedMs = nowMs
+  }
+
+  /** Notes requests that have run to their end. */
+  noteFinished(count: number): void {
+    this.#finished.add(count, this.#clock.monotonic())
   }
 
   get isOverloaded(): boolean {
-    return this.#clock.monotonic() < this.#overloadedUntilMs
+    return this.#latencyMsMax < Infinity
   }
 
-  /** Whether the node must refuse a further request of this party. A party that has little in the queue may wait twice as long. */
-  refuses(party: Party): boolean {
-    if (!this.isOverloaded) return false
-    const client = clientOf(party)
-    const ahead = { batches: 0, ownLoad: 0 }
-    for (const batch of this.#batches) {
-      if (hasRoom(batch, client, loadOf(0))) break
-      ahead.batches++
-      ahead.ownLoad += batch.loadByClient.get(client) ?? 0
-    }
-    // As many batches will start in the next `waitMsMax` as in the last.
-    const isFull = ahead.batches > (ahead.ownLoad < 1 / 2 ? 2 : 1) * this.#startsMs.length
-    if (isFull) this.noteUnserved()
-    return isFull
+  /** How many data requests may be in progress, by Little's law. It is infinite unless the node is overloaded. */
+  get requestsMax(): number {
+    if (!this.isOverloaded) return Infinity
+    const nowMs = this.#clock.monotonic()
+    // The time in the kernel is missing from the latency, so the node first empties that queue.
+    if (nowMs - (this.#floodedSinceMs ?? nowMs) > patienceMsMin) return requestsPerTick / 2
+    const perMs = this.#finished.at(nowMs) / latencyMs
+    return Math.round(Math.max(requestsMin / latencyMs, perMs) * this.#latencyMsMax)
   }
 
   /** Whether a request that the node reads now may have waited so long that its client has given up. */
   get isBehind(): boolean {
     const nowMs = this.#clock.monotonic()
-    const hasStalled = this.#isStalled(nowMs) || nowMs - this.#stalledMs < 2 * patienceMsMin
+    const hasStalled = this.#isStalled(nowMs) || nowMs < this.#behindUntilMs
     const isBusy = nowMs - (this.#busySinceMs ?? nowMs) >= patienceMsMin
-    return hasStalled || isBusy || this.isOverloaded
+    return hasStalled || isBusy || nowMs - this.#overloadedMs < overloadLastsMs / 4
   }
 
-  /** Starts the timer by which `isBehind` learns of a blocked event loop or a paused process. */
-  watchForStalls(): NodeJS.Timeout {
+  /** Starts the timer by which the queue learns of a busy or blocked event loop, and of a paused process. */
+  watchEventLoop(): NodeJS.Timeout {
     this.#aliveMs = this.#clock.monotonic()
+    let before = performance.eventLoopUtilization()
     return setInterval(() => {
+      this.#utilization = performance.eventLoopUtilization(before).utilization
+      before = performance.eventLoopUtilization()
       const nowMs = this.#clock.monotonic()
-      if (this.#isStalled(nowMs)) this.#stalledMs = nowMs
+      // TCP doubles its pauses, so what the kernel has dropped during a stall arrives up to as long after it.
+      if (this.#isStalled(nowMs)) this.#behindUntilMs = 2 * nowMs - this.#aliveMs
       this.#aliveMs = nowMs
     }, patienceMsMin).unref()
   }
@@ -171,6 +179,11 @@ export class TickQueue {
     this.#handshakes.delete(address)
   }
 
+  get #latencyMsMax(): number {
+    const calmMs = this.#clock.monotonic() - this.#overloadedMs
+    return calmMs < overloadLastsMs ? latencyMs + latencyGrowth * calmMs : Infinity
+  }
+
   #isStalled(nowMs: number): boolean {
     return nowMs - this.#aliveMs > 2 * patienceMsMin
   }
@@ -179,8 +192,7 @@ export class TickQueue {
     let batch = this.#batches.find((one) => hasRoom(one, client, load))
     if (batch === undefined) {
       const sinceMs = this.#clock.monotonic()
-      const size = this.isOverloaded && this.#tickMs > longTickMs ? 1 / 2 : 1
-      batch = { load: 0, size, sinceMs, loadByClient: new Map(), start: Promise.withResolvers() }
+      batch = { load: 0, sinceMs, loadByClient: new Map(), start: Promise.withResolvers() }
       this.#batches.push(batch)
       this.#wake()
     }
@@ -208,18 +220,30 @@ export class TickQueue {
     const [batches, accepted] = [this.#batches, this.#accepted.inTick]
     this.ticks++
     this.#accepted.inTick = 0
-    while (this.isOverloaded && nowMs - (batches[0]?.sinceMs ?? nowMs) > expiredMs)
+    while (nowMs - (batches[0]?.sinceMs ?? nowMs) > this.#latencyMsMax)
       batches.shift()?.start.resolve('expired')
-    const isFlooded = accepted >= (3 / 4) * acceptsPerTick && this.#heldTicks < heldTicksMax
-    this.#heldTicks = isFlooded ? this.#heldTicks + 1 : 0
-    if (batches.length > 0 && !isFlooded && this.#holds === 0) {
-      batches.shift()?.start.resolve('started')
-      this.#tickMs = nowMs - (this.#startsMs.at(-1) ?? nowMs)
-      this.#startsMs.push(nowMs)
-      while ((this.#startsMs[0] ?? nowMs) < nowMs - waitMsMax) this.#startsMs.shift()
-    }
+    const isFlooded = accepted >= (3 / 4) * acceptsPerTick
+    this.#floodedSinceMs = isFlooded ? (this.#floodedSinceMs ?? nowMs) : null
+    this.#heldTicks = isFlooded && this.#heldTicks < heldTicksMax ? this.#heldTicks + 1 : 0
+    if (this.#heldTicks === 0 && this.#holds === 0) batches.shift()?.start.resolve('started')
     if (accepted > 0 || batches.length > 0) this.#scheduleTick()
     else this.#busySinceMs = null
+  }
+}
+
+/** Counts the events of about the last `latencyMs`. Each of them fades exponentially. */
+class FadingCount {
+  #count = 0
+  #atMs = 0
+
+  at(nowMs: number): number {
+    return this.#count && this.#count * Math.exp((this.#atMs - nowMs) / latencyMs)
+  }
+
+  add(count: number, nowMs: number): number {
+    this.#count = this.at(nowMs) + count
+    this.#atMs = nowMs
+    return this.#count
   }
 }
 
@@ -228,6 +252,5 @@ function clientOf({ group, address }: Party): string {
 }
 
 function hasRoom(batch: Batch, client: string, load: number): boolean {
-  const own = batch.loadByClient.get(client) ?? 0
-  return batch.load + load <= batch.size * batchLoadMax && own + load <= batch.size
+  return batch.load + load <= batchLoadMax && (batch.loadByClient.get(client) ?? 0) + load <= 1
 }

@@ -1,4 +1,3 @@
-import { timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http'
 import { ownBytes, totalLength } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
@@ -10,7 +9,11 @@ import { SlicedWriter } from '../gateway/sliced-writer.ts'
 import { costOfBytes } from '../gateway/token-rates.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { WatchClient } from '../watch/watch-client.ts'
-import { connectionOf, type HttpConnection } from './connections/http-connection.ts'
+import {
+  connectionOf,
+  type HttpConnection,
+  hasSameAuthorization
+} from './connections/http-connection.ts'
 import { receiveBody } from './connections/request-body.ts'
 import { isServedUnderAnyName } from './cross-origin-checks.ts'
 import type { HttpContext } from './http-context.ts'
@@ -210,13 +213,9 @@ export class HttpCall implements Caller, WatchClient {
 /** Returns the credential of a request, which is usually that of the previous request on its connection. */
 function credentialOn(connection: HttpConnection, text: string | undefined): Credential | null {
   if (text === undefined) return null
-  const header = Buffer.from(text, 'latin1')
-  const known = connection.authorization
-  // A proxy sends the requests of many clients on one connection, so the time of the comparison must reveal nothing.
-  if (known?.header.length === header.length && timingSafeEqual(known.header, header))
-    return known.credential
+  if (hasSameAuthorization(connection, text)) return connection.authorization?.credential ?? null
   const credential = bearerCredential(text)
-  connection.authorization = { header: ownBytes(header), credential }
+  connection.authorization = { header: ownBytes(Buffer.from(text, 'latin1')), credential }
   return credential
 }
 

@@ -10,10 +10,10 @@ import { claimPort } from './port-claim.ts'
  */
 export const acceptsPerTick = process.platform === 'linux' ? 32 : 1
 /**
- * How many connections may wait in the kernel, where no limit or metric sees them. The surplus of a larger burst waits for
- * TCP's next try, a second later.
+ * How many connections may wait in the kernel, where no limit or metric sees them. A burst must fit in, because the kernel
+ * resets some of its surplus.
  */
-const backlog = 384 / acceptsPerTick
+const backlog = 2048 / acceptsPerTick
 /** How long a closing port may spend on accepting those connections. */
 const acceptingMsMax = 500
 /** How long a stopping node then waits for further requests. A new or busy client sends its next one within this time. */

@@ -7,11 +7,11 @@ import type { SettingsInForce, SettingsLoader } from '../config/settings-loader.
 import { type AdjustableLog, createLog } from '../process/log.ts'
 import { onParentPipeEnd } from '../process/node-thread.ts'
 import { descriptors, openOutput } from '../process/output.ts'
+import { claimPort } from '../process/port-claim.ts'
 import type { Assignment, SiblingCall } from '../process/supervisor-link.ts'
 import { Child, type ChildOwner, type Ending } from './child.ts'
 import { chooseListeners } from './choose-listeners.ts'
 import { foundingSettingsOf, leftMark } from './host-plan.ts'
-import { claimPort } from '../process/port-claim.ts'
 
 /**
  * Runs the processes of a host until SIGTERM or SIGINT, and resolves with the exit code.

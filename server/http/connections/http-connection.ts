@@ -1,3 +1,4 @@
+import { timingSafeEqual } from 'node:crypto'
 import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { assert } from '../../../core/assert.ts'
@@ -36,4 +37,15 @@ export function connectionOf(socket: Socket): HttpConnection {
     'the HTTP server gets only the sockets that the listener has registered'
   )
   return connection
+}
+
+/** Whether a request has the `Authorization` header that the connection remembers, or both have none. */
+export function hasSameAuthorization({ authorization }: HttpConnection, text?: string): boolean {
+  if (authorization === null || text === undefined)
+    return authorization === null && text === undefined
+  const header = Buffer.from(text, 'latin1')
+  // A proxy sends the requests of many clients on one connection, so the time of the comparison must reveal nothing.
+  return (
+    authorization.header.length === header.length && timingSafeEqual(authorization.header, header)
+  )
 }

@@ -5,10 +5,10 @@ import { ConnectionSlot } from '../../gateway/connection-slot.ts'
 import type { Gateway } from '../../gateway/gateway.ts'
 import { ClientPort, lastRequestsMs } from '../../process/client-port.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
+import { screenConnection } from './early-refusal.ts'
 import { type HttpConnection, registerConnection } from './http-connection.ts'
 import { closingResponse, refuseOverdueRequest } from './malformed-request.ts'
 import { type ArrivalLimits, RequestArrival } from './request-arrival.ts'
-import { screenConnection } from './early-refusal.ts'
 
 /** The options with which `node:http` accepts its own connections. */
 const socketOptions = { allowHalfOpen: true, noDelay: true }
@@ -69,7 +69,7 @@ export class HttpListener {
     const limits = { headersMs: Math.min(headersMsMax, requestMs), requestMs }
     const intervalMs = Math.ceil(Math.min(timeoutCheckMsMax, requestMs / 10))
     this.#timeoutChecks = setInterval(() => this.#refuseOverdue(limits), intervalMs).unref()
-    this.#stallChecks = this.#gateway.queue.watchForStalls()
+    this.#stallChecks = this.#gateway.queue.watchEventLoop()
     return bound
   }
 

@@ -52,7 +52,7 @@ test('the writes of clients that have left are not run, and count as abandoned',
     assert.equal(await countOf(operation, '(?:499|503)'), clients)
     assert.notEqual(await countOf(operation, '499'), 0)
   }
-  assert.deepEqual(await listAll(node.url, 'b'), [])
+  assert.deepEqual((await listAll(node.url, 'b'))[0], [])
   const reader = (await RawConnection.open(redisUrl)).send('EXISTS key0 key50 key99\r\nQUIT\r\n')
   assert.equal(await reader.closed(), ':0\r\n+OK\r\n')
 })

@@ -58,52 +58,55 @@ test('the backlog of one access token does not delay another', async () => {
 })
 
 const flood = { group: 'flood', address: 'a' }
-const shop = { group: 'shop', address: 'b' }
 
 /** Returns a queue with a clock that the test sets, and a function that adds whole batches of `flood`. */
 function queueAt() {
   const time = { ms: 0 }
   const own = new TickQueue({ now: () => time.ms, monotonic: () => time.ms })
   const fill = (batches: number) => Array.from({ length: batches }, () => own.join(flood, 1))
-  return { own, time, fill }
+  const leave = (clients: number) => {
+    for (let i = 0; i < clients; i++) own.noteUnserved()
+  }
+  return { own, time, fill, leave }
 }
 
 test('patient clients may queue up, and none of their requests is refused or expires', async () => {
   const { own, time, fill } = queueAt()
   const waiting = fill(30)
   time.ms = 4000
-  assert.equal(own.refuses(flood), false)
+  assert.equal(own.requestsMax, Infinity)
   assert.deepEqual(new Set(await Promise.all(waiting)), new Set(['started']))
 })
 
-test('once a client has given up, the queue takes only what starts within a tenth of a second', async () => {
-  const { own, time, fill } = queueAt()
-  await Promise.all(fill(4))
-  const waiting = fill(4)
-  own.noteUnserved()
-  assert.equal(own.refuses(flood), false)
-  waiting.push(...fill(1))
-  assert.deepEqual([own.refuses(flood), own.refuses(shop)], [true, false])
+test('once clients give up, the limit is what the node finishes in half a second, and then it grows back', async () => {
+  const { own, time, fill, leave } = queueAt()
+  const limitAfter = (ms: number) => {
+    for (const endMs = time.ms + ms; time.ms < endMs; time.ms++) own.noteFinished(2)
+    return Math.round(own.requestsMax / 10) * 10
+  }
+  limitAfter(5000)
+  const waiting = fill(2)
+  leave(10)
+  assert.equal(own.isOverloaded, false, 'one client in a hundred shows nothing')
+  leave(20)
+  assert.deepEqual([0, 5000, 3000].map(limitAfter), [1000, 2000, Infinity])
   await Promise.all(waiting)
-  assert.equal(own.refuses(flood), false)
-  time.ms = 2000
-  assert.equal(own.isOverloaded, false)
 })
 
 test('the old requests of an overloaded queue end in one tick, and the new ones start in it', async () => {
-  const { own, time, fill } = queueAt()
+  const { own, time, fill, leave } = queueAt()
   const old = fill(20)
   time.ms = 600
   const young = fill(1)
-  own.noteUnserved()
+  leave(10)
   const outcomes = await Promise.all([...old, ...young])
   assert.deepEqual(outcomes, [...Array(20).fill('expired'), 'started'])
   assert.equal(own.ticks, 1)
 })
 
-test('a client that leaves an empty queue shows no overload', () => {
-  const { own } = queueAt()
-  own.noteUnserved()
+test('clients that leave an idle node show no overload', () => {
+  const { own, leave } = queueAt()
+  leave(100)
   assert.equal(own.isOverloaded, false)
 })
 
@@ -118,6 +121,21 @@ test('a flood of connections delays a batch by two ticks at most', async () => {
     await nextTick()
   }
   assert.equal(own.ticks, 3)
+})
+
+test('an overloaded node runs few requests until it has emptied a long queue in the kernel', async () => {
+  const { own, time, fill, leave } = queueAt()
+  void fill(2)
+  leave(10)
+  const limitAfter = async (connections: number) => {
+    for (let i = 0; i < connections; i++) own.noteAccept()
+    await nextTick()
+    time.ms += 200
+    return own.requestsMax
+  }
+  assert.ok((await limitAfter(acceptsPerTick)) >= 64)
+  assert.equal(await limitAfter(acceptsPerTick), 16)
+  assert.ok((await limitAfter(0)) >= 64)
 })
 
 test('the newest handshakes go first, those without a client take no turn, and requests pass them', async () => {

@@ -10,7 +10,7 @@ test('a full queue refuses reads unread, keeps their connection, and lets probes
   const read = t.mock.fn(async () => nothing)
   const { gateway, url } = await serve(t, 2 ** 24, read)
   t.mock.getter(gateway.queue, 'isOverloaded', () => true)
-  const refuses = t.mock.method(gateway.queue, 'refuses', () => true)
+  const refuses = t.mock.method(gateway, 'refuses', () => true)
   const kept = await RawConnection.open(url)
   t.after(() => kept.destroy())
   kept.send(get('/kv/b/k') + get('/kv/b') + get('/livez'))
@@ -36,4 +36,19 @@ test('a node without a queue runs the request of a client that has closed only i
   connection.socket.end(get('/kv/b/k'))
   assert.match(await connection.closed(), /^HTTP\/1.1 404/)
   await wasRead.promise
+})
+
+test('an overloaded node refuses the client that fills its limit, and admits another', async (t) => {
+  const { gateway } = await serve(t, 2 ** 24, async () => nothing)
+  t.mock.getter(gateway.queue, 'requestsMax', () => 100)
+  const [flood, shop] = [
+    { group: 'flood', address: 'a' },
+    { group: 'shop', address: 'b' }
+  ]
+  const running = gateway.dataRequests.hold(flood)
+  running.resize(99)
+  assert.equal(gateway.refuses(flood), false)
+  running.resize(100)
+  assert.deepEqual([gateway.refuses(flood), gateway.refuses(shop)], [true, false])
+  assert.equal(gateway.dataRequests.used, 100)
 })
