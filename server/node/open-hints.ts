@@ -18,7 +18,7 @@ import { merge } from '../../storage/versions/merge.ts'
 import { encodeObject } from '../../storage/versions/object-codec.ts'
 import { sameVersions, type Versions } from '../../storage/versions/version.ts'
 import { replicaReceiver } from '../peers/regions/relay-protocol.ts'
-import type { CopyOutcome } from '../peers/requests.ts'
+import type { SentOutcome } from '../peers/requests.ts'
 import { LocalHints } from '../replica/local-hints.ts'
 import type { NodePorts } from './node-ports.ts'
 import type { NodeNetwork } from './open-network.ts'
@@ -144,7 +144,7 @@ function senderOf({ selfId, relays }: NodeNetwork, { local }: Replica): HintPass
 }
 
 /** A full, overloaded or unreachable target is backpressure. Other refusals concern one hint. */
-function classify(outcome: CopyOutcome): DeliveryOutcome {
+function classify(outcome: SentOutcome): DeliveryOutcome {
   if (outcome.kind === 'acknowledged') return { verdict: 'acknowledged', reason: 'acknowledged' }
   if (outcome.kind === 'noResponse') return { verdict: 'backpressure', reason: outcome.reason }
   if (outcome.kind !== 'failure') return { verdict: 'refused', reason: 'unexpected' }

@@ -206,7 +206,7 @@ export type Outcome<Kind extends PeerRequestKind = PeerRequestKind> =
   | Failure
   | NoResponse
 /** How the sending of a copy to a replica or its fallback ends. */
-export type CopyOutcome = Outcome<'replicate' | 'storeHint'>
+export type SentOutcome = Outcome<'replicate' | 'storeHint'>
 export type OnOutcome<Kind extends PeerRequestKind = PeerRequestKind> = (
   outcome: Outcome<Kind>
 ) => void

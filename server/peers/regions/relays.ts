@@ -11,11 +11,11 @@ import type {
   Body,
   Cancellation,
   Cause,
-  CopyOutcome,
   Failure,
   OnOutcome,
   Receiver,
-  ReplicateRequest
+  ReplicateRequest,
+  SentOutcome
 } from '../requests.ts'
 import { receiversMax, requestFor } from './relay-protocol.ts'
 
@@ -46,7 +46,7 @@ export interface Shipment {
   readonly cancellation?: Cancellation | undefined
   readonly trace?: Trace | undefined
   /** Called once for each receiver, possibly before `send` returns. */
-  readonly onOutcome: (receiver: Receiver, outcome: CopyOutcome) => void
+  readonly onOutcome: (receiver: Receiver, outcome: SentOutcome) => void
 }
 
 /** The state of a shipment to one other region. */
@@ -70,7 +70,7 @@ const backlogMs = 20
 /** The share of the batch time that the relay gets. In its region, objects mostly join messages that leave anyway. */
 const relayShare = 0.25
 
-const acknowledged: CopyOutcome = { kind: 'acknowledged', quarantined: noBytes }
+const acknowledged: SentOutcome = { kind: 'acknowledged', quarantined: noBytes }
 const ringChanged: Failure = {
   kind: 'failure',
   code: 'epoch',
@@ -106,7 +106,7 @@ export class Relays {
     const { ring } = cluster
     const far = receivers.filter(({ node }) => cluster.isFar(node))
     for (const receiver of receivers.filter(({ node }) => !cluster.isFar(node))) {
-      const done = (outcome: CopyOutcome) => onOutcome(receiver, outcome)
+      const done = (outcome: SentOutcome) => onOutcome(receiver, outcome)
       const options = { cause, cancellation, trace }
       peers.request(receiver.node, channel, requestFor(receiver, write), timeoutMs, done, options)
     }
@@ -248,6 +248,6 @@ function membersOf({ cluster: { ring, regionOf }, selfId }: RelaysOptions) {
 }
 
 /** Reports only the first outcome of a receiver, because a relay that was replaced may still answer. */
-function report({ open, onOutcome }: Crossing, receiver: Receiver, outcome: CopyOutcome): void {
+function report({ open, onOutcome }: Crossing, receiver: Receiver, outcome: SentOutcome): void {
   if (open.delete(receiver)) onOutcome(receiver, outcome)
 }

@@ -10,7 +10,7 @@ import { bucketDropped, bucketNameOf } from '../../../storage/rows/stored-bucket
 import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kind.ts'
 import { decodeDetails } from '../../peers/failure-details.ts'
 import type { Receiver } from '../../peers/requests.ts'
-import { Cancellation, type CopyOutcome } from '../../peers/requests.ts'
+import { Cancellation, type SentOutcome } from '../../peers/requests.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { RequestDeadline } from '../../process/request-record.ts'
 import type { StagedWrite } from '../../replica/local-replica.ts'
@@ -38,7 +38,7 @@ interface Attempt {
   readonly route: WriteRoute
   readonly machine: QuorumWrite
   /** The last failure of each replica itself, never that of a fallback. Null until one has failed. */
-  failures: Map<string, CopyOutcome> | null
+  failures: Map<string, SentOutcome> | null
   /** Null until a fallback is needed. */
   unused: Fallbacks | null
 }
@@ -198,7 +198,7 @@ export class WriteReplication {
     })
   }
 
-  #onOutcome(attempt: Attempt, receiver: Receiver, outcome: CopyOutcome): void {
+  #onOutcome(attempt: Attempt, receiver: Receiver, outcome: SentOutcome): void {
     const { node, hintFor } = receiver
     const { machine, route } = attempt
     const isReplica = hintFor === '' && route.replicas.includes(node)
@@ -215,7 +215,7 @@ export class WriteReplication {
   }
 
   /** Keeps this node's watermark reports below the write for as long as the fallback may hold a hint of it. */
-  #noteRemoteHint(fallback: string, outcome: CopyOutcome): void {
+  #noteRemoteHint(fallback: string, outcome: SentOutcome): void {
     const { remoteHints, partitionOf, cluster } = this.#context
     // In another region, a relay that failed may have passed the hint on before the attempt that is reported here.
     const mayHaveHint =
