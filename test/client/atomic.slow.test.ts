@@ -165,10 +165,10 @@ test('a transaction that only reads ends although its keys change during every r
   assert.equal(runs, 3)
 })
 
-test('getMany checks its reads at a node that takes no snapshots', async (t) => {
+test('getMany checks its reads if the snapshot meets a conflict', async (t) => {
   let revision = 0
   const node = await startFakeNode(t, ({ method, body, url }, response) => {
-    if (String(body).includes('gets')) return sendProblem(response, 400, 'bad_body')
+    if (String(body).includes('gets')) return sendProblem(response, 409, 'conflict')
     if (method === 'POST' && revision === 1)
       return sendProblem(response, 412, 'precondition_failed')
     if (!url.startsWith('/kv')) return response.end('{"committed":true,"type":"consistent"}')
