@@ -315,13 +315,14 @@ export class Ticket implements Trace, RequestRecord {
     return new RequestDeadline(clock, admittedMs, defaultMs, 'default')
   }
 
-  /** Waits until the node has caught up after a process pause. Errors: `overloaded`. */
+  /** Waits until the node has caught up after a process pause. Errors: `overloaded`, `not_ready`. */
   async #awaitResume(resumed: Promise<void>): Promise<void> {
     const { nodeId, timers, clock } = this.#gateway.environment
     const sinceMs = clock.monotonic()
     const outcome = await withTimeLimit(deadlinesOf(timers), this.deadline.leftMs, resumed)
     noteWait(this, `a pause of ${nodeId}`, clock.monotonic() - sinceMs)
     if (outcome === tooLate) throw overloaded('it is catching up after a pause')
+    if (!this.caller.isConnected) throw abandoned(nodeId)
   }
 
   /** Waits until a scan or a batch may run. Its default timeout starts only then. Errors: `overloaded`. */

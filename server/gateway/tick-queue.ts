@@ -159,12 +159,12 @@ export class TickQueue {
    * later in a tick, so the last tick must be short, and no batch starts meanwhile.
    */
   async acceptBacklog(timeoutMs: number): Promise<void> {
-    const deadlineMs = this.#clock.monotonic() + timeoutMs
+    const deadlineMs = performance.now() + timeoutMs
     this.#holds++
-    for (let nowMs = this.#clock.monotonic(); nowMs < deadlineMs; ) {
+    for (let nowMs = performance.now(); nowMs < deadlineMs; ) {
       const [before, startMs] = [this.#accepted.all, nowMs]
       await nextTick()
-      nowMs = this.#clock.monotonic()
+      nowMs = performance.now()
       if (this.#accepted.all === before && nowMs < startMs + shortTickMs) break
     }
     this.#holds--
