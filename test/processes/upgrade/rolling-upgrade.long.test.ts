@@ -60,11 +60,9 @@ test('a node that meets a cluster held at level 1 leaves it there, and its advic
   skip
 }, async (t) => {
   const oldProgram = await buildRelease(lastRelease.commit, temporaryTarget(t))
-  const cluster = await ClusterProcess.start({
-    program: oldProgram,
-    spares: 1,
-    env: { ANNEAL_CLUSTER__MAX_FEATURE_LEVEL: '1' }
-  })
+  const env = { ANNEAL_CLUSTER__MAX_FEATURE_LEVEL: '1' }
+  const cluster = await ClusterProcess.start({ program: oldProgram, spares: 1, env })
+  env.ANNEAL_CLUSTER__MAX_FEATURE_LEVEL = '2'
   t.after(() => cluster.stop())
   await createBuckets(cluster)
   const [n1, n2, n3] = [cluster.node(1), cluster.node(2), cluster.node(3)]
@@ -73,18 +71,19 @@ test('a node that meets a cluster held at level 1 leaves it there, and its advic
   const restart = async (node: ServerProcess, next: string) => {
     assert.equal(await node.end('SIGTERM'), 0, node.lastLines())
     node.program = next
-    await node.start(['cluster.maxFeatureLevel=2'])
+    await node.start()
   }
   await restart(n2, oldProgram)
   assert.equal(await n3.end('SIGTERM'), 0, n3.lastLines())
   n3.program = program
-  n3.spawn(['cluster.maxFeatureLevel=2'])
+  n3.spawn()
   assert.match(JSON.stringify(await n3.logged(/peer refused/)), /run release 0\.6\.0 on all nodes/)
   await client.put('consistent', 'k', 'v')
   assert.ok(await levelIs(1))
   const n4 = cluster.add()
   n4.program = program
-  n4.spawn(['cluster.maxFeatureLevel=2'])
+  n4.spawn()
+  await n4.logged(/^serving$/)
   await n4.until('in the cluster', async () =>
     (await fetch(`${n4.url}/livez`)).headers.has('x-cluster-id')
   )
