@@ -71,8 +71,6 @@ export class TickQueue {
   /** The connections since the start, and since the last tick. */
   readonly #accepted = { all: 0, inTick: 0 }
   #heldTicks = 0
-  /** Since when every tick has found the kernel's queue long, or null. */
-  #floodedSinceMs: number | null = null
   #utilization = 0
   /** The running calls of `acceptBacklog`. */
   #holds = 0
@@ -126,8 +124,6 @@ export class TickQueue {
   get requestsMax(): number {
     if (!this.isOverloaded) return Infinity
     const nowMs = this.#clock.monotonic()
-    // The time in the kernel is missing from the latency, so the node first empties that queue.
-    if (nowMs - (this.#floodedSinceMs ?? nowMs) > patienceMsMin) return requestsPerTick / 2
     const perMs = this.#finished.at(nowMs) / latencyMs
     return Math.round(Math.max(requestsMin / latencyMs, perMs) * this.#latencyMsMax)
   }
@@ -223,7 +219,6 @@ export class TickQueue {
     while (nowMs - (batches[0]?.sinceMs ?? nowMs) > this.#latencyMsMax)
       batches.shift()?.start.resolve('expired')
     const isFlooded = accepted >= (3 / 4) * acceptsPerTick
-    this.#floodedSinceMs = isFlooded ? (this.#floodedSinceMs ?? nowMs) : null
     this.#heldTicks = isFlooded && this.#heldTicks < heldTicksMax ? this.#heldTicks + 1 : 0
     if (this.#heldTicks === 0 && this.#holds === 0) batches.shift()?.start.resolve('started')
     if (accepted > 0 || batches.length > 0) this.#scheduleTick()

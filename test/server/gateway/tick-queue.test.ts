@@ -123,21 +123,6 @@ test('a flood of connections delays a batch by two ticks at most', async () => {
   assert.equal(own.ticks, 3)
 })
 
-test('an overloaded node runs few requests until it has emptied a long queue in the kernel', async () => {
-  const { own, time, fill, leave } = queueAt()
-  void fill(2)
-  leave(10)
-  const limitAfter = async (connections: number) => {
-    for (let i = 0; i < connections; i++) own.noteAccept()
-    await nextTick()
-    time.ms += 200
-    return own.requestsMax
-  }
-  assert.ok((await limitAfter(acceptsPerTick)) >= 64)
-  assert.equal(await limitAfter(acceptsPerTick), 16)
-  assert.ok((await limitAfter(0)) >= 64)
-})
-
 test('the newest handshakes go first, those without a client take no turn, and requests pass them', async () => {
   const { own } = queueAt()
   const begun: number[] = []
