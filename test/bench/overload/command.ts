@@ -23,7 +23,13 @@ export function registerOverloadBench(bench: Command): void {
     .option('--baseline <program>', 'also measure the bin/anneal.js of another checkout')
     .option('--etcd <program>', 'the etcd server', 'etcd')
     .option('--keys <n>', 'keys of each kind', wholeNumber(1, 1e9), 10_000)
-    .option('--warmup-seconds <n>', 'unmeasured load for each store', seconds, 15)
+    .option(
+      '--runs <n>',
+      'how often each kind is measured; the chart has the last run',
+      wholeNumber(1, 100),
+      1
+    )
+    .option('--warmup-seconds <n>', 'unmeasured load for each store', seconds, 60)
     .option('--step-seconds <n>', 'the length of a step of the search', seconds, 4)
     .option('--overload-seconds <n>', 'the time at twice the capacity', seconds, 20)
     .option('--recovery-seconds <n>', 'how long each recovery is observed', seconds, 8)
@@ -35,7 +41,8 @@ export function registerOverloadBench(bench: Command): void {
     const options = benchOptions<OverloadOptions>(command)
     return runBenchmark(command, options, async (watcher) => {
       const reports = await measureOverload(options, watcher)
-      if (options.chart !== undefined) await writeFile(options.chart, drawGoodput(reports))
+      const latest = [...new Map(reports.map((report) => [report.name, report])).values()]
+      if (options.chart !== undefined) await writeFile(options.chart, drawGoodput(latest))
       // Failed requests are a result of this benchmark, so they do not fail the run.
       return { report: { reports }, text: formatReports(reports), errors: {} }
     })

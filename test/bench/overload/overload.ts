@@ -32,6 +32,7 @@ export interface OverloadOptions extends ClusterOptions {
   readonly baseline?: string
   readonly etcd: string
   readonly keys: number
+  readonly runs: number
   readonly warmupSeconds: number
   readonly stepSeconds: number
   readonly overloadSeconds: number
@@ -146,7 +147,8 @@ async function measureLoads(bench: Bench, loads: readonly Load[]): Promise<Overl
   const rates = steady(warmupRate / loads.length, bench.warmupSeconds)
   await Promise.all(loads.map((load) => offer(bench, load, rates)))
   const reports = []
-  for (const load of loads) reports.push(await measureLoad(bench, load))
+  for (let run = 0; run < bench.runs; run++)
+    for (const load of loads) reports.push(await measureLoad(bench, load))
   return reports
 }
 
