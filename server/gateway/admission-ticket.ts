@@ -30,6 +30,8 @@ import type { TokenRates } from './token-rates.ts'
 export interface Caller extends AuditedCaller {
   readonly credential: Credential | null
   readonly isConnected: boolean
+  /** Whether the node has stopped reading the connection, so that it would not see the client leave. */
+  readonly isPaused?: boolean
   /** Identifies the request in the log, or its connection if the protocol has no ids for requests. */
   readonly id?: string | number
   /** The client's W3C header, unchecked. */
@@ -129,8 +131,7 @@ export class Ticket implements Trace, RequestRecord {
 
   constructor(gateway: TicketGateway, caller: Caller, operation: GatewayOperation) {
     const identity = gateway.authenticator.identify(caller.credential)
-    const group = isRejection(identity) ? strangers : (identity.name ?? openGroup)
-    this.party = { group, address: caller.address }
+    this.party = partyOf(identity, caller.address)
     this.memory = gateway.memory.hold(this.party)
     this.#gateway = gateway
     this.caller = caller
@@ -400,6 +401,8 @@ export class Ticket implements Trace, RequestRecord {
     // The event loop polls the sockets between a timer and an immediate.
     await setImmediate()
     if (!this.caller.isConnected) throw abandoned(nodeId)
+    if (this.caller.isPaused)
+      throw notReady(`node ${nodeId} was paused and did not apply this; retry`)
     return wantedMs
   }
 
@@ -457,6 +460,11 @@ export class Ticket implements Trace, RequestRecord {
       tokenName: this.tokenName
     })
   }
+}
+
+/** Returns the party whose share of the limits a request uses. */
+export function partyOf(identity: Grant | Rejection, address: string): Party {
+  return { group: isRejection(identity) ? strangers : (identity.name ?? openGroup), address }
 }
 
 function abandoned(node: string): AnnealError {

@@ -14,6 +14,8 @@ const bytesPerTick = 256 * 1024
 const furtherKeyCost = 1 / 4
 /** This many TLS handshakes cost as much as a full batch. */
 const handshakesPerTick = 4
+/** A flood never reaches the older handshakes of its address. They are forgotten, and end at their time limit. */
+const handshakesKept = 8192
 /** One client fills at most half of a batch, so that its backlog does not delay the others. */
 const batchLoadMax = 2
 
@@ -23,12 +25,14 @@ const shortTickMs = 0.2
 /** An overloaded node runs as many requests as it finishes in this time, which thus becomes their latency. */
 const latencyMs = 500
 /** That time grows by this share of the time since clients last left, so that patient clients get their queue back. */
-const latencyGrowth = 0.1
+const latencyGrowth = 0.2
 const overloadLastsMs = 8000
+/** How long a stall of any length makes a node suspect that its clients have left. */
+const behindMsMax = 10_000
 /** Fewer unserved requests than this, in number or as a share of the finished ones, show no overload. */
 const unservedMin = { count: 8, share: 0.02 }
 /** Fewer requests in progress would make the batches so small that the node falls further behind. */
-const requestsMin = 2 * requestsPerTick
+const requestsMin = 3 * requestsPerTick
 /** A node whose event loop is busy for a smaller share of the time is not the reason why its clients leave. */
 const utilizationMin = 0.8
 /** A client may have given up after a wait of this length. */
@@ -70,7 +74,8 @@ export class TickQueue {
   #overloadedMs = -Infinity
   /** The connections since the start, and since the last tick. */
   readonly #accepted = { all: 0, inTick: 0 }
-  #heldTicks = 0
+  /** How many ticks in a row have found the kernel's queue long. */
+  #floodedTicks = 0
   #utilization = 0
   /** The running calls of `acceptBacklog`. */
   #holds = 0
@@ -93,6 +98,7 @@ export class TickQueue {
    */
   queueHandshake({ address }: Party, begin: () => boolean): void {
     const waiting = getOrCreate(this.#handshakes, address, () => [])
+    if (waiting.length === 2 * handshakesKept) waiting.splice(0, handshakesKept)
     if (waiting.push(begin) === 1) void this.#runHandshakes(address, waiting)
   }
 
@@ -120,6 +126,11 @@ export class TickQueue {
     return this.#latencyMsMax < Infinity
   }
 
+  /** Whether the node is overloaded, and the ticks without a batch have not been enough to empty the kernel's queue. */
+  get isSwamped(): boolean {
+    return this.#floodedTicks >= heldTicksMax && this.isOverloaded
+  }
+
   /** How many data requests may be in progress, by Little's law. It is infinite unless the node is overloaded. */
   get requestsMax(): number {
     if (!this.isOverloaded) return Infinity
@@ -145,7 +156,8 @@ export class TickQueue {
       before = performance.eventLoopUtilization()
       const nowMs = this.#clock.monotonic()
       // TCP doubles its pauses, so what the kernel has dropped during a stall arrives up to as long after it.
-      if (this.#isStalled(nowMs)) this.#behindUntilMs = 2 * nowMs - this.#aliveMs
+      if (this.#isStalled(nowMs))
+        this.#behindUntilMs = nowMs + Math.min(nowMs - this.#aliveMs, behindMsMax)
       this.#aliveMs = nowMs
     }, patienceMsMin).unref()
   }
@@ -218,9 +230,9 @@ export class TickQueue {
     this.#accepted.inTick = 0
     while (nowMs - (batches[0]?.sinceMs ?? nowMs) > this.#latencyMsMax)
       batches.shift()?.start.resolve('expired')
-    const isFlooded = accepted >= (3 / 4) * acceptsPerTick
-    this.#heldTicks = isFlooded && this.#heldTicks < heldTicksMax ? this.#heldTicks + 1 : 0
-    if (this.#heldTicks === 0 && this.#holds === 0) batches.shift()?.start.resolve('started')
+    this.#floodedTicks = accepted >= (3 / 4) * acceptsPerTick ? this.#floodedTicks + 1 : 0
+    const isHeld = this.#floodedTicks % (heldTicksMax + 1) !== 0 || this.#holds > 0
+    if (!isHeld) batches.shift()?.start.resolve('started')
     if (accepted > 0 || batches.length > 0) this.#scheduleTick()
     else this.#busySinceMs = null
   }

@@ -1,19 +1,15 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http'
-import { ownBytes, totalLength } from '../../core/bytes.ts'
+import { totalLength } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { redact, redacted } from '../../core/redaction.ts'
 import { type Caller, overloaded, Ticket } from '../gateway/admission-ticket.ts'
-import { type Credential, credentialOf } from '../gateway/credential.ts'
+import type { Credential } from '../gateway/credential.ts'
 import type { GatewayOperation } from '../gateway/request-treatments.ts'
 import { SlicedWriter } from '../gateway/sliced-writer.ts'
 import { costOfBytes } from '../gateway/token-rates.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { WatchClient } from '../watch/watch-client.ts'
-import {
-  connectionOf,
-  type HttpConnection,
-  hasSameAuthorization
-} from './connections/http-connection.ts'
+import { connectionOf, credentialOn, type HttpConnection } from './connections/http-connection.ts'
 import { receiveBody } from './connections/request-body.ts'
 import { isServedUnderAnyName } from './cross-origin-checks.ts'
 import type { HttpContext } from './http-context.ts'
@@ -71,6 +67,11 @@ export class HttpCall implements Caller, WatchClient {
 
   get isConnected(): boolean {
     return this.request.socket.writable
+  }
+
+  /** Node.js pauses a socket while the body of a pipelined request waits. */
+  get isPaused(): boolean {
+    return this.request.socket.isPaused()
   }
 
   get traceparent(): string | undefined {
@@ -208,20 +209,4 @@ export class HttpCall implements Caller, WatchClient {
     this.#responseHold = hold
     return hold
   }
-}
-
-/** Returns the credential of a request, which is usually that of the previous request on its connection. */
-function credentialOn(connection: HttpConnection, text: string | undefined): Credential | null {
-  if (text === undefined) return null
-  if (hasSameAuthorization(connection, text)) return connection.authorization?.credential ?? null
-  const credential = bearerCredential(text)
-  connection.authorization = { header: ownBytes(Buffer.from(text, 'latin1')), credential }
-  return credential
-}
-
-/** Returns the bearer token of an `Authorization` header, or null if it has none. */
-export function bearerCredential(header?: string): Credential | null {
-  if (header === undefined) return null
-  const token = /^bearer +([!-~]+)$/i.exec(header)?.[1]
-  return token === undefined ? null : credentialOf(token)
 }

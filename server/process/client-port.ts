@@ -15,7 +15,7 @@ export const acceptsPerTick = process.platform === 'linux' ? 32 : 1
  */
 const backlog = 2048 / acceptsPerTick
 /** How long a closing port may spend on accepting those connections. */
-const acceptingMsMax = 500
+const acceptingMsMax = 1000
 /** How long a stopping node then waits for further requests. A new or busy client sends its next one within this time. */
 export const lastRequestsMs = 200
 

@@ -80,7 +80,7 @@ export class RedisListener {
   async close(drainMs: number): Promise<void> {
     const deadlineMs = performance.now() + drainMs
     const graceMs = Math.min(lastRequestsMs, drainMs / 4)
-    await this.port?.close(graceMs)
+    await this.port?.close(drainMs / 4)
     if (this.#sockets.size > 0) await sleep(graceMs)
     const closed = [...this.#sockets.keys()].map(
       (socket) => new Promise((done) => socket.once('close', done))

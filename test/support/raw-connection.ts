@@ -25,11 +25,12 @@ export class RawConnection {
     })
   }
 
-  /** With `allowHalfOpen`, the client can keep sending after the server's FIN. */
-  static async open(url: string, allowHalfOpen = false): Promise<RawConnection> {
+  /** With `allowHalfOpen`, the client can keep sending after the server's FIN. `first` is sent as soon as the connection is made. */
+  static async open(url: string, allowHalfOpen = false, first = ''): Promise<RawConnection> {
     const { hostname, port } = new URL(url)
     const socket = connect({ port: Number(port), host: hostname, allowHalfOpen })
     const connection = new RawConnection(socket)
+    if (first !== '') socket.write(first)
     await once(socket, 'connect')
     return connection
   }

@@ -2,8 +2,9 @@ import { timingSafeEqual } from 'node:crypto'
 import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { assert } from '../../../core/assert.ts'
+import { ownBytes } from '../../../core/bytes.ts'
 import type { ConnectionSlot } from '../../gateway/connection-slot.ts'
-import type { Credential } from '../../gateway/credential.ts'
+import { type Credential, credentialOf } from '../../gateway/credential.ts'
 import type { RequestArrival } from './request-arrival.ts'
 
 /** The state of a client's connection that outlasts one request. */
@@ -40,7 +41,7 @@ export function connectionOf(socket: Socket): HttpConnection {
 }
 
 /** Whether a request has the `Authorization` header that the connection remembers, or both have none. */
-export function hasSameAuthorization({ authorization }: HttpConnection, text?: string): boolean {
+function hasSameAuthorization({ authorization }: HttpConnection, text?: string): boolean {
   if (authorization === null || text === undefined)
     return authorization === null && text === undefined
   const header = Buffer.from(text, 'latin1')
@@ -48,4 +49,23 @@ export function hasSameAuthorization({ authorization }: HttpConnection, text?: s
   return (
     authorization.header.length === header.length && timingSafeEqual(authorization.header, header)
   )
+}
+
+/** Returns the credential of a request, which is usually that of the previous request on its connection. */
+export function credentialOn(
+  connection: HttpConnection,
+  text: string | undefined
+): Credential | null {
+  if (text === undefined) return null
+  if (hasSameAuthorization(connection, text)) return connection.authorization?.credential ?? null
+  const credential = bearerCredential(text)
+  connection.authorization = { header: ownBytes(Buffer.from(text, 'latin1')), credential }
+  return credential
+}
+
+/** Returns the bearer token of an `Authorization` header, or null if it has none. */
+export function bearerCredential(header?: string): Credential | null {
+  if (header === undefined) return null
+  const token = /^bearer +([!-~]+)$/i.exec(header)?.[1]
+  return token === undefined ? null : credentialOf(token)
 }

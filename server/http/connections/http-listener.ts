@@ -1,9 +1,11 @@
 import type { Server } from 'node:http'
 import type { Socket } from 'node:net'
 import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises'
+import { abandonedStatus } from '../../gateway/admission-ticket.ts'
 import { ConnectionSlot } from '../../gateway/connection-slot.ts'
 import type { Gateway } from '../../gateway/gateway.ts'
 import { ClientPort, lastRequestsMs } from '../../process/client-port.ts'
+import type { Party } from '../../process/party-usage.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
 import { screenConnection } from './early-refusal.ts'
 import { type HttpConnection, registerConnection } from './http-connection.ts'
@@ -97,13 +99,19 @@ export class HttpListener {
   }
 
   #accept(socket: Socket, sharedPort: ClientPort | null): void {
-    const { queue } = this.#gateway
+    this.#track(socket)
+    if (!this.#gateway.queue.isBehind) return this.#admit(socket, sharedPort)
+    void screenConnection(this.#gateway, socket).then((isWanted) => {
+      if (isWanted && !socket.destroyed) this.#admit(socket, sharedPort)
+    })
+  }
+
+  #admit(socket: Socket, sharedPort: ClientPort | null): void {
     const slot = ConnectionSlot.take(socket, this.#gateway.connections)
     if (slot === null) {
       socket.destroy()
       return
     }
-    this.#track(socket)
     const isDraining = () => !this.#ownPort.isOpen || sharedPort?.isOpen === false
     const serve = (ready: Socket) => {
       if (ready !== socket) this.#track(ready)
@@ -122,14 +130,27 @@ export class HttpListener {
       // This event is the documented way to pass a connection to an HTTP server.
       this.#server.emit('connection', ready)
     }
-    if (this.#tls === null) {
-      if (!queue.isBehind) return serve(socket)
-      return screenConnection(this.#gateway, socket, slot.party, () => serve(socket))
-    }
+    if (this.#tls === null) return serve(socket)
     const plainReply = closingResponse({ code: 'bad_request', message: httpsOnly })
     this.#tls.accept(socket, serve, {
       plainReply,
-      takeTurn: (begin) => queue.queueHandshake(slot.party, begin)
+      takeTurn: (begin) => this.#queueHandshake(socket, slot.party, begin)
+    })
+  }
+
+  /** A client that leaves before its handshake has sent no request, but the overload has cost it one. */
+  #queueHandshake(socket: Socket, party: Party, begin: () => boolean): void {
+    const { queue, metrics, statistics } = this.#gateway
+    const countDeparture = () => {
+      socket.destroy()
+      queue.noteUnserved()
+      metrics.recordUnread('other', abandonedStatus)
+      if (queue.isOverloaded) statistics.countShed()
+    }
+    socket.once('end', countDeparture)
+    queue.queueHandshake(party, () => {
+      socket.off('end', countDeparture)
+      return begin()
     })
   }
 

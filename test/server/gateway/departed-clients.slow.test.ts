@@ -57,6 +57,22 @@ test('the writes of clients that have left are not run, and count as abandoned',
   assert.equal(await reader.closed(), ':0\r\n+OK\r\n')
 })
 
+test('a write is not run after a pause if a large pipelined request hides whether its client has left', async (t) => {
+  const { node } = await startNode(t)
+  const client = await RawConnection.open(node.url)
+  const head = (method: string, key: string, bytes: number) =>
+    `${method} /kv/b/${key} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: ${bytes}\r\n\r\n`
+  await client.send(head('PUT', 'kept', 0)).receivedTimes('HTTP/1.1 204', 1)
+  await node.freeze()
+  client.send(`${head('PUT', 'late', 0)}${head('PUT', 'large', 300_000)}${'v'.repeat(300_000)}`)
+  await sleep(3000)
+  node.signal('SIGCONT')
+  const answers = await client.receivedTimes('HTTP/1.1 ', 3)
+  client.destroy()
+  assert.deepEqual(answers.match(/(?<=HTTP\/1.1 )\d+/g), ['204', '503', '204'])
+  assert.deepEqual((await listAll(node.url, 'b'))[0], ['kept', 'large'])
+})
+
 test('a stop answers the connections that wait in the kernel', async (t) => {
   const { node, connectBoth } = await startNode(t)
   await node.freeze()

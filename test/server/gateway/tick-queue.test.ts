@@ -89,7 +89,7 @@ test('once clients give up, the limit is what the node finishes in half a second
   leave(10)
   assert.equal(own.isOverloaded, false, 'one client in a hundred shows nothing')
   leave(20)
-  assert.deepEqual([0, 5000, 3000].map(limitAfter), [1000, 2000, Infinity])
+  assert.deepEqual([0, 5000, 3000].map(limitAfter), [1000, 3000, Infinity])
   await Promise.all(waiting)
 })
 
@@ -121,6 +121,38 @@ test('a flood of connections delays a batch by two ticks at most', async () => {
     await nextTick()
   }
   assert.equal(own.ticks, 3)
+})
+
+test('an overloaded node is swamped while the ticks without a batch leave connections in the kernel', async () => {
+  const { own, fill, leave } = queueAt()
+  const swampedAfter = async (ticks: readonly number[]) => {
+    const states = []
+    for (const connections of ticks) {
+      for (let i = 0; i < connections; i++) own.noteAccept()
+      await nextTick()
+      states.push(own.isSwamped)
+    }
+    return states
+  }
+  const full = acceptsPerTick
+  assert.deepEqual(await swampedAfter([full, full, full, 0]), [false, false, false, false])
+  const waiting = fill(2)
+  leave(10)
+  assert.deepEqual(await swampedAfter([full, full, full, 0]), [false, true, true, false])
+  await Promise.all(waiting)
+})
+
+test('a node is behind after a stall for as long as that lasted, but at most for ten seconds', (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] })
+  const { own, time } = queueAt()
+  own.watchEventLoop()
+  const behindMsAfter = (stallMs: number) => {
+    time.ms += stallMs
+    const sinceMs = time.ms
+    for (t.mock.timers.tick(250); own.isBehind; t.mock.timers.tick(250)) time.ms += 250
+    return time.ms - sinceMs
+  }
+  assert.deepEqual([250, 3000, 3_600_000].map(behindMsAfter), [0, 3000, 10_000])
 })
 
 test('the newest handshakes go first, those without a client take no turn, and requests pass them', async () => {

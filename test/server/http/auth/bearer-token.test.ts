@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { hashOfToken } from '../../../../server/gateway/credential.ts'
-import { bearerCredential } from '../../../../server/http/http-call.ts'
+import { bearerCredential } from '../../../../server/http/connections/http-connection.ts'
 
 test('only a header with one bearer token gives a credential', () => {
   for (const header of ['Bearer a.1', 'bearer  a.1'])

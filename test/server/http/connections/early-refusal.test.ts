@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { openGroup } from '../../../../server/process/fair-share.ts'
 import { RawConnection } from '../../../support/raw-connection.ts'
 import { nothing, serve } from '../in-process-server.ts'
 
@@ -23,6 +24,46 @@ test('a full queue refuses reads unread, keeps their connection, and lets probes
 
   refuses.mock.restore()
   await kept.send(get('/kv/b/k')).receivedTimes('HTTP/1.1 404', 1)
+})
+
+test('the first request of a connection counts for the party that has filled the limit', async (t) => {
+  const { gateway, url } = await serve(t, 2 ** 24, async () => nothing)
+  t.mock.getter(gateway.queue, 'isOverloaded', () => true)
+  t.mock.getter(gateway.queue, 'requestsMax', () => 100)
+  gateway.dataRequests.hold({ group: openGroup, address: '127.0.0.1' }).resize(100)
+  const unread = t.mock.method(gateway.metrics, 'recordUnread')
+  const single = (await RawConnection.open(url)).send(get('/kv/b/k', 'Connection: close\r\n'))
+  assert.match(await single.closed(), /^HTTP\/1.1 503/)
+  assert.equal(unread.mock.callCount(), 1, 'the refusal came before Fastify')
+})
+
+test('a swamped node refuses the first request for a key, and keeps the connection if it knows where that ends', async (t) => {
+  const read = t.mock.fn(async () => nothing)
+  const { gateway, url } = await serve(t, 2 ** 24, read)
+  t.mock.getter(gateway.queue, 'isBehind', () => true)
+  t.mock.getter(gateway.queue, 'isSwamped', () => true)
+  const open = (bytes: string) => RawConnection.open(url, false, bytes)
+  const put = (headers: string) => get('/kv/b/k', headers).replace('GET', 'PUT')
+  for (const request of [get('/kv/b/k'), `${put('Content-Length: 2\r\n')}ab`]) {
+    const kept = await open(request)
+    assert.match(await kept.receivedTimes('"overloaded"', 1), /^HTTP\/1.1 503/)
+    await kept.send(get('/livez')).receivedTimes('ok\n', 1)
+    kept.destroy()
+  }
+  for (const request of [
+    get('/kv/b/k', 'Connection: close\r\n'),
+    'GET /kv/b/k HTTP/1.0\r\n\r\n',
+    get('/kv/b/k') + get('/kv/b/k'),
+    get('/kv/b/k', 'Content-Length: 40\r\n'),
+    put('Transfer-Encoding: chunked\r\n'),
+    put('Content-Length: 0\r\nContent-Length: 40\r\n'),
+    `${put('X-Content-Length: 2\r\n')}ab`
+  ]) {
+    const text = await (await open(request)).closed()
+    assert.deepEqual(text.match(/HTTP\/1.1 \d+/g), ['HTTP/1.1 503'], request)
+  }
+  assert.match(await (await open(get('/livez', 'Connection: close\r\n'))).closed(), /ok\n$/)
+  assert.equal(read.mock.callCount(), 0)
 })
 
 test('a node without a queue runs the request of a client that has closed only its sending side', async (t) => {
