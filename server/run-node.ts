@@ -10,7 +10,11 @@ import { registerSecret } from '../core/redaction.ts'
 import { type ClusterKeys, deriveKeys } from '../core/secrets.ts'
 import type { OpenedDatabase } from '../storage/leveldb/batch-chain.ts'
 import type { DatabaseDirectory } from '../storage/leveldb/database-directory.ts'
-import { type LevelOptions, levelOptionsWithin } from '../storage/leveldb/level-options.ts'
+import {
+  type LevelOptions,
+  levelOptionsWithin,
+  staggerFlushes
+} from '../storage/leveldb/level-options.ts'
 import { runWithDatabase } from '../storage/leveldb/run-with-database.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
 import { featureLevelMaxOf } from './cluster/feature-level.ts'
@@ -286,12 +290,13 @@ async function levelOptionsFor(config: Config, log: Log): Promise<LevelOptions> 
   const { freeBytes } = await readDisk(config.node.data).catch(() => ({ freeBytes: 0 }))
   const reserveBytes = config.limits.minFreeDiskBytes ?? freeBytes
   const workingBytes = Math.min(freeBytes * workingShare, Math.max(reserveBytes, reserveBytesMin))
-  const options = levelOptionsWithin({
+  const largest = levelOptionsWithin({
     ...budget,
     // The processes of a host share the disk, and may all compact at once.
     workingBytes: workingBytes / processCount(config),
     openFiles: connectionsWithin(tablesShare, Infinity)
   })
+  const options = staggerFlushes(largest, config.node.id)
   const { writeBufferBytes, tableBytes, maxOpenTables } = options
   log.info(
     { memoryBytes: budget.totalBytes, writeBufferBytes, tableBytes, maxOpenTables },

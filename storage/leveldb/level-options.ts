@@ -1,4 +1,6 @@
+import { hash } from 'node:crypto'
 import { mebi } from '../../core/limits.ts'
+import { sum } from '../../core/lists.ts'
 
 /** The sizes that a LevelDB is opened with. */
 export interface LevelOptions {
@@ -6,6 +8,8 @@ export interface LevelOptions {
   readonly writeBufferBytes: number
   readonly tableBytes: number
   readonly maxOpenTables: number
+  /** The descriptors for `HeldFiles`. Default: none. */
+  readonly maxHeldFiles?: number
 }
 
 /** What the database may use, in bytes and file descriptors. */
@@ -27,6 +31,11 @@ export const mappedTables = 1000
 const tableBytesMin = mebi
 /** For rows of 1 KiB, the index is about this fraction of a table. The filter of a mapped table is not copied. */
 const indexFraction = 1 / 300
+/** With the default tables, this many hold the newest 256 GiB. */
+const heldFilesMax = 4096
+/** The write buffers of the nodes differ by up to this share. */
+const writeBufferSpread = 1 / 4
+const goldenRatio = (1 + Math.sqrt(5)) / 2
 
 /**
  * Chooses the largest write buffer and tables that the resources allow. Each byte is rewritten less often with a large
@@ -38,10 +47,26 @@ export function levelOptionsWithin(resources: LevelResources): LevelOptions {
   const writeBufferBytes = Math.min(resources.writeBufferBytes, fitsDisk)
   const tableBytes = Math.max(Math.floor(writeBufferBytes / 4), tableBytesMin)
   const fitMemory = Math.floor(resources.tableIndexBytes / (tableBytes * indexFraction))
+  const maxHeldFiles = Math.min(heldFilesMax, Math.floor(resources.openFiles / 2))
   return {
     cacheBytes: resources.blockCacheBytes,
     writeBufferBytes,
     tableBytes,
-    maxOpenTables: Math.min(fitMemory, mappedTables + resources.openFiles)
+    maxOpenTables: Math.min(fitMemory, mappedTables + resources.openFiles - maxHeldFiles),
+    maxHeldFiles
   }
+}
+
+/**
+ * Shrinks the write buffer by a share that depends on the node's id. Replicas get the same bytes, so with equal buffers they
+ * would all flush and compact at once, and a quorum could not avoid the slow one.
+ *
+ * Multiples of the golden ratio keep ids far apart that differ by a small number, such as n1, n2 and n3. The hash separates
+ * those that have the same characters.
+ */
+export function staggerFlushes(options: LevelOptions, nodeId: string): LevelOptions {
+  const hashed = hash('sha256', nodeId, 'buffer').readUInt16BE() / 2 ** 16
+  const place = (sum([...Buffer.from(nodeId)]) * goldenRatio + hashed / 10) % 1
+  const writeBufferBytes = Math.floor(options.writeBufferBytes * (1 - writeBufferSpread * place))
+  return { ...options, writeBufferBytes }
 }

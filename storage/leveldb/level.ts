@@ -17,6 +17,7 @@ import {
 } from '../rows/database.ts'
 import { readEach } from '../rows/disk-reads.ts'
 import { fenceRowKeys, objectsRange, type RowRange, rowAfter } from '../rows/keys.ts'
+import { HeldFiles } from './files/held-files.ts'
 import { TableScrub } from './files/table-scrub.ts'
 import { type LevelOptions, levelZeroTablesMax } from './level-options.ts'
 import { ScanThread } from './scan-thread.ts'
@@ -96,6 +97,11 @@ async function prepare(level: LevelDb, options: LevelOptions, log: Log | null): 
     return true
   }
   const thread = new ScanThread(level.location, log)
+  const held = new HeldFiles(
+    level.location,
+    options.maxHeldFiles ?? 0,
+    Math.max(writeBufferBytes, tableBytes)
+  )
   let compacting = Promise.resolve(true)
   return {
     ...database,
@@ -111,7 +117,10 @@ async function prepare(level: LevelDb, options: LevelOptions, log: Log | null): 
       }
     },
     // The library does not wait for a running compaction before it closes the database.
-    close: () => Promise.allSettled([compacting, thread.close()]).then(() => database.close())
+    close: () =>
+      Promise.allSettled([compacting, thread.close()])
+        .then(() => database.close())
+        .finally(() => held.close())
   }
 }
 

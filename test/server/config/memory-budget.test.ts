@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { defaultMemory, memoryBudget } from '../../../server/config/memory-budget.ts'
-import { levelOptionsWithin } from '../../../storage/leveldb/level-options.ts'
+import {
+  levelOptionsWithin,
+  mappedTables,
+  staggerFlushes
+} from '../../../storage/leveldb/level-options.ts'
 
 const mebi = 1024 * 1024
 const gibi = 1024 * mebi
@@ -33,4 +37,26 @@ test('a small disk gets a write buffer that it can compact', () => {
   const options = levelOptionsWithin({ ...budgetOf(gibi), workingBytes: 24 * mebi, openFiles: 0 })
   assert.equal(options.writeBufferBytes, 2 * mebi)
   assert.equal(options.tableBytes, mebi)
+})
+
+test('the held files and the open tables share the limit on open files', () => {
+  const resources = { ...budgetOf(64 * gibi), workingBytes: 100 * gibi, openFiles: 153 }
+  const { maxOpenTables, maxHeldFiles = 0 } = levelOptionsWithin(resources)
+  assert.deepEqual([maxOpenTables - mappedTables, maxHeldFiles], [77, 76])
+})
+
+test('nodes with consecutive numbers have write buffers that differ by at least 3 %', () => {
+  const resources = { ...budgetOf(8 * gibi), workingBytes: 100 * gibi, openFiles: 0 }
+  const largest = levelOptionsWithin(resources)
+  const shareOf = (id: string) =>
+    staggerFlushes(largest, id).writeBufferBytes / largest.writeBufferBytes
+  for (const pattern of ['n#', 'anneal-#', 'db#.example.org', 'n#-2']) {
+    for (let first = 0; first < 8; first++) {
+      const ids = [0, 1, 2].map((step) => pattern.replace('#', `${first + step}`))
+      const [low = 0, middle = 0, high = 0] = ids.map(shareOf).sort()
+      assert.ok(low >= 0.75 && high <= 1, `${ids}`)
+      assert.ok(Math.min(middle - low, high - middle) >= 0.03, `${ids}`)
+    }
+  }
+  assert.notEqual(shareOf('n12'), shareOf('n21'))
 })
