@@ -101,7 +101,11 @@ async function load(bench: TailBench, template: string): Promise<Loading> {
     return { seconds, writtenBytes: await Promise.all(nodes.map(({ pid }) => writtenBytesOf(pid))) }
   })
   progress(`  ${JSON.stringify(loading)}`)
-  await whileRunning(bench, stopped, { ...defaults, ...fastRounds }, (all) => quiesce(bench, all))
+  await whileRunning(bench, stopped, { ...defaults, ...fastRounds }, async (all) => {
+    await quiesce(bench, all)
+    // Reads would otherwise make LevelDB compact the fresh levels during the first spells, whatever those measure.
+    await runCliJob(bench, all, 'compact', '--watch')
+  })
   for (const { id, options } of stopped) await cloneFiles(options.flags.data, join(template, id))
   return loading
 }
