@@ -38,7 +38,7 @@ import { compress } from './format/compression.ts'
 interface BackgroundBudget {
   /** Resolves when this many bytes may be sent to the peer, or once `isWanted` returns false. */
   take(bytes: number, peer: string, isWanted?: () => boolean): Promise<void>
-  /** Records work that has occupied the event loop since this monotonic time. */
+  /** Records work that began at this monotonic time. */
   worked(sinceMs: number): void
   /** Pauses in proportion to the recorded work. */
   sleep(): Promise<void>
@@ -69,6 +69,8 @@ const responseBytes = mebi
 const messageMarginBytes = 8 * mebi
 /** The most bytes of rows in one response. */
 const leafBytesMax = chunkedBytesMax - messageMarginBytes
+/** The three lengths in the encoding of a row. */
+const lengthsBytesMax = 9
 /** Starting a scan costs as much as skipping this many rows. */
 const rowsSkippedMax = 16
 /** A request that has waited this long for the budget is refused as overloaded, and its sender asks again. */
@@ -150,7 +152,7 @@ export class LeafSource {
     { partition, leaves }: SourceRequest & { kind: 'readLeaves' },
     asking: string | null
   ): Promise<LeavesRead> {
-    const { store, trees, generations, budget, checkReadable, selfId } = this.#options
+    const { store, trees, generations, budget, clock, checkReadable, selfId } = this.#options
     checkInput(partition < trees.partitions, `there is no partition ${partition}`)
     const peer = asking ?? selfId
     await this.#waitForBudget(peer)
@@ -165,26 +167,24 @@ export class LeafSource {
       let next: Buffer | null = from
       while (next !== null && !response.isFull) next = await this.#addSlice(response, next, to)
     }
-    // The next request waits until these bytes are paid for.
-    void budget.take(response.bytes, peer)
-    return response.finish()
+    // The next request waits until these bytes are paid for. This node's own backup pays when it stores them.
+    if (asking !== null) void budget.take(response.bytes, peer)
+    const sinceMs = clock.monotonic()
+    return response.finish().finally(() => budget.worked(sinceMs))
   }
 
   /** Adds one slice of a range of rows to the response. Returns where the next slice starts, or null at the end. */
   async #addSlice(response: ResponseBuilder, from: Buffer, to: Buffer): Promise<Buffer | null> {
     const { store, budget, clock } = this.#options
-    // The work counts from the first row, because the wait for the disk does not occupy the event loop.
-    let firstRowMs: number | undefined
-    const isWanted = (row: Buffer) => {
-      firstRowMs ??= clock.monotonic()
-      return response.wants(row)
-    }
+    // The scan counts too, although another thread runs it. It takes the clients' cores and disk, and so does the collection of its buffers.
+    const sinceMs = clock.monotonic()
+    const isWanted = (row: Buffer) => response.wants(row)
     const slice: Slice<ScannedRow> = await store.visitSlice({ from, to }, (row) => row, isWanted)
     for (const scanned of slice.rows) {
       if (lacksValues(scanned.row) && !response.isFull) await response.loadAndAdd(scanned.key)
       else response.add(scanned)
     }
-    if (firstRowMs !== undefined) budget.worked(firstRowMs)
+    budget.worked(sinceMs)
     await budget.sleep()
     return slice.next
   }
@@ -207,7 +207,9 @@ class ResponseBuilder {
   readonly #options: ResponseBuilderOptions
   /** For each leaf of the partition, its position in the request. */
   readonly #positions = new Int16Array(leavesPerPartition).fill(notRequested)
-  readonly #writer = new ByteWriter()
+  /** They are written at the end, because a buffer that grows leaves several times its size to the garbage collector. */
+  readonly #rows: { readonly key: ObjectKey; readonly object: Uint8Array }[] = []
+  #bytes = 0
   readonly #sums: LeafSums
   readonly #damaged = new Set<number>()
   readonly #locked = new Set<number>()
@@ -230,7 +232,7 @@ class ResponseBuilder {
   }
 
   get bytes(): number {
-    return this.#writer.length
+    return this.#bytes
   }
 
   /** Whether the row with this database key lies in a requested leaf. */
@@ -257,7 +259,7 @@ class ResponseBuilder {
     const { partition, leaf } = trees.leafOf(key)
     const position = this.#positions[leaf]
     assert(position !== undefined, 'every key lies in a leaf of its partition')
-    const before = this.#writer.length
+    const before = this.#bytes
     const startsLeaf = position > this.#position
     if (!this.#isFull && startsLeaf && before >= responseBytes) {
       this.#isFull = true
@@ -275,12 +277,15 @@ class ResponseBuilder {
       throw new AnnealError('value_too_large', message)
     }
     if (isLockedObject(object)) this.#locked.add(leaf)
-    writeRow(this.#writer, key, object)
+    this.#rows.push({ key, object })
+    this.#bytes += key.bucket.length + key.key.length + object.length + lengthsBytesMax
     this.#sums.change(position, null, trees.entryDigest(key.row, row.objectHash))
   }
 
   async finish(): Promise<LeavesRead> {
-    const frame = await compress(this.#writer.finish())
+    const writer = new ByteWriter(this.#bytes)
+    for (const { key, object } of this.#rows) writeRow(writer, key, object)
+    const frame = await compress(writer.finish())
     const sums = this.#sums.toBytes(0, this.#count)
     return {
       kind: 'leavesRead',

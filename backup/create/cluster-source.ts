@@ -22,6 +22,8 @@ export type SourceResponse = LeavesSummed | LeavesRead | Message<'hintsListed', 
 /** The cluster, as the node that writes a backup sees it. */
 export interface ClusterSource {
   readonly selfId: string
+  /** The `storage.memory` of this node, which limits the size of a pack. */
+  readonly memoryBytes: number
   /** Hashes a row for the sum of its leaf, as the replicas do. */
   readonly entryDigest: Hasher
   /** Returns the current ring. */

@@ -89,7 +89,7 @@ async function prepareTarget(run: BackupRun): Promise<{ catalog: Catalog; newPac
   const { backups, unreadable, packs } = await tryCleanUp(run, found)
   const { cluster } = source.describe()
   const previousBytes = backups.findLast((one) => one.cluster.id === cluster.id)?.bytes ?? 0
-  const newPacks = packsFor((await source.estimateBytes()) || previousBytes)
+  const newPacks = packsFor((await source.estimateBytes()) || previousBytes, source.memoryBytes)
   const manifests = backups.length + unreadable.length
   checkRoom({ name: archive.target.name, packs: packs.size, manifests }, newPacks)
   return { catalog: { backups, unreadable }, newPacks }

@@ -1,3 +1,4 @@
+import { mebi } from '../../core/limits.ts'
 import { type Block, blockRowsMax, rowCountOf } from '../format/block.ts'
 import { PackBuilder } from '../format/pack.ts'
 import { backupFailed } from '../target/target.ts'
@@ -7,6 +8,8 @@ import type { StoredLeaves } from './stored-leaves.ts'
 
 /** A slow run writes smaller packs, so that an interruption loses little. This age grows with the packs. */
 const packAgeMsMax = 10_000
+/** The usual room for the block that fills a pack, and for the index. */
+const overhangBytes = 4 * mebi
 
 /** Puts blocks into packs. One pack is written while the next is filled. */
 export class PackWriter {
@@ -28,22 +31,25 @@ export class PackWriter {
 
   /** Adds a block to the current pack. A run must add each leaf at most once. Errors: `backup_failed`. */
   async add(partition: number, block: Block): Promise<void> {
-    const { archive, source, job } = this.#run
+    const { archive, source, job, courtesy } = this.#run
     if (rowCountOf(block) > blockRowsMax) {
       throw backupFailed(`a leaf of partition ${partition} has too many rows for a backup`)
     }
+    const growth = packGrowth(this.#stored.packCount, source.memoryBytes)
     if (this.#open === null) {
-      this.#open = new PackBuilder(archive.envelope, this.#backupNumber, source.ring().partitions)
+      const { partitions } = source.ring()
+      const bytes = growth * packBytesMin + overhangBytes
+      this.#open = new PackBuilder(archive.envelope, this.#backupNumber, partitions, bytes)
       this.#openedMs = performance.now()
     }
     const pack = this.#open
     pack.add(partition, block)
     job.counts.rowsSent += rowCountOf(block)
-    const growth = packGrowth(this.#stored.packCount)
     const isOld = performance.now() - this.#openedMs > growth * packAgeMsMax
     if (pack.bytes >= growth * packBytesMin || pack.isIndexFull || isOld) this.#close(pack)
     // This bounds the memory if the target is slower than the cluster.
     await this.#previous
+    await courtesy.take(block.frame.length, job.signal)
   }
 
   /** Resolves when all leaves are in the target. */

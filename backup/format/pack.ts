@@ -53,11 +53,13 @@ const indexBytesMax = 4 * mebi
 export class PackBuilder {
   readonly name: string
   readonly index: { readonly partitions: number; readonly blocks: BlockEntry[] }
-  readonly #content = new ByteWriter()
+  readonly #content: ByteWriter
   readonly #envelope: Envelope
   #leaves = 0
 
-  constructor(envelope: Envelope, backupNumber: number, partitions: number) {
+  /** A pack that outgrows `expectedBytes` is copied into a buffer of twice its size. */
+  constructor(envelope: Envelope, backupNumber: number, partitions: number, expectedBytes: number) {
+    this.#content = new ByteWriter(expectedBytes)
     this.name = `${showNumber(backupNumber)}-${randomBytes(12).toString('hex')}`
     this.index = { partitions, blocks: [] }
     this.#envelope = envelope

@@ -35,6 +35,7 @@ import {
   wasConfigured
 } from '../cluster/buckets/bucket-record.ts'
 import { soleKey } from '../cluster/table/records.ts'
+import { memoryBudget } from '../config/memory-budget.ts'
 import { readSmallFile } from '../config/small-file.ts'
 import { changeBucket } from '../data/change-bucket.ts'
 import type { Requests } from '../data/open-requests.ts'
@@ -265,7 +266,7 @@ function backupTimesOf(network: NodeNetwork, timers: Timers): BackupTimes {
 
 /** Returns the cluster as a backup reads it. */
 function sourceOf(
-  { ports, storage, network, requests }: BackupNeeds,
+  { ports, storage, network, requests, budget }: BackupNeeds,
   leaves: LeafSource
 ): ClusterSource {
   const { config, timers, release } = ports
@@ -273,6 +274,7 @@ function sourceOf(
   const links = { cluster, peers, timers }
   return {
     selfId,
+    memoryBytes: memoryBudget(config.storage).totalBytes,
     entryDigest: (...parts) => storage.trees.entryDigest(...parts),
     ring: () => cluster.ring,
     estimateBytes: () => estimateBytes(ports, network),
@@ -303,7 +305,14 @@ function sourceOf(
       [...requests.hintHoldersOf(partition)]
         .filter(([replica]) => peers.isRunning(replica))
         .flatMap(([replica, holders]) => holders.map((holder) => [holder, replica] as const)),
-    ask: (id, request) => (id === selfId ? leaves.answer(request) : askPeer(peers, id, request)),
+    async ask(id, request) {
+      if (id === selfId) return leaves.answer(request)
+      const sinceMs = network.clock.monotonic()
+      const response = await askPeer(peers, id, request)
+      // The rows of all replicas pass through this node. Their cost is spread over gRPC, the pack and the target, so the wait stands for it.
+      if (response.kind === 'leavesRead') await budget.giveWay(sinceMs)
+      return response
+    },
     async readResolved(key) {
       const request = ownRequest(network.clock, readTimeoutMs)
       return (await requests.consistentKeys.getStable(key, request)).versions

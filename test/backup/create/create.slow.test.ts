@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { pause } from '../../../core/waiting.ts'
 import { inspectKey } from '../../../server/admin/key-inspection.ts'
 import type { PutRequest } from '../../../server/data/data-request.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
@@ -82,6 +83,29 @@ test('a leaf that changes after the comparison is stored once, and the rest of i
   assert.equal((await create(cluster, { target })).rowsSent, 60)
   assert.deepEqual((await contentOf(target)).get(changed), [changed, 'late'])
   await assertHoldsAll(target, cluster.keys)
+})
+
+test('the budget counts the scans of the replicas, and all rows on the node that writes the packs', async (t) => {
+  const cluster = await OperatedCluster.start({ keys: 60, partitions: 8, settings: withoutRepair })
+  const scanMs = 50
+  const longestMs = new Map<string, number>()
+  for (const { id, store, timers, clock, repair } of cluster.running) {
+    const scan = store.visitSlice.bind(store)
+    store.visitSlice = (...args) => pause(timers, scanMs).then(() => scan(...args))
+    t.mock.method(repair.governor.budget, 'worked', (sinceMs: number) => {
+      longestMs.set(id, Math.max(longestMs.get(id) ?? 0, clock.monotonic() - sinceMs))
+    })
+  }
+  const { budget } = cluster.node('n1').repair.governor
+  const giveWay = t.mock.method(budget, 'giveWay')
+  const before = budget.takenBytes.all
+  await create(cluster, { target: temporaryTarget(t) })
+  assert.deepEqual(
+    [...longestMs.values()].map((ms) => ms >= scanMs),
+    [true, true, true]
+  )
+  assert.notEqual(giveWay.mock.callCount(), 0)
+  assert.ok(budget.takenBytes.all > before)
 })
 
 test('replicas that differ are merged', async (t) => {

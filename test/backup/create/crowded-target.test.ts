@@ -5,17 +5,30 @@ import { readCatalog } from '../../../backup/format/catalog.ts'
 import { openArchive } from '../../../backup/open-archive.ts'
 import { DirectoryTarget } from '../../../backup/target/directory-target.ts'
 import { checkFileCount, type Folder } from '../../../backup/target/target.ts'
+import { gibi } from '../../../core/limits.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import { create, finish, temporaryTarget } from '../backed-up-cluster.ts'
 
 const terabyte = 1e12
+const memory = 4 * gibi
+
+test('packs grow only as far as the memory of the node allows', () => {
+  const largest = (memoryBytes: number) => packGrowth(1e6, memoryBytes)
+  assert.deepEqual([gibi / 8, gibi / 2, gibi, 64 * gibi].map(largest), [1, 1, 2, 8])
+  const empty = { name: 't', packs: 0, manifests: 0 }
+  checkRoom(empty, packsFor(4 * terabyte, gibi / 2))
+  assert.throws(() => checkRoom(empty, packsFor(8 * terabyte, gibi / 2)), /storage.memory/)
+})
 
 test('packs grow, so that 8 TB fit a manifest, and a backup that cannot fit is refused', () => {
-  assert.deepEqual([0, 5000, 1e6].map(packGrowth), [1, 2, 8])
-  assert.ok(packsFor(8 * terabyte) < 80_000)
+  assert.deepEqual(
+    [0, 5000, 1e6].map((packs) => packGrowth(packs, memory)),
+    [1, 2, 8]
+  )
+  assert.ok(packsFor(8 * terabyte, memory) < 80_000)
   const empty = { name: 't', packs: 0, manifests: 0 }
-  checkRoom(empty, packsFor(8 * terabyte))
-  assert.throws(() => checkRoom(empty, packsFor(50 * terabyte)), /snapshots/)
+  checkRoom(empty, packsFor(8 * terabyte, memory))
+  assert.throws(() => checkRoom(empty, packsFor(50 * terabyte, memory)), /snapshots/)
   assert.throws(() => checkRoom({ ...empty, packs: 520_000 }, 7000), /--keep/)
   assert.throws(() => checkRoom({ ...empty, manifests: 50_000 }, 1), /--keep/)
 })
