@@ -1,14 +1,16 @@
-import { randomBytes } from 'node:crypto'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { toHex } from '../core/bytes.ts'
 import { messageOf } from '../core/errors.ts'
 import { RecentRate } from '../core/recent-rate.ts'
+import { createSleeper, type Sleeper } from '../core/waiting.ts'
 import { isoTime, optionalIsoTime } from '../core/wording.ts'
 import { ByteRateLimit } from './byte-rate-limit.ts'
+import type { Archive } from './format/archive.ts'
+import type { BackupPorts } from './ports.ts'
 
 export type Action = 'create' | 'verify' | 'restore'
 
 /**
- * The phases of a job. In `waiting`, another run holds the target. In `cleaning`, the job deletes what retention does
+ * The phases of a job. In `waiting`, another run holds the target, or the lease of restores. In `cleaning`, the job deletes what retention does
  * not keep.
  */
 type JobPhase = 'waiting' | 'copying' | 'cleaning' | 'checking' | 'restoring'
@@ -27,7 +29,7 @@ interface JobCounts {
   keys: number
   /** The keys that a restore has written. */
   restored: number
-  /** The keys for which a restore had nothing to write. */
+  /** The keys for which a restore had nothing to write, or which the run that it continues has written. */
   skipped: number
   /** The keys that the cluster has refused. */
   failed: number
@@ -55,32 +57,21 @@ export interface JobStatus extends Readonly<JobCounts> {
   readonly notes: string[]
 }
 
-interface JobOptions {
-  readonly action: Action
-  /** The name of the target. */
-  readonly target: string
-  /** The cluster's time, if the job runs on a node. */
-  readonly nowMs: () => number
-  /** The controller whose signal the job's archive was opened with. `cancel` aborts it. */
-  readonly stopping: AbortController
-  /** Default: no limit. */
-  readonly bytesPerSecondMax?: number | undefined
-}
-
 /** The most problems that a job keeps, and the most notes. */
 const linesMax = 100
 /** A timer cannot wait for less. The rate limit adds a shorter wait to the next one. */
 const sleepMsMin = 1
+/** The clock of the node that has a write may be this much slower by its deadline. */
+const driftMsMax = 200
 /** The status shows the progress in thousandths. */
 const progressSteps = 1000
-const clock = { monotonic: () => performance.now() }
 
 /** One create, verify or restore: its progress, its outcome, and the means to stop it. */
 export class Job {
-  readonly id = randomBytes(8).toString('hex')
+  readonly id: string
   readonly action: Action
   readonly target: string
-  readonly nowMs: () => number
+  readonly ports: BackupPorts
   readonly startedMs: number
   readonly bytesPerSecondMax: number
   /** The id of the backup, once it is known. A create sets it when the manifest is written. */
@@ -105,21 +96,44 @@ export class Job {
   readonly #notes = new Set<string>()
   readonly #stopping: AbortController
   readonly #rateLimit: ByteRateLimit
+  /** A cancel closes the first sleeper, and the stop of the node closes both. */
+  readonly #sleeps: Sleeper
+  readonly #lastingSleeps: Sleeper
   /** The completed fraction of the phase. */
   #fraction = 0
   #state: JobState = 'running'
   #phase: JobPhase = 'waiting'
-  #rate = new RecentRate(clock)
+  #rate: RecentRate
+  #isInterrupted = false
   #finishedMs: number | null = null
 
-  constructor({ action, target, nowMs, stopping, bytesPerSecondMax = Infinity }: JobOptions) {
+  /** `stopping` is the controller whose signal the archive was opened with. `cancel` aborts it. */
+  constructor(
+    action: Action,
+    { target, ports }: Archive,
+    stopping: AbortController,
+    bytesPerSecondMax = Infinity
+  ) {
+    this.id = toHex(ports.random.bytes(8))
     this.action = action
-    this.target = target
-    this.nowMs = nowMs
-    this.startedMs = nowMs()
+    this.target = target.name
+    this.ports = ports
+    this.startedMs = ports.clock.now()
     this.#stopping = stopping
     this.bytesPerSecondMax = bytesPerSecondMax
     this.#rateLimit = new ByteRateLimit(bytesPerSecondMax)
+    this.#rate = new RecentRate(ports.clock)
+    this.#sleeps = createSleeper(ports.timers)
+    this.#lastingSleeps = createSleeper(ports.timers)
+    stopping.signal.addEventListener('abort', this.#sleeps.close)
+  }
+
+  nowMs(): number {
+    return this.ports.clock.now()
+  }
+
+  get isInterrupted(): boolean {
+    return this.#isInterrupted
   }
 
   get signal(): AbortSignal {
@@ -157,10 +171,17 @@ export class Job {
     this.#stopping.abort(reason)
   }
 
+  /** Cancels the job because its node is stopping. The job then keeps what the next run can use. */
+  interrupt(): void {
+    this.#isInterrupted = true
+    this.#lastingSleeps.close()
+    this.cancel('the node is stopping; run the command again')
+  }
+
   /** Begins a phase, whose progress starts at 0. */
   enter(phase: JobPhase): void {
     this.#phase = phase
-    this.#rate = new RecentRate(clock)
+    this.#rate = new RecentRate(this.ports.clock)
     this.advance(0)
     this.reason = null
   }
@@ -191,13 +212,19 @@ export class Job {
   /** Counts bytes against the rate limit, and returns the milliseconds until it allows more. */
   charge(bytes: number): number {
     this.pacedBytes += bytes
-    return this.#rateLimit.charge(bytes, performance.now())
+    return this.#rateLimit.charge(bytes, this.ports.clock.monotonic())
   }
 
   /** Resolves after `ms`. Rejects as soon as the job is cancelled. */
-  sleep(ms: number): Promise<void> {
-    // Each sleep gets a signal of its own, because Node warns about many listeners on one signal.
-    return sleep(ms, undefined, { signal: AbortSignal.any([this.signal]) })
+  async sleep(ms: number): Promise<void> {
+    this.signal.throwIfAborted()
+    await this.#sleeps.sleep(ms)
+    this.signal.throwIfAborted()
+  }
+
+  /** Waits until a write whose outcome is unknown can no longer start. `untilMs` is its monotonic deadline. A cancel does not end this wait. */
+  outlast(untilMs: number): Promise<void> {
+    return this.#lastingSleeps.sleep(untilMs + driftMsMax - this.ports.clock.monotonic())
   }
 
   status(): JobStatus {

@@ -164,9 +164,11 @@ export class Jobs {
     if (this.#listings >= listingsMax) {
       throw new AnnealError('overloaded', `this node is listing ${listingsMax} targets; retry`)
     }
-    const timeout = AbortSignal.timeout(listTimeoutMs)
-    const archive = openJobArchive(this.#options, 'list', request, timeout)
+    const { timers } = this.#options.ports
+    const timeout = new AbortController()
+    const archive = openJobArchive(this.#options, 'list', request, timeout.signal)
     const { name } = archive.target
+    const timer = timers.set(() => timeout.abort(), listTimeoutMs)
     this.#listings++
     try {
       const listing = await listBackups(archive)
@@ -174,9 +176,10 @@ export class Jobs {
       checkNotVanished(name, this.#options.knownTargets.get(name), files)
       return listing
     } catch (thrown) {
-      if (thrown !== timeout.reason) throw thrown
+      if (thrown !== timeout.signal.reason) throw thrown
       throw backupFailed(`listing ${name} takes too long; use --local`)
     } finally {
+      timers.clear(timer)
       this.#listings--
     }
   }
@@ -184,7 +187,7 @@ export class Jobs {
   /** Cancels all jobs and waits for them. */
   async close(): Promise<void> {
     this.#isClosed = true
-    for (const job of this.all) job.cancel('the node is stopping; run the command again')
+    for (const job of this.all) job.interrupt()
     await Promise.all(this.#jobs.values())
   }
 
@@ -193,17 +196,11 @@ export class Jobs {
     request: ReadBackupRequest & Pick<BackupChoices, 'startAfresh'>,
     work: (context: BackupJobContext) => Promise<void>
   ): Job {
-    const { log, onChange, knownTargets, courtesy, destination, settings } = this.#options
+    const { log, onChange, knownTargets, courtesy, settings } = this.#options
     this.#checkRoomForJob()
     const stopping = new AbortController()
     const archive = openJobArchive(this.#options, action, request, stopping.signal)
-    const job = new Job({
-      action,
-      target: archive.target.name,
-      nowMs: destination.nowMs,
-      stopping,
-      bytesPerSecondMax: request.maxBytesPerSecond
-    })
+    const job = new Job(action, archive, stopping, request.maxBytesPerSecond)
     if (!archive.envelope.isEncrypted && settings.key !== null) {
       job.note(
         'this target is read without the key, so its backups are not protected against forgery'

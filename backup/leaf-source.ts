@@ -1,6 +1,5 @@
-import { randomBytes } from 'node:crypto'
 import { assert } from '../core/assert.ts'
-import { ByteWriter, noBytes } from '../core/bytes.ts'
+import { ByteWriter, noBytes, toHex } from '../core/bytes.ts'
 import { AnnealError, checkInput } from '../core/errors.ts'
 import {
   batchBytesMax,
@@ -10,7 +9,7 @@ import {
   sliceRowsMax
 } from '../core/limits.ts'
 import { batches } from '../core/lists.ts'
-import type { Clock, Timers } from '../core/ports.ts'
+import type { Clock, RandomSource, Timers } from '../core/ports.ts'
 import type { HintStore } from '../storage/hints/hint-store.ts'
 import { leafRangesOf } from '../storage/merkle/leaf-ranges.ts'
 import { LeafSums } from '../storage/merkle/leaf-sums.ts'
@@ -49,6 +48,7 @@ export interface LeafSourceOptions {
   readonly selfId: string
   readonly clock: Clock
   readonly timers: Timers
+  readonly random: RandomSource
   readonly store: Pick<Store, 'visitSlice' | 'withRows' | 'read' | 'wholeObject'>
   readonly trees: Pick<
     MerkleTrees,
@@ -81,8 +81,8 @@ const notRequested = -1
 /** The replica's side of a backup. It keeps no state between requests. */
 export class LeafSource {
   readonly #options: LeafSourceOptions
-  /** Tells the lock marks of this process from those of an earlier one. */
-  readonly #processId = randomBytes(8).toString('hex')
+  /** Tells the lock marks of this process from those of an earlier one. The first request draws it. */
+  #processId: string | null = null
 
   constructor(options: LeafSourceOptions) {
     this.#options = options
@@ -100,7 +100,8 @@ export class LeafSource {
     { partition, lockMark }: SourceRequest & { kind: 'sumLeaves' },
     asking: string | null
   ): Promise<LeavesSummed> {
-    const { trees, lockedBuckets, checkReadable } = this.#options
+    const { trees, lockedBuckets, checkReadable, random } = this.#options
+    this.#processId ??= toHex(random.bytes(8))
     checkInput(partition < trees.partitions, `there is no partition ${partition}`)
     await checkReadable(partition, asking)
     const [processId, count] = lockMark.split(' ', 2)

@@ -1,6 +1,6 @@
 import type { Archive } from './format/archive.ts'
 import { Envelope } from './format/encryption.ts'
-import { openTarget } from './target/open-target.ts'
+import { commandPorts } from './ports.ts'
 import type { S3Access } from './target/s3-access.ts'
 
 /** Names a target and carries the secrets for it. */
@@ -11,10 +11,11 @@ export interface ArchiveAccess {
 }
 
 /** Opens a target together with the key to its files. Errors: `bad_parameter`. */
-export function openArchive({ target, key, s3 }: ArchiveAccess, signal: AbortSignal): Archive {
+export function openArchive({ target, key, s3 }: ArchiveAccess, signal: AbortSignal, ports = commandPorts): Archive {
   return {
-    target: openTarget(target, s3 ?? {}, signal),
+    target: ports.openTarget(target, s3 ?? {}, signal),
     envelope: new Envelope(key ?? null),
+    ports,
     signal
   }
 }

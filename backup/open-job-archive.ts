@@ -4,6 +4,7 @@ import { Envelope } from './format/encryption.ts'
 import type { Action } from './job.ts'
 import type { KnownTargets } from './known-targets.ts'
 import { type ArchiveAccess, openArchive } from './open-archive.ts'
+import type { BackupPorts } from './ports.ts'
 import { type AwsVariables, s3AccessOf, withCaBundle } from './target/s3-access.ts'
 
 /** What a node uses where a request names no target, key or credentials. */
@@ -13,11 +14,12 @@ export interface ArchiveDefaults {
   /** Reads the file that `AWS_CA_BUNDLE` names. */
   readonly readFile: (path: string) => string
   readonly knownTargets: KnownTargets
+  readonly ports: BackupPorts
 }
 
 /** Chooses the target, the credentials and the key for a request to a node. Errors: `bad_parameter`. */
 export function openJobArchive(
-  { settings, environment, readFile, knownTargets }: ArchiveDefaults,
+  { settings, environment, readFile, knownTargets, ports }: ArchiveDefaults,
   action: Action | 'list',
   request: Partial<ArchiveAccess> & { readonly unencrypted?: boolean },
   signal: AbortSignal
@@ -29,7 +31,7 @@ export function openJobArchive(
   // The request's credentials and the node's are never mixed, or a request could send the node's to its own endpoint.
   const credentials = target.startsWith('s3:') ? (request.s3 ?? s3AccessOf(environment)) : undefined
   const s3 = credentials && withCaBundle(credentials, environment, readFile)
-  const plain = openArchive({ target, s3 }, signal)
+  const plain = openArchive({ target, s3 }, signal, ports)
   // Only the operator or the cluster's own record may waive the key. An attacker can forge the files in the target.
   const isKnownPlain =
     request.key === undefined && knownTargets.get(plain.target.name)?.isEncrypted === false

@@ -18,13 +18,7 @@ export function verifyHere(
 ): Job {
   const stopping = new AbortController()
   const archive = openArchive(request, stopping.signal)
-  const job = new Job({
-    action: 'verify',
-    target: archive.target.name,
-    nowMs: Date.now,
-    stopping,
-    bytesPerSecondMax: request.maxBytesPerSecond
-  })
+  const job = new Job('verify', archive, stopping, request.maxBytesPerSecond)
   void job.run(() => verifyBackups({ archive, job, courtesy: noCourtesy }, request.backup))
   return job
 }

@@ -2,6 +2,7 @@ import { statfs } from 'node:fs/promises'
 import { flushCompileCache } from 'node:module'
 import { setTimeout } from 'node:timers/promises'
 import type { Metric } from 'prom-client'
+import { openTarget } from '../backup/target/open-target.ts'
 import { AnnealError } from '../core/errors.ts'
 import { featureLevelProblem } from '../core/feature-level.ts'
 import { contextEntriesMax, receiptWindowMs } from '../core/limits.ts'
@@ -265,6 +266,7 @@ function portsOf(
     tracer: parts.tracer,
     eventLoopDelayMs: parts.eventLoopDelayMs,
     cpuMs: processCpuMs,
+    openTarget,
     sharedHttp: parts.supervisor?.assignment.advertiseSharedHttp ?? '',
     database: opened.database,
     isSalvaged: opened.isSalvaged,

@@ -56,7 +56,7 @@ export async function createBackup(
   const clusterId = source.describe().cluster.id
   await TargetLock.hold(
     target,
-    { clusterId, nodeId: source.selfId, signal: job.signal, onWait },
+    { clusterId, nodeId: source.selfId, job, onWait },
     (lock) => writeBackup({ archive, job, courtesy, source, knownTargets, choices, lock })
   )
 }

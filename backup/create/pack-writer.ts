@@ -39,13 +39,13 @@ export class PackWriter {
     if (this.#open === null) {
       const { partitions } = source.ring()
       const bytes = growth * packBytesMin + overhangBytes
-      this.#open = new PackBuilder(archive.envelope, this.#backupNumber, partitions, bytes)
-      this.#openedMs = performance.now()
+      this.#open = new PackBuilder(archive, this.#backupNumber, partitions, bytes)
+      this.#openedMs = job.ports.clock.monotonic()
     }
     const pack = this.#open
     pack.add(partition, block)
     job.counts.rowsSent += rowCountOf(block)
-    const isOld = performance.now() - this.#openedMs > growth * packAgeMsMax
+    const isOld = job.ports.clock.monotonic() - this.#openedMs > growth * packAgeMsMax
     if (pack.bytes >= growth * packBytesMin || pack.isIndexFull || isOld) this.#close(pack)
     // This bounds the memory if the target is slower than the cluster.
     await this.#previous

@@ -107,7 +107,7 @@ export class PartitionCopy {
    */
   async #waitOrGiveUp(failure: Error): Promise<void> {
     const { job, allowsIncomplete, missingNodes } = this.#options
-    const nowMs = performance.now()
+    const nowMs = job.ports.clock.monotonic()
     const openLeaves = this.#open.size
     const isOverloaded = failure instanceof AnnealError && failure.code === 'overloaded'
     if (this.#stall === null || this.#stall.openLeaves !== openLeaves || isOverloaded) {

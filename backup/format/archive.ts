@@ -1,3 +1,4 @@
+import type { BackupPorts } from '../ports.ts'
 import type { Target } from '../target/target.ts'
 import type { Envelope } from './encryption.ts'
 
@@ -5,6 +6,7 @@ import type { Envelope } from './encryption.ts'
 export interface Archive {
   readonly target: Target
   readonly envelope: Envelope
+  readonly ports: BackupPorts
   /** Ends the work on the target. */
   readonly signal: AbortSignal
 }

@@ -28,14 +28,16 @@ export class KeyMismatch extends DecodeError {}
 export class Envelope {
   readonly #key: string | null
   readonly #keyId: Buffer
+  readonly #randomSalt: (length: number) => Uint8Array
 
   /** Errors: `bad_parameter` for a short key. */
-  constructor(key: string | null) {
+  constructor(key: string | null, randomSalt: (length: number) => Uint8Array = randomBytes) {
     if (key !== null && !mayBeBackupKey(key)) {
       const message = `the backup key must be a random text of at least ${keyCharactersMin} characters; \`openssl rand -hex 32\` makes one`
       throw new AnnealError('bad_parameter', message)
     }
     this.#key = key
+    this.#randomSalt = randomSalt
     this.#keyId = Buffer.from(hkdfSync('sha256', key ?? '', '', 'anneal backup key id', keyIdBytes))
   }
 
@@ -47,7 +49,7 @@ export class Envelope {
   seal(place: string, frame: Uint8Array, writer: ByteWriter): ByteWriter {
     if (this.#key === null)
       return writer.uint8(plainFormat).bytes(frame).bytes(checksumOf(place, frame))
-    const salt = randomBytes(saltBytes)
+    const salt = this.#randomSalt(saltBytes)
     const aes = createCipheriv('aes-256-gcm', aesKey(this.#key, salt, place), iv)
     writer.uint8(encryptedFormat).bytes(this.#keyId).bytes(salt)
     return writer.bytes(aes.update(frame)).bytes(aes.final()).bytes(aes.getAuthTag())

@@ -1,5 +1,4 @@
 import { endianness } from 'node:os'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { type Static, Type } from 'typebox'
 import { Compile } from 'typebox/schema'
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
@@ -8,6 +7,7 @@ import { hasTooManyValues } from '../../core/json.ts'
 import { keyBytesCeiling, leavesPerPartition, mebi } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
 import { anyInteger } from '../../core/schema-parts.ts'
+import { pause } from '../../core/waiting.ts'
 import { isoTime } from '../../core/wording.ts'
 import { bucketTypes } from '../../storage/rows/stored-bucket.ts'
 import { timeMsMax } from '../../storage/versions/timestamp.ts'
@@ -170,7 +170,7 @@ export async function readBackupManifest(
     checkInput(sealed !== null, 'it has just been deleted')
     checkInput(sealed.length <= manifestBytesMax, 'it is too large')
     const content = await decompress(archive.envelope.open(path, sealed), manifestBytesMax)
-    return await withPause(() => decodeManifest(id, content))
+    return await withPause(archive, () => decodeManifest(id, content))
   } catch (thrown) {
     if (!(thrown instanceof DecodeError)) throw thrown
     const problem = `manifests/${id} cannot be read: ${thrown.message}`
@@ -182,13 +182,13 @@ export async function readBackupManifest(
  * Runs `work`, and then pauses for longer if it took long. A target full of large manifests must not occupy the event
  * loop.
  */
-async function withPause<T>(work: () => T): Promise<T> {
-  const startedMs = performance.now()
+async function withPause<T>({ ports: { clock, timers } }: Archive, work: () => T): Promise<T> {
+  const startedMs = clock.monotonic()
   try {
     return work()
   } finally {
-    const workedMs = performance.now() - startedMs
-    if (workedMs > unpausedMsMax) await sleep(Math.min(pauseMsMax, pausePerWork * workedMs))
+    const workedMs = clock.monotonic() - startedMs
+    if (workedMs > unpausedMsMax) await pause(timers, Math.min(pauseMsMax, pausePerWork * workedMs))
   }
 }
 

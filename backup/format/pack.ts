@@ -1,5 +1,4 @@
-import { randomBytes } from 'node:crypto'
-import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, ownBytes, toHex } from '../../core/bytes.ts'
 import { checkInput, DecodeError } from '../../core/errors.ts'
 import { chunkedBytesMax, leavesPerPartition, mebi } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
@@ -58,9 +57,9 @@ export class PackBuilder {
   #leaves = 0
 
   /** A pack that outgrows `expectedBytes` is copied into a buffer of twice its size. */
-  constructor(envelope: Envelope, backupNumber: number, partitions: number, expectedBytes: number) {
+  constructor({ envelope, ports }: Archive, backupNumber: number, partitions: number, expectedBytes: number) {
     this.#content = new ByteWriter(expectedBytes)
-    this.name = `${showNumber(backupNumber)}-${randomBytes(12).toString('hex')}`
+    this.name = `${showNumber(backupNumber)}-${toHex(ports.random.bytes(12))}`
     this.index = { partitions, blocks: [] }
     this.#envelope = envelope
   }

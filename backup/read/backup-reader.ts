@@ -1,5 +1,4 @@
 import { isUtf8 } from 'node:buffer'
-import { setImmediate } from 'node:timers/promises'
 import { LRUCache } from 'lru-cache'
 import { ByteReader } from '../../core/bytes.ts'
 import { checkInput, DecodeError } from '../../core/errors.ts'
@@ -282,7 +281,7 @@ export class BackupReader {
   async #decodeBatch(rows: readonly PackedRow[], from: number): Promise<StoredKey[]> {
     const { job, courtesy } = this.#context
     job.signal.throwIfAborted()
-    const sinceMs = performance.now()
+    const sinceMs = job.ports.clock.monotonic()
     const keys: StoredKey[] = []
     let numbers = 0
     while (numbers < batchNumbersMax && keys.length < batchRowsMax) {
@@ -301,7 +300,7 @@ export class BackupReader {
     }
     await courtesy.giveWay(sinceMs)
     // The visitor of the previous batch may have worked for longer than this decoding.
-    await setImmediate()
+    await new Promise<void>((resolve) => job.ports.timers.atEndOfTick(resolve))
     return keys
   }
 

@@ -51,7 +51,8 @@ export async function retryTransient<T>(
   job: Job,
   work: (retries: number) => Promise<T>
 ): Promise<T> {
-  let untilMs = performance.now() + retryForMs
+  const { clock } = job.ports
+  let untilMs = clock.monotonic() + retryForMs
   for (let retries = 0; ; retries++) {
     try {
       const result = await work(retries)
@@ -59,8 +60,8 @@ export async function retryTransient<T>(
       return result
     } catch (thrown) {
       if (!(thrown instanceof AnnealError)) throw thrown
-      if (thrown.code === 'overloaded') untilMs = performance.now() + retryForMs
-      else if (!passingCodes.includes(thrown.code) || performance.now() > untilMs) throw thrown
+      if (thrown.code === 'overloaded') untilMs = clock.monotonic() + retryForMs
+      else if (!passingCodes.includes(thrown.code) || clock.monotonic() > untilMs) throw thrown
       job.reason = `retrying a write: ${thrown.message}`
       await job.sleep(retryEveryMs)
     }

@@ -4,7 +4,7 @@ import { AnnealError, type ErrorCode, messageOf, notReady } from '../../core/err
 import { hash128 } from '../../core/hash.ts'
 import { keyBytes } from '../../core/key-text.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
-import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
+import type { TimerHandle } from '../../core/ports.ts'
 import type { Plain } from '../../core/protobuf.ts'
 import type {
   RestoreSliceRequest,
@@ -81,8 +81,6 @@ export interface SliceWorkerOptions extends ArchiveDefaults {
   readonly destination: Destination
   /** Seals the orders. All members have the same. */
   readonly envelope: Envelope
-  readonly clock: Pick<Clock, 'monotonic'>
-  readonly timers: Timers
 }
 
 interface SliceContext extends BackupJobContext {
@@ -145,7 +143,8 @@ export class SliceWorker {
 
   /** Runs a slice for another node. Errors: `not_ready`; `backup_failed`, also for damage, which only that node's copy can confirm. */
   async answer(request: Plain<RestoreSliceRequest>): Promise<SliceReport> {
-    const { envelope, destination, source, clock, timers } = this.#options
+    const { envelope, destination, source } = this.#options
+    const { clock, timers } = this.#options.ports
     const stopping = new AbortController()
     const stop = () => stopping.abort(notReady('it is stopping, or has run out of time'))
     const timer = timers.set(stop, Math.max(0, request.untilMs - clock.monotonic()))
@@ -160,13 +159,7 @@ export class SliceWorker {
         String(envelope.open(orderPlace, asBuffer(request.order)))
       )
       const { archive, session } = await this.#open(order)
-      const job = new Job({
-        action: 'restore',
-        target: archive.target.name,
-        nowMs: destination.nowMs,
-        stopping,
-        bytesPerSecondMax: request.bytesPerSecondMax
-      })
+      const job = new Job('restore', archive, stopping, request.bytesPerSecondMax)
       const { buckets = [] } = order.writes ?? {}
       if (buckets.some((one) => destination.generationOf(one.name) < one.generation))
         await source.catchUp()
@@ -192,12 +185,12 @@ export class SliceWorker {
   async close(): Promise<void> {
     this.#closing.abort()
     await this.#latest
-    this.#options.timers.clear(this.#expiry)
+    this.#options.ports.timers.clear(this.#expiry)
   }
 
   /** Opens the backup of another node's restore, or finds it open. */
   async #open(order: RestoreOrder) {
-    const { timers } = this.#options
+    const { timers } = this.#options.ports
     if (this.#foreign?.job !== order.job) {
       const access = { ...order.access, unencrypted: order.access.key === undefined }
       const archive = openJobArchive(this.#options, 'restore', access, this.#closing.signal)
@@ -240,7 +233,8 @@ class SliceRun {
 
   async run({ manifest, cache, emptyLeaves }: RestoreSession) {
     const { job } = this.#context
-    const { source, clock } = this.#options
+    const { source } = this.#options
+    const { clock } = job.ports
     const { writes } = this.#order
     const { from, packs: only, isRedo, workMs } = this.#slice
     const endMs = clock.monotonic() + workMs

@@ -1,12 +1,13 @@
-import { randomBytes } from 'node:crypto'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { toHex } from '../../core/bytes.ts'
+import type { TimerHandle } from '../../core/ports.ts'
+import type { Job } from '../job.ts'
 import { backupFailed, type Target } from './target.ts'
 
 export interface LockOptions {
   /** Distinguishes this node from those of other clusters. */
   readonly clusterId: string
   readonly nodeId: string
-  readonly signal: AbortSignal
+  readonly job: Pick<Job, 'ports' | 'sleep'>
   readonly onWait: (nodeId: string) => void
   /** A lock that is not renewed for this long is broken. */
   readonly staleMs?: number
@@ -33,15 +34,16 @@ export class TargetLock {
   readonly #options: LockOptions
   readonly #staleMs: number
   readonly #cluster: string
-  readonly #run = randomBytes(8).toString('hex')
+  readonly #run: string
   #renewals = 0
-  #timer: NodeJS.Timeout | undefined
+  #timer: TimerHandle | null = null
   /** The renewal in progress. It stays rejected once the lock is lost. */
   #renewing: Promise<void> = Promise.resolve()
 
   private constructor(target: Target, options: LockOptions) {
     this.#target = target
     this.#options = options
+    this.#run = toHex(options.job.ports.random.bytes(8))
     this.#staleMs = options.staleMs ?? defaultStaleMs
     this.#cluster = options.clusterId.slice(0, 8).padEnd(8, '0')
   }
@@ -74,10 +76,11 @@ export class TargetLock {
   }
 
   async #acquire(): Promise<void> {
-    const { signal, onWait } = this.#options
+    const { job, onWait } = this.#options
+    const { clock, random } = job.ports
     let seenSince = new Map<string, number>()
     for (;;) {
-      const nowMs = performance.now()
+      const nowMs = clock.monotonic()
       const others = await this.#others()
       seenSince = new Map(others.map((name) => [name, seenSince.get(name) ?? nowMs]))
       const live: string[] = []
@@ -88,7 +91,7 @@ export class TargetLock {
       const [holder] = live
       if (holder !== undefined) onWait(namePattern.exec(holder)?.[1] ?? '')
       else if (await this.#tryToTake()) return
-      await sleep((this.#staleMs / pollsUntilStale) * (0.5 + Math.random()), null, { signal })
+      await job.sleep((this.#staleMs / pollsUntilStale) * (0.5 + random.fraction()))
     }
   }
 
@@ -114,7 +117,7 @@ export class TargetLock {
     const again = () => liveRuns.has(this.#run) && this.#renewLater()
     // The run learns of a failure at its next `confirm`.
     const renew = () => void this.confirm().then(again, () => {})
-    this.#timer = setTimeout(renew, this.#staleMs / renewalsUntilStale)
+    this.#timer = this.#options.job.ports.timers.set(renew, this.#staleMs / renewalsUntilStale)
   }
 
   async #renew(): Promise<void> {
@@ -134,7 +137,7 @@ export class TargetLock {
   /** Releases the lock. If its file cannot be deleted, the lock goes stale. */
   async #release(): Promise<void> {
     liveRuns.delete(this.#run)
-    clearTimeout(this.#timer)
+    this.#options.job.ports.timers.clear(this.#timer)
     await this.#renewing.catch(() => {})
     if (this.#renewals > 0) await this.#target.remove(`locks/${this.#name}`).catch(() => {})
   }

@@ -1,3 +1,4 @@
+import type { BackupPorts } from '../../backup/ports.ts'
 import type { AnnealError } from '../../core/errors.ts'
 import type { Boot, Clock, Log, RandomSource, Timers, Transport } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
@@ -50,6 +51,7 @@ export interface NodePorts {
   readonly eventLoopDelayMs: () => number
   /** Returns the processor time that all threads of the process have used since its start. */
   readonly cpuMs: () => number
+  readonly openTarget: BackupPorts['openTarget']
   /** The environment variables, which hold the credentials for backups to S3. */
   readonly environment: Environment
   /** A causal context with more entries is shortened to its heads. The simulator lowers it, to reach it in a short life. */

@@ -55,7 +55,7 @@ import type { NodeStorage } from './open-storage.ts'
 interface BackupNeeds {
   readonly ports: Pick<
     NodePorts,
-    'config' | 'timers' | 'log' | 'environment' | 'release' | 'keys' | 'machineClock' | 'database'
+    'config' | 'timers' | 'random' | 'log' | 'environment' | 'release' | 'keys' | 'openTarget' | 'database'
   >
   readonly storage: NodeStorage
   readonly network: NodeNetwork
@@ -75,13 +75,14 @@ const exchangeTimeoutMs = 5000
 /** Connects backups and restores to the node. */
 export function openNodeBackup(needs: BackupNeeds): NodeBackup {
   const { replica, hints, budget, history } = needs
-  const { timers, log } = needs.ports
+  const { timers, random, log } = needs.ports
   const { store, trees, keeper } = needs.storage
   const { selfId, cluster, clock } = needs.network
   const leaves = new LeafSource({
     selfId,
     clock,
     timers,
+    random,
     store,
     trees,
     generations: cluster.generations,
@@ -101,6 +102,7 @@ export function openNodeBackup(needs: BackupNeeds): NodeBackup {
     environment: parts.environment,
     readFile: parts.readFile,
     knownTargets: parts.knownTargets,
+    ports: parts.ports,
     source: parts.source,
     destination: parts.destination,
     courtesy: {
@@ -134,7 +136,7 @@ export function openNodeBackup(needs: BackupNeeds): NodeBackup {
 /** Returns what the slices of a restore work with. The other jobs share most of it. */
 function jobPartsOf(needs: BackupNeeds, leaves: LeafSource): SliceWorkerOptions {
   const { budget, foreground, history } = needs
-  const { config, timers, environment, keys, machineClock } = needs.ports
+  const { config, timers, random, environment, keys, openTarget } = needs.ports
   const { selfId, clock } = needs.network
   return {
     settings: config.backup,
@@ -149,9 +151,8 @@ function jobPartsOf(needs: BackupNeeds, leaves: LeafSource): SliceWorkerOptions 
       giveWay: async (sinceMs) => (foreground.hasOwnClients ? budget.giveWay(sinceMs) : sinceMs),
       take: (bytes, signal) => budget.take(bytes, selfId, () => !signal.aborted)
     },
-    envelope: new Envelope(toHex(keys.restoreKey)),
-    clock: machineClock,
-    timers
+    envelope: new Envelope(toHex(keys.restoreKey), (length) => random.bytes(length)),
+    ports: { clock, timers, random, openTarget }
   }
 }
 
@@ -160,7 +161,7 @@ function restoreMembersOf({ ports, network }: BackupNeeds, own: SliceWorker): Re
   const links = { cluster, peers, timers: ports.timers }
   return {
     own,
-    clock: ports.machineClock,
+    clock: network.clock,
     wasPausedSince: (sinceMs) => peers.wasLongPausedSince(sinceMs),
     isFit: (id) => health.isWithinReach(id),
     ask(id, slice, limitMs) {

@@ -47,13 +47,9 @@ export function create(cluster: OperatedCluster, request: CreateBackupRequest, n
 
 /** The values of each key in the newest backup. Asserts that it is intact and has each key once. */
 export async function contentOf(target: string): Promise<Map<string, string[]>> {
-  const job = new Job({
-    action: 'verify',
-    target,
-    nowMs: Date.now,
-    stopping: new AbortController()
-  })
-  const archive = openArchive({ target }, job.signal)
+  const stopping = new AbortController()
+  const archive = openArchive({ target }, stopping.signal)
+  const job = new Job('verify', archive, stopping)
   const manifest = await openBackup(archive, (await findBackups(archive)).at(-1) ?? '')
   const content = new Map<string, string[]>()
   const reader = new BackupReader({ archive, job, courtesy: noCourtesy }, manifest)

@@ -17,9 +17,6 @@ test('an incomplete backup is refused, or counts for nothing', async (t) => {
   const hasty = { type: 'siblings', ttlSeconds: null, r: null, w: 1 } as const
   await cluster.sim.settle(changeBucket(cluster.node('n1'), 'hasty', hasty))
   await cluster.sim.time.advance(60_000)
-  // The wait for the missing node passes quickly.
-  const now = performance.now.bind(performance)
-  const clock = t.mock.method(performance, 'now', () => 100 * now())
   const refused = await finish(cluster, jobs.create({ target, keep: '1' }))
   assert.match(refused.reason ?? '', /n3: it is down.*--allow-incomplete/)
   assert.deepEqual(await filesIn(target, 'manifests'), [complete])
@@ -27,7 +24,6 @@ test('an incomplete backup is refused, or counts for nothing', async (t) => {
     const saved = await finish(cluster, jobs.create({ target, keep: '1', allowIncomplete: true }))
     assert.match(`${saved.state} ${saved.reason}`, /^failed backup .* is incomplete/)
   }
-  clock.mock.restore()
   const { backups } = await jobs.list({ target })
   assert.deepEqual(
     backups.map((one) => [one.complete, ...one.missingNodes]),
@@ -82,8 +78,6 @@ test('the schedule saves one incomplete backup in an interval, and then a comple
   await cluster.kill('n1', 'n3')
   cluster.host('n1').changeSettings([`backup.target=${target}`])
   await cluster.startNodes('n1')
-  const now = performance.now.bind(performance)
-  t.mock.method(performance, 'now', () => 100 * now())
   const { jobs } = cluster.node('n1').backup
   const attempt = async (number: number) => {
     while (jobs.all.length <= number) await cluster.sim.time.advance(1000)

@@ -2,7 +2,9 @@ import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { backupId } from '../../../backup/format/manifest.ts'
+import { commandPorts } from '../../../backup/ports.ts'
 import { DirectoryTarget } from '../../../backup/target/directory-target.ts'
 import type { FilePath } from '../../../backup/target/target.ts'
 import { TargetLock } from '../../../backup/target/target-lock.ts'
@@ -81,18 +83,18 @@ test('the many small packs of a slow backup are used again', async (t) => {
   const target = temporaryTarget(t)
   const { jobs } = cluster.node('n1').backup
   // Each pack is due as soon as it has a block.
-  const now = performance.now.bind(performance)
+  const job = jobs.create({ target })
   let calls = 0
-  const clock = t.mock.method(performance, 'now', () => now() + 11_000 * calls++)
-  await succeed(cluster, jobs.create({ target }))
-  clock.mock.restore()
+  const clock = { now: () => job.startedMs, monotonic: () => 11_000 * calls++ }
+  t.mock.property(job, 'ports', { ...job.ports, clock })
+  await succeed(cluster, job)
   assert.ok((await filesIn(target, 'packs')).length > 32)
   assert.equal((await create(cluster, { target })).rowsSent, 0)
 })
 
 test('a run that has waited for the lock does not get the id of the holder', async (t) => {
   const [cluster, target] = [await OperatedCluster.start({ keys: 1 }), temporaryTarget(t)]
-  const holder = { clusterId: '', nodeId: 'other', signal: t.signal, onWait: () => {} }
+  const holder = { clusterId: '', nodeId: 'other', job: { ports: commandPorts, sleep }, onWait: () => {} }
   const job = await TargetLock.hold(new DirectoryTarget(target), holder, async () => {
     const waiting = cluster.node('n1').backup.jobs.create({ target })
     await runUntil(cluster, () => waiting.nowMs() > waiting.startedMs + 1000)

@@ -71,12 +71,10 @@ for (const [code, state] of [
   test(`a restore whose write is refused as ${code} for minutes ends as ${state}`, async (t) => {
     const cluster = await empty()
     const { data } = cluster.node('n1')
-    const [set, now] = [data.set.bind(data), performance.now.bind(performance)]
-    let minutes = 0
-    t.mock.method(performance, 'now', () => now() + minutes * 60_000)
+    const set = data.set.bind(data)
+    const untilMs = cluster.sim.time.nowMs + 180_000
     const refusing: typeof set = async (bucket, key, request) => {
-      if (key !== 'key-7' || minutes === 3) return set(bucket, key, request)
-      minutes++
+      if (key !== 'key-7' || cluster.sim.time.nowMs > untilMs) return set(bucket, key, request)
       throw new AnnealError(code, 'the write is refused')
     }
     t.mock.method(data, 'set', refusing)

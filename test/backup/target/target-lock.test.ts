@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { commandPorts } from '../../../backup/ports.ts'
 import type { FilePath, Target } from '../../../backup/target/target.ts'
 import { TargetLock } from '../../../backup/target/target-lock.ts'
 
@@ -21,7 +22,7 @@ function owner(nodeId: string, staleMs: number) {
     nodeId,
     staleMs,
     clusterId: 'c0ffee00',
-    signal: new AbortController().signal,
+    job: { ports: commandPorts, sleep },
     onWait() {}
   }
 }

@@ -8,6 +8,7 @@ import { loadConfig } from '../../../server/config/load-config.ts'
 import type { Config } from '../../../server/config/schema.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { silentLog } from '../../support/silent-log.ts'
+import type { TargetFiles } from './memory-target.ts'
 import { SeededRandom } from './seeded-random.ts'
 import { SimDisk } from './sim-disk.ts'
 import { SimNetwork } from './sim-network.ts'
@@ -56,6 +57,8 @@ export class SimCluster {
   readonly network: SimNetwork
   readonly nodes: readonly SimNode[]
   readonly partitions: number
+  /** The backups that all nodes can reach. */
+  readonly targetFiles: TargetFiles = new Map()
   /** The index of this cluster in its network. */
   readonly place: number
   /** Called whenever a node has started. */
@@ -70,7 +73,7 @@ export class SimCluster {
     const { latencyMs, diskMs = { min: 0.1, max: 3 }, log = silentLog, beside } = options
     this.time = beside?.time ?? new VirtualTime()
     this.place = beside === undefined ? 0 : beside.place + 1
-    const { time, random, partitions } = this
+    const { time, random, partitions, targetFiles } = this
     const { contextEntriesMax = contextEntriesUsually, receiptWindowMs = usualWindowMs } = options
     const latency = latencyMs === undefined ? {} : { latency: latencyMs }
     this.network = beside?.network ?? new SimNetwork({ time, random, ...latency })
@@ -116,7 +119,7 @@ export class SimCluster {
       const config = configWith([])
       const host = this.place === 0 ? config.node.id : `${config.node.id}/${this.place}`
       network.expect(config.node.peer, host)
-      const ports = { time, network, disk, random, driftPpm, offsetMs, log }
+      const ports = { time, network, disk, targetFiles, random, driftPpm, offsetMs, log }
       return new SimNode({
         ...{ config, host, configWith, contextEntriesMax, receiptWindowMs, isWithheld, onUp },
         ...ports

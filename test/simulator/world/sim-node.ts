@@ -6,6 +6,7 @@ import { createNode } from '../../../server/node/create-node.ts'
 import { beginDrain, type Node, startNode, stopNode } from '../../../server/node/node.ts'
 import { redisChanges } from '../../../server/redis/commands/command-list.ts'
 import { openBatchChain } from '../../../storage/leveldb/batch-chain.ts'
+import { type TargetFiles, targetPort } from './memory-target.ts'
 import { NodeTime } from './node-time.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import type { DiskImage, SimDisk } from './sim-disk.ts'
@@ -22,6 +23,7 @@ export interface SimNodeOptions {
   readonly time: VirtualTime
   readonly network: SimNetwork
   readonly disk: SimDisk
+  readonly targetFiles: TargetFiles
   readonly random: SeededRandom
   readonly driftPpm: number
   readonly contextEntriesMax: number
@@ -135,6 +137,7 @@ export class SimNode {
         tracer: null,
         usage: null,
         environment: {},
+        openTarget: targetPort(this.#options.targetFiles, nodeTime.timers, lifeRandom),
         readDisk: async () => ({ freeBytes: this.disk.freeBytes, totalBytes: 2e12 }),
         eventLoopDelayMs: () => 0,
         cpuMs: () => 0,
