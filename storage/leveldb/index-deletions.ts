@@ -23,9 +23,10 @@ export class IndexDeletions {
   #newSamples = 0
   #polledSamples = 0
 
-  note(rowKey: Buffer): void {
+  /** `weight` is the share of a deletion by which this one brings a compaction nearer. */
+  note(rowKey: Buffer, weight: number): void {
     if (++this.#deletions % deletionsPerSample !== 0) return
-    this.#newSamples++
+    this.#newSamples += weight
     if (this.#samples.push(Buffer.from(rowKey)) > samplesMax) this.#samples.shift()
   }
 

@@ -16,6 +16,12 @@ import { largeOnlyIn } from '../rows/row-operations.ts'
 import { valueBytesOf } from '../versions/object-codec.ts'
 import { IndexDeletions } from './index-deletions.ts'
 
+/**
+ * The index of hints is listed only while their replica lacks writes, so its deletions count less. The compaction of even a few
+ * entries can rewrite gigabytes, and all holders would begin it together after each short outage.
+ */
+const hintEntryWeight = 1 / 16
+
 /** The ring is divided into `2 ** pieceBits` equal pieces. */
 const pieceBits = 10
 const pieces = Array.from({ length: 2 ** pieceBits }, (_, i) => partitionRange(i, 2 ** pieceBits))
@@ -86,8 +92,8 @@ export class SpaceCounters {
         this.#free(-operation.value.length)
         continue
       }
-      if (prefix === indexPrefix || prefix === hintEntryPrefix)
-        this.indexDeletions.note(operation.key)
+      if (prefix === indexPrefix) this.indexDeletions.note(operation.key, 1)
+      if (prefix === hintEntryPrefix) this.indexDeletions.note(operation.key, hintEntryWeight)
       const area = transientAreas.get(prefix)
       const valueBytes = prefix === hintPrefix ? this.#hintBytes : 0
       this.#free(valueBytes)

@@ -10,7 +10,7 @@ import type { LevelDb } from '../../../storage/leveldb/level.ts'
 import { SpaceCounters } from '../../../storage/leveldb/space-counters.ts'
 import { SpaceReclaim } from '../../../storage/leveldb/space-reclaim.ts'
 import { indexRowKey } from '../../../storage/rows/key-index.ts'
-import { makeObjectKey, type RowRange } from '../../../storage/rows/keys.ts'
+import { hintEntryPrefix, makeObjectKey, type RowRange } from '../../../storage/rows/keys.ts'
 import { loaded, openStore, put, writeOf } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 
@@ -207,4 +207,14 @@ test('only the dense deletions of the key index are compacted', async () => {
   const queue = { from: entry('queue', 1023), to: entry('queue', 10_239) }
   assert.deepEqual(await indexDeletions.takeDenseRanges({ sizeOf }), [queue])
   assert.deepEqual(await indexDeletions.takeDenseRanges({ sizeOf }), [])
+})
+
+test('the delivered hints of a short outage start no compaction, and those of a long one do', () => {
+  const counters = new SpaceCounters()
+  const isDueAfter = (hints: number) => {
+    for (let i = 0; i < hints; i++)
+      counters.noteBatch([{ type: 'del', key: Buffer.from([hintEntryPrefix, i >> 16, i >> 8, i]) }])
+    return counters.indexDeletions.poll() || counters.indexDeletions.poll()
+  }
+  assert.deepEqual([isDueAfter(30_000), isDueAfter(150_000)], [false, true])
 })
