@@ -244,10 +244,10 @@ function wholeObservationOf(versions: Versions, nowMs: number): Buffer {
   return observationOf(showDocument(versions, nowMs).state, Infinity)
 }
 
-/** Returns the write for a patch. A removal names the versions that were `found` before it, because its coordinator must know them. */
+/** Returns the write for a patch. A removal or an import names the versions that were `found` before it, because its coordinator must know them. */
 function writeOfPatch(patch: Patch, found: Versions): PatchWrite {
   const { operations, imported } = patch
-  const heads = operations.some(isRemoval) ? headsOf(found) : null
+  const heads = operations.some(isRemoval) || imported ? headsOf(found) : null
   return {
     kind: 'patch',
     group: { patches: [patch], refusals: new Map() },

@@ -13,13 +13,14 @@ import {
   type WithLifetime
 } from '../versions/lifetime.ts'
 import { hashObject, latestTimeOf, type Version, type Versions } from '../versions/version.ts'
-import { makeActor } from '../versions/version-vector.ts'
+import { epochOf, makeActor } from '../versions/version-vector.ts'
 import { type Document, emptyDocument, join, withoutDeletedCounters } from './document.ts'
 import { decodeDocument, encodeDocument, stateContentType } from './document-codec.ts'
 import { DocumentEdit } from './document-edit.ts'
 import { objectJson } from './document-json.ts'
 import type { ImportedDocument } from './patch.ts'
 import { Sight } from './sight.ts'
+import { roundsToRetire, type Writer } from './writers.ts'
 
 type StateVersion = WithLifetime<Version>
 
@@ -106,8 +107,7 @@ export function joinForRestore(row: Versions, nowMs: number): Versions {
 const importMax = { bytes: 4 * documentBytesMax, fields: 2 * documentFieldsMax }
 
 /**
- * Checks the `given` state, which replaces the `held` ones. Its writer is a hash of both, so two attempts of one import
- * make the same patch, and their counters do not add up.
+ * Checks the `given` state, which replaces the `held` ones.
  *
  * Errors: `bad_body` unless exactly one valid state is given.
  */
@@ -116,8 +116,7 @@ export function importOf(
   held: Versions,
   expiresAtMs: number
 ): ImportedDocument {
-  const id = hash64(...given, ...held.map(({ contentHash }) => contentHash))
-  const writer = makeActor(latin1Of(id), 0)
+  const writer = importWriterOf(given, held)
   const state = emptyDocument()
   try {
     new DocumentEdit(state, { writer, counter: 0 }, 0, null).copy(decodeImport(given).root)
@@ -127,6 +126,20 @@ export function importOf(
     throw badBody(message)
   }
   return { writer, state: encodeDocument(state), expiresAtMs }
+}
+
+/**
+ * Returns a writer that depends on the earlier imports in the document, but not on its patches. So an attempt that has not seen
+ * an earlier one gets the same writer, and their counters do not add up. An attempt that has seen it gets a new one, and deletes it.
+ * The round keeps a writer from being used again after it has retired.
+ */
+function importWriterOf(given: readonly Uint8Array[], held: Versions): Writer {
+  const { writers, round } = join(
+    held.filter(isState).map((one) => decodeDocument(stateBytesOf(one)))
+  )
+  const imports = [...writers.keys()].filter((writer) => epochOf(writer) === 0).sort()
+  const past = JSON.stringify([Math.floor(round / (roundsToRetire + 1)), imports])
+  return makeActor(latin1Of(hash64(...given, Buffer.from(past))), 0)
 }
 
 /** An export has one state. The join of several forged states could take quadratic time. */

@@ -31,7 +31,7 @@ export interface WriterTable {
  * The round after a writer was closed tells all replicas of that, and the next one collects its last patches. So the
  * third can retire it: every concurrent state then has those patches too.
  */
-const roundsToRetire = 3
+export const roundsToRetire = 3
 
 /** The state has retired exactly the writers that were closed up to this round. */
 export function retiredThrough({ round }: WriterTable): number {
