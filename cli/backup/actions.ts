@@ -10,10 +10,12 @@ import { hasCode } from '../../client/client-error.ts'
 import type { BackupAccess, BackupListing, BackupRequests } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
 import { idsOf } from '../../core/lists.ts'
+import { names } from '../../core/wording.ts'
 import { readSmallFile } from '../../server/config/small-file.ts'
 import type { Invocation } from '../common/command.ts'
 import { failedExit, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
+import { requireConfirmation } from '../common/require-confirmation.ts'
 import { followBackupJob, type RunningBackupJob, startJobOnNode } from './backup-job.ts'
 import { showListing } from './wording.ts'
 
@@ -24,6 +26,7 @@ interface BackupFlags {
   readonly rate?: number
   readonly local?: boolean
   readonly watch?: boolean
+  readonly yes?: boolean
 }
 
 export async function runBackupCreate(
@@ -43,8 +46,37 @@ export async function runBackupRestore(
     throw usageExit(`${flag} needs --bucket, the one bucket to restore`)
   }
   const request = jobRequest(call, target)
+  await confirmRestore(call)
   const body = { ...request, key, encryptionKey: request.key ?? '' }
   await followBackupJob(call, await startJobOnNode(call.client, 'restore', body))
+}
+
+/** Asks before a restore that may replace values. Only the job knows the buckets of the backup, so all that the flags allow count. */
+async function confirmRestore(
+  call: Invocation<BackupFlags & BackupRequests['restore']>
+): Promise<void> {
+  const { client, options, terminal } = call
+  const { yes, dryRun, ifAbsent, key, prefix } = options
+  if (yes || dryRun || ifAbsent) return
+  const named = options.into ?? options.bucket
+  const hasKeys = async (bucket: string) => {
+    if (key !== undefined) return (await client.head(bucket, key)).kind !== 'missing'
+    return !(await client.keys(bucket, { prefix, limit: 1 }).next()).done
+  }
+  const used =
+    named === undefined
+      ? (await client.buckets()).flatMap(({ bucket, keys }) => (keys > 0 ? bucket : []))
+      : (await hasKeys(named))
+        ? [named]
+        : []
+  if (used.length === 0) return
+  const buckets = `${used.length === 1 ? 'bucket' : 'the buckets'} ${printable(names(used))}`
+  const values = `${key === undefined ? 'the values' : `the value of ${printable(key)}`} in ${buckets}`
+  await requireConfirmation(
+    terminal,
+    `Replace ${values} with what the backup has?`,
+    `nothing was restored, because the backup would replace ${values}`
+  )
 }
 
 export async function runBackupVerify(
@@ -111,7 +143,7 @@ async function onNodeOrHere<T>(
 
 /** Builds the body of a request. The options that are not named here have the names of its fields. */
 function jobRequest(call: Invocation<BackupFlags>, target: string | undefined) {
-  const { node, json, keyFile, local, watch, rate, revive, ...fields } = call.options
+  const { node, json, keyFile, local, watch, yes, rate, revive, ...fields } = call.options
   return { ...fields, ...accessOf(call, target), maxBytesPerSecond: rate, reviveSeconds: revive }
 }
 

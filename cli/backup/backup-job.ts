@@ -51,9 +51,16 @@ export async function followBackupJob(
   const shownReasons = new Set<string | null>()
   process.once('SIGINT', cancel)
   let job: BackupJob
+  let shownNotes = 0
   try {
     job = await running.status()
     for (let poll = 1; job.state === 'running'; poll++) {
+      // The user must learn at once that a restore skips keys, while a cancel can still help.
+      for (const note of job.action === 'restore' ? job.notes.slice(shownNotes) : []) {
+        if (isRedrawn) await terminal.out(clearLine)
+        terminal.err(`${printable(note)}\n`)
+        shownNotes++
+      }
       const line = showBackupProgress(job)
       const isNewWait = job.phase === 'waiting' && job.reason && !shownReasons.has(job.reason)
       if (isRedrawn) void terminal.out(clearLine + line.slice(0, terminal.columns - 1))
@@ -68,7 +75,8 @@ export async function followBackupJob(
     process.off('SIGINT', cancel)
     if (isRedrawn) await terminal.out(clearLine)
   }
-  await print(job, (paint) => showOutcome(job, options.dryRun === true, paint))
+  const notes = job.notes.slice(isRedrawn ? shownNotes : 0)
+  await print(job, (paint) => showOutcome({ ...job, notes }, options.dryRun === true, paint))
   if (job.state === 'done') return
   const lines = [job.reason ?? job.state, ...job.problems].map(printable)
   throw failedExit(lines.join('\n  '))

@@ -83,7 +83,7 @@ function restoreCommand(backup: CliCommand): CliCommand {
   const command = addCommand(backup, 'restore', {
     summary: 'write the values of a backup into the cluster',
     details:
-      'The command first checks what it will read. Values replace what their keys hold now, and other keys stay. A bucket that is in use keeps its properties. All members that can read the target share the work. An interrupted restore continues when you run the command again.',
+      'The command first checks what it will read. Values replace what their keys hold now, so the command asks first if the buckets have keys. Other keys stay. A bucket that is in use keeps its properties. All members that can read the target share the work. One restore runs at a time. After a crash, it continues when you run the command again; after a cancel, it begins anew.',
     examples: [
       'backup restore /var/backups/anneal --dry-run',
       'backup restore /var/backups/anneal --bucket carts --key alice',
@@ -101,6 +101,7 @@ function restoreCommand(backup: CliCommand): CliCommand {
     .option('--allow-incomplete', 'restore a backup that may lack acknowledged writes')
     .option('--properties', 'also restore the properties of buckets that are in use')
     .option('--start-afresh', 'do not skip what an interrupted restore has finished')
+    .option('-y, --yes', 'do not ask')
     .addOption(reviveOption())
     .option('--unencrypted', aboutUnencrypted)
   return addJobOptions(command)

@@ -61,6 +61,13 @@ test('a bucket that was deleted by mistake comes back', async () => {
   assert.equal(await countIn('carts'), 0)
   assert.match((await backup(['restore', target, '--bucket', 'carts'])).out, /^restored 300 keys/)
   assert.equal(await countIn('carts'), 300)
+  for (const flags of [[], ['--bucket', 'carts'], ['--bucket', 'carts', '--key', keys[0] ?? '']]) {
+    const { code, err } = await backup(['restore', target, ...flags])
+    assert.equal(code, 2)
+    assert.match(err, /nothing was restored.* in bucket carts: .* --yes/)
+  }
+  assert.match((await backup(['restore', target, '--yes'])).out, /^restored 300 keys/)
+  assert.match((await backup(['restore', target, '--if-absent'])).out, /300 skipped/)
   assert.match((await backup(['list', target])).out, /^000001-\w+ .* 300 .* complete$/m)
   const metrics = await (await fetch(`${cluster.node(3).url}/metrics`)).text()
   assert.match(metrics, /^anneal_backup_age_seconds \d/m)
