@@ -5,6 +5,7 @@ import type { BackupChoices } from './create/backup-run.ts'
 import type { ClusterSource } from './create/cluster-source.ts'
 import { createBackup } from './create/create-backup.ts'
 import { checkKeepRule } from './create/retention-rule.ts'
+import { readCatalog } from './format/catalog.ts'
 import { mayBeBackupKey } from './format/encryption.ts'
 import { type Action, Job } from './job.ts'
 import type { BackupJobContext, Courtesy } from './job-context.ts'
@@ -15,9 +16,11 @@ import { opensBackup } from './read/backup-reader.ts'
 import type { Destination } from './read/destination.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
 import { restoreBackup } from './read/restore.ts'
-import type { RestoreRequest } from './read/restore-request.ts'
+import { RestoreLease } from './read/restore-lease.ts'
+import type { RestoreRequest } from './read/restore-order.ts'
 import type { RestoreMembers } from './read/shared-passes.ts'
 import { verifyBackups } from './read/verify-backups.ts'
+import { readPins, unfinishedIn } from './target/pins.ts'
 import { backupFailed } from './target/target.ts'
 
 /** What the jobs need from their node. */
@@ -126,7 +129,7 @@ export class Jobs {
     const earlier = this.all.filter(({ action }) => action === 'restore')
     return this.#start('restore', access, async (opened) => {
       const { job } = opened
-      // Two restores at once could each give a key its siblings.
+      const lease = new RestoreLease(members.leases, job)
       job.reason = 'an earlier restore is still running on this node'
       while (earlier.some(isRunning)) await job.sleep(restorePollMs)
       const other = isAmbiguous ? await this.#unlessKeyDecrypts(opened, request) : null
@@ -136,8 +139,8 @@ export class Jobs {
       const secret = archive.envelope.isEncrypted ? (givenKey ?? settings.key ?? '') : undefined
       await restoreBackup(
         { ...opened, archive },
-        { source, destination, members, access: { target, s3, key: secret } },
-        { ...choices, onlyKey: namesKey ? key : undefined }
+        { source, destination, members, lease, access: { target, s3, key: secret } },
+        { ...choices, ...(namesKey && key !== undefined && { onlyKey: key }) }
       )
     })
   }
@@ -182,6 +185,22 @@ export class Jobs {
       timers.clear(timer)
       this.#listings--
     }
+  }
+
+  /**
+   * Whether this cluster seems to replace a lost one, whose backups lie in the node's target: the target has only backups of
+   * other clusters, and this one is empty or has not finished a restore. Errors: `backup_failed`.
+   */
+  async awaitsRestore(hasKeys: () => Promise<boolean>): Promise<boolean> {
+    const { destination, knownTargets } = this.#options
+    const archive = openJobArchive(this.#options, 'create', {}, new AbortController().signal)
+    if (knownTargets.get(archive.target.name) !== null) return false
+    const { backups } = await readCatalog(archive)
+    const id = destination.clusterId()
+    if (backups.length === 0 || backups.some(({ cluster }) => cluster.id === id)) return false
+    // A restore writes its pin before its first key.
+    if (!(await hasKeys())) return true
+    return unfinishedIn(await readPins(archive.target, destination.nowMs()), id).length > 0
   }
 
   /** Cancels all jobs and waits for them. */

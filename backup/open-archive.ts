@@ -11,7 +11,11 @@ export interface ArchiveAccess {
 }
 
 /** Opens a target together with the key to its files. Errors: `bad_parameter`. */
-export function openArchive({ target, key, s3 }: ArchiveAccess, signal: AbortSignal, ports = commandPorts): Archive {
+export function openArchive(
+  { target, key, s3 }: ArchiveAccess,
+  signal: AbortSignal,
+  ports = commandPorts
+): Archive {
   return {
     target: ports.openTarget(target, s3 ?? {}, signal),
     envelope: new Envelope(key ?? null),

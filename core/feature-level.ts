@@ -3,9 +3,12 @@
  * last release does not know, and writes these only once `ClusterState.featureLevel` has reached the new level. See
  * docs/internals/membership.md#feature-levels.
  */
-export const latestFeatureLevel = 2
+export const latestFeatureLevel = 3
 /** This program writes the forms of this level at all times, so it shares no cluster with a program that is held below it. */
 export const oldestFeatureLevel = 2
+
+/** From this level on, all members know the lease of a restore, and respect it. */
+export const restoreLeaseLevel = 3
 
 /** Says why a node cannot be in a cluster at `level`, and what to do; null if it can. */
 export function featureLevelProblem(node: string, levelMax: number, level: number): string | null {

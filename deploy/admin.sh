@@ -40,9 +40,11 @@ else
       sudo -u anneal env ANNEAL_CLUSTER_SECRET_FILE=secret /opt/anneal/bin/anneal $2"
   }
   logs() { on $1 'journalctl --unit anneal'; }
-  # The systemd unit lets a node write only to its data directory.
+  _add_user='id anneal > /dev/null 2>&1 || useradd --system --user-group --no-create-home --shell /usr/sbin/nologin anneal'
+  # The systemd unit lets a node write only to its data directory. This works before the node is installed, too.
   allow_backups() {
-    on $1 "install -d -m 700 $BACKUP_DIR/anneal; chown -R anneal $BACKUP_DIR/anneal
+    on $1 "$_add_user
+      install -d -m 700 $BACKUP_DIR/anneal; chown -R anneal $BACKUP_DIR/anneal
       mkdir -p /etc/systemd/system/anneal.service.d
       printf '[Service]\nReadWritePaths=-$BACKUP_DIR/anneal\n' > /etc/systemd/system/anneal.service.d/backups.conf
       systemctl daemon-reload"
@@ -58,7 +60,7 @@ else
       rm -rf /opt/anneal/*; mkdir -p /opt/anneal
       tar -xzf anneal.tar.gz -C /opt/anneal --strip-components 1
       ln -sf /opt/anneal/bin/anneal /usr/local/bin/anneal
-      id anneal > /dev/null 2>&1 || useradd --system --user-group --no-create-home --shell /usr/sbin/nologin anneal
+      '"$_add_user"'
       install -d -m 750 -g anneal /etc/anneal
       cp /opt/anneal/anneal.service /etc/systemd/system
       systemctl daemon-reload'

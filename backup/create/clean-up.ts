@@ -44,7 +44,8 @@ async function expiredAmong(
 ): Promise<CatalogEntry[]> {
   const spare = new Set(notKept(own.filter(isGood), keep))
   const expired = notKept(own, keep).filter((one) => spare.has(one) || !isGood(one))
-  const pinned = new Set((await readPins(target, job.nowMs())).map(({ backup }) => backup))
+  const pins = await readPins(target, job.nowMs())
+  const pinned = new Set(pins.flatMap(({ backup, isExpired }) => (isExpired ? [] : backup)))
   for (const { id } of expired.filter(({ id }) => pinned.has(id))) {
     job.note(
       `backup ${id} is kept for up to ${pinDays} days, because a restore of it is unfinished`

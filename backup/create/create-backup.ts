@@ -54,10 +54,8 @@ export async function createBackup(
     job.reason = `node ${node} is writing a backup to this target, or was stopped while it did`
   }
   const clusterId = source.describe().cluster.id
-  await TargetLock.hold(
-    target,
-    { clusterId, nodeId: source.selfId, job, onWait },
-    (lock) => writeBackup({ archive, job, courtesy, source, knownTargets, choices, lock })
+  await TargetLock.hold(target, { clusterId, nodeId: source.selfId, job, onWait }, (lock) =>
+    writeBackup({ archive, job, courtesy, source, knownTargets, choices, lock })
   )
 }
 

@@ -1,7 +1,13 @@
 /** Compresses and decompresses with Zstandard. Only a small content is handled on the event loop. */
 
 import { promisify } from 'node:util'
-import { constants, zstdCompress, zstdCompressSync, zstdDecompress, zstdDecompressSync } from 'node:zlib'
+import {
+  constants,
+  zstdCompress,
+  zstdCompressSync,
+  zstdDecompress,
+  zstdDecompressSync
+} from 'node:zlib'
 import { DecodeError } from '../../core/errors.ts'
 import { kibi, mebi } from '../../core/limits.ts'
 import { showSize } from '../../core/wording.ts'
@@ -23,7 +29,8 @@ export async function decompress(frame: Uint8Array, bytesMax: number): Promise<B
   const chunkSize = Math.min(chunkBytesMax, 2 * frame.length + 1024)
   try {
     const maxOutputLength = Math.min(bytesMax, smallBytesMax)
-    if (frame.length <= smallBytesMax) return zstdDecompressSync(frame, { chunkSize, maxOutputLength })
+    if (frame.length <= smallBytesMax)
+      return zstdDecompressSync(frame, { chunkSize, maxOutputLength })
   } catch {
     // The content is large or damaged, and the next attempt tells which.
   }

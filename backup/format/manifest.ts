@@ -57,7 +57,7 @@ const propertiesSchema = Type.Object(
   closed
 )
 
-const summarySchema = Type.Object({
+export const summarySchema = Type.Object({
   format: Type.Integer({ minimum: oldestFormat, maximum: backupFormat }),
   release: word,
   cluster: Type.Object({ name: word, id: word }, closed),
@@ -214,7 +214,7 @@ function decodeManifest(id: string, content: Buffer): BackupManifest {
 }
 
 /** Returns null for invalid JSON, which the schema then refuses. */
-function parseJson(bytes: Buffer): unknown {
+export function parseJson(bytes: Buffer): unknown {
   checkInput(
     bytes.length <= summaryBytesMax && !hasTooManyValues(bytes, summaryValuesMax),
     'its summary is too large'

@@ -57,7 +57,12 @@ export class PackBuilder {
   #leaves = 0
 
   /** A pack that outgrows `expectedBytes` is copied into a buffer of twice its size. */
-  constructor({ envelope, ports }: Archive, backupNumber: number, partitions: number, expectedBytes: number) {
+  constructor(
+    { envelope, ports }: Archive,
+    backupNumber: number,
+    partitions: number,
+    expectedBytes: number
+  ) {
     this.#content = new ByteWriter(expectedBytes)
     this.name = `${showNumber(backupNumber)}-${toHex(ports.random.bytes(12))}`
     this.index = { partitions, blocks: [] }

@@ -13,6 +13,8 @@ export interface Destination {
   nowMs(): number
   /** Checks that a restore can begin on this node now. Errors: `not_ready`, `disk_full`. */
   checkReady(): void
+  /** Checks that no member can run a restore without the lease. Errors: `backup_failed`. */
+  checkLevel(): void
   /** Returns the generation of a bucket. A drop or a new type raises it. */
   generationOf(bucket: string): number
   propertiesOf(bucket: string): SavedProperties
@@ -29,7 +31,9 @@ export interface Destination {
   beginEra(ballot: number, bucket: string | undefined): Promise<void>
   /** Makes the checks of `set` for a bucket with these properties, and writes nothing. Returns whether the key has a value. */
   rehearse(key: BackedUpKey, properties: SavedProperties): Promise<boolean>
-  /** Writes all siblings at once, and returns whether it wrote. May be repeated after any error. */
+  /** Returns the time that a client's write of these values would get. */
+  timeoutMsOf(key: BackedUpKey): number
+  /** Writes all siblings at once to a strict majority, and returns whether it wrote. May be repeated after any error. */
   set(key: BackedUpKey, options: SetOptions): Promise<boolean>
 }
 
@@ -39,12 +43,21 @@ export interface SetOptions {
   readonly type: BucketType
   /** The replicas that are asked for the key's versions before the write. A repeated call must not use `none`. */
   readonly read: 'none' | 'quorum' | 'all'
+  /** No node starts the write after this monotonic time. */
+  readonly untilMs: number
 }
 
 /** How long a failing write is retried. This outlasts the restart of a replica. */
 const retryForMs = 30_000
 const retryEveryMs = 250
 const passingCodes: readonly ErrorCode[] = ['timeout', 'quorum_unavailable', 'not_ready']
+
+/** Whether a write that has failed with this error may still be on its way to a node. */
+export function mayTakeEffect(thrown: unknown): boolean {
+  const { code, details } = AnnealError.from(thrown)
+  const isRefused = details['stored'] === false || details['applied'] === false
+  return !isRefused && (code === 'overloaded' || passingCodes.includes(code))
+}
 
 /** Repeats work that fails for a transient reason. An overloaded node is alive, so the job waits for it without a limit. */
 export async function retryTransient<T>(
@@ -62,7 +75,7 @@ export async function retryTransient<T>(
       if (!(thrown instanceof AnnealError)) throw thrown
       if (thrown.code === 'overloaded') untilMs = clock.monotonic() + retryForMs
       else if (!passingCodes.includes(thrown.code) || clock.monotonic() > untilMs) throw thrown
-      job.reason = `retrying a write: ${thrown.message}`
+      job.reason = `retrying: ${thrown.message}`
       await job.sleep(retryEveryMs)
     }
   }

@@ -3,6 +3,7 @@ import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
+import { amount } from '../../core/wording.ts'
 import { ballotAt } from '../../storage/versions/acceptance.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
 import { describeIncomplete, describeTorn, isGood, readCatalog } from '../format/catalog.ts'
@@ -10,14 +11,15 @@ import { mayBeBackupKey } from '../format/encryption.ts'
 import type { BackupManifest, SavedProperties } from '../format/manifest.ts'
 import type { BackupJobContext } from '../job-context.ts'
 import type { ArchiveAccess } from '../open-archive.ts'
-import { type Pin, pinMs, readPins, removePins, writePin } from '../target/pins.ts'
+import { type Pin, pinMs, readPins, unfinishedIn, writePin } from '../target/pins.ts'
 import { backupFailed } from '../target/target.ts'
-import { describeMismatch, findBackups, openBackup, rangeEnd, rangeStart } from './backup-reader.ts'
+import { describeMismatch, findBackups, openBackup, rangeStart } from './backup-reader.ts'
 import { type Destination, retryTransient } from './destination.ts'
+import { leaseMs, type RestoreLease } from './restore-lease.ts'
+import type { RestoreOrder, RestoreRequest } from './restore-order.ts'
 import { type BucketPlan, defaultSavedProperties, planProperties } from './restore-properties.ts'
-import type { RestoreRequest } from './restore-request.ts'
-import { type RestoreMembers, SharedPasses } from './shared-passes.ts'
-import { bucketDroppedMeanwhile, fingerprintOf, type RestoreOrder } from './slice-worker.ts'
+import { type RestoreMembers, type RestoreProgress, SharedPasses } from './shared-passes.ts'
+import { bucketDroppedMeanwhile, fingerprintOf } from './slice-worker.ts'
 
 /** The cluster as a restore uses it. It compares trees through `source`, writes to `destination`, and gives `access` to the members. */
 interface RestoredCluster {
@@ -25,6 +27,7 @@ interface RestoredCluster {
   readonly destination: Destination
   readonly members: RestoreMembers
   readonly access: ArchiveAccess
+  readonly lease: RestoreLease
 }
 
 /** A bucket that the restore writes to. Its generation must last until the restore has ended. */
@@ -35,20 +38,23 @@ interface RestoredBucket {
 
 /** Comparing the trees of a partition costs about as much as reading this many keys. */
 const keysPerComparison = 32
-/** A backup with fewer rows is restored in a moment, so its restore is neither shared nor resumed. */
-const sharedRowsMin = 1000
+/** A backup with fewer rows for each partition is restored in a moment, so its restore is neither shared nor resumed. */
+const sharedRowsMin = 4
 const pinRenewalMs = pinMs / 7
 
 /**
  * Writes the values of a backup as new versions. It deletes nothing, and can be repeated. A first pass reads what it will
  * restore, and every bucket is planned, so that damage and unfit buckets are found before anything is written. Errors: `backup_failed`.
  */
-export function restoreBackup(
+export async function restoreBackup(
   context: BackupJobContext,
   cluster: RestoredCluster,
   request: RestoreRequest
 ): Promise<void> {
-  return new Restore(context, cluster, request).run()
+  const restore = new Restore(context, cluster, request)
+  if (request.dryRun) return restore.run()
+  cluster.destination.checkLevel()
+  await cluster.lease.hold(() => restore.runAndForget())
 }
 
 class Restore {
@@ -60,10 +66,12 @@ class Restore {
   readonly #request: RestoreRequest
   /** The buckets that the restore writes to, by their names in this cluster. */
   readonly #planned = new Map<string, RestoredBucket>()
-  /** Monotonic. */
-  readonly #sinceMs: number
-  /** This run, as the record of its progress names it. */
-  #run = { name: '', startedMs: 0 }
+  /** See `RestoreLease.writableUntilMs`. A dry run needs no lease. */
+  readonly #writableUntilMs: () => number
+  /** The names of the pins that the end of this restore removes. */
+  readonly #pins: string[] = []
+  /** This run, as the record of its progress names it. Null if it keeps no such record. */
+  #run: Pick<RestoreProgress, 'name' | 'startedMs'> | null = null
 
   constructor(context: BackupJobContext, cluster: RestoredCluster, request: RestoreRequest) {
     this.#context = context
@@ -72,83 +80,104 @@ class Restore {
     this.#members = cluster.members
     this.#access = cluster.access
     this.#request = request
-    this.#sinceMs = cluster.members.clock.monotonic()
+    const { clock } = context.job.ports
+    this.#writableUntilMs = request.dryRun
+      ? () => clock.monotonic() + leaseMs
+      : cluster.lease.writableUntilMs
+  }
+
+  /**
+   * Runs the restore, and then forgets its progress and its pin, unless it has failed or its node is stopping. After a cancel, the
+   * applications may change the restored keys, so the next restore must write them again.
+   */
+  async runAndForget(): Promise<void> {
+    const { job } = this.#context
+    try {
+      await this.run()
+      await retryTransient(job, () => this.#forget())
+    } catch (thrown) {
+      const note = () =>
+        job.note('the cancel has reached no majority, so run the next restore with --start-afresh')
+      if (job.signal.aborted && !job.isInterrupted) await this.#forget().catch(note)
+      throw thrown
+    }
   }
 
   async run(): Promise<void> {
     const { archive, job } = this.#context
     const destination = this.#destination
-    const { dryRun, bucket, into } = this.#request
+    const { dryRun, bucket, into, onlyKey } = this.#request
     job.enter('checking')
-    const manifest = await this.#chooseBackup()
+    const pins = await readPins(archive.target, destination.nowMs())
+    const unfinished = unfinishedIn(pins, destination.clusterId())
+    const manifest = await this.#chooseBackup(unfinished)
     job.backup = manifest.id
+    for (const pin of pins)
+      if (pin.isExpired || (unfinished.includes(pin) && pin.backup === manifest.id))
+        this.#pins.push(pin.name)
     await this.#checkComplete(manifest)
-    const tornNote = describeTorn(manifest, bucket)
+    const tornNote = onlyKey === undefined ? describeTorn(manifest, bucket) : null
     if (tornNote !== null) job.note(tornNote)
     await this.#source.catchUp()
     const order = this.#orderOf(manifest)
-    const resumed = this.#resumedCursors(order)
-    const cursors = resumed ?? Array<number>(order.ranges).fill(rangeStart)
-    const startedMs = Math.max(
-      Math.floor(order.startedMs),
-      (this.#members.progress()?.startedMs ?? 0) + 1
-    )
-    this.#run = { name: this.#progressName(order), startedMs }
+    this.#beginRun(order)
+    const resumed = this.#resumedProgress(order)
+    const cursors = resumed?.cursors ?? Array<number>(order.ranges).fill(rangeStart)
     const passes = new SharedPasses(
       this.#context,
       this.#source,
       this.#members,
       manifest,
       cursors,
-      this.#checkCurrent
+      this.#writableUntilMs
     )
     const { buckets, ballot } = await this.#survey(manifest, passes, order, resumed !== null)
     await this.#planBuckets(buckets)
-    this.#checkCurrent()
-    const pin = { backup: manifest.id, clusterId: destination.clusterId() }
-    const isRepeat = !dryRun && (resumed !== null || (await this.#ownPins()).length > 0)
     if (!dryRun) {
-      // The pin keeps retention from deleting the backup. The restore goes on without it, because the target may be read-only.
-      await writePin(archive.target, destination.nowMs(), pin).catch(() => {})
+      await this.#pin(manifest.id)
       job.enter('restoring')
-      await retryTransient(job, () => destination.beginEra(ballot, into ?? bucket))
+      await this.#withinLease(() => destination.beginEra(ballot, into ?? bucket))
     }
-    if (resumed !== null && this.#run.name !== this.#progressName(order))
+    if (resumed !== null && resumed.name !== this.#progressName(order))
       throw backupFailed('a bucket was dropped or given another type during the restore')
     await this.#restoreProperties()
-    this.#run.name = this.#progressName(order)
-    const save = this.#saver(order, pin)
-    await passes.write({ ...order, writes: this.#writesOf(isRepeat) }, save)
+    // A new type changes the name of the progress.
+    this.#beginRun(order)
+    const isRepeat = !dryRun && (resumed !== null || unfinished.length > 0)
+    const writes = this.#writesOf(isRepeat)
+    await passes.write({ ...order, writes }, this.#saver(manifest.id, resumed?.keys ?? 0))
     await this.#source.catchUp()
     for (const [one, { generation }] of this.#planned)
       if (destination.generationOf(one) !== generation) throw bucketDroppedMeanwhile(one)
     this.#checkIntact(manifest, passes)
     if (job.counts.failed > 0) throw backupFailed(`this cluster refused ${job.counts.failed} keys`)
-    if (dryRun) return
-    await save([])
-    // The restore has succeeded, even if the target is read-only.
-    await removePins(archive.target, destination.nowMs(), pin).catch(() => {})
   }
 
-  /**
-   * Ends a run that another may have replaced. Without this:
-   *
-   * 1. The node of a restore is frozen, and the operator finishes the restore through another node.
-   * 2. The applications start and write.
-   * 3. The node wakes, and replaces their values with those of the backup.
-   */
-  readonly #checkCurrent = (): void => {
-    const latest = this.#members.progress()
-    if (latest?.name === this.#run.name && latest.startedMs > this.#run.startedMs)
-      throw backupFailed('a later run of this restore has taken over')
-    if (this.#members.wasPausedSince(this.#sinceMs))
-      throw backupFailed(
-        'this node was paused for so long that another one may have finished the restore'
-      )
+  #withinLease(change: () => Promise<unknown>): Promise<unknown> {
+    return retryTransient(this.#context.job, () => {
+      this.#writableUntilMs()
+      return change()
+    })
+  }
+
+  /** Keeps retention from deleting the backup. The restore goes on without a pin, because the target may be read-only. */
+  async #pin(backup: string): Promise<void> {
+    const { archive, job } = this.#context
+    await writePin(archive.target, job.nowMs(), backup, this.#destination.clusterId()).then(
+      (name) => this.#pins.push(name),
+      () => {}
+    )
+  }
+
+  /** Errors: `quorum_unavailable`. */
+  async #forget(): Promise<void> {
+    const { target } = this.#context.archive
+    for (const name of this.#pins.splice(0)) await target.remove(`locks/${name}`).catch(() => {})
+    await this.#saveProgress([], 0)
   }
 
   /** Opens the requested backup, or else the newest. It refuses to guess if the newest may be the wrong one. */
-  async #chooseBackup(): Promise<BackupManifest> {
+  async #chooseBackup(pins: readonly Pin[]): Promise<BackupManifest> {
     const { archive } = this.#context
     const wanted = this.#request.backup
     const id = (await findBackups(archive, wanted)).at(-1)
@@ -156,7 +185,7 @@ class Restore {
     const manifest = await openBackup(archive, id)
     if (wanted !== undefined) return manifest
     // The schedule may have backed up what an interrupted restore had written so far.
-    const unfinished = (await this.#ownPins()).find(({ backup }) => backup !== manifest.id)
+    const unfinished = pins.find(({ backup }) => backup !== manifest.id)
     if (unfinished !== undefined) {
       throw backupFailed(
         `a restore of an earlier backup is unfinished; choose with --backup ${unfinished.backup} or --backup ${manifest.id}`
@@ -169,12 +198,6 @@ class Restore {
     throw backupFailed(
       `the target holds backups of several clusters; choose with --backup ${manifest.id} or --backup ${other.id}`
     )
-  }
-
-  /** Returns the pins of the unfinished restores into this cluster. */
-  async #ownPins(): Promise<Pin[]> {
-    const pins = await readPins(this.#context.archive.target, this.#destination.nowMs())
-    return pins.filter(({ clusterId }) => clusterId === this.#destination.clusterId())
   }
 
   /** Refuses a backup that may lack acknowledged writes, unless the request accepts that. */
@@ -191,7 +214,9 @@ class Restore {
   }
 
   #orderOf(manifest: BackupManifest): RestoreOrder {
-    const isSmall = manifest.rows < sharedRowsMin || this.#request.onlyKey !== undefined
+    const { partitions } = this.#source.ring()
+    const isSmall =
+      manifest.rows < sharedRowsMin * partitions || this.#request.onlyKey !== undefined
     const leaves = manifest.partitions * leavesPerPartition
     return {
       job: this.#context.job.id,
@@ -200,7 +225,7 @@ class Restore {
       fingerprint: fingerprintOf(manifest),
       request: this.#request,
       startedMs: this.#destination.nowMs(),
-      ranges: isSmall ? 1 : Math.min(leaves, this.#source.ring().partitions),
+      ranges: isSmall ? 1 : Math.min(leaves, partitions),
       writes: null
     }
   }
@@ -210,40 +235,58 @@ class Restore {
    * because a drop deletes the keys of the finished ranges.
    */
   #progressName({ fingerprint, ranges }: RestoreOrder): string {
-    const { bucket, prefix, into, ifAbsent = false, reviveSeconds } = this.#request
+    const { bucket, prefix, into, reviveSeconds } = this.#request
     const generations = this.#source
       .describe()
       .buckets.filter(({ name, generation }) => generation > 0 && name === (into ?? bucket ?? name))
       .map(({ name, generation }) => [name, generation])
-    const parts = [fingerprint, ranges, bucket, prefix, into, ifAbsent, reviveSeconds, generations]
+    const parts = [fingerprint, ranges, bucket, prefix, into, reviveSeconds, generations]
     return toHex(hash128(Buffer.from(JSON.stringify(parts))))
   }
 
-  /** Returns how far an interrupted run of this restore has come in each range, or null if this one begins anew. */
-  #resumedCursors(order: RestoreOrder): readonly number[] | null {
-    const { startAfresh } = this.#request
-    const progress = this.#members.progress()
-    if (startAfresh || progress?.name !== this.#progressName(order)) return null
-    if (order.startedMs - progress.savedMs > pinMs || progress.cursors.length !== order.ranges)
-      return null
-    const finished = progress.cursors.filter((cursor) => cursor === rangeEnd).length
-    this.#context.job.note(
-      `this continues an interrupted restore, which has finished ${finished} of ${order.ranges} ranges; --start-afresh writes its keys again`
-    )
-    return progress.cursors
+  /** A restore with `ifAbsent` keeps no progress. It is meant to fill gaps, and a key that it has written may be missing again. */
+  #beginRun(order: RestoreOrder): void {
+    if (order.ranges === 1 || this.#request.ifAbsent) return
+    const latestMs = this.#members.progress()?.startedMs ?? 0
+    const startedMs = Math.max(Math.floor(order.startedMs), latestMs + 1)
+    this.#run = { name: this.#progressName(order), startedMs }
   }
 
-  /** Returns the function that records the progress of the second pass, and renews the pin. */
-  #saver({ ranges }: RestoreOrder, pin: Pin) {
-    let pinnedMs = this.#destination.nowMs()
-    return async (cursors: readonly number[]): Promise<void> => {
+  /** Returns the progress of an interrupted run of this restore, and counts its keys as skipped. Null if this run begins anew. */
+  #resumedProgress(order: RestoreOrder): RestoreProgress | null {
+    const { job } = this.#context
+    const progress = this.#members.progress()
+    if (this.#request.startAfresh || !progress?.keys || progress.name !== this.#run?.name)
+      return null
+    if (order.startedMs - progress.savedMs > pinMs || progress.cursors.length !== order.ranges)
+      return null
+    job.counts.keys += progress.keys
+    job.counts.skipped += progress.keys
+    job.note(
+      `this continues an interrupted restore, and skips the ${amount(progress.keys, 'key')} that it has written, even if they were changed or deleted since; --start-afresh writes them again`
+    )
+    return progress
+  }
+
+  /** Returns the function that renews the pin and records the progress of the second pass. `earlierKeys` are those of earlier runs. */
+  #saver(backup: string, earlierKeys: number) {
+    const { job } = this.#context
+    let pinnedMs = job.nowMs()
+    return async (cursors: readonly number[], keys: number): Promise<void> => {
       if (this.#request.dryRun) return
-      const nowMs = Math.floor(this.#destination.nowMs())
-      if (ranges > 1) await this.#members.saveProgress({ ...this.#run, savedMs: nowMs, cursors })
-      if (nowMs - pinnedMs < pinRenewalMs) return
-      pinnedMs = nowMs
-      await writePin(this.#context.archive.target, nowMs, pin).catch(() => {})
+      if (job.nowMs() - pinnedMs >= pinRenewalMs) {
+        pinnedMs = job.nowMs()
+        await this.#pin(backup)
+      }
+      await this.#saveProgress(cursors, earlierKeys + keys)
     }
+  }
+
+  async #saveProgress(cursors: readonly number[], keys: number): Promise<void> {
+    if (this.#run === null) return
+    this.#writableUntilMs()
+    const savedMs = Math.floor(this.#destination.nowMs())
+    await this.#members.saveProgress({ ...this.#run, savedMs, cursors, keys })
   }
 
   /** Makes the first pass, which counts the requested keys. Returns the saved properties of their buckets, and the highest ballot. */
@@ -340,7 +383,7 @@ class Restore {
     for (const [name, bucket] of this.#planned) {
       const { apply, properties } = bucket.plan
       if (apply === null) continue
-      if (!dryRun) await retryTransient(job, apply)
+      if (!dryRun) await this.#withinLease(apply)
       // A new type has raised the generation.
       bucket.generation = this.#destination.generationOf(name)
       const verb = dryRun ? 'would get' : 'gets'

@@ -1,14 +1,15 @@
-import { AnnealError, messageOf } from '../../core/errors.ts'
-import type { Clock } from '../../core/ports.ts'
+import { messageOf } from '../../core/errors.ts'
+import { sumOf } from '../../core/lists.ts'
 import type { Plain } from '../../core/protobuf.ts'
 import type { RestoreSliceRequest } from '../../proto/gen/anneal/peer/v1/backup_pb.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import type { BackupJobContext } from '../job-context.ts'
 import { rangeEnd } from './backup-reader.ts'
+import type { LeaseTable } from './restore-lease.ts'
+import type { RestoreOrder } from './restore-order.ts'
 import {
   type RangeSlice,
-  type RestoreOrder,
   RestoreSession,
   type SliceFindings,
   type SliceReport,
@@ -21,26 +22,26 @@ export interface RestoreProgress {
   /** These two are the cluster's time. The record of the later run wins, and then the later record of that run. */
   readonly startedMs: number
   readonly savedMs: number
-  /** For each range, the cursor before which all keys are written. It is empty once the restore has succeeded. */
+  /** For each range, the cursor before which all keys are written. It is empty once the restore has succeeded or was cancelled. */
   readonly cursors: readonly number[]
+  /** The number of those keys. Null in a record of 0.6.0, which may be that of a cancelled restore. */
+  readonly keys: number | null
 }
 
 /** The members, as the node that runs a restore sees them. */
 export interface RestoreMembers {
   readonly own: SliceWorker
-  readonly clock: Pick<Clock, 'monotonic'>
-  /** Whether this process has been paused for several seconds after that monotonic time. */
-  wasPausedSince(sinceMs: number): boolean
+  readonly leases: LeaseTable
   /** Whether a peer may be given a slice now. */
   isFit(id: string): boolean
-  /** Errors: `backup_failed` if the peer has given the slice up; `timeout` if it may go on until `limitMs` has passed. */
+  /** The peer starts no write after `untilMs`, which is a monotonic time of this node. Errors: `backup_failed`. */
   ask(
     id: string,
     slice: Omit<Plain<RestoreSliceRequest>, 'untilMs'>,
-    limitMs: number
+    untilMs: number
   ): Promise<SliceReport>
   progress(): RestoreProgress | null
-  /** Gives the record to a majority, as far as it answers. It replaces the earlier records of its run. */
+  /** Gives the record to a majority. It replaces the earlier records of its run. Errors: `quorum_unavailable`. */
   saveProgress(progress: RestoreProgress): Promise<void>
 }
 
@@ -50,6 +51,8 @@ interface TokenRange {
   cursor: number
   /** Where a repeated restore would go on. It stops at the first damage or refused key, so that the repeat meets them again. */
   saved: number
+  /** The keys that this run has written before `saved`. */
+  savedKeys: number
   hasProblem: boolean
   isRedo: boolean
   /** The packs in which the first pass has found requested keys. */
@@ -61,9 +64,6 @@ interface TokenRange {
 /** Slices and the time between two records of the progress grow with the restore, so that an interruption costs a small share of it. */
 const sliceMs = { min: 200, max: 2000, share: 0.03 }
 const saveMs = { min: 200, max: 30_000, share: 0.02 }
-/** The time that a member has beyond its slice, and the time after that in which its last writes end. */
-const overtimeMs = 8000
-const lastWritesMs = 5000
 /** A member that has failed gets no slice for this long. If its first slice fails, it gets no further one. */
 const restMs = 30_000
 const namedMembersMax = 5
@@ -80,8 +80,8 @@ export class SharedPasses {
   readonly #source: ClusterSource
   readonly #members: RestoreMembers
   readonly #session: RestoreSession
-  /** Throws if the restore must not go on. */
-  readonly #checkCurrent: () => void
+  /** See `RestoreLease.writableUntilMs`. */
+  readonly #writableUntilMs: () => number
   readonly #ranges: readonly TokenRange[]
   /** The peers that have finished a slice, and so can read the target. */
   readonly #able = new Set<string>()
@@ -94,15 +94,15 @@ export class SharedPasses {
     members: RestoreMembers,
     manifest: BackupManifest,
     cursors: readonly number[],
-    checkCurrent: () => void
+    writableUntilMs: () => number
   ) {
-    this.#checkCurrent = checkCurrent
+    this.#writableUntilMs = writableUntilMs
     this.#context = context
     this.#source = source
     this.#members = members
     this.#session = new RestoreSession(manifest)
     this.#ranges = cursors.map((cursor, number) => {
-      const untouched = { hasProblem: false, isRedo: false, member: null }
+      const untouched = { savedKeys: 0, hasProblem: false, isRedo: false, member: null }
       return { number, cursor, saved: cursor, packs: new Set(), ...untouched }
     })
   }
@@ -116,15 +116,24 @@ export class SharedPasses {
     return this.#found
   }
 
-  /** Makes the second pass, over the packs that have requested keys. It calls `save` from time to time, and at its end. */
-  async write(order: RestoreOrder, save: (cursors: number[]) => Promise<void>): Promise<void> {
+  /** Makes the second pass, over the packs that have requested keys. It calls `save` from time to time, and at its end, and ignores its errors. */
+  async write(
+    order: RestoreOrder,
+    save: (cursors: number[], keys: number) => Promise<void>
+  ): Promise<void> {
     const { job } = this.#context
-    const { clock } = this.#members
+    const { clock } = job.ports
     for (const range of this.#ranges) {
       range.cursor = range.packs.size === 0 ? rangeEnd : range.saved
       if (!range.hasProblem) range.saved = range.cursor
     }
-    const saveNow = () => save(this.#ranges.map(({ saved }) => saved))
+    const saveNow = () => {
+      const cursors = this.#ranges.map(({ saved }) => saved)
+      return save(
+        cursors,
+        sumOf(this.#ranges, ({ savedKeys }) => savedKeys)
+      ).catch(() => {})
+    }
     const startedMs = clock.monotonic()
     let [saving, dueMs] = [Promise.resolve(), startedMs]
     try {
@@ -145,8 +154,8 @@ export class SharedPasses {
   /** Hands out slices until all ranges are finished. After a failure or a cancel, it waits for the slices that are under way. */
   async #run(order: RestoreOrder, onProgress: () => void): Promise<void> {
     const { job } = this.#context
-    const { clock, own } = this.#members
-    const sealed = own.seal(order)
+    const { clock } = job.ports
+    const sealed = this.#members.own.seal(order)
     const startedMs = clock.monotonic()
     const taken = new Set<TokenRange>()
     const free = () => this.#ranges.filter((one) => one.cursor !== rangeEnd && !taken.has(one))
@@ -154,9 +163,10 @@ export class SharedPasses {
     const failures: unknown[] = []
     try {
       for (let open = free(); open.length + running.size > 0; open = free()) {
-        this.#checkCurrent()
+        const untilMs = this.#writableUntilMs()
         const fit = this.#fitMembers()
         const workMs = grown(sliceMs, clock.monotonic() - startedMs)
+        const bytesPerSecondMax = job.bytesPerSecondMax / fit.size
         for (const range of open) {
           if (running.size >= fit.size) break
           const member = this.#choose(range, fit, running)
@@ -166,7 +176,13 @@ export class SharedPasses {
           const work =
             member === this.#source.selfId
               ? this.#runHere(order, range, { ...slice, packs })
-              : this.#runOn(member, order, range, { ...slice, packs, order: sealed }, fit.size)
+              : this.#runOn(
+                  member,
+                  order,
+                  range,
+                  { ...slice, packs, order: sealed, bytesPerSecondMax },
+                  untilMs
+                )
           const release = () => {
             taken.delete(range)
             running.delete(member)
@@ -186,7 +202,7 @@ export class SharedPasses {
 
   #fitMembers(): ReadonlySet<string> {
     const { selfId, ring } = this.#source
-    const nowMs = this.#members.clock.monotonic()
+    const nowMs = this.#context.job.ports.clock.monotonic()
     const isFit = (id: string) =>
       id !== selfId && (this.#restsUntilMs.get(id) ?? 0) <= nowMs && this.#members.isFit(id)
     return new Set([selfId, ...(this.#ranges.length > 1 ? ring().memberIds.filter(isFit) : [])])
@@ -205,40 +221,36 @@ export class SharedPasses {
     const { archive, job } = this.#context
     const { counts } = job
     const { failed } = counts
-    const { damage, ...found } = await this.#members.own.run(
-      { archive, job, checkMayWrite: this.#checkCurrent },
+    const { damage, done, ...found } = await this.#members.own.run(
+      { archive, job, writableUntilMs: this.#writableUntilMs },
       this.#session,
       order,
       slice
     )
     for (const problem of damage) this.damage.add(problem)
-    this.#advance(order, range, found, damage.size > 0 || counts.failed > failed)
+    this.#advance(order, range, found, done, damage.size > 0 || counts.failed > failed)
   }
 
   async #runOn(
     member: string,
     order: RestoreOrder,
     range: TokenRange,
-    slice: RangeSlice & { readonly order: Uint8Array },
-    members: number
+    slice: Omit<Plain<RestoreSliceRequest>, 'untilMs'>,
+    untilMs: number
   ): Promise<void> {
     const { job } = this.#context
-    const { clock } = this.#members
-    const limitMs = slice.workMs + overtimeMs
-    const overMs = clock.monotonic() + limitMs + lastWritesMs
+    const { clock } = job.ports
     const isWriting = order.writes !== null && !order.request.dryRun
     let report: SliceReport
     try {
-      const bytesPerSecondMax = job.bytesPerSecondMax / members
-      report = await this.#members.ask(member, { ...slice, bytesPerSecondMax }, limitMs)
+      report = await this.#members.ask(member, slice, untilMs)
     } catch (thrown) {
       this.#restsUntilMs.set(member, this.#able.has(member) ? clock.monotonic() + restMs : Infinity)
       if (this.#restsUntilMs.size <= namedMembersMax)
         job.note(`${member} has left its share to the other members: ${messageOf(thrown)}`)
       range.isRedo ||= isWriting
-      // A member that is cut off may still write. If another wrote the same keys meanwhile, each key would get two siblings.
-      const mayWrite = isWriting && thrown instanceof AnnealError && thrown.code === 'timeout'
-      while (mayWrite && clock.monotonic() < overMs) await job.sleep(pollMs)
+      // A member that is cut off may still write. The range must neither go to another member nor count as done before that ends.
+      if (isWriting) await job.outlast(untilMs)
       return
     }
     this.#able.add(member)
@@ -253,7 +265,7 @@ export class SharedPasses {
     ] as const)
       job.counts[name] += report[name]
     for (const problem of report.problems) job.problem(problem)
-    this.#advance(order, range, report, report.failed > 0)
+    this.#advance(order, range, report, report.restored + report.skipped, report.failed > 0)
     job.charge(report.pacedBytes)
   }
 
@@ -261,11 +273,15 @@ export class SharedPasses {
     order: RestoreOrder,
     range: TokenRange,
     found: SliceFindings,
+    keys: number,
     hasProblem: boolean
   ): void {
     range.cursor = found.next
     range.hasProblem ||= hasProblem
-    if (order.writes !== null && !range.hasProblem) range.saved = found.next
+    if (order.writes !== null && !range.hasProblem) {
+      range.saved = found.next
+      range.savedKeys += keys
+    }
     for (const pack of found.packs) range.packs.add(pack)
     for (const bucket of found.buckets) this.#found.buckets.add(bucket)
     this.#found.hasBucket ||= found.hasBucket

@@ -1,6 +1,6 @@
 /** A member's part in a restore. A slice is a moment's work on one token range, so a member that fails loses little. */
 import { asBuffer, ByteWriter, equalBytes, toHex } from '../../core/bytes.ts'
-import { AnnealError, type ErrorCode, messageOf, notReady } from '../../core/errors.ts'
+import { AnnealError, checkInput, type ErrorCode, messageOf, notReady } from '../../core/errors.ts'
 import { hash128 } from '../../core/hash.ts'
 import { keyBytes } from '../../core/key-text.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
@@ -23,37 +23,14 @@ import type { Envelope } from '../format/encryption.ts'
 import type { BackupManifest, Summary } from '../format/manifest.ts'
 import { Job } from '../job.ts'
 import type { BackupJobContext, Courtesy } from '../job-context.ts'
-import type { ArchiveAccess } from '../open-archive.ts'
 import { type ArchiveDefaults, openJobArchive } from '../open-job-archive.ts'
 import { backupFailed } from '../target/target.ts'
 import { type BackedUpKey, BackupReader, openBackup, PackCache, rangeEnd } from './backup-reader.ts'
-import { type Destination, retryTransient, type SetOptions } from './destination.ts'
+import { type Destination, mayTakeEffect, retryTransient, type SetOptions } from './destination.ts'
 import { type EmptyLeafTest, findEmptyLeaves } from './empty-leaves.ts'
+import { parseRestoreOrder, type RestoreOrder } from './restore-order.ts'
 import { defaultSavedProperties } from './restore-properties.ts'
-import type { RestoreRequest } from './restore-request.ts'
 import { WriteWindow } from './write-window.ts'
-
-/** What all slices of one pass share. It travels as JSON, so its fields are part of the peer protocol. */
-export interface RestoreOrder {
-  readonly job: string
-  readonly access: ArchiveAccess
-  readonly backup: string
-  /** See `fingerprintOf`. The same path may lead to other backups on another machine. */
-  readonly fingerprint: string
-  readonly request: RestoreRequest
-  /** Values that have expired by this time are left out or revived. */
-  readonly startedMs: number
-  /** The number of equal token ranges. */
-  readonly ranges: number
-  /** Null in the first pass, which writes nothing. */
-  readonly writes: {
-    /** The buckets as they are while their keys are written. Those that have only the defaults are left out. */
-    readonly buckets: Summary['buckets']
-    /** Whether an earlier restore into this cluster is unfinished. */
-    readonly isRepeat: boolean
-    readonly comparesTrees: boolean
-  } | null
-}
 
 /** backup.proto documents the fields of these three types. */
 export type RangeSlice = Pick<
@@ -84,11 +61,8 @@ export interface SliceWorkerOptions extends ArchiveDefaults {
 }
 
 interface SliceContext extends BackupJobContext {
-  /**
-   * Throws if another node may have this slice by now. It is called right before each write, because a process that was frozen
-   * goes on with its tick before any timer fires. It would then replace what clients have written after the restore.
-   */
-  readonly checkMayWrite: () => void
+  /** Returns the monotonic deadline of all writes, after which another node may have this slice. Throws once it has passed. */
+  readonly writableUntilMs: () => number
 }
 
 /** A member forgets a restore when it has had no slice of it for this long. */
@@ -102,10 +76,7 @@ const keyCodes: readonly ErrorCode[] = [
   'too_many_siblings'
 ]
 
-/**
- * Runs the slices of this node's restores and of those of other nodes, one at a time. So a slice of a restore whose node has
- * been killed ends before the next restore has read its part, and the two do not write a key at once.
- */
+/** Runs the slices of this node's restores and of those of other nodes, one at a time. */
 export class SliceWorker {
   readonly #options: SliceWorkerOptions
   readonly #closing = new AbortController()
@@ -126,14 +97,14 @@ export class SliceWorker {
     return this.#options.envelope.seal(orderPlace, json, new ByteWriter()).finish()
   }
 
-  /** Runs a slice, and adds to the counts of the job. `damage` names the files that could not be read. Errors: `backup_failed`. */
+  /** Runs a slice, and adds to the counts of the job. `done` counts its keys, and `damage` names the files that could not be read. Errors: `backup_failed`. */
   run(
-    { archive, job, checkMayWrite }: Omit<SliceContext, 'courtesy'>,
+    { archive, job, writableUntilMs }: Omit<SliceContext, 'courtesy'>,
     session: RestoreSession,
     order: RestoreOrder,
     slice: RangeSlice
   ) {
-    const context = { archive, job, checkMayWrite, courtesy: this.#options.courtesy }
+    const context = { archive, job, writableUntilMs, courtesy: this.#options.courtesy }
     const result = this.#latest.then(() =>
       new SliceRun(context, this.#options, order, slice).run(session)
     )
@@ -150,21 +121,21 @@ export class SliceWorker {
     const timer = timers.set(stop, Math.max(0, request.untilMs - clock.monotonic()))
     this.#closing.signal.addEventListener('abort', stop)
     try {
-      const checkMayWrite = () => {
+      const writableUntilMs = () => {
         if (this.#closing.signal.aborted || clock.monotonic() >= request.untilMs) stop()
         stopping.signal.throwIfAborted()
+        return request.untilMs
       }
-      checkMayWrite()
-      const order: RestoreOrder = JSON.parse(
-        String(envelope.open(orderPlace, asBuffer(request.order)))
-      )
+      writableUntilMs()
+      const order = parseRestoreOrder(envelope.open(orderPlace, asBuffer(request.order)))
+      checkInput(request.range < order.ranges, 'the restore has no such range')
       const { archive, session } = await this.#open(order)
       const job = new Job('restore', archive, stopping, request.bytesPerSecondMax)
       const { buckets = [] } = order.writes ?? {}
       if (buckets.some((one) => destination.generationOf(one.name) < one.generation))
         await source.catchUp()
-      const { damage, ...findings } = await this.run(
-        { archive, job, checkMayWrite },
+      const { damage, done, ...findings } = await this.run(
+        { archive, job, writableUntilMs },
         session,
         order,
         request
@@ -245,7 +216,7 @@ class SliceRun {
     const reader = new BackupReader(this.#context, manifest)
     const read = { leaves: this.#leavesIn(manifest), from, packs: only, wants: this.#filter() }
     const [buckets, packs] = [new Set<string>(), new Set<number>()]
-    let [next, ballot] = [rangeEnd, 0]
+    let [next, ballot, done] = [rangeEnd, 0, 0]
     try {
       for await (const batch of reader.readRange(read, cache)) {
         const { keys, expired } = this.#selectKeys(batch.keys)
@@ -257,6 +228,7 @@ class SliceRun {
             ballot = Math.max(ballot, versions[0]?.acceptance?.ballot ?? 0)
           if (keys.length > 0) packs.add(batch.pack)
         } else await window.add(keys)
+        done += keys.length
         if (clock.monotonic() < endMs) continue
         next = batch.next
         break
@@ -266,7 +238,7 @@ class SliceRun {
     }
     if (writes === null) job.counts.rows += reader.rows
     const found = { buckets: [...buckets], packs: [...packs], hasBucket: this.#hasBucket, ballot }
-    return { next, ...found, damage: reader.problems }
+    return { next, done, ...found, damage: reader.problems }
   }
 
   /** Returns the first leaf of the slice's range and the one after its last. The range of one key is its leaf. */
@@ -346,14 +318,28 @@ class SliceRun {
       const hasValue = await this.#destination.rehearse(revived, properties)
       return !hasValue || !ifAbsent
     }
-    const set = async (read: SetOptions['read']) => {
-      this.#context.checkMayWrite()
-      return this.#destination.set(revived, { ifAbsent, read, type: properties.type })
-    }
+    const set = (read: SetOptions['read']) =>
+      this.#set(revived, { ifAbsent, read, type: properties.type })
     if (isKnownAbsent) return set('none')
     return this.#order.writes?.isRepeat || this.#slice.isRedo
       ? set('all').catch(() => set('quorum'))
       : set('quorum')
+  }
+
+  /**
+   * Makes one attempt within the lease. If its outcome is unknown, it ends only at its deadline. Until then, a node that is
+   * out of reach could start it, although the next attempt has succeeded, the restore is done and a client has written the key.
+   */
+  async #set(key: BackedUpKey, options: Omit<SetOptions, 'untilMs'>): Promise<boolean> {
+    const { job, writableUntilMs } = this.#context
+    const usualMs = job.ports.clock.monotonic() + this.#destination.timeoutMsOf(key)
+    const untilMs = Math.min(usualMs, writableUntilMs())
+    try {
+      return await this.#destination.set(key, { ...options, untilMs })
+    } catch (thrown) {
+      if (mayTakeEffect(thrown)) await job.outlast(untilMs)
+      throw thrown
+    }
   }
 
   /** Gives the expired values of a key the time to live that the request names, if it names one. */

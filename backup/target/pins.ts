@@ -13,33 +13,35 @@ export const pinMs = pinDays * 86_400_000
 const namePattern = /^restore\.(\d{6,12}-\w+)\.(\w*)\.(\d+)$/
 
 export interface Pin {
+  readonly name: string
   readonly backup: string
   /** The cluster that the restore writes to. */
   readonly clusterId: string
+  readonly isExpired: boolean
 }
 
-/** Writes a pin. Errors, also of the other functions: `backup_failed`. */
-export function writePin(target: Target, nowMs: number, { backup, clusterId }: Pin): Promise<void> {
-  return target.write(`locks/restore.${backup}.${clusterId}.${nowMs}`)
+/** Writes a pin, and returns its name. Errors, also of the other functions: `backup_failed`. */
+export async function writePin(
+  target: Target,
+  nowMs: number,
+  backup: string,
+  clusterId: string
+): Promise<string> {
+  const name = `restore.${backup}.${clusterId}.${nowMs}`
+  await target.write(`locks/${name}`)
+  return name
 }
 
-/** Returns the pins that have not expired. */
+/** Returns all pins, also the expired ones. */
 export async function readPins(target: Target, nowMs: number): Promise<Pin[]> {
-  return (await allPins(target, nowMs)).filter(({ isExpired }) => !isExpired)
-}
-
-/** Deletes the pins of this restore, and the expired ones. */
-export async function removePins(target: Target, nowMs: number, over: Pin): Promise<void> {
-  for (const pin of await allPins(target, nowMs)) {
-    const isOver = pin.backup === over.backup && pin.clusterId === over.clusterId
-    if (pin.isExpired || isOver) await target.remove(`locks/${pin.name}`)
-  }
-}
-
-async function allPins(target: Target, nowMs: number) {
   return [...(await target.list('locks')).keys()].flatMap((name) => {
     const [, backup, clusterId = '', timeMs] = namePattern.exec(name) ?? []
     const isExpired = Math.abs(nowMs - Number(timeMs)) > pinMs
     return backup === undefined ? [] : [{ name, backup, clusterId, isExpired }]
   })
+}
+
+/** Returns the pins of the unfinished restores into a cluster. */
+export function unfinishedIn(pins: readonly Pin[], cluster: string): Pin[] {
+  return pins.filter(({ clusterId, isExpired }) => clusterId === cluster && !isExpired)
 }

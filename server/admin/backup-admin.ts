@@ -6,7 +6,7 @@ import type {
   RestoreBackupRequest
 } from '../../backup/jobs.ts'
 import type { BackupList } from '../../backup/read/list-backups.ts'
-import type { RestoreRequest } from '../../backup/read/restore-request.ts'
+import type { RestoreRequest } from '../../backup/read/restore-order.ts'
 import { notReady } from '../../core/errors.ts'
 import { findById } from '../../core/lists.ts'
 import type { BackupsApi } from '../api/backups-api.ts'

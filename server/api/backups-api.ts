@@ -5,7 +5,7 @@ import type {
   RestoreBackupRequest
 } from '../../backup/jobs.ts'
 import type { BackupList } from '../../backup/read/list-backups.ts'
-import type { RestoreRequest } from '../../backup/read/restore-request.ts'
+import type { RestoreRequest } from '../../backup/read/restore-order.ts'
 
 /** Starts, shows and cancels the backup jobs of this node. A call that starts a job returns at once with its first status. */
 export interface BackupsApi {

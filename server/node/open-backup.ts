@@ -13,17 +13,23 @@ import type { Destination } from '../../backup/read/destination.ts'
 import type { RestoreMembers } from '../../backup/read/shared-passes.ts'
 import { SliceWorker, type SliceWorkerOptions } from '../../backup/read/slice-worker.ts'
 import { type BackupTimes, Schedule } from '../../backup/schedule.ts'
+import { backupFailed } from '../../backup/target/target.ts'
 import { noBytes, toHex } from '../../core/bytes.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
+import { restoreLeaseLevel } from '../../core/feature-level.ts'
 import { findById, idsOf } from '../../core/lists.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
+import { names } from '../../core/wording.ts'
 import type { Budget } from '../../repair/pacing/budget.ts'
 import type { ForegroundLatency } from '../../repair/pacing/foreground-latency.ts'
+import { majority } from '../../ring/quorum.ts'
 import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
 import { allPartitions } from '../../ring/ring.ts'
+import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import { partitionRange, valuesOfRange } from '../../storage/rows/keys.ts'
 import { modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
+import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { checkBucketLimits } from '../cluster/buckets/bucket-limits.ts'
 import {
@@ -34,14 +40,15 @@ import {
   validateBucketRecord,
   wasConfigured
 } from '../cluster/buckets/bucket-record.ts'
-import { soleKey } from '../cluster/table/records.ts'
+import { type EncodedRecord, soleKey } from '../cluster/table/records.ts'
 import { memoryBudget } from '../config/memory-budget.ts'
 import { readSmallFile } from '../config/small-file.ts'
 import { changeBucket } from '../data/change-bucket.ts'
 import type { Requests } from '../data/open-requests.ts'
 import type { Peers } from '../peers/peers.ts'
 import { spread } from '../peers/spread-records.ts'
-import { ownRequest } from '../process/request-record.ts'
+import { transferMs } from '../process/request-memory.ts'
+import { ownRequest, RequestDeadline } from '../process/request-record.ts'
 import { survivorsOf } from '../quorum/write/set-siblings.ts'
 import { checkSiblings } from '../quorum/write/value-limits.ts'
 import { behindError } from '../replica/local-replica.ts'
@@ -55,7 +62,15 @@ import type { NodeStorage } from './open-storage.ts'
 interface BackupNeeds {
   readonly ports: Pick<
     NodePorts,
-    'config' | 'timers' | 'random' | 'log' | 'environment' | 'release' | 'keys' | 'openTarget' | 'database'
+    | 'config'
+    | 'timers'
+    | 'random'
+    | 'log'
+    | 'environment'
+    | 'release'
+    | 'keys'
+    | 'openTarget'
+    | 'database'
   >
   readonly storage: NodeStorage
   readonly network: NodeNetwork
@@ -157,35 +172,42 @@ function jobPartsOf(needs: BackupNeeds, leaves: LeafSource): SliceWorkerOptions 
 }
 
 function restoreMembersOf({ ports, network }: BackupNeeds, own: SliceWorker): RestoreMembers {
-  const { cluster, peers, health, restoreProgress: records } = network
+  const { selfId, cluster, peers, health, clock, restoreLeases, restoreProgress } = network
   const links = { cluster, peers, timers: ports.timers }
+  const exchange = async (...records: EncodedRecord[]) => {
+    const terms = { until: isDecidingQuorum, timeoutMs: exchangeTimeoutMs }
+    const { isEnough, unreached } = await spread(links, records, terms)
+    if (isEnough) return
+    const message = `a restore needs a majority of the nodes, and ${names(unreached)} did not answer; see \`anneal status\``
+    throw new AnnealError('quorum_unavailable', message)
+  }
   return {
     own,
-    clock: network.clock,
-    wasPausedSince: (sinceMs) => peers.wasLongPausedSince(sinceMs),
-    isFit: (id) => health.isWithinReach(id),
-    ask(id, slice, limitMs) {
-      const request = {
-        kind: 'restoreSlice',
-        ...slice,
-        untilMs: peers.clockOf(id) + limitMs
-      } as const
-      return peers.ask(id, 'bulk', request, limitMs).then((outcome) => {
-        if (outcome.kind === 'sliceRestored') return outcome
-        if (outcome.kind === 'failure') throw new AnnealError('backup_failed', outcome.message)
-        throw new AnnealError('timeout', 'it did not answer')
-      })
+    leases: {
+      selfId,
+      known: () => new Map(restoreLeases),
+      fetch: () => exchange(),
+      store: (node, record) => exchange(restoreLeases.put(node, record))
     },
-    progress: () => records.get(soleKey) ?? null,
-    async saveProgress(progress) {
-      const savedMs = Math.max(progress.savedMs, (records.get(soleKey)?.savedMs ?? 0) + 1)
-      const record = records.put(soleKey, { ...progress, savedMs })
-      await spread(links, [record], { until: 'majority', timeoutMs: exchangeTimeoutMs })
+    isFit: (id) => health.isWithinReach(id),
+    async ask(id, slice, untilMs) {
+      // In this order, a pause between the two readings makes the peer's deadline earlier.
+      const peerMs = peers.clockOf(id)
+      const leftMs = Math.max(0, untilMs - clock.monotonic())
+      const request = { kind: 'restoreSlice', ...slice, untilMs: peerMs + leftMs } as const
+      const outcome = await peers.ask(id, 'bulk', request, leftMs)
+      if (outcome.kind === 'sliceRestored') return outcome
+      throw backupFailed(outcome.kind === 'failure' ? outcome.message : 'it did not answer')
+    },
+    progress: () => restoreProgress.get(soleKey) ?? null,
+    saveProgress(progress) {
+      const savedMs = Math.max(progress.savedMs, (restoreProgress.get(soleKey)?.savedMs ?? 0) + 1)
+      return exchange(restoreProgress.put(soleKey, { ...progress, savedMs }))
     }
   }
 }
 
-function openSchedule({ ports, network, lifecycle }: BackupNeeds, jobs: Jobs): Schedule {
+function openSchedule({ ports, network, requests, lifecycle }: BackupNeeds, jobs: Jobs): Schedule {
   const { config, timers, log } = ports
   const { selfId, cluster, peers, clock } = network
   const { target, keep, intervalMs, at, verify } = config.backup
@@ -197,6 +219,16 @@ function openSchedule({ ports, network, lifecycle }: BackupNeeds, jobs: Jobs): S
     plan: target === null ? null : { intervalMs, at },
     canRun: () => lifecycle.isReady && clock.isAgreed,
     async run() {
+      const hasKeys = async () =>
+        (await requests.bucketSizes({ from: noBytes, to: null }, () => false)).sizes.size > 0
+      // If the target cannot be read, the backup fails and says why.
+      if (await jobs.awaitsRestore(hasKeys).catch(() => false)) {
+        log.info(
+          {},
+          'the target has only backups of other clusters, so the scheduled backup waits until this cluster has keys and no restore is unfinished'
+        )
+        return false
+      }
       // The first attempt of an interval may save an incomplete backup of the readable keys. A retry must be complete.
       const hasSaved = jobs.all.some(
         (job) =>
@@ -358,6 +390,12 @@ function destinationOf(needs: BackupNeeds): Destination {
   const { disk } = needs.storage
   const { cluster, clock, eras } = needs.network
   const { data } = needs.requests
+  /** A restore writes to a majority, or to more replicas if the bucket asks for that. */
+  const writeQuorum = (ofBucket: unknown): QuorumSpec => {
+    const w = ofBucket ?? config.replication.w
+    const isMore = typeof w === 'number' && w > majority(replicaCount(cluster.ring.replication))
+    return isMore || w === 'all' || w === 'each_quorum' ? w : 'quorum'
+  }
   return {
     clusterId: () => cluster.id ?? '',
     nowMs: () => clock.now(),
@@ -365,6 +403,12 @@ function destinationOf(needs: BackupNeeds): Destination {
     checkReady() {
       eras.checkTime()
       disk.checkRoom()
+    },
+    checkLevel() {
+      if (cluster.featureLevel >= restoreLeaseLevel) return
+      throw backupFailed(
+        `a restore needs feature level ${restoreLeaseLevel}, and the cluster is at level ${cluster.featureLevel}; nothing was restored. Finish the upgrade of all nodes, without cluster.maxFeatureLevel, or ask a node that still runs 0.6.0. \`anneal status\` names the nodes that hold the level back`
+      )
     },
     generationOf: (bucket) => cluster.generationOf(bucket).number,
     propertiesOf: (bucket) => cluster.propertiesOf(bucket),
@@ -379,15 +423,31 @@ function destinationOf(needs: BackupNeeds): Destination {
       // A restore changes the type only of a bucket without keys, so the key cannot be present.
       if (type !== cluster.propertiesOf(bucket).type) return false
       // A read from as many replicas as the write needs fails where the write would.
-      await data.get(bucket, key, { r: (w ?? config.replication.w) as QuorumSpec })
+      await data.get(bucket, key, { r: writeQuorum(w), sloppy: false })
       return (await data.get(bucket, key, {})).state === 'found'
     },
-    async set({ bucket, key, versions }, { ifAbsent, read, type }) {
-      const siblings = siblingsOf(versions)
-      const ifPresent = ifAbsent ? 'keep' : 'replace'
-      const r = read === 'all' ? read : undefined
-      const request = { siblings, ifPresent, type, r, isKnownAbsent: read === 'none' } as const
-      return (await data.set(bucket, key, { ...request, ignoresQuota: true })).outcome === 'written'
+    timeoutMsOf: ({ versions }) =>
+      config.http.defaultTimeoutMs + transferMs(valueBytesOf(versions)),
+    async set({ bucket, key, versions }, { ifAbsent, read, type, untilMs }) {
+      const nowMs = clock.monotonic()
+      const { outcome } = await data.set(bucket, key, {
+        siblings: siblingsOf(versions),
+        ifPresent: ifAbsent ? 'keep' : 'replace',
+        type,
+        isKnownAbsent: read === 'none',
+        ignoresQuota: true,
+        r: read === 'all' ? read : 'quorum',
+        w: writeQuorum(cluster.propertiesOf(bucket).w),
+        // A cut-off zone could otherwise go on writing to fallbacks of its own.
+        sloppy: false,
+        deadline: new RequestDeadline(
+          clock,
+          nowMs,
+          Math.max(0, Math.floor(untilMs - nowMs)),
+          'chosen'
+        )
+      })
+      return outcome === 'written'
     }
   }
 }

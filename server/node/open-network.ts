@@ -1,3 +1,4 @@
+import type { LeaseRecord } from '../../backup/read/restore-lease.ts'
 import type { RestoreProgress } from '../../backup/read/shared-passes.ts'
 import { idsOf, splitBy } from '../../core/lists.ts'
 import type { Timers } from '../../core/ports.ts'
@@ -14,7 +15,7 @@ import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/data-directory.ts'
 import { Eras } from '../cluster/eras.ts'
 import { featureLevelMaxOf } from '../cluster/feature-level.ts'
-import { restoreProgressKind } from '../cluster/restore-progress.ts'
+import { restoreLeaseKind, restoreProgressKind } from '../cluster/restore-records.ts'
 import type { Records } from '../cluster/table/records.ts'
 import { openTable } from '../cluster/table/table-rows.ts'
 import { describeReplication, replicationOf } from '../config/replicas-setting.ts'
@@ -43,6 +44,7 @@ export interface NodeNetwork {
   /** When each node began its latest complete backup. */
   readonly backupTimes: Records<Plain<BackupTime>>
   readonly restoreProgress: Records<RestoreProgress>
+  readonly restoreLeases: Records<LeaseRecord>
   readonly directory: DataDirectory
   /** The memory that the requests of clients and peers share. */
   readonly memory: RequestMemory
@@ -141,6 +143,7 @@ export async function openNetwork(
     ),
     backupTimes: cluster.table.register(backupTimeKind),
     restoreProgress: cluster.table.register(restoreProgressKind),
+    restoreLeases: cluster.table.register(restoreLeaseKind),
     directory,
     memory,
     placement: placementOf(cluster, self.id, partitions),

@@ -49,7 +49,7 @@ interface OperationsNeeds {
     | 'environment'
     | 'release'
     | 'keys'
-    | 'machineClock'
+    | 'openTarget'
     | 'tls'
     | 'usage'
     | 'isSalvaged'

@@ -3,8 +3,6 @@
  * writes elsewhere.
  */
 const pauseMs = 1000
-/** After a pause of this length, an operator may have given this node's jobs to another node. */
-const longPauseMs = 5000
 /** The time a process needs to read what arrived during a pause. */
 const catchUpMs = 1000
 
@@ -17,23 +15,16 @@ export class PauseDetector {
   /** When the next heartbeat is due. */
   dueMs = Infinity
   #endedMs = -Infinity
-  #longEndedMs = -Infinity
 
   /** Records a heartbeat and returns how late it is. */
   beat(nowMs: number): number {
     const lateMs = nowMs - this.dueMs
     if (lateMs > pauseMs) this.#endedMs = nowMs
-    if (lateMs > longPauseMs) this.#longEndedMs = nowMs
     return lateMs
   }
 
   /** Whether a pause is in progress, or ended after `sinceMs`. */
   wasPaused(nowMs: number, sinceMs = nowMs - catchUpMs): boolean {
     return nowMs > this.dueMs + pauseMs || this.#endedMs > sinceMs
-  }
-
-  /** Like `wasPaused`, for a pause of several seconds. */
-  wasLongPaused(nowMs: number, sinceMs: number): boolean {
-    return nowMs > this.dueMs + longPauseMs || this.#longEndedMs > sinceMs
   }
 }

@@ -276,10 +276,6 @@ export class Peers {
     return this.#mesh.heartbeats.pauses.wasPaused(this.#nowMs, sinceMs)
   }
 
-  wasLongPausedSince(sinceMs: number): boolean {
-    return this.#mesh.heartbeats.pauses.wasLongPaused(this.#nowMs, sinceMs)
-  }
-
   /** The number of hints for the target on the peers that are up. */
   hintsFor(target: string): number {
     const all = [...this.#linked.keys()].flatMap((id) => this.#mesh.ifUp(id)?.pong?.hints ?? [])

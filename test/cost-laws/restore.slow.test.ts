@@ -6,7 +6,6 @@ import { after, before, type TestContext, test } from 'node:test'
 import type { Job } from '../../backup/job.ts'
 import type { RestoreBackupRequest } from '../../backup/jobs.ts'
 import { batches, consecutive, sum } from '../../core/lists.ts'
-import { dropBucket } from '../../server/data/change-bucket.ts'
 import { create, finish, runUntil, succeed } from '../backup/backed-up-cluster.ts'
 import { OperatedCluster } from '../server/membership/operated-cluster.ts'
 
@@ -90,7 +89,6 @@ test('a restore whose node is killed halfway does little more than the rest thro
   const first = restore(cluster)
   await runUntil(cluster, () => first.counts.restored > keys.length / 2)
   await cluster.kill('n1')
-  first.cancel('its process has ended')
   await cluster.startNodes('n1')
   const writes = countWrites(t, cluster)
   const { notes } = await succeed(cluster, restore(cluster, {}, 'n3'))
@@ -126,24 +124,6 @@ for (const fault of ['killed', 'frozen'] as const) {
   })
 }
 
-for (const fault of ['frozen', 'cut off'] as const) {
-  test(`a restore whose node was ${fault} does not go on after another has finished it`, async (t) => {
-    const cluster = await empty(3)
-    const first = restore(cluster, { maxBytesPerSecond: 10_000 })
-    await runUntil(cluster, () => first.counts.restored > 0)
-    if (fault === 'frozen') cluster.host('n1').pause()
-    else for (const id of ['n2', 'n3']) cluster.sim.network.cut('n1', id)
-    await cluster.sim.time.advance(10_000)
-    await succeed(cluster, restore(cluster, {}, 'n2'))
-    const writes = countWrites(t, cluster)
-    if (fault === 'frozen') cluster.host('n1').resume()
-    else cluster.sim.network.healAll()
-    assert.match((await finish(cluster, first)).reason ?? '', /paused|has taken over/)
-    if (fault === 'frozen') assert.equal(sum(writes()), 0)
-    assert.deepEqual(cluster.node('n2').restoreProgress.all[0]?.cursors, [])
-  })
-}
-
 test('a member starts no write after its deadline, even if its timers have yet to fire', async (t) => {
   const cluster = await empty(3)
   const { data, backup } = cluster.node('n3')
@@ -161,19 +141,12 @@ test('a member starts no write after its deadline, even if its timers have yet t
   assert.equal(writes.callCount(), 1)
 })
 
-test('an interrupted restore begins anew after a drop, or on request', async () => {
+test('an interrupted restore begins anew on request', async () => {
   const cluster = await empty(3)
-  for (const startAfresh of [false, true]) {
-    const first = restore(cluster)
-    await runUntil(cluster, () => first.counts.restored > 100)
-    first.cancel('enough')
-    assert.equal((await finish(cluster, first)).state, 'cancelled')
-    if (!startAfresh) await cluster.sim.settle(dropBucket(cluster.node('n2'), 'b'))
-    const again = restore(cluster, { startAfresh })
-    await runUntil(cluster, () => again.status().phase === 'restoring')
-    assert.equal(again.counts.keys, keys.length + 1)
-    again.cancel('enough')
-    await finish(cluster, again)
-    await cluster.sim.settle(dropBucket(cluster.node('n2'), 'b'))
-  }
+  const first = restore(cluster)
+  await runUntil(cluster, () => first.counts.restored > 600)
+  first.interrupt()
+  await finish(cluster, first)
+  const again = restore(cluster, { startAfresh: true })
+  assert.equal((await succeed(cluster, again)).restored, keys.length + 1)
 })

@@ -72,7 +72,7 @@ export const scenes: readonly Scene[] = [
     before: `${stepsToAdd(6, 3)}\n${lose('n6')}`,
     ...serves
   },
-  { page: backUp, command: "sed -i 's/^  target", before: lose('$(nodes)') },
+  { page: backUp, command: 'allow_backups n1 && install', before: lose('$(nodes)') },
   { page: backUp, command: 'cat tokens.txt', ...serves },
   { page: operate, command: 'wipe n2 && start', after: `wait_for n2\n${readsCart('n2')}` },
   { page: operate, command: 'install_node n2', before: lose('n2') },

@@ -1,3 +1,4 @@
+import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { ReplicaPlacement, regionName } from './workload/replica-placement.ts'
 import { SeededRandom } from './world/seeded-random.ts'
 import type { SimClusterOptions } from './world/sim-cluster.ts'
@@ -119,6 +120,8 @@ export interface LifeParameters {
   readonly dropsPerMinute: number
   /** The rate of writes and deletes in a further bucket, which has a small quota. */
   readonly quotaRequestsPerMinute: number
+  /** The types of the further buckets that an operator backs up and restores. */
+  readonly restoredTypes: readonly BucketType[]
   /** The number of clients that list the bucket repeatedly. */
   readonly listers: number
   /** The number of clients that watch the bucket, and resume on random nodes. */
@@ -204,6 +207,7 @@ export function drawParameters(seed: number): LifeParameters {
     bucketChangesPerMinute: new SeededRandom(seed).fork('buckets').pick([0, 0, 0, 6, 30]),
     dropsPerMinute: new SeededRandom(seed).fork('drops').pick([0, 0, 0, 0, 4, 12]),
     quotaRequestsPerMinute: new SeededRandom(seed).fork('quotas').pick([0, 0, 0, 60, 240]),
+    restoredTypes: [],
     listers: new SeededRandom(seed).fork('listers').pick([0, 0, 1, 2]),
     watchers: new SeededRandom(seed).fork('watchers').pick([0, 0, 1, 3]),
     conditional: new SeededRandom(seed).fork('conditional').pick([0, 0, 0.1, 0.5]),

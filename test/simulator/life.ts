@@ -40,6 +40,7 @@ import {
   type LifeParameters,
   withCalm
 } from './life-parameters.ts'
+import { RestoreOperator } from './restore/restore-operator.ts'
 import { checkBallast, writeBallast } from './workload/ballast.ts'
 import { BucketChanges } from './workload/bucket-changes.ts'
 import { BucketDrops, tenantPrefix } from './workload/bucket-drops.ts'
@@ -124,6 +125,7 @@ class Life {
   readonly #drops: BucketDrops
   readonly #quotas: QuotaClients
   readonly #redis: RedisClients
+  readonly #restores: RestoreOperator
   readonly #members: MemberChanges
   readonly #layouts: LayoutHistory
   readonly #workload: Workload
@@ -176,6 +178,7 @@ class Life {
     })
     this.#drops = this.#createDrops()
     this.#quotas = this.#createQuotaClients()
+    this.#restores = this.#createRestoreOperator()
     this.#redis = new RedisClients(this.#cluster, parameters, (...what) => this.#violate(...what))
     const Other = parameters.meets === 'copies' ? DirectoryCopies : OtherCluster
     this.#other =
@@ -243,6 +246,17 @@ class Life {
     })
   }
 
+  #createRestoreOperator(): RestoreOperator {
+    return new RestoreOperator({
+      cluster: this.#cluster,
+      faults: this.#faults,
+      types: this.#parameters.restoredTypes,
+      toleranceMs: timeToleranceMs(this.#parameters),
+      hasLostCopy: () => this.#copiesGone > 0,
+      violation: (invariant, detail) => this.#violate(invariant, detail)
+    })
+  }
+
   #watchNodes(): void {
     for (const history of this.#workload.histories.values()) {
       const isOneDisk = () => this.#copiesLost === 1 && this.#members.dead === null
@@ -253,6 +267,7 @@ class Life {
       this.#watchIngest(node)
       if (node.node !== null) this.#drops.watch(node.node)
       if (node.node !== null) this.#consistent.watch(node.node)
+      if (node.node !== null) this.#restores.watch(node, node.node)
       this.#checkAllCopies()
       this.#checkTrees(node)
       this.#operators.checkReturned(node)
@@ -296,6 +311,7 @@ class Life {
     if (unready) return this.#violate('liveness', unready)
     await this.#documents.start()
     await this.#quotas.start()
+    await this.#restores.start()
     this.#consistent.start()
     await this.#workload.start()
     this.#watchers.start()
@@ -370,6 +386,7 @@ class Life {
     const running = await this.#members.finish()
     if (running !== null) return this.#violate('membership', running)
     await this.#consistent.checkRecovery()
+    await this.#restores.finish()
     if (this.#hasEnded) return
     this.#watchers.pause()
     await this.#heal()
@@ -379,6 +396,7 @@ class Life {
     await this.#buckets.check(this.#copiesGone)
     await this.#documents.check(this.#copiesGone)
     await this.#drops.check()
+    await this.#restores.check()
     const lost = await checkBallast(this.#cluster, this.#parameters.ballastKeys)
     if (lost !== null) this.#violate('durability', lost)
     this.#checkWatermarks()
@@ -701,7 +719,10 @@ class Life {
       atMs,
       invariant,
       detail,
-      timeline: history || this.#layouts.hasChanged ? this.#timelineOf(history) : []
+      timeline:
+        history || this.#layouts.hasChanged || invariant === 'restores'
+          ? this.#timelineOf(history)
+          : []
     })
   }
 

@@ -8,7 +8,8 @@ import {
   changingRegions,
   clones,
   comingAndGoing,
-  interruptedFills
+  interruptedFills,
+  restoring
 } from './situations.ts'
 
 const repeatedSeeds = [2, 30]
@@ -30,6 +31,12 @@ describe('lives of whole clusters', () => {
       override: situation(drawParameters(1))
     }))
     await Promise.all(tasks.map((task) => assertLifePasses(pool, task)))
+  })
+
+  test('backups and restores under faults undo no later write, and repeat exactly', async () => {
+    const tasks = [1, 2, 3, 3].map((seed) => ({ seed, override: restoring(drawParameters(seed)) }))
+    const reports = await Promise.all(tasks.map((task) => assertLifePasses(pool, task)))
+    assert.equal(reports[2]?.traceDigest, reports[3]?.traceDigest)
   })
 
   test('a node that waits to join in another region holds up no tombstone', async () => {

@@ -790,8 +790,36 @@ export const changingRegions: Situation = (drawn) => {
   }
 }
 
-/** The default of `npm run sim`: one life in ten has changing groups, and one has changing regions. */
+/** An operator backs up and restores all the time, while nodes crash, freeze and are cut off. */
+export const restoring: Situation = ({
+  seed,
+  nodes,
+  replicas,
+  faults,
+  latencyMaxMs,
+  commandsPerMinute
+}) => ({
+  restoredTypes: seed % 3 === 0 ? ['crdt'] : ['siblings', 'lww', 'crdt', 'consistent'],
+  durationMs: 60_000,
+  nodes: Math.min(nodes, 5),
+  latencyMaxMs: Math.min(latencyMaxMs, 50),
+  // The checks need a true time, and a majority that survives the loss of a node.
+  replicas: replicas.reduce((a, b) => a + b) < 3 ? [3] : replicas,
+  clockOffsetMaxMs: seed % 2 === 0 ? 0 : 100,
+  // A large block would be compressed in another thread, and a restore expires the cursors of some other buckets.
+  largeValues: false,
+  watchers: 0,
+  meetingsPerMinute: 0,
+  clients: 4,
+  pauseMs: 1000,
+  commandsPerMinute: Math.min(100, commandsPerMinute + 20),
+  pausesPerMinute: 2,
+  faults: { ...faults, crash: faults.crash + 0.5, cut: faults.cut + 1, split: faults.split + 2 }
+})
+
+/** The default of `npm run sim`: one life in ten has changing groups, one has changing regions, and one has restores. */
 export const usualMix: Situation = (drawn) => {
   if (drawn.seed % 10 === 4) return changingGroups(drawn)
+  if (drawn.seed % 10 === 6) return restoring(drawn)
   return drawn.seed % 10 === 9 ? changingRegions(drawn) : {}
 }

@@ -98,7 +98,9 @@ export const jobSchema = Type.Object({
     'verify: keys with a value. restore: keys that match the request, and are left to do'
   ),
   restored: count('restore: keys written, or that a dry run would write'),
-  skipped: count('restore: keys that had a value, or expired meanwhile'),
+  skipped: count(
+    'restore: keys that had a value, expired meanwhile, or were written by the interrupted run'
+  ),
   failed: count('restore: keys that exceed a limit of this cluster'),
   expired: count('restore: matching values that have expired. Only reviveSeconds restores them'),
   removed: Type.Array(text('create: a backup that retention deleted')),

@@ -94,7 +94,12 @@ test('the many small packs of a slow backup are used again', async (t) => {
 
 test('a run that has waited for the lock does not get the id of the holder', async (t) => {
   const [cluster, target] = [await OperatedCluster.start({ keys: 1 }), temporaryTarget(t)]
-  const holder = { clusterId: '', nodeId: 'other', job: { ports: commandPorts, sleep }, onWait: () => {} }
+  const holder = {
+    clusterId: '',
+    nodeId: 'other',
+    job: { ports: commandPorts, sleep },
+    onWait: () => {}
+  }
   const job = await TargetLock.hold(new DirectoryTarget(target), holder, async () => {
     const waiting = cluster.node('n1').backup.jobs.create({ target })
     await runUntil(cluster, () => waiting.nowMs() > waiting.startedMs + 1000)

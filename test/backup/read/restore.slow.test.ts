@@ -237,13 +237,13 @@ test('a repeated restore supersedes what reached only one replica', async (t) =>
   const request = { target: copy, bucket: 'b', prefix: 'key-', into: 'again' }
   const interrupted = restore(cluster, { ...request, maxBytesPerSecond: 1024 })
   await runUntil(cluster, () => interrupted.counts.restored > 0)
-  interrupted.cancel('enough')
+  interrupted.interrupt()
   await finish(cluster, interrupted)
   // A coordinator that is killed leaves such versions.
   await cluster.kill('n2', 'n3')
   for (const key of source.keys) await put(cluster, `again/${key}`, key, { w: 1 })
   await cluster.startNodes('n2', 'n3')
-  await succeed(cluster, cluster.node('n2').backup.jobs.restore(request))
+  await succeed(cluster, cluster.node('n2').backup.jobs.restore({ ...request, startAfresh: true }))
   for (const key of source.keys) assert.deepEqual(await textsOf(cluster, `again/${key}`), [key])
 })
 

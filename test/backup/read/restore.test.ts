@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import { Watcher } from '../../simulator/workload/watcher.ts'
+import { memoryTarget } from '../../simulator/world/memory-target.ts'
 import { create, succeed, temporaryTarget } from '../backed-up-cluster.ts'
 
 test('a new cluster gets every key of a backup', async (t) => {
@@ -25,4 +26,21 @@ test('a restore into the same cluster expires the cursors of its bucket', async 
   await create(cluster, { target })
   await succeed(cluster, cluster.node('n1').backup.jobs.restore({ target, bucket: 'b' }))
   await cluster.until('the cursor expires', () => watcher.ending?.code === 'cursor_expired')
+})
+
+test('the schedule of a new cluster waits until the backups of the lost one are restored', async () => {
+  const lost = await OperatedCluster.start({ keys: 40, partitions: 8 })
+  await create(lost, { target: memoryTarget })
+  const cluster = await OperatedCluster.start({ seed: 2, keys: 0, partitions: 8 })
+  for (const [path, file] of lost.sim.targetFiles) cluster.sim.targetFiles.set(path, file)
+  await cluster.kill('n1')
+  cluster.host('n1').changeSettings([`backup.target=${memoryTarget}`, 'backup.intervalMs=60000'])
+  await cluster.startNodes('n1')
+  const { jobs } = cluster.node('n1').backup
+  await cluster.sim.time.advance(70_000)
+  const restore = jobs.restore({ maxBytesPerSecond: 3 })
+  assert.equal((await cluster.sim.settle(jobs.ended(restore), 600_000)).state, 'done')
+  assert.ok(restore.nowMs() - restore.startedMs > 70_000)
+  assert.deepEqual(jobs.all, [restore])
+  await cluster.until('the schedule has run', () => jobs.all[1]?.state === 'done')
 })

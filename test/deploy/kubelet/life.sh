@@ -64,7 +64,7 @@ while kill -0 $update 2>/dev/null; do
 done
 wait $update
 eventually is_whole 3
-has_latest_level() { anneal status --all | grep 'feature level 2'; }
+has_latest_level() { anneal status --all | grep 'feature level 3'; }
 eventually has_latest_level
 
 step 'a fourth pod joins'

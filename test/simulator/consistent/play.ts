@@ -1,6 +1,7 @@
 import assert, { AssertionError } from 'node:assert/strict'
 import { atomicScripts } from '../atomic/atomic-scripts.ts'
 import type { LifeReport } from '../life.ts'
+import { backupScripts } from '../restore/backup-scripts.ts'
 import { batchScripts } from './batch-scripts.ts'
 import { bucketScripts } from './bucket-scripts.ts'
 import { clockScripts } from './clock-scripts.ts'
@@ -45,6 +46,7 @@ export type ScriptName =
   | keyof typeof sickRepairScripts
   | keyof typeof statusScripts
   | keyof typeof atomicScripts
+  | keyof typeof backupScripts
 
 export const scripts: Readonly<Record<string, Script>> = {
   ...plainWriteScripts,
@@ -67,7 +69,8 @@ export const scripts: Readonly<Record<string, Script>> = {
   ...sickNodeScripts,
   ...sickRepairScripts,
   ...statusScripts,
-  ...atomicScripts
+  ...atomicScripts,
+  ...backupScripts
 }
 
 /** Plays a script and judges its histories. A failed assertion violates the invariant `script`. */

@@ -1,4 +1,5 @@
 import { atomicMutants } from './atomic-mutants.ts'
+import { backupMutants } from './backup-mutants.ts'
 import { batchMutants } from './batch-mutants.ts'
 import { bucketMutants } from './bucket-mutants.ts'
 import { clockMutants } from './clock-mutants.ts'
@@ -37,5 +38,6 @@ export const mutants: readonly Mutant[] = [
   ...healthMutants,
   ...fillMutants,
   ...keyLogMutants,
-  ...cloneMutants
+  ...cloneMutants,
+  ...backupMutants
 ]

@@ -11,7 +11,11 @@ export const memoryTarget = '/memory'
 const latencyMsMax = 4
 
 /** Returns a node's port to the targets. Each call waits on the node's timers, so a crashed or paused node changes no file. */
-export function targetPort(files: TargetFiles, timers: Timers, random: RandomSource): typeof openTarget {
+export function targetPort(
+  files: TargetFiles,
+  timers: Timers,
+  random: RandomSource
+): typeof openTarget {
   const wait = () => pause(timers, latencyMsMax * random.fraction())
   const inMemory = (name: string): Target => {
     const at = (path: FilePath) => `${name}/${path}`
@@ -38,5 +42,6 @@ export function targetPort(files: TargetFiles, timers: Timers, random: RandomSou
       }
     }
   }
-  return (name, ...more) => (name.startsWith(memoryTarget) ? inMemory(name) : openTarget(name, ...more))
+  return (name, ...more) =>
+    name.startsWith(memoryTarget) ? inMemory(name) : openTarget(name, ...more)
 }
