@@ -15,6 +15,7 @@ import { memoryBudget } from '../../server/config/memory-budget.ts'
 import { processCount, processNode } from '../../server/config/processes.ts'
 import type { Config } from '../../server/config/schema.ts'
 import { SettingsLoader } from '../../server/config/settings-loader.ts'
+import { tlsSettingsOf } from '../../server/config/tls-settings.ts'
 import { claimDirectory, markFeatureLevel } from '../../server/process/directory-format.ts'
 import { lockDirectory } from '../../server/process/directory-lock.ts'
 import { leastDefaultLimitOf } from '../../server/process/disk-watch.ts'
@@ -23,7 +24,7 @@ import type { RoundHead } from '../../storage/leveldb/clone/send-round.ts'
 import { databasePathsIn } from '../../storage/leveldb/database-directory.ts'
 import { levelOptionsWithin } from '../../storage/leveldb/level-options.ts'
 import { areFilesDamaged, rootMessage } from '../../storage/rows/damage.ts'
-import { CliExit, failedExit } from '../common/exit.ts'
+import { CliExit, failedExit, usageExit } from '../common/exit.ts'
 import { showDuration, timeLeft } from '../common/format.ts'
 import { clearLine, isStyled, notify, showJson, type Terminal } from '../common/terminal.ts'
 import { ClusterConnection } from '../connection/cluster-connection.ts'
@@ -108,6 +109,13 @@ async function lookUpTwins(
   terminal: Terminal
 ): Promise<Map<string, Twin[]>> {
   const urls = from.split(',').map((url) => url.trim())
+  // With only https URLs, the connection also avoids the plain addresses that members advertise.
+  const plain = urls.find((url) => URL.parse(url)?.protocol !== 'https:')
+  if (plain !== undefined && tlsSettingsOf(config, 'http').cert !== null) {
+    throw usageExit(
+      `the settings have TLS, but ${plain} would get the root token and send the data unencrypted. Give --from only URLs that begin with https://`
+    )
+  }
   const connection = new ClusterConnection(urls, 'given nodes', terminal)
   const client = await connection.open()
   const status = await client.status({ local: true }).catch((thrown: unknown) => {
