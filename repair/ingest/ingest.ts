@@ -29,6 +29,7 @@ import {
   conclude,
   concludeAccepted,
   concludeInDoubt,
+  concludeIntact,
   decideIngest,
   type IngestDecision,
   noConclusions,
@@ -203,8 +204,10 @@ export class Ingest {
       this.counters.peerChecks++
       const dots = suspects.map(({ dot }) => dot)
       const inDoubt = this.#isInDoubt(key)
-      const tally = tallyFor(ballot, { inDoubt, mayBeCollected })
-      const ownVotes = isUnsure ? dots.map(() => 'unsure' as const) : null
+      const tally = tallyFor(ballot, { inDoubt, isUnsure, mayBeCollected })
+      const ownVotes = isUnsure
+        ? { votes: dots.map(() => 'unsure' as const), floor: watermark }
+        : null
       const answers = await peerCheck.ask({ key, dots, sender, watermark, ownVotes, tally, ballot })
       const isAgainst = answers.values().some((conclusion) => conclusion !== 'take')
       if (isAgainst && !inDoubt && !isUnsure) {
@@ -352,7 +355,8 @@ function ballotOf(key: ObjectKey, [first]: Versions): number | null {
 /** Chooses how the votes of a peer check are counted. */
 function tallyFor(ballot: number | null, receiver: ConsistentReceiver): Tally {
   if (ballot !== null) return concludeAccepted(receiver)
-  return receiver.inDoubt ? concludeInDoubt : conclude
+  if (receiver.inDoubt) return concludeInDoubt
+  return receiver.isUnsure ? conclude : concludeIntact
 }
 
 /**

@@ -36,8 +36,8 @@ interface PeerCheckQuestion {
   readonly sender: string | null
   /** A holder's vote counts fully only if its floor covers this watermark. */
   readonly watermark: WatermarkVector
-  /** This node's votes, or null if it casts none. */
-  readonly ownVotes: readonly PeerCheckVote[] | null
+  /** This node's votes, or null if it casts none. They are weighed like a peer's, because this disk may be an old copy too. */
+  readonly ownVotes: PeerCheckVotes | null
   readonly tally: Tally
   /** The ballot of the version, or null unless the key is consistent. */
   readonly ballot: number | null
@@ -83,7 +83,7 @@ export class PeerCheck {
       mark('an unfilled replica abstains from a peer check')
     const ofSender = answers.find((_, i) => peers[i] === sender)
     const ofOthers = answers.filter((_, i) => peers[i] !== sender)
-    if (ownVotes !== null) ofOthers.push(ownVotes)
+    if (ownVotes !== null) ofOthers.push(this.#weigh(ownVotes, watermark))
     // A version that the sole replica lacks is in no row, so it comes from an old hint.
     const outsider = peers.length === 0 ? 'lacks' : null
     return new Map(

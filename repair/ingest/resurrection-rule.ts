@@ -183,7 +183,7 @@ export function voteOn(dot: Dot, copy: VotingCopy): PeerCheckVote {
  * A holder with a low floor does not outweigh a replica that lacks the version. Otherwise two new replicas with a
  * deleted value would block each other for ever.
  *
- * If all peers hold the version with low floors, it is taken, because two old disks would have had to return at once.
+ * If all peers hold the version with low floors, it is taken, because the receiver may have lost it. See `concludeIntact`.
  */
 export function conclude(
   votes: readonly PeerCheckVote[],
@@ -196,6 +196,23 @@ export function conclude(
   if (isDenied && sure.includes('lacks')) return 'quarantine'
   const isHeldBySender = sender === null || sender === 'has' || isWeakHold(sender)
   return sure.every(isWeakHold) && isHeldBySender ? 'take' : 'refuse'
+}
+
+/**
+ * Like `conclude`, for a receiver that has lost no row. It does not take a version on the votes of weak holders alone.
+ * Without this:
+ *
+ * 1. A's disk goes back to a value that has been deleted and collected.
+ * 2. C is wiped. It has no watermark, so it takes the value from A without a check.
+ * 3. A and C confirm the value to B, whose disk is intact.
+ */
+export function concludeIntact(
+  votes: readonly PeerCheckVote[],
+  sender: PeerCheckVote | null = null
+): Conclusion {
+  const conclusion = conclude(votes, sender)
+  const isHeldWeakly = votes.some(isWeakHold) && ![...votes, sender].includes('has')
+  return conclusion === 'take' && isHeldWeakly ? 'quarantine' : conclusion
 }
 
 /** Whether the replica holds the version, but its floor is too low to show that the version was not deleted. */
@@ -228,6 +245,8 @@ export function concludeInDoubt(
 export interface ConsistentReceiver {
   /** Whether its partition is damaged. */
   readonly inDoubt: boolean
+  /** Whether a crash may have taken the row from it. */
+  readonly isUnsure: boolean
   /** Whether the version is a live value, and the replica has no row for the key. It may have collected a delete. */
   readonly mayBeCollected: boolean
 }
@@ -239,11 +258,12 @@ export interface ConsistentReceiver {
  * There is one exception. If an undamaged receiver may have collected a delete, the sender's row may have reverted to
  * the deleted value. The receiver then votes too, and two replicas can outvote the sender.
  */
-export function concludeAccepted({ inDoubt, mayBeCollected }: ConsistentReceiver): Tally {
+export function concludeAccepted({ inDoubt, isUnsure, mayBeCollected }: ConsistentReceiver): Tally {
   return (votes, sender = null) => {
     if (sender === 'has' || sender === 'damaged')
       return mayBeCollected && !inDoubt ? concludeLone([...votes, 'lacks']) : 'take'
     if (sender === 'unknown' && !votes.includes('has')) return 'refuse'
+    if (!inDoubt && !isUnsure) return concludeIntact(votes, sender)
     return inDoubt && sender === 'lowFloor'
       ? concludeInDoubt(votes, sender)
       : conclude(votes, sender)

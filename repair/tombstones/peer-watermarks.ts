@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../core/maps.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { PartitionVectors } from './partition-vectors.ts'
 import {
@@ -27,6 +28,8 @@ export class PeerWatermarks {
   readonly #options: PeerWatermarksOptions
   /** The join of the peers' watermarks, for partitions in which it exceeds this node's floor. */
   readonly #ahead = new Map<number, WatermarkVector>()
+  /** The peers that have said that they are not ahead, since this node last heard a watermark that is. */
+  readonly #notAhead = new Map<number, Set<string>>()
   readonly #wereBehind = new Set<number>()
 
   constructor(options: PeerWatermarksOptions) {
@@ -45,10 +48,37 @@ export class PeerWatermarks {
     const heard = this.#options.vectors.intern(vector)
     this.#ahead.set(partition, joinWatermarks(this.#ahead.get(partition) ?? noWatermark, heard))
     this.recheck(partition)
+    if (this.#showsBehind(partition, heard)) this.#notAhead.delete(partition)
     if (!wasBehindForVotes && this.isBehindForVotes(partition)) this.onBehindForVotes(partition)
     if (wasBehind || !this.isBehind(partition)) return
     this.#wereBehind.add(partition)
     this.onBehind(partition)
+  }
+
+  /**
+   * Notes a peer's present watermark, which may be empty, and ends `behind` once none of the `living` peers is ahead any more.
+   * The disk that was ahead is then lost. The others could never catch up with it, so they would serve no reads and fill no
+   * replacement. Call it only while the partition is behind.
+   */
+  notePresent(
+    partition: number,
+    peer: string,
+    vector: WatermarkVector,
+    living: readonly string[]
+  ): void {
+    if (this.#showsBehind(partition, vector)) return
+    const notAhead = getOrCreate(this.#notAhead, partition, () => new Set()).add(peer)
+    if (living.every((id) => notAhead.has(id))) this.#ahead.delete(partition)
+  }
+
+  /** Whether the partition is behind, and this watermark alone would show that. */
+  #showsBehind(partition: number, vector: WatermarkVector): boolean {
+    const { vectors, floor } = this.#options
+    return (
+      this.isBehind(partition) &&
+      !descendsWatermark(floor(partition), vector) &&
+      !descendsWatermark(vectors.get('doubt', partition), vector)
+    )
   }
 
   /** Forgets the peers' watermarks if the floor has reached them. Call it when the floor or the ring has changed. */

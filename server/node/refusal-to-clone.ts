@@ -11,7 +11,7 @@ import type { Node } from './node.ts'
  *
  * 1. A's disk goes back to a value that has been deleted and collected, while B is down.
  * 2. C becomes a clone of A.
- * 3. B returns. Two replicas hold the value with low floors, so B takes it back.
+ * 3. A and C serve the value until B returns.
  *
  * The receiver and a dead replica have no watermarks to tell, so this node does not wait for them.
  */

@@ -109,7 +109,7 @@ async function askReplicas(
 ): Promise<Conclusions> {
   const { selfId, partitionOf, peerCheck, ingest, replicasOf, watermarks } = context
   const votesHere = sender !== selfId && replicasOf(key).includes(selfId)
-  const own = votesHere ? (await ingest.voter.votes(key, dots)).votes : null
+  const own = votesHere ? await ingest.voter.votesForPeer(key, dots) : null
   const watermark = required ?? watermarks.vector(partitionOf(key))
   return peerCheck.ask({ key, dots, sender, watermark, ownVotes: own, tally: decide, ballot: null })
 }

@@ -5,6 +5,7 @@ import {
   type Conclusion,
   conclude,
   concludeInDoubt,
+  concludeIntact,
   decideIngest,
   type IngestRules,
   type PeerCheckVote,
@@ -151,6 +152,13 @@ describe('votes', () => {
     assert.equal(conclude(['lowFloor'], 'unknown'), 'refuse')
     assert.equal(conclude(['lowFloor'], 'has'), 'take')
     assert.equal(conclude(['lowFloor', 'lowFloor'], null), 'take')
+  })
+
+  test('an intact receiver needs a holder whose floor is high enough', () => {
+    assert.equal(concludeIntact(['lowFloor'], 'lowFloor'), 'quarantine')
+    assert.equal(concludeIntact(['damaged', 'unsure'], null), 'quarantine')
+    assert.equal(concludeIntact(['lowFloor'], 'has'), 'take')
+    assert.equal(concludeIntact(['lowFloor', 'unknown'], 'lowFloor'), 'refuse')
   })
 
   test('a replica that may have lost the version does not count', () => {

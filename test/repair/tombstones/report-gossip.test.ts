@@ -48,6 +48,7 @@ function openNode(selfId: string, peer: () => Node, monotonic = () => 0): Node {
     members: () => ({ others: replicas.filter((id) => id !== selfId), removed: [] }),
     clock: { monotonic },
     isShared: () => true,
+    livingPeersOf: () => replicas.filter((id) => id !== selfId),
     isUp: () => true,
     isInCircle: () => true,
     partitionsAwaiting: () => null,

@@ -78,11 +78,11 @@ export const cloneScripts = {
       await s.restart('A', old)
 
       // The operator tries while B is down, and when A has heard B. After two refusals, C starts empty.
-      let disk = await tryClone(s, 'C')
+      assert.match(`${await tryClone(s, 'C')}`, /has not heard from/)
       await s.restart('B')
       await s.wait(2000)
-      if (typeof disk === 'string') disk = await tryClone(s, 'C')
-      await s.restart('C', typeof disk === 'string' ? new Map() : disk)
+      assert.match(`${await tryClone(s, 'C')}`, /is still catching up/)
+      await s.restart('C', new Map())
       await s.repair('ABC')
       assert.equal(await hasValue(s, 'B', 'deleted'), false, 'the deleted value does not return')
     }

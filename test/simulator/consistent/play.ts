@@ -11,6 +11,7 @@ import { fillScripts } from './fill-scripts.ts'
 import { handoverScripts } from './handover-scripts.ts'
 import { keyLogScripts } from './key-log-scripts.ts'
 import { logScripts } from './log-scripts.ts'
+import { oldDiskScripts } from './old-disk-scripts.ts'
 import { operationScripts } from './operation-scripts.ts'
 import { plainScripts } from './plain-scripts.ts'
 import { plainWriteScripts } from './plain-write-scripts.ts'
@@ -40,6 +41,7 @@ export type ScriptName =
   | keyof typeof plainScripts
   | keyof typeof fillScripts
   | keyof typeof cloneScripts
+  | keyof typeof oldDiskScripts
   | keyof typeof handoverScripts
   | keyof typeof receiptScripts
   | keyof typeof sickNodeScripts
@@ -64,6 +66,7 @@ export const scripts: Readonly<Record<string, Script>> = {
   ...plainScripts,
   ...fillScripts,
   ...cloneScripts,
+  ...oldDiskScripts,
   ...handoverScripts,
   ...receiptScripts,
   ...sickNodeScripts,

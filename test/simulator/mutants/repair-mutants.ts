@@ -19,6 +19,7 @@ import type { Mutant } from './mutant.ts'
 const ingestRule = 'repair/ingest/resurrection-rule.ts'
 const collection = 'repair/tombstones/collection-rule.ts'
 const ingest = 'repair/ingest/ingest.ts'
+const peerWatermarks = 'repair/tombstones/peer-watermarks.ts'
 const hashTrees = 'storage/merkle/merkle-trees.ts'
 const responder = 'repair/anti-entropy/responder.ts'
 
@@ -293,11 +294,47 @@ export const repairMutants: readonly Mutant[] = [
     script: 'an old disk does not serve a value whose tombstone was collected',
     edits: [
       {
-        file: 'repair/tombstones/peer-watermarks.ts',
+        file: peerWatermarks,
         find: 'ahead !== undefined && !descendsWatermark(',
         replace: 'false && !descendsWatermark('
       }
     ]
+  },
+  {
+    name: 'old-disks-outvote',
+    rule: 'An intact replica takes no version that only replicas with low floors hold.',
+    caughtBy: ['script'],
+    script: 'an old and a wiped disk do not outvote an intact one',
+    edits: [{ file: ingestRule, find: "conclusion === 'take' && isHeldWeakly", replace: 'false' }]
+  },
+  {
+    name: 'own-vote-not-weighed',
+    rule: "A coordinator's own vote counts fully only if its floor is high enough.",
+    caughtBy: ['script'],
+    script: 'a coordinator with an old disk does not confirm a deleted value',
+    edits: [
+      {
+        file: 'repair/ingest/peer-check.ts',
+        find: 'this.#weigh(ownVotes, watermark)',
+        replace: 'ownVotes.votes'
+      }
+    ]
+  },
+  {
+    name: 'behind-a-lost-disk',
+    rule: 'A replica stops being behind when no living replica is ahead any more.',
+    caughtBy: ['script'],
+    script: 'two old disks heal when the intact one is replaced',
+    edits: [
+      { file: peerWatermarks, find: 'living.every((id) => notAhead.has(id))', replace: 'false' }
+    ]
+  },
+  {
+    name: 'silent-peer-is-not-ahead',
+    rule: 'A replica stays behind while the replica that was ahead is only down.',
+    caughtBy: ['script'],
+    script: 'an old disk stays behind while the intact one is only down',
+    edits: [{ file: peerWatermarks, find: 'living.every(', replace: 'living.some(' }]
   },
   {
     name: 'repair-overwrites',
