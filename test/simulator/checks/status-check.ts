@@ -10,8 +10,8 @@ import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 
 const buckets = { lww: 'status plain', consistent: 'status counters' } as const
-/** The cluster has this long to notice a fault. A disk hangs only after five seconds. */
-const noticeMs = 8000
+/** A disk hangs only after five seconds, and a node counts as down after three and a half heartbeats. */
+const timeToNotice = { fixedMs: 4000, heartbeats: 4 }
 const spacingMs = 100
 /** A hung disk has finished its batch by then, and its node has been forgiven. */
 export const curedAfterMs = 30_000
@@ -62,7 +62,7 @@ export class StatusCheck {
       await cluster.settle(changeBucket(first, buckets[type], { type }))
     const keys = check.#keysOf(first, buckets.lww, 'read')
     await cluster.settle(Promise.all(keys.map((key) => first.data.put(buckets.lww, key, value))))
-    await check.#load(noticeMs)
+    await check.#load()
     // A request on a key that does not exist reads no disk.
     await check.#failures()
     return check
@@ -73,7 +73,7 @@ export class StatusCheck {
    * a node says that the member `victim` may go down, this crashes it to see.
    */
   async untruth(victim: string): Promise<string | null> {
-    await this.#load(noticeMs)
+    await this.#load()
     const nodes = this.#nodes
     const asking = Promise.all(nodes.map(async (node) => [node, await statementOf(node)] as const))
     const statements = await this.#cluster.settle(asking)
@@ -100,7 +100,7 @@ export class StatusCheck {
     if (promise === undefined) return null
     const [{ id }, { status }] = promise
     this.#cluster.nodes.find((host) => host.id === victim)?.crash()
-    await this.#load(noticeMs)
+    await this.#load()
     const afterwards = await this.#failures()
     const failing = entryPointsOf(status).find((one) => worstOf(afterwards.get(one)) > 0)
     if (failing === undefined) return null
@@ -114,8 +114,10 @@ export class StatusCheck {
     )
   }
 
-  /** Sends a few requests through all nodes in turn. They may fail. */
-  async #load(forMs: number): Promise<void> {
+  /** Sends a few requests through all nodes in turn, for as long as the cluster may take to notice a fault. They may fail. */
+  async #load(): Promise<void> {
+    const heartbeatMs = this.#nodes[0]?.config.cluster.heartbeatMs ?? 0
+    const forMs = timeToNotice.fixedMs + timeToNotice.heartbeats * heartbeatMs
     const kinds = Object.values(requests)
     for (let i = 0; i < forMs / spacingMs; i++) {
       const nodes = this.#nodes

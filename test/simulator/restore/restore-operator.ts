@@ -63,7 +63,7 @@ export class RestoreOperator {
   }
 
   /** Writes the keys and their first backup. Call it before the faults begin. */
-  async start(): Promise<void> {
+  async prepare(): Promise<void> {
     const { cluster, types } = this.#options
     if (types.length === 0) return
     const node = cluster.nodeAt(0)
@@ -77,7 +77,12 @@ export class RestoreOperator {
     const { state, reason } = await cluster.settle(
       node.backup.jobs.ended(node.backup.jobs.create({ target }))
     )
-    if (state !== 'done') return this.#report(`a backup without faults fails: ${reason}`)
+    if (state !== 'done') this.#report(`a backup without faults fails: ${reason}`)
+  }
+
+  /** Call it with the faults, because the writes of a restore cause crashes. */
+  start(): void {
+    if (this.#options.types.length === 0) return
     this.#state = 'running'
     void this.#run()
   }
