@@ -9,6 +9,8 @@ export const oldestFeatureLevel = 2
 
 /** From this level on, all members know the lease of a restore, and respect it. */
 export const restoreLeaseLevel = 3
+/** From this level on, a replica that is behind stores the watermarks that show it. */
+export const storedBehindLevel = 3
 
 /** Says why a node cannot be in a cluster at `level`, and what to do; null if it can. */
 export function featureLevelProblem(node: string, levelMax: number, level: number): string | null {

@@ -52,6 +52,8 @@ export async function openWatermarks(options: OpenOptions): Promise<Watermarks> 
     countedRegionOf,
     isRingUnknown,
     isChanging,
+    isLiving: options.isLiving,
+    storesAhead: options.storesAhead,
     onInSync,
     onChange,
     flush: save

@@ -19,8 +19,9 @@ import type { PartitionLists } from './watermarks-options.ts'
  * - `doubt`: the floor that a damaged partition would have without the damage.
  * - `floor`: the floor of earlier ring epochs, whose proofs are gone.
  * - `votes`: the watermark that catch-ups for votes have adopted. It holds only for consistent keys.
+ * - `ahead`: the peers' watermarks, while they show that this node is behind.
  */
-export const vectorLists = ['watermark', 'doubt', 'floor', 'votes'] as const
+export const vectorLists = ['watermark', 'doubt', 'floor', 'votes', 'ahead'] as const
 type VectorList = (typeof vectorLists)[number]
 
 /** Release 0.4.0 has stored a further floor with regions. Without it, the watermarks of that time would make this node look behind. */
@@ -37,7 +38,8 @@ export class PartitionVectors {
     watermark: new Map(),
     doubt: new Map(),
     floor: new Map(),
-    votes: new Map()
+    votes: new Map(),
+    ahead: new Map()
   }
   /** Own and peers' vectors, least recently used first. */
   readonly #byName = new Map<string, WatermarkVector>()

@@ -10,10 +10,14 @@ import {
 } from './watermark-vector.ts'
 
 interface PeerWatermarksOptions {
-  readonly vectors: Pick<PartitionVectors, 'get' | 'intern'>
+  readonly vectors: Pick<PartitionVectors, 'get' | 'set' | 'intern'>
   /** See `Watermarks.floor`. */
   readonly floor: (partition: number) => WatermarkVector
   readonly isReplica: (partition: number) => boolean
+  /** The other replicas of the partition, except those that an operator has declared dead. */
+  readonly livingPeersOf: (partition: number) => readonly string[]
+  /** Whether the feature level allows the stored list `ahead`. */
+  readonly storesAhead: () => boolean
 }
 
 /**
@@ -31,6 +35,8 @@ export class PeerWatermarks {
   /** The peers that have said that they are not ahead, since this node last heard a watermark that is. */
   readonly #notAhead = new Map<number, Set<string>>()
   readonly #wereBehind = new Set<number>()
+  /** The partitions that were behind before the start, and about which no peer has been heard since. */
+  readonly #unannounced = new Set<number>()
 
   constructor(options: PeerWatermarksOptions) {
     this.#options = options
@@ -41,34 +47,29 @@ export class PeerWatermarks {
     return [...this.#ahead.keys()]
   }
 
-  /** Records a peer's watermark. */
-  hear(partition: number, vector: WatermarkVector): void {
-    const wasBehind = this.isBehind(partition)
-    const wasBehindForVotes = this.isBehindForVotes(partition)
+  /** Takes over a stored vector. Otherwise a restart would let two old disks serve deleted values while the third is down. */
+  restore(partition: number, ahead: WatermarkVector): void {
+    this.#ahead.set(partition, this.#options.vectors.intern(ahead))
+    this.#wereBehind.add(partition)
+    this.#unannounced.add(partition)
+  }
+
+  /** Records a watermark of another replica. `peer` is given if that is its present one, which is empty if it has none. */
+  hear(partition: number, vector: WatermarkVector, peer?: string): void {
+    if (vector.size === 0 && !this.#ahead.has(partition)) return
+    const isAnnounced = !this.#unannounced.delete(partition)
+    const wasBehind = isAnnounced && this.isBehind(partition)
+    const wasBehindForVotes = isAnnounced && this.isBehindForVotes(partition)
     const heard = this.#options.vectors.intern(vector)
     this.#ahead.set(partition, joinWatermarks(this.#ahead.get(partition) ?? noWatermark, heard))
-    this.recheck(partition)
     if (this.#showsBehind(partition, heard)) this.#notAhead.delete(partition)
+    else if (wasBehind && peer !== undefined)
+      getOrCreate(this.#notAhead, partition, () => new Set()).add(peer)
+    this.recheck(partition)
     if (!wasBehindForVotes && this.isBehindForVotes(partition)) this.onBehindForVotes(partition)
     if (wasBehind || !this.isBehind(partition)) return
     this.#wereBehind.add(partition)
     this.onBehind(partition)
-  }
-
-  /**
-   * Notes a peer's present watermark, which may be empty, and ends `behind` once none of the `living` peers is ahead any more.
-   * The disk that was ahead is then lost. The others could never catch up with it, so they would serve no reads and fill no
-   * replacement. Call it only while the partition is behind.
-   */
-  notePresent(
-    partition: number,
-    peer: string,
-    vector: WatermarkVector,
-    living: readonly string[]
-  ): void {
-    if (this.#showsBehind(partition, vector)) return
-    const notAhead = getOrCreate(this.#notAhead, partition, () => new Set()).add(peer)
-    if (living.every((id) => notAhead.has(id))) this.#ahead.delete(partition)
   }
 
   /** Whether the partition is behind, and this watermark alone would show that. */
@@ -81,16 +82,26 @@ export class PeerWatermarks {
     )
   }
 
-  /** Forgets the peers' watermarks if the floor has reached them. Call it when the floor or the ring has changed. */
+  /**
+   * Forgets the peers' watermarks if the floor has reached them. Call it when the floor or the ring has changed.
+   *
+   * It also does so once no living peer is ahead any more. The disk that was ahead is then lost. The others could never catch
+   * up with it, so they would serve no reads and fill no replacement.
+   */
   recheck(partition: number): void {
-    const { vectors, floor, isReplica } = this.#options
+    const { vectors, floor, isReplica, livingPeersOf, storesAhead } = this.#options
     const ahead = this.#ahead.get(partition)
     if (ahead === undefined) return
-    const isCaughtUp =
+    const isOver =
       !isReplica(partition) ||
       descendsWatermark(vectors.get('watermark', partition), ahead) ||
-      descendsWatermark(floor(partition), ahead)
-    if (isCaughtUp) this.#ahead.delete(partition)
+      descendsWatermark(floor(partition), ahead) ||
+      livingPeersOf(partition).every((id) => this.#notAhead.get(partition)?.has(id))
+    if (isOver) {
+      this.#ahead.delete(partition)
+      this.#notAhead.delete(partition)
+    }
+    vectors.set('ahead', partition, this.isBehind(partition) && storesAhead() ? ahead : null)
   }
 
   /**

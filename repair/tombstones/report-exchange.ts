@@ -64,8 +64,8 @@ export class ReportExchange {
   constructor(options: ReportExchangeOptions, reporter: Reporter) {
     this.#options = options
     this.#reporter = reporter
-    const { watermarks, startupGate, partitions, isShared, livingPeersOf } = options
-    const exchangeOptions = { watermarks, startupGate, partitions, isShared, livingPeersOf }
+    const { watermarks, startupGate, partitions, isShared } = options
+    const exchangeOptions = { watermarks, startupGate, partitions, isShared }
     this.watermarkExchange = new WatermarkExchange(exchangeOptions, async (peer, wanted) => {
       const answer = await this.#ask(peer, { wanted })
       return answer?.content ?? noBytes
@@ -178,8 +178,6 @@ interface WatermarkExchangeOptions {
   readonly partitions: number
   /** Whether both this node and the peer are replicas of the partition. */
   readonly isShared: (partition: number, peer: string) => boolean
-  /** The other replicas of the partition, except those that an operator has declared dead. */
-  readonly livingPeersOf: (partition: number) => readonly string[]
 }
 
 /** Asks a peer for the watermarks with these concatenated names. Resolves with no bytes if it does not answer. */
@@ -221,7 +219,7 @@ class WatermarkExchange {
 
   /** Records the watermarks that a peer has named. Resolves with whether all could be fetched. Errors: DecodeError. */
   async hear(peer: string, encodedNames: Uint8Array): Promise<boolean> {
-    const { watermarks, partitions, isShared, livingPeersOf, startupGate } = this.#options
+    const { watermarks, partitions, isShared, startupGate } = this.#options
     const names = decodeNames(encodedNames, partitions)
     const missing = new Set(names.filter((name) => name !== null))
     const vectors = new Map<string, WatermarkVector>()
@@ -245,10 +243,8 @@ class WatermarkExchange {
     }
     for (const [partition, name] of names.entries()) {
       const vector = name === null ? noWatermark : vectors.get(name)
-      if (vector === undefined || !isShared(partition, peer)) continue
-      if (name !== null) watermarks.ofPeers.hear(partition, vector)
-      if (watermarks.ofPeers.isBehind(partition))
-        watermarks.ofPeers.notePresent(partition, peer, vector, livingPeersOf(partition))
+      if (vector !== undefined && isShared(partition, peer))
+        watermarks.ofPeers.hear(partition, vector, peer)
     }
     const isComplete = names.length > 0 && missing.size === 0
     if (isComplete) startupGate.heard(peer)

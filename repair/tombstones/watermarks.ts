@@ -42,7 +42,7 @@ export class Watermarks {
   readonly #deferredDamage = new Set<number>()
 
   constructor(options: WatermarksOptions) {
-    const { selfId, partitions, replicasOf, isChanging, onChange } = options
+    const { selfId, partitions, replicasOf, isChanging, onChange, isLiving, storesAhead } = options
     this.#options = options
     const archives = new IncarnationArchives((archive) => onChange({ archive }))
     const reports = new KnownReports(archives, () => {
@@ -57,7 +57,10 @@ export class Watermarks {
     this.ofPeers = new PeerWatermarks({
       vectors,
       floor: (partition) => this.floor(partition),
-      isReplica: (partition) => this.#isReplica(partition)
+      isReplica: (partition) => this.#isReplica(partition),
+      livingPeersOf: (partition) =>
+        replicasOf(partition).filter((id) => id !== selfId && isLiving(id)),
+      storesAhead
     })
     this.lag = new WatermarkLag({ selfId, isChanging, reports, proofs, vectors })
   }
@@ -66,6 +69,8 @@ export class Watermarks {
   restore(tables: PartitionLists<ReportTable>, vectors: PartitionLists<WatermarkVector>): void {
     this.#proofs.restore(tables)
     this.#vectors.restore(vectors)
+    for (const [partition, ahead] of vectors.get('ahead') ?? [])
+      this.ofPeers.restore(partition, ahead)
   }
 
   /** Stages all changes now, so that no row staged afterwards reaches the disk without them. */

@@ -235,10 +235,6 @@ function openReportGossip({
     },
     isInCircle: cluster.isInCircle,
     isShared: (partition, peer) => isReplica(partition) && cluster.ring.holds(partition, peer),
-    livingPeersOf: (partition) =>
-      cluster.ring
-        .replicas(partition)
-        .filter((id) => id !== selfId && !cluster.newestLayout?.dead.includes(id)),
     isUp: (id) => peers.isUp(id),
     regionOf: cluster.regionOf,
     async request(peer, body) {

@@ -1,3 +1,4 @@
+import { storedBehindLevel } from '../../core/feature-level.ts'
 import { mebi } from '../../core/limits.ts'
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck } from '../../repair/ingest/peer-check.ts'
@@ -128,6 +129,8 @@ function openNodeWatermarks(
     partitions,
     isRingUnknown,
     isChanging,
+    isLiving: (id) => !cluster.newestLayout?.dead.includes(id),
+    storesAhead: () => cluster.featureLevel >= storedBehindLevel,
     countedRegionOf: (id) => cluster.ring.regionOf(id),
     replicasOf: (partition) => {
       const replicas = cluster.ring.replicas(partition)

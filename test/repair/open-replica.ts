@@ -77,6 +77,8 @@ export async function openReplica(
   const replicas = ['n1', 'n2', 'n3']
   const watermarks = await openWatermarks({
     isChanging: () => false,
+    isLiving: () => true,
+    storesAhead: () => true,
     isRingUnknown: () => false,
     selfId: 'n1',
     partitions: 1,

@@ -60,6 +60,8 @@ test('a node neither accepts nor proves an archive until it has all of it', (t) 
   expectMarks(t, 'a table with missing archives is not proven')
   const replicasOf = () => ['n1', 'n2']
   const watermarks = new Watermarks({
+    isLiving: () => true,
+    storesAhead: () => true,
     isChanging: () => false,
     isRingUnknown: () => false,
     selfId: 'n1',

@@ -21,6 +21,8 @@ interface Node {
 function openNode(selfId: string, peer: () => Node, monotonic = () => 0): Node {
   const asked: Body<'report'>[] = []
   const watermarks = new Watermarks({
+    isLiving: () => true,
+    storesAhead: () => true,
     isChanging: () => false,
     isRingUnknown: () => false,
     selfId,
@@ -48,7 +50,6 @@ function openNode(selfId: string, peer: () => Node, monotonic = () => 0): Node {
     members: () => ({ others: replicas.filter((id) => id !== selfId), removed: [] }),
     clock: { monotonic },
     isShared: () => true,
-    livingPeersOf: () => replicas.filter((id) => id !== selfId),
     isUp: () => true,
     isInCircle: () => true,
     partitionsAwaiting: () => null,

@@ -34,6 +34,8 @@ function open(selfId: string, replicas: readonly string[] = ['n1', 'n2', 'n3']) 
   const changes: ListChange[] = []
   const level: number[] = []
   const watermarks = new Watermarks({
+    isLiving: () => true,
+    storesAhead: () => true,
     isChanging: () => false,
     isRingUnknown: () => false,
     selfId,
@@ -166,6 +168,8 @@ describe('a watermark', () => {
     const partitions = 4096
     const replicasOf = () => ['n1', 'n2', 'n3']
     const watermarks = new Watermarks({
+      isLiving: () => true,
+      storesAhead: () => true,
       isChanging: () => false,
       isRingUnknown: () => false,
       selfId: 'n1',

@@ -110,6 +110,13 @@ export const oldDiskScripts = {
       await s.cluster.kill(s.id('B'))
       for (let i = 0; i < 2; i++) await s.repair('AC')
       assert.equal(await hasValue(s, 'A', 'deleted', 1), null, 'the read is refused')
+      await s.cluster.kill(s.id('A'), s.id('C'))
+      for (const name of 'AC') await s.restart(name)
+      for (let i = 0; i < 2; i++) await s.repair('AC')
+      assert.equal(await hasValue(s, 'A', 'deleted', 2), null, 'also after a restart')
+      await s.restart('B')
+      await assertHealed(s, 'ABC')
+      assert.equal(await hasValue(s, 'A', 'deleted', 1), false, 'the key stays deleted')
     }
   },
 

@@ -326,7 +326,7 @@ export const repairMutants: readonly Mutant[] = [
     caughtBy: ['script'],
     script: 'two old disks heal when the intact one is replaced',
     edits: [
-      { file: peerWatermarks, find: 'living.every((id) => notAhead.has(id))', replace: 'false' }
+      { file: peerWatermarks, find: 'this.#notAhead.get(partition)?.has(id)', replace: 'false' }
     ]
   },
   {
@@ -334,7 +334,14 @@ export const repairMutants: readonly Mutant[] = [
     rule: 'A replica stays behind while the replica that was ahead is only down.',
     caughtBy: ['script'],
     script: 'an old disk stays behind while the intact one is only down',
-    edits: [{ file: peerWatermarks, find: 'living.every(', replace: 'living.some(' }]
+    edits: [{ file: peerWatermarks, find: '(partition).every(', replace: '(partition).some(' }]
+  },
+  {
+    name: 'restart-forgets-behind',
+    rule: 'A replica stays behind after a restart.',
+    caughtBy: ['script'],
+    script: 'an old disk stays behind while the intact one is only down',
+    edits: [{ file: peerWatermarks, find: '&& storesAhead()', replace: '&& false' }]
   },
   {
     name: 'repair-overwrites',
