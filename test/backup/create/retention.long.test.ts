@@ -65,7 +65,7 @@ test('retention keeps a backup until its restore is complete', async (t) => {
   const backup = (await create(cluster, { target })).backup ?? ''
   const interrupted = jobs.restore({ target, maxBytesPerSecond: 1024 })
   await runUntil(cluster, () => interrupted.counts.restored > 0)
-  interrupted.cancel('enough')
+  interrupted.interrupt()
   const { reason } = await finish(cluster, interrupted)
   const { removed, notes } = await create(cluster, { target, keep: '1', full: true })
   assert.deepEqual(removed, [])

@@ -4,12 +4,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
+import { sumOf } from '../../../core/lists.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import { create, finish, succeed } from '../backed-up-cluster.ts'
 
 const target = mkdtempSync(join(tmpdir(), 'anneal-backup-'))
 const settings = ['repair.enabled=false', 'readRepair.mode=off', 'hints.enabled=false']
 const other = { value: Buffer.from('other'), contentType: 'text/plain', meta: [] }
+const members = ['n1', 'n2', 'n3']
 let keys: readonly string[]
 
 before(async () => {
@@ -38,9 +40,12 @@ test('a restore reads only keys that a replica may hold, and replaces what its c
   await cluster.kill('n1')
   await cluster.sim.settle(cluster.node('n2').data.put('b', 'key-7', other))
   await cluster.startNodes('n1')
-  const read = t.mock.method(cluster.node('n1').requests.reads, 'read')
+  const reads = members.map((id) => t.mock.method(cluster.node(id).requests.reads, 'read'))
   await succeed(cluster, restore(cluster))
-  assert.equal(read.mock.callCount(), 1)
+  assert.equal(
+    sumOf(reads, ({ mock }) => mock.callCount()),
+    1
+  )
   await assertRestored(cluster)
 })
 
@@ -70,14 +75,15 @@ for (const [code, state] of [
 ] as const) {
   test(`a restore whose write is refused as ${code} for minutes ends as ${state}`, async (t) => {
     const cluster = await empty()
-    const { data } = cluster.node('n1')
-    const set = data.set.bind(data)
     const untilMs = cluster.sim.time.nowMs + 180_000
-    const refusing: typeof set = async (bucket, key, request) => {
-      if (key !== 'key-7' || cluster.sim.time.nowMs > untilMs) return set(bucket, key, request)
-      throw new AnnealError(code, 'the write is refused')
+    for (const { data } of members.map((id) => cluster.node(id))) {
+      const set = data.set.bind(data)
+      const refusing: typeof set = async (bucket, key, request) => {
+        if (key !== 'key-7' || cluster.sim.time.nowMs > untilMs) return set(bucket, key, request)
+        throw new AnnealError(code, 'the write is refused')
+      }
+      t.mock.method(data, 'set', refusing)
     }
-    t.mock.method(data, 'set', refusing)
     assert.equal((await finish(cluster, restore(cluster))).state, state)
     if (state === 'done') await assertRestored(cluster)
   })

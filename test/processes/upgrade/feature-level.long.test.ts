@@ -22,7 +22,7 @@ async function seesHeldBy(node: ServerProcess, names: string): Promise<void> {
   await node.until(`sees the level held by ${names}`, async () => {
     const { featureLevel, findings } = await overviewOf(node)
     assert.equal(featureLevel, oldLevel)
-    return findings.some(({ text }) => text.includes(`stays at ${oldLevel} because of ${names},`))
+    return findings.some(({ text }) => text.endsWith(`stays at ${oldLevel} because of ${names}`))
   })
 }
 
