@@ -58,7 +58,7 @@ export class RestoreLease {
   readonly writableUntilMs = (): number => {
     if (this.#isValid) return this.#untilMs
     throw backupFailed(
-      `this node was paused or has reached no majority for ${leaseMs / 1000} seconds, so another one may have taken the restore over`
+      `this node was paused or has reached no majority for ${leaseMs / 1000} seconds, so another one may have taken the restore over. If that one has finished, do not restore again`
     )
   }
 

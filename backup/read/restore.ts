@@ -196,7 +196,7 @@ class Restore {
     const other = backups.findLast(({ cluster }) => cluster.id !== manifest.cluster.id)
     if (other === undefined) return manifest
     throw backupFailed(
-      `the target holds backups of several clusters; choose with --backup ${manifest.id} or --backup ${other.id}`
+      `the target holds backups of several clusters; choose with --backup ${manifest.id} or --backup ${other.id}, which have ${manifest.rows} and ${other.rows} rows`
     )
   }
 

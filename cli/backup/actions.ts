@@ -16,6 +16,7 @@ import type { Invocation } from '../common/command.ts'
 import { failedExit, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
 import { requireConfirmation } from '../common/require-confirmation.ts'
+import { notify } from '../common/terminal.ts'
 import { followBackupJob, type RunningBackupJob, startJobOnNode } from './backup-job.ts'
 import { showListing } from './wording.ts'
 
@@ -75,7 +76,7 @@ async function confirmRestore(
   await requireConfirmation(
     terminal,
     `Replace ${values} with what the backup has?`,
-    `nothing was restored, because the backup would replace ${values}`
+    `nothing was restored, because the backup may replace ${values}`
   )
 }
 
@@ -111,11 +112,16 @@ export async function runBackupList(call: Invocation<BackupFlags>, target?: stri
   }
 }
 
-export async function runBackupCancel({ client, print }: Invocation): Promise<void> {
+export async function runBackupCancel({ client, print, terminal }: Invocation): Promise<void> {
   const running = (await client.backupJobs()).filter(({ state }) => state === 'running')
   for (const { id } of running) await client.cancelBackupJob(id)
   const cancelled = idsOf(running)
   await print({ cancelled }, () => `cancelled ${showCount(cancelled.length, 'job')}\n`)
+  if (cancelled.length > 0) return
+  notify(
+    terminal,
+    'no job runs on this node; --node names another one. A restore that a crash has ended needs no cancel, but the next one continues it, unless it has --start-afresh'
+  )
 }
 
 /**
