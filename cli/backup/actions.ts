@@ -48,7 +48,8 @@ export async function runBackupRestore(
   }
   const request = jobRequest(call, target)
   await confirmRestore(call)
-  const body = { ...request, key, encryptionKey: request.key ?? '' }
+  // An empty field tells the node that `key` is not that of the encryption. Nodes before 0.6.0 refuse the field.
+  const body = { ...request, key, encryptionKey: request.key ?? (key && '') }
   await followBackupJob(call, await startJobOnNode(call.client, 'restore', body))
 }
 
