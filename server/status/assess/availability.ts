@@ -71,9 +71,12 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
   const sparesConsistentKeys =
     unreadable + unwritable > 0 && servesConsistentKeys(view, liveness, canWrite)
   const isFast = (id: string) => canWrite(id) && !slow.has(id) && !silent.includes(id)
+  const waitsThrough = (from: string | null) =>
+    allPartitions(ring).some((one) => !isMet('w', one, from, (id) => id === from || isFast(id)))
+  // A member with a cut link may need a slow one that the others can pass by.
   const waits =
-    slow.size + silent.length > 0 &&
-    allPartitions(ring).some((one) => !isMet('w', one, null, isFast))
+    (slow.size + silent.length > 0 && waitsThrough(null)) ||
+    (slow.size > 0 && liveness.partlyCutOff.some(waitsThrough))
   const effect =
     describeLoss(unreadable, unwritable, sparesConsistentKeys) ??
     (waits
