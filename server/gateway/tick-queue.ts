@@ -22,17 +22,22 @@ const batchLoadMax = 2
 /** A batch lets this many ticks pass that find the kernel's queue long, so that a node accepts more than it serves. */
 const heldTicksMax = 2
 const shortTickMs = 0.2
-/** An overloaded node runs as many requests as it finishes in this time, which thus becomes their latency. */
-const latencyMs = 500
-/** That time grows by this share of the time since clients last left, so that patient clients get their queue back. */
-const latencyGrowth = 0.2
+/**
+ * An overloaded node runs as many requests as it finishes in this time, which thus becomes their mean latency. The slow ones take
+ * three times as long, and must still end within a second.
+ */
+const latencyMs = 330
+/** That time doubles in this period without departures, so that patient clients get their queue back. */
+const latencyDoublesMs = 2500
+/** The rates are measured over about this time. */
+const fadingMs = 500
 const overloadLastsMs = 8000
 /** How long a stall of any length makes a node suspect that its clients have left. */
 const behindMsMax = 10_000
 /** Fewer unserved requests than this, in number or as a share of the finished ones, show no overload. */
 const unservedMin = { count: 8, share: 0.02 }
 /** Fewer requests in progress would make the batches so small that the node falls further behind. */
-const requestsMin = 3 * requestsPerTick
+const requestsMin = 4 * requestsPerTick
 /** A node whose event loop is busy for a smaller share of the time is not the reason why its clients leave. */
 const utilizationMin = 0.8
 /** A client may have given up after a wait of this length. */
@@ -135,7 +140,7 @@ export class TickQueue {
   get requestsMax(): number {
     if (!this.isOverloaded) return Infinity
     const nowMs = this.#clock.monotonic()
-    const perMs = this.#finished.at(nowMs) / latencyMs
+    const perMs = this.#finished.at(nowMs) / fadingMs
     return Math.round(Math.max(requestsMin / latencyMs, perMs) * this.#latencyMsMax)
   }
 
@@ -189,7 +194,7 @@ export class TickQueue {
 
   get #latencyMsMax(): number {
     const calmMs = this.#clock.monotonic() - this.#overloadedMs
-    return calmMs < overloadLastsMs ? latencyMs + latencyGrowth * calmMs : Infinity
+    return calmMs < overloadLastsMs ? latencyMs * 2 ** (calmMs / latencyDoublesMs) : Infinity
   }
 
   #isStalled(nowMs: number): boolean {
@@ -238,13 +243,13 @@ export class TickQueue {
   }
 }
 
-/** Counts the events of about the last `latencyMs`. Each of them fades exponentially. */
+/** Counts the events of about the last `fadingMs`. Each of them fades exponentially. */
 class FadingCount {
   #count = 0
   #atMs = 0
 
   at(nowMs: number): number {
-    return this.#count && this.#count * Math.exp((this.#atMs - nowMs) / latencyMs)
+    return this.#count && this.#count * Math.exp((this.#atMs - nowMs) / fadingMs)
   }
 
   add(count: number, nowMs: number): number {

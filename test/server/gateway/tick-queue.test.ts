@@ -78,7 +78,7 @@ test('patient clients may queue up, and none of their requests is refused or exp
   assert.deepEqual(new Set(await Promise.all(waiting)), new Set(['started']))
 })
 
-test('once clients give up, the limit is what the node finishes in half a second, and then it grows back', async () => {
+test('once clients give up, the limit is what the node finishes in a third of a second, and then it grows back', async () => {
   const { own, time, fill, leave } = queueAt()
   const limitAfter = (ms: number) => {
     for (const endMs = time.ms + ms; time.ms < endMs; time.ms++) own.noteFinished(2)
@@ -89,7 +89,7 @@ test('once clients give up, the limit is what the node finishes in half a second
   leave(10)
   assert.equal(own.isOverloaded, false, 'one client in a hundred shows nothing')
   leave(20)
-  assert.deepEqual([0, 5000, 3000].map(limitAfter), [1000, 3000, Infinity])
+  assert.deepEqual([0, 5000, 3000].map(limitAfter), [660, 2640, Infinity])
   await Promise.all(waiting)
 })
 
