@@ -71,12 +71,17 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
   const sparesConsistentKeys =
     unreadable + unwritable > 0 && servesConsistentKeys(view, liveness, canWrite)
   const isFast = (id: string) => canWrite(id) && !slow.has(id) && !silent.includes(id)
+  // Consistent keys have no fallbacks. So a member that misses one replica may need a slow one that the others can pass by.
   const waitsThrough = (from: string | null) =>
-    allPartitions(ring).some((one) => !isMet('w', one, from, (id) => id === from || isFast(id)))
-  // A member with a cut link may need a slow one that the others can pass by.
+    allPartitions(ring).some((one) => {
+      const isMetByReplicas = (isAble: ReplicaFilter) =>
+        isMet('w', one, from, (id) => ring.replicas(one).includes(id) && isAble(id))
+      return isMetByReplicas(canWrite) && !isMetByReplicas((id) => id === from || isFast(id))
+    })
   const waits =
-    (slow.size + silent.length > 0 && waitsThrough(null)) ||
-    (slow.size > 0 && liveness.partlyCutOff.some(waitsThrough))
+    (slow.size + silent.length > 0 &&
+      allPartitions(ring).some((one) => !isMet('w', one, null, isFast))) ||
+    (slow.size > 0 && [null, ...liveness.partlyCutOff].some(waitsThrough))
   const effect =
     describeLoss(unreadable, unwritable, sparesConsistentKeys) ??
     (waits

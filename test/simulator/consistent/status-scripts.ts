@@ -94,10 +94,14 @@ export const statusScripts = {
     cut('AB'),
     /^all data can be read and written, but [AB] cannot reach [AB]$/
   ),
-  'the status is true if a cut link leaves only a slow replica': tellsTruth((s) => {
-    stall('B', 400)(s)
-    cut('AC')(s)
-  }, /may time out/),
+  'the status is true if a cut link leaves only a slow replica': tellsTruth(
+    (s) => {
+      stall('B', 400)(s)
+      cut('AC')(s)
+    },
+    /may time out/,
+    five
+  ),
   'the status is true if one link is slow': tellsTruth(
     delay('AB', slowLink),
     /but the link between [AB] and [AB] is slow/
