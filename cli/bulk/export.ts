@@ -1,9 +1,10 @@
-import type { ListedItem, ListOptions } from '../../client/index.ts'
+import { setImmediate as nextTick } from 'node:timers/promises'
+import type { AnnealClient, ListedItem, ListOptions } from '../../client/index.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitFor, failedExit } from '../common/exit.ts'
 import { showCount } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
-import { notify } from '../common/terminal.ts'
+import { clearLine, notify } from '../common/terminal.ts'
 import { formatLine } from './line-format.ts'
 import { firstCall, pagesOfKeys } from './retry.ts'
 
@@ -12,11 +13,18 @@ export function registerExport(program: CliCommand): void {
     summary: 'write the keys of a bucket to stdout, as NDJSON',
     details:
       'Each line has a key with all its siblings. The last line has "more":false, so that `anneal import` notices an export that was cut short. ' +
-      'An export is not a snapshot: a key that changes meanwhile may appear in either state.',
-    examples: ['export users > users.ndjson', 'export users --prefix ada | gzip > ada.ndjson.gz']
+      'An export is not a snapshot: a key that changes meanwhile may appear in either state. ' +
+      'Several exports can share a bucket with --start and --end. Import each of their files by itself, so that a cut is noticed.',
+    examples: [
+      'export users > users.ndjson',
+      'export users --prefix ada | gzip > ada.ndjson.gz',
+      'export users --start a --end n > first.ndjson'
+    ]
   })
     .argument('<bucket>', 'the bucket name')
     .option('--prefix <text>', 'only keys that start with this')
+    .option('--start <key>', 'only keys from this one on')
+    .option('--end <key>', 'only keys before this one')
     .addOption(quorumOption('r'))
     .clusterAction(exportBucket, { hasJson: false })
 }
@@ -27,12 +35,15 @@ async function exportBucket(
 ) {
   const { type } = await firstCall(() => client.bucket(bucket))
   // The values come with the listing, whose cursor fails after a drop. Separate reads would take a drop for deletes.
-  const listing = { prefix: options.prefix, r: options.r, values: true, state: true }
+  const { prefix, start, end, r } = options
+  const listing = { prefix, start, end, r, values: true, state: true }
+  // Lines of keys on the same terminal would tear the progress apart.
+  const showsProgress = terminal.stderrIsInteractive && !terminal.isInteractive
   // The last key is held back until the scan has ended, because its line marks the end of the export.
   let last: ListedItem | null = null
   let keys = 0
   try {
-    for await (const { items: entries = [] } of pagesOfKeys(client, bucket, listing)) {
+    for await (const { items: entries = [] } of oneAhead(pagesOfKeys(client, bucket, listing))) {
       let lines = ''
       for (const entry of entries) {
         if (last !== null) lines += formatLine({ bucket, type }, last, true)
@@ -41,12 +52,42 @@ async function exportBucket(
       keys += entries.length
       await terminal.out(lines)
       if (terminal.isOutClosed()) break
+      if (showsProgress) terminal.err(`${clearLine}${showCount(keys, 'key')} exported`)
     }
   } catch (thrown) {
     const { exitCode, message } = exitFor(thrown)
     throw keys === 0 ? thrown : new CliExit(exitCode, `the export is incomplete: ${message}`)
+  } finally {
+    if (showsProgress) terminal.err(clearLine)
   }
   if (!terminal.isOutClosed()) await terminal.out(formatLine({ bucket, type }, last, false))
   if (terminal.isOutClosed()) throw failedExit('the export is incomplete: its output was closed')
   notify(terminal, `exported ${showCount(keys, 'key')} of ${bucket}`)
+  if (keys === 0 && (await isUnknown(client, bucket))) {
+    notify(
+      terminal,
+      `bucket ${bucket} has never existed, or has lost all its keys and properties; \`anneal buckets\` lists the others`
+    )
+  }
+}
+
+/** The export is complete by now, so a failure of this question is ignored. */
+function isUnknown(client: AnnealClient, name: string): Promise<boolean> {
+  return client.buckets().then(
+    (all) => all.every(({ bucket }) => bucket !== name),
+    () => false
+  )
+}
+
+/** Fetches the next item while the caller works on one. */
+async function* oneAhead<T>(items: AsyncIterator<T>): AsyncGenerator<T> {
+  for (let item = await items.next(); !item.done; ) {
+    const next = items.next()
+    // The error is thrown below, unless the caller has left by then.
+    next.catch(() => {})
+    // The request must leave before the caller blocks the event loop.
+    await nextTick()
+    yield item.value
+    item = await next
+  }
 }

@@ -140,8 +140,8 @@ class ImportReport {
 
   get summary(): string {
     const { written, kept, expired, revived, siblingsDropped, bad } = this.counts
-    const parts = [`imported ${showCount(written, 'key')}`]
-    if (kept > 0) parts.push(`skipped ${kept} that had a value`)
+    const parts = [`imported ${showCount(written, 'line')}`]
+    if (kept > 0) parts.push(`skipped ${kept} whose keys had a value`)
     if (expired > 0) parts.push(`skipped ${expired} that had expired (--revive imports them)`)
     if (revived > 0) parts.push(`found ${showCount(revived, 'expired value')} to revive`)
     if (siblingsDropped > 0) {
@@ -258,7 +258,7 @@ async function importLines(
       report.noteBadLine(number, thrown.message)
     }
     if (isRedrawn && number % linesPerProgress === 0)
-      await terminal.out(`${clearLine}${report.counts.written} keys imported\r`)
+      await terminal.out(`${clearLine}${report.counts.written} lines imported\r`)
   }
   await writer.finish()
 }

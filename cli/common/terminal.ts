@@ -7,6 +7,7 @@ export interface Terminal {
   /** Whether stdout is a terminal. */
   readonly isInteractive: boolean
   readonly stdinIsInteractive: boolean
+  readonly stderrIsInteractive: boolean
   readonly columns: number
   out(data: string | Uint8Array): Promise<void>
   /** Whether a write to stdout has failed, as after `| head` or on a full disk. */
@@ -31,6 +32,7 @@ export function processTerminal(): Terminal {
     env: process.env,
     isInteractive: stdout.isTTY === true,
     stdinIsInteractive: stdin.isTTY === true,
+    stderrIsInteractive: stderr.isTTY === true,
     // Some terminals report 0 columns.
     columns: stdout.columns || 80,
     out: (data) =>

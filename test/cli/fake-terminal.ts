@@ -15,6 +15,7 @@ export interface Surroundings {
   readonly env?: Record<string, string>
   readonly stdin?: string | null
   readonly isInteractive?: boolean
+  readonly stderrIsInteractive?: boolean
 }
 
 /** Runs a command line in this process. `stdin: null` makes stdin a terminal without input. */
@@ -25,6 +26,7 @@ export async function run(args: readonly string[], around: Surroundings = {}): P
     env: around.env ?? {},
     isInteractive: around.isInteractive ?? false,
     stdinIsInteractive: around.stdin === null || around.typed !== undefined,
+    stderrIsInteractive: around.stderrIsInteractive ?? false,
     columns: 80,
     out: (data) => {
       out.push(typeof data === 'string' ? data : Buffer.from(data).toString('latin1'))

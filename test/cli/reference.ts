@@ -9,6 +9,7 @@ export const blankTerminal: Terminal = {
   env: {},
   isInteractive: false,
   stdinIsInteractive: false,
+  stderrIsInteractive: false,
   columns: 80,
   out: () => Promise.resolve(),
   err: () => {},

@@ -79,17 +79,17 @@ test('an export and two imports copy every key, sibling, header and expiry', asy
     [...contentOf(exported).values()].map(({ length }) => length),
     Array(10).fill(3)
   )
-  const imported = { exitCode: 0, stdout: 'imported 10 keys\n', stderr: '' }
+  const imported = { exitCode: 0, stdout: 'imported 10 lines\n', stderr: '' }
   for (const _ of [1, 2]) assert.deepEqual(await anneal('import --into to', exported), imported)
   await client.put('to', 'large', 'newer', { context: (await client.head('to', 'large')).context })
   assert.match(
     (await anneal('import --into to --if-absent', exported)).stdout,
-    /imported 0 keys, skipped 10 /
+    /imported 0 lines, skipped 10 /
   )
   await client.delete('to', 'large')
   assert.match(
     (await anneal('import --into to --if-absent', exported)).stdout,
-    /imported 1 key, skipped 9 /
+    /imported 1 line, skipped 9 /
   )
   assert.deepEqual(contentOf((await anneal('export to')).stdout), contentOf(exported))
   assert.deepEqual(
@@ -142,7 +142,7 @@ test('bad lines are named by number, and the others are imported in order', asyn
     [exitCode, stdout],
     [
       1,
-      'imported 2 keys, skipped 1 that had expired (--revive imports them), skipped 8 bad lines\n'
+      'imported 2 lines, skipped 1 that had expired (--revive imports them), skipped 8 bad lines\n'
     ],
     stderr
   )
@@ -157,7 +157,7 @@ test('bad lines are named by number, and the others are imported in order', asyn
 test('an import revives expired values on request', async () => {
   const line = Buffer.from('{"key":"k","text":"old","expires":"2001-01-01T00:00:00Z"}')
   const { stdout } = await anneal('import --into revived --revive 1h', line)
-  assert.equal(stdout, 'imported 1 key, found 1 expired value to revive\n')
+  assert.equal(stdout, 'imported 1 line, found 1 expired value to revive\n')
   assert.equal((await anneal('get revived k')).stdout, 'old')
 })
 
