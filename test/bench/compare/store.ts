@@ -9,6 +9,9 @@ export const comparedWorkloads = [
   'compare-and-set',
   'batch-put',
   'batch-get',
+  'range-10',
+  'range-100',
+  'range-1000',
   'pipeline-put',
   'pipeline-get',
   'increment',
@@ -70,14 +73,15 @@ export function keysOf(workload: ComparedWorkload, { keys }: CompareOptions): nu
 
 /** The keys of one request of the workloads with batches and pipelines. */
 export const batchKeys = 32
-/** Those workloads have this many times fewer requests in flight than the others. */
+/** Those workloads and the ranges have this many times fewer requests in flight than the others. */
 const connectionsPerBatch = 8
 
 /** Returns how many requests a workload has in flight, and how many keys each of them has. */
 export function loadShapeOf(
   workload: ComparedWorkload,
-  { connections }: CompareOptions
+  { connections, keys }: CompareOptions
 ): { readonly inFlight: number; readonly keysPerBatch: number } {
-  if (!/^(batch|pipeline)-/.test(workload)) return { inFlight: connections, keysPerBatch: 1 }
-  return { inFlight: Math.ceil(connections / connectionsPerBatch), keysPerBatch: batchKeys }
+  if (!/^(batch|pipeline|range)-/.test(workload)) return { inFlight: connections, keysPerBatch: 1 }
+  const keysPerBatch = Math.min(keys, Number(/\d+/.exec(workload) ?? batchKeys))
+  return { inFlight: Math.ceil(connections / connectionsPerBatch), keysPerBatch }
 }

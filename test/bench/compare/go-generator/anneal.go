@@ -74,6 +74,31 @@ func (c *annealClient) getAll(keys []string) ([][]byte, error) {
 	return c.batch("get", keys, nil)
 }
 
+// list asks for further pages if one is short.
+func (c *annealClient) list(start string, count int) ([][]byte, error) {
+	var values [][]byte
+	for cursor := ""; len(values) < count; {
+		path := fmt.Sprintf("/kv/%s?values=true&start=%s&limit=%d&cursor=%s", c.bucket, start, count-len(values), cursor)
+		if err := c.exchange("GET", path, nil); err != nil {
+			return nil, err
+		}
+		var page struct {
+			Cursor string
+			Items  []struct{ Value []byte }
+		}
+		if json.Unmarshal(c.body, &page) != nil {
+			return nil, errWrongAnswer
+		}
+		for _, item := range page.Items {
+			values = append(values, item.Value)
+		}
+		if cursor = page.Cursor; cursor == "" {
+			break
+		}
+	}
+	return values, nil
+}
+
 // batch runs one operation on each key, and returns the values in the results.
 func (c *annealClient) batch(operation string, keys []string, values [][]byte) ([][]byte, error) {
 	request := []byte(`{"ops":[`)

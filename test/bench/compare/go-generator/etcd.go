@@ -96,6 +96,23 @@ func (c *etcdClient) getAll(keys []string) ([][]byte, error) {
 	return values, nil
 }
 
+// list names the end of its range, because etcd otherwise counts all keys up to the end of the store.
+func (c *etcdClient) list(start string, count int) ([][]byte, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	first, err := strconv.Atoi(start[len("key-"):])
+	check(err)
+	answer, err := c.kv.Get(ctx, start, etcd.WithRange(keyName(first+count)))
+	if err != nil {
+		return nil, err
+	}
+	var values [][]byte
+	for _, found := range answer.Kvs {
+		values = append(values, found.Value)
+	}
+	return values, nil
+}
+
 // increment is a compare-and-swap loop. A lost attempt returns the current value, so each attempt is one request.
 func (c *etcdClient) increment() (int64, error) {
 	for ; ; retries.Add(1) {

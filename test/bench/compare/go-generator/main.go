@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -73,6 +74,12 @@ type client interface {
 	getAll(keys []string) ([][]byte, error)
 	// increment returns the new value of the counter.
 	increment() (int64, error)
+}
+
+// A lister is a client of a store whose keys have an order.
+type lister interface {
+	// list returns the values of count keys, from the key start on.
+	list(start string, count int) ([][]byte, error)
 }
 
 var dialers = map[string]func(plan) func() client{
@@ -201,9 +208,15 @@ func workload(p plan, c client, index int) func() error {
 			}
 			return c.putAll(distinctKeys(p, numbers), values)
 		}
-	case "batch-get", "pipeline-get":
+	case "batch-get", "pipeline-get", "range-10", "range-100", "range-1000":
+		read := func() ([][]byte, error) { return c.getAll(distinctKeys(p, numbers)) }
+		if strings.HasPrefix(p.Operation, "range") {
+			read = func() ([][]byte, error) {
+				return c.(lister).list(keyName(numbers.IntN(p.Keys-p.KeysPerBatch+1)), p.KeysPerBatch)
+			}
+		}
 		return func() error {
-			found, err := c.getAll(distinctKeys(p, numbers))
+			found, err := read()
 			for _, value := range found {
 				err = expect(len(value) == p.ValueBytes, err)
 			}
