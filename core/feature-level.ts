@@ -11,6 +11,8 @@ export const oldestFeatureLevel = 2
 export const restoreLeaseLevel = 3
 /** From this level on, a replica that is behind stores the watermarks that show it. */
 export const storedBehindLevel = 3
+/** From this level on, the answers of a listing bring small values, and may end early. */
+export const listedValuesLevel = 3
 
 /** Says why a node cannot be in a cluster at `level`, and what to do; null if it can. */
 export function featureLevelProblem(node: string, levelMax: number, level: number): string | null {

@@ -52,7 +52,11 @@ export function allows(standing: PartitionStanding, right: Right): boolean {
 interface StandingsOptions {
   readonly partitions: number
   readonly roleIn: (partition: number) => PartitionRole
-  readonly watermarks: Pick<Watermarks, 'doubt' | 'hasLostData' | 'hasUnprovenPartner'> & {
+  readonly isAllFilled: () => boolean
+  readonly watermarks: Pick<
+    Watermarks,
+    'doubt' | 'hasLostData' | 'hasLostAnyData' | 'hasUnprovenPartner'
+  > & {
     readonly ofPeers: Pick<PeerWatermarks, 'isBehind' | 'isBehindForVotes' | 'partitionsAhead'>
   }
   /** Whether the data directory was found empty, outdated or damaged, and is not yet repaired. */
@@ -117,6 +121,12 @@ export class Standings {
     const partition = this.#partitionOf(subject)
     const hasLost = hadLoss() || watermarks.hasLostData(partition)
     return hasLost && watermarks.hasUnprovenPartner(partition)
+  }
+
+  /** Whether each partition is `outside`, `starting` or `trusted`, and none may lack writes. False means that one must ask for each. */
+  get isWithoutLoss(): boolean {
+    const { isAllFilled, hadLoss, watermarks } = this.#options
+    return !hadLoss() && !watermarks.hasLostAnyData && isAllFilled()
   }
 
   get partitionsBehind(): number {

@@ -1469,7 +1469,7 @@ export interface BackupJob {
    */
   readonly restored: number
   /**
-   * restore: keys that had a value, or expired meanwhile
+   * restore: keys that had a value, expired meanwhile, or were written by the interrupted run
    */
   readonly skipped: number
   /**

@@ -29,6 +29,8 @@ export class FilledPartitions {
   /** The filled partitions. Null in layout 0, where every replica has held its partitions from the start. */
   #filled: Set<number> | null = null
   #moved: Moved = { layout: '', rows: 0, bytes: 0 }
+  /** The ring in which all partitions were last found to be filled. */
+  #completeIn: Ring | null = null
 
   constructor(options: FilledOptions, hasChangedMembers: boolean) {
     this.#options = options
@@ -49,6 +51,15 @@ export class FilledPartitions {
     return this.has(partition) ? 'filled' : 'unfilled'
   }
 
+  /** Whether no partition is `unfilled`. Once that holds in a ring, the answer takes constant time. */
+  readonly isComplete = (): boolean => {
+    const ring = this.#options.ring()
+    if (this.#completeIn === ring) return true
+    if (allPartitions(ring).some((one) => this.roleIn(one) === 'unfilled')) return false
+    this.#completeIn = ring
+    return true
+  }
+
   movedFor(layout: string): Moved {
     return this.#moved.layout === layout ? this.#moved : { layout, rows: 0, bytes: 0 }
   }
@@ -59,6 +70,7 @@ export class FilledPartitions {
    */
   enter(isKept: (partition: number) => boolean, hasData: boolean): void {
     const ring = this.#options.ring()
+    this.#completeIn = null
     const founded = hasData ? allPartitions(ring) : []
     this.#filled = new Set([...(this.#filled ?? founded)].filter(isKept))
     this.#save()

@@ -73,6 +73,10 @@ export class PartitionVectors {
     return this.#lists[list].has(partition)
   }
 
+  hasAny(list: VectorList): boolean {
+    return this.#lists[list].size > 0
+  }
+
   get(list: VectorList, partition: number): WatermarkVector {
     return this.#lists[list].get(partition) ?? noWatermark
   }

@@ -47,6 +47,11 @@ export class PeerWatermarks {
     return [...this.#ahead.keys()]
   }
 
+  /** Whether a peer is ahead in any partition, or has shown one to be behind since the start. */
+  get hasBeenAhead(): boolean {
+    return this.#ahead.size + this.#wereBehind.size > 0
+  }
+
   /** Takes over a stored vector. Otherwise a restart would let two old disks serve deleted values while the third is down. */
   restore(partition: number, ahead: WatermarkVector): void {
     this.#ahead.set(partition, this.#options.vectors.intern(ahead))

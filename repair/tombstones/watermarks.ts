@@ -161,6 +161,11 @@ export class Watermarks {
     return this.ofPeers.hasBeenBehind(partition) || this.#isInDoubt(partition)
   }
 
+  /** Whether `hasLostData` may hold for any partition. */
+  get hasLostAnyData(): boolean {
+    return this.ofPeers.hasBeenAhead || this.#vectors.hasAny('doubt')
+  }
+
   /**
    * Whether the partition has yet to be equal with some other replica, since the start and since any damage. After a loss
    * of data, one session is not enough, because that peer may have missed a write too.

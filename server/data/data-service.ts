@@ -16,6 +16,7 @@ import {
   storedBucket,
   typeOf
 } from '../../storage/rows/stored-bucket.ts'
+import type { Versions } from '../../storage/versions/version.ts'
 import { type BucketRecord, generationIn } from '../cluster/buckets/bucket-record.ts'
 import { idExpired, notApplied, timeOfId } from '../paxos/command.ts'
 import { spread } from '../peers/spread-records.ts'
@@ -46,6 +47,7 @@ import type {
 } from './data-request.ts'
 import { withDatabaseQuorums } from './database-quorums.ts'
 import type { DocumentKeys } from './document-keys.ts'
+import type { PlainKeys } from './plain-keys.ts'
 import { type Quotas, quotaExceeded } from './quotas.ts'
 import type { Tenants } from './tenants.ts'
 
@@ -56,6 +58,7 @@ const generationsPerRequestMax = 4
 
 /** The service for each type of bucket. */
 interface KeyServices extends Record<BucketType, KeyService> {
+  readonly lww: PlainKeys
   readonly crdt: DocumentKeys
   readonly consistent: ConsistentKeys
 }
@@ -100,6 +103,12 @@ export class DataService {
         withDatabaseQuorums(this.#context, bucket, request)
       )
     })
+  }
+
+  /** Shows the versions of a key that is not consistent, as `get` would after reading them. */
+  show(key: ObjectKey, versions: Versions, request: RequestOptions): KeyView | Promise<KeyView> {
+    const { crdt, lww } = this.#services
+    return (typeOf(key) === 'crdt' ? crdt : lww).show(key, versions, request)
   }
 
   /** Reads a key for a watch. Errors: those of `ReadCoordinator.readStable` or `CommandRouter.run`. */

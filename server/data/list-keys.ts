@@ -1,12 +1,15 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
+import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
+import type { Hold } from '../process/fair-share.ts'
 import { decodeListingCursor, encodeListingCursor } from '../quorum/list/cursor.ts'
 import type { Listings } from '../quorum/list/listings.ts'
 import { isInRange } from '../quorum/list/local-scan.ts'
-import type { RequestOptions } from './data-request.ts'
+import type { KeyView, RequestOptions } from './data-request.ts'
 import type { DataService } from './data-service.ts'
 import { withDatabaseQuorums } from './database-quorums.ts'
 import { quorumSpecFor } from './quorum-keys.ts'
@@ -32,11 +35,21 @@ export interface KeyListRequest {
   /** The cursor of the previous page; null for the first page. */
   readonly cursor: string | null
   readonly options: RequestOptions
+  /** Asks for the values that can come with the page. See `PageRequest.valueMemory`. */
+  readonly valueMemory?: Hold | undefined
+}
+
+/** A live key. */
+export interface ListedEntry {
+  readonly key: Buffer
+  /** The bytes of its values. */
+  readonly bytes: number
+  /** Returns what a get would. Null if the page has not brought the values, so that the key must be read. */
+  readonly view: (() => KeyView | Promise<KeyView>) | null
 }
 
 export interface ListedPage {
-  /** The live keys, each with the bytes of its values. */
-  readonly entries: readonly { readonly key: Buffer; readonly bytes: number }[]
+  readonly entries: readonly ListedEntry[]
   /** See `KeyPage`. */
   readonly examined: number
   /** The key after which the next page begins; null on the last page. */
@@ -75,6 +88,8 @@ export async function listKeys<Shown extends Pick<ListedPage, 'last'>>(
         range: after === null || isBefore(whole, after.last) ? whole : keysAfter(whole, after.last),
         limit: request.limit,
         withDead: false,
+        // Only a command shows what a consistent key has decided.
+        valueMemory: typeOf(listing) === 'consistent' ? undefined : request.valueMemory,
         trace: options.trace,
         r: quorumSpecFor(
           { cluster, config },
@@ -85,7 +100,12 @@ export async function listKeys<Shown extends Pick<ListedPage, 'last'>>(
         sloppy: options.sloppy ?? config.replication.sloppy,
         timeoutMs: options.deadline.leftMs
       })
-      return { listing, after, shown: await show(page) }
+      const entries = page.entries.map(({ key, bytes, whole }) => ({
+        key,
+        bytes,
+        view: whole && (() => data.show(keyOf(listing.bucket, key), whole, options))
+      }))
+      return { listing, after, shown: await show({ ...page, entries }) }
     }
   )
   // This check comes last, because the node may learn of the generation only from the replicas.

@@ -59,6 +59,15 @@ export abstract class QuorumKeys {
     return { ...result, view: await this.viewOf(key, result, {}) }
   }
 
+  /** Shows versions that a listing has brought, as a read would. */
+  show(key: ObjectKey, versions: Versions, request: RequestOptions): KeyView | Promise<KeyView> {
+    return this.viewOf(
+      key,
+      { versions, answered: 0, asked: 0, hinted: 0, isSloppy: false },
+      request
+    )
+  }
+
   protected abstract viewOf(
     key: ObjectKey,
     result: KeyReadResult,

@@ -159,6 +159,7 @@ function createStandings(
     hadLoss: () => cluster.standing.hadLoss,
     partitions: placement.partitions,
     roleIn: filled.roleIn,
+    isAllFilled: filled.isComplete,
     watermarks,
     startupGate
   })

@@ -301,6 +301,13 @@ export class Peers {
     return distinct([...this.reportedHintHolders(target, partition), ...unknown])
   }
 
+  /** Whether `hintHolders` may name a peer for any replica and partition. */
+  get mayHaveHintHolders(): boolean {
+    const recentMs = this.#nowMs - this.#mesh.silenceMs
+    const isUnknown = (id: string) => this.#mesh.ifUp(id)?.hints.isKnown(recentMs) === false
+    return this.#mesh.reportingHints.size > 0 || this.#linked.keys().some(isUnknown)
+  }
+
   /** Whether the peer, which may be down now, reported no hints in the partition under this ring, after all `others` had come up. */
   hadNoHints(id: string, partition: number, others: readonly string[]): boolean {
     const remote = this.#mesh.discovery.dialed.get(this.#cluster.member(id)?.peer ?? '')

@@ -1,13 +1,15 @@
 import assert from 'node:assert/strict'
 import { it, mock } from 'node:test'
+import { sumOf } from '../../core/lists.ts'
 import { changeBucket } from '../../server/data/change-bucket.ts'
+import type { KeysListed } from '../../server/peers/requests.ts'
 import { SimCluster } from '../simulator/world/sim-cluster.ts'
 import { listPage } from '../support/list-page.ts'
 
 const value = { contentType: 'text/plain', meta: [], value: Buffer.from('v'), w: 'all' } as const
 
-async function start() {
-  const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8 })
+async function start(nodes = 3, partitions = 8) {
+  const cluster = new SimCluster({ seed: 1, nodes, partitions })
   assert.ok(await cluster.start())
   const node = cluster.nodeAt(0)
   const write = async (prefix: string, count: number, ttlSeconds = 0) => {
@@ -38,6 +40,44 @@ it('a page reads its keys and the tombstones in its range, however many other ke
   assert.ok(behindTombstones <= 2 * (200 + thin), `${behindTombstones} rows`)
   assert.equal(await rowsRead({ prefix: 'p/', start: 'p/live' }), thin)
 })
+
+for (const nodes of [3, 6]) {
+  it(`a page of agreed small rows takes one round trip among ${nodes} members, and brings each value once`, async () => {
+    const { cluster, node, write } = await start(nodes, 256)
+    await write('k', 150)
+    const list = () => cluster.settle(listPage(node, 'b', { limit: 100, values: true }))
+    // The first pages measure the peers, and may ask more of them.
+    for (let i = 0; i < 20; i++) await list()
+    const members = cluster.nodes.map((_, i) => cluster.nodeAt(i))
+    const loads = members.map(({ store }) => mock.method(store, 'withRows').mock)
+    const standings = members.map(
+      ({ replica }) => mock.method(replica.standings, 'standingOf').mock
+    )
+    const sent: { atMs: number; kind: string; objects: number }[] = []
+    const ask = node.peers.request.bind(node.peers)
+    const recording: typeof ask = (id, channel, body, timeoutMs, onOutcome, options) => {
+      const one = { atMs: cluster.time.nowMs, kind: body.kind, objects: 0 }
+      if (/^(listKeys|read|coordinateRead)$/.test(body.kind)) sent.push(one)
+      const noting: typeof onOutcome = (outcome) => {
+        const { keys = [] } = outcome as Partial<KeysListed>
+        one.objects = keys.filter(({ object }) => object.length > 0).length
+        onOutcome(outcome)
+      }
+      ask(id, channel, body, timeoutMs, noting, options)
+    }
+    mock.method(node.peers, 'request', recording)
+    const { keys, brought = new Map() } = await list()
+    assert.deepEqual([keys.length, brought.size], [100, 100])
+    assert.deepEqual(new Set(sent.map(({ kind, atMs }) => `${kind} ${atMs}`)).size, 1)
+    assert.ok(sent.length < nodes - 1, `${sent.length} peers were asked`)
+    assert.ok(sumOf(sent, ({ objects }) => objects) <= (nodes === 3 ? 0 : 100))
+    for (const { calls } of loads) {
+      const ids = calls.map(({ arguments: [key] }) => key.id)
+      assert.equal(new Set(ids).size, ids.length, 'no row is loaded twice')
+    }
+    for (const one of standings) assert.ok(one.callCount() < 64, 'no step visits every partition')
+  })
+}
 
 it('a change of type ends its search among tombstones in time, and advises a drop', async () => {
   const { cluster, node, write } = await start()

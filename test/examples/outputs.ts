@@ -1,7 +1,7 @@
 /** What each example prints. */
 export const outputs: Readonly<Record<string, RegExp>> = {
   leader: /^begins, ends, begins, ends, begins, ends\n$/,
-  basics: /^Ada\n\[ 'green', 'hot' \]\nwriting .* token \d+\n$/,
+  basics: /^Ada\nada\/2030-01-31\/order-7 12\n\[ 'green', 'hot' \]\nwriting .* token \d+\n$/,
   booking: /^booked,booked,booked,sold out\n$/,
   sessions: /login: .*ada.*dark.*\n.*refreshes: null\n$/,
   'unique-name': /^1 of 20 users got the name\n$/,

@@ -33,6 +33,7 @@ export interface OpenedReplica {
 /** The standings of a filled replica that has heard its peers. */
 export function standingsOf(watermarks: Watermarks): Standings {
   return new Standings({
+    isAllFilled: () => true,
     hadLoss: () => false,
     partitions: 1,
     roleIn: () => 'filled',

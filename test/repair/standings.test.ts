@@ -12,10 +12,12 @@ const cases = (['none', 'unfilled', 'filled'] as PartitionRole[]).flatMap((role)
   Array.from({ length: 2 ** doubts.length }, (_, bits) => {
     const has = (doubt: Doubt) => (bits & (1 << doubts.indexOf(doubt))) !== 0
     const standings = new Standings({
+      isAllFilled: () => false,
       hadLoss: () => false,
       partitions: 1,
       roleIn: () => role,
       watermarks: {
+        hasLostAnyData: true,
         hasLostData: () => false,
         hasUnprovenPartner: () => false,
         doubt: () => (has('isDamaged') ? noWatermark : null),

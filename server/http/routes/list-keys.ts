@@ -3,11 +3,12 @@ import type { Static } from 'typebox'
 import { totalLength } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { keyText } from '../../../core/key-text.ts'
-import { answerHeadBytesMax, mebi } from '../../../core/limits.ts'
+import { answerHeadBytesMax } from '../../../core/limits.ts'
 import type { NodeApi } from '../../api/node-api.ts'
 import type { RequestOptions, Started } from '../../data/data-request.ts'
-import type { ListedPage } from '../../data/list-keys.ts'
+import type { ListedEntry, ListedPage } from '../../data/list-keys.ts'
 import { costOfKeys } from '../../gateway/token-rates.ts'
+import { pageValueBytesMax } from '../../quorum/list/listings.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { App } from '../http-context.ts'
@@ -31,9 +32,9 @@ interface ShownPage {
  */
 const cursorHeaderMax = answerHeadBytesMax - 1024
 const ndjson = 'application/x-ndjson'
-/** A page ends before the key whose values would take it beyond this size. Its first key may be larger. */
-const pageValueBytesMax = 8 * mebi
+/** A page does this much in one tick. A key that needs no read costs a quarter of one. */
 const readsAtOnce = 32
+const viewCost = 1 / 4
 const newline = Buffer.from('\n')
 
 type ListingApi = Pick<NodeApi, 'keys' | 'listKeys'>
@@ -59,6 +60,7 @@ async function sendPage(
 ): Promise<object | string> {
   const { raw, call } = reply.request
   const options = { ...optionsOf(call, query), asState: query.state }
+  const valueMemory = query.values ? call.ticket.memory.part() : undefined
   // An empty parameter counts as absent.
   const request = {
     bucket,
@@ -68,14 +70,17 @@ async function sendPage(
     reverse: query.reverse === true,
     limit: query.limit ?? listLimitDefault,
     cursor: query.cursor || null,
+    valueMemory,
     // A page that runs out of time still returns its keys, so it must leave time for their values.
     options: query.values ? { ...options, deadline: options.deadline.halved() } : options
   }
-  const { shown, cursor } = await api.listKeys<ShownPage>(request, (page) => {
-    call.ticket.addCost(costOfKeys(page.examined))
-    return query.values ? readValues(api, call, bucket, page, options) : withoutValues(page)
-  })
-  // Each value is a read of its own.
+  const { shown, cursor } = await api
+    .listKeys<ShownPage>(request, (page) => {
+      call.ticket.addCost(costOfKeys(page.examined))
+      return query.values ? readValues(api, call, bucket, page, options) : withoutValues(page)
+    })
+    .finally(() => valueMemory?.release())
+  // Each value counts as a read.
   call.ticket.addCost(shown.items?.length ?? 0)
   if (shown.items === null) call.holdResponse(totalLength(shown.keys))
   if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)
@@ -97,7 +102,8 @@ function withoutValues({ entries, last }: ListedPage): ShownPage {
 }
 
 /**
- * Reads the keys of a page, and leaves out those that were deleted meanwhile. The page ends early if its values are
+ * Shows the values of a page. It reads those that the page has not brought, and leaves out the keys that were deleted meanwhile.
+ * The page ends early if its values are
  * large, if memory is short, or if a read fails. Errors: those of its first key.
  */
 async function readValues(
@@ -114,10 +120,14 @@ async function readValues(
     valueBytes += bytes
     return i === 0 || valueBytes <= pageValueBytesMax
   })
-  const read = async (key: string) => {
+  const get = (key: string) => {
     // If the reads shared the memory of the request, all of them could overdraw the limit at once.
     const memory = gateway.memory.hold(call.ticket.party)
-    const view = await api.keys.get(bucket, key, { ...options, memory, context: undefined })
+    return api.keys.get(bucket, key, { ...options, memory, context: undefined })
+  }
+  const read = async (entry: ListedEntry) => {
+    const key = keyText(entry.key)
+    const view = await (entry.view?.() ?? get(key))
     if (view.state !== 'found') return null
     const item = readResult(view, { key })
     call.growResponse(key.length + totalLength(item))
@@ -135,7 +145,14 @@ async function readValues(
       await call.ticket.nextTurn()
       if (clock.monotonic() > endMs) return upToDone()
     }
-    const some = entries.slice(done, done + readsAtOnce).map(({ key }) => read(keyText(key)))
+    let cost = 0
+    const some = entries
+      .slice(done, done + readsAtOnce / viewCost)
+      .filter(({ view }) => {
+        cost += view === null ? 1 : viewCost
+        return cost <= readsAtOnce
+      })
+      .map(read)
     for (const result of await Promise.allSettled(some)) {
       if (result.status === 'rejected') {
         if (done === 0) throw AnnealError.from(result.reason)

@@ -1,14 +1,14 @@
 /** Decides whether the answers of a listing make up the read quorum of a partition. */
 
 import { isMetBy, type Quorum, type ReplicaFilter } from '../../../ring/quorum.ts'
+import type { ReplicaGroup } from '../../../ring/replica-groups.ts'
 import type { KeysListed } from '../../peers/requests.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
 import { isInQuorum } from '../quorum.ts'
 import { servedAfterLoss } from './local-scan.ts'
 
-/** The nodes that a round of a listing asks for one partition. */
-export interface PartitionPlan {
-  readonly partition: number
+/** The nodes that a round of a listing asks for one partition, or for a group of them that are all alike. */
+export interface PartitionPlan extends ReplicaGroup {
   readonly replicas: readonly string[]
   readonly quorum: Quorum
   /** The nodes that may hold hints for each replica that counts. */
@@ -17,7 +17,7 @@ export interface PartitionPlan {
   readonly fallbacks: ReadonlyMap<string, string>
 }
 
-/** One request to each replica. */
+/** At most one request to each replica. */
 export interface ListingPoll {
   /** The holders that had answered when the poll began, or null if none had been asked. */
   readonly heard: ReadonlySet<string> | null
@@ -79,21 +79,19 @@ export function listedBy(
   { partition }: PartitionPlan
 ): KeysListed | null {
   const answer = answers.get(id)
-  return typeof answer === 'object' && answer.served[partition] ? answer : null
+  return typeof answer === 'object' && (answer.servesAll || answer.served[partition])
+    ? answer
+    : null
 }
 
 function mayLackWrites(poll: ListingPoll, id: string, part: PartitionPlan): boolean {
   return listedBy(poll, id, part)?.served[part.partition] === servedAfterLoss
 }
 
-/**
- * Whether the quorum counts a replica that has lost data, although a pending one could take its place. A listing of one
- * replica promises no overlap anyway.
- */
+/** Whether the quorum counts a replica that has lost data, although a pending one could take its place. */
 export function awaitsIntact(part: PartitionPlan, poll: ListingPoll): boolean {
   const { quorum, replicas } = part
-  const lossy = replicas.find((id) => mayLackWrites(poll, id, part))
-  if (lossy === undefined || isMetBy(quorum, (id) => id === lossy)) return false
+  if (!replicas.some((id) => mayLackWrites(poll, id, part))) return false
   const isIntact = (id: string) =>
     listedBy(poll, id, part) !== null && !mayLackWrites(poll, id, part)
   return !isMetBy(quorum, isIntact) && isMetBy(quorum, (id) => isIntact(id) || poll.pending.has(id))

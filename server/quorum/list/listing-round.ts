@@ -1,22 +1,35 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { listedValuesLevel } from '../../../core/feature-level.ts'
+import { mebi } from '../../../core/limits.ts'
 import { distinct } from '../../../core/lists.ts'
 import { getOrCreate, increaseCount } from '../../../core/maps.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import { noteWait, type Trace } from '../../../core/trace.ts'
 import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import { isMetBy } from '../../../ring/quorum.ts'
+import { type ReplicaGroup, replicaGroupsOf } from '../../../ring/replica-groups.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
-import { allPartitions } from '../../../ring/ring.ts'
+import { allPartitions, type Ring } from '../../../ring/ring.ts'
 import { isTransient } from '../../../storage/rows/damage.ts'
 import type { KeyRange } from '../../../storage/rows/key-index.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import type { KeysListed, ListKeysRequest } from '../../peers/requests.ts'
+import type { Hold } from '../../process/fair-share.ts'
 import type { RequestDeadline } from '../../process/request-record.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { type ReadFailure, readFailureOf } from '../peer-outcome.ts'
 import { isInQuorum, resolveQuorum, shortfall } from '../quorum.ts'
 import { quorumTimeout, quorumUnavailable } from '../quorum-errors.ts'
-import { hintHoldersOf, maySkipHolder, patienceMsFor } from '../read/hint-holders.ts'
+import {
+  hasNoHintHolders,
+  hintHoldersOf,
+  maySkipHolder,
+  noHintHolders,
+  patienceMsFor
+} from '../read/hint-holders.ts'
+import type { PeerLatencies } from '../read/peer-latencies.ts'
+import { fastestFirst } from '../read/read-attempt.ts'
 import { Fallbacks } from '../sloppy-quorum.ts'
 import {
   awaitsIntact,
@@ -27,6 +40,9 @@ import {
   quorumAnswersOf
 } from './listing-poll.ts'
 import { isInRange, scanLocal } from './local-scan.ts'
+
+/** The small rows that one round brings have about this many bytes at most. */
+const roundObjectBytesMax = 2 * mebi
 
 export interface ListingOptions {
   readonly r: QuorumSpec
@@ -45,23 +61,27 @@ export interface PageRequest extends ListingOptions {
   readonly limit: number
   /** Includes the keys that have only tombstones or expired values, and fills in the `versions` of all keys. */
   readonly withDead: boolean
+  /** Asks for the small rows on which the quorum agrees. They count against this hold, which the caller releases. */
+  readonly valueMemory?: Hold | undefined
 }
 
 /** `limit` is the number of keys that the page still lacks. */
 export interface ListingRoundRequest extends PageRequest {
   readonly deadline: RequestDeadline
+  /** Those of earlier rounds of a similar size. */
+  readonly latencies: PeerLatencies
 }
 
 export interface ListingRoundResult {
   readonly rows: readonly KeysListed[]
   readonly hints: readonly KeysListed[]
-  /** For each partition, the answers in `rows` that make up its quorum. */
-  readonly quorums: readonly (readonly KeysListed[])[]
+  /** Returns the answers in `rows` that make up the quorum of a key. */
+  quorumOf(key: Buffer): readonly KeysListed[]
 }
 
 /**
- * Collects one answer from each node, until every partition has a read quorum. All replicas are asked at once, so a
- * silent one delays nothing while the others suffice.
+ * Collects answers until every partition has a read quorum. It first asks as few replicas as that takes, and the others too
+ * if one of those is late or lacks a partition. It plans by groups of replicas, unless hints or faults make the partitions differ.
  *
  * The rules for hints are those of a read. A replica for which hints exist counts only if their holders answered before
  * it was asked. That costs a second round trip, so the holders are asked only if the other replicas cannot make the
@@ -72,8 +92,9 @@ export class ListingRound {
   readonly unreachable: Set<string>
   readonly #context: CoordinatorContext
   readonly #request: ListingRoundRequest
+  readonly #ring: Ring
   readonly #usesFallbacks: boolean
-  readonly #parts: readonly PartitionPlan[]
+  #parts: readonly PartitionPlan[]
   readonly #result = Promise.withResolvers<ListingRoundResult>()
   /** The holders that have answered. The value is null for one that may be skipped. */
   readonly #hints = new Map<string, KeysListed | null>()
@@ -81,6 +102,7 @@ export class ListingRound {
   readonly #pendingHolders = new Set<string>()
   #openPolls = 0
   #timer: TimerHandle | null = null
+  #speculation: TimerHandle | null = null
   #isDone = false
 
   /** With `failed`, fallbacks count for the replicas that this earlier round could not reach. Errors: `bad_parameter`. */
@@ -91,9 +113,13 @@ export class ListingRound {
   ) {
     this.#context = context
     this.#request = request
+    this.#ring = context.cluster.ring
     this.#usesFallbacks = failed !== null
     this.unreachable = new Set(failed?.unreachable ?? request.without)
-    this.#parts = allPartitions(context.cluster.ring).map((partition) => this.#plan(partition))
+    this.#parts =
+      failed === null && hasNoHintHolders(context)
+        ? replicaGroupsOf(context.cluster.ring).groups.map((group) => this.#plan(group))
+        : this.#planEach()
   }
 
   /** Errors: `quorum_unavailable`, `timeout`, `overloaded`. */
@@ -117,12 +143,29 @@ export class ListingRound {
     } finally {
       this.#isDone = true
       this.#context.timers.clear(this.#timer)
+      this.#context.timers.clear(this.#speculation)
     }
   }
 
   readonly #isReachable = (id: string) => this.#context.isRunning(id) && !this.unreachable.has(id)
 
-  #plan(partition: number): PartitionPlan {
+  #planEach(): PartitionPlan[] {
+    return allPartitions(this.#context.cluster.ring).map((partition) =>
+      this.#plan({ partition, size: 1 })
+    )
+  }
+
+  /** Gives each partition the plan of its group. */
+  #splitGroups(): void {
+    const groups = this.#parts
+    if (groups.length === this.#ring.partitions) return
+    this.#parts = replicaGroupsOf(this.#ring).indexes.flatMap((index, partition) => {
+      const group = groups[index]
+      return group === undefined ? [] : { ...group, partition, size: 1 }
+    })
+  }
+
+  #plan({ partition, size }: ReplicaGroup): PartitionPlan {
     const context = this.#context
     const replicas = context.cluster.ring.replicas(partition)
     const quorum = resolveQuorum(context, 'r', this.#request.r, partition)
@@ -138,7 +181,7 @@ export class ListingRound {
     const counts = ([replica]: [string, unknown]) =>
       this.#isReachable(replica) || fallbacks.has(replica)
     const holders = new Map([...all].filter(counts))
-    return { partition, replicas, quorum, holders, fallbacks }
+    return { partition, size, replicas, quorum, holders, fallbacks }
   }
 
   /** Maps each holder and fallback to the replicas whose hints it must list. */
@@ -169,7 +212,7 @@ export class ListingRound {
     if (targets.size === 0) return this.#poll()
     for (const [holder, replicas] of targets) {
       this.#pendingHolders.add(holder)
-      this.#send(holder, this.#message(this.#request.limit, [...replicas]), (answer) => {
+      this.#send(holder, { ...this.#message(1, []), hintsFor: [...replicas] }, (answer) => {
         this.#pendingHolders.delete(holder)
         if (typeof answer === 'object') this.#hints.set(holder, answer)
         else if (maySkipHolder(answer)) this.#hints.set(holder, null)
@@ -183,41 +226,88 @@ export class ListingRound {
   }
 
   #poll(): void {
+    const { clock, timers, cluster } = this.#context
+    const { deadline, latencies, trace } = this.#request
     const heard = this.#holders === 'unasked' ? null : new Set(this.#hints.keys())
     const shares = new Map<string, number>()
-    for (const { replicas, quorum } of this.#parts) {
+    for (const { replicas, quorum, size } of this.#parts) {
       // Only a silent holder makes it necessary to ask a region that the quorum does not name.
       const isNeeded = (id: string) => heard !== null || isInQuorum(quorum, id)
-      for (const id of replicas) if (isNeeded(id)) increaseCount(shares, id)
+      for (const id of replicas) if (isNeeded(id)) increaseCount(shares, id, size)
     }
-    const poll: ListingPoll = { heard, answers: new Map(), pending: new Set(shares.keys()) }
-    let unmet = this.#parts
-    const decide = () => {
-      unmet = unmet.filter(
-        (part) => !isPollMet(part, poll, this.#hints, false) || awaitsIntact(part, poll)
-      )
-      const lost = unmet.find((part) => !isPollMet(part, poll, this.#hints, true))
-      if (unmet.length > 0 && lost === undefined) return
-      this.#openPolls--
-      if (lost === undefined) {
-        const quorums = this.#parts.map((part) => quorumAnswersOf(part, poll))
-        const hints = [...this.#hints.values()].filter((answer) => answer !== null)
-        this.#result.resolve({ rows: distinct(quorums.flat()), hints, quorums })
-      } else this.#onLost(lost, poll)
-      poll.pending.clear()
-    }
-    this.#openPolls++
-    const { clock } = this.#context
-    const sentMs = clock.monotonic()
-    for (const [id, share] of shares) {
-      const limit = limitFor(this.#request.limit, share / this.#parts.length)
-      this.#send(id, this.#message(limit, []), (answer) => {
-        if (!poll.pending.delete(id)) return
+    const all = this.#inOrder([...shares.keys()])
+    const asksFew = heard === null && cluster.featureLevel >= listedValuesLevel
+    const first = asksFew ? this.#fewest(all) : all
+    const poll: ListingPoll = { heard, answers: new Map(), pending: new Set() }
+    let isOpen = true
+    const ask = (id: string) => {
+      if (!isOpen || poll.pending.has(id) || poll.answers.has(id)) return
+      poll.pending.add(id)
+      const sentMs = clock.monotonic()
+      const share = (shares.get(id) ?? 0) / this.#ring.partitions
+      this.#send(id, this.#message(share, first), (answer) => {
+        if (!isOpen) return
+        poll.pending.delete(id)
         poll.answers.set(id, answer)
-        noteWait(this.#request.trace, id, clock.monotonic() - sentMs)
-        decide()
+        noteWait(trace, id, clock.monotonic() - sentMs)
+        if (typeof answer !== 'object' || !answer.servesAll) all.forEach(ask)
+        if (typeof answer === 'object' && !answer.servesAll) this.#splitGroups()
+        isOpen = !this.#decide(poll)
       })
     }
+    this.#openPolls++
+    first.forEach(ask)
+    if (first.length === all.length) return
+    const delayMs = Math.min(latencies.speculationDelayMs(all, first), deadline.leftMs / 2)
+    this.#speculation = timers.set(() => all.forEach(ask), delayMs)
+  }
+
+  /** Orders nodes as a read does. Equal ones begin after this node, so that the coordinators ask different peers. */
+  #inOrder(ids: readonly string[]): string[] {
+    const { selfId } = this.#context
+    const rotated = ids.toSorted().sort((a, b) => Number(a < selfId) - Number(b < selfId))
+    return fastestFirst(this.#context, rotated, noHintHolders)
+  }
+
+  /** Selects the first of the nodes that together make every quorum without hints. */
+  #fewest(ordered: readonly string[]): string[] {
+    const chosen = new Set<string>()
+    for (const { quorum, holders } of this.#parts) {
+      for (const { replicas, needed } of quorum) {
+        const able = ordered.filter(
+          (id) => replicas.includes(id) && this.#isReachable(id) && !holders.has(id)
+        )
+        const lacking = needed - able.filter((id) => chosen.has(id)).length
+        for (const id of able.filter((one) => !chosen.has(one)).slice(0, Math.max(0, lacking)))
+          chosen.add(id)
+      }
+    }
+    return ordered.filter((id) => chosen.has(id))
+  }
+
+  /** Ends the poll if it has all quorums, or cannot get one of them. Returns whether it has ended. */
+  #decide(poll: ListingPoll): boolean {
+    const unmet = this.#parts.filter(
+      (part) => !isPollMet(part, poll, this.#hints, false) || awaitsIntact(part, poll)
+    )
+    const lost = unmet.find((part) => !isPollMet(part, poll, this.#hints, true))
+    if (unmet.length > 0 && lost === undefined) return false
+    this.#openPolls--
+    if (lost === undefined) this.#result.resolve(this.#resultOf(poll))
+    else this.#onLost(lost, poll)
+    return true
+  }
+
+  #resultOf(poll: ListingPoll): ListingRoundResult {
+    const quorums = this.#parts.map((part) => quorumAnswersOf(part, poll))
+    const hints = [...this.#hints.values()].filter((answer) => answer !== null)
+    const indexOf = (key: Buffer) => {
+      if (quorums.length === 1) return 0
+      const partition = this.#context.partitionOf(keyOf(this.#request.range.bucket, key))
+      const isSplit = quorums.length === this.#ring.partitions
+      return isSplit ? partition : (replicaGroupsOf(this.#ring).indexes[partition] ?? 0)
+    }
+    return { rows: distinct(quorums.flat()), hints, quorumOf: (key) => quorums[indexOf(key)] ?? [] }
   }
 
   /** A poll cannot reach the quorum of a partition. The round fails unless another poll still may. */
@@ -251,11 +341,27 @@ export class ListingRound {
     }
   }
 
-  #message(limit: number, hintsFor: readonly string[]): ListKeysRequest {
-    const { range, withDead } = this.#request
-    const { bucket, start, reverse } = range
-    const [end, nowMs] = [range.end ?? noBytes, this.#context.clock.now()]
-    return { kind: 'listKeys', bucket, start, end, reverse, limit, nowMs, hintsFor, withDead }
+  /** Returns the request for a node that holds this share of the partitions. */
+  #message(share: number, senders: readonly string[]): ListKeysRequest {
+    const { clock, cluster } = this.#context
+    const { range, withDead, limit, deadline, valueMemory } = this.#request
+    const isCurrent = cluster.featureLevel >= listedValuesLevel
+    const wantsValues = isCurrent && valueMemory !== undefined
+    return {
+      kind: 'listKeys',
+      bucket: range.bucket,
+      start: range.start,
+      end: range.end ?? noBytes,
+      reverse: range.reverse,
+      limit: limitFor(limit, share),
+      nowMs: clock.now(),
+      hintsFor: [],
+      withDead,
+      senders: wantsValues ? senders : [],
+      objectBytes: wantsValues ? Math.ceil(share * roundObjectBytesMax) : 0,
+      // The rest of the time is for the waits in the queues, and for the keys that must be read.
+      workMs: isCurrent ? Math.ceil(deadline.leftMs / 4) : 0
+    }
   }
 
   /** Calls `done` once, never synchronously, unless the round has ended. */
@@ -276,12 +382,15 @@ export class ListingRound {
 
   /** Retries once after a ring epoch mismatch. */
   async #askPeer(node: string, message: ListKeysRequest): Promise<KeysListed | ReadFailure> {
-    const { peers } = this.#context
+    const { peers, clock } = this.#context
     if (!this.#isReachable(node)) return 'unreachable'
     for (let isRetry = false; ; isRetry = true) {
       if (this.#request.deadline.leftMs === 0) return 'timeout'
+      const sentMs = clock.monotonic()
       const outcome = await peers.ask(node, 'bulk', message, this.#request.deadline.leftMs)
       if (outcome.kind === 'keysListed') {
+        if (message.hintsFor.length === 0)
+          this.#request.latencies.observe(node, clock.monotonic() - sentMs)
         // An answer that ends outside the range would keep the listing from advancing.
         const isValid = outcome.last.length === 0 || isInRange(this.#request.range, outcome.last)
         return isValid ? outcome : 'failed'

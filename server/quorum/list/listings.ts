@@ -1,24 +1,37 @@
 import { asBuffer, equalBytes, latin1Of } from '../../../core/bytes.ts'
-import { AnnealError, notReady } from '../../../core/errors.ts'
+import { AnnealError, notReady, tryDecode } from '../../../core/errors.ts'
 import { listLimitMax, mebi } from '../../../core/limits.ts'
+import { sumOf } from '../../../core/lists.ts'
 import { getOrCreate } from '../../../core/maps.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { bucketNameOf, modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { merge } from '../../../storage/versions/merge.ts'
-import { decodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
-import { hasIntent, liveVersions, type Versions } from '../../../storage/versions/version.ts'
+import {
+  decodeForeignObject,
+  decodeObject,
+  valueBytesOf
+} from '../../../storage/versions/object-codec.ts'
+import {
+  hashObject,
+  hasIntent,
+  liveVersions,
+  type Versions
+} from '../../../storage/versions/version.ts'
 import type { KeysListed, ListedKey } from '../../peers/requests.ts'
 import { ownRequest, type RequestRecord } from '../../process/request-record.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
+import { PeerLatencies } from '../read/peer-latencies.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import type { ListingOptions, ListingRoundRequest, PageRequest } from './listing-round.ts'
 import { ListingRound, type ListingRoundResult } from './listing-round.ts'
-import { headersOf, isInRange, orderOf } from './local-scan.ts'
+import { headersOf, isInRange, type ListedRow, orderOf } from './local-scan.ts'
 
 /** A page ends once its keys have this many bytes. */
 const pageBytesMax = 4 * mebi
+/** A page with values ends before the key whose values would take it beyond this size. Its first key may be larger. */
+export const pageValueBytesMax = 8 * mebi
 
 export interface PageEntry {
   readonly key: Buffer
@@ -27,6 +40,8 @@ export interface PageEntry {
   readonly bytes: number
   /** The merged versions with empty values and without metadata. Empty without `withDead`. */
   readonly versions: Versions
+  /** What a read of the key would return. Null if the page has not brought it. See `PageRequest.valueMemory`. */
+  readonly whole: Versions | null
 }
 
 export interface KeyPage {
@@ -41,7 +56,7 @@ export interface KeyPage {
 /** A key of a round. `agreed` is its row if all replicas of the quorum have the same one, and there is no hint. */
 interface Candidate {
   readonly key: Buffer
-  readonly agreed: ListedKey | null
+  readonly agreed: ListedRow | null
   /** The rows of the quorum, if they differ. */
   readonly rows?: readonly (ListedKey | undefined)[]
 }
@@ -62,6 +77,8 @@ export class Listings {
   readonly #context: CoordinatorContext
   readonly #reads: ReadCoordinator
   readonly #consistentKeys: ResolvingReads
+  /** By the order of magnitude of a page's limit, because a long page takes longer. */
+  readonly #latencies = new Map<number, PeerLatencies>()
 
   constructor(context: CoordinatorContext, reads: ReadCoordinator, consistentKeys: ResolvingReads) {
     this.#consistentKeys = consistentKeys
@@ -84,10 +101,17 @@ export class Listings {
     const { deadline } = ownRequest(clock, request.timeoutMs)
     // Once half of its time is used up, the page starts no new work.
     const isLate = () => deadline.leftMs < request.timeoutMs / 2
-    const paging = { ...request, deadline }
+    const latencies = getOrCreate(
+      this.#latencies,
+      Math.round(Math.log10(request.limit)),
+      () => new PeerLatencies(this.#context)
+    )
+    const paging = { ...request, deadline, latencies }
     const entries: PageEntry[] = []
     let last: Buffer | null = null
     let bytes = 0
+    let valueBytes = 0
+    let hasMemory = true
     let examined = 0
     try {
       do {
@@ -95,6 +119,12 @@ export class Listings {
         const round = await this.#round({ ...paging, range, limit: request.limit - entries.length })
         const { candidates, bound, listed } = this.#merge(range, round, request.withDead)
         examined += listed
+        const brought = sumOf(candidates, ({ agreed }) =>
+          agreed && isWhole(agreed) ? agreed.valueBytes : 0
+        )
+        valueBytes += brought
+        hasMemory =
+          valueBytes < pageValueBytesMax && request.valueMemory?.tryKeep(brought) !== false
         for (let next = 0; next < candidates.length; ) {
           const some = nextCandidates(candidates, next, request.limit - entries.length)
           const found = await Promise.all(some.map((one) => this.#decide(paging, one)))
@@ -107,7 +137,7 @@ export class Listings {
         }
         if (bound === null) return { entries, last: null, examined }
         last = bound
-      } while (entries.length < request.limit && bytes < pageBytesMax && !isLate())
+      } while (entries.length < request.limit && bytes < pageBytesMax && hasMemory && !isLate())
     } catch (thrown) {
       if (last === null || AnnealError.from(thrown).code !== 'timeout') throw thrown
     }
@@ -178,7 +208,7 @@ export class Listings {
   }
 
   /** Merges the answers up to `bound`, the first of their last keys. A node may have further keys beyond its own last. */
-  #merge(range: KeyRange, { rows, hints, quorums }: ListingRoundResult, withDead: boolean) {
+  #merge(range: KeyRange, { rows, hints, quorumOf }: ListingRoundResult, withDead: boolean) {
     const order = orderOf(range)
     const answers = [...rows, ...hints]
     const ends = answers.map(({ last }) => asBuffer(last)).filter((last) => last.length > 0)
@@ -195,14 +225,13 @@ export class Listings {
     }
     const candidates: Candidate[] = []
     for (const { key, copies } of byKey.values()) {
-      const quorum = quorums[this.#context.partitionOf(keyOf(range.bucket, key))] ?? []
-      const [first, ...others] = quorum.map((answer) => copies.get(answer))
+      const [first, ...others] = quorumOf(key).map((answer) => copies.get(answer))
       const isHinted = hints.some((answer) => copies.has(answer))
       const isAgreed = !isHinted && others.every((other) => isSameRow(first, other))
       if (!isAgreed || first?.objectHash.length === 0)
         candidates.push({ key, agreed: null, rows: [first, ...others] })
       else if (first !== undefined && (first.live || withDead))
-        candidates.push({ key, agreed: first })
+        candidates.push({ key, agreed: others.find((one) => one && isWhole(one)) ?? first })
     }
     return { candidates: candidates.sort((a, b) => order(a.key, b.key)), bound, listed: byKey.size }
   }
@@ -215,7 +244,13 @@ export class Listings {
     const { range, r, sloppy, withDead, deadline } = paging
     if (agreed !== null) {
       const versions = withDead ? decodeObject(agreed.headers) : []
-      return { key, isLive: agreed.live, bytes: agreed.valueBytes, versions }
+      return {
+        key,
+        isLive: agreed.live,
+        bytes: agreed.valueBytes,
+        versions,
+        whole: wholeOf(agreed)
+      }
     }
     const terms = { r, sloppy, atLeast: null }
     const objectKey = keyOf(range.bucket, key)
@@ -230,7 +265,13 @@ export class Listings {
     const live = liveVersions(versions, this.#context.clock.now())
     if ((withDead ? versions : live).length === 0) return null
     const headers = withDead ? headersOf(versions) : []
-    return { key, isLive: live.length > 0, bytes: valueBytesOf(live), versions: headers }
+    return {
+      key,
+      isLive: live.length > 0,
+      bytes: valueBytesOf(live),
+      versions: headers,
+      whole: null
+    }
   }
 }
 
@@ -242,6 +283,17 @@ function nextCandidates(candidates: readonly Candidate[], first: number, countMa
     if (candidates[end]?.agreed === null) reads++
   }
   return candidates.slice(first, end)
+}
+
+function isWhole({ versions, object }: ListedRow): boolean {
+  return versions !== undefined || object.length > 0
+}
+
+/** Returns the versions that came with a row. A peer's object counts only if it has the hash on which the quorum agrees. */
+function wholeOf({ versions, object, objectHash }: ListedRow): Versions | null {
+  if (object.length === 0) return versions ?? null
+  const decoded = tryDecode(() => decodeForeignObject(object))
+  return decoded !== null && equalBytes(hashObject(decoded), objectHash) ? decoded : null
 }
 
 /** An expired value keeps its hash when a replica removes it, so the replicas must also agree that the key is live. */

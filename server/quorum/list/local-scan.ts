@@ -1,12 +1,14 @@
 import { compareBytes, equalBytes, noBytes } from '../../../core/bytes.ts'
-import { listLimitMax, messageBytesMax, sliceRowsMax } from '../../../core/limits.ts'
+import { listedValuesLevel } from '../../../core/feature-level.ts'
+import { kibi, listLimitMax, messageBytesMax, sliceRowsMax } from '../../../core/limits.ts'
+import { replicaGroupsOf } from '../../../ring/replica-groups.ts'
 import { allPartitions } from '../../../ring/ring.ts'
 import { unlessDamaged } from '../../../storage/rows/damage.ts'
 import { type KeyRange, scanIndex } from '../../../storage/rows/key-index.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { rowOnly, rowUncached } from '../../../storage/rows/row-loader.ts'
-import { encodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
+import { encodeObject, isLargeValue, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import { hasIntent, liveVersions, type Versions } from '../../../storage/versions/version.ts'
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/requests.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -21,6 +23,16 @@ export const servedAfterLoss = 2
 const uncountedMax = 4096
 /** The rows of a longer listing stay out of the row cache, so that an export does not evict the rows in use. */
 const cachedRowsMax = 128
+/** A larger row does not travel with a listing, and neither does one with a large value. */
+const smallRowBytesMax = 16 * kibi
+
+/** An entry of an answer. This node gives itself the `versions` of a row in the place of its `object`. */
+export interface ListedRow extends ListedKey {
+  readonly versions?: Versions
+}
+
+/** An entry, with the bytes of its row if that is small and live. */
+type DescribedRow = { readonly listed: ListedRow; readonly smallBytes: number }
 
 /**
  * Answers one round of a listing with this node's rows, tombstones included, or with its hints. A damaged row and a
@@ -37,17 +49,30 @@ export async function scanLocal(
   const range = { bucket, start, end: end.length === 0 ? null : end, reverse }
   const limit = Math.max(1, Math.min(request.limit, listLimitMax))
   if (request.hintsFor.length > 0) return listHints(context, request.hintsFor, range, limit)
-  const { standings, cluster } = context
-  const all = allPartitions(cluster.ring)
-  await Promise.all(all.flatMap((partition) => standings.startupWait(partition, peer) ?? []))
-  const markOf = (partition: number) => (standings.mayLackWrites(partition) ? servedAfterLoss : 1)
-  const served = Uint8Array.from(all, (partition) =>
-    standings.may('serve', partition, peer) ? markOf(partition) : 0
-  )
-  const { keys, last } = await listRows(context, request, range, limit, served)
+  const { standings, cluster, selfId } = context
+  const { ring } = cluster
+  const { groups } = replicaGroupsOf(ring)
+  await Promise.all(groups.flatMap(({ partition }) => standings.startupWait(partition, peer) ?? []))
+  const isSound = () =>
+    standings.isWithoutLoss &&
+    groups.every(({ partition }) => standings.standingOf(partition, peer) !== 'starting')
+  const markOf = (partition: number) =>
+    standings.may('serve', partition, peer)
+      ? standings.mayLackWrites(partition)
+        ? servedAfterLoss
+        : 1
+      : 0
+  const before = isSound() ? null : allPartitions(ring).map(markOf)
+  const markBefore = (partition: number) =>
+    before?.[partition] ?? Number(ring.holds(partition, selfId))
+  const rows = await listRows(context, request, { range, limit, peer, serves: markBefore })
+  const isShort = cluster.featureLevel >= listedValuesLevel
+  const whole = { kind: 'keysListed', ...rows, served: noBytes, servesAll: true } as const
+  if (isShort && before === null && isSound()) return whole
   // A partition may have been found to be behind during the scan.
-  for (const partition of all) if (!standings.may('serve', partition, peer)) served[partition] = 0
-  return { kind: 'keysListed', keys, last, served }
+  const served = Uint8Array.from(allPartitions(ring), (one) => markOf(one) && markBefore(one))
+  const isWhole = served.every((mark, one) => mark === 1 || !ring.replicas(one).includes(selfId))
+  return isShort && isWhole ? whole : { ...whole, served, servesAll: false }
 }
 
 /** Orders keys in the direction of a range. */
@@ -59,24 +84,33 @@ export function isInRange({ start, end }: KeyRange, key: Uint8Array): boolean {
   return compareBytes(key, start) >= 0 && (end === null || compareBytes(key, end) < 0)
 }
 
+interface Scan {
+  readonly range: KeyRange
+  readonly limit: number
+  readonly peer: string | null
+  /** Returns 0 for a partition that the answer leaves out. */
+  readonly serves: (partition: number) => number
+}
+
 async function listRows(
   context: CoordinatorContext,
   request: ListKeysRequest,
-  range: KeyRange,
-  limit: number,
-  served: Uint8Array
+  { range, limit, peer, serves }: Scan
 ): Promise<Pick<KeysListed, 'keys' | 'last'>> {
-  const { store, partitionOf } = context
+  const { store, partitionOf, clock } = context
   const needs = limit <= cachedRowsMax ? rowOnly : rowUncached
   const load = (name: Buffer) => {
     const key = keyOf(range.bucket, name)
-    if (!served[partitionOf(key)]) return null
-    return store.withRows(key, needs, () => describeRow(context, request, key))
+    if (!serves(partitionOf(key))) return null
+    return store.withRows(key, needs, () => describeRow(context, request, key, peer))
   }
-  const keys: ListedKey[] = []
-  let [counted, uncounted, bytes] = [0, 0, 0]
+  const endMs = clock.monotonic() + (request.workMs || Infinity)
+  const smallBytesMax = request.objectBytes || Infinity
+  const keys: ListedRow[] = []
+  let [counted, uncounted, bytes, smallBytes] = [0, 0, 0, 0]
   let last: Uint8Array = noBytes
   for (let rest: KeyRange | null = range; rest !== null; ) {
+    if (last.length > 0 && clock.monotonic() >= endMs) return { keys, last }
     // One more entry shows whether the range goes on. After many tombstones, more are likely.
     const slice = await scanIndex(
       store,
@@ -85,11 +119,12 @@ async function listRows(
     )
     const rows = await Promise.all(slice.keys.map(async (name) => load(name)))
     for (const [i, name] of slice.keys.entries()) {
-      const row = rows[i]
-      if (row) bytes += entryOverheadBytes + name.length + row.headers.length
-      const isFull = bytes > answerBytesMax && keys.length > 0
+      const row = rows[i]?.listed
+      if (row) bytes += entryOverheadBytes + name.length + row.headers.length + row.object.length
+      const isFull = (bytes > answerBytesMax && keys.length > 0) || smallBytes >= smallBytesMax
       if (counted === limit || uncounted === uncountedMax || isFull) return { keys, last }
       last = name
+      smallBytes += rows[i]?.smallBytes ?? 0
       if (row?.live || (row && request.withDead)) counted++
       else uncounted++
       if (row) keys.push(row)
@@ -101,23 +136,31 @@ async function listRows(
 
 /** Describes a loaded row. Returns null if the row has gone since the index was read. */
 function describeRow(
-  { store }: CoordinatorContext,
-  { nowMs, withDead }: ListKeysRequest,
-  key: ObjectKey
-): ListedKey | null {
+  { store, selfId, replicasOf }: CoordinatorContext,
+  { nowMs, withDead, senders }: ListKeysRequest,
+  key: ObjectKey,
+  peer: string | null
+): DescribedRow | null {
   const found = unlessDamaged(() => ({ row: store.read(key) }))
-  if (found === null) return undecided(key.key)
-  const { row } = found
-  if (row === null) return null
-  if (!withDead && row.versions.some(hasIntent)) return undecided(key.key)
-  const live = liveVersions(row.versions, nowMs)
-  return {
+  if (found?.row === null) return null
+  if (found === null || (!withDead && found.row.versions.some(hasIntent)))
+    return { listed: undecided(key.key), smallBytes: 0 }
+  const { versions, objectHash, objectBytes } = found.row
+  const live = liveVersions(versions, nowMs)
+  const listed = {
     key: key.key,
-    objectHash: row.objectHash,
+    objectHash,
     live: live.length > 0,
     valueBytes: valueBytesOf(live),
-    headers: withDead ? encodeObject(headersOf(row.versions), 'row') : noBytes
+    headers: withDead ? encodeObject(headersOf(versions), 'row') : noBytes,
+    object: noBytes
   }
+  if (!listed.live || objectBytes.length > smallRowBytesMax || versions.some(isLargeValue))
+    return { listed, smallBytes: 0 }
+  const smallBytes = objectBytes.length
+  if (senders.find((id) => replicasOf(key).includes(id)) !== selfId) return { listed, smallBytes }
+  const whole = peer === null ? { versions } : { object: objectBytes }
+  return { listed: { ...listed, ...whole }, smallBytes }
 }
 
 /** Returns the versions with empty values and without metadata. */
@@ -135,7 +178,7 @@ export function headersOf(versions: Versions): Versions {
 }
 
 function undecided(key: Uint8Array): ListedKey {
-  return { key, objectHash: noBytes, live: false, valueBytes: 0, headers: noBytes }
+  return { key, objectHash: noBytes, live: false, valueBytes: 0, headers: noBytes, object: noBytes }
 }
 
 /** Lists the first keys of a range that have a hint for one of the targets. */
@@ -164,7 +207,13 @@ async function listHints(
   const names = sorted.filter((name, i) => !equalBytes(name, sorted[i - 1] ?? noBytes))
   const listed = fitInListing(names.slice(0, limit), (name) => name)
   const last = names.length > listed.length ? (listed.at(-1) ?? noBytes) : noBytes
-  return { kind: 'keysListed', keys: listed.map(undecided), last, served: noBytes }
+  return {
+    kind: 'keysListed',
+    keys: listed.map(undecided),
+    last,
+    served: noBytes,
+    servesAll: false
+  }
 }
 
 /** Returns the first items whose names together fit into one answer. */

@@ -1,4 +1,5 @@
 import { except } from '../../../core/lists.ts'
+import { replicaGroupsOf } from '../../../ring/replica-groups.ts'
 import type { BucketType } from '../../../storage/rows/stored-bucket.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
@@ -29,6 +30,15 @@ export function hintHoldersOf(context: CoordinatorContext, partition: number): H
     if (holders.length > 0) found.set(replica, holders)
   }
   return found
+}
+
+/** Whether `hintHoldersOf` is empty for every partition. False means that one must ask for each. */
+export function hasNoHintHolders({ cluster, hintStore, peers }: CoordinatorContext): boolean {
+  const { ring } = cluster
+  const isEverywhere = replicaGroupsOf(ring).groups.every(
+    ({ partition }) => ring.replicas(partition).length === ring.memberIds.length
+  )
+  return isEverywhere || (hintStore.places.isEmpty && !peers.mayHaveHintHolders)
 }
 
 /**

@@ -91,7 +91,7 @@ export function planReads(context: CoordinatorContext, first: KeyRead): ReadPlan
 }
 
 /** A peer that gets a message in this tick anyway comes early, because a message costs more than several reads in it. */
-function fastestFirst(
+export function fastestFirst(
   { selfId, regionOf, peers, health }: CoordinatorContext,
   replicas: readonly string[],
   hintHolders: HintHolders

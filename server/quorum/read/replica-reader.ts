@@ -1,7 +1,6 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError, logIfBug, tryDecode } from '../../../core/errors.ts'
-import { LatencyHistogram } from '../../../core/latency-histogram.ts'
-import { getOrCreate } from '../../../core/maps.ts'
+import type { LatencyHistogram } from '../../../core/latency-histogram.ts'
 import { type Trace, traceDisk } from '../../../core/trace.ts'
 import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import { DamagedRowError } from '../../../storage/rows/damage.ts'
@@ -16,6 +15,7 @@ import type { RequestDeadline, RequestRecord } from '../../process/request-recor
 import { reservedVersions, unreservedBytes } from '../../replica/replica-service.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { readFailureOf } from '../peer-outcome.ts'
+import { PeerLatencies } from './peer-latencies.ts'
 import type { Question, ReadAnswer, VersionsAnswer } from './quorum-read.ts'
 
 /** A read of one node's row, or of the hints that it holds for the key. */
@@ -32,61 +32,26 @@ export interface NodeRead extends Pick<Question, 'node' | 'source'> {
 /** `withheld`: the node's object is large, and exceeds the reservation. */
 export type NodeAnswer = ReadAnswer | { readonly kind: 'withheld'; readonly bytes: number }
 
-const speculationPercentile = 0.99
-const speculationMinMs = 5
-const speculationMaxMs = 1000
-const latencyWindow = 2048
-const percentileEvery = 32
 const absent: VersionsAnswer = { kind: 'versions', versions: [], objectHash: hashObject([]) }
-
-/** How long the latest reads from one peer have taken. */
-class PeerLatency {
-  readonly histogram = new LatencyHistogram()
-  /** Few of these reads have taken longer. */
-  slowMs = 0
-  #replies = 0
-
-  observe(durationMs: number): void {
-    if (this.#replies++ % latencyWindow === 0) this.histogram.reset()
-    this.histogram.observe(durationMs)
-    if (this.#replies < percentileEvery || this.#replies % percentileEvery === 0) {
-      this.slowMs = this.histogram.percentileMs(speculationPercentile)
-    }
-  }
-}
 
 /** Reads a key from one node, local or remote, and measures how long each peer in this region takes. */
 export class ReplicaReader {
   readonly #context: CoordinatorContext
-  readonly #latencies = new Map<string, PeerLatency>()
+  readonly #latencies: PeerLatencies
 
   constructor(context: CoordinatorContext) {
     this.#context = context
+    this.#latencies = new PeerLatencies(context)
   }
 
   /** How long the latest reads from the peers in this region have taken. */
   get latency(): LatencyHistogram {
-    const all = new LatencyHistogram()
-    for (const { histogram } of this.#latencies.values()) all.add(histogram)
-    return all
+    return this.#latencies.histogram
   }
 
-  /**
-   * How long a read waits for the replicas that it has asked, before it asks one more. That follows the fastest replica of the
-   * key. Otherwise the answers of a slow replica would raise the delay until no read passes it by.
-   */
+  /** See `PeerLatencies.speculationDelayMs`. */
   speculationDelayMs(key: ObjectKey, asked: readonly string[]): number {
-    const { peers, cluster, replicasOf } = this.#context
-    let farMs = 0
-    for (const id of asked) {
-      if (cluster.isFar(id)) farMs = Math.max(farMs, peers.roundTripTo(id).boundMs)
-    }
-    let fastestMs: number | null = null
-    for (const id of replicasOf(key)) {
-      const slowMs = this.#latencies.get(id)?.slowMs
-      if (slowMs !== undefined) fastestMs = Math.min(fastestMs ?? slowMs, slowMs)
-    }
-    return farMs + Math.min(speculationMaxMs, Math.max(speculationMinMs, 2 * (fastestMs ?? 0)))
+    return this.#latencies.speculationDelayMs(this.#context.replicasOf(key), asked)
   }
 
   /** Reads from this node. It answers at once from the cache, and otherwise waits for the disk without a limit. It never fails. */
@@ -107,7 +72,7 @@ export class ReplicaReader {
 
   /** Reads from a peer. It calls back once, by the deadline, and possibly before it returns. */
   readPeer(read: NodeRead, onAnswer: (answer: NodeAnswer) => void): void {
-    const { peers, cluster, clock } = this.#context
+    const { peers, clock } = this.#context
     const { node, own, reservedBytes, trace } = read
     const sentMs = clock.monotonic()
     const leftMs = read.deadline.atMs - sentMs
@@ -122,11 +87,8 @@ export class ReplicaReader {
       waitMs: isLarge ? peerWaitMs(leftMs) : 0
     } as const
     const onOutcome = (outcome: Outcome<'read'>) => {
-      const isUsual = outcome.kind === 'readReply' && !isLarge && !cluster.isFar(node)
-      if (isUsual)
-        getOrCreate(this.#latencies, node, () => new PeerLatency()).observe(
-          clock.monotonic() - sentMs
-        )
+      if (outcome.kind === 'readReply' && !isLarge)
+        this.#latencies.observe(node, clock.monotonic() - sentMs)
       onAnswer(toAnswer(outcome, own))
     }
     // A large object would block the small channel.

@@ -189,7 +189,14 @@ describe('tombstones in a simulated cluster', () => {
       lastStatus = answer.status
       if (answer.status === 'fulfilled') for (const key of answer.value.keys) listed.add(key)
       const how = { limit: 10, nowMs: cluster.nodeAt(0).clock.now(), hintsFor: [], withDead: false }
-      const ask = { kind: 'listKeys', ...range, ...how } as const
+      const ask = {
+        kind: 'listKeys',
+        ...range,
+        ...how,
+        senders: [],
+        objectBytes: 0,
+        workMs: 0
+      } as const
       const outcome = await cluster.settle(cluster.nodeAt(0).peers.ask('n3', 'bulk', ask, 2000))
       for (const { key, live } of outcome.kind === 'keysListed' ? outcome.keys : []) {
         if (live) listed.add(`${key} to a peer`)

@@ -306,7 +306,10 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       limit: uint32,
       nowMs: fc.double({ min: 0, max: 1e15 }),
       hintsFor: fc.array(text, { maxLength: 3 }),
-      withDead: bool
+      withDead: bool,
+      senders: fc.array(text, { maxLength: 3 }),
+      objectBytes: uint32,
+      workMs: uint32
     },
     plain
   ),
@@ -315,7 +318,14 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       kind: kind('keysListed'),
       keys: fc.array(
         fc.record(
-          { key: bytes, objectHash: bytes, live: bool, valueBytes: uint32, headers: bytes },
+          {
+            key: bytes,
+            objectHash: bytes,
+            live: bool,
+            valueBytes: uint32,
+            headers: bytes,
+            object: bytes
+          },
           plain
         ),
         {
@@ -323,7 +333,8 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
         }
       ),
       last: bytes,
-      served: bytes
+      served: bytes,
+      servesAll: bool
     },
     plain
   ),

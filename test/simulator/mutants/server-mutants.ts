@@ -453,6 +453,19 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
+    name: 'listed-value-not-compared',
+    rule: 'A page shows a row only if the replicas of its quorum have the same one.',
+    caughtBy: ['listing'],
+    situation: laggingReplicas,
+    edits: [
+      {
+        file: 'server/quorum/list/listings.ts',
+        find: 'a.live === b.live && equalBytes(a.objectHash, b.objectHash)',
+        replace: 'a.live === b.live'
+      }
+    ]
+  },
+  {
     name: 'matched-version-kept',
     rule: 'A conditional write supersedes the version that it matched.',
     caughtBy: ['read'],

@@ -2,13 +2,14 @@ import { AnnealError } from '../../../core/errors.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { decodeListingCursor, encodeListingCursor } from '../../../server/quorum/list/cursor.ts'
+import { liveVersions } from '../../../storage/versions/version.ts'
 import { type ListedPage, listPage } from '../../support/list-page.ts'
-import type { KeyHistory } from '../checks/key-history.ts'
+import type { KeyHistory, WriteId } from '../checks/key-history.ts'
 import type { LayoutHistory, RequestLayouts } from '../checks/layout-history.ts'
 import type { ReadQuorum } from '../checks/quorum-overlap.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { ReplicaPlacement } from './replica-placement.ts'
-import { bucket } from './written-values.ts'
+import { bucket, idOf } from './written-values.ts'
 
 export interface ListerOptions {
   readonly random: SeededRandom
@@ -43,6 +44,8 @@ interface Request {
 }
 
 interface Page extends ListedPage {
+  /** The writes that the page has shown with its keys. */
+  readonly shown: ReadonlyMap<string, WriteId[]>
   readonly reachesAll: boolean
   readonly layouts: RequestLayouts
 }
@@ -99,7 +102,12 @@ export class Lister {
         (last.last === null || !precedes(request, String(last.last), name))
       if (namedMs === undefined && !isCovered) continue
       const observed = { ...heard, invokedMs: namedMs ?? startedMs }
-      for (const detail of history.judgeListing(namedMs !== undefined, observed, n)) {
+      const shown = pages.map((page) => page.shown.get(name)).find((ids) => ids !== undefined)
+      const wrong = [
+        ...history.judgeListing(namedMs !== undefined, observed, n),
+        ...(shown === undefined ? [] : history.judge({ ...observed, shown }, n))
+      ]
+      for (const detail of wrong) {
         violation('listing', `with r=${r}, begun at ${startedMs} ms: ${name} ${detail}`, history)
       }
     }
@@ -135,10 +143,24 @@ export class Lister {
     const hasReachedAll = watchOthers(node)
     const layouts = this.#options.layouts.watch(node)
     try {
-      const asked = listPage(node, bucket, { ...request, after, limit, timeoutMs })
-      const { keys, last } = await answerOf(node, asked, timeoutMs)
+      const asked = listPage(node, bucket, {
+        ...request,
+        after,
+        limit,
+        timeoutMs,
+        values: limit % 4 > 0
+      })
+      const { keys, last, brought = [] } = await answerOf(node, asked, timeoutMs)
       if (keys.length > limit) violation('listing', `${node.id} lists more than ${limit} keys`)
-      const page = { keys, last, reachesAll: hasReachedAll(), layouts: layouts() }
+      const shown = new Map<string, WriteId[]>()
+      for (const [key, versions] of brought) {
+        const live = liveVersions(versions, node.clock.now())
+        shown.set(
+          key,
+          live.map(({ value }) => idOf(value ?? new Uint8Array()))
+        )
+      }
+      const page = { keys, last, shown, reachesAll: hasReachedAll(), layouts: layouts() }
       if (last === null) return page
       if (after !== null && !precedes(request, String(after), String(last)))
         violation('listing', `the cursor of ${node.id} does not advance`)

@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { noBytes } from '../../../../core/bytes.ts'
+import { pause } from '../../../../core/waiting.ts'
 import type { Outcome, Request } from '../../../../server/peers/requests.ts'
 import { keyOf } from '../../../../storage/rows/object-key.ts'
+import { illnesses } from '../../../simulator/faults/illnesses.ts'
 import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
 import { loadAndPut, loaded, writeOf } from '../../../storage/open-store.ts'
 import { type ListedPage, listPage, type PageQuery } from '../../../support/list-page.ts'
@@ -112,6 +114,9 @@ describe('a listing in a simulated cluster', () => {
     const range = { bucket, start: noBytes, end: noBytes, reverse: false }
     const hints = await ask({
       kind: 'listKeys',
+      senders: [],
+      objectBytes: 0,
+      workMs: 0,
       ...range,
       limit: 1000,
       nowMs: 0,
@@ -286,6 +291,74 @@ describe('a listing in a simulated cluster', () => {
     )
     assert.deepEqual(requests.map(({ arguments: [id] }) => id).sort(), ['n2', 'n3', 'n4', 'n5'])
     assert.ok(loaded.callCount() <= query.limit + 1)
+    await stop(cluster)
+  })
+
+  it('brings only the small values on which the quorum agrees, and none below feature level 3', async () => {
+    for (const [level, expected] of [
+      [3, ['agreed']],
+      [2, []]
+    ] as const) {
+      const all = [...settings, `cluster.maxFeatureLevel=${level}`]
+      const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings: all })
+      assert.equal(await cluster.start(), true)
+      await write(cluster, ['agreed', 'differs'])
+      await lose(cluster, 1, ['differs'])
+      const large = {
+        contentType: 'text/plain',
+        meta: [],
+        w: 'all',
+        value: Buffer.alloc(5000)
+      } as const
+      await cluster.settle(cluster.nodeAt(0).data.put('bucket', 'large', large))
+      const query = { values: true, r: 'all' } as const
+      const { keys, brought = new Map() } = await cluster.settle(
+        listPage(cluster.nodeAt(0), 'bucket', query)
+      )
+      assert.deepEqual([keys, [...brought.keys()]], [['agreed', 'differs', 'large'], expected])
+      await stop(cluster)
+    }
+  })
+
+  it('returns a short page if the replicas cannot scan the whole in time', async (t) => {
+    const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings })
+    assert.equal(await cluster.start(), true)
+    const keys = Array.from({ length: 1500 }, (_, i) => `key ${1000 + i}`)
+    await write(cluster, keys)
+    for (const { store } of [0, 1, 2].map((index) => cluster.nodeAt(index))) {
+      const scan = store.scanReadableSystemRows.bind(store)
+      const slowScan: typeof scan = (range, limit) =>
+        pause(cluster.time.timers, 100).then(() => scan(range, limit))
+      t.mock.method(store, 'scanReadableSystemRows', slowScan)
+    }
+    const page = await cluster.settle(
+      listPage(cluster.nodeAt(0), 'bucket', { limit: 2000, timeoutMs: 500 })
+    )
+    assert.ok(page.keys.length > 0 && page.last !== null)
+    assert.deepEqual(page.keys, keys.slice(0, page.keys.length))
+    await stop(cluster)
+  })
+
+  it('passes a slow replica by, and stops asking it', async (t) => {
+    const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings })
+    assert.equal(await cluster.start(), true)
+    await write(cluster, ['a', 'b'])
+    const list = () => cluster.settle(listPage(cluster.nodeAt(0), 'bucket', { values: true }))
+    for (let i = 0; i < 10; i++) await list()
+    const cure = illnesses['has a slow link'].begin(cluster, cluster.nodes[1] ?? assert.fail())
+    for (let i = 0; i < 100; i++) {
+      const startMs = cluster.time.nowMs
+      assert.equal((await list()).brought?.size, 2)
+      assert.ok(cluster.time.nowMs - startMs < 100, 'no page waits for the slow replica')
+      await cluster.time.advance(100)
+    }
+    const asked = t.mock.method(cluster.nodeAt(0).peers, 'ask').mock
+    await list()
+    assert.equal(
+      asked.calls.find(({ arguments: [, , { kind }] }) => kind === 'listKeys')?.arguments[0],
+      'n3'
+    )
+    cure()
     await stop(cluster)
   })
 
