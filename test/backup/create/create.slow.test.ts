@@ -258,7 +258,8 @@ test('one node runs each scheduled backup, and every node knows its age', async 
       backup.jobs.all.map(({ state }) => `${id} ${state}`)
     )
   const runOne = async (expected: readonly string[]) => {
-    await cluster.until('a backup starts', () => runs().some((run) => run.endsWith('running')))
+    // The schedule reads the real target before it starts a job.
+    await runUntil(cluster, () => runs().length > 0)
     await runUntil(cluster, () => runs().every((run) => !run.endsWith('running')))
     await cluster.sim.time.advance(30_000)
     assert.deepEqual(runs(), expected)
