@@ -111,6 +111,8 @@ export const collectionMembersMax = 50_000
 
 /** The most keys in one page of a listing. */
 export const listLimitMax = 10_000
+/** A page with values ends before the key whose values would take it beyond this size. Its first key may be larger. */
+export const pageValueBytesMax = 8 * mebi
 
 /** The most operations in one patch of a document. */
 export const patchOperationsMax = 1000

@@ -1,7 +1,7 @@
 import { setImmediate as nextTick } from 'node:timers/promises'
 import type { AnnealClient, ListedItem, ListOptions } from '../../client/index.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
-import { CliExit, exitFor, failedExit } from '../common/exit.ts'
+import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
 import { showCount } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
 import { clearLine, notify } from '../common/terminal.ts'
@@ -33,9 +33,11 @@ async function exportBucket(
   { client, options, terminal }: Invocation<ListOptions>,
   bucket: string
 ) {
+  const { prefix, start, end, r } = options
+  if (start && end && Buffer.from(start).compare(Buffer.from(end)) > 0)
+    throw usageExit('--start comes after --end, so the range has no keys')
   const { type } = await firstCall(() => client.bucket(bucket))
   // The values come with the listing, whose cursor fails after a drop. Separate reads would take a drop for deletes.
-  const { prefix, start, end, r } = options
   const listing = { prefix, start, end, r, values: true, state: true }
   // Lines of keys on the same terminal would tear the progress apart.
   const showsProgress = terminal.stderrIsInteractive && !terminal.isInteractive

@@ -330,7 +330,9 @@ export class Ticket implements Trace, RequestRecord {
   async #awaitTurn(turns: 'scans' | 'batches'): Promise<void> {
     const { requestTimeoutMs } = this.#gateway.environment.config.http
     const isChosen = this.deadline.origin === 'chosen'
-    const waitMs = Math.min(requestTimeoutMs, isChosen ? this.deadline.leftMs : Infinity)
+    // A scan that got its turn just before its deadline could only time out.
+    const share = turns === 'scans' ? 1 / 2 : 1
+    const waitMs = Math.min(requestTimeoutMs, isChosen ? share * this.deadline.leftMs : Infinity)
     this.#turn = this.#gateway[turns].hold(this.party)
     const hasTurn = await this.#turn.reserve(1, waitMs)
     if (!hasTurn || !this.caller.isConnected) throw overloaded(`too many ${turns} are in progress`)

@@ -45,14 +45,10 @@ export class RequestDeadline {
     return new RequestDeadline(this.#clock, this.#clock.monotonic(), this.timeoutMs, this.origin)
   }
 
-  /** Returns the deadline of a first step that must leave half of the time to the next. */
+  /** Returns the deadline of a first step that must leave half of the remaining time to the next. */
   halved(): RequestDeadline {
-    return new RequestDeadline(
-      this.#clock,
-      this.startedMs,
-      Math.ceil(this.timeoutMs / 2),
-      this.origin
-    )
+    const timeoutMs = this.timeoutMs - Math.floor(this.leftMs / 2)
+    return new RequestDeadline(this.#clock, this.startedMs, timeoutMs, this.origin)
   }
 
   /** Returns a deadline that is `extraMs` later, unless the caller has chosen the timeout. */

@@ -1,6 +1,6 @@
 import { asBuffer, equalBytes, latin1Of } from '../../../core/bytes.ts'
 import { AnnealError, notReady, tryDecode } from '../../../core/errors.ts'
-import { listLimitMax, mebi } from '../../../core/limits.ts'
+import { listLimitMax, mebi, pageValueBytesMax } from '../../../core/limits.ts'
 import { sumOf } from '../../../core/lists.ts'
 import { getOrCreate } from '../../../core/maps.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
@@ -30,8 +30,6 @@ import { headersOf, isInRange, type ListedRow, orderOf } from './local-scan.ts'
 
 /** A page ends once its keys have this many bytes. */
 const pageBytesMax = 4 * mebi
-/** A page with values ends before the key whose values would take it beyond this size. Its first key may be larger. */
-export const pageValueBytesMax = 8 * mebi
 
 export interface PageEntry {
   readonly key: Buffer

@@ -43,6 +43,7 @@ test('an export keeps its range on every page, and counts its keys on a terminal
     'anneal: exported 3 keys of b\n'
   ])
   assert.equal((await run(args)).stderr, 'anneal: exported 3 keys of b\n')
+  assert.equal((await run([...args, '--start', 'g'])).exitCode, 2)
 })
 
 test('an empty export says so if the cluster does not know its bucket', async (t) => {
