@@ -29,6 +29,9 @@ export function refuseUnknownRoutes(app: FastifyInstance): void {
       .sort()
       .join(', ')
     reply.raw.setHeader('allow', allow)
-    done(new AnnealError('method_not_allowed', `${shown} does not take ${method}: use ${allow}`))
+    const advice = /^\/kv\/(?!batch$)[^/]+$/.test(path)
+      ? `a path needs a bucket and a key, as in ${shown}/my-key; GET lists the keys of the bucket`
+      : `use ${allow}`
+    done(new AnnealError('method_not_allowed', `${shown} does not take ${method}: ${advice}`))
   })
 }

@@ -247,6 +247,8 @@ test('an unknown path gets 404, and a wrong method 405 with Allow', async () => 
     expectProblem(answer, 405, 'method_not_allowed')
     assert.equal(answer.headers['allow'], allow, `${method} ${path}`)
   }
+  const keyless = await send(n1, 'PUT', '/kv/foo', { body: 'x' })
+  assert.match(String(keyless.body), /a path needs a bucket and a key/)
 })
 
 test('every response has a Request-Id, taken from the request if it is safe to log', async () => {
