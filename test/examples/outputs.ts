@@ -10,6 +10,7 @@ export const outputs: Readonly<Record<string, RegExp>> = {
   'rate-limit': /^10 of 30 requests were allowed\n$/,
   cart: /^the cart has \[ \{ item: 'tea', quantity: 2 \} \]\n$/,
   'merging-cart': /^the cart has \{ tea: 3 \}\n$/,
+  'sibling-cart': /^the cart has \[ 'jam', 'tea' \]\n$/,
   'last-orders': /^the last three orders: jam, bread, tea\n$/,
   'feature-flags': /^(new-checkout is off\n)+new-checkout is on\n$/,
   'drop-tenant': /^the tenant has 50 keys\nafter the drop it has 0\n$/
