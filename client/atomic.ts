@@ -297,6 +297,15 @@ function limitsOf(options: CommitOptions): Limits {
   return { deadlineMs: performance.now() + retryForMs, signal }
 }
 
+/** Refuses more keys than one snapshot can have. */
+export function checkFitsSnapshot(keys: readonly string[]): void {
+  const { size } = new Set(keys)
+  if (size <= keysMax) return
+  throw AnnealClientError.misused(
+    `${size} keys are too many for one snapshot: read at most ${keysMax}, read them in a transaction, or pass snapshot: false`
+  )
+}
+
 function groupsOf<Item>(items: readonly Item[]): Item[][] {
   const length = Math.ceil(items.length / keysMax)
   return Array.from({ length }, (_, index) => items.slice(index * keysMax, (index + 1) * keysMax))

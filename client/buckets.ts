@@ -1,6 +1,12 @@
 /** Typed handles of buckets. Each has the methods that suit its type of bucket, and stores its values as JSON. */
 
-import { type AtomicBucket, AtomicWrite, type CommitOptions, Transaction } from './atomic.ts'
+import {
+  type AtomicBucket,
+  AtomicWrite,
+  type CommitOptions,
+  checkFitsSnapshot,
+  Transaction
+} from './atomic.ts'
 import type { Backoff } from './backoff.ts'
 import { AnnealClientError, hasCode } from './client-error.ts'
 import { callOptions, rangeOptions } from './data-calls.ts'
@@ -152,6 +158,8 @@ export interface HandleParts {
   readonly name: string
   /** Resolves once the bucket has the type of the handle. It returns the same promise again, unless that is named as `outdated`. */
   readonly ensureType: (type: BucketProperties['type'], outdated?: Promise<void>) => Promise<void>
+  /** Notes that a write has shown the bucket to have this type. */
+  readonly noteType: (type: BucketProperties['type']) => void
   /** Asks whether the bucket is as a new one: empty, and of the default type instead of this one. Errors: `wrong_type` for any other type. */
   readonly isUntyped: (type: BucketProperties['type']) => Promise<boolean>
   /** Like `isUntyped`, but the client asks only once. With `mayHaveKeys`, it asks again if the bucket had no type then. */
@@ -194,7 +202,7 @@ abstract class Bucket<T, E extends Entry<T>> {
     checkKeys([key])
     checkOptions(options, ...getOptions)
     const read = await this.client.get(this.name, key, options)
-    await this.parts.checkType(this.type, read.kind !== 'missing')
+    await this.parts.checkType(this.type, read.kind !== 'missing').catch(onlyTransient)
     if (read.kind === 'missing') return null
     const [first, ...others] = read.kind === 'value' ? [read] : read.siblings
     return first ? this.entryOf({ key, context: read.context, siblings: [first, ...others] }) : null
@@ -212,11 +220,11 @@ abstract class Bucket<T, E extends Entry<T>> {
     return this.remove(key, options)
   }
 
-  /** Yields the entries of a range, in the order of their keys. It skips a value that is not JSON or fails the schema. */
+  /** Yields the entries of a range, in the order of their keys. Errors: `invalid_value`, unless `onInvalid` handles it. */
   async *list(options: ListEntriesOptions = {}): AsyncGenerator<E, void> {
     checkOptions(options, 'onInvalid', ...rangeOptions, ...callOptions)
-    await this.parts.checkType(this.type, true)
-    let { onInvalid, ...range } = options
+    await this.parts.checkType(this.type, true).catch(onlyTransient)
+    let { onInvalid = rethrow, ...range } = options
     for (;;) {
       let skipped = 0
       let last = ''
@@ -292,11 +300,15 @@ abstract class Bucket<T, E extends Entry<T>> {
   /** Runs a write that the cluster refuses in a bucket of another type. After a drop, it gives the bucket its type again, and writes once more. */
   protected async write<Result>(attempt: () => Promise<Result>): Promise<Result> {
     const ready = this.parts.ensureType(this.type)
-    await ready
+    // Setting a type needs a majority. The bucket may have it already, and otherwise the cluster refuses the write.
+    const failure = await ready.then(() => null, onlyTransient)
     try {
-      return await attempt()
+      const result = await attempt()
+      if (failure !== null) this.parts.noteType(this.type)
+      return result
     } catch (thrown) {
       if (!hasCode(thrown, 'wrong_type') || !('bucketType' in thrown.problem)) throw thrown
+      if (failure !== null) throw failure
       await this.parts.ensureType(this.type, ready)
       return attempt()
     }
@@ -457,16 +469,18 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
   }
 
   /**
-   * Reads up to 16 keys at one instant. The results are in the order of the keys. More keys are read in groups of 16, each at
-   * its own instant, so the whole is then no snapshot. Errors: `conflict` if the keys could not be read together in time.
+   * Reads up to 16 keys at one instant. The results are in the order of the keys. More keys need `snapshot: false`, and are read
+   * in groups of 16, each at its own instant. Errors: `conflict` if the keys could not be read together in time.
    */
   override async getMany(
     keys: readonly string[],
-    options: CallOptions = {}
+    options: CallOptions & { readonly snapshot?: boolean | undefined } = {}
   ): Promise<(RevisedEntry<T> | null)[]> {
     checkKeys(keys)
-    checkOptions(options, ...callOptions)
-    const found = await Transaction.readInGroups(this.#atomicBucket, keys, options)
+    checkOptions(options, ...callOptions, 'snapshot')
+    const { snapshot = true, ...rest } = options
+    if (snapshot) checkFitsSnapshot(keys)
+    const found = await Transaction.readInGroups(this.#atomicBucket, keys, rest)
     return Promise.all(
       found.map(([key, only]) => only && this.entryOf({ key, context: '', siblings: [only] }))
     )
@@ -610,7 +624,11 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
    * Stores a value in place of the entry `replacing`, which an earlier read has returned. Without that entry, the write has
    * seen no value, so the resolver merges it with the present ones.
    */
-  async put(key: string, value: T, options: WriteOptions & Replacing<T> = {}): Promise<void> {
+  async put(
+    key: string,
+    value: T,
+    options: WriteOptions & Replacing<T> & Pick<DeleteOptions, 'w'> = {}
+  ): Promise<void> {
     checkOptions(options, ...writeOptions, 'replacing')
     checkKeys([key])
     // The resolver could hide a part of the value that JSON would change.
@@ -624,7 +642,8 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
     }
     const merged = async (values: readonly Sibling[]) =>
       values.length === 0 ? value : this.#resolve([...(await this.#decodeAll(key, values)), value])
-    await this.change(key, merged, this.withTtl(rest))
+    // The read needs no more replicas than the write. A value that it misses stays as a sibling.
+    await this.change(key, merged, this.withTtl({ ...rest, r: rest.w }))
   }
 
   /** Deletes the entry `replacing`, and spares the writes that it has not seen. Without that entry, it deletes all present values. */
@@ -660,6 +679,16 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
     )
     return Promise.all(oldestFirst.map((sibling) => this.decode(key, sibling.text())))
   }
+}
+
+/** Returns a transient error, and throws any other. */
+function onlyTransient(thrown: unknown): AnnealClientError {
+  if (thrown instanceof AnnealClientError && thrown.isTransient) return thrown
+  throw thrown
+}
+
+function rethrow(_key: string, error: AnnealClientError): never {
+  throw error
 }
 
 /** Resolves with undefined in place of an invalid value, which it reports. */

@@ -155,8 +155,19 @@ export class AnnealClient extends DataClient {
       done.catch(() => this.#typeChecks.delete(id))
       await done
     }
+    const noteType: HandleParts['noteType'] = (type) =>
+      this.#types.set(name, { type, done: Promise.resolve() })
     const backoff = this.#backoff
-    return { client: this, caller: this.caller, backoff, name, ensureType, isUntyped, checkType }
+    return {
+      client: this,
+      caller: this.caller,
+      backoff,
+      name,
+      ensureType,
+      noteType,
+      isUntyped,
+      checkType
+    }
   }
 
   async #isUntyped(bucket: string, type: BucketProperties['type']): Promise<boolean> {
@@ -184,8 +195,8 @@ export class AnnealClient extends DataClient {
   }
 
   /**
-   * Reads a key, passes its values to `merge`, and writes the result in their place. It retries transient errors, and
-   * never applies a change twice. Updates of one key by this client run in order. The key keeps its content type and its
+   * Reads a key, passes its values to `merge`, and writes the result in their place. It retries transient errors for ten
+   * seconds, and never applies a change twice. Updates of one key by this client run in order. The key keeps its content type and its
    * expiry, unless the options name others.
    *
    * In a consistent bucket it is a compare-and-set, and starts again if another client was first. If the outcome of its write

@@ -33,7 +33,7 @@ export interface UpdateOptions
     Omit<PutOptions, 'ifMatch' | 'ifNoneMatch' | 'keepTtl'> {
   /** The time to live if the key has no value, and `ttlSeconds` is not given. Default: the bucket's `ttl`. */
   readonly ttlSecondsIfNew?: number | undefined
-  /** No further attempt starts after this time. Default: two minutes. */
+  /** No further attempt starts after this time. Default: two minutes. Other errors than lost races end the update after ten seconds. */
   readonly retryForMs?: number | undefined
 }
 
@@ -45,6 +45,8 @@ export interface UpdateResult extends WriteResult {
 
 const firstPauseMs = 50
 const longestPauseMs = 1000
+/** This is long enough for a failover, but does not block the caller for a whole outage. */
+const outageMsMax = 10_000
 
 /**
  * Runs one update, and retries only while nothing can have been stored. After an unknown outcome, a second write could
@@ -71,13 +73,17 @@ export async function runUpdate(
     ...shared
   } = options
   let failures = 0
+  let outageEndsMs = Infinity
   /** Pauses and returns the next step, or rethrows an error that ends the update. */
   const pauseAfter = async (thrown: unknown): Promise<'read' | 'repeat'> => {
     if (!(thrown instanceof AnnealClientError) || thrown.mayBeApplied) throw thrown
     const hasLost = ['precondition_failed', 'conflict'].includes(thrown.code)
     const needsRead = hasLost || ['too_many_siblings', 'stale'].includes(thrown.code)
     if (!(needsRead || thrown.isTransient)) throw thrown
-    if (performance.now() >= deadlineMs) throw hasLost ? keptLosing(thrown, key) : thrown
+    const nowMs = performance.now()
+    outageEndsMs = needsRead ? Infinity : Math.min(outageEndsMs, nowMs + outageMsMax)
+    if (nowMs >= Math.min(deadlineMs, outageEndsMs))
+      throw hasLost ? keptLosing(thrown, key) : thrown
     const pauseMsMax = Math.min(longestPauseMs, firstPauseMs * 2 ** failures++)
     // An abort ends the wait early, and the next call reports it.
     await sleep(Math.random() * pauseMsMax, options.signal)

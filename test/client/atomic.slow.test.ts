@@ -144,8 +144,9 @@ test('a check takes the result of a get that has found nothing', async () => {
 test('getMany returns the entries of get, also for repeated keys and for more than 16', async () => {
   const bucket = await bucketWith('many', { 1: 1, 18: 18 })
   const keys = ['18', ...Array.from({ length: 20 }, (_, index) => `${index}`)]
+  await assert.rejects(bucket.getMany(keys), /20 keys are too many for one snapshot/)
   assert.deepEqual(
-    await bucket.getMany(keys),
+    await bucket.getMany(keys, { snapshot: false }),
     await Promise.all(keys.map((key) => bucket.get(key)))
   )
   assert.deepEqual(await bucket.getMany([]), [])

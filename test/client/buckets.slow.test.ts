@@ -235,6 +235,7 @@ test('a listing skips invalid values, reports them, and still fills its limit', 
     for await (const { key } of mixed.list({ ...range, onInvalid })) seen.push(key)
     assert.equal(seen.join(' '), expected)
   }
+  await assert.rejects(mixed.list().next(), { code: 'invalid_value' })
 })
 
 test('disposing of a lock releases it', async () => {

@@ -135,6 +135,7 @@ const tables: [object, Rows][] = [
       put,
       update,
       create: put,
+      getMany: [['k'], { ...timed, snapshot: false }],
       increment: ['k', { ...expiring, by: 1 }],
       touch: ['k', expiring],
       lock: ['k', lease],

@@ -76,6 +76,35 @@ test('update gives up after a lasting error, or when its time is over', async (t
   })
 })
 
+test('an outage ends an update after ten seconds, and lost races do not', async (t) => {
+  const { client, node } = await startNode(t, [
+    ...Array(3).fill('too_many_siblings'),
+    ...Array(20).fill('not_ready')
+  ])
+  // Each write takes six seconds.
+  const writes = () => node.requests.filter(({ method }) => method === 'PUT').length
+  t.mock.method(performance, 'now', () => 6000 * writes())
+  await assert.rejects(client.update('b', 'k', plusOne), { code: 'not_ready' })
+  assert.equal(writes(), 6)
+})
+
+test('a new handle writes although no majority can confirm the type, unless the type is another', async (t) => {
+  const node = await startFakeNode(t, ({ method, url }, response) => {
+    if (method === 'PATCH') return sendProblem(response, 503, 'quorum_unavailable')
+    if (url.startsWith('/kv/typed/'))
+      return response.writeHead(204, { 'causal-context': 'c' }).end()
+    return response
+      .writeHead(409)
+      .end(JSON.stringify({ code: 'wrong_type', bucketType: 'siblings' }))
+  })
+  const client = new AnnealClient({ nodes: [node.url], ringAware: false })
+  await client.lwwBucket('typed').put('k', 1)
+  const before = node.requests.length
+  await client.lwwBucket('typed').put('k', 2)
+  assert.equal(node.requests.length, before + 1, 'the first write has shown the type')
+  await assert.rejects(client.lwwBucket('untyped').put('k', 1), { code: 'quorum_unavailable' })
+})
+
 test('updates of one key take turns, and one that throws writes nothing', async (t) => {
   const { client, node } = await startNode(t, [])
   const failing = () => Promise.reject(new Error('no'))

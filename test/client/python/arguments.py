@@ -31,7 +31,7 @@ WRONG = {
         ("start end", [True, 1.5, b"k"]),
         ("ttl ttl_if_new by limit max_keys max_bytes r w", WHOLE),
         ("timeout server_timeout retry_for wait", SECONDS),
-        ("sloppy keep_ttl reverse values initial auto_renew ring_aware", FLAG),
+        ("sloppy keep_ttl reverse values initial auto_renew ring_aware snapshot", FLAG),
         ("merge updater parse resolve on_retry on_invalid", FUNCTION),
         ("function client replacing entries nodes ca_file cert_file key_file", [5, {"key": "k"}]),
         ("type bucket_type", ["Consistent", 5]),

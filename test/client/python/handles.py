@@ -142,7 +142,14 @@ for key in "acf":
 skipped = []
 listed = mixed.entries(limit=2, on_invalid=lambda key, _: skipped.append(key))
 assert ([entry.key for entry in listed], skipped) == (["b", "d"], ["a", "c"])
-assert [entry.key for entry in mixed.entries(limit=3, reverse=True, start="c")] == ["e", "d"]
+listed = mixed.entries(limit=3, reverse=True, start="c", on_invalid=lambda *_: None)
+assert [entry.key for entry in listed] == ["e", "d"]
+with pytest.raises(InvalidRequestError, match="key .a. .* is invalid"):
+    list(mixed.entries())
+many = [str(index) for index in range(17)]
+with pytest.raises(InvalidRequestError, match="snapshot=False"):
+    consistent.get_many(many)
+assert consistent.get_many(many, snapshot=False) == [None] * 17
 
 # A mirror leaves an invalid value out, and reports it once.
 skipped.clear()

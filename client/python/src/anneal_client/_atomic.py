@@ -167,14 +167,17 @@ class Attempts:
         )
 
 
-def get_many(bucket: Typed[V], keys: Iterable[str]) -> Steps[list[Entry[V] | None]]:
+def get_many(bucket: Typed[V], keys: Iterable[str], *, snapshot: bool = True) -> Steps[list[Entry[V] | None]]:
     """Reads several keys. The results are in the order of the keys.
 
-    In a consistent bucket, up to 16 different keys are a snapshot. More keys are none, so read them in a
-    `transaction` if you need one.
+    In a consistent bucket, up to 16 different keys are a snapshot. More keys raise InvalidRequestError,
+    unless `snapshot` is False.
     """
     listed = list(keys)
     different = list(dict.fromkeys(listed))
+    if bucket.type == "consistent" and snapshot and len(different) > _KEYS_MAX:
+        advice = f"read at most {_KEYS_MAX}, read them in a transaction, or pass snapshot=False"
+        raise invalid(f"{len(different)} keys are too many for one snapshot: {advice}")
     if bucket.type == "consistent" and 1 < len(different) <= _KEYS_MAX:
         reads = yield from Attempts(bucket, _SNAPSHOT_SECONDS).snapshot(different)
         return [None if read is None else bucket.entry_of(read) for read in map(reads.get, listed)]

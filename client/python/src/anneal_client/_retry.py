@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import inspect
+import math
 import random
 import time
 from collections.abc import Awaitable, Callable
@@ -14,6 +15,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 RETRY_SECONDS = 120
 """The default time limit of an update, an atomic write and a transaction."""
 _REPEAT_SECONDS = 30
+_OUTAGE_SECONDS = 10
 _FIRST_PAUSE_SECONDS = 0.05
 _LONGEST_PAUSE_SECONDS = 1.0
 _ATTEMPTS_REMEMBERED = 24
@@ -41,6 +43,20 @@ class Retries:
             fields = (error.code, error.detail, error.status, error.node, error.problem)
             raise OutcomeUnknownError(*fields) from error
         raise error
+
+
+class UpdateRetries(Retries):
+    """Uses its time limit only for lost races. An outage ends the update after ten seconds."""
+
+    def __init__(self, seconds: float) -> None:
+        super().__init__(seconds)
+        self._outage_ends = math.inf
+
+    def pause_after(self, error: AnnealError, *, may_retry: bool) -> float:
+        now = time.monotonic()
+        is_outage = error.is_transient and error.code not in ("conflict", "stale")
+        self._outage_ends = min(self._outage_ends, now + _OUTAGE_SECONDS) if is_outage else math.inf
+        return super().pause_after(error, may_retry=may_retry and now < self._outage_ends)
 
 
 class Backoff:

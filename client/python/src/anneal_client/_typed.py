@@ -175,7 +175,13 @@ def check_type(bucket: Typed[V], *, may_have_keys: bool = True) -> Steps[None]:
     """Raises WrongTypeError if the bucket has another type. A read calls it, and so sets no type."""
     if bucket.has_type or bucket.seen_type == bucket.type or (bucket.seen_type and not may_have_keys):
         return
-    present = yield from _buckets.get_bucket(bucket.caller, bucket.name)
+    try:
+        present = yield from _buckets.get_bucket(bucket.caller, bucket.name)
+    except AnnealError as error:
+        # The size of a bucket needs more nodes than the read of one key does.
+        if error.is_transient:
+            return
+        raise
     # An empty bucket of the default type may still be waiting for its first write.
     if present.type != bucket.type and (present.type != "siblings" or present.keys > 0):
         detail = f"bucket {bucket.name!r} has the type {present.type}, not {bucket.type}"
@@ -199,12 +205,24 @@ def write(
 
     After a drop, it gives the bucket its type again, and writes once more.
     """
-    yield from ready(bucket)
+    failure = None
     try:
-        return (yield from operation(bucket.caller, bucket.name, *args, **kwargs))
+        yield from ready(bucket)
+    except AnnealError as error:
+        # Setting a type needs a majority. The bucket may have it already, and otherwise the write is refused.
+        if not error.is_transient:
+            raise
+        failure = error
+    try:
+        result = yield from operation(bucket.caller, bucket.name, *args, **kwargs)
     except WrongTypeError as error:
         if "bucketType" not in error.problem:
             raise
+        if failure is not None:
+            raise failure from error
+    else:
+        bucket.has_type = True
+        return result
     yield from ready_again(bucket)
     return (yield from operation(bucket.caller, bucket.name, *args, **kwargs))
 
@@ -277,7 +295,8 @@ def entries(
 ) -> Stream[Entry[V]]:
     """Yields the entries of a range, in the order of their keys.
 
-    It skips a value that is not JSON or fails `parse`, and passes its key and the error to `on_invalid`.
+    A value that is not JSON or fails `parse` raises InvalidRequestError. With `on_invalid`, it is skipped
+    instead, and that function gets its key and the error.
     """
     yield from check_type(bucket)
     skipped, last = 0, ""
@@ -288,9 +307,10 @@ def entries(
         try:
             return bucket.entry_of(read)
         except InvalidRequestError as error:
+            if on_invalid is None:
+                raise
             skipped += 1
-            if on_invalid is not None:
-                on_invalid(read.key, error)
+            on_invalid(read.key, error)
             return None
 
     while True:
@@ -406,7 +426,8 @@ def update(
 
     `updater` runs again if another client was first. If it raises, nothing is written. The key keeps its
     expiry unless `ttl` is given. If `updater` returns `DELETE_KEY` or `UNCHANGED`, the update returns what
-    the key then has. After `retry_for` seconds, it raises ConflictError or the last transient error.
+    the key then has. After `retry_for` seconds, it raises ConflictError. It retries transient errors
+    for ten seconds.
     """
 
     def compute(held: list[V]) -> V | NoValue:

@@ -12,7 +12,7 @@ from ._errors import AnnealError, PreconditionFailedError
 from ._reads import get
 from ._requests import Data, Quorum, Ttl, bytes_of, key_path
 from ._results import Missing, Read, Siblings, Version, Written
-from ._retry import RETRY_SECONDS, Retries, kept_losing
+from ._retry import RETRY_SECONDS, UpdateRetries, kept_losing
 from ._writes import delete, put
 
 
@@ -69,13 +69,14 @@ def update(
     If it returns `DELETE_KEY` or `UNCHANGED`, the update returns None.
 
     In a consistent bucket this is a compare-and-set, which starts again if another client was first.
-    After `retry_for` seconds, it raises ConflictError or the last transient error. An unknown outcome is not
-    retried. Updates of one key by one client run one after the other, so `merge` must not update its own key.
+    After `retry_for` seconds, it raises ConflictError. It retries transient errors for ten seconds, and an
+    unknown outcome not at all.
+    Updates of one key by one client run one after the other, so `merge` must not update its own key.
     The key keeps its expiry and its content type unless others are given, but not its metadata.
     `ttl_if_new` applies only to a key without a value.
     """
     yield TakeTurn(key_path(bucket, key))
-    retries = Retries(retry_for)
+    retries = UpdateRetries(retry_for)
     limits: dict[str, Any] = {"sloppy": sloppy, "server_timeout": server_timeout}
     while True:
         try:
