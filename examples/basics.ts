@@ -9,7 +9,7 @@ await users.update('ada', (user) => ({ name: 'Ada', visits: (user?.visits ?? 0) 
 const entry = await users.get('ada')
 console.log(entry?.value.name)
 
-const orders = client.consistentBucket<{ total: number }>('orders')
+const orders = client.consistentBucket<{ total: number }>('paid-orders')
 await orders.put('ada/2030-01-31/order-7', { total: 12 })
 for await (const { key, value } of orders.list({ prefix: 'ada/', reverse: true, limit: 10 }))
   console.log(key, value.total)
