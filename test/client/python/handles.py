@@ -144,7 +144,7 @@ listed = mixed.entries(limit=2, on_invalid=lambda key, _: skipped.append(key))
 assert ([entry.key for entry in listed], skipped) == (["b", "d"], ["a", "c"])
 listed = mixed.entries(limit=3, reverse=True, start="c", on_invalid=lambda *_: None)
 assert [entry.key for entry in listed] == ["e", "d"]
-with pytest.raises(InvalidRequestError, match="key .a. .* is invalid"):
+with pytest.raises(InvalidRequestError, match=r"key .a. .* is invalid"):
     list(mixed.entries())
 many = [str(index) for index in range(17)]
 with pytest.raises(InvalidRequestError, match="snapshot=False"):
