@@ -51,7 +51,9 @@ export function backlogsOf(
     const { backlog, divergingPerSecond, convergingPerSecond } = totalsOf(accounts)
     // Hints and sessions know only a part of what a node lacks, and the numbers of keys show another part.
     const left = Math.max(backlog, lacking.get(id) ?? 0)
+    // The rates of a node that has just started still describe the time in which it was down.
     const isGrowing =
+      !liveness.hasJustStarted(id) &&
       divergingPerSecond > growthFactorMin * convergingPerSecond &&
       (left > backlogSecondsMin * divergingPerSecond || accounts.some((one) => one.lacksHints))
     const weightOf = (one: Account) => one.backlog + one.convergingPerSecond
@@ -88,19 +90,18 @@ export function secondsToConverge(nodes: readonly NodeBacklog[]): number | null 
   return seconds > 0 ? Math.ceil(seconds) : null
 }
 
-/** Reports the members that fall further behind. */
+/** Reports the running members that fall further behind. A member that is down has a finding of its own. */
 export function divergenceFindings(
   backlogs: readonly NodeBacklog[],
   liveness: Liveness
 ): Finding[] {
-  const growing = backlogs.filter(({ isGrowing }) => isGrowing)
+  const growing = backlogs.filter(({ id, isGrowing }) => isGrowing && liveness.isUp(id))
   if (growing.length === 0) return []
   const { divergingPerSecond, convergingPerSecond } = totalsOf(growing)
   const ids = idsOf(growing)
   const text = `divergence grows faster than repair removes it: ${liveness.namesThat(ids, 'misses', 'miss')} ${divergingPerSecond} writes a second, and repair delivers ${convergingPerSecond}`
-  const advice = ids.every(liveness.isUp)
-    ? 'check the disks and links of these nodes, lower the rate of writes, or raise `repair.maxBytesPerSecond`'
-    : 'bring back the nodes that are down'
+  const advice =
+    'check the disks and links of these nodes, lower the rate of writes, or raise `repair.maxBytesPerSecond`'
   return [finding('problem', 'differences', text, advice)]
 }
 
