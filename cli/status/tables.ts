@@ -22,6 +22,7 @@ export function memberTable(
   const rows = lines.map((line) => {
     const { model, nodes } = line
     const uptimes = nodes.flatMap(({ uptimeSeconds }) => uptimeSeconds ?? [])
+    const isCounting = nodes.some((node) => isAnswering(node) && node.keys === null)
     const total = (
       figureOf: (node: NodeOverview) => number | null,
       show: (sum: number) => string
@@ -38,7 +39,7 @@ export function memberTable(
       ...(hasZones ? [printable([model.region, model.zone].filter(Boolean).join('/') || '-')] : []),
       ...(hasMixedVersions ? [printable(model.version ?? '-')] : []),
       uptimes.length === 0 ? '-' : showDuration(Math.min(...uptimes)),
-      total(({ keys }) => keys, String),
+      isCounting ? '-' : total(({ keys }) => keys, String),
       total(({ dataBytes }) => dataBytes, showSize),
       total(({ hints }) => hints?.count ?? null, String),
       lastVerified(nodes),

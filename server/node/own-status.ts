@@ -129,7 +129,7 @@ export class OwnStatus {
     if (Math.abs(startedMs - this.#startedMs) > startJitterMs) this.#startedMs = startedMs
   }
 
-  /** Counts the rows and the live keys of each partition. Both lists are empty while the counts cannot be trusted. */
+  /** Counts the rows and the live keys of each partition. A list is empty while its counts cannot be trusted. */
   #keyCounts(): NodeStatus['keys'] {
     const { trees, counts } = this.#sources.storage
     const partitions = allPartitions(trees)
@@ -138,7 +138,8 @@ export class OwnStatus {
     if (!isCounted) return { counts: [], live: [] }
     return {
       counts: partitions.map((partition) => Math.max(0, trees.keysIn(partition))),
-      live: partitions.map((partition) => counts.liveKeysIn(partition))
+      live:
+        counts.doubted.size > 0 ? [] : partitions.map((partition) => counts.liveKeysIn(partition))
     }
   }
 

@@ -66,7 +66,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
     ...view.dangers
   ].sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity))
   // The cluster is not healthy while a member is catching up, because a fault of another node would then do harm.
-  const impaired = liveness.answered.filter(({ facts }) => isImpaired(facts))
+  const impaired = liveness.answered.filter(isImpaired)
   // A layout with a dead member counts until its change ends, even if the new members have all their data.
   const newcomers = view.ring.dead.size > 0 ? newReplicasOf(view.ring) : []
   const catchingUp = distinct([...assessed.laggingNodes, ...idsOf(impaired), ...newcomers]).sort()
@@ -92,16 +92,16 @@ export function describeCluster(view: ClusterView): ClusterDescription {
   return { overview, map }
 }
 
-/** Whether a member has unrepaired damage, or does not vote on some consistent keys. */
 /** Lists the members that the newest layout gives a partition which they lack in the oldest. */
 function newReplicasOf(ring: Ring): string[] {
   const before = ring.inForce[0]?.replicas ?? []
   return targetOf(ring).replicas.flatMap((ids, i) => ids.filter((id) => !before[i]?.includes(id)))
 }
 
-function isImpaired({ unrepaired, votes }: NodeFacts): boolean {
-  const abstentions = votes?.abstentions ?? []
-  return unrepaired > 0 || abstentions.length > 0
+/** Whether a member has unrepaired damage, does not vote on some consistent keys, or is still counting its rows. */
+function isImpaired({ facts, keys }: MemberStatus): boolean {
+  const abstentions = facts.votes?.abstentions ?? []
+  return facts.unrepaired > 0 || abstentions.length > 0 || keys.counts.length === 0
 }
 
 function healthOf(

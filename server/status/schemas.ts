@@ -89,7 +89,7 @@ const replicas = Type.Object({
       'The oldest verification of any partition; null while a replica is down, differs or has hints waiting'
   }),
   keys: figure(
-    'Keys in the cluster, without tombstones; null for an access token that is limited to some buckets'
+    'Keys in the cluster, without tombstones; null while they are counted, and for an access token that is limited to some buckets'
   )
 })
 
@@ -204,7 +204,7 @@ const node = Type.Object({
   partitionsOwned: anyInteger,
   partitionsHeld: anyInteger,
   keys: figure(
-    'The number of keys, without tombstones; null while the node recounts them after a crash'
+    'The number of keys, without tombstones; null while the node counts them after a crash or a clone'
   ),
   dataBytes: figure('The size of its data directory'),
   storage: nullable(storageSchema),

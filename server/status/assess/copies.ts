@@ -19,8 +19,8 @@ export interface PartitionState {
   readonly copies: readonly AssessedCopy[]
   /** The most keys that one copy has. */
   readonly keys: number
-  /** The most keys that one copy has, without tombstones. */
-  readonly liveKeys: number
+  /** The most keys that one copy has, without tombstones; null if all holders that have answered are still counting. */
+  readonly liveKeys: number | null
   /**
    * The time since which every running replica has been verified equal to the others. It is `neverMs` if that has
    * not happened, and infinite if fewer than two replicas run.
@@ -76,11 +76,12 @@ export function assessCopies({ ring }: ClusterView, liveness: Liveness): Partiti
       const verifiedMs = Math.max(neverMs, ...own.map(({ equalMs }) => equalMs))
       return { node, verifiedMs, state: stateOf(node, own, verifiedMs) }
     })
-    const live = holders.map((id) => liveness.member(id)?.answer?.keys.live[partition] ?? 0)
+    const answers = holders.flatMap((id) => liveness.member(id)?.answer ?? [])
+    const live = answers.flatMap(({ keys }) => keys.live[partition] ?? [])
     return {
       copies,
       keys: Math.max(0, ...holders.map((id) => keysIn(liveness, id, partition))),
-      liveKeys: Math.max(0, ...live),
+      liveKeys: live.length === 0 && answers.length > 0 ? null : Math.max(0, ...live),
       verifiedMs: allLinkedMs(known, replicas.filter(liveness.isUp))
     }
   })

@@ -57,6 +57,7 @@ export function assessReplicas(
   const isAllUp = states.every(({ copies }) => copies.every(({ state }) => state !== 'down'))
   const wasCompared = unverified === 0 && Number.isFinite(oldestMs)
   const isVerified = known.length === 0 && isAllUp && wasCompared
+  const isCounted = states.every(({ liveKeys }) => liveKeys !== null)
   const replicas: Overview['replicas'] = {
     summary:
       known.length > 0
@@ -66,7 +67,7 @@ export function assessReplicas(
     differing: differences.partitions,
     unverified,
     verifiedAt: isVerified ? isoTime(oldestMs) : null,
-    keys: sumOf(states, ({ liveKeys }) => liveKeys)
+    keys: isCounted ? sumOf(states, ({ liveKeys }) => liveKeys ?? 0) : null
   }
   const findings = [
     ...behindFindings(liveness),

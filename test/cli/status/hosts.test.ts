@@ -29,6 +29,11 @@ test('status has one line for each host, and says once that a host is down', asy
   assert.doesNotMatch(stdout, /n\d\.\d/)
 })
 
+test('status shows no number of keys for a host while one of its processes counts', async (t) => {
+  const stdout = await status(t, { 'n1.2': { answer: { keys: { counts: [], live: [] } } } })
+  assert.match(stdout, /\nn1 +2 +ready +1m 1s +- +4\.0 KiB /)
+})
+
 test('status names a process only if it differs from its host', async (t) => {
   const low = (diskFreeBytes: number) => ({ figures: { diskFreeBytes } })
   const damaged = { facts: { isDamaged: true } }

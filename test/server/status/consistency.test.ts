@@ -118,3 +118,17 @@ test('a cluster is not healthy while a replica does not vote or has unrepaired d
     assert.match(health.summary, /n2 is catching up$/)
   }
 })
+
+test('a restart is no divergence that outgrows repair', () => {
+  const during = (n3: FakeNode) =>
+    overviewOf({ figures: behind(937, 29.7, 0) }, {}, n3).findings.map(({ text }) => text)
+  assert.deepEqual(during({ isDown: true }), ['n3 is down'])
+  assert.deepEqual(during({ facts: { startedMs: Date.now() - 1000 } }), [])
+})
+
+test('a cluster is not healthy while a node counts its rows, and shows no part of its keys as all', () => {
+  const counting = { answer: { keys: { counts: [], live: [] } } }
+  const one = overviewOf({}, {}, counting)
+  assert.deepEqual([one.health.state, one.replicas.keys], ['recovering', 20])
+  assert.equal(overviewOf(counting, counting, counting).replicas.keys, null)
+})

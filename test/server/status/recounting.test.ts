@@ -20,3 +20,15 @@ test('a node that recounts its rows shows no number of keys and no difference', 
     [null, 1, 1]
   )
 })
+
+test('a node shows no number of keys while its counts are in doubt', async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 3, settings: ['repair.enabled=false'] })
+  assert.ok(await cluster.start())
+  const { counts, overview } = cluster.nodeAt(0)
+  counts.doubt(0)
+  const { nodes } = (await cluster.settle(overview.collect())).overview
+  assert.deepEqual(
+    nodes.map(({ keys }) => keys),
+    [null, 0, 0]
+  )
+})
