@@ -8,6 +8,7 @@ import { directoryFormat } from '../process/directory-format.ts'
 interface CloneSourceParts {
   readonly config: Config
   readonly cluster: { readonly id: string | null; readonly featureLevel: number }
+  readonly metrics: { readonly cloneBytes: { inc(bytes: number): void } }
 }
 
 /** Says why this node must not be the source of a member's clone. */
@@ -30,7 +31,7 @@ export class CloneSource {
 
   /** See `StorageApi.cloneRound`. */
   async *round({ receiver, format, opening, tables }: CloneRequest): AsyncGenerator<Buffer> {
-    const { config, cluster } = this.#parts
+    const { config, cluster, metrics } = this.#parts
     const { id, data } = config.node
     if (format !== directoryFormat) {
       throw new AnnealError(
@@ -50,7 +51,10 @@ export class CloneSource {
     }
     this.#rounds++
     try {
-      yield* sendRound(data, source, received)
+      for await (const bytes of sendRound(data, source, received)) {
+        metrics.cloneBytes.inc(bytes.length)
+        yield bytes
+      }
     } finally {
       this.#rounds--
     }

@@ -92,6 +92,7 @@ describe('rules and dashboards', () => {
       ['check', 'rules', rulesPath],
       ['test', 'rules', join(root, 'deploy/prometheus/tests/anneal.yml')],
       ['test', 'rules', join(root, 'deploy/prometheus/tests/kubernetes.yml')],
+      ['test', 'rules', join(root, 'deploy/prometheus/tests/partitions.yml')],
       ['test', 'rules', join(root, 'deploy/prometheus/tests/slow-members.yml')]
     ]) {
       const { code, output } = promtool(args)

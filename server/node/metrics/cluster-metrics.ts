@@ -22,7 +22,7 @@ const keepMs = 100
 
 /**
  * The metrics of the cluster's health, as far as this node knows it. A scrape asks no peer, so an alert must take the
- * worst value of all nodes.
+ * worst value of the nodes that reach the most members.
  */
 export function clusterMetrics(overview: OverviewService, clock: ClusterClock): () => MetricTable {
   let latest: Overview

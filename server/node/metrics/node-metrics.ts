@@ -45,6 +45,7 @@ export class NodeMetrics {
     'anneal_storage_incarnations_total',
     'Incarnations started at run time because data was missing or damaged'
   )
+  readonly cloneBytes = this.#counter('anneal_clone_sent_bytes_total', 'Bytes sent to clones')
   readonly readRepairs = this.#counter('anneal_read_repairs_total', 'Read repairs', 'outcome')
   readonly staleReplicas = this.#counter('anneal_read_stale_replicas_total', 'Stale read replies')
   readonly speculations = this.#counter('anneal_read_speculations_total', 'Speculative reads')

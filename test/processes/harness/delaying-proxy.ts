@@ -11,6 +11,13 @@ export class DelayingProxy extends PeerProxy {
     return `127.0.0.1:${port}`
   }
 
+  /** Closes the present and future connections of a process. */
+  cut(pid: number): Cure {
+    const pidOf = () => pid
+    this.setFault(pidOf, { kind: 'cut' })
+    return async () => this.setFault(pidOf, null)
+  }
+
   /** Adds a round trip to the present and future connections of a process. */
   delay(pid: number, roundTripMs: number): Cure {
     const pidOf = () => pid

@@ -65,8 +65,28 @@ groups:
   # A range can hold the series of a pod's old and new address. `address` keeps them apart until they are aggregated.
   - name: anneal-alerts
     rules:
-      - alert: AnnealNodeDown
+      # A node that is cut off cannot tell that from an outage of all others. So the nodes that reach the most members speak
+      # for the cluster, and the rest are *isolated*. Each speaker counts, because only a node itself knows what data it lacks.
+      - record: anneal:members_reached
+        expr: >-
+          anneal_cluster_members - on (cluster, namespace, job, pod, instance)
+          sum by (cluster, namespace, job, pod, instance) (1 - anneal_peer_up)
+          or on (cluster, namespace, job, pod, instance) anneal_cluster_members
+      - record: anneal:isolated
+        expr: >-
+          anneal:members_reached < on (cluster, namespace, job) group_left ()
+          max by (cluster, namespace, job) (anneal:members_reached)
+      # An isolated node in a minority is itself the fault, so its complaints about its peers raise no alert.
+      - record: anneal:cut_off
+        expr: 2 * anneal:isolated < on (cluster, namespace, job, pod, instance) anneal_cluster_members
+      - record: anneal:host_down
         expr: avg without (node) (label_replace(anneal:up, "instance", "$1", "host", "(.+)")) < 1
+
+      - alert: AnnealNodeDown
+        # A node is down while it is cloned. That pages no one as long as the copy advances and no other host is down.
+        expr: >-
+          anneal:host_down unless on (cluster, namespace, job) (count by (cluster, namespace, job) (anneal:host_down) == 1
+          and sum by (cluster, namespace, job) (rate(anneal_clone_sent_bytes_total[5m])) > 0)
         for: 1m
         labels:
           severity: critical
@@ -105,7 +125,10 @@ groups:
           runbook: docs/how-to/alerts.md#annealcrashloop
 
       - alert: AnnealPeerDown
-        expr: min by (cluster, namespace, job, peer) (label_replace(label_replace(anneal_peer_up, "id", "$1", "peer", "(.+)"), "peer", "$1", "peer_host", "(.+)")) == 0
+        expr: >-
+          min by (cluster, namespace, job, peer) (label_replace(label_replace(
+          anneal_peer_up unless on (cluster, namespace, job, pod, instance) anneal:cut_off,
+          "id", "$1", "peer", "(.+)"), "peer", "$1", "peer_host", "(.+)")) == 0
         for: 2m
         labels:
           severity: warning
@@ -115,7 +138,9 @@ groups:
           runbook: docs/how-to/alerts.md#annealpeerdown
 
       - alert: AnnealDataUnavailable
-        expr: max by (cluster, namespace, job, operation) (anneal_cluster_unavailable_ratio) > 0
+        expr: >-
+          max by (cluster, namespace, job, operation) (
+          anneal_cluster_unavailable_ratio unless on (cluster, namespace, job, pod, instance) anneal:isolated) > 0
         for: 1m
         labels:
           severity: critical
@@ -125,7 +150,9 @@ groups:
           runbook: docs/how-to/alerts.md#annealdataunavailable
 
       - alert: AnnealNoVotingMajority
-        expr: max by (cluster, namespace, job) (anneal_cluster_problems{kind="votes"}) > 0
+        expr: >-
+          max by (cluster, namespace, job) (
+          anneal_cluster_problems{kind="votes"} unless on (cluster, namespace, job, pod, instance) anneal:isolated) > 0
         for: 1m
         labels:
           severity: critical
@@ -183,7 +210,7 @@ groups:
         # 20 times the default of repair.intervalMs. Pairs that were never compared count as infinitely old.
         expr: >-
           max by (cluster, namespace, job, pod, instance, peer) (label_replace(label_replace(label_replace(
-          anneal_repair_oldest_equal_age_seconds > 1200,
+          anneal_repair_oldest_equal_age_seconds > 1200 unless on (cluster, namespace, job, pod, instance) anneal:cut_off,
           "instance", "$1", "host", "(.+)"), "id", "$1", "peer", "(.+)"), "peer", "$1", "peer_host", "(.+)"))
         for: 5m
         labels:
@@ -235,7 +262,8 @@ groups:
         # Half of the default of hints.maxBytesPerTarget, or half of hints.maxAgeMs.
         expr: >-
           max by (cluster, namespace, job, pod, instance, target) (label_replace(label_replace(label_replace(
-          anneal_hints_bytes > 134217728 or anneal_hints_oldest_age_seconds > 5400,
+          (anneal_hints_bytes > 134217728 or anneal_hints_oldest_age_seconds > 5400)
+          unless on (cluster, namespace, job, pod, instance) anneal:cut_off,
           "instance", "$1", "host", "(.+)"), "id", "$1", "target", "(.+)"), "target", "$1", "target_host", "(.+)"))
         for: 5m
         labels:
@@ -276,7 +304,7 @@ groups:
           + increase(anneal_scrub_damaged_leaves_total[1h])
           + increase(anneal_hints_damaged_total[1h]), "address", "$1", "instance", "(.+)"), "instance", "$1", "host", "(.+)")) > 0
           or sum by (cluster, namespace, job, pod, instance) (label_replace(
-          time() - anneal_storage_salvaged_timestamp_seconds < bool 3600, "instance", "$1", "host", "(.+)")) > 0
+          time() - (anneal_storage_salvaged_timestamp_seconds > 0) < bool 3600, "instance", "$1", "host", "(.+)")) > 0
         for: 0m
         labels:
           severity: critical
