@@ -129,6 +129,9 @@ interface Replacing<T> {
   readonly replacing?: ResolvedEntry<T> | null | undefined
 }
 
+/** The quorums of a call. They have no effect in a consistent bucket. */
+type Quorums<Name extends 'r' | 'w' = 'r' | 'w'> = Pick<DeleteOptions, Name>
+
 /** The key must have this ETag, or the write fails with `precondition_failed`. */
 type IfMatch = Pick<Conditions, 'ifMatch'>
 
@@ -168,8 +171,8 @@ export interface HandleParts {
 
 const contentType = 'application/json'
 const getOptions = [...callOptions, 'r']
-const deleteOptions = [...callOptions, 'w']
-const writeOptions = [...deleteOptions, 'ttlSeconds']
+const deleteOptions = [...callOptions, 'r', 'w']
+const writeOptions = [...callOptions, 'w', 'ttlSeconds']
 
 /** The methods that all types of bucket have. The first write gives the bucket its type, and a read only checks it. */
 abstract class Bucket<T, E extends Entry<T>> {
@@ -198,7 +201,7 @@ abstract class Bucket<T, E extends Entry<T>> {
   }
 
   /** Reads a key. Resolves with null if it has no value. */
-  async get(key: string, options: CallOptions = {}): Promise<E | null> {
+  async get(key: string, options: CallOptions & Quorums<'r'> = {}): Promise<E | null> {
     checkKeys([key])
     checkOptions(options, ...getOptions)
     const read = await this.client.get(this.name, key, options)
@@ -209,13 +212,16 @@ abstract class Bucket<T, E extends Entry<T>> {
   }
 
   /** Reads several keys side by side. The results are in the order of the keys, and are no snapshot. */
-  async getMany(keys: readonly string[], options: CallOptions = {}): Promise<(E | null)[]> {
+  async getMany(
+    keys: readonly string[],
+    options: CallOptions & Quorums<'r'> = {}
+  ): Promise<(E | null)[]> {
     checkKeys(keys)
     checkOptions(options, ...getOptions)
     return Promise.all(keys.map((key) => this.get(key, options)))
   }
 
-  async delete(key: string, options: CallOptions = {}): Promise<void> {
+  async delete(key: string, options: CallOptions & Quorums = {}): Promise<void> {
     checkOptions(options, ...deleteOptions)
     return this.remove(key, options)
   }
@@ -576,7 +582,7 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
 export class LwwBucket<T> extends Bucket<T, Entry<T>> {
   readonly type = 'lww'
 
-  async put(key: string, value: T, options: WriteOptions = {}): Promise<void> {
+  async put(key: string, value: T, options: WriteOptions & Quorums<'w'> = {}): Promise<void> {
     checkOptions(options, ...writeOptions)
     return this.store(key, value, options)
   }
@@ -591,7 +597,11 @@ export class CrdtBucket<T> extends Bucket<T, Entry<T>> {
   readonly type = 'crdt'
 
   /** Applies operations to a document, all or none. Their paths and values follow the handle's type. The handle's time to live starts again with each patch. */
-  async patch(key: string, ops: readonly PatchOf<T>[], options: WriteOptions = {}): Promise<void> {
+  async patch(
+    key: string,
+    ops: readonly PatchOf<T>[],
+    options: WriteOptions & Quorums<'w'> = {}
+  ): Promise<void> {
     checkOptions(options, ...writeOptions, 'context')
     checkArgument('the operations', ops, kinds.array)
     checkKeys([key])
@@ -627,7 +637,7 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
   async put(
     key: string,
     value: T,
-    options: WriteOptions & Replacing<T> & Pick<DeleteOptions, 'w'> = {}
+    options: WriteOptions & Replacing<T> & Quorums<'w'> = {}
   ): Promise<void> {
     checkOptions(options, ...writeOptions, 'replacing')
     checkKeys([key])
@@ -647,7 +657,10 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
   }
 
   /** Deletes the entry `replacing`, and spares the writes that it has not seen. Without that entry, it deletes all present values. */
-  override async delete(key: string, options: CallOptions & Replacing<T> = {}): Promise<void> {
+  override async delete(
+    key: string,
+    options: CallOptions & Replacing<T> & Quorums = {}
+  ): Promise<void> {
     checkOptions(options, ...deleteOptions, 'replacing')
     const { replacing, ...rest } = options
     // A get that has found nothing has seen no write.
@@ -659,7 +672,7 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
   update<Result extends T | NoValue>(
     key: string,
     updater: Updater<T, Result>,
-    options: WriteOptions & CommitOptions = {}
+    options: WriteOptions & CommitOptions & Quorums = {}
   ): Promise<Updated<T, Result>> {
     return this.updateWith(key, updater, options)
   }

@@ -43,7 +43,7 @@ interface KeyCall extends Call {
 
 /** The names of the options that every call accepts. The lists below add those of each kind of call. */
 export const callOptions = ['sloppy', 'timeoutMs', 'signal'] as const
-export const writeOptions = ['w', 'context', 'ifMatch', 'ifNoneMatch', 'bucketType'] as const
+export const writeOptions = ['r', 'w', 'context', 'ifMatch', 'ifNoneMatch', 'bucketType'] as const
 export const touchOptions = ['ifMatch', 'ifNoneMatch', 'ttlSeconds'] as const
 const putOptions = [...writeOptions, 'contentType', 'meta', 'ttlSeconds', 'keepTtl'] as const
 export const rangeOptions = ['prefix', 'start', 'end', 'reverse', 'limit', 'r'] as const

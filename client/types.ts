@@ -94,6 +94,8 @@ export interface Conditions {
 
 /** The options of a delete, which the other writes extend. `w` is the number of replicas that must store the write. */
 export interface DeleteOptions extends CallOptions, Conditions {
+  /** The quorum of the read that a condition needs, or a delete without a context. */
+  readonly r?: Quorum | undefined
   readonly w?: Quorum | undefined
   /** The context of the preceding read. A put without one is blind and creates a sibling. */
   readonly context?: string | null | undefined

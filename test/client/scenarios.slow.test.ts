@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:http'
 import { createServer as createSecureServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
@@ -18,11 +18,10 @@ import { type Ask, pythonAdapter, typescriptAdapter } from './adapters.ts'
 import { fail, frozen } from './faulty-node.ts'
 import { lockScenarios } from './lock-scenarios.ts'
 import { LossyProxy } from './lossy-proxy.ts'
+import { python, skip } from './run-python.ts'
 import { has, type Stage, scenarios } from './scenarios.ts'
 
 const root = join(import.meta.dirname, '../..')
-const python = join(root, 'node_modules/.cache/python-client/bin/python')
-const skip = !existsSync(python) && 'NOT TRIED: run test/client/python/check.sh'
 const clients = [
   { name: 'TypeScript', ...typescriptAdapter() },
   ...(skip ? [] : ['blocking', 'asyncio']).map((name) => ({

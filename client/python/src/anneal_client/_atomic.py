@@ -12,7 +12,7 @@ from ._arguments import checked
 from ._caller import Answer, Call, Caller
 from ._effects import Sleep, Steps, T
 from ._errors import AnnealError, ConflictError, PreconditionFailedError, WrongTypeError, invalid
-from ._requests import JSON_HEADERS, Ttl, json_body, seconds_of, segment, with_query
+from ._requests import JSON_HEADERS, Quorum, Ttl, json_body, seconds_of, segment, with_query
 from ._results import Missing, Read, Siblings, Value
 from ._retry import RETRY_SECONDS, Retries, kept_losing
 from ._typed import Entry, Typed, V
@@ -167,7 +167,14 @@ class Attempts:
         )
 
 
-def get_many(bucket: Typed[V], keys: Iterable[str], *, snapshot: bool = True) -> Steps[list[Entry[V] | None]]:
+def get_many(
+    bucket: Typed[V],
+    keys: Iterable[str],
+    *,
+    snapshot: bool = True,
+    r: Quorum | None = None,
+    sloppy: bool | None = None,
+) -> Steps[list[Entry[V] | None]]:
     """Reads several keys. The results are in the order of the keys.
 
     In a consistent bucket, up to 16 different keys are a snapshot. More keys raise InvalidRequestError,
@@ -181,7 +188,7 @@ def get_many(bucket: Typed[V], keys: Iterable[str], *, snapshot: bool = True) ->
     if bucket.type == "consistent" and 1 < len(different) <= _KEYS_MAX:
         reads = yield from Attempts(bucket, _SNAPSHOT_SECONDS).snapshot(different)
         return [None if read is None else bucket.entry_of(read) for read in map(reads.get, listed)]
-    found = yield from _typed.read_many(bucket, listed)
+    found = yield from _typed.read_many(bucket, listed, r=r, sloppy=sloppy)
     return [None if isinstance(read, Missing) else bucket.entry_of(read) for read in found]
 
 

@@ -62,7 +62,6 @@ class _Handle(Generic[V]):
     ready = _method(_typed.ready)
     get = _method(_typed.get)
     get_many = _method(_atomic.get_many)
-    delete = _method(_typed.delete)
     entries = _iterator(_typed.entries)
     mirror = _iterator(_typed.mirror)
 
@@ -126,6 +125,7 @@ class LwwBucket(_Handle[V]):
 
     _type = "lww"
     put = _method(_typed.put)
+    delete = _method(_typed.delete)
 
 
 class CrdtBucket(_Handle[V]):
@@ -133,6 +133,7 @@ class CrdtBucket(_Handle[V]):
 
     _type = "crdt"
     patch = _method(_typed.patch)
+    delete = _method(_typed.delete)
 
 
 class SiblingsBucket(_Handle[V]):
@@ -200,7 +201,6 @@ class _AsyncHandle(Generic[V]):
     ready = _async_method(_typed.ready)
     get = _async_method(_typed.get)
     get_many = _async_method(_atomic.get_many)
-    delete = _async_method(_typed.delete)
     entries = _async_iterator(_typed.entries)
     mirror = _async_iterator(_typed.mirror)
 
@@ -258,6 +258,7 @@ class AsyncLwwBucket(_AsyncHandle[V]):
 
     _type = "lww"
     put = _async_method(_typed.put)
+    delete = _async_method(_typed.delete)
 
 
 class AsyncCrdtBucket(_AsyncHandle[V]):
@@ -265,6 +266,7 @@ class AsyncCrdtBucket(_AsyncHandle[V]):
 
     _type = "crdt"
     patch = _async_method(_typed.patch)
+    delete = _async_method(_typed.delete)
 
 
 class AsyncSiblingsBucket(_AsyncHandle[V]):

@@ -23,7 +23,7 @@ from ._errors import (
     WrongTypeError,
     invalid,
 )
-from ._requests import Ttl, change_by_json
+from ._requests import Quorum, Ttl, change_by_json
 from ._results import Missing, Read, Siblings, Value, Version
 from ._retry import RETRY_SECONDS, Backoff, Retries
 from ._update import NoValue
@@ -227,35 +227,46 @@ def write(
     return (yield from operation(bucket.caller, bucket.name, *args, **kwargs))
 
 
-def get(bucket: Typed[V], key: str) -> Steps[Entry[V] | None]:
+def get(
+    bucket: Typed[V], key: str, *, r: Quorum | None = None, sloppy: bool | None = None
+) -> Steps[Entry[V] | None]:
     """Reads a key. Returns None if it has no value."""
-    read = yield from _reads.get(bucket.caller, bucket.name, key)
+    read = yield from _reads.get(bucket.caller, bucket.name, key, r=r, sloppy=sloppy)
     yield from check_type(bucket, may_have_keys=not isinstance(read, Missing))
     return None if isinstance(read, Missing) else bucket.entry_of(read)
 
 
-def read_many(bucket: Typed[V], keys: Sequence[str]) -> Steps[list[Read]]:
+def read_many(bucket: Typed[V], keys: Sequence[str], **quorum: Any) -> Steps[list[Read]]:
     """Reads keys in batches. A key whose read fails there is read again alone, which can fail over."""
     reads: list[Read] = []
     for start in range(0, len(keys), _KEYS_PER_BATCH):
         some = keys[start : start + _KEYS_PER_BATCH]
         results: Sequence[object]
         try:
-            results = yield from batch.run(bucket.caller, [batch.get(bucket.name, key) for key in some])
+            results = yield from batch.run(
+                bucket.caller, [batch.get(bucket.name, key) for key in some], **quorum
+            )
         except BatchError as error:
             results = error.results
         for key, result in zip(some, results, strict=True):
             if isinstance(result, Value | Siblings | Missing):
                 reads.append(result)
             else:
-                reads.append((yield from _reads.get(bucket.caller, bucket.name, key)))
+                reads.append((yield from _reads.get(bucket.caller, bucket.name, key, **quorum)))
     yield from check_type(bucket, may_have_keys=not all(isinstance(read, Missing) for read in reads))
     return reads
 
 
-def delete(bucket: Typed[V], key: str) -> Steps[None]:
+def delete(
+    bucket: Typed[V],
+    key: str,
+    *,
+    r: Quorum | None = None,
+    w: Quorum | None = None,
+    sloppy: bool | None = None,
+) -> Steps[None]:
     """Deletes a key, which may be missing."""
-    yield from write(bucket, _writes.delete, key, bucket_type=bucket.type)
+    yield from write(bucket, _writes.delete, key, bucket_type=bucket.type, r=r, w=w, sloppy=sloppy)
 
 
 def delete_if(bucket: Typed[V], key: str, *, if_match: str | None = None) -> Steps[None]:
@@ -268,13 +279,21 @@ class _Present(enum.Enum):
 
 
 def delete_seen(
-    bucket: Typed[V], key: str, *, replacing: Entry[V] | _Present | None = _Present.ALL
+    bucket: Typed[V],
+    key: str,
+    *,
+    replacing: Entry[V] | _Present | None = _Present.ALL,
+    r: Quorum | None = None,
+    w: Quorum | None = None,
+    sloppy: bool | None = None,
 ) -> Steps[None]:
     """Deletes what a get has returned as `replacing`, and spares later writes. By default, it deletes all."""
     if replacing is None:
         return
     context = None if replacing is _Present.ALL else _context_of(replacing, key)
-    yield from write(bucket, _writes.delete, key, context=context, bucket_type=bucket.type)
+    yield from write(
+        bucket, _writes.delete, key, context=context, bucket_type=bucket.type, r=r, w=w, sloppy=sloppy
+    )
 
 
 def _context_of(replacing: Entry[V], key: str) -> str | None:
@@ -292,6 +311,8 @@ def entries(
     reverse: bool = False,
     limit: int | None = None,
     on_invalid: OnInvalid | None = None,
+    r: Quorum | None = None,
+    sloppy: bool | None = None,
 ) -> Stream[Entry[V]]:
     """Yields the entries of a range, in the order of their keys.
 
@@ -315,7 +336,15 @@ def entries(
 
     while True:
         items = _listing.items(
-            bucket.caller, bucket.name, prefix=prefix, start=start, end=end, reverse=reverse, limit=limit
+            bucket.caller,
+            bucket.name,
+            prefix=prefix,
+            start=start,
+            end=end,
+            reverse=reverse,
+            limit=limit,
+            r=r,
+            sloppy=sloppy,
         )
         yield from _mapped(items, convert)
         if skipped == 0 or limit is None:
@@ -371,9 +400,17 @@ def _mapped(stream: Stream[T], convert: Callable[[T], V | None]) -> Stream[V]:
             outcome = yield effect
 
 
-def put(bucket: Typed[V], key: str, value: V, *, ttl: Ttl | None = None) -> Steps[None]:
+def put(
+    bucket: Typed[V],
+    key: str,
+    value: V,
+    *,
+    ttl: Ttl | None = None,
+    w: Quorum | None = None,
+    sloppy: bool | None = None,
+) -> Steps[None]:
     """Stores a value."""
-    yield from _store(bucket, key, value, ttl)
+    yield from _store(bucket, key, value, ttl, w=w, sloppy=sloppy)
 
 
 def put_if(
@@ -384,7 +421,14 @@ def put_if(
 
 
 def put_merging(
-    bucket: Typed[V], key: str, value: V, *, replacing: Entry[V] | None = None, ttl: Ttl | None = None
+    bucket: Typed[V],
+    key: str,
+    value: V,
+    *,
+    replacing: Entry[V] | None = None,
+    ttl: Ttl | None = None,
+    w: Quorum | None = None,
+    sloppy: bool | None = None,
 ) -> Steps[None]:
     """Stores a value in place of the entry `replacing`, which an earlier read has returned.
 
@@ -393,17 +437,27 @@ def put_merging(
     if replacing is not None:
         # If many puts have replaced the same entry, this one merges what they have left.
         with suppress(TooManySiblingsError):
-            return (yield from _store(bucket, key, value, ttl, context=_context_of(replacing, key)))
+            context = _context_of(replacing, key)
+            return (yield from _store(bucket, key, value, ttl, context=context, w=w, sloppy=sloppy))
     # The resolver might hide a value that the handle cannot return.
     bucket.encode(key, value)
-    yield from _change(bucket, key, lambda held: bucket.merged(key, [*held, value]), bucket.ttl_or(ttl))
+    # The read needs no more replicas than the write. A value that it misses stays as a sibling.
+    yield from _change(
+        bucket,
+        key,
+        lambda held: bucket.merged(key, [*held, value]),
+        bucket.ttl_or(ttl),
+        r=w,
+        w=w,
+        sloppy=sloppy,
+    )
 
 
-def _store(bucket: Typed[V], key: str, value: V, ttl: Ttl | None, **basis: Any) -> Steps[None]:
+def _store(bucket: Typed[V], key: str, value: V, ttl: Ttl | None, **options: Any) -> Steps[None]:
     data = bucket.encode(key, value)
     ttl = bucket.ttl_or(ttl)
     yield from write(
-        bucket, _writes.put, key, data, ttl=ttl, content_type=_JSON, bucket_type=bucket.type, **basis
+        bucket, _writes.put, key, data, ttl=ttl, content_type=_JSON, bucket_type=bucket.type, **options
     )
 
 
@@ -421,6 +475,9 @@ def update(
     *,
     ttl: Ttl | None = None,
     retry_for: float = RETRY_SECONDS,
+    r: Quorum | None = None,
+    w: Quorum | None = None,
+    sloppy: bool | None = None,
 ) -> Steps[V | None]:
     """Passes the value of a key, or None, to `updater`, and stores and returns the result.
 
@@ -433,7 +490,7 @@ def update(
     def compute(held: list[V]) -> V | NoValue:
         return updater(bucket.merged(key, held) if held else None)
 
-    return (yield from _change(bucket, key, compute, ttl, retry_for))
+    return (yield from _change(bucket, key, compute, ttl, retry_for=retry_for, r=r, w=w, sloppy=sloppy))
 
 
 def _change(
@@ -441,7 +498,7 @@ def _change(
     key: str,
     compute: Callable[[list[V]], V | NoValue],
     ttl: Ttl | None,
-    retry_for: float = RETRY_SECONDS,
+    **options: Any,
 ) -> Steps[V | None]:
     kept: list[Version] = []
 
@@ -460,7 +517,7 @@ def _change(
         ttl=ttl,
         ttl_if_new=bucket.ttl,
         bucket_type=bucket.type,
-        retry_for=retry_for,
+        **options,
     )
     if updated is None:
         return bucket.merged(key, bucket.values_of(key, kept)) if kept else None
@@ -477,6 +534,14 @@ def touch(bucket: Typed[V], key: str, *, ttl: Ttl | None = None) -> Steps[bool]:
     return (yield from write(bucket, _writes.touch, key, ttl=bucket.ttl_or(ttl))) is not None
 
 
-def patch(bucket: Typed[V], key: str, ops: Iterable[Op], *, ttl: Ttl | None = None) -> Steps[None]:
+def patch(
+    bucket: Typed[V],
+    key: str,
+    ops: Iterable[Op],
+    *,
+    ttl: Ttl | None = None,
+    w: Quorum | None = None,
+    sloppy: bool | None = None,
+) -> Steps[None]:
     """Applies operations from the module `ops` to a document, all or none."""
-    yield from write(bucket, _writes.patch, key, list(ops), ttl=bucket.ttl_or(ttl))
+    yield from write(bucket, _writes.patch, key, list(ops), ttl=bucket.ttl_or(ttl), w=w, sloppy=sloppy)

@@ -37,6 +37,7 @@ def put(
     if_match: str | None = None,
     if_none_match: str | None = None,
     bucket_type: BucketType | None = None,
+    r: Quorum | None = None,
     w: Quorum | None = None,
     sloppy: bool | None = None,
     server_timeout: float | None = None,
@@ -58,7 +59,7 @@ def put(
     headers = conditions(context, if_match, if_none_match) | headers_of(described)
     query: dict[str, Any] = {"w": w, "sloppy": sloppy, "ttl": seconds_of(ttl), "keepTtl": keep_ttl or None}
     call = key_call(
-        "PUT", bucket, key, headers, server_timeout, bytes_of(value), bucketType=bucket_type, **query
+        "PUT", bucket, key, headers, server_timeout, bytes_of(value), r=r, bucketType=bucket_type, **query
     )
     return written_of_answer((yield from caller.call(call)))
 
@@ -72,6 +73,7 @@ def delete(
     if_match: str | None = None,
     if_none_match: str | None = None,
     bucket_type: BucketType | None = None,
+    r: Quorum | None = None,
     w: Quorum | None = None,
     sloppy: bool | None = None,
     server_timeout: float | None = None,
@@ -79,7 +81,7 @@ def delete(
     """Deletes the versions that `context` covers, or else all that a read finds. The key may be missing."""
     headers = conditions(context, if_match, if_none_match)
     call = key_call(
-        "DELETE", bucket, key, headers, server_timeout, w=w, sloppy=sloppy, bucketType=bucket_type
+        "DELETE", bucket, key, headers, server_timeout, r=r, w=w, sloppy=sloppy, bucketType=bucket_type
     )
     return written_of_answer((yield from caller.call(call)))
 
@@ -94,6 +96,7 @@ def patch(
     ttl: Ttl | None = None,
     if_match: str | None = None,
     if_none_match: str | None = None,
+    r: Quorum | None = None,
     w: Quorum | None = None,
     sloppy: bool | None = None,
     server_timeout: float | None = None,
@@ -112,6 +115,7 @@ def patch(
             headers,
             server_timeout,
             json_body({"ops": list(ops)}),
+            r=r,
             w=w,
             sloppy=sloppy,
             ttl=seconds_of(ttl),
