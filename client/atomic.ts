@@ -15,7 +15,7 @@ import {
   withQuery
 } from './requests.ts'
 import type { BatchResultJson } from './results.ts'
-import { repeatUntil, retryForMsDefault } from './retry.ts'
+import { outageMsMax, repeatUntil, retryForMsDefault } from './retry.ts'
 import type { CallOptions, PutOptions, Sibling } from './types.ts'
 import { bytesOf, siblingOf, toBase64 } from './values.ts'
 
@@ -29,7 +29,7 @@ export interface Check {
 export type CommitResult = { readonly ok: true } | { readonly ok: false; readonly key: string }
 
 export interface CommitOptions extends Pick<CallOptions, 'signal'> {
-  /** No further attempt starts after this time. Default: two minutes. */
+  /** No further attempt starts after this time. Default: two minutes. An outage ends the call after ten seconds, unless the outcome of a commit is unknown. */
   readonly retryForMs?: number | undefined
 }
 
@@ -234,7 +234,7 @@ export class Transaction<T> {
     const read =
       this.#reads.get(key) ??
       (known === undefined
-        ? repeatUntil(deadlineMs, mayRepeat, () => this.#bucket.read(key, signal))
+        ? retrying(deadlineMs, () => this.#bucket.read(key, signal))
         : Promise.resolve(known))
     this.#reads.set(key, read)
     return read
@@ -248,7 +248,7 @@ export class Transaction<T> {
     if (this.#reads.size > keysMax) return null
     const keys = [...new Set([...this.#reads.keys(), ...this.#snapshot.keys()])].slice(0, keysMax)
     const { deadlineMs, signal } = this.#limits
-    return repeatUntil(deadlineMs, mayRepeat, () => snapshotOf(this.#bucket, keys, { signal }))
+    return retrying(deadlineMs, () => snapshotOf(this.#bucket, keys, { signal }))
   }
 
   /** Checks all reads and applies the writes. Returns the refusal, or null after a commit. */
@@ -375,7 +375,7 @@ async function attempt<T>(
       ? bucket.ask({ ...request, isSafeToRetry: true }, 'committed')
       : bucket.write({ ...request, idempotency: 'supported', repeatUntilMs: deadlineMs })
   try {
-    const isUntyped = (await repeatUntil(deadlineMs, mayRepeat, send)) === null
+    const isUntyped = (await retrying(deadlineMs, send)) === null
     const key = isUntyped ? checks.find(({ etag }) => etag !== null)?.key : undefined
     if (key !== undefined) {
       const problem = {
@@ -395,6 +395,12 @@ async function attempt<T>(
   }
 }
 
-function mayRepeat(error: AnnealClientError): boolean {
-  return error.isTransient && !error.mayBeApplied
+/** Repeats an action after transient errors that had no effect, for ten seconds from the first one. */
+function retrying<T>(deadlineMs: number, action: () => Promise<T>): Promise<T> {
+  let outageEndsMs: number | undefined
+  const mayRepeat = (error: AnnealClientError) => {
+    outageEndsMs ??= performance.now() + outageMsMax
+    return error.isTransient && !error.mayBeApplied && performance.now() < outageEndsMs
+  }
+  return repeatUntil(deadlineMs, mayRepeat, action)
 }

@@ -503,7 +503,7 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
    * that it has read has changed, so it must have no other effects. If it throws, nothing is written. The result of a function that
    * writes nothing is a snapshot. Such a function may read more than 16 keys, but then ends only if none of them changes while it runs.
    *
-   * Transient errors are retried. Errors after `retryForMs`: `conflict`, or the last transient error, which may have `mayBeApplied`.
+   * Errors: a transient error after ten seconds; after `retryForMs`, `conflict` or an error with `mayBeApplied`.
    */
   transaction<Result>(
     action: (tx: Transaction<T>) => Result | Promise<Result>,

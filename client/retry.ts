@@ -1,8 +1,10 @@
 import { AnnealClientError } from './client-error.ts'
 import { sleep } from './sleep.ts'
 
-/** The time limit of an update, an atomic write and a transaction. */
+/** How long an update, an atomic write and a transaction retry lost races. */
 export const retryForMsDefault = 120_000
+/** How long they retry other errors that had no effect. This is long enough for a failover, but does not block the caller for a whole outage. */
+export const outageMsMax = 10_000
 const retryForMs = 30_000
 const firstPauseMs = 50
 const longestPauseMs = 1000

@@ -3,7 +3,7 @@
 import { AnnealClientError } from './client-error.ts'
 import type { DataClient } from './data-client.ts'
 import { checkOptions } from './requests.ts'
-import { keptLosing } from './retry.ts'
+import { keptLosing, outageMsMax } from './retry.ts'
 import { sleep } from './sleep.ts'
 import type { GetResult, PutOptions, ReadOptions, Sibling, WriteResult } from './types.ts'
 import { bytesOf } from './values.ts'
@@ -45,8 +45,6 @@ export interface UpdateResult extends WriteResult {
 
 const firstPauseMs = 50
 const longestPauseMs = 1000
-/** This is long enough for a failover, but does not block the caller for a whole outage. */
-const outageMsMax = 10_000
 
 /**
  * Runs one update, and retries only while nothing can have been stored. After an unknown outcome, a second write could

@@ -35,7 +35,7 @@ ada, bob = f"ada-{run}", f"bob-{run}"
 # --- A transfer ---
 # A transaction reads and writes up to 16 keys of one `ConsistentBucket` atomically. Its function runs again
 # if a key that it has read has changed, so it must have no other effects. If it raises, nothing is written. A
-# transaction retries by itself for two minutes (`retry_for=`) and takes effect once, so do not mark it
+# transaction retries lost races for two minutes (`retry_for=`) and takes effect once, so do not mark it
 # `@repeatable`.
 
 balances = ConsistentBucket[int](client, "balances")

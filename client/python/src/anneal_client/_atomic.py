@@ -14,7 +14,7 @@ from ._effects import Sleep, Steps, T
 from ._errors import AnnealError, ConflictError, PreconditionFailedError, WrongTypeError, invalid
 from ._requests import JSON_HEADERS, Quorum, Ttl, json_body, seconds_of, segment, with_query
 from ._results import Missing, Read, Siblings, Value
-from ._retry import RETRY_SECONDS, Retries, kept_losing
+from ._retry import RETRY_SECONDS, UpdateRetries, kept_losing
 from ._typed import Entry, Typed, V
 
 _KEYS_MAX = 16
@@ -56,18 +56,22 @@ class Attempts:
         self._start = time.monotonic()
         self._deadline = self._start + seconds
         self._losses = 0
+        # The operations share these retries, so that the check after a failed read does not wait again.
+        self._retries = UpdateRetries(seconds)
         self.prefetched: _Reads = {}
         """A snapshot from which the next run of a transaction reads."""
 
     def retrying(self, operation: Callable[[], Steps[T]]) -> Steps[T]:
-        """Repeats an operation after transient errors that had no effect."""
-        retries = Retries(self._deadline - time.monotonic())
+        """Repeats an operation after transient errors that had no effect, for ten seconds."""
         while True:
             try:
-                return (yield from operation())
+                result = yield from operation()
             except AnnealError as error:
                 may_retry = error.is_transient and not error.may_be_applied
-                yield Sleep(retries.pause_after(error, may_retry=may_retry))
+                yield Sleep(self._retries.pause_after(error, may_retry=may_retry))
+            else:
+                self._retries = UpdateRetries(self._deadline - time.monotonic())
+                return result
 
     def send(self, checks: Sequence[_Check], writes: _Writes) -> Steps[None]:
         """Sends one atomic write. Raises PreconditionFailedError or ConflictError if it is refused."""

@@ -87,7 +87,7 @@ class ConsistentBucket(_Handle[V]):
 
         The function runs again if a key that it has read has changed, so it must have no other effects. If it
         raises, nothing is written. A function that writes nothing may read more keys, and sees a snapshot.
-        After `retry_for` seconds, the call raises ConflictError or the last transient error.
+        After `retry_for` seconds, it raises ConflictError. It retries transient errors for ten seconds.
         """
         attempts = Attempts(self._typed, retry_for)
         while True:

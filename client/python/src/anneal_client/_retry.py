@@ -13,9 +13,9 @@ from ._errors import AnnealError, ConflictError, OutcomeUnknownError, invalid
 
 F = TypeVar("F", bound=Callable[..., Any])
 RETRY_SECONDS = 120
-"""The default time limit of an update, an atomic write and a transaction."""
-_REPEAT_SECONDS = 30
+"""How long an update, an atomic write and a transaction retry lost races by default."""
 _OUTAGE_SECONDS = 10
+_REPEAT_SECONDS = 30
 _FIRST_PAUSE_SECONDS = 0.05
 _LONGEST_PAUSE_SECONDS = 1.0
 _ATTEMPTS_REMEMBERED = 24
@@ -46,7 +46,7 @@ class Retries:
 
 
 class UpdateRetries(Retries):
-    """Uses its time limit only for lost races. An outage ends the update after ten seconds."""
+    """Uses its time limit only for lost races. An outage ends the call after ten seconds."""
 
     def __init__(self, seconds: float) -> None:
         super().__init__(seconds)
