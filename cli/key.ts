@@ -1,5 +1,6 @@
 import type { KeyStatus } from '../client/index.ts'
 import { sortedByKey } from '../core/order.ts'
+import { showVector, showWrites } from '../core/wording.ts'
 import { addCommand, type CliCommand } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { printable, showCount, table } from './common/format.ts'
@@ -45,14 +46,9 @@ function showVectors(replicas: readonly Replica[]): string {
   const byEtag = new Map(
     all.filter(({ ballot }) => ballot === undefined).map((one) => [one.etag, one])
   )
-  const rows = sortedByKey(byEtag).map(([etag, { write, supersedes }]) => {
-    const intervals = supersedes.map(({ node, first, last }) =>
-      first === last ? `${node} #${last}` : `${node} #${first} to #${last}`
-    )
-    return [etag, `${write.node} #${write.counter}`, intervals.join(', ') || 'nothing'].map(
-      printable
-    )
-  })
+  const rows = sortedByKey(byEtag).map(([etag, { write, supersedes }]) =>
+    [etag, showWrites(write.node, write.counter), showVector(supersedes)].map(printable)
+  )
   return rows.length === 0 ? '' : `${table(['version', 'is the write', 'and replaces'], rows)}\n`
 }
 

@@ -86,3 +86,17 @@ export function optionalIsoTime(ms: number | null): string | null {
 export function showLatency(ms: number): string {
   return ms < 1 ? '<1 ms' : `${Math.round(ms)} ms`
 }
+
+/** Formats the writes of one node as "n1 #4" or "n1 #4 to #7". */
+export function showWrites(node: string, first: number, last = first): string {
+  return first === last ? `${node} #${last}` : `${node} #${first} to #${last}`
+}
+
+/** Formats a version vector as the writes that it covers. */
+export function showVector(
+  vector: readonly { node: string; first: number; last: number }[]
+): string {
+  return (
+    vector.map(({ node, first, last }) => showWrites(node, first, last)).join(', ') || 'nothing'
+  )
+}

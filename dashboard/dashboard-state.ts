@@ -1,3 +1,4 @@
+import { quorumNames } from '../ring/replication.ts'
 import type { MembershipApi } from '../server/api/cluster-api.ts'
 import type { NodeEnvironment } from '../server/api/environment.ts'
 import type { StatusApi } from '../server/api/status-api.ts'
@@ -80,7 +81,12 @@ function waitMsOf(status: StatusApi): number {
 function stateEventOf({ environment, status }: DashboardSources): StateEvent {
   const { nodeId, config, clock } = environment
   const refreshSeconds = Math.ceil(waitMsOf(status) / 1000)
-  return { at: clock.now(), node: nodeId, cluster: config.cluster.name, refreshSeconds }
+  const quorums = {
+    ...Object.fromEntries(quorumNames.map((name) => [name, status.quorumSize(name)])),
+    r: status.quorumSize(config.replication.r),
+    w: status.quorumSize(config.replication.w)
+  }
+  return { at: clock.now(), node: nodeId, cluster: config.cluster.name, quorums, refreshSeconds }
 }
 
 /** Describes the cluster. Each event says here what an access token with bucket patterns may see of it. */

@@ -1,5 +1,5 @@
 import { type Static, Type } from 'typebox'
-import { anyText, count, problems, type Responses, text } from '../core/schema-parts.ts'
+import { anyInteger, anyText, count, problems, type Responses, text } from '../core/schema-parts.ts'
 import { membershipSchema } from '../server/membership/schemas.ts'
 import { mapSchema, overviewSchema } from '../server/status/schemas.ts'
 
@@ -16,6 +16,9 @@ export const eventSchemas = {
     at: count('Unix time in milliseconds'),
     node: text('The node that sends the events'),
     cluster: anyText,
+    quorums: Type.Record(anyText, anyInteger, {
+      description: 'The replicas that each named quorum needs, and the defaults `r` and `w`'
+    }),
     refreshSeconds: count('How often the other events are renewed, unless there are updates')
   })
 }

@@ -1,6 +1,7 @@
 import { amount, showSize } from '../../core/wording.ts'
-import type { BucketPageJson } from '../api-types.ts'
+import type { BucketPageJson, ClusterSnapshot } from '../api-types.ts'
 import { callNode, nodeClient } from './api/call-node.ts'
+import { bucketQuorum } from './bucket-quorum.ts'
 import { ScrollCard } from './components/card.tsx'
 import { ConfirmButton } from './components/confirm-button.tsx'
 import type { ActionToConfirm } from './components/dialogs.tsx'
@@ -16,7 +17,13 @@ export function fetchBucketPage(): Promise<BucketPageJson> {
   return callNode('GET', '/buckets?limit=1000')
 }
 
-export function BucketsView({ polling }: { polling: Polling }) {
+export function BucketsView({
+  snapshot,
+  polling
+}: {
+  snapshot: ClusterSnapshot | null
+  polling: Polling
+}) {
   const { data: page, error } = usePolled(fetchBucketPage, polling)
   return (
     <>
@@ -42,8 +49,8 @@ export function BucketsView({ polling }: { polling: Polling }) {
                   countText(keys),
                   showSize(bytes),
                   ttl ? durationText(ttl) : <span class="unset">none</span>,
-                  r ?? <span class="unset">default</span>,
-                  w ?? <span class="unset">default</span>,
+                  snapshot && bucketQuorum(snapshot, { type, r, w }, 'r'),
+                  snapshot && bucketQuorum(snapshot, { type, r, w }, 'w'),
                   <div class="row-buttons" data-needs="bucket-admin">
                     <ConfirmButton name="Drop…" confirmation={dropBucket(bucket)}>
                       Drop…

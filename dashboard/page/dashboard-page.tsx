@@ -89,8 +89,8 @@ function Views({
     node: snapshot && route.view === 'node' && (
       <NodeView snapshot={snapshot} name={route.parameters.get('name') ?? ''} />
     ),
-    buckets: <BucketsView polling={polling('buckets')} />,
-    data: <DataBrowser polling={polling('data')} route={route} />,
+    buckets: <BucketsView snapshot={snapshot} polling={polling('buckets')} />,
+    data: <DataBrowser snapshot={snapshot} polling={polling('data')} route={route} />,
     backups: <BackupsView polling={polling('backups')} isAdmin={accessLevel(token) === 'admin'} />,
     quarantine: <QuarantineView polling={polling('quarantine')} />
   }

@@ -1,3 +1,4 @@
+import type { QuorumSpec } from '../../ring/replication.ts'
 import type { ConfigReport } from '../config/config-report.ts'
 import type { ClusterDescription } from '../status/describe-cluster.ts'
 import type { ClusterLoad } from '../status/schemas.ts'
@@ -37,6 +38,8 @@ export interface StatusApi {
   settings(): ConfigReport
   /** Returns how many replicas a key has. */
   replicaCount(): number
+  /** Returns how many replicas a quorum needs in the newest layout, if this node coordinates. */
+  quorumSize(spec: QuorumSpec): number
   clusterSize(): { readonly otherNodes: number; readonly partitions: number }
   /** Returns the ids of the other members of the ring that run on this host. */
   siblingMembers(): readonly string[]

@@ -47,6 +47,7 @@ import {
 import { listKeys } from '../data/list-keys.ts'
 import { describeSlowness } from '../health/slowness.ts'
 import { spread } from '../peers/spread-records.ts'
+import { quorumSize } from '../quorum/quorum.ts'
 import { describeTls } from '../tls/node-tls.ts'
 import type { Node } from './node.ts'
 import { refusalToClone } from './refusal-to-clone.ts'
@@ -219,6 +220,7 @@ function statusOf(node: Node): StatusApi {
     clientRing: () => clientRingOf(cluster, node.health.slowNodes),
     settings: () => settingsReport(id, settings),
     replicaCount: () => replicaCount(cluster.ring.replication),
+    quorumSize: (spec) => quorumSize(targetOf(cluster.ring), spec, cluster.regionOf(id)),
     clusterSize: () => ({ otherNodes: cluster.others.length, partitions: cluster.ring.partitions }),
     siblingMembers: () => siblingMembersOf(cluster),
     memberAddresses: () => cluster.members.map(({ http }) => http),

@@ -1,4 +1,5 @@
 import { AnnealError, badParameter } from '../../core/errors.ts'
+import { sumOf } from '../../core/lists.ts'
 import { type Placement, regionIn } from '../../ring/layout.ts'
 import { majority, type Quorum, type ReplicaFilter } from '../../ring/quorum.ts'
 import { type QuorumSpec, replicaCount, unnamedRegion } from '../../ring/replication.ts'
@@ -64,6 +65,11 @@ export function quorumOf(
       needed: Math.min(group.needed, group.replicas.length)
     }))
   })
+}
+
+/** Returns how many replicas a quorum needs in one layout, over all regions. */
+export function quorumSize(layout: Placement, spec: QuorumSpec, localRegion: string): number {
+  return sumOf(groupsOf(layout, spec, [], localRegion), ({ needed }) => needed)
 }
 
 /** Reads the quorum of a forwarded request. Errors: `bad_parameter`. */

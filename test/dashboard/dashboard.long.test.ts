@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, test } from 'node:test'
 import type { Browser } from 'playwright-core'
+import { AnnealClient } from '../../client/index.ts'
 import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { keyPath, send } from '../support/http-request.ts'
 import {
@@ -93,6 +94,25 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
       await untilText(page, '#toast', outcome)
     }
     assert.equal((await read()).status, 404)
+  })
+
+  test('shows the version vectors of a key, and the quorums as numbers', async () => {
+    const { page } = watched
+    const client = new AnnealClient({ nodes: [cluster.node(1).url], ringAware: false })
+    const { context } = await client.put('carts', 'ada', 'a', { w: 3 })
+    await client.put('carts', 'ada', 'b', { w: 3, context: null })
+    await open('ada', 'carts')
+    await untilText(page, '#vectors tbody', /^(\w{10}n1 #\d+nothing){2}$/)
+    await untilText(page, '#key-quorums', /^N = 3, R = 2, W = 2$/)
+
+    await client.put('carts', 'ada', 'c', { w: 3, context })
+    await client.setBucket('carts', { r: 1, w: 'all' })
+    await page.reload()
+    await untilText(page, '#key-quorums', /^N = 3, R = 1, W = 3$/)
+    await untilText(page, '#vectors tr', /^\w{10}n1 #\d+n1 #\d+/)
+    await page.click('#buckets-tab')
+    await untilText(page, '#bucket-table tr', /^carts.*none13Drop/)
+    await client.dropBucket('carts')
   })
 
   test('runs no script from a value, and loads nothing that it names', async () => {

@@ -1,6 +1,6 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
 import { amount, showSize } from '../../../core/wording.ts'
-import type { BucketPageJson } from '../../api-types.ts'
+import type { BucketPageJson, ClusterSnapshot } from '../../api-types.ts'
 import { fetchBucketPage } from '../buckets-view.tsx'
 import { Card } from '../components/card.tsx'
 import { Note } from '../components/text.tsx'
@@ -14,7 +14,15 @@ import { KeysCard } from './keys-card.tsx'
 import { useOpenKey } from './use-open-key.ts'
 
 /** The browser for data: the buckets, the keys of one bucket, and one key. */
-export function DataBrowser({ polling, route }: { polling: Polling; route: PageRoute }) {
+export function DataBrowser({
+  snapshot,
+  polling,
+  route
+}: {
+  snapshot: ClusterSnapshot | null
+  polling: Polling
+  route: PageRoute
+}) {
   const [entry, setEntry] = useState({ bucket: '', key: '' })
   const [selection, select] = useState<KeySelection | null>(null)
   // Counts the changes that make the lists of buckets and keys out of date.
@@ -71,7 +79,7 @@ export function DataBrowser({ polling, route }: { polling: Polling; route: PageR
           onOpen={open}
           onReset={onBucketReset}
         />
-        <KeyCard openKey={openKey} />
+        <KeyCard snapshot={snapshot} openKey={openKey} />
       </div>
     </>
   )

@@ -1,6 +1,8 @@
 import type { JSX } from 'preact'
 import { useLayoutEffect, useRef } from 'preact/hooks'
 import type { Sibling } from '../../../client/types.ts'
+import type { ClusterSnapshot } from '../../api-types.ts'
+import { bucketQuorum } from '../bucket-quorum.ts'
 import { ConfirmButton } from '../components/confirm-button.tsx'
 import { type ActionToConfirm, useDialogs } from '../components/dialogs.tsx'
 import { Mark } from '../components/mark.tsx'
@@ -20,7 +22,13 @@ import { ValueEditor } from './value-editor.tsx'
 import { ValueView } from './value-view.tsx'
 
 /** Shows one key with its replicas. The user can edit, delete or repair it, or choose among its siblings. */
-export function KeyCard({ openKey }: { openKey: KeyController }): JSX.Element {
+export function KeyCard({
+  snapshot,
+  openKey
+}: {
+  snapshot: ClusterSnapshot | null
+  openKey: KeyController
+}): JSX.Element {
   const { shown } = openKey
   const title = useRef<HTMLHeadingElement>(null)
   const focusTitle = () => title.current?.focus()
@@ -56,10 +64,16 @@ export function KeyCard({ openKey }: { openKey: KeyController }): JSX.Element {
         <h3>Replicas</h3>
         <RepairKeyButton openKey={openKey} />
       </div>
+      {snapshot && shown?.bucket && (
+        <p id="key-quorums">
+          N = {snapshot.state.quorums['all']}, R = {bucketQuorum(snapshot, shown.bucket, 'r')}, W ={' '}
+          {bucketQuorum(snapshot, shown.bucket, 'w')}
+        </p>
+      )}
       <div id="inspected">
         {shown?.inspectionError && <p class="error">{shown.inspectionError}</p>}
         {shown?.inspection && (
-          <KeyReplicas inspection={shown.inspection} isDocument={shown.bucketType === 'crdt'} />
+          <KeyReplicas inspection={shown.inspection} isDocument={shown.bucket?.type === 'crdt'} />
         )}
       </div>
     </section>
@@ -71,8 +85,8 @@ function addressText({ bucket, key }: KeyAddress): string {
 }
 
 /** Whether the page can write the key. A `crdt` bucket takes no PUT, and a bucket of an unknown type may be one. */
-function isWritable({ bucketType }: ShownKey): boolean {
-  return bucketType !== null && bucketType !== 'crdt'
+function isWritable({ bucket }: ShownKey): boolean {
+  return bucket !== null && bucket?.type !== 'crdt'
 }
 
 function KeyActions({ openKey: { shown, update, reread } }: { openKey: KeyController }) {
@@ -120,7 +134,7 @@ function KeyState({ shown }: { shown: ShownKey }) {
   if (shown.content === undefined) return <Note>Reading…</Note>
   const count = shown.content.values.length
   const whyReadOnly =
-    shown.bucketType === null
+    shown.bucket === null
       ? 'The type of the bucket could not be read. Open the key again to edit it.'
       : 'This bucket holds documents, which merge automatically. Change them with `anneal patch`.'
   return (

@@ -1,5 +1,6 @@
 import type { KeyStatus } from '../../../client/gen/admin-types.ts'
-import { amount, showSize } from '../../../core/wording.ts'
+import { sortedByKey } from '../../../core/order.ts'
+import { amount, showSize, showVector, showWrites } from '../../../core/wording.ts'
 import { Mark, type MarkProps } from '../components/mark.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'
@@ -39,11 +40,33 @@ export function KeyReplicas(props: { inspection: KeyStatus; isDocument: boolean 
           ))}
         </DataTable>
       </ScrollRegion>
+      {!areRevisions && etags.size > 0 && <VersionVectors replicas={replicas} />}
       <Note>
         Partition {partition}, leaf {leaf}. The table shows the replicas before the value was read.
         The read may have repaired them.
       </Note>
     </>
+  )
+}
+
+/** Shows the dot and the version vector of each version. */
+function VersionVectors({ replicas }: { replicas: readonly ReplicaJson[] }) {
+  const byEtag = new Map(replicas.flatMap(({ versions }) => versions).map((one) => [one.etag, one]))
+  return (
+    <ScrollRegion id="vectors" aria-label="Version vectors">
+      <DataTable isWide head={['Version', 'Is the write', 'And replaces (version vector)']}>
+        {sortedByKey(byEtag).map(([etag, { write, supersedes }]) => (
+          <TableRow
+            key={etag}
+            cells={[
+              <code title={etag}>{shortEtag(etag)}</code>,
+              showWrites(write.node, write.counter),
+              showVector(supersedes)
+            ]}
+          />
+        ))}
+      </DataTable>
+    </ScrollRegion>
   )
 }
 

@@ -9,8 +9,8 @@ import { fetchKeyContent, type KeyAddress, type KeyContent } from './key-request
 export interface ShownKey {
   /** A new object for each read, so that the late responses of an earlier read can be told apart. */
   readonly name: KeyAddress
-  /** Null if the node did not tell the type. */
-  readonly bucketType?: BucketProperties['type'] | null
+  /** Null if the node did not tell the properties. */
+  readonly bucket?: BucketProperties | null
   readonly inspection?: KeyStatus
   readonly inspectionError?: string
   readonly content?: KeyContent
@@ -48,7 +48,7 @@ export function useOpenKey(onListChange: () => void): KeyController {
         (thrown) => ({ inspectionError: messageOf(thrown) })
       )
     ])
-    updateIf(name, { bucketType: bucket?.type ?? null, ...inspected })
+    updateIf(name, { bucket, ...inspected })
     try {
       const content = await fetchKeyContent(name)
       updateIf(name, { content })
