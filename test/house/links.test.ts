@@ -87,6 +87,13 @@ test('every path in backticks names a file or folder of the repository', () => {
   assert.deepEqual(missing, [])
 })
 
+test("the README's link to a put leads to its four steps, in the first function of the file", () => {
+  const [, path = ''] =
+    /\[a put\]\((.+?)\)/.exec(readFileSync(join(root, 'README.md'), 'utf8')) ?? []
+  const [first = ''] = /function .*?\n}\n/s.exec(readFileSync(join(root, path), 'utf8')) ?? []
+  assert.match(first, /routeOf\(.*stageWrite\(.*new WriteReplication\(.*\.result/s)
+})
+
 test('the check finds pages', () => {
   assert.ok(docsPages.length > 5)
   assert.ok(docsPages.every((page) => statSync(join(root, page)).size > 0))

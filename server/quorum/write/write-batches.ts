@@ -30,7 +30,7 @@ export interface Turn<T> {
   /** Null for a stamp, which needs neither the values of the row nor any memory. */
   readonly room: WriteRoom | null
   /** Runs in the batch, while the key's rows are in memory. An `await` in it would let two writes start from the same row. */
-  readonly start: (route: WriteRoute, rules: Required<WriteRules>) => T
+  readonly start: (router: BatchRouter, rules: Required<WriteRules>) => T
 }
 
 interface WaitingTurn {
@@ -130,7 +130,7 @@ export class WriteBatches {
       const rules = rulesAtStart(context, write)
       // Forgets the key's stamps below the watermark. Each of them has reached this row, or will never be stored.
       store.dotGenerator.closeStamps(key, ({ dot }) => watermarks.atOrBelow(partitionOf(key), dot))
-      started = start(router.routeOf(write), rules)
+      started = start(router, rules)
     }
     waiting.isOver = true
     waiting.alarm?.cancel()
@@ -162,7 +162,7 @@ function refuse(waiting: WaitingTurn, thrown: unknown): void {
 }
 
 /** What the writes of one batch share. It is valid only until the batch has run, because nothing can change before that. */
-class BatchRouter {
+export class BatchRouter {
   readonly role: CoordinatorRole
   /** Whether the writes' generation of the bucket takes no more. */
   readonly isClosed: boolean

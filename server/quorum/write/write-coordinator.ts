@@ -1,28 +1,13 @@
 import { assert } from '../../../core/assert.ts'
 import { AnnealError } from '../../../core/errors.ts'
-import { documentBytesMax } from '../../../core/limits.ts'
 import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
-import { isAtOrBelow } from '../../../repair/tombstones/watermark-vector.ts'
-import { applyPatches, type Confirmation } from '../../../storage/documents/apply-patches.ts'
-import { isRemoval } from '../../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { modeOf, typeOf } from '../../../storage/rows/stored-bucket.ts'
-import {
-  applyStamped,
-  applyWrite,
-  checkHeads,
-  stampWrite,
-  type WriteRules
-} from '../../../storage/versions/apply-write.ts'
-import { isKnown } from '../../../storage/versions/merge.ts'
-import type { WriteStamp } from '../../../storage/versions/stamp.ts'
-import { contextOf, type Versions } from '../../../storage/versions/version.ts'
-import { covers } from '../../../storage/versions/version-vector.ts'
+import { stampWrite, type WriteRules } from '../../../storage/versions/apply-write.ts'
 import type { Write } from '../../../storage/versions/write.ts'
 import type { RequestOrigin } from '../../peers/peer-server.ts'
 import type { Body } from '../../peers/requests.ts'
 import type { RequestDeadline, RequestRecord } from '../../process/request-record.ts'
-import type { CreateVersion, StagedWrite } from '../../replica/local-replica.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { confirmDocument } from './confirm-document.ts'
@@ -39,15 +24,9 @@ import {
   type WriteTerms
 } from './key-write.ts'
 import { PatchGroups } from './patch-groups.ts'
-import { WriteBatches, WriteRoom } from './write-batches.ts'
-import {
-  cannotCoordinate,
-  isRefusal,
-  notStored,
-  timedOutBeforeStart,
-  writeRefusal
-} from './write-errors.ts'
-import { WriteReplication, type WriteRoute } from './write-replication.ts'
+import { startPut } from './start-put.ts'
+import { type BatchRouter, WriteBatches, WriteRoom } from './write-batches.ts'
+import { isRefusal, notStored, timedOutBeforeStart } from './write-errors.ts'
 
 const attemptsMax = 2
 
@@ -56,7 +35,7 @@ const attemptsMax = 2
  *
  * 1. A replica of the key coordinates the write. Any other node, or a replica whose disk is too slow, forwards it.
  * 2. At the end of the tick, the writes that share their replicas get one route (`WriteBatches`).
- * 3. Each creates its version, merges it into its row, and queues the row for the disk.
+ * 3. Each creates its version, merges it into its row, and queues the row for the disk (`startPut`).
  * 4. Its `QuorumWrite` sends the merged object to the other replicas, and as a hint to the fallbacks. The link sends the
  *    objects of a batch in one frame.
  * 5. The client has its answer when W nodes have stored the write. The replicas that fail after that get their hints later.
@@ -155,16 +134,11 @@ export class WriteCoordinator {
       isPatch && role === 'replica' ? await confirmDocument(context, this.#reads, given) : null
     let write = given
     let room = new WriteRoom(context, write)
-    let timeMs = 0
-    const start = (route: WriteRoute, rules: Required<WriteRules>) => {
-      const create = creatorOf(context, write, role, rules, confirmation)
-      const staged = stageWrite(context, write.key, create, route)
-      timeMs = staged.result.version.timeMs
-      return new WriteReplication(context, write, route, staged, room.memory)
-    }
+    const start = (router: BatchRouter, rules: Required<WriteRules>) =>
+      startPut(context, { write, router, rules, confirmation, memory: room.memory })
     const join = () => this.#batches.join({ write, role, room, start })
 
-    let started: WriteReplication | 'lacks room' = 'lacks room'
+    let started: ReturnType<typeof start> | 'lacks room' = 'lacks room'
     while (started === 'lacks room') {
       try {
         started = await context.documentTurns.run(isPatch ? room.objectBytes : 0, join)
@@ -176,7 +150,8 @@ export class WriteCoordinator {
         room = new WriteRoom(context, write)
       }
     }
-    const result = await started.result
+    const { timeMs, acknowledged } = started
+    const result = await acknowledged
     if (isDecidedByTime(write) && context.clock.now() === Math.floor(timeMs))
       await outlastTimestamp(context, timeMs, write.request.deadline)
     return result
@@ -191,7 +166,9 @@ export class WriteCoordinator {
     const { key, change, request } = write
     assert(change.kind !== 'stamped', 'a write is stamped once')
     if (change.kind === 'patch' || roleFor(this.#context, key) === 'fallback') return null
-    const start = (_route: WriteRoute, rules: WriteRules): StampedResult => {
+    const start = (router: BatchRouter, rules: WriteRules): StampedResult => {
+      // This refuses a write whose quorum is out of reach.
+      router.routeOf(write)
       const { result } = store.mutate(key, (row) => ({
         next: null,
         result: stampWrite(key, row, change, store.dotGenerator, rules)
@@ -225,75 +202,6 @@ export class WriteCoordinator {
       throw error
     return { ...write, change: await fetchHeads(this.#context, this.#reads, write) }
   }
-}
-
-/** Creates the new version and stages it, in one batch with the hints that this node keeps. The rows must be loaded. */
-function stageWrite(
-  { local, hints }: CoordinatorContext,
-  key: ObjectKey,
-  create: CreateVersion,
-  { role, handoff }: WriteRoute
-): StagedWrite {
-  if (hints === null || handoff === null) return local.applyWrite(key, create)
-  const { own, kept } = handoff
-  if (role === 'fallback')
-    return hints.applyWrite(key, create, own === null ? kept : [own, ...kept])
-  return local.applyWrite(key, create, (versions) => hints.changes(kept, key, versions))
-}
-
-/** Chooses how the version is made: from a stamp, from a plain value, or from patches. */
-function creatorOf(
-  context: CoordinatorContext,
-  { key, change }: KeyWrite,
-  role: CoordinatorRole,
-  rules: Required<WriteRules>,
-  confirmation: Confirmation | null
-): CreateVersion {
-  const { store, config, selfId } = context
-  if (change.kind === 'stamped') {
-    // A fallback cannot tell whether a stamp is still valid.
-    if (role === 'fallback') throw cannotCoordinate(selfId)
-    return (held) => {
-      if (!mayStoreStamped(context, key, held.versions, change.stamp))
-        throw cannotCoordinate(selfId)
-      return applyStamped(key, held, change, store.dotGenerator, rules)
-    }
-  }
-  if (change.kind !== 'patch')
-    return (held) => applyWrite(key, held, change, store.dotGenerator, rules)
-  const { group } = change
-  if (role === 'fallback' && group.patches.some(({ operations }) => operations.some(isRemoval))) {
-    const message =
-      'no replica of the document is reachable, and a fallback cannot remove what it does not hold: nothing was written; retry when a replica is back'
-    throw writeRefusal('quorum_unavailable', message)
-  }
-  const stateBytesMax = Math.min(documentBytesMax, config.limits.maxValueBytes)
-  const patchRules = { isProven: rules.isProven, confirmation, stateBytesMax }
-  return (held) => {
-    checkHeads(contextOf(held.versions), change)
-    return applyPatches(key, held, group, store.dotGenerator, rules, patchRules)
-  }
-}
-
-/**
- * Whether a row may store a stamped write. Once a report covers the stamp, a proof may have passed it: an earlier attempt
- * may be deleted and collected, and this one would bring the value back.
- */
-function mayStoreStamped(
-  context: CoordinatorContext,
-  key: ObjectKey,
-  held: Versions,
-  stamp: WriteStamp
-): boolean {
-  const { reports } = context.watermarks
-  const reported = reports.vectorAt(reports.table, context.partitionOf(key))
-  const known = contextOf(held)
-  return (
-    stamp.unseen.every((dot) => covers(known, dot)) &&
-    stamp.versions.every(
-      (one) => !isAtOrBelow(reported, one.dot) || isKnown(held, one, modeOf(key))
-    )
-  )
 }
 
 /** Whether timestamps decide the conflicts of a write. */

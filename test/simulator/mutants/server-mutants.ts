@@ -102,7 +102,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'an lww value is replaced between two attempts',
     edits: [
       {
-        file: 'server/quorum/write/write-coordinator.ts',
+        file: 'server/quorum/write/start-put.ts',
         find: "if (change.kind === 'stamped') {",
         replace:
           "if (change.kind === 'stamped') return (held) => applyWrite(key, held, change.write, store.dotGenerator, rules)\n  if (false) {"
@@ -129,7 +129,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'a stamp relies on a sibling that only its stamper has',
     edits: [
       {
-        file: 'server/quorum/write/write-coordinator.ts',
+        file: 'server/quorum/write/start-put.ts',
         find: 'stamp.unseen.every((dot) => covers(known, dot))',
         replace: 'true'
       }
@@ -142,7 +142,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'an attempt arrives after its delete was collected',
     edits: [
       {
-        file: 'server/quorum/write/write-coordinator.ts',
+        file: 'server/quorum/write/start-put.ts',
         find: '!isAtOrBelow(reported, one.dot)',
         replace: 'true'
       }
