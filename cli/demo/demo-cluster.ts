@@ -74,6 +74,20 @@ export class DemoCluster {
     })
   }
 
+  /** Starts the first nodes, and bootstraps their cluster as `anneal init` does, unless their data already has one. */
+  async bootstrap(): Promise<void> {
+    const [first] = this.nodes
+    assert(first !== undefined, 'a demo has a node')
+    const started = this.start(this.nodes)
+    const founded = waitFor('the nodes to bootstrap a cluster', this.signal, async () => {
+      const status = await first.client.status({ local: true }).catch(() => null)
+      // An attempt fails until all nodes have met.
+      if (status?.cluster.id === null) await first.client.init().catch(() => null)
+      return typeof status?.cluster.id === 'string'
+    })
+    await Promise.all([started, founded])
+  }
+
   /** Starts one more node on the next ports. It waits for a join. Errors: CliExit if a port is not free. */
   async add(): Promise<NodeProcess> {
     const { options, directory } = this.#parts

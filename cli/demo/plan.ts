@@ -20,7 +20,6 @@ export type DemoNodeFlags = {
   readonly redis?: string
   readonly seeds: string
   readonly zone: string
-  readonly set: string
 }
 
 export const defaultHttpPort = 8801
@@ -44,8 +43,7 @@ export function planDemo(options: DemoOptions, directory: string): DemoNodeFlags
     peer,
     ...(redisPort !== null && { redis: `127.0.0.1:${redisPort + index}` }),
     seeds: peers.join(','),
-    zone: `z${index + 1}`,
-    set: `cluster.expectedNodes=${nodes}`
+    zone: `z${index + 1}`
   }))
 }
 

@@ -33,7 +33,7 @@ export async function runDemo(options: DemoOptions, terminal: Terminal): Promise
     await network.open(planDemo(options, directory).map(({ peer }) => peer))
     const cluster = new DemoCluster({ options, directory, network, terminal, signal })
     cleanups.push(() => cluster.stop())
-    await cluster.start(cluster.nodes)
+    await cluster.bootstrap()
     // This writes the cache of members, so that the user's first command finds the other nodes even if the first one is killed.
     const connection = new ClusterConnection(
       [`http://127.0.0.1:${options.httpPort}`],

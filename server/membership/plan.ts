@@ -97,12 +97,17 @@ export function describePlan(
     partitions: shifts.map(({ id, before, after }) => ({ id, before, after })),
     etaSeconds: steps.length === 0 ? 0 : seconds,
     warnings,
-    notes: [...notes, ...lostTwins(targetOf(ring), proposal)]
+    notes: [...notes, ...lostTwins(targetOf(ring), proposal, answers)]
   }
 }
 
-/** Names the members that have no twin after a change, if it takes the twins of any of them. */
-function lostTwins(before: Placement, after: Placement): string[] {
+/** A member with less data is filled within minutes, so it needs no clone. */
+const cloneWorthyBytesMin = 1024 ** 3
+
+/** Names the members that have no twin after a change, if it takes the twins of any of them and they are large. */
+function lostTwins(before: Placement, after: Placement, answers: ProgressAnswers): string[] {
+  const rows = sum(after.replicas.map((ids, partition) => ids.length * rowsIn(answers, partition)))
+  if ((rows * meanRowBytes(answers)) / after.members.length < cloneWorthyBytesMin) return []
   const had = membersWithTwins(before)
   const have = membersWithTwins(after)
   const alone = idsOf(after.members).filter((id) => !have.has(id))
@@ -153,10 +158,14 @@ function gistOf(danger: string): string {
   return gist
 }
 
-function shiftsOf(ring: Ring, proposal: Proposal, answers: ProgressAnswers): Shift[] {
-  // Each node with data has sampled the size of its rows. The plan uses the mean of those samples.
+/** Each node with data has sampled the size of its rows. The plan uses the mean of those samples. */
+function meanRowBytes(answers: ProgressAnswers): number {
   const samples = [...answers.values()].map(({ rowBytes }) => rowBytes).filter((size) => size > 0)
-  const rowBytes = samples.length === 0 ? 0 : sum(samples) / samples.length
+  return samples.length === 0 ? 0 : sum(samples) / samples.length
+}
+
+function shiftsOf(ring: Ring, proposal: Proposal, answers: ProgressAnswers): Shift[] {
+  const rowBytes = meanRowBytes(answers)
   const shifts: Shift[] = []
   for (const [id, after] of proposal.replicas.entries()) {
     const before = ring.inForce.at(-1)?.replicas[id] ?? []

@@ -143,7 +143,7 @@ test('demo reports an unusable data directory once and exits', async (t) => {
   }
 })
 
-test('demo plans nodes that know each other and expect each other', () => {
+test('demo plans nodes that know each other', () => {
   const plans = planDemo({ nodes: 3, httpPort: 8801, peerPort: 9801 }, '/d')
   assert.deepEqual(
     plans.map(({ id }) => id),
@@ -157,8 +157,7 @@ test('demo plans nodes that know each other and expect each other', () => {
     peer: '127.0.0.1:9802',
     redis: '127.0.0.1:6382',
     seeds,
-    zone: 'z2',
-    set: 'cluster.expectedNodes=3'
+    zone: 'z2'
   })
   const beside = { nodes: 3, httpPort: 7001, peerPort: 7101 }
   assert.equal(planDemo(beside, '/d')[1]?.redis, undefined)

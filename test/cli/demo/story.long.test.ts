@@ -108,7 +108,10 @@ test('a slow node is named until the heal', async () => {
 
 test('a fourth node joins, and the ring shows its share and the place of a key', async (t) => {
   assert.match(await anneal('demo', 'add'), /started n4/)
-  await anneal('node', 'join', 'n4', '--now')
+  await anneal('node', 'join', 'n4')
+  assert.doesNotMatch(await anneal('node', 'plan'), /note:/)
+  await anneal('node', 'commit')
+  await anneal('node', 'status', '--watch')
   const { token, partition, replicas } = await n1.key('books', 'next')
   assert.equal(Number.parseInt(token.slice(0, 2), 16), partition)
 
