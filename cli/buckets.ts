@@ -3,7 +3,7 @@ import type { BucketProperties, NamedBucket } from '../client/index.ts'
 import { showSize } from '../core/wording.ts'
 import { parseByteSize } from '../server/config/byte-size.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
-import { printable, showDuration, table } from './common/format.ts'
+import { printable, showCount, showDuration, table } from './common/format.ts'
 import { quorumOption, timeToLive } from './common/options.ts'
 import { requireConfirmation } from './common/require-confirmation.ts'
 
@@ -103,7 +103,9 @@ function quota(text: string): number {
 }
 
 function rowOf({ bucket, type, ttl, r, w, maxKeys, maxBytes }: NamedBucket): string[] {
-  const quotas = [maxKeys && `${maxKeys} keys`, maxBytes && showSize(maxBytes)].filter(Boolean)
+  const quotas = [maxKeys && `${showCount(maxKeys, 'key')}`, maxBytes && showSize(maxBytes)].filter(
+    Boolean
+  )
   const expiry = ttl === null ? 'never' : `after ${showDuration(ttl)}`
   return [
     printable(bucket),

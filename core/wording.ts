@@ -26,6 +26,11 @@ export function amount(number: number, word: string): string {
   return `${digits} ${word}${number === 1 ? '' : 's'}`
 }
 
+/** Formats an amount, followed by the singular or the plural verb. */
+export function amountThat(number: number, word: string, one: string, several: string): string {
+  return `${amount(number, word)} ${number === 1 ? one : several}`
+}
+
 const numberWords = ['none', 'one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight', 'nine']
 
 /** Spells out a number below ten. */
@@ -65,6 +70,7 @@ const sizeUnits = ['bytes', 'KiB', 'MiB', 'GiB', 'TiB']
 
 /** Formats a size with about three digits. */
 export function showSize(bytes: number): string {
+  if (Math.round(bytes) === 1) return '1 byte'
   const exponent = bytes < 1 ? 0 : Math.min(Math.floor(Math.log2(bytes) / 10), sizeUnits.length - 1)
   const value = bytes / 1024 ** exponent
   const digits = exponent === 0 || value >= 99.95 ? 0 : 1

@@ -150,7 +150,8 @@ class Restore {
     for (const [one, { generation }] of this.#planned)
       if (destination.generationOf(one) !== generation) throw bucketDroppedMeanwhile(one)
     this.#checkIntact(manifest, passes)
-    if (job.counts.failed > 0) throw backupFailed(`this cluster refused ${job.counts.failed} keys`)
+    if (job.counts.failed > 0)
+      throw backupFailed(`this cluster refused ${amount(job.counts.failed, 'key')}`)
   }
 
   #withinLease(change: () => Promise<unknown>): Promise<unknown> {

@@ -4,7 +4,7 @@ import { tlsFromEnvironment } from '../../client/tls.ts'
 import { valueBytesCeiling } from '../../core/limits.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { failedExit } from '../common/exit.ts'
-import { table } from '../common/format.ts'
+import { showCount, table } from '../common/format.ts'
 import { listOf, secondsFrom, wholeNumber } from '../common/options.ts'
 import { type KeyDistribution, keyCountMax, keyDistributions } from './keys.ts'
 import type { LoadOperation, LoadTarget } from './load-connection.ts'
@@ -88,9 +88,10 @@ async function bench(invocation: Invocation<BenchOptions>): Promise<void> {
   const clients = client.nodes.map((url) => connection.clientFor({ nodes: [url] }))
   const buckets = new Set(options.workloads.map((name) => workloads[name].data))
   for (const { bucket, type, operation } of buckets) {
-    progress(`writing ${keys} keys to bucket ${bucket}`)
+    progress(`writing ${showCount(keys, 'key')} to bucket ${bucket}`)
     await prepareBucket(clients, bucket, type)
-    const onProgress = (written: number) => progress(`wrote ${written} of ${keys} keys`)
+    const onProgress = (written: number) =>
+      progress(`wrote ${written} of ${showCount(keys, 'key')}`)
     await fillBucket({ ...targetFor(bucket), keys, operation, onProgress })
   }
 

@@ -258,7 +258,7 @@ async function importLines(
       report.noteBadLine(number, thrown.message)
     }
     if (isRedrawn && number % linesPerProgress === 0)
-      await terminal.out(`${clearLine}${report.counts.written} lines imported\r`)
+      await terminal.out(`${clearLine}${showCount(report.counts.written, 'line')} imported\r`)
   }
   await writer.finish()
 }

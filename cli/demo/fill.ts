@@ -27,7 +27,7 @@ export async function fill(
   }
   await forEachAtOnce(batches(consecutive(0, keys), keysPerBatch), batchesAtOnce, write)
   say(
-    `wrote ${showCount(keys, 'key')} of ${valueBytes} bytes to the bucket ${bucket}, on all replicas`
+    `wrote ${showCount(keys, 'key')} of ${showCount(valueBytes, 'byte')} to the bucket ${bucket}, on all replicas`
   )
   return { keysWritten: keys }
 }

@@ -115,5 +115,5 @@ function showFreeSpace({ members }: StatusReport): string {
 function showExpiry({ members }: StatusReport): string {
   const least = Math.min(...members.flatMap(({ certificateSeconds }) => certificateSeconds ?? []))
   if (!Number.isFinite(least)) return 'TLS is off'
-  return `the first certificate or CA expires in ${Math.floor(least / 86_400)} days`
+  return `the first certificate or CA expires in ${showCount(Math.floor(least / 86_400), 'day')}`
 }

@@ -52,7 +52,7 @@ export function showRepairSummary(run: RepairRunStatus): string {
   // A run compares each partition with each of its other replicas.
   const compared = `${done} of ${showCount(total, 'pair')} of replicas compared`
   const found = showCount(run.differences, 'difference')
-  const shipped = `${run.rowsSent} rows sent, ${run.rowsReceived} received`
+  const shipped = `${showCount(run.rowsSent, 'row')} sent, ${run.rowsReceived} received`
   const outcome = run.state === 'done' && run.skipped.length > 0 ? 'incomplete' : run.state
   const lines = [
     `repair ${outcome}${run.dryRun ? ' (dry run: nothing was shipped)' : ''}: ${compared}, ${found}`,

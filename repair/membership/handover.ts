@@ -6,6 +6,7 @@ import { kibi, leavesPerPartition, mebi, sliceRowsMax } from '../../core/limits.
 import { batches } from '../../core/lists.ts'
 import type { Clock } from '../../core/ports.ts'
 import { RecentRate } from '../../core/recent-rate.ts'
+import { amountThat } from '../../core/wording.ts'
 import { handoverQuorum, isMetBy } from '../../ring/quorum.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { allPartitions } from '../../ring/ring.ts'
@@ -149,7 +150,10 @@ export class Handover {
     this.#ring = ring
     const { leftovers } = this
     const onTheirWay = leftovers.length === 0 || !this.#hasRoom ? hints.countFor(selfId) : 0
-    this.problem = onTheirWay > 0 ? `${onTheirWay} rows are on their way to the replicas` : null
+    this.problem =
+      onTheirWay > 0
+        ? `${amountThat(onTheirWay, 'row', 'is on its', 'are on their')} way to the replicas`
+        : null
     if (leftovers.length === 0 || !isRingKnown()) return pollMs
     const endMs = clock.monotonic() + runMsMax
     const mayGoOn = () => ring === this.#options.ring() && clock.monotonic() < endMs

@@ -157,7 +157,10 @@ export class RepairRun {
   #describeReasons(): string | null {
     const reasons = this.#work.flatMap(({ remaining, activity, reason }) => {
       if (remaining.size === 0) return []
-      return activity ?? (reason === null ? [] : `${reason} (${remaining.size} partitions left)`)
+      return (
+        activity ??
+        (reason === null ? [] : `${reason} (${amount(remaining.size, 'partition')} left)`)
+      )
     })
     return reasons.length === 0 ? null : [...new Set(reasons)].join('; ')
   }

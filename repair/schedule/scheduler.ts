@@ -1,6 +1,7 @@
 import { ascending } from '../../core/order.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import { backoffMs } from '../../core/waiting.ts'
+import { amountThat } from '../../core/wording.ts'
 import type { SessionOutcome } from '../anti-entropy/session-outcome.ts'
 import { stagesPerInterval } from './round-planner.ts'
 import { type QueueEntry, type SessionReason, waitingForSession } from './session-queue.ts'
@@ -161,7 +162,7 @@ export class Scheduler {
     }
     const left = state.leftovers.size
     if (left > 0) {
-      const summary = `${left} partitions are left over`
+      const summary = `${amountThat(left, 'partition', 'is', 'are')} left over`
       this.#backOff(state, firstReason === null ? summary : `${summary}: ${firstReason}`, nowMs)
     }
     if (isWholeRound) this.#scheduleRound(peer, state, nowMs)
@@ -223,12 +224,14 @@ export class Scheduler {
     if (peer.hang !== null) return peer.hang
     if (!up) {
       const down = `${id} is down (for ${Math.round((nowMs - state.seen.lastUpMs) / 1000)} s)`
-      return hints === 0 ? down : `${down}; ${hints} hints wait for it`
+      return hints === 0 ? down : `${down}; ${amountThat(hints, 'hint', 'waits', 'wait')} for it`
     }
     if (incompatibility !== null) return incompatibility
     if (isRunning) return 'running'
     if (pauseReason !== null) return pauseReason
-    return this.#awaitsHints(state, nowMs) ? `${hints} hints are delivered first` : null
+    return this.#awaitsHints(state, nowMs)
+      ? `${amountThat(hints, 'hint', 'is', 'are')} delivered first`
+      : null
   }
 
   /**

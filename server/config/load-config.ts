@@ -1,3 +1,4 @@
+import { amount } from '../../core/wording.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import { formatByteSize } from './byte-size.ts'
 import type { Contradiction } from './config-error.ts'
@@ -71,7 +72,7 @@ function findContradictions(config: Config): readonly Contradiction[] {
   for (const name of ['r', 'w'] as const) {
     const quorum = replication[name]
     if (typeof quorum !== 'number' || quorum <= replicas) continue
-    const problem = `${quorum} can never be reached: there are ${replicas} replicas (${describeReplication(replicationOf(replication))})`
+    const problem = `${quorum} can never be reached: there ${replicas === 1 ? 'is' : 'are'} ${amount(replicas, 'replica')} (${describeReplication(replicationOf(replication))})`
     report(`replication.${name}`, problem, 'lower it, or use quorum')
   }
   // Without a secret, any host on the network could join the cluster or forge a causal context.

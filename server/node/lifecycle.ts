@@ -128,7 +128,7 @@ export class Lifecycle {
     const detail =
       abstentions.length === 0
         ? 'in all partitions'
-        : `catching up in ${abstentions.length} partitions`
+        : `catching up in ${amount(abstentions.length, 'partition')}`
     return [{ name: 'votes', ok: abstentions.length === 0 || hasWaited, detail }]
   }
 

@@ -1,4 +1,5 @@
 import { AnnealError, type ErrorDetails } from '../../core/errors.ts'
+import { amount } from '../../core/wording.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { isMetBy, type Quorum, type ReplicaFilter } from '../../ring/quorum.ts'
 import { allPartitions, targetOf } from '../../ring/ring.ts'
@@ -16,7 +17,7 @@ export function quorumTimeout(
   silent: readonly string[]
 ): AnnealError {
   const why = silent.length > 0 ? ` (no answer from ${silent.join(', ')})` : ''
-  const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the ${what} needs answered within ${timeoutMs} ms${why}`
+  const message = `only ${numbers.answered} of the ${amount(numbers.needed, 'replica')} that the ${what} needs answered within ${timeoutMs} ms${why}`
   return new AnnealError('timeout', message, numbers)
 }
 
@@ -136,5 +137,5 @@ export function memberShortage(context: CoordinatorContext): string | null {
   const scope = cluster.generations.hasConsistent ? ' outside the consistent buckets' : ''
   const advice =
     'add nodes with `anneal node join`, or lower `replication.r` and `replication.w`, or the replicas with `anneal node replicas`'
-  return `a quorum is ${needed} replicas and there ${members} to hold them, so reads and writes${scope} are refused: ${advice}`
+  return `a quorum is ${amount(needed, 'replica')} and there ${members} to hold them, so reads and writes${scope} are refused: ${advice}`
 }

@@ -1,5 +1,6 @@
 import { AnnealError, badParameter } from '../../core/errors.ts'
 import { sumOf } from '../../core/lists.ts'
+import { amount } from '../../core/wording.ts'
 import { type Placement, regionIn } from '../../ring/layout.ts'
 import { majority, type Quorum, type ReplicaFilter } from '../../ring/quorum.ts'
 import { type QuorumSpec, replicaCount, unnamedRegion } from '../../ring/replication.ts'
@@ -36,7 +37,7 @@ export function resolveQuorum(
   if (typeof spec === 'number') {
     const total = replicaCount(context.cluster.ring.replication)
     if (!(spec >= 1 && spec <= total)) {
-      const message = `${parameter} is ${spec}, and a key has ${total} replicas: give a number from 1 to ${total}`
+      const message = `${parameter} is ${spec}, and a key has ${amount(total, 'replica')}: give a number from 1 to ${total}`
       throw badParameter(parameter, message)
     }
   }

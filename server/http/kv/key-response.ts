@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { AnnealError } from '../../../core/errors.ts'
+import { amount } from '../../../core/wording.ts'
 import { valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import { latestTimeOf } from '../../../storage/versions/version.ts'
@@ -112,7 +113,7 @@ function viewResponse(call: HttpCall, view: KeyView, headers: ResponseHeaders): 
   headers['accept-ranges'] = 'bytes'
   if (range === 'unsatisfiable') {
     headers['content-range'] = `bytes */${size}`
-    const message = `the range selects none of the ${size} bytes of the value; ask for a range within them`
+    const message = `the range lies outside the value, which has ${amount(size, 'byte')}; ask for a range within it`
     return problemResponse(call, failureOf(view, 'range_not_satisfiable', message), headers)
   }
   const value = valueBytes(version)

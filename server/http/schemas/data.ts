@@ -11,7 +11,7 @@ export const keyParams = Type.Object({
 })
 
 const quorumChoices = (replicas: number | 'N') =>
-  `a number from 1 to ${replicas} (a key has ${replicas} replicas), or a quorum name: one, quorum, all, local_quorum or each_quorum`
+  `a number from 1 to ${replicas} (a key has ${replicas} ${replicas === 1 ? 'replica' : 'replicas'}), or a quorum name: one, quorum, all, local_quorum or each_quorum`
 
 /** Marks a schema as a quorum, whose limits `withReplicas` adds. */
 export const quorumMark = { 'x-takes': quorumChoices('N') }

@@ -3,6 +3,7 @@ import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError, logIfBug } from '../../../core/errors.ts'
 import { noteWait } from '../../../core/trace.ts'
 import type { Deadline } from '../../../core/waiting.ts'
+import { amount } from '../../../core/wording.ts'
 import type { ReadRepair } from '../../../repair/read-repair.ts'
 import { isMetBy, type Quorum } from '../../../ring/quorum.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
@@ -445,7 +446,7 @@ export class ReadAttempt {
     const machine = this.#started
     const numbers = machine.shortfall
     if (machine.replicasWith('overloaded').length > 0) {
-      const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the read needs answered, because a node is overloaded or short of memory; try again in a second`
+      const message = `only ${numbers.answered} of the ${amount(numbers.needed, 'replica')} that the read needs answered, because a node is overloaded or short of memory; try again in a second`
       return new AnnealError('overloaded', message, numbers)
     }
     const isStarting = context.standings.startupWait(this.read.key, null) !== null

@@ -3,6 +3,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { smallMessageBytesMax } from '../../../core/limits.ts'
 import { noteWait, type Trace, traceDisk } from '../../../core/trace.ts'
 import type { Deadline } from '../../../core/waiting.ts'
+import { amount } from '../../../core/wording.ts'
 import { isMetBy, type Quorum } from '../../../ring/quorum.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
@@ -307,7 +308,7 @@ export class WriteReplication {
     if (machine.decision === 'dropped') return bucketDropped(bucketNameOf(this.#key.bucket))
     const numbers = shortfall(quorum, machine.counts)
     if (machine.decision === 'timeout') {
-      const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the write needs confirmed it within ${this.#deadline.timeoutMs} ms: ${unknownOutcome}`
+      const message = `only ${numbers.answered} of the ${amount(numbers.needed, 'replica')} that the write needs confirmed it within ${this.#deadline.timeoutMs} ms: ${unknownOutcome}`
       return new AnnealError('timeout', message, numbers)
     }
     const busy = replicas.filter((id) => failureReasonOf(failures?.get(id)) === 'overloaded')

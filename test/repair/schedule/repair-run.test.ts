@@ -101,7 +101,7 @@ describe('a repair run', () => {
     const { time, run, start, workOf } = setUp({ n2: [0, 1] })
     const session = start('n2')
     session.end(doneOutcome([0], { 1: partitionOutcome('busy', 'n2 is busy') }))
-    assert.equal(run.status().reason, 'n2: n2 is busy (1 partitions left)')
+    assert.equal(run.status().reason, 'n2: n2 is busy (1 partition left)')
     const { dueMs } = workOf('n2')
     assert.ok(dueMs > 0 && dueMs <= 299, `due at ${dueMs} ms`)
     time.nowMs = dueMs
