@@ -60,15 +60,6 @@ x-environment: &environment
   ANNEAL_REDIS__LISTEN: 0.0.0.0:6379
   ANNEAL_SEEDS: n1:9801,n2:9801,n3:9801,n4:9801,n5:9801
 
-x-regions: &regions
-  <<: *environment
-  ANNEAL_CLUSTER_NAME: compose-regions
-  ANNEAL_CLUSTER__EXPECTED_NODES: '6'
-  ANNEAL_SEEDS: eu1:9801,us1:9801
-  ANNEAL_REPLICATION__REGIONS: eu=3,us=3
-  ANNEAL_REPLICATION__R: local_quorum
-  ANNEAL_REPLICATION__W: local_quorum
-
 # n1 to n5 have no zones. Each of three zones would hold a full copy, so a node alone in its zone would hold twice as much.
 services:
   n1:
@@ -153,97 +144,6 @@ services:
       ANNEAL_DATA: /var/lib/anneal/{id}
       ANNEAL_CLUSTER__AUTO_JOIN: 'true'
 
-  # A second cluster, in two regions: docs/how-to/run-in-several-regions.md
-  eu1:
-    <<: *node
-    profiles:
-      - regions
-    hostname: eu1
-    environment:
-      <<: *regions
-      ANNEAL_ID: eu1
-      ANNEAL_REGION: eu
-      ANNEAL_ZONE: a
-    ports:
-      - '${PUBLISH_ADDRESS:-127.0.0.1}:8811:8801'
-    volumes:
-      - eu1:/var/lib/anneal
-
-  eu2:
-    <<: *node
-    profiles:
-      - regions
-    hostname: eu2
-    environment:
-      <<: *regions
-      ANNEAL_ID: eu2
-      ANNEAL_REGION: eu
-      ANNEAL_ZONE: b
-    ports:
-      - '${PUBLISH_ADDRESS:-127.0.0.1}:8812:8801'
-    volumes:
-      - eu2:/var/lib/anneal
-
-  eu3:
-    <<: *node
-    profiles:
-      - regions
-    hostname: eu3
-    environment:
-      <<: *regions
-      ANNEAL_ID: eu3
-      ANNEAL_REGION: eu
-      ANNEAL_ZONE: c
-    ports:
-      - '${PUBLISH_ADDRESS:-127.0.0.1}:8813:8801'
-    volumes:
-      - eu3:/var/lib/anneal
-
-  us1:
-    <<: *node
-    profiles:
-      - regions
-    hostname: us1
-    environment:
-      <<: *regions
-      ANNEAL_ID: us1
-      ANNEAL_REGION: us
-      ANNEAL_ZONE: a
-    ports:
-      - '${PUBLISH_ADDRESS:-127.0.0.1}:8821:8801'
-    volumes:
-      - us1:/var/lib/anneal
-
-  us2:
-    <<: *node
-    profiles:
-      - regions
-    hostname: us2
-    environment:
-      <<: *regions
-      ANNEAL_ID: us2
-      ANNEAL_REGION: us
-      ANNEAL_ZONE: b
-    ports:
-      - '${PUBLISH_ADDRESS:-127.0.0.1}:8822:8801'
-    volumes:
-      - us2:/var/lib/anneal
-
-  us3:
-    <<: *node
-    profiles:
-      - regions
-    hostname: us3
-    environment:
-      <<: *regions
-      ANNEAL_ID: us3
-      ANNEAL_REGION: us
-      ANNEAL_ZONE: c
-    ports:
-      - '${PUBLISH_ADDRESS:-127.0.0.1}:8823:8801'
-    volumes:
-      - us3:/var/lib/anneal
-
   prometheus:
     image: prom/prometheus:v3.5.0
     profiles:
@@ -304,11 +204,5 @@ volumes:
   n3:
   n4:
   n5:
-  eu1:
-  eu2:
-  eu3:
-  us1:
-  us2:
-  us3:
   prometheus:
   grafana:

@@ -13,16 +13,17 @@ import { readOnlyYaml, type YamlNode } from './yaml-document.ts'
 const compose = readOnlyYaml('docker-compose.yml')
 const services = compose.at('services')
 const nodeNames = services.keys.filter((name) => name.startsWith('n'))
-const regionalNames = services.keys.filter((name) => /^(eu|us)\d$/.test(name))
-const otherNames = services.keys.filter(
-  (name) => ![...nodeNames, ...regionalNames, 'extra'].includes(name)
-)
+const regional = readOnlyYaml('docker-compose.regions.yml')
+const regionalNames = regional.at('services').keys
+const serviceOf = (name: string) =>
+  (regionalNames.includes(name) ? regional : compose).at('services', name)
+const otherNames = services.keys.filter((name) => ![...nodeNames, 'extra'].includes(name))
 const firstPort = 8801
 const publish = '$' + '{PUBLISH_ADDRESS:-127.0.0.1}'
 
 /** Parses the settings of a node. Throws on unknown settings. */
 function configOf(name: string, shell: Readonly<Record<string, string>> = {}): Config {
-  const written = JSON.stringify(services.at(name, 'environment').record)
+  const written = JSON.stringify(serviceOf(name).at('environment').record)
   const own = JSON.parse(
     written.replaceAll(
       /\$\{(\w+):-(.*?)\}/g,
@@ -50,7 +51,7 @@ test('five nodes have each other as seeds', () => {
   }
 })
 
-test('the nodes of every profile hold equal shares of the ring', () => {
+test('the nodes of both clusters hold equal shares of the ring', () => {
   const claimantOf = (name: string, id = name) => ({ ...configOf(name).node, id, host: id })
   for (const names of [nodeNames, regionalNames]) {
     const { cluster, replication } = configOf(names[0] ?? '')
@@ -86,20 +87,23 @@ test('extra nodes start on demand, can be scaled and join by themselves', () => 
   assert.deepEqual(configOf('extra').seeds, configOf('n1').seeds)
 })
 
-test('the profile regions is a separate cluster with three copies in each of two regions', () => {
+test('the file for regions has a separate cluster with three copies in each of two regions', () => {
+  assert.deepEqual(regional.at('x-node').value, compose.at('x-node').value)
+  assert.deepEqual(regional.at('secrets').value, compose.at('secrets').value)
   assert.equal(regionalNames.length, 6)
   for (const name of regionalNames) {
     const { node, cluster, replication, seeds } = configOf(name)
-    assert.deepEqual(services.at(name, 'profiles').texts, ['regions'])
     assert.deepEqual([node.id, node.region], [name, name.slice(0, 2)])
     assert.deepEqual({ ...replication.regions }, { eu: 3, us: 3 })
     assert.deepEqual([replication.r, replication.w], ['local_quorum', 'local_quorum'])
     assert.deepEqual([cluster.expectedNodes, seeds], [6, ['eu1:9801', 'us1:9801']])
     assert.notEqual(cluster.name, configOf('n1').cluster.name)
-    assert.deepEqual(services.at(name, 'volumes').texts, [`${name}:${node.data}`])
-    assert.ok(compose.at('volumes').keys.includes(name))
+    assert.deepEqual(serviceOf(name).at('volumes').texts, [`${name}:${node.data}`])
+    assert.ok(regional.at('volumes').keys.includes(name))
   }
-  const ports = [...nodeNames, ...regionalNames].flatMap((name) => services.at(name, 'ports').texts)
+  const ports = [...nodeNames, ...regionalNames].flatMap(
+    (name) => serviceOf(name).at('ports').texts
+  )
   assert.equal(new Set(ports).size, ports.length)
   assert.ok(ports.every((port) => port.startsWith(publish)))
 })
@@ -151,7 +155,7 @@ test('the secret is passed as a file', () => {
 })
 
 test('containers have minimal privileges and bounded memory and logs', () => {
-  for (const service of services.keys.map((name) => services.at(name))) {
+  for (const service of [...services.keys, ...regionalNames].map(serviceOf)) {
     assert.deepEqual(service.at('cap_drop').texts, ['ALL'])
     assert.deepEqual(service.at('security_opt').texts, ['no-new-privileges:true'])
     assert.match(service.at('mem_limit').text, /^\d+[mg]$/)

@@ -1,0 +1,147 @@
+# Six nodes in two regions. How to use it: docs/how-to/run-in-several-regions.md
+name: anneal-regions
+
+# The same container as in docker-compose.yml, which explains it.
+x-node: &node
+  image: ${ANNEAL_IMAGE:-anneal:local}
+  build:
+    context: .
+    dockerfile: deploy/Dockerfile
+  restart: unless-stopped
+  stop_grace_period: 300s
+  init: true
+  healthcheck:
+    test:
+      - CMD
+      - node
+      - -e
+      - >-
+        fetch('http://127.0.0.1:8801/readyz', { signal: AbortSignal.timeout(4000) })
+        .then((answer) => process.exit(answer.ok ? 0 : 1), () => process.exit(1))
+    interval: 10s
+    timeout: 5s
+    retries: 3
+    start_period: 60s
+  secrets:
+    - cluster_secret
+  read_only: true
+  cap_drop:
+    - ALL
+  security_opt:
+    - no-new-privileges:true
+  mem_limit: 1g
+  pids_limit: 128
+  ulimits:
+    nofile:
+      soft: 16384
+      hard: 16384
+  logging:
+    driver: json-file
+    options:
+      max-size: 10m
+      max-file: '3'
+
+x-environment: &environment
+  ANNEAL_CLUSTER_NAME: compose-regions
+  ANNEAL_CLUSTER_SECRET_FILE: /run/secrets/cluster_secret
+  ANNEAL_CLUSTER__EXPECTED_NODES: '6'
+  # No tokens: every client that reaches a port may do anything. The ports are published on loopback only.
+  ANNEAL_HTTP__AUTH__OPEN: 'true'
+  ANNEAL_HINTS__ENABLED: ${HINTS:-true}
+  ANNEAL_LIMITS__MAX_CONNECTIONS: '10000'
+  ANNEAL_SEEDS: eu1:9801,us1:9801
+  ANNEAL_REPLICATION__REGIONS: eu=3,us=3
+  ANNEAL_REPLICATION__R: local_quorum
+  ANNEAL_REPLICATION__W: local_quorum
+
+services:
+  eu1:
+    <<: *node
+    hostname: eu1
+    environment:
+      <<: *environment
+      ANNEAL_ID: eu1
+      ANNEAL_REGION: eu
+      ANNEAL_ZONE: a
+    ports:
+      - '${PUBLISH_ADDRESS:-127.0.0.1}:8811:8801'
+    volumes:
+      - eu1:/var/lib/anneal
+
+  eu2:
+    <<: *node
+    hostname: eu2
+    environment:
+      <<: *environment
+      ANNEAL_ID: eu2
+      ANNEAL_REGION: eu
+      ANNEAL_ZONE: b
+    ports:
+      - '${PUBLISH_ADDRESS:-127.0.0.1}:8812:8801'
+    volumes:
+      - eu2:/var/lib/anneal
+
+  eu3:
+    <<: *node
+    hostname: eu3
+    environment:
+      <<: *environment
+      ANNEAL_ID: eu3
+      ANNEAL_REGION: eu
+      ANNEAL_ZONE: c
+    ports:
+      - '${PUBLISH_ADDRESS:-127.0.0.1}:8813:8801'
+    volumes:
+      - eu3:/var/lib/anneal
+
+  us1:
+    <<: *node
+    hostname: us1
+    environment:
+      <<: *environment
+      ANNEAL_ID: us1
+      ANNEAL_REGION: us
+      ANNEAL_ZONE: a
+    ports:
+      - '${PUBLISH_ADDRESS:-127.0.0.1}:8821:8801'
+    volumes:
+      - us1:/var/lib/anneal
+
+  us2:
+    <<: *node
+    hostname: us2
+    environment:
+      <<: *environment
+      ANNEAL_ID: us2
+      ANNEAL_REGION: us
+      ANNEAL_ZONE: b
+    ports:
+      - '${PUBLISH_ADDRESS:-127.0.0.1}:8822:8801'
+    volumes:
+      - us2:/var/lib/anneal
+
+  us3:
+    <<: *node
+    hostname: us3
+    environment:
+      <<: *environment
+      ANNEAL_ID: us3
+      ANNEAL_REGION: us
+      ANNEAL_ZONE: c
+    ports:
+      - '${PUBLISH_ADDRESS:-127.0.0.1}:8823:8801'
+    volumes:
+      - us3:/var/lib/anneal
+
+secrets:
+  # The public default is safe only while nothing else can reach the nodes' network. Otherwise use your own file.
+  cluster_secret:
+    file: ${CLUSTER_SECRET_FILE:-./deploy/secrets/published-secret}
+
+volumes:
+  eu1:
+  eu2:
+  eu3:
+  us1:
+  us2:
+  us3:
