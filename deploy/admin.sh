@@ -13,10 +13,12 @@ if [[ $(addresses 8801) == 127.* ]]; then
   on() { (cd "$TRIAL_DIR/$1" && ANNEAL_DATA=data ANNEAL_CLUSTER_SECRET_FILE=secret bash -ec "$2"); }
   anneal_on() { on $1 "program/bin/anneal $2"; }
   logs() { on $1 'cat log'; }
+  _end_of_log() { on $1 'tail -n 20 log'; }
   allow_backups() { mkdir -p "$BACKUP_DIR/anneal"; }
 
   # After a reboot, another process may have the saved id, but not the node's working directory.
   _is_running() { [ "/proc/$(cat "$TRIAL_DIR/$1/pid" 2> /dev/null)/cwd" -ef "$TRIAL_DIR/$1" ]; }
+  _has_exited() { ! _is_running $1; }
   _start() {
     _is_running $1 || on $1 'setsid program/bin/anneal start --config anneal.yaml < /dev/null >> log 2>&1 & echo $! > pid'
   }
@@ -40,6 +42,7 @@ else
       sudo -u anneal env ANNEAL_CLUSTER_SECRET_FILE=secret /opt/anneal/bin/anneal $2"
   }
   logs() { on $1 'journalctl --unit anneal'; }
+  _end_of_log() { on $1 'journalctl --unit anneal --lines 20 --no-pager'; }
   _add_user='id anneal > /dev/null 2>&1 || useradd --system --user-group --no-create-home --shell /usr/sbin/nologin anneal'
   # The systemd unit lets a node write only to its data directory. This works before the node is installed, too.
   allow_backups() {
@@ -50,6 +53,8 @@ else
       systemctl daemon-reload"
   }
 
+  # The exit code is 3 also between the restarts of a node that keeps failing, and 255 if the machine is unreachable.
+  _has_exited() { ssh -n $(address $1) 'systemctl is-active --quiet anneal'; [ $? = 3 ]; }
   _start() { on $1 'systemctl enable --now anneal'; }
   _stop() { on $1 'systemctl disable --now anneal'; }
   _reload() { on $1 'systemctl reload anneal'; }
@@ -68,7 +73,23 @@ else
 fi
 
 _check() { (cd $1 && ANNEAL_CLUSTER_SECRET_FILE=secret anneal config check anneal.yaml); }
-_wait() { until anneal status --node $(address $1):8801; do sleep 5; done; }
+# Waits until a node reports no problem, and the next node may stop. A cluster without a spare replica only has to be healthy.
+_wait() {
+  local limit=${WAIT_SECONDS:-600} began=$SECONDS report code failure
+  while :; do
+    report=$(anneal status --node $(address $1):8801 2>&1) && code=0 || code=$?
+    if [ $code = 0 ] && [[ $report != *'cannot safely lose'* || ${report%%$'\n'*} == *': healthy,'* ]]; then
+      echo "$1 is ready"
+      return
+    fi
+    if [ $code = 1 ] && _has_exited $1; then failure='is not running'; break; fi
+    if (( SECONDS - began >= limit )); then failure="or its cluster is not ready after $limit s (WAIT_SECONDS)"; break; fi
+    sleep 2
+  done
+  { echo "The log of $1 ends with:"; _end_of_log $1; printf '\n%s\n\n' "$report"; } >&2
+  echo "$1 $failure. Stop no other node until \`wait_for $1\` succeeds." >&2
+  return 1
+}
 _restart() { _stop $1 && _start $1 && _wait $1; }
 _wipe() { _stop $1 && on $1 "find ${DATA_DIR:?}/ -mindepth 1 -delete"; }
 _install() {
@@ -90,7 +111,8 @@ _each() {
 install_node() { _each _install "$@"; }
 start() { _each _start "$@"; }
 stop() { _each _stop "$@"; }
-restart() { _each _restart "$@"; }
+# A single node restarts at once, because that may be what mends the cluster.
+restart() { if [ $# -gt 1 ]; then wait_for $1 || return; fi; _each _restart "$@"; }
 reload() { _each _reload "$@"; }
 wait_for() { _each _wait "$@"; }
 check_settings() { _each _check "$@"; }
