@@ -1,4 +1,4 @@
-import { join } from 'node:path'
+import { delimiter, join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { type CommandOutcome, runCommand, tryCommand } from './container-command.ts'
 
@@ -18,6 +18,8 @@ export class ComposeCluster {
   readonly project: string
   /** Null uses the default of a fresh clone. */
   secretFile: string | null = null
+  /** A file that changes docker-compose.yml. */
+  overrideFile: string | null = null
   readonly #command: readonly string[]
 
   constructor(command: readonly string[], project: string) {
@@ -35,11 +37,19 @@ export class ComposeCluster {
 
   /** Runs a Compose command and returns its outcome, even if it fails. */
   try(...args: readonly string[]): Promise<CommandOutcome> {
-    return tryCommand(this.#line(args), this.#environment)
+    return tryCommand([...this.#command, ...args], this.#environment)
   }
 
   async run(...args: readonly string[]): Promise<string> {
-    return runCommand(this.#line(args), this.#environment)
+    return runCommand([...this.#command, ...args], this.#environment)
+  }
+
+  /** Runs the lines of a guide, with this cluster's command in place of `docker compose`. Throws at the first line that fails. */
+  async runLines(lines: readonly string[]): Promise<void> {
+    for (const line of lines) {
+      const script = line.replaceAll('docker compose', this.#command.join(' '))
+      await runCommand(['sh', '-c', `exec < /dev/null; ${script}`], this.#environment)
+    }
   }
 
   async container(id: NodeId): Promise<string> {
@@ -114,13 +124,12 @@ export class ComposeCluster {
     }
   }
 
-  #line(args: readonly string[]): readonly string[] {
-    const file = join(root, 'docker-compose.yml')
-    return [...this.#command, '--file', file, '--project-name', this.project, ...args]
-  }
-
   get #environment(): Readonly<Record<string, string>> {
     return {
+      COMPOSE_FILE: [join(root, 'docker-compose.yml')]
+        .concat(this.overrideFile ?? [])
+        .join(delimiter),
+      COMPOSE_PROJECT_NAME: this.project,
       ANNEAL_IMAGE: image,
       ...(this.secretFile === null ? {} : { CLUSTER_SECRET_FILE: this.secretFile }),
       PUBLISH_ADDRESS: publishAddress

@@ -1,12 +1,19 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { type IncomingMessage, request } from 'node:http'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { after, before, describe, test } from 'node:test'
+import { totalLength } from '../../core/bytes.ts'
+import { codeBlocks } from '../docs/code-blocks.ts'
 import { ComposeCluster, image, type NodeId, nodeIds } from './compose-cluster.ts'
 import { runCommand } from './container-command.ts'
 
 const imageBytesMax = 200_000_000
 const healthyMs = 60_000
 const healedMs = 60_000
+const recoveredMs = 180_000
 const others = nodeIds.filter((id) => id !== 'n3')
 
 /** Declares the suite for one Compose command. The tests depend on their order. */
@@ -19,6 +26,8 @@ export function composeSuite(command: readonly string[], version: string): void 
 
     startupTests(cluster)
     recoveryTests(cluster)
+    overloadTest(cluster)
+    cloneTest(cluster)
 
     test('removal leaves no container, volume or network', async () => {
       await cluster.remove()
@@ -114,6 +123,100 @@ function recoveryTests(cluster: ComposeCluster): void {
     await cluster.untilHealthy(nodeIds, healthyMs)
     for (const id of nodeIds) await data.expect(id)
   })
+}
+
+function overloadTest(cluster: ComposeCluster): void {
+  // The clients offer twice the container's memory at once.
+  const clients = 2000
+  const filler = randomBytes(1_000_000)
+  const urlOf = (id: NodeId, key: number) => cluster.url(id, `/kv/overload/${key}`)
+  const partsOf = (key: number) => [Buffer.from(`${key} `), filler]
+
+  test('an overloaded node refuses requests, stays within its memory limit and recovers', async (t) => {
+    const life = '{{.State.StartedAt}} {{.RestartCount}} {{.State.OOMKilled}} {{.State.Running}}'
+    const lives = () => Promise.all(nodeIds.map((id) => cluster.inspect(id, life)))
+    const before = await lives()
+    assert.ok(
+      clients * filler.length > 1.8 * Number(await cluster.inspect('n1', '{{.HostConfig.Memory}}'))
+    )
+
+    const put = async (key: number) => ({
+      key,
+      outcome: await upload(urlOf('n1', key), partsOf(key))
+    })
+    const puts = await Promise.all(Array.from({ length: clients }, (_, key) => put(key)))
+    const byOutcome = Map.groupBy(puts, ({ outcome }) => outcome)
+    for (const [outcome, { length }] of byOutcome) t.diagnostic(`${outcome}: ${length}`)
+    assert.deepEqual(await lives(), before)
+    assert.ok(byOutcome.has('written') && byOutcome.has('503 overloaded'))
+
+    await cluster.until('n1', '/admin/status', isHealthy, recoveredMs)
+    assert.equal((await put(clients)).outcome, 'written')
+    for (const { key } of byOutcome.get('written') ?? []) {
+      const answer = await fetch(urlOf('n2', key))
+      const value = Buffer.from(await answer.arrayBuffer())
+      assert.ok(value.equals(Buffer.concat(partsOf(key))), `key ${key}: ${answer.status}`)
+    }
+    assert.deepEqual(await lives(), before)
+  })
+}
+
+/** Puts a value and describes the outcome. `fetch` would copy each body, and be slower than the node. */
+async function upload(url: string, parts: readonly Buffer[]): Promise<string> {
+  const headers = { 'content-length': totalLength(parts) }
+  try {
+    const answer = await new Promise<IncomingMessage>((resolve, reject) => {
+      const sending = request(url, { method: 'PUT', headers }, resolve).on('error', reject)
+      for (const part of parts) sending.write(part)
+      sending.end()
+    })
+    const body = await text(answer)
+    return answer.statusCode === 204 ? 'written' : `${answer.statusCode} ${JSON.parse(body).code}`
+  } catch (thrown) {
+    return String(thrown)
+  }
+}
+
+/** Replaces the five nodes with three, because a clone needs a twin. */
+function cloneTest(cluster: ComposeCluster): void {
+  test('the commands of the guide clone a node', async () => {
+    const three = ['n1', 'n2', 'n3'] as const
+    await cluster.remove()
+    cluster.overrideFile = join(import.meta.dirname, 'three-nodes.yml')
+    await cluster.run('up', '--detach', ...three)
+    await cluster.untilHealthy(three, healthyMs)
+    const data = new KnownData(cluster)
+    for (let key = 0; key < 100; key++) await data.put('n1', `key-${key}`)
+    await data.expectHealed()
+
+    await cluster.runLines(linesOfGuide('Clone a node'))
+    await cluster.until('n3', '/admin/status', isHealthy, recoveredMs)
+    await data.expectHealed()
+    const metrics = await (await fetch(cluster.url('n3', '/metrics'))).text()
+    assert.match(metrics, /^# TYPE anneal_repair_rows_received_total /m)
+    assert.doesNotMatch(
+      metrics,
+      /^anneal_repair_rows_received_total\S* [1-9]\d/m,
+      'repair filled n3'
+    )
+    await cluster.run('stop', 'n1')
+    await data.expect('n3')
+  })
+}
+
+/** Returns the first block of a section of the Compose guide. */
+function linesOfGuide(heading: string): readonly string[] {
+  const page = readFileSync(
+    join(import.meta.dirname, '../../docs/how-to/run-with-compose.md'),
+    'utf8'
+  )
+  const [block] = codeBlocks(page.split(`\n## ${heading}\n`)[1] ?? '')
+  assert.ok(block !== undefined, `the guide has commands under "${heading}"`)
+  return block.lines
+}
+
+function isHealthy(status: number, body: string): boolean {
+  return status === 200 && JSON.parse(body).overview?.health.state === 'healthy'
 }
 
 /** Tracks acknowledged writes and checks that the cluster still has them. */
