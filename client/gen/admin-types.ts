@@ -162,7 +162,7 @@ export interface ClusterStatus {
            */
           readonly verifiedAt: string | null
           /**
-           * Keys in the cluster, without tombstones; null for an access token that is limited to some buckets
+           * Keys in the cluster, without tombstones; null while they are counted, and for an access token that is limited to some buckets
            */
           readonly keys: number | null
         }
@@ -355,7 +355,7 @@ export interface ClusterStatus {
           readonly partitionsOwned: number
           readonly partitionsHeld: number
           /**
-           * The number of keys, without tombstones; null while the node recounts them after a crash
+           * The number of keys, without tombstones; null while the node counts them after a crash or a clone
            */
           readonly keys: number | null
           /**

@@ -174,20 +174,15 @@ test('a change that adds a second zone needs no force', async () => {
   assert.deepEqual((await cluster.plan({ join: ['n4'] })).warnings, [])
 })
 
-test('the plan notes a change that takes the twins of large members, and no other', async (t) => {
-  const enlarge = (cluster: OperatedCluster) =>
-    t.mock.method(cluster.node('n1').trees, 'keysIn', () => 100_000_000)
-  const cluster = await OperatedCluster.start({ keys: 60 })
+test('the plan notes a change that takes the twins of members, and no other', async () => {
+  const cluster = await OperatedCluster.start({ keys: 1 })
   await cluster.startNodes('n4', 'n5', 'n6')
   const noteOn = async (request: Parameters<typeof cluster.plan>[0]) =>
     (await cluster.plan(request)).notes.find((note) => note.includes('twin')) ?? ''
-  assert.equal(await noteOn({ join: ['n4'] }), '')
-  enlarge(cluster)
   assert.match(await noteOn({ join: ['n4'] }), /^n1, n2, n3 and n4 are left without a twin/)
   assert.equal(await noteOn({ join: ['n5', 'n6'] }), '')
 
-  const four = await OperatedCluster.start({ initialMembers: 4, keys: 60 })
+  const four = await OperatedCluster.start({ initialMembers: 4, keys: 1 })
   await four.startNodes('n5')
-  enlarge(four)
   assert.doesNotMatch((await four.plan({ join: ['n5'] })).notes.join(), /twin/)
 })
