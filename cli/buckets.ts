@@ -103,7 +103,7 @@ function quota(text: string): number {
 }
 
 function rowOf({ bucket, type, ttl, r, w, maxKeys, maxBytes }: NamedBucket): string[] {
-  const quotas = [maxKeys && `${showCount(maxKeys, 'key')}`, maxBytes && showSize(maxBytes)].filter(
+  const quotas = [maxKeys && showCount(maxKeys, 'key'), maxBytes && showSize(maxBytes)].filter(
     Boolean
   )
   const expiry = ttl === null ? 'never' : `after ${showDuration(ttl)}`

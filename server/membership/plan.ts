@@ -97,17 +97,24 @@ export function describePlan(
     partitions: shifts.map(({ id, before, after }) => ({ id, before, after })),
     etaSeconds: steps.length === 0 ? 0 : seconds,
     warnings,
-    notes: [...notes, ...lostTwins(targetOf(ring), proposal, answers)]
+    notes: isTrial(config, proposal, answers)
+      ? notes
+      : [...notes, ...lostTwins(targetOf(ring), proposal)]
   }
 }
 
 /** A member with less data is filled within minutes, so it needs no clone. */
 const cloneWorthyBytesMin = 1024 ** 3
 
-/** Names the members that have no twin after a change, if it takes the twins of any of them and they are large. */
-function lostTwins(before: Placement, after: Placement, answers: ProgressAnswers): string[] {
+/** Whether the members are small and need no backup, as those of the demo. Such a cluster will never need a clone. */
+function isTrial(config: PlanParts['config'], after: Placement, answers: ProgressAnswers): boolean {
+  if (config.backup.warnIfMissing) return false
   const rows = sum(after.replicas.map((ids, partition) => ids.length * rowsIn(answers, partition)))
-  if ((rows * meanRowBytes(answers)) / after.members.length < cloneWorthyBytesMin) return []
+  return (rows * meanRowBytes(answers)) / after.members.length < cloneWorthyBytesMin
+}
+
+/** Names the members that have no twin after a change, if it takes the twins of any of them. */
+function lostTwins(before: Placement, after: Placement): string[] {
   const had = membersWithTwins(before)
   const have = membersWithTwins(after)
   const alone = idsOf(after.members).filter((id) => !have.has(id))

@@ -186,3 +186,15 @@ test('the plan notes a change that takes the twins of members, and no other', as
   await four.startNodes('n5')
   assert.doesNotMatch((await four.plan({ join: ['n5'] })).notes.join(), /twin/)
 })
+
+test('the plan omits the twins of a cluster without backups only while it is small', async (t) => {
+  const cluster = await OperatedCluster.start({
+    keys: 60,
+    settings: ['backup.warnIfMissing=false']
+  })
+  await cluster.startNodes('n4')
+  const notes = async () => (await cluster.plan({ join: ['n4'] })).notes.join()
+  assert.doesNotMatch(await notes(), /twin/)
+  t.mock.method(cluster.node('n1').trees, 'keysIn', () => 100_000_000)
+  assert.match(await notes(), /twin/)
+})
