@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
 import { test } from 'node:test'
 import { isDeepStrictEqual } from 'node:util'
 import { temporaryTarget } from '../backup/backed-up-cluster.ts'
@@ -22,6 +23,8 @@ type State = readonly [seconds: number, ...findings: string[]]
 
 const calm: State = [15 * minutes]
 const mixed = 'the members run mixed versions: OLD, NEW'
+const outgrown =
+  'cluster.expectedNodes of n1, n2, n3 and n4 is too low for 4 hosts: if as many hosts as it expects lose their disks, they can bootstrap a second cluster'
 const heldBy = (nodes: string) =>
   `the feature level stays at 2 because of ${nodes}, so nodes can still go back to the old release`
 
@@ -77,7 +80,14 @@ const table = {
       'warning AnnealPeerDown n3'
     ]
   },
-  join: { states: [[15 * minutes, 'n4 is waiting to join'], [15 * minutes], calm], alerts: [] }
+  join: {
+    states: [
+      [15 * minutes, 'n4 is waiting to join'],
+      [15 * minutes, outgrown],
+      [15 * minutes, outgrown]
+    ],
+    alerts: []
+  }
 } satisfies Record<string, { states: readonly State[]; alerts: readonly string[] }>
 
 /** The test machine may be busy or small, which has these findings and alerts of its own. */
@@ -119,7 +129,7 @@ class Scenario {
     let after = before
     await this.#until(`counting ${counters}`, async () => {
       for (const { url } of nodes.filter(({ isRunning }) => isRunning)) {
-        const answer = await fetch(`${url}/kv/plain/k`, { method: 'PUT', body: 'v' })
+        const answer = await fetch(`${url}/kv/plain/${randomUUID()}`, { method: 'PUT', body: 'v' })
         await answer.arrayBuffer()
       }
       after = await scrape(nodes)
