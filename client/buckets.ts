@@ -197,7 +197,11 @@ abstract class Bucket<T, E extends Entry<T>> {
    */
   async ready(...none: never[]): Promise<void> {
     checkNoMore('ready', none)
-    return this.parts.ensureType(this.type)
+    await this.parts.ensureType(this.type).catch(async (thrown: unknown) => {
+      // Setting a type needs a majority, but reading it does not.
+      if (!hasCode(thrown, 'quorum_unavailable') || (await this.parts.isUntyped(this.type)))
+        throw thrown
+    })
   }
 
   /** Reads a key. Resolves with null if it has no value. */

@@ -29,6 +29,7 @@ test('TypeScript: every method of a handle works without a majority', async () =
   const resolve = (lists: readonly number[][]) => [...new Set(lists.flat())]
   const siblings = () => connect().siblingsBucket<number[]>('siblings', { resolve })
   await assert.rejects(lww().get('k'), { code: 'quorum_unavailable' })
+  await assert.rejects(connect().lwwBucket('untyped').ready(), { code: 'quorum_unavailable' })
 
   await lww().put('k', [1], { w })
   await crdt().patch('k', [{ op: 'add', path: '/n', value: 1 }], { w })
@@ -44,6 +45,7 @@ test('TypeScript: every method of a handle works without a majority', async () =
     [crdt, { n: [2] }],
     [siblings, [1, 2, 3]]
   ] as const) {
+    await handle().ready()
     const entry = await handle().get('k', { r })
     assert.deepEqual(entry?.value, value)
     assert.deepEqual(await handle().getMany(['k', 'missing'], { r }), [entry, null])

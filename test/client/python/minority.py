@@ -34,6 +34,8 @@ def siblings():
 
 with pytest.raises(UnavailableError):
     lww().get("p")
+with pytest.raises(UnavailableError):
+    LwwBucket(client, "untyped").ready()
 
 lww().put("p", [1], w=1)
 crdt().patch("p", [ops.add("n", 1), ops.add("n", 2)], w=1)
@@ -44,6 +46,7 @@ siblings().put("p", [2], w=1)
 siblings().update("p", lambda held: [*held, 3], r=1, w=1)
 
 for handle, value in [(lww, [1]), (crdt, {"n": [2]}), (siblings, [1, 2, 3])]:
+    handle().ready()
     assert handle().get("p", r=1).value == value
     assert [entry and entry.value for entry in handle().get_many(["p", "missing"], r=1)] == [value, None]
     assert [entry.value for entry in handle().entries(prefix="p", r=1)] == [value]

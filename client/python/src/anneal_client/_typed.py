@@ -20,6 +20,7 @@ from ._errors import (
     BatchError,
     InvalidRequestError,
     TooManySiblingsError,
+    UnavailableError,
     WrongTypeError,
     invalid,
 )
@@ -168,6 +169,12 @@ def ready(bucket: Typed[V]) -> Steps[None]:
             advice = f"run `anneal bucket {bucket.name} --type {bucket.type}` with an admin token"
             detail = f"bucket {bucket.name!r} has the type {present}, and this token may not change that"
             raise WrongTypeError("wrong_type", f"{detail}: {advice}") from error
+    except UnavailableError as error:
+        # Setting a type needs a majority, but reading it does not.
+        if error.code != "quorum_unavailable":
+            raise
+        if (yield from _buckets.get_bucket(bucket.caller, bucket.name)).type != bucket.type:
+            raise
     bucket.has_type = True
 
 
