@@ -53,8 +53,9 @@ export function describeCluster(view: ClusterView): ClusterDescription {
   const votes = assessVotes(view, liveness)
   const backlogs = backlogsOf(view, liveness, states)
   const findings = [
-    ...availabilityFindings(view, availability),
-    ...votes.findings,
+    ...[...availabilityFindings(view, availability), ...votes.findings].map((outage) =>
+      withOwnIsolation(outage, liveness)
+    ),
     // A slow member comes before the findings that it may have caused.
     ...slowFindings(liveness),
     ...nodeFindings(view, liveness),
@@ -143,6 +144,15 @@ function availabilityFindings(
   }
   if (shortage !== null) return [finding('problem', 'availability', shortage, 'add members')]
   return [finding('problem', 'availability', text, availability.advice)]
+}
+
+/** Nodes that miss most members cannot tell an outage from being cut off, and their advice must not lead to a needless recovery. */
+function withOwnIsolation(outage: Finding, liveness: Liveness): Finding {
+  const { members, down, answered } = liveness
+  if (outage.severity !== 'problem' || 2 * down.length <= members.length) return outage
+  const self = liveness.namesThat(idsOf(answered), 'is', 'are')
+  const doubt = `If the other members are running, only ${self} cut off: ask one of them, and repair the network`
+  return { ...outage, advice: `${outage.advice}. ${doubt}` }
 }
 
 /** Lists the copies of each member, in the order of the members. */

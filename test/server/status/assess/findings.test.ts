@@ -281,6 +281,8 @@ test('the advice for unavailable keys fits their cause', () => {
   const full = { facts: { diskRefusal: 'full' } }
   assert.match(adviceFor(three(full)), /^delete keys, or free or add disk space on n1, n2 and n3$/)
   assert.match(adviceFor([{}, down, down]), /^bring back n2 and n3\. Until then/)
+  assert.match(adviceFor([{}, down, down]), /running, only n1 is cut off: ask one of them/)
+  assert.doesNotMatch(adviceFor([{}, full, down]), /cut off/)
   assert.match(adviceFor([{}, full, down]), /^bring back n3; delete keys.* on n2\. Until then/)
 })
 
