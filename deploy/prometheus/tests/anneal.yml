@@ -51,7 +51,7 @@ tests:
           - exp_labels: { severity: critical, job: anneal, instance: 'n1:8801' }
             exp_annotations:
               summary: 'n1:8801 does not answer Prometheus'
-              description: 'The process has exited, hangs or is unreachable. The other nodes serve its partitions and keep hints for it.'
+              description: 'The process has exited, hangs or is unreachable. Its partitions have one replica less.'
               runbook: docs/how-to/alerts.md#annealnodedown
       - eval_time: 18m
         alertname: AnnealNodeDown
@@ -88,7 +88,7 @@ tests:
           - exp_labels: { severity: critical, job: anneal, instance: a }
             exp_annotations:
               summary: 'requests at a fail to reach a quorum'
-              description: '100m requests per second ended with quorum_unavailable or timeout.'
+              description: '0.10 requests per second ended with quorum_unavailable or timeout.'
               runbook: docs/how-to/alerts.md#annealquorumfailures
       - eval_time: 40m
         alertname: AnnealQuorumFailures
@@ -135,7 +135,7 @@ tests:
           - exp_labels: { severity: warning, job: anneal, from_region: eu, to_region: us }
             exp_annotations:
               summary: 'replicas in us miss more writes than repair delivers'
-              description: '10 copies of rows go missing per second.'
+              description: '10.00 copies of rows go missing per second.'
               runbook: docs/how-to/alerts.md#annealentropygrowing
 
   - interval: 1m
@@ -603,7 +603,7 @@ tests:
           - exp_labels: { severity: critical, job: anneal, instance: h, host: h }
             exp_annotations:
               summary: 'a process of h does not answer Prometheus'
-              description: 'The process has exited, hangs or is unreachable. The other nodes serve its partitions and keep hints for it.'
+              description: 'The process has exited, hangs or is unreachable. Its partitions have one replica less.'
               runbook: docs/how-to/alerts.md#annealnodedown
       - eval_time: 28m
         alertname: AnnealNodeDown
@@ -611,5 +611,5 @@ tests:
           - exp_labels: { severity: critical, job: anneal, instance: h, host: h }
             exp_annotations:
               summary: 'h does not answer Prometheus'
-              description: 'The process has exited, hangs or is unreachable. The other nodes serve its partitions and keep hints for it.'
+              description: 'The process has exited, hangs or is unreachable. Its partitions have one replica less.'
               runbook: docs/how-to/alerts.md#annealnodedown

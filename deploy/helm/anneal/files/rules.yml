@@ -92,7 +92,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ if gt $value 0.0 }}a process of {{ end }}{{ $labels.instance }} does not answer Prometheus'
-          description: 'The process has exited, hangs or is unreachable. The other nodes serve its partitions and keep hints for it.'
+          description: 'The process has exited, hangs or is unreachable. Its partitions have one replica less.'
           runbook: docs/how-to/alerts.md#annealnodedown
 
       - alert: AnnealClusterGone
@@ -193,7 +193,7 @@ groups:
           severity: critical
         annotations:
           summary: 'requests at {{ $labels.instance }} fail to reach a quorum'
-          description: '{{ $value | humanize }} requests per second ended with quorum_unavailable or timeout.'
+          description: '{{ $value | printf "%.2f" }} requests per second ended with quorum_unavailable or timeout.'
           runbook: docs/how-to/alerts.md#annealquorumfailures
 
       - alert: AnnealNodeOverloaded
@@ -229,7 +229,7 @@ groups:
           severity: warning
         annotations:
           summary: 'replicas in {{ or $labels.to_region "the cluster" }} miss more writes than repair delivers'
-          description: '{{ $value | humanize }} copies of rows go missing per second.'
+          description: '{{ $value | printf "%.2f" }} copies of rows go missing per second.'
           runbook: docs/how-to/alerts.md#annealentropygrowing
 
       - alert: AnnealBucketNearlyFull
