@@ -74,11 +74,13 @@ groups:
           or on (cluster, namespace, job, pod, instance) anneal_cluster_members
       - record: anneal:isolated
         expr: >-
-          anneal:members_reached < on (cluster, namespace, job) group_left ()
+          anneal:members_reached < bool on (cluster, namespace, job) group_left ()
           max by (cluster, namespace, job) (anneal:members_reached)
       # An isolated node in a minority is itself the fault, so its complaints about its peers raise no alert.
       - record: anneal:cut_off
-        expr: 2 * anneal:isolated < on (cluster, namespace, job, pod, instance) anneal_cluster_members
+        expr: >-
+          anneal:isolated * on (cluster, namespace, job, pod, instance)
+          (2 * anneal:members_reached < bool on (cluster, namespace, job, pod, instance) anneal_cluster_members)
       - record: anneal:host_down
         expr: avg without (node) (label_replace(anneal:up, "instance", "$1", "host", "(.+)")) < 1
 
@@ -127,7 +129,7 @@ groups:
       - alert: AnnealPeerDown
         expr: >-
           min by (cluster, namespace, job, peer) (label_replace(label_replace(
-          anneal_peer_up unless on (cluster, namespace, job, pod, instance) anneal:cut_off,
+          anneal_peer_up unless on (cluster, namespace, job, pod, instance) anneal:cut_off == 1,
           "id", "$1", "peer", "(.+)"), "peer", "$1", "peer_host", "(.+)")) == 0
         for: 2m
         labels:
@@ -140,7 +142,7 @@ groups:
       - alert: AnnealDataUnavailable
         expr: >-
           max by (cluster, namespace, job, operation) (
-          anneal_cluster_unavailable_ratio unless on (cluster, namespace, job, pod, instance) anneal:isolated) > 0
+          anneal_cluster_unavailable_ratio unless on (cluster, namespace, job, pod, instance) anneal:isolated == 1) > 0
         for: 1m
         labels:
           severity: critical
@@ -152,7 +154,7 @@ groups:
       - alert: AnnealNoVotingMajority
         expr: >-
           max by (cluster, namespace, job) (
-          anneal_cluster_problems{kind="votes"} unless on (cluster, namespace, job, pod, instance) anneal:isolated) > 0
+          anneal_cluster_problems{kind="votes"} unless on (cluster, namespace, job, pod, instance) anneal:isolated == 1) > 0
         for: 1m
         labels:
           severity: critical
@@ -210,7 +212,7 @@ groups:
         # 20 times the default of repair.intervalMs. Pairs that were never compared count as infinitely old.
         expr: >-
           max by (cluster, namespace, job, pod, instance, peer) (label_replace(label_replace(label_replace(
-          anneal_repair_oldest_equal_age_seconds > 1200 unless on (cluster, namespace, job, pod, instance) anneal:cut_off,
+          anneal_repair_oldest_equal_age_seconds > 1200 unless on (cluster, namespace, job, pod, instance) anneal:cut_off == 1,
           "instance", "$1", "host", "(.+)"), "id", "$1", "peer", "(.+)"), "peer", "$1", "peer_host", "(.+)"))
         for: 5m
         labels:
@@ -263,7 +265,7 @@ groups:
         expr: >-
           max by (cluster, namespace, job, pod, instance, target) (label_replace(label_replace(label_replace(
           (anneal_hints_bytes > 134217728 or anneal_hints_oldest_age_seconds > 5400)
-          unless on (cluster, namespace, job, pod, instance) anneal:cut_off,
+          unless on (cluster, namespace, job, pod, instance) anneal:cut_off == 1,
           "instance", "$1", "host", "(.+)"), "id", "$1", "target", "(.+)"), "target", "$1", "target_host", "(.+)"))
         for: 5m
         labels:
