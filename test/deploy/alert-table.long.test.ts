@@ -196,7 +196,7 @@ test('planned work pages no one, one fault names one node, and an outage pages',
       await scenario.settle()
       await scenario.record()
       assert.ok(scenario.isOver)
-      const alerts = scenario.history.alerts(cluster.directory)
+      const alerts = await scenario.history.alerts(cluster.directory)
       assert.deepEqual(
         alerts.filter((alert) => !ofTheMachine.alerts.test(alert)),
         table[name].alerts
@@ -257,8 +257,10 @@ test('planned work pages no one, one fault names one node, and an outage pages',
     n4.spawn(['repair.maxBytesPerSecond=65536'])
     await n4.logged(/^serving$/)
     await scenario.record()
-    const { exitCode, stderr } = await runAnneal(['node', 'join', 'n4', '--now', '--node', n1.url])
-    assert.equal(exitCode, 0, stderr)
+    for (const step of [['join', 'n4'], ['commit']]) {
+      const { exitCode, stderr } = await runAnneal(['node', ...step, '--node', n1.url])
+      assert.equal(exitCode, 0, stderr)
+    }
     await scenario.record('anneal_membership_rows_moved_total')
     await n4.end('SIGTERM')
   })

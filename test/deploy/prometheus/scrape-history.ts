@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
-import { spawnSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ServerProcess } from '../../processes/harness/server-process.ts'
+import { tryCommand } from '../container-command.ts'
 import { metricsOf, rules, rulesPath } from './rules.ts'
 
 /** The values of one scrape of all nodes, by series. */
@@ -44,7 +44,7 @@ export class ScrapeHistory {
   }
 
   /** Lists the alerts that have fired at any time, as "SEVERITY NAME" and the nodes in their labels. Needs promtool. */
-  alerts(directory: string): string[] {
+  async alerts(directory: string): Promise<string[]> {
     const names = new Set(this.#steps.flatMap((step) => [...step.keys()]))
     const input = [...names].map((series) => ({
       series,
@@ -65,15 +65,13 @@ export class ScrapeHistory {
       JSON.stringify({ rule_files: [rulesPath], evaluation_interval: interval, tests })
     )
     // promtool shows the result of a query only if it differs from the expected one, which is empty.
-    const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', file], {
-      encoding: 'utf8'
-    })
+    const { code, stdout, stderr } = await tryCommand(['promtool', 'test', 'rules', file])
     const found = [...(stdout + stderr).matchAll(/\{alertname=[^}]*\}/g)].map(([labels]) =>
       ['severity', 'alertname', 'instance', 'peer', 'target']
         .flatMap((label) => new RegExp(`\\b${label}="(.*?)"`).exec(labels)?.[1] ?? [])
         .join(' ')
     )
-    assert.equal(status === 0, found.length === 0, stdout + stderr)
+    assert.equal(code === 0, found.length === 0, stdout + stderr)
     return [...new Set(found)].sort()
   }
 }
