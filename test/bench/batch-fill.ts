@@ -8,6 +8,8 @@ import { forEachAtOnce } from '../../core/waiting.ts'
 interface BatchFill {
   readonly bucket: string
   readonly keys: number
+  /** Default: 0. */
+  readonly firstKey?: number
   readonly valueBytes: number
   readonly signal: AbortSignal
 }
@@ -25,7 +27,7 @@ export function fillInBatches(client: AnnealClient, fill: BatchFill): Promise<vo
     fill.signal.throwIfAborted()
     await putAll(client, numbers.map(keyName), fill)
   }
-  const all = batches(consecutive(0, fill.keys), keysPerBatch(fill))
+  const all = batches(consecutive(fill.firstKey ?? 0, fill.keys), keysPerBatch(fill))
   return forEachAtOnce(all, batchesInFlight, write)
 }
 

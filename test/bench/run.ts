@@ -5,6 +5,7 @@ import { registerCassandraBench } from './cassandra/command.ts'
 import { registerChart } from './chart.ts'
 import { registerCompareBench } from './compare/command.ts'
 import { registerFillBench, registerJobsBench } from './fill/command.ts'
+import { registerHealBench } from './heal/command.ts'
 import { registerIllnessBench } from './illness/command.ts'
 import { registerMemberBench } from './member.ts'
 import { registerOverloadBench } from './overload/command.ts'
@@ -18,6 +19,7 @@ registerCompareBench(bench)
 registerIllnessBench(bench)
 registerOverloadBench(bench)
 registerTailBench(bench)
+registerHealBench(bench)
 registerMemberBench(bench)
 registerScaleBench(bench)
 registerBackgroundBench(bench)

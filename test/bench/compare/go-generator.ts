@@ -32,10 +32,13 @@ export interface OpenLoopPlan
   readonly rates: readonly number[]
   readonly patienceMs: number
   readonly noKeepAlive?: boolean
+  readonly onlyPuts?: boolean
+  /** Ends the loop as soon as the work beside it has ended. */
+  readonly untilEndOfInput?: boolean
 }
 
 /** The type `result` of go-generator/main.go. */
-interface GoResult {
+export interface GoResult {
   readonly latencies: Record<string, number>
   readonly errors: ErrorCounts
   readonly retries: number
@@ -93,24 +96,24 @@ export class GoGenerator {
     })
   }
 
-  run(plan: GoPlan): Promise<GoResult> {
-    return this.#execute(plan)
+  async run(plan: GoPlan): Promise<GoResult> {
+    return JSON.parse((await this.#start(plan)).stdout)
   }
 
   /** Runs an open loop, and calls `beside` at the time of its first request. */
   async offer(plan: OpenLoopPlan, beside = async () => {}): Promise<GoResult> {
     const startAtMs = Date.now() + startupMs
-    const [result] = await Promise.all([
-      this.#execute({ ...plan, operation: 'open-loop', startAtMs, seed: startAtMs }),
-      sleep(startupMs).then(beside)
-    ])
-    return result
+    const running = this.#start({ ...plan, operation: 'open-loop', startAtMs, seed: startAtMs })
+    const besideEnded = sleep(startupMs)
+      .then(beside)
+      .finally(() => running.child.stdin?.end())
+    const [{ stdout }] = await Promise.all([running, besideEnded])
+    return JSON.parse(stdout)
   }
 
-  async #execute(plan: object): Promise<GoResult> {
+  #start(plan: object) {
     const options = { signal: this.#signal, maxBuffer: Number.POSITIVE_INFINITY }
-    const { stdout } = await execute(this.#program, [JSON.stringify(plan)], options)
-    return JSON.parse(stdout)
+    return execute(this.#program, [JSON.stringify(plan)], options)
   }
 
   /** Runs a workload, and measures the CPU time of the servers with these pids. Each key of a batch counts as an operation. */

@@ -6,15 +6,9 @@ import { markdownTable } from '../../support/markdown-table.ts'
 import { withGenerator } from '../compare/go-generator.ts'
 import { showNumber, spread } from '../figures.ts'
 import { withBench } from '../fill/scenarios.ts'
+import { type Loading, patienceMs } from '../loaded-nodes.ts'
 import { benchOptions, runBenchmark } from '../run-benchmark.ts'
-import {
-  type Loading,
-  measureTail,
-  patienceMs,
-  type SpellRun,
-  spellNames,
-  type TailOptions
-} from './tail.ts'
+import { measureTail, type SpellRun, spellNames, type TailOptions } from './tail.ts'
 
 export function registerTailBench(bench: Command): void {
   const command = bench

@@ -46,6 +46,8 @@ type plan struct {
 	StartAtMs, PatienceMs int64
 	// These two apply to HTTP. The certificate is not verified.
 	NoKeepAlive, TLS bool
+	// With OnlyPuts the loop sends no gets. With UntilEndOfInput it ends early when its standard input is closed.
+	OnlyPuts, UntilEndOfInput bool
 }
 
 type result struct {

@@ -10,9 +10,11 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"os"
 	"runtime/debug"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	etcd "go.etcd.io/etcd/client/v3"
@@ -45,15 +47,26 @@ func offer(p plan) result {
 	if p.StartAtMs != 0 {
 		start = start.Add(time.Until(time.UnixMilli(p.StartAtMs)))
 	}
+	var isStopped atomic.Bool
+	if p.UntilEndOfInput {
+		go func() {
+			io.Copy(io.Discard, os.Stdin)
+			isStopped.Store(true)
+		}()
+	}
+schedule:
 	for second, rate := range p.Rates {
 		for index := range rate {
 			planned := start.Add(time.Duration(second*rate+index) * time.Second / time.Duration(rate))
 			var value []byte
-			if index%2 == 0 {
+			if p.OnlyPuts || index%2 == 0 {
 				value = make([]byte, p.ValueBytes)
 				random.Read(value)
 			}
 			time.Sleep(time.Until(planned))
+			if isStopped.Load() {
+				break schedule
+			}
 			group.Go(func() {
 				patience := time.Duration(p.PatienceMs) * time.Millisecond
 				ctx, cancel := context.WithDeadline(context.Background(), planned.Add(patience))
