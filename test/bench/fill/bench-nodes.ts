@@ -21,11 +21,8 @@ export interface FillOptions extends ClusterOptions {
   readonly keys: number
   readonly valueBytes: number
   readonly connections: number
-  readonly writePercent: number
-  /** How long the clients are measured without a fill. */
+  /** How long the clients are measured before a clone. */
   readonly loadSeconds: number
-  /** The clients stop after this time of a fill, and the rest of that fill is not measured. */
-  readonly maxSeconds?: number
   /** The directory in which the template outlives the benchmark. */
   readonly keep?: string
   readonly cold?: boolean

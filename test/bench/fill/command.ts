@@ -1,6 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { wholeNumber } from '../../../cli/common/options.ts'
-import { addErrors } from '../measure-run.ts'
 import { addBenchOptions, benchOptions, runBenchmark } from '../run-benchmark.ts'
 import type { FillOptions } from './bench-nodes.ts'
 import { dataJobs, formatDataJobs, runDataJobs } from './data-jobs.ts'
@@ -8,12 +7,12 @@ import { formatFillReport, summarizeFills } from './report.ts'
 import { runFillBenchmark, withBench } from './scenarios.ts'
 import { formatWipedReport, runWipedScenarios, wipedScenarios } from './wiped-scenarios.ts'
 
-const allScenarios = 'copy,idle,saturated,half,2%,20%'
+const allScenarios = 'copy,idle,2%,20%'
 
 export function registerFillBench(bench: Command): void {
   const command = bench
     .command('fill')
-    .description('measure how fast an empty node is filled, and what that costs the clients')
+    .description('measure how fast an empty node is filled')
     .addOption(
       new Option('--scenarios <list>', 'what to measure; a percentage is a share of stale rows')
         .argParser(parseNames)
@@ -22,13 +21,11 @@ export function registerFillBench(bench: Command): void {
     .addOption(
       new Option('--wiped [scenarios...]', 'instead, wipe one node of three, and clone or fill it')
         .choices(wipedScenarios)
-        .conflicts(['scenarios', 'runs', 'writePercent', 'maxSeconds', 'cold', 'verify'])
+        .conflicts(['scenarios', 'runs', 'cold', 'verify'])
     )
     .option('--keys <n>', 'keys on the source', wholeNumber(100, 1e9), 3_000_000)
     .option('--runs <n>', 'runs of each scenario', wholeNumber(1, 100), 1)
-    .option('--write-percent <n>', "the clients' share of writes", wholeNumber(0, 100), 0)
-    .option('--load-seconds <n>', 'seconds of load without a fill', wholeNumber(1, 3600), 20)
-    .option('--max-seconds <n>', 'the most seconds of load during a fill', wholeNumber(1, 1e6))
+    .option('--load-seconds <n>', 'seconds of load before a clone', wholeNumber(1, 3600), 20)
     .option('--keep <dir>', 'keep the loaded source in this directory, or reuse it from there')
     .option('--cold', "evict the source's tables from the page cache every second")
     .option('--verify', 'recompute the trees from the rows after each scenario')
@@ -40,10 +37,8 @@ export function registerFillBench(bench: Command): void {
         const reports = await withBench({ ...options, scenarios }, watcher, runWipedScenarios)
         return { report: { reports }, text: formatWipedReport(reports), errors: {} }
       }
-      const runs = await runFillBenchmark(options, watcher)
-      const report = summarizeFills(runs)
-      const loads = runs.flatMap(({ clients }) => (clients ? [clients.without, clients.with] : []))
-      return { report, text: formatFillReport(report), errors: addErrors(loads) }
+      const report = summarizeFills(await runFillBenchmark(options, watcher))
+      return { report, text: formatFillReport(report), errors: {} }
     })
   })
 }
@@ -68,8 +63,8 @@ export function registerJobsBench(bench: Command): void {
 
 function parseNames(text: string): string[] {
   const names = text.split(',').map((name) => name.trim())
-  const wrong = names.find((name) => !/^(copy|idle|saturated|half|([1-9][0-9]?|100)%)$/.test(name))
+  const wrong = names.find((name) => !/^(copy|idle|([1-9][0-9]?|100)%)$/.test(name))
   if (wrong === undefined) return [...new Set(names)]
-  const expected = 'copy, idle, saturated, half, or a percentage such as 2%'
+  const expected = 'copy, idle, or a percentage such as 2%'
   throw new InvalidArgumentError(`A scenario is ${expected}, not: ${wrong}.`)
 }

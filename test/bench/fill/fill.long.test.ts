@@ -11,7 +11,7 @@ test('the scenarios are measured and compared, and a kept template is used again
   t.after(() => rm(directory, { recursive: true }))
   const bench = (flags: string) => runBench('fill', '--keep', directory, ...flags.split(' '))
 
-  const first = await bench('--keys 3000 --scenarios copy,2%,half --load-seconds 1 --json')
+  const first = await bench('--keys 3000 --scenarios copy,2% --json')
   assert.equal(first.code, 0, first.stderr)
   const { reports }: ReturnType<typeof summarizeFills> = JSON.parse(first.stdout)
   const median = (scenario: string, figure: string) =>
@@ -21,7 +21,6 @@ test('the scenarios are measured and compared, and a kept template is used again
   assert.ok(median('idle', 'dataBytes') > 3000 * 1024)
   assert.ok(median('2%', 'timeOverIdle') > 0)
   assert.equal(median('2%', 'rowsShipped'), 60)
-  assert.ok(median('half', 'p99Ratio') > 0)
 
   const second = await bench('--keys 3000 --scenarios copy')
   assert.match(second.stdout, /^ {2}values, MB\/s +[0-9.,]+$/m, second.stderr)

@@ -1,5 +1,4 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type LoadPlan, runLoad } from '../../../cli/bench/run-load.ts'
 import { waitForMembers } from '../../../cli/common/wait-for.ts'
 import {
   type FillBench,
@@ -21,10 +20,10 @@ const secondsLeftMin = 3
 const progressMs = 10_000
 
 /**
- * Joins the empty receiver to the running source, under `load` if that is given, and waits until the change has ended.
+ * Joins the empty receiver to the running source, and waits until the change has ended.
  * The measurement lasts from the commit to the end of the filling phase.
  */
-export async function measureJoin(bench: FillBench, pair: NodePair, load?: LoadPlan) {
+export async function measureJoin(bench: FillBench, pair: NodePair) {
   const { keys, valueBytes, signal } = bench
   const { source, receiver } = pair
   await receiver.start(signal)
@@ -36,34 +35,27 @@ export async function measureJoin(bench: FillBench, pair: NodePair, load?: LoadP
   const startMs = performance.now()
   await source.client.commitChange(digest, { force: true })
 
-  const filled = new AbortController()
-  const limitMs = 1000 * ((load && bench.maxSeconds) ?? Number.POSITIVE_INFINITY)
-  const [clients, { estimates, rows, seconds }] = await Promise.all([
-    load && runLoad({ ...load, seconds: Number.POSITIVE_INFINITY }, filled.signal),
-    followFilling(bench, pair, startMs, limitMs).finally(() => filled.abort())
-  ])
+  const { estimates, seconds } = await followFilling(bench, pair, startMs)
   const usage = { source: await watches[0](), receiver: await watches[1]() }
   while ((await readChange(pair)) !== null) await sleep(100, undefined, { signal })
-  // Without its clients, the rest of a fill is faster than the estimates could know.
-  const timeLeft = rows < keys ? [] : compareEstimates(estimates, startMs, performance.now())
+  const timeLeft = compareEstimates(estimates, startMs, performance.now())
   await waitForCompactions(receiver, signal)
-  const written = (await writtenBytesOf(receiver.pid)) - writtenBefore
-  const amounts = { seconds, rows, bytes: rows * valueBytes, writtenBytes: (written * rows) / keys }
+  const writtenBytes = (await writtenBytesOf(receiver.pid)) - writtenBefore
+  const amounts = { seconds, rows: keys, bytes: keys * valueBytes, writtenBytes }
   const shipped = { ...(await readShipped(receiver)), rowsNeeded: keys }
-  return { run: { ...amounts, ...usage, shipped, timeLeft }, clients }
+  return { ...amounts, ...usage, shipped, timeLeft }
 }
 
-/** Polls the change until its filling phase has ended, or until `limitMs` have passed. */
-async function followFilling(bench: FillBench, pair: NodePair, startMs: number, limitMs: number) {
-  const { keys, progress, signal } = bench
+/** Polls the change until its filling phase has ended. */
+async function followFilling(bench: FillBench, pair: NodePair, startMs: number) {
+  const { progress, signal } = bench
   const estimates: Estimate[] = []
   for (let shownMs = startMs; ; ) {
     const change = await readChange(pair)
     const atMs = performance.now()
     const seconds = (atMs - startMs) / 1000
-    if (change?.phase !== 'filling') return { estimates, seconds, rows: keys }
+    if (change?.phase !== 'filling') return { estimates, seconds }
     const { rowsMoved, etaSeconds } = change
-    if (atMs - startMs > limitMs) return { estimates, seconds, rows: Math.min(rowsMoved, keys) }
     estimates.push({ atMs, etaSeconds })
     if (atMs - shownMs > progressMs) {
       shownMs = atMs

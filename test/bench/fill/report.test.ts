@@ -15,8 +15,8 @@ test('a ratio is the median of the ratios in each turn, and is missing without i
   ]
   const text = formatFillReport(summarizeFills(turns.flat()))
   assert.match(text, /^idle fill \/ plain copy, rate +0\.50$/m)
-  const alone = formatFillReport(summarizeFills([runOf('saturated', 2)]))
-  assert.match(alone, /^saturated fill \/ idle fill, rate +-$/m)
+  const alone = formatFillReport(summarizeFills([runOf('idle', 2)]))
+  assert.match(alone, /^idle fill \/ plain copy, rate +-$/m)
 })
 
 test('the time left is compared with the truth, and missing estimates are counted', () => {

@@ -1,4 +1,3 @@
-import type { LoadResult } from '../../../cli/bench/run-load.ts'
 import { row, spread } from '../figures.ts'
 import type { ProcessUsage } from './process-usage.ts'
 
@@ -19,7 +18,6 @@ export interface FillRun {
   >
   /** In seconds. `reported` is null where the node gave no estimate. */
   readonly timeLeft?: readonly { readonly reported: number | null; readonly real: number }[]
-  readonly clients?: Record<'without' | 'with', LoadResult>
 }
 
 /** Computes a figure of a run. `turn` has the runs of the same turn by scenario. NaN means that there is no figure. */
@@ -36,7 +34,6 @@ const figures = {
   seconds: ['seconds', 1, (run) => run.seconds],
   megabytesPerSecond: ['values, MB/s', 2, (run) => rateOf(run) / 1e6],
   rateOverCopy: ['rate / copy', 2, (run, turn) => rateOf(run) / rateOf(turn.get('copy'))],
-  rateOverIdle: ['rate / idle', 2, (run, turn) => rateOf(run) / rateOf(turn.get('idle'))],
   timeOverIdle: ['time / idle', 2, (run, turn) => over(run.seconds, turn.get('idle')?.seconds)],
   rowsShipped: ['rows shipped', 0, ({ shipped }) => shipped?.rowsShipped],
   rowsRead: ['rows read by the receiver', 0, ({ shipped }) => shipped?.rowsRead],
@@ -55,15 +52,6 @@ const figures = {
     0,
     ({ timeLeft }) => timeLeft?.filter(({ reported }) => reported === null).length
   ],
-  opsWithout: ['requests/s without the fill', 0, ({ clients }) => clients?.without.opsPerSecond],
-  opsWith: ['requests/s with the fill', 0, ({ clients }) => clients?.with.opsPerSecond],
-  p99WithoutMs: ['p99 without the fill, ms', 2, ({ clients }) => clients?.without.p99Ms],
-  p99WithMs: ['p99 with the fill, ms', 2, ({ clients }) => clients?.with.p99Ms],
-  p99Ratio: [
-    'p99 with / without',
-    2,
-    ({ clients }) => over(clients?.with.p99Ms, clients?.without.p99Ms)
-  ],
   sourceCpuMicrosPerRow: ['source CPU, µs/row', 1, (run) => over(run.source?.cpuMicros, run.rows)],
   receiverCpuMicrosPerRow: ['receiver CPU, µs/row', 1, (run) => run.receiver.cpuMicros / run.rows],
   sourceMemoryMib: ['source memory, MiB', 0, (run) => over(run.source?.anonymousBytesMax, mebi)],
@@ -77,8 +65,6 @@ type FillReport = ReturnType<typeof summarizeFills>
 /** The ratios by which a fill is judged: the label, the scenario, and the figures. */
 const headlines: readonly (readonly [string, string, ...FigureName[]])[] = [
   ['idle fill / plain copy, rate', 'idle', 'rateOverCopy'],
-  ['saturated fill / idle fill, rate', 'saturated', 'rateOverIdle'],
-  ['p99 at half load, with / without', 'half', 'p99Ratio'],
   ['repair of 2 % / idle fill, time', '2%', 'timeOverIdle'],
   ['repair of 2 %, shipped / needed', '2%', 'shippedOverNeeded'],
   ['time left / truth, least and most', 'idle', 'timeLeftMin', 'timeLeftMax']

@@ -1,7 +1,6 @@
 import { rmSync } from 'node:fs'
 import { mkdir, mkdtemp } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type LoadPlan, runLoad } from '../../../cli/bench/run-load.ts'
 import { waitForMembers } from '../../../cli/common/wait-for.ts'
 import { readTrees } from '../../../cli/demo/differing-partitions.ts'
 import { sum } from '../../../core/lists.ts'
@@ -76,42 +75,22 @@ async function runTurn(bench: FillBench): Promise<FillRun[]> {
     progress(`${run.scenario} took ${run.seconds.toFixed(1)} s for ${run.rows} rows`)
     runs.push(run)
   }
-  const onSource = (scenario: string, work: (pair: NodePair) => Promise<void>) => {
-    progress(scenario)
-    return fromTemplate(bench, () =>
-      withPair(bench, (pair) => startAtRest(pair.source, signal).then(() => work(pair)))
-    )
-  }
   if (scenarios.includes('copy')) record(await fromTemplate(bench, () => measurePlainCopy(bench)))
   // A repair needs a filled replica, so the repairs continue with the nodes of the idle fill.
   const repairs = scenarios.filter((name) => name.endsWith('%'))
   if (scenarios.includes('idle') || repairs.length > 0) {
-    await onSource('idle', async (pair) => {
-      record({ scenario: 'idle', ...(await measureJoin(bench, pair)).run })
-      await requireEqual(bench, pair, 'idle')
-      await Promise.all([pair.source.stop(), pair.receiver.stop()])
-      for (const scenario of repairs) record(await measureRepair(bench, pair, scenario))
-    })
-  }
-  for (const scenario of scenarios.filter((name) => name === 'saturated' || name === 'half')) {
-    await onSource(scenario, async (pair) => record(await measureLoaded(bench, pair, scenario)))
+    progress('idle')
+    await fromTemplate(bench, () =>
+      withPair(bench, async (pair) => {
+        await startAtRest(pair.source, signal)
+        record({ scenario: 'idle', ...(await measureJoin(bench, pair)) })
+        await requireEqual(bench, pair, 'idle')
+        await Promise.all([pair.source.stop(), pair.receiver.stop()])
+        for (const scenario of repairs) record(await measureRepair(bench, pair, scenario))
+      })
+    )
   }
   return runs
-}
-
-/** Measures the clients of the source without a fill, and then during one. */
-async function measureLoaded(bench: FillBench, pair: NodePair, scenario: string): Promise<FillRun> {
-  const { keys, connections, valueBytes, loadSeconds: seconds, signal } = bench
-  const target = { urls: [pair.source.url], bucket: fillBucketName, connections, valueBytes }
-  const readShare = 1 - bench.writePercent / 100
-  const fullSpeed: LoadPlan = { ...target, operation: 'put', readShare, keys, seconds }
-  await runLoad({ ...fullSpeed, seconds: seconds / 4 }, signal)
-  const capacity = await runLoad(fullSpeed, signal)
-  const load = scenario === 'half' ? { ...fullSpeed, rate: capacity.opsPerSecond / 2 } : fullSpeed
-  const without = load === fullSpeed ? capacity : await runLoad(load, signal)
-  const { run, clients } = await measureJoin(bench, pair, load)
-  await requireEqual(bench, pair, scenario)
-  return { scenario, ...run, ...(clients && { clients: { without, with: clients } }) }
 }
 
 /** Overwrites a share of the keys while the receiver is down, and repairs it. Both nodes are stopped before and after. */

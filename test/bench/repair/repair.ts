@@ -1,7 +1,6 @@
 import { rm } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fillBucket, prepareBucket } from '../../../cli/bench/fill-bucket.ts'
-import { type LoadPlan, runLoad } from '../../../cli/bench/run-load.ts'
+import { fillBucket } from '../../../cli/bench/fill-bucket.ts'
 import { waitForMembers } from '../../../cli/common/wait-for.ts'
 import { readTrees } from '../../../cli/demo/differing-partitions.ts'
 import { sum } from '../../../core/lists.ts'
@@ -12,7 +11,6 @@ import {
   waitForEqualTrees,
   withCluster
 } from '../cluster.ts'
-import { addErrors } from '../measure-run.ts'
 import { readCpuMicros } from '../process-cpu.ts'
 import { proveEqual, sampleKeys } from './prove-equal.ts'
 import {
@@ -28,10 +26,6 @@ export interface RepairOptions extends ClusterOptions {
   readonly keys: number
   readonly valueBytes: number
   readonly connections: number
-  /** Foreground writes per second. */
-  readonly loadRate: number
-  /** How long the foreground load runs before the repair starts. */
-  readonly loadSeconds: number
 }
 
 /** Only the measured repair may heal the replicas. */
@@ -42,8 +36,6 @@ export const withoutHealing = {
 }
 const bucket = 'bench-repair'
 const convergenceMs = 10_000
-const warmupSeconds = 1
-const foregroundKeysMax = 20_000
 const sampledKeysPerRun = 30
 
 interface Bench extends RepairOptions, Watcher {
@@ -73,8 +65,6 @@ async function runScenarios(bench: Bench): Promise<RepairReport> {
   const fillStartMs = performance.now()
   await fillBucket({ urls, bucket, operation: 'put', keys, connections, valueBytes, signal })
   const fillSeconds = (performance.now() - fillStartMs) / 1000
-  const needsLoad = bench.scenarios.some((scenario) => scenario.underLoad)
-  const load = needsLoad ? await prepareForeground(bench) : null
   // Writes that a replica missed during the fill must not count towards the first run.
   await repair(bench)
   await requireEqual(bench, 'the fill', convergenceMs)
@@ -85,10 +75,8 @@ async function runScenarios(bench: Bench): Promise<RepairReport> {
     for (let run = 1; run <= bench.runs; run++) {
       progress(`${scenario.name}: run ${run} of ${bench.runs}`)
       const rowsNeeded = await makeStale(bench, scenario, run)
-      const isLoaded = scenario.underLoad && load !== null
-      const measured = await (isLoaded ? repairUnderLoad(bench, load) : repair(bench))
-      runs.push({ ...measured, rowsNeeded })
-      await requireEqual(bench, `${scenario.name}, run ${run}`, isLoaded ? convergenceMs : 0)
+      runs.push({ ...(await repair(bench)), rowsNeeded })
+      await requireEqual(bench, `${scenario.name}, run ${run}`, 0)
     }
     scenarios.push(summarizeScenario(scenario, runs))
   }
@@ -149,42 +137,8 @@ export async function repairThirdNode(
     indexBytes: run.indexBytes,
     dataBytes: run.dataBytes,
     rowsShipped: run.rowsSent + run.rowsReceived,
-    serverCpuSeconds: before === null || after === null ? null : (after - before) / 1e6,
-    foreground: null
+    serverCpuSeconds: before === null || after === null ? null : (after - before) / 1e6
   }
-}
-
-/** Fills the bucket of the foreground load. The load has a bucket of its own, so that it does not heal the keys under test. */
-async function prepareForeground(bench: Bench): Promise<LoadPlan> {
-  const { cluster, connections, valueBytes, signal } = bench
-  const urls = cluster.map(({ url }) => url)
-  const keys = Math.min(bench.keys, foregroundKeysMax)
-  const plan = {
-    urls,
-    bucket: 'bench-load',
-    operation: 'put',
-    keys,
-    connections,
-    valueBytes
-  } as const
-  await prepareBucket(
-    cluster.map(({ client }) => client),
-    plan.bucket,
-    'lww'
-  )
-  await fillBucket({ ...plan, signal })
-  return { ...plan, rate: bench.loadRate, seconds: bench.loadSeconds }
-}
-
-async function repairUnderLoad(bench: Bench, load: LoadPlan) {
-  await runLoad({ ...load, seconds: warmupSeconds }, bench.signal)
-  const before = await runLoad(load, bench.signal)
-  const repaired = new AbortController()
-  const [during, result] = await Promise.all([
-    runLoad({ ...load, seconds: Number.POSITIVE_INFINITY }, repaired.signal),
-    repair(bench).finally(() => repaired.abort())
-  ])
-  return { ...result, foreground: { before, during, errors: addErrors([before, during]) } }
 }
 
 async function requireEqual({ cluster, signal }: Bench, step: string, waitMs: number) {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { formatRepairReport, type RepairRunReport, summarizeScenario } from './report.ts'
 
-const scenario = { name: '1000', stale: 1000, underLoad: false } as const
+const scenario = { name: '1000', stale: 1000 } as const
 const equalProof = { equal: true, partitions: 256, rows: 5000, sampledKeys: 300, findings: [] }
 
 function runOf(changes: Partial<RepairRunReport> = {}): RepairRunReport {
@@ -14,7 +14,6 @@ function runOf(changes: Partial<RepairRunReport> = {}): RepairRunReport {
     rowsShipped: 1000,
     rowsNeeded: 1000,
     serverCpuSeconds: 0.1,
-    foreground: null,
     ...changes
   }
 }
@@ -30,7 +29,6 @@ test('a scenario has medians of its measurements, and ratios of each run', () =>
   assert.deepEqual(report.rowsShippedOverNeeded, { median: 1, min: 1, max: 1.5 })
   assert.deepEqual(report.allBytesOverRowBytes, { median: 1.25, min: 1.25, max: 1.75 })
   assert.deepEqual(report.indexBytesPerRow, { median: 100, min: 100, max: 300 })
-  assert.equal(report.p99DuringMs, null)
 })
 
 test('ratios are null if there was nothing to repair', () => {
@@ -42,15 +40,9 @@ test('ratios are null if there was nothing to repair', () => {
   assert.match(text, /shipped \/ needed +-\n/)
 })
 
-test('scenarios under load show foreground latency and total errors', () => {
-  const at = (p99Ms: number) => ({ operations: 100, p50Ms: 1, p99Ms })
-  const foreground = { before: at(4), during: at(6), errors: { 503: 2 } }
-  const loaded = { ...scenario, name: '1000+load', underLoad: true }
-  const report = summarizeScenario(loaded, [runOf({ foreground }), runOf({ foreground })])
-  assert.deepEqual(report.errors, { 503: 4 })
-  const text = formatRepairReport({ fillSeconds: 1, scenarios: [report], proof: equalProof })
-  assert.match(text, /p99 before, ms +4\.00\n/)
-  assert.match(text, /p99 during, ms +6\.00\n/)
+test('the report shows that replicas are equal', () => {
+  const scenarios = [summarizeScenario(scenario, [runOf()])]
+  const text = formatRepairReport({ fillSeconds: 1, scenarios, proof: equalProof })
   assert.match(text, /all replicas hold equal bytes \(256 roots over 5,000 keys/)
 })
 

@@ -1,6 +1,4 @@
-import type { ErrorCounts, LoadResult } from '../../../cli/bench/run-load.ts'
 import { row, type Spread, showNumber, spread } from '../figures.ts'
-import { addErrors } from '../measure-run.ts'
 import type { Proof } from './prove-equal.ts'
 
 export interface RepairScenario {
@@ -8,7 +6,6 @@ export interface RepairScenario {
   readonly name: string
   /** The number of outdated keys on one replica; `all` if that replica is empty. */
   readonly stale: number | 'all'
-  readonly underLoad: boolean
 }
 
 /** The figures of one repair. test/bench/README.md defines them. */
@@ -20,11 +17,6 @@ export interface RepairRunReport {
   readonly rowsShipped: number
   readonly rowsNeeded: number
   readonly serverCpuSeconds: number | null
-  readonly foreground: {
-    readonly before: Pick<LoadResult, 'operations' | 'p50Ms' | 'p99Ms'>
-    readonly during: Pick<LoadResult, 'operations' | 'p50Ms' | 'p99Ms'>
-    readonly errors: ErrorCounts
-  } | null
 }
 
 type ScenarioReport = ReturnType<typeof summarizeScenario>
@@ -53,9 +45,6 @@ export function summarizeScenario(scenario: RepairScenario, runs: readonly Repai
     rowsShippedOverNeeded: ratio((run) => run.rowsShipped / run.rowsNeeded),
     allBytesOverRowBytes: ratio((run) => (run.indexBytes + run.dataBytes) / run.dataBytes),
     indexBytesPerRow: ratio((run) => run.indexBytes / run.rowsNeeded),
-    p99BeforeMs: of((run) => run.foreground?.before.p99Ms ?? null),
-    p99DuringMs: of((run) => run.foreground?.during.p99Ms ?? null),
-    errors: addErrors(runs.flatMap((run) => run.foreground ?? [])),
     runs
   }
 }
@@ -67,7 +56,6 @@ export function formatRepairReport({ scenarios, proof }: RepairReport): string {
     return row(`  ${label}`, medians, digits)
   }
   const names = scenarios.map(({ scenario }) => scenario.name)
-  const hasLoad = scenarios.some(({ scenario }) => scenario.underLoad)
   return [
     row('stale keys', names),
     line('seconds', (report) => report.seconds, 2),
@@ -81,8 +69,6 @@ export function formatRepairReport({ scenarios, proof }: RepairReport): string {
     line('index bytes per row', (report) => report.indexBytesPerRow, 1),
     line('rows per second', (report) => report.rowsPerSecond),
     line('server CPU, seconds', (report) => report.serverCpuSeconds, 2),
-    hasLoad ? line('foreground p99 before, ms', (report) => report.p99BeforeMs, 2) : '',
-    hasLoad ? line('foreground p99 during, ms', (report) => report.p99DuringMs, 2) : '',
     describeProof(proof)
   ].join('')
 }
