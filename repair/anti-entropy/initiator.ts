@@ -16,6 +16,7 @@ import type { LeafCandidates } from '../../storage/merkle/leaf-listing.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { hasDot } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
+import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import { allows } from '../standings.ts'
 import type { SessionReplica } from './anti-entropy-replica.ts'
 import {
@@ -91,6 +92,8 @@ import { type LeafDifference, planTransfers, type RowTransfer } from './transfer
 export interface InitiatorOptions extends SessionPorts {
   readonly selfId: string
   readonly health: RepairHealth
+  /** Whether the disk of the node, which may be this one, has room for writes of this kind. */
+  readonly hasRoomFor: (id: string, kind: WriteKind) => boolean
   readonly random: RandomSource
   /** Begins the call of a session. Returns null if the peer is down. */
   readonly openStream: (peer: string) => InitiatorStream | null
@@ -481,6 +484,9 @@ export class InitiatorSession {
     const isRefilling = !allows(this.#replica.standingOf(tree.partition), 'serve')
     const lacked = missingRanges(ours, theirs, heldShareMax[isRefilling ? 'refilling' : 'usual'])
     const sender = lacked.length > 0 || this.#claim.catchesUp ? 'peer' : 'self'
+    // A comparison finds the deletes among the rows, which a full disk still takes.
+    if (!this.#mayShip(sender === 'peer' ? this.#options.selfId : this.#spec.peer, 'value'))
+      return []
     const ranges = sender === 'peer' ? lacked : missingRanges(theirs, ours, heldShareMax.usual)
     return ranges.map(({ leafFrom, leafTo, rows }) => ({
       leafFrom,
@@ -657,7 +663,7 @@ export class InitiatorSession {
       await this.#worker.giveWay()
     }
     if (this.#spec.dryRun) this.#reportUnrepaired(transfers.flat())
-    else await this.#transferRows(transfers.flat())
+    else await this.#transferRows(transfers.flat().map((each) => this.#withinRoom(each)))
     if (round === 'first') for (const leaf of leaves) this.#progressOfLeaf(leaf).countLeaf()
   }
 
@@ -790,6 +796,30 @@ export class InitiatorSession {
   }
 
   // Step 4: the rows
+
+  /**
+   * Leaves out what a full disk would refuse, and counts it as refused. Shipping it would fail the session, and with it the
+   * deletes and the proofs that give the disk room. The peer's description of a version does not say whether it is a delete,
+   * so a node with a full disk fetches nothing. It gets its deletes in the sessions that its peers initiate.
+   */
+  #withinRoom(transfer: RowTransfer): RowTransfer {
+    const keepsBack = (receiver: string, kind: WriteKind) => {
+      if (this.#mayShip(receiver, kind)) return false
+      this.#progressOfLeaf(transfer.leaf).countRefused(`the disk of ${receiver} has no room for it`)
+      return true
+    }
+    const { ship, shipKind, fetch } = transfer
+    return {
+      ...transfer,
+      ship: ship !== null && keepsBack(this.#spec.peer, shipKind) ? null : ship,
+      fetch: fetch.length > 0 && keepsBack(this.#options.selfId, 'value') ? [] : fetch
+    }
+  }
+
+  /** A catch-up may use the reserve of a full disk, so its receiver decides. */
+  #mayShip(receiver: string, kind: WriteKind): boolean {
+    return this.#claim.catchesUp || this.#options.hasRoomFor(receiver, kind)
+  }
 
   /** Ships the versions that the peer lacks and fetches the versions that this node lacks, in the same round trips. */
   async #transferRows(transfers: readonly RowTransfer[]): Promise<void> {

@@ -27,7 +27,7 @@ export const noCounters = {
   /** How often a partition had to restart from its root. */
   restarts: 0,
   quarantined: 0,
-  /** Rows that the receiver could not ingest. */
+  /** Rows that the receiver could not ingest, or that were not shipped because its disk is full. */
   refused: 0
 }
 

@@ -3,6 +3,7 @@ import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import { isLater } from '../../storage/versions/merge.ts'
 import type { ConflictMode, Version, Versions } from '../../storage/versions/version.ts'
 import { covers, type Dot, includesDot, sameDot } from '../../storage/versions/version-vector.ts'
+import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { SessionReplica } from './anti-entropy-replica.ts'
 import type { RowHeader, VersionHeader } from './column-codec.ts'
 import { estimateBytes, keyDigestOf, replicationMs, youngMsOf } from './leaf-content.ts'
@@ -35,6 +36,7 @@ export interface RowTransfer {
   readonly key: ObjectKey | null
   readonly ship: RowToShip | null
   readonly shipBytes: number
+  readonly shipKind: WriteKind
   readonly fetch: readonly Dot[]
   /** Whether `fetch` has all versions that the peer described. */
   readonly fetchesAll: boolean
@@ -95,6 +97,7 @@ function planRow(
     key: stored?.key ?? null,
     ship: stored && ship.length > 0 ? { key: stored.key, dots: ship } : null,
     shipBytes: stored ? estimateBytes(stored.key, shipped) : 0,
+    shipKind: kindOfObject(shipped),
     fetch,
     fetchesAll: fetch.length === theirs.length,
     dots: [...ship, ...missing],

@@ -75,7 +75,7 @@ interface RunSession {
 const retry = { minMs: 250, maxMs: 5000 }
 /** The most sessions in a row that finish no partition. They take several minutes, enough to outlast the peer's session with a third node. */
 const attemptsMax = 60
-/** The same limit while replicas are skipped and rows are refused. Retries cannot help while rows wait for a peer check that needs an unreachable replica. */
+/** The same limit while rows are refused, if retries cannot help: a disk is full, or a peer check needs a replica that the run skips. */
 const refusedAttemptsMax = 3
 const peerDownMsMax = 10_000
 
@@ -300,7 +300,8 @@ export class PeerWork {
   }
 
   /** Records the end of the session. It schedules the next one, or gives up after too many attempts. */
-  ended({ end, counters, recomputed, partitions, reason }: SessionOutcome): void {
+  ended(outcome: SessionOutcome, fullDisks: string | null): void {
+    const { end, counters, recomputed, partitions, reason } = outcome
     const { clock, random, skipped } = this.#options
     this.session = null
     this.#finished = addCounters(this.#finished, { ...counters, rowsToShip: 0, leavesToCompare: 0 })
@@ -311,7 +312,10 @@ export class PeerWork {
     const cause = [...this.remaining].map((id) => partitions.get(id)?.reason).find(Boolean)
     this.reason = `${this.peer}: ${reason || cause || 'not everything was compared'}`
     this.dueMs = clock.monotonic() + backoffMs(this.#attempts, retry, random)
-    if (counters.refused > 0 && skipped.length > 0 && this.#attempts >= refusedAttemptsMax) {
+    const isRefused = counters.refused > 0 && this.#attempts >= refusedAttemptsMax
+    if (isRefused && fullDisks !== null) {
+      this.giveUp(`${this.peer}: rows were refused because ${fullDisks}; free or add disk space`)
+    } else if (isRefused && skipped.length > 0) {
       this.giveUp(`${this.reason}; retry after bringing back ${skipped.join(', ')}`)
     } else if (this.#attempts >= attemptsMax) {
       this.giveUp(`${this.reason}; gave up after ${attemptsMax} attempts`)

@@ -142,7 +142,8 @@ export class RepairRuns {
         dueMs: work.dueMs,
         reason: 'operator',
         async start(free) {
-          work.ended(await outgoing.run(work.start(free), run.id))
+          const outcome = await outgoing.run(work.start(free), run.id)
+          work.ended(outcome, findById(peers, work.peer)?.fullDisks ?? null)
           run.update()
         }
       }))

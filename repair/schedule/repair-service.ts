@@ -55,6 +55,8 @@ interface RepairServiceOptions
   readonly log: Log
   /** See `RepairPeer.incompatibility`. */
   readonly incompatibility: (peer: string) => string | null
+  /** See `RepairPeer.fullDisks`. */
+  readonly fullDisks: (peer: string) => string | null
   /** Whether the peer is in another region. */
   readonly isFar: (peer: string) => boolean
   /** See `RepairPeer.hints`. */
@@ -226,6 +228,7 @@ export class RepairService {
       stage: this.#planner.stageWith(id),
       up: health.isOperational(id),
       hang: describeHang(health, selfId, id),
+      fullDisks: this.#options.fullDisks(id),
       upForMs: upForMs(id),
       isFar: isFar(id),
       incompatibility: this.#options.incompatibility(id),

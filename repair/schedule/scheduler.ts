@@ -3,6 +3,7 @@ import type { RandomSource } from '../../core/ports.ts'
 import { backoffMs } from '../../core/waiting.ts'
 import { amountThat } from '../../core/wording.ts'
 import type { SessionOutcome } from '../anti-entropy/session-outcome.ts'
+import { RoomWait } from './room-wait.ts'
 import { stagesPerInterval } from './round-planner.ts'
 import { type QueueEntry, type SessionReason, waitingForSession } from './session-queue.ts'
 
@@ -22,6 +23,8 @@ export interface RepairPeer {
   readonly up: boolean
   /** Says that the disk of the peer or of this node hangs. Null if neither does. */
   readonly hang: string | null
+  /** Says that the disk of the peer or of this node refuses values, and whether it takes deletes. Null if both have room. */
+  readonly fullDisks: string | null
   readonly upForMs: number
   /** The peer is in another region. */
   readonly isFar: boolean
@@ -58,6 +61,7 @@ interface PeerState {
   readonly dueMs: Map<SessionReason, number>
   /** The partitions that the last sessions did not find equal. */
   readonly leftovers: Set<number>
+  readonly roomWait: RoomWait
   /** The peer as it was at the previous step. */
   seen: { readonly up: boolean; readonly stage: number; readonly lastUpMs: number }
   /** Null unless the latest session has failed or has left partitions over. */
@@ -119,14 +123,16 @@ export class Scheduler {
   }
 
   /** Returns the peer's entries for the queue, and why it has no session yet. `pauseReason` is null unless repair is paused. */
-  queued(peer: RepairPeer, pauseReason: string | null, nowMs: number): PeerQueue {
+  queued(given: RepairPeer, pauseReason: string | null, nowMs: number): PeerQueue {
+    const peer = this.#exceptWaitingForRoom(given, nowMs)
     const state = this.#observe(peer, nowMs)
     const awaitsHints = peer.up && pauseReason === null && peer.hints > 0
     state.hintBacklog = awaitsHints ? nextBacklog(state.hintBacklog, peer.hints, nowMs) : null
     const obstacle = this.#obstacle(peer, state, pauseReason, nowMs)
     if (obstacle !== null) return { entries: [], waitReason: obstacle }
     const entries = this.#planEntries(peer, state, nowMs)
-    return { entries, waitReason: describeWait(entries, state.backoff, nowMs) }
+    const waitReason = state.roomWait.describe(nowMs) ?? describeWait(entries, state.backoff, nowMs)
+    return { entries, waitReason }
   }
 
   /** Schedules a prompt round: the peer may have restarted unnoticed, with another disk. */
@@ -149,13 +155,14 @@ export class Scheduler {
     const state = this.#states.get(peer)
     if (state === undefined) return
     state.dueMs.delete('priority')
+    for (const one of state.roomWait.sessionEnded(outcome, nowMs)) state.leftovers.delete(one)
     if (outcome.end !== 'done') return this.#backOff(state, outcome.reason, nowMs)
     let firstReason: string | null = null
     for (const [partition, { verdict, reason }] of outcome.partitions) {
       if (verdict === 'equal') {
         state.leftovers.delete(partition)
         state.backoff = null
-      } else {
+      } else if (!state.roomWait.has(partition)) {
         state.leftovers.add(partition)
         if (reason !== '') firstReason ??= reason
       }
@@ -181,12 +188,32 @@ export class Scheduler {
     this.#states.delete(peer)
   }
 
+  /** Returns the peer without the partitions that wait for room. Those whose wait is over become leftovers. */
+  #exceptWaitingForRoom(peer: RepairPeer, nowMs: number): RepairPeer {
+    const state = this.#states.get(peer.id)
+    if (state === undefined) return peer
+    const { roomWait, leftovers, seen } = state
+    // A peer that has been away may have missed deletes.
+    if ((peer.up && !seen.up) || peer.fullDisks !== roomWait.fullDisks) {
+      roomWait.reset(peer.fullDisks)
+      state.backoff = null
+    }
+    for (const partition of roomWait.takeDue(nowMs)) leftovers.add(partition)
+    const isFree = (partition: number) => !roomWait.has(partition)
+    return {
+      ...peer,
+      round: () => peer.round().filter(isFree),
+      priority: peer.priority.filter(isFree)
+    }
+  }
+
   /** Updates the due times by what has changed since the previous step. */
   #observe(peer: RepairPeer, nowMs: number): PeerState {
     const { id, up, stage, partitions, priority } = peer
     const state: PeerState = this.#states.get(id) ?? {
       dueMs: new Map([['round', nowMs + this.#options.intervalMs]]),
       leftovers: new Set(),
+      roomWait: new RoomWait(this.#options),
       seen: { up: false, stage, lastUpMs: nowMs },
       backoff: null,
       hintBacklog: null
@@ -263,6 +290,7 @@ export class Scheduler {
       .sort(ascending)
     // The session also gets the partitions that another session holds, so that they become leftovers.
     const start = () => {
+      state.roomWait.sessionStarted(nowMs)
       // The round stays due until it succeeds. Rows that arrive from now on need another round.
       if (isWholeRound && state.dueMs.delete('updates')) bringForward(state, 'round', nowMs)
       this.#options.start({ peer: peer.id, partitions, isWholeRound })

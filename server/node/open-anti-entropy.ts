@@ -8,6 +8,7 @@ import type { SessionScope } from '../../repair/anti-entropy/session-ports.ts'
 import type { Governor } from '../../repair/pacing/governor.ts'
 import { RepairService, type SessionFactory } from '../../repair/schedule/repair-service.ts'
 import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
+import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { History } from '../status/history/history.ts'
@@ -84,7 +85,8 @@ function createService(
     isFar: (id) => cluster.isFar(id),
     health,
     upForMs: (peer) => peers.upForMs(peer),
-    hasRoom: (id) => (id === selfId ? storageState.fullDisk() : peers.fullDisk(id)) === null,
+    hasRoom: (id) => hasRoomFor(needs, id, 'value'),
+    fullDisks: (peer) => describeFullDisks(needs, peer),
     isBehind: (id) => (id === selfId ? replica.needsRepair() : peers.isBehind(id)),
     isPeerRepairing: (peer) => peers.isRepairing(peer),
     incompatibility: (peer) => incompatibilityOf(peers, peer),
@@ -129,6 +131,20 @@ function awaitsVotes({ network: { peers }, replica }: AntiEntropyNeeds, peer: st
   return peers.isBehind(peer) || replica.needsRepair()
 }
 
+/** Whether the disk of the node, which may be this one, has room for writes of this kind. A peer that is down counts as having room. */
+function hasRoomFor({ network, storage }: AntiEntropyNeeds, id: string, kind: WriteKind): boolean {
+  const full = id === network.selfId ? storage.storageState.fullDisk() : network.peers.fullDisk(id)
+  return full === null || (kind === 'delete' && full.acceptsDeletes)
+}
+
+/** See `RepairPeer.fullDisks`. */
+function describeFullDisks(needs: AntiEntropyNeeds, peer: string): string | null {
+  const full = [needs.network.selfId, peer].filter((id) => !hasRoomFor(needs, id, 'value'))
+  const describe = (id: string) =>
+    `the disk of ${id} is ${hasRoomFor(needs, id, 'delete') ? 'nearly full' : 'full'}`
+  return full.length === 0 ? null : full.map(describe).join(', and ')
+}
+
 /** Builds both sides of a session. They share the views of the local replica and the partition locks. */
 function openSessions(
   needs: AntiEntropyNeeds,
@@ -147,6 +163,7 @@ function openSessions(
   const initiator = {
     selfId,
     health,
+    hasRoomFor: (id: string, kind: WriteKind) => hasRoomFor(needs, id, kind),
     scopes,
     clock,
     timers,

@@ -114,6 +114,7 @@ export class Pair {
       ...portsOf(ours, this.ourLocks, () => this.ourBudget),
       selfId: ids[0],
       health: healthOf((id) => id === ids[0] || this.isUp),
+      hasRoomFor: () => true,
       random: new SeededRandom('pair'),
       openStream: () => (this.isUp ? this.openStream() : null),
       onCallFailed() {}

@@ -36,7 +36,7 @@ function setUp(partitions: Record<string, number[]>, options: Partial<RepairRunO
       },
       end(outcome: SessionOutcome) {
         onReleased(outcome.partitions)
-        work.ended(outcome)
+        work.ended(outcome, null)
         run.update()
       }
     }

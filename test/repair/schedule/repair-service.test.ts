@@ -92,6 +92,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
     health: healthOf((peer) => !down.has(peer)),
     upForMs: () => time.nowMs,
     hasRoom: () => true,
+    fullDisks: () => null,
     isBehind: () => false,
     isPeerRepairing: () => false,
     hintsDelivered: () => 0,

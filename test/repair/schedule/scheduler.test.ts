@@ -58,6 +58,7 @@ function peer(id: string, facts: Partial<RepairPeer> = {}): RepairPeer {
     id,
     up: true,
     upForMs: 1e9,
+    fullDisks: null,
     isFar: false,
     hang: null,
     incompatibility: null,
