@@ -35,6 +35,8 @@ interface PeerLedger {
   readonly entries: Map<number, LedgerEntry>
   /** By partition: the sequence number of its priority mark. */
   readonly marks: Map<number, number>
+  /** By partition: the sequence number of the latest write that the peer has missed without a hint. */
+  readonly missed: Map<number, number>
 }
 
 /** The entry of a partition that no session has compared. */
@@ -67,7 +69,7 @@ export class Ledger {
     this.#log = log
   }
 
-  /** The sequence number of the latest priority mark. */
+  /** The sequence number of the latest priority mark or missed write. */
   get lastMark(): number {
     return this.#lastMark
   }
@@ -95,6 +97,16 @@ export class Ledger {
     }
   }
 
+  /** Notes that the peer has missed a write of the partition, and that no hint will bring it. */
+  noteMissed(partition: number, peer: string): void {
+    this.#of(peer).missed.set(partition, ++this.#lastMark)
+  }
+
+  /** Whether the peer has missed a write without a hint, and no session has found its partition equal since. */
+  hasMissed(peer: string): boolean {
+    return this.#of(peer).missed.size > 0
+  }
+
   /**
    * Records the results of a session at wall-clock time `nowMs`. `since` is `lastMark` at the start
    * of the session: later marks stay, because the session may not have seen their cause.
@@ -104,7 +116,7 @@ export class Ledger {
     outcomes: ReadonlyMap<number, PartitionOutcome>,
     { since, nowMs }: { readonly since: number; readonly nowMs: number }
   ): void {
-    const { entries, marks } = this.#of(peer)
+    const { entries, marks, missed } = this.#of(peer)
     for (const [partition, outcome] of outcomes) {
       const { verdict, reason } = outcome
       const before = this.entry(partition, peer)
@@ -112,6 +124,7 @@ export class Ledger {
       if (verdict === 'equal') {
         const mark = marks.get(partition)
         if (mark !== undefined && mark <= since) marks.delete(partition)
+        if ((missed.get(partition) ?? 0) <= since) missed.delete(partition)
         this.onEqual(peer, partition)
       }
       entries.set(partition, {
@@ -130,11 +143,12 @@ export class Ledger {
 
   /** Forgets the partitions that this node no longer shares with the peer. If they return, they are unverified. */
   keepOnly(peer: string, shared: readonly number[]): void {
-    const { entries, marks } = this.#of(peer)
-    const gone = new Set(entries.keys()).difference(new Set(shared))
+    const { entries, marks, missed } = this.#of(peer)
+    const gone = new Set([...entries.keys(), ...missed.keys()]).difference(new Set(shared))
     for (const partition of gone) {
       entries.delete(partition)
       marks.delete(partition)
+      missed.delete(partition)
     }
     if (gone.size > 0) void this.#write(peer)
   }
@@ -144,13 +158,15 @@ export class Ledger {
   }
 
   #load(peer: string): PeerLedger {
-    const ledger: PeerLedger = { entries: new Map(), marks: new Map() }
+    const ledger: PeerLedger = { entries: new Map(), marks: new Map(), missed: new Map() }
     // A damaged record counts as missing, which only costs one more session.
     const bytes = this.#store.readMeta(rowPrefix + peer)
     try {
       for (const record of bytes === null ? [] : decodeLedger(bytes)) {
         ledger.entries.set(record.partition, { ...blank, ...record })
         if (record.priority !== null) ledger.marks.set(record.partition, ++this.#lastMark)
+        if (record.priority === 'hints were lost')
+          ledger.missed.set(record.partition, this.#lastMark)
       }
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown

@@ -3,7 +3,7 @@ import type { Watermarks } from '../tombstones/watermarks.ts'
 import type { RepairService } from './repair-service.ts'
 
 interface Listeners {
-  readonly service: Pick<RepairService, 'markPriority'>
+  readonly service: Pick<RepairService, 'markPriority' | 'noteMissed'>
   readonly watermarks: Pick<Watermarks, 'markDamaged'>
   readonly ballots: { markDamaged(partition: number): void }
 }
@@ -43,14 +43,15 @@ export class PriorityMarks {
     this.#notify(({ service }) => service.markPriority(partition, 'damage was found'))
   }
 
-  /** Counts a write that the target has missed, and for which no hint exists. */
-  countUnhinted(target: string): void {
+  /** Notes a write that the target has missed, and for which no hint exists. */
+  noteUnhinted(partition: number, target: string): void {
     increaseCount(this.unhintedByTarget, target)
+    this.#notify(({ service }) => service.noteMissed(partition, target))
   }
 
   /** The hint of a write was lost or could not be stored. */
   missed(partition: number, target: string): void {
-    this.countUnhinted(target)
+    this.noteUnhinted(partition, target)
     this.#notify(({ service }) => service.markPriority(partition, 'hints were lost', target))
   }
 

@@ -288,6 +288,24 @@ export class RepairService {
     this.wake()
   }
 
+  /** Notes that the target has missed a write without a hint. Only another replica would learn when that write has arrived. */
+  noteMissed(partition: number, target: string): void {
+    const { ring, selfId } = this.#options
+    const replicas = ring().replicas(partition)
+    if (target !== selfId && replicas.includes(selfId) && replicas.includes(target))
+      this.ledger.noteMissed(partition, target)
+  }
+
+  /**
+   * The peers that still lack writes of `noteMissed`. Those of other regions are left out: the delegates repair them, and this
+   * node may not learn of that before its full round.
+   */
+  get lackingPeers(): string[] {
+    const { ring, selfId, countedRegionOf } = this.#options
+    const isNear = (id: string) => countedRegionOf(id) === countedRegionOf(selfId)
+    return ring().memberIds.filter((id) => id !== selfId && isNear(id) && this.ledger.hasMissed(id))
+  }
+
   /**
    * Ends the sessions of the previous ring epoch. Call it as soon as the ring changes, because a session that outlived
    * its epoch would record a proof in the next one.

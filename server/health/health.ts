@@ -116,6 +116,9 @@ export class Health {
   readonly #links = new Map<string, LinkFinding>()
   readonly #silent = new Set<string>()
   #slow: ReadonlySet<string> = new Set()
+  /** The nodes that lacked writes at the last check, by the evidence of this node or of a peer. */
+  readonly #lacking = new Set<string>()
+  #lackingOwnWrites: () => readonly string[] = () => []
   /** By peer: the functions that end a `whileWithinReach`. */
   readonly #waiters = new Map<string, Set<() => void>>()
   #phase: Phase = { name: 'starting', isReady: () => false, isRestart: false }
@@ -136,8 +139,9 @@ export class Health {
     this.#diagnosis = new SelfDiagnosis(parts.disk)
   }
 
-  /** Begins the checks. */
-  start(start: Start): void {
+  /** Begins the checks. `lackingOwnWrites` lists the peers that have missed writes of this node, with or without hints. */
+  start(start: Start, lackingOwnWrites: () => readonly string[]): void {
+    this.#lackingOwnWrites = lackingOwnWrites
     this.#phase = { name: 'starting', ...start }
     this.#startedMs = this.#parts.clock.monotonic()
     this.#check()
@@ -185,6 +189,15 @@ export class Health {
 
   /** Whether a request should wait for the node although it has its quorum: the node is not slow, silent or down. */
   readonly isWithinReach = (id: string): boolean => this.rankOf(id) < states.indexOf('slow')
+
+  /**
+   * Whether the node has just started or is known to lack writes. It is then busy and stale, so reads and forwarded requests
+   * prefer its neighbours. This is no state, because one late write must not move the proposers of consistent keys.
+   */
+  isCatchingUp(id: string): boolean {
+    const state = this.stateOf(id)
+    return state === 'starting' || state === 'warming' || this.#lacking.has(id)
+  }
 
   /** Whether the node is slow because its disk does not complete an operation for seconds. */
   readonly hangs = (id: string): boolean => this.slownessOf(id)?.hangs === true
@@ -312,6 +325,7 @@ export class Health {
     this.#followStart(nowMs)
     this.#judgeSelf(compared, nowMs)
     this.#judgePeers(compared, nowMs)
+    this.#findLacking()
     const isInDoubt = this.#judgeLinks(compared, nowMs) || this.#suspicion !== null
     this.#reportChanges()
     const isBusy = this.#phase.name === 'starting' || isInDoubt || !peers.isIdle
@@ -434,6 +448,21 @@ export class Health {
       if (nowMs - atMs >= forgiveAfterMs) this.#late.delete(id)
     for (const [id, waiters] of this.#waiters)
       if (!this.isWithinReach(id)) for (const giveUp of waiters) giveUp()
+  }
+
+  /** Collects the nodes that lack writes, so that a request need not search the heartbeats. */
+  #findLacking(): void {
+    const { cluster, peers } = this.#parts
+    const lacking = this.#lacking
+    lacking.clear()
+    for (const id of this.#lackingOwnWrites()) lacking.add(id)
+    for (const { id } of cluster.others) {
+      const pong = peers.ifUp(id)?.pong ?? null
+      if (pong === null) continue
+      if (pong.behind) lacking.add(id)
+      for (const { target } of pong.hints) lacking.add(target)
+      for (const other of pong.lacking) lacking.add(other)
+    }
   }
 
   /** Logs the nodes that have become slow or have recovered. */

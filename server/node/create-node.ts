@@ -219,6 +219,7 @@ function peerServiceOf(node: Node, tracer: Tracer | null): PeerService {
     storageState: node.storageState,
     health: node.health,
     needsRepair: node.replica.needsRepair,
+    lacksRows: () => !node.replica.filled.isComplete() || node.cluster.standing.hadLoss,
     handoff: node.handoff,
     repair: node.repair,
     lifecycle: node.lifecycle,

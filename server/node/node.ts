@@ -56,7 +56,10 @@ export async function startNode(node: Node): Promise<void> {
   cluster.announceSelf()
   // The clock notices a leap by the gap between two readings.
   peers.start(() => node.clock.now())
-  node.health.start({ isReady: () => node.lifecycle.hasVotes, isRestart: cluster.id !== null })
+  node.health.start(
+    { isReady: () => node.lifecycle.hasVotes, isRestart: cluster.id !== null },
+    () => [...node.handoff.store.targets, ...repair.service.lackingPeers]
+  )
   cluster.onChange(startRepair)
   startRepair()
   node.requests.transitions.start()

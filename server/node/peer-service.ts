@@ -36,6 +36,8 @@ interface PeerServiceParts {
   readonly storageState: Pick<StorageState, 'accepts' | 'fullDisk'>
   readonly health: Pick<Health, 'notePong' | 'speed'>
   readonly needsRepair: () => boolean
+  /** Whether this node is being filled, or has lost data that it has not got back yet. */
+  readonly lacksRows: () => boolean
   readonly handoff: Pick<HintedHandoff, 'store' | 'delivery'>
   readonly repair: Pick<NodeRepair, 'reports' | 'service' | 'ballots'>
   readonly lifecycle: Pick<Lifecycle, 'isStopping' | 'noteForwarded'>
@@ -80,12 +82,13 @@ export class PeerService implements PeerHandler {
 
   /** Returns what this node tells its peers about itself in each heartbeat. */
   readonly condition = (): NodeCondition => {
-    const { storageState, handoff, repair, lifecycle, needsRepair } = this.#parts
+    const { selfId, storageState, handoff, repair, lifecycle, needsRepair, lacksRows } = this.#parts
     const hints = handoff.store
     return {
       acceptsWrites: storageState.accepts('value'),
       fullDisk: storageState.fullDisk(),
       behind: needsRepair(),
+      lacking: [...repair.service.lackingPeers, ...(lacksRows() ? [selfId] : [])],
       repairing: repair.service.isRepairing,
       hints: hints.targets.map((target) => ({
         target,

@@ -53,7 +53,7 @@ export interface CoordinatorContext {
   readonly collected: CollectedDeletes
   /** Null if hinted handoff is off, which also turns off fallbacks. */
   readonly hints: LocalHints | null
-  readonly marks: Pick<PriorityMarks, 'countUnhinted'>
+  readonly marks: Pick<PriorityMarks, 'noteUnhinted'>
   /** May still hold earlier hints when hinted handoff is off. */
   readonly hintStore: HintStore
   readonly remoteHints: RemoteHints

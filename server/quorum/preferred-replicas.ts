@@ -2,14 +2,16 @@ import type { CoordinatorContext } from './coordinator-context.ts'
 
 /**
  * Orders the nodes that could coordinate a request for this one, the healthiest first. A node in another region costs slow
- * round trips.
+ * round trips. Within a region, a node that is catching up comes last.
  *
  * Among equal nodes, the requests of one tick go to the same member of a copyset, so that they share one message. The first
  * request keeps the given order, and the owners of the partitions are spread evenly.
  */
 export function preferredFirst(context: CoordinatorContext, nodes: readonly string[]): string[] {
   const costOf = (id: string) =>
-    2 * distanceTo(context, id) + Number(!context.peers.hasOpenBatch(id))
+    4 * distanceTo(context, id) +
+    2 * Number(context.health.isCatchingUp(id)) +
+    Number(!context.peers.hasOpenBatch(id))
   return nodes.toSorted((a, b) => costOf(a) - costOf(b))
 }
 

@@ -75,8 +75,22 @@ interface DecisionListener {
   reject(thrown: unknown): void
 }
 
-/** The order in which a read asks replicas. Pending hints cost one more round trip. */
-const costs = { self: 0, batched: 1, near: 2, nearHinted: 3, far: 4, farHinted: 5, sick: 6 }
+/**
+ * The order in which a read asks replicas. Pending hints cost one more round trip. A replica that is catching up still comes
+ * before those of other regions, which get the writes of this region later. This node comes first even if it is catching up,
+ * because it may have the only copy of a write that it has just acknowledged.
+ */
+const costs = {
+  self: 0,
+  batched: 1,
+  near: 2,
+  nearCatchingUp: 3,
+  nearHinted: 4,
+  far: 5,
+  farCatchingUp: 6,
+  farHinted: 7,
+  sick: 8
+}
 const never = Infinity
 const memoryRecheckMs = 250
 
@@ -103,6 +117,7 @@ export function fastestFirst(
     const isNear = regionOf(replica) === regionOf(selfId)
     if (hintHolders.has(replica)) return isNear ? costs.nearHinted : costs.farHinted
     if (replica === selfId) return costs.self
+    if (health.isCatchingUp(replica)) return isNear ? costs.nearCatchingUp : costs.farCatchingUp
     if (!isNear) return costs.far
     return peers.hasOpenBatch(replica) ? costs.batched : costs.near
   }

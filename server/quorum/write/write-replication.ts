@@ -238,8 +238,8 @@ export class WriteReplication {
   }
 
   #keepHint(replica: string): void {
-    const { hints, marks } = this.#context
-    if (hints === null) marks.countUnhinted(replica)
+    const { hints, marks, partitionOf } = this.#context
+    if (hints === null) marks.noteUnhinted(partitionOf(this.#key), replica)
     else hints.keep(replica, this.#key, this.#staged.result.versions)
   }
 

@@ -67,6 +67,16 @@ describe('the ledger', () => {
     assert.equal(ledger.entry(1, 'n2').priority, null)
   })
 
+  it('knows of a missed write until an equal session that started after it', () => {
+    const ledger = new Ledger(memory(), log)
+    const since = ledger.lastMark
+    ledger.noteMissed(1, 'n2')
+    ledger.record('n2', equal(1), { since, nowMs: 1 })
+    assert.deepEqual([ledger.hasMissed('n2'), ledger.hasMissed('n3')], [true, false])
+    ledger.record('n2', equal(1), { since: ledger.lastMark, nowMs: 2 })
+    assert.equal(ledger.hasMissed('n2'), false)
+  })
+
   it('sums the counters and does not count a busy partition as compared', () => {
     const ledger = new Ledger(memory(), log)
     const found = { ...partitionOutcome('differs', 'hot'), differences: 3, rowsSent: 2 }

@@ -63,7 +63,7 @@ test('an unreadable range marks its partition as damaged, even before its tree i
   const forgotten: number[] = []
   marks.connect({
     ballots: noBallots,
-    service: { markPriority: (partition) => marked.push(partition) },
+    service: { markPriority: (partition) => marked.push(partition), noteMissed() {} },
     watermarks: { markDamaged: (partition) => forgotten.push(partition) }
   })
   const { store, keeper } = await open(database, { marks })

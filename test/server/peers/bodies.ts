@@ -236,6 +236,7 @@ const heartbeat = {
   acceptsWrites: bool,
   behind: bool,
   repairing: bool,
+  lacking: fc.array(text, { maxLength: 3 }),
   hints: fc.array(fc.record({ target: text, count: uint32, places: bytes }, plain), {
     maxLength: 5
   }),
