@@ -36,6 +36,8 @@ export class PeerFacts {
   readonly #doubtOf = new Map<number, FactName>()
   readonly #requestedByPeer = new Map<string, FactId>()
   readonly #attempts = new Map<string, number>()
+  /** Whether `wanted` has found nothing since the latest offers and facts. Its search applies each offer to all its partitions. */
+  #isComplete = false
 
   constructor(replica: SessionReplica) {
     this.#replica = replica
@@ -61,6 +63,7 @@ export class PeerFacts {
       const names = kind === 'watermark' ? this.#watermarkOf : this.#doubtOf
       for (const partition of partitions) names.set(partition, name)
     }
+    this.#isComplete = false
     this.#age = {
       nowMs: Math.min(nowMs, Number(open.nowMs)),
       graceMs: Math.min(this.#replica.graceMs, Number(open.graceMs))
@@ -113,6 +116,7 @@ export class PeerFacts {
   /** Learns each fact once, for all partitions of its offers. Ignores facts without an offer. Errors: DecodeError. */
   learn(facts: readonly Fact[]): void {
     if (facts.length === 0) return
+    this.#isComplete = false
     const offered = Map.groupBy(this.#offers, keyOf)
     for (const fact of facts) {
       const id = decodeId(fact)
@@ -125,6 +129,7 @@ export class PeerFacts {
 
   /** Returns requests for the offered facts that this node lacks, at most `attemptsMax` times for each. */
   wanted(attemptsMax = Infinity) {
+    if (this.#isComplete) return []
     const wanted = new Map<string, FactId>()
     for (const offer of this.#offers) {
       const key = keyOf(offer)
@@ -133,6 +138,7 @@ export class PeerFacts {
       if (this.#attempts.size < requestedMax) this.#attempts.set(key, attempts + 1)
       wanted.set(key, offer)
     }
+    this.#isComplete = wanted.size === 0
     return [...wanted.values()].map(encodeId)
   }
 

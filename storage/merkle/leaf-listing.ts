@@ -129,8 +129,8 @@ function listingOf(tree: MerkleTree, leaf: number, entries: ListedRow[]): LeafLi
   return { leaf, entries, agrees }
 }
 
-/** Starting a slice costs as much as reading this many rows. */
-const rowsSkippedMax = 6
+/** Starting a slice costs as much as skipping this many rows, which are neither decoded nor hashed. */
+const rowsSkippedMax = 20
 
 /** Splits ascending leaves into groups that are worth one scan each. */
 export function groupNearbyLeaves(leaves: readonly number[], rowsInLeaf: number): number[][] {
