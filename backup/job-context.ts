@@ -5,7 +5,7 @@ import type { Job } from './job.ts'
 export interface Courtesy {
   /** Whether the node is serving clients. */
   isBusy(): boolean
-  /** Lets other work on the event loop go first. See `Budget.giveWay`. */
+  /** Lets other work on the event loop go first. See `Pacer.giveWay`. */
   giveWay(sinceMs: number): Promise<number>
   /** Resolves when clients leave room for this many bytes, or soon after the signal aborts. */
   take(bytes: number, signal: AbortSignal): Promise<void>

@@ -37,10 +37,12 @@ import { compress } from './format/compression.ts'
 interface BackgroundBudget {
   /** Resolves when this many bytes may be sent to the peer, or once `isWanted` returns false. */
   take(bytes: number, peer: string, isWanted?: () => boolean): Promise<void>
-  /** Records work that began at this monotonic time. */
-  worked(sinceMs: number): void
-  /** Pauses in proportion to the recorded work. */
-  sleep(): Promise<void>
+  readonly routine: {
+    /** Records work that began at this monotonic time. */
+    worked(sinceMs: number): void
+    /** Pauses in proportion to the recorded work. */
+    sleep(): Promise<void>
+  }
 }
 
 /** What a replica must provide to serve a backup. */
@@ -171,7 +173,7 @@ export class LeafSource {
     // The next request waits until these bytes are paid for. This node's own backup pays when it stores them.
     if (asking !== null) void budget.take(response.bytes, peer)
     const sinceMs = clock.monotonic()
-    return response.finish().finally(() => budget.worked(sinceMs))
+    return response.finish().finally(() => budget.routine.worked(sinceMs))
   }
 
   /** Adds one slice of a range of rows to the response. Returns where the next slice starts, or null at the end. */
@@ -185,8 +187,8 @@ export class LeafSource {
       if (lacksValues(scanned.row) && !response.isFull) await response.loadAndAdd(scanned.key)
       else response.add(scanned)
     }
-    budget.worked(sinceMs)
-    await budget.sleep()
+    budget.routine.worked(sinceMs)
+    await budget.routine.sleep()
     return slice.next
   }
 }

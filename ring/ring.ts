@@ -200,11 +200,6 @@ export function targetOf({ filling, inForce }: Ring): Placement {
   return target
 }
 
-/** Lists the nodes that take part when a node is filled with these partitions: the node itself and their replicas. */
-export function fillersOf(ring: Ring, id: string, partitions: readonly number[]): string[] {
-  return distinct([id, ...partitions.flatMap((partition) => ring.replicas(partition))]).sort()
-}
-
 /** Whether the layouts that count, or the one being filled, give the partition different replicas. */
 export function isMoving(ring: Ring, partition: number): boolean {
   const wanted = targetOf(ring).replicas[partition] ?? []

@@ -266,7 +266,7 @@ export class InitiatorSession {
       if (mustGiveWay(health, holder, other, clock.monotonic())) this.#end('busy', gaveWay(peer))
     }
     this.#claim = { peer, catchesUp, isTentative: true, giveWayTo }
-    this.#worker = new SessionWorker(options, spec.peer, scope)
+    this.#worker = new SessionWorker(options, spec.peer, scope, catchesUp)
     this.#facts = new PeerFacts(this.#replica)
     this.#salt = options.random.bytes(saltBytes)
     for (const partition of spec.partitions.toSorted(ascending)) {
@@ -375,6 +375,7 @@ export class InitiatorSession {
     this.#facts.opened(response, nowMs)
     this.#asksForCandidates = response.hasKeyLog
     const differing = this.#applyStatuses(opened, response)
+    if (differing.size > 0) this.#worker.noteDifferentRoots()
     this.#claim.isTentative = false
     const locked = new Set(this.#stillLocked([...opened.keys()]))
 

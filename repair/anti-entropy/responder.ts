@@ -100,7 +100,7 @@ class ResponderSession {
     const proven: number[] = []
     const scope = scopeOf(start)
     this.report = { peer, scope, proven, ...noCounters }
-    this.worker = new SessionWorker(options, peer, scope)
+    this.worker = new SessionWorker(options, peer, scope, start.catchesUp)
     this.#options = options
     this.#stream = stream
     this.#replica = options.scopes[scope].replica
@@ -217,6 +217,7 @@ class ResponderSession {
         : RootStatus.DIFFERENT
     })
     const nodes = partitions.filter((_, i) => statuses[i] === RootStatus.DIFFERENT)
+    if (nodes.length > 0) this.worker.noteDifferentRoots()
     const value = {
       nowMs: BigInt(Math.floor(clock.now())),
       graceMs: BigInt(replica.graceMs),

@@ -8,11 +8,13 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { PendingOutcome, ReceiveOutcome } from '../ingest/ingest.ts'
 import type { Budget } from '../pacing/budget.ts'
+import type { Pacer } from '../pacing/pacer.ts'
 import type { SessionReplica } from './anti-entropy-replica.ts'
 import { partitionOfLeaf } from './descent.ts'
 import { candidateBytesMax } from './leaf-content.ts'
 import type { PartitionLocks } from './partition-locks.ts'
 import type {
+  PartitionSnapshot,
   RowSlice,
   RowToShip,
   SessionScope,
@@ -30,6 +32,8 @@ export interface SessionPorts {
   readonly clock: Clock
   readonly timers: Timers
   readonly budget: Budget
+  /** How long the peer has been connected. */
+  readonly upForMs: (peer: string) => number
 }
 
 /** The target size of the rows in one page. A single row may be larger. */
@@ -39,6 +43,13 @@ export const rowsBytesMax = 192 * 1024
 const batchSize = 8
 /** Listing a leaf costs at least as much as storing this many rows. */
 const rowsPerListing = 2
+/**
+ * A session is recovery once it has moved more rows than this. Writes in flight make leaves differ in every session of a busy
+ * cluster, but they are young, so a session does not move them.
+ */
+const routineRowsMax = 64
+/** For this long after two nodes have connected, roots that differ show that one of them has missed writes. */
+const returnMs = 10_000
 
 /**
  * Paces and cancels the work of one session. A session awaits only this class, which charges the time between two calls
@@ -51,15 +62,28 @@ export class SessionWorker {
   readonly #cancels = new Set<() => void>()
   #busySinceMs = 0
   #stopped = false
+  /** The number of rows that the session may still move as routine work. It is negative during recovery. */
+  #routineRows: number
 
-  constructor(ports: SessionPorts, peer: string, scope: SessionScope) {
+  constructor(ports: SessionPorts, peer: string, scope: SessionScope, catchesUp: boolean) {
     this.replica = ports.scopes[scope].replica
     this.#ports = ports
     this.#peer = peer
+    this.#routineRows = catchesUp ? -1 : routineRowsMax
   }
 
   get isStopped(): boolean {
     return this.#stopped
+  }
+
+  /** Makes the session recovery if one of the two nodes has just returned. Its descent then need not wait for the first rows. */
+  noteDifferentRoots(): void {
+    if (this.#ports.upForMs(this.#peer) < returnMs) this.#routineRows = -1
+  }
+
+  get #pacer(): Pacer {
+    const { routine, recovery } = this.#ports.budget
+    return this.#routineRows < 0 ? recovery : routine
   }
 
   /** The size at which a page of a fill ends. Large pages cost less for each row, but would be bursts at a low rate. */
@@ -80,14 +104,14 @@ export class SessionWorker {
   /** Resolves in a later tick, when repair may use the processor. */
   async resume(): Promise<void> {
     this.checkRunning()
-    await this.#ports.budget.sleep()
+    await this.#pacer.sleep()
     this.checkRunning()
     this.#busySinceMs = this.#ports.clock.monotonic()
   }
 
   /** Charges the time since the session last resumed. */
   suspend(): void {
-    this.#ports.budget.worked(this.#busySinceMs)
+    this.#pacer.worked(this.#busySinceMs)
     this.#busySinceMs = this.#ports.clock.monotonic()
   }
 
@@ -102,7 +126,7 @@ export class SessionWorker {
 
   /** Yields to the event loop if the session has used up its tick. */
   async giveWay(): Promise<void> {
-    if (this.#ports.clock.monotonic() < this.#busySinceMs + this.#ports.budget.tickMs) return
+    if (this.#ports.clock.monotonic() < this.#busySinceMs + this.#pacer.tickMs) return
     this.suspend()
     await this.resume()
   }
@@ -154,20 +178,28 @@ export class SessionWorker {
    * sides makes a leaf differ.
    */
   snapshots(partitions: readonly number[]) {
-    const copy = (batch: number[]) => this.replica.snapshots(batch)
+    const { clock, timers } = this.#ports
     return this.run(async () => {
-      const trees = await this.#paced(batches(partitions, batchSize), copy, 0)
+      const trees: (PartitionSnapshot | null)[] = []
+      let sinceMs = clock.monotonic()
+      for (const batch of batches(partitions, batchSize)) {
+        this.checkRunning()
+        trees.push(...(await this.replica.snapshots(batch)))
+        if (clock.monotonic() < sinceMs + this.#pacer.tickMs) continue
+        await new Promise<void>((resolve) => timers.atEndOfTick(resolve))
+        sinceMs = clock.monotonic()
+      }
       return new Map(trees.filter((tree) => tree !== null).map((tree) => [tree.partition, tree]))
     })
   }
 
-  /** Recomputes a tree from the rows, and returns their number. The steps are charged although another thread takes them. */
+  /** Recomputes a tree from the rows, and returns their number. That is routine work, and is charged although another thread does it. */
   verify(partition: number): Promise<number> {
     const { clock, budget } = this.#ports
     return this.run(async () => {
       let sinceMs = clock.monotonic()
       const giveWay = async () => {
-        sinceMs = await budget.giveWay(sinceMs)
+        sinceMs = await budget.routine.giveWay(sinceMs)
         this.checkRunning()
       }
       const rows = await this.replica.verify(partition, giveWay)
@@ -185,7 +217,7 @@ export class SessionWorker {
     // Partitions are read together, because each read takes several ticks, however few rows it finds.
     const listAll = async (some: number[]) =>
       (await Promise.all(Array.from(Map.groupBy(some, partitionOfLeaf), list))).flat()
-    const groups = batches(leaves, this.#ports.budget.rowsAtOnce / rowsPerListing)
+    const groups = batches(leaves, this.#pacer.rowsAtOnce / rowsPerListing)
     return this.run(() => this.#paced(groups, listAll))
   }
 
@@ -210,14 +242,15 @@ export class SessionWorker {
 
   /** Lists the candidates of some leaves. */
   lookUp(leaves: readonly LeafCandidates[]) {
-    const { rowsAtOnce } = this.#ports.budget
+    const { rowsAtOnce } = this.#pacer
     const parts = batches(leaves, rowsAtOnce, ({ candidates }) => candidates.length)
     return this.run(() => this.#paced(parts, (part) => this.replica.lookUp(part)))
   }
 
   async read(wanted: readonly RowToShip[]) {
     if (wanted.length === 0) return []
-    const parts = batches(wanted, this.#ports.budget.rowsAtOnce)
+    this.#routineRows -= wanted.length
+    const parts = batches(wanted, this.#pacer.rowsAtOnce)
     return this.run(() => this.#paced(parts, (batch) => this.replica.readRows(batch)))
   }
 
@@ -225,14 +258,14 @@ export class SessionWorker {
   async *pages(
     request: Omit<SliceRequest, 'from' | 'bytesMax'>
   ): AsyncGenerator<readonly ShippedRow[]> {
-    const { budget, clock } = this.#ports
+    const { clock } = this.#ports
     let from: Buffer | null = null
     do {
-      budget.noteStream()
       const { rows, next } = await this.run(async (): Promise<RowSlice> => {
         const sinceMs = clock.monotonic()
         const slice = await this.replica.slice({ ...request, from, bytesMax: this.pageBytes })
-        await budget.giveWay(sinceMs)
+        this.#routineRows -= slice.rows.length
+        await this.#pacer.giveWay(sinceMs)
         return slice
       })
       from = next
@@ -243,12 +276,11 @@ export class SessionWorker {
   /** Merges the peer's rows into the replica, and waits for the peer checks that they need. */
   async ingest(rows: readonly ShippedRow[], catchesUp: boolean): Promise<ReceiveOutcome[]> {
     if (rows.length === 0) return []
-    const { budget } = this.#ports
-    if (rows[0]?.isStreamed) budget.noteStream()
+    this.#routineRows -= rows.length
     const ingest = (batch: ShippedRow[]) =>
       this.replica.receive(batch, this.#peer, () => !this.#stopped, catchesUp)
     return this.run(async () => {
-      const outcomes = await this.#paced(batches(rows, budget.rowsAtOnce), ingest)
+      const outcomes = await this.#paced(batches(rows, this.#pacer.rowsAtOnce), ingest)
       return outcomes.every(isDecided) ? outcomes : Promise.all(outcomes)
     })
   }
@@ -266,16 +298,15 @@ export class SessionWorker {
 
   async #paced<Part, Result>(
     parts: Iterable<Part>,
-    work: (part: Part) => Promise<readonly Result[]>,
-    sleepPerWorkMax?: number
+    work: (part: Part) => Promise<readonly Result[]>
   ): Promise<Result[]> {
-    const { clock, budget } = this.#ports
+    const { clock } = this.#ports
     const results: Result[] = []
     let sinceMs = clock.monotonic()
     for (const part of parts) {
       this.checkRunning()
       for (const result of await work(part)) results.push(result)
-      sinceMs = await budget.giveWay(sinceMs, sleepPerWorkMax)
+      sinceMs = await this.#pacer.giveWay(sinceMs)
     }
     return results
   }

@@ -87,9 +87,7 @@ export class HintDelivery {
   }
 
   #queueOf(target: string): TargetQueue {
-    const { clock, otherRegionOf } = this.#options
-    const create = () =>
-      new TargetQueue(target, otherRegionOf(target) !== null, clock, () => this.#closed)
+    const create = () => new TargetQueue(target, this.#options.clock, () => this.#closed)
     return getOrCreate(this.#queues, target, create)
   }
 

@@ -10,7 +10,6 @@ import type { Generations } from '../../storage/rows/stored-bucket.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfObject } from '../../storage/versions/write-kind.ts'
 import type { Budget } from '../pacing/budget.ts'
-import { rateFractionMin } from '../pacing/rate-control.ts'
 import { type HintRoute, type HintRouteOptions, routeHint } from './hint-route.ts'
 import type { HintClaim, RegionHints } from './region-hints.ts'
 import type { DeliveryOutcome, DeliveryVerdict } from './send-window.ts'
@@ -59,14 +58,6 @@ interface Deletion {
 
 /** While a target is away, its hints are checked for expiry at most this often. */
 const expiryCheckEveryMs = 30_000
-const sliceHints = 32
-/** Under client load, hints go in bursts of this size, so that each side syncs once per burst. */
-const burstWhenBusy = 32
-/**
- * The most sleep per unit of work. It is lower than for anti-entropy, because most of the work here is waiting for the
- * target.
- */
-const sleepPerWorkMax = 2
 
 /**
  * One scan over the hints of one target. It routes each hint, sends it, and deletes it once enough receivers have it.
@@ -82,6 +73,8 @@ export class HintPass {
    * few replicas have taken it, or if another pass had claimed it.
    */
   readonly #left = { overdue: 0, stranded: 0, refused: 0 }
+  /** The number of hints that have found receivers. */
+  #routed = 0
 
   constructor(
     options: HintPassOptions,
@@ -100,24 +93,30 @@ export class HintPass {
    * Errors: those of the store.
    */
   async run(): Promise<void> {
-    const { store, hints, ringEpoch, generations, clock, random } = this.#options
+    const { store, hints, ringEpoch, generations, clock, random, budget } = this.#options
     const queue = this.#queue
     const epoch = ringEpoch()
     const { dropVersion } = generations
     const isFullPass = queue.from === null
     queue.nextExpiryCheckMs = clock.monotonic() + expiryCheckEveryMs
-    let workingSinceMs = clock.monotonic()
     do {
-      const slice = await hints.scan(queue.target, queue.from, sliceHints)
+      const routedBefore = this.#routed
+      const slice = await hints.scan(queue.target, queue.from, budget.recovery.rowsAtOnce)
       for (const hint of slice.hints) {
-        workingSinceMs = await this.#yieldToClients(workingSinceMs)
         await store.withRows(hint.key, this.#needsOf(hint), () => this.#deliver(hint))
         if (!queue.isHalted) continue
         // A slow target may take longer for the hints in flight than the backoff lasts. The pass then goes on.
         await queue.drain()
-        if (queue.isHalted) return
+        if (!queue.isHalted) continue
+        // A run of refused hints would otherwise end every pass at the same place.
+        if (this.#left.refused > 0) queue.from = rowAfter(hintRowKey(hint.target, hint.key))
+        return
       }
       queue.from = slice.next
+      // Reading hints that cannot be delivered restores no copy.
+      const pacer = this.#routed > routedBefore ? budget.recovery : budget.routine
+      pacer.handled(slice.hints.length)
+      await pacer.sleep()
     } while (queue.from !== null)
     await queue.drain()
     if (this.#left.refused > 0) queue.window.backOff(clock.monotonic(), random)
@@ -126,20 +125,6 @@ export class HintPass {
     queue.overdue = this.#left.overdue
     queue.dropVersion = dropVersion
     if (this.#left.stranded === 0) queue.epoch = epoch
-  }
-
-  /**
-   * Sleeps between bursts, and resolves with the time at which the next stretch of work begins. Hints rarely reach the
-   * budget's byte limit, so a lower rate slows them down by lengthening the sleep.
-   */
-  async #yieldToClients(workingSinceMs: number): Promise<number> {
-    const { budget } = this.#options
-    if (budget.isBusy) {
-      if (this.#queue.window.canExtendBurst(burstWhenBusy)) return workingSinceMs
-      await this.#queue.drain()
-    }
-    const sleepPerWork = sleepPerWorkMax / Math.max(budget.rateFraction, rateFractionMin)
-    return budget.giveWay(workingSinceMs, sleepPerWork)
   }
 
   /** The rows that `#deliver` reads. This node's own row matters only if the hint cannot go to its target. */
@@ -174,6 +159,7 @@ export class HintPass {
     assert(route.isEnough(route.to), 'a hint is routed to enough nodes to be deleted')
 
     const deletion = { how: route.kind, epoch }
+    this.#routed++
     const acknowledged: string[] = []
     if (route.isEnough(acknowledged)) {
       void this.#delete(hint, deletion)
@@ -231,6 +217,7 @@ export class HintPass {
     const receivers = [...group, ...claim.companions]
     let outstanding = receivers.length
     let worst: DeliveryVerdict = 'acknowledged'
+    const sentMs = clock.monotonic()
     window.onSend(hint.bytes)
     send(receivers, hint.key, hint.versions, window.bytesInFlight, (to, { verdict, reason }) => {
       // A companion's failure concerns the queue of that target.
@@ -246,7 +233,7 @@ export class HintPass {
       if (worst === 'backpressure' && window.wasAlone) {
         queue.from = rowAfter(hintRowKey(hint.target, hint.key))
       }
-      window.onResponse(worst, hint.bytes, clock.monotonic(), random)
+      window.onResponse(worst, { bytes: hint.bytes, sentMs }, clock.monotonic(), random)
       queue.wake()
     })
   }

@@ -13,33 +13,30 @@ export interface DeliveryOutcome {
 }
 
 const sizeAtStart = 8
-const sizeMax = 128
+const sizeMax = 512
+/** The window shrinks while hints wait this much longer than the quickest one did. */
+const queueMsMax = 100
 const bytesInFlightMax = 4 * mebi
 const refusalsInRowMax = 64
 const backoffLimits = { minMs: 250, maxMs: 30_000 }
 
 /**
- * Limits the hints in flight to one target, because all its peers deliver at once when it returns. The window follows
- * additive increase and multiplicative decrease, as in TCP (Chiu and Jain 1989).
+ * Limits the hints in flight to one target, because all its peers deliver at once when it returns. The window doubles in each
+ * round trip, until hints queue up on the link or at the target. It then shrinks, as in TCP Vegas (Brakmo and Peterson 1995), so
+ * the queue stays short however many nodes deliver. Backpressure halves it.
  */
 export class SendWindow {
   inFlight = 0
   bytesInFlight = 0
   /** The monotonic time at which the backoff ends. */
   resumeAtMs = 0
-  #size: number
+  #size = sizeAtStart
+  /** The shortest time in which a hint was acknowledged since the last backoff. */
+  #roundTripMs = Infinity
   /** Hints sent since the window was last empty. */
   #burst = 0
   #backoffs = 0
   #refusalsInRow = 0
-
-  /**
-   * `isFar` is for a target in another region. A window that grew by one per round trip would take a minute to fill
-   * that link.
-   */
-  constructor(isFar = false) {
-    this.#size = isFar ? sizeMax : sizeAtStart
-  }
 
   get size(): number {
     return Math.floor(this.#size)
@@ -55,10 +52,6 @@ export class SendWindow {
     return this.#burst === 1
   }
 
-  canExtendBurst(max: number): boolean {
-    return this.inFlight > 0 && this.#burst < Math.min(max, this.size) && this.hasRoom
-  }
-
   isBackingOff(nowMs: number): boolean {
     return nowMs < this.resumeAtMs
   }
@@ -69,13 +62,21 @@ export class SendWindow {
     this.bytesInFlight += bytes
   }
 
-  onResponse(verdict: DeliveryVerdict, bytes: number, nowMs: number, random: RandomSource): void {
+  onResponse(
+    verdict: DeliveryVerdict,
+    { bytes, sentMs }: { readonly bytes: number; readonly sentMs: number },
+    nowMs: number,
+    random: RandomSource
+  ): void {
     this.inFlight--
     this.bytesInFlight -= bytes
     if (verdict === 'acknowledged') {
       this.#backoffs = 0
       this.#refusalsInRow = 0
-      this.#size = Math.min(sizeMax, this.#size + 1 / this.#size)
+      this.#roundTripMs = Math.min(this.#roundTripMs, nowMs - sentMs)
+      const isQueued = nowMs - sentMs > this.#roundTripMs + queueMsMax
+      if (!isQueued) this.#size = Math.min(sizeMax, this.#size + 1)
+      else if (this.#size > sizeAtStart) this.#size -= 1 / 2
       return
     }
     if (verdict === 'refused' && ++this.#refusalsInRow < refusalsInRowMax) return
@@ -87,6 +88,7 @@ export class SendWindow {
 
   backOff(nowMs: number, random: RandomSource): void {
     this.#refusalsInRow = 0
+    this.#roundTripMs = Infinity
     this.resumeAtMs = nowMs + backoffMs(++this.#backoffs, backoffLimits, random)
   }
 }

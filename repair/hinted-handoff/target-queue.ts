@@ -4,7 +4,7 @@ import { SendWindow } from './send-window.ts'
 /** The state of the delivery to one target, which lasts from one pass over its hints to the next. */
 export class TargetQueue {
   readonly target: string
-  readonly window: SendWindow
+  readonly window = new SendWindow()
   /** The running pass. It never rejects. */
   pass: Promise<void> | null = null
   /** The row key at which the next pass resumes, so that an undeliverable hint does not block the rest. */
@@ -23,10 +23,8 @@ export class TargetQueue {
   readonly isClosed: () => boolean
   #resume = () => {}
 
-  /** `isFar` is for a target in another region. */
-  constructor(target: string, isFar: boolean, clock: Clock, isClosed: () => boolean) {
+  constructor(target: string, clock: Clock, isClosed: () => boolean) {
     this.target = target
-    this.window = new SendWindow(isFar)
     this.#clock = clock
     this.isClosed = isClosed
   }

@@ -232,19 +232,20 @@ export class Handover {
       compared.isSafe[trees.leafOf(key).leaf] === true || generations.isDropped(key.bucket)
     const unsure = rows.filter(({ key }) => !isSafe(key))
     const known = await this.#compareRows(ring, partition, compared, unsure)
+    const { recovery } = governor.budget
     let sinceMs = clock.monotonic()
     const fateOf = (key: ObjectKey): RowFate =>
       isSafe(key) || known.has(key.id) ? 'delete' : 'turnIntoHint'
     const loadsValues = rows.some(
       ({ key, row }) => fateOf(key) === 'turnIntoHint' && lacksValues(row)
     )
-    for (const batch of batches(rows, loadsValues ? largeRowsAtOnce : governor.budget.rowsAtOnce)) {
+    for (const batch of batches(rows, loadsValues ? largeRowsAtOnce : recovery.rowsAtOnce)) {
       if (ring !== this.#options.ring()) return
       await Promise.all(batch.map(({ key }) => this.#removeRow(ring, key, fateOf(key))))
       if (!store.hasRoom) await store.written()
-      sinceMs = await governor.budget.giveWay(sinceMs)
+      sinceMs = await recovery.giveWay(sinceMs)
     }
-    governor.budget.worked(sinceMs)
+    recovery.worked(sinceMs)
     this.deletionRate.observe(this.rowsDeleted)
     compared.from = next
     if (next !== null) return

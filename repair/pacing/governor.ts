@@ -1,7 +1,13 @@
 import type { Log, TimerHandle } from '../../core/ports.ts'
 import { Budget, type BudgetOptions } from './budget.ts'
 import { ForegroundLatency } from './foreground-latency.ts'
-import { type GovernorSample, type Pace, RateControl, type RateLimits } from './rate-control.ts'
+import {
+  type GovernorSample,
+  type Pace,
+  RateControl,
+  type RateLimits,
+  urgentBytesFractionMin
+} from './rate-control.ts'
 
 export interface GovernorOptions extends RateLimits, BudgetOptions {
   readonly log: Log
@@ -28,7 +34,6 @@ export class Governor {
     this.foreground = new ForegroundLatency(options.clock, () => this.#wake())
     this.budget = new Budget(options, {
       onTake: () => this.#wake(),
-      isUrgent: () => this.#load.isUrgent,
       requestsPerSecond: () => this.foreground.requestsPerSecond
     })
     this.#control = new RateControl(options)
@@ -57,6 +62,13 @@ export class Governor {
     this.#step()
   }
 
+  /** Ends a pause, because a peer that has returned has probably missed writes. Its recovery could otherwise not begin. */
+  cameUp(): void {
+    if (this.pace.state === 'running') return
+    this.budget.recovery.handled(0)
+    this.applyLimits()
+  }
+
   close(): void {
     this.#isClosed = true
     this.#options.timers.clear(this.#timer)
@@ -81,21 +93,25 @@ export class Governor {
     this.#timer = null
     this.#load = this.#sample()
     const pace = this.#control.step(this.#load)
-    this.budget.setRate(pace.bytesPerSecond, this.#control.fraction)
+    const { fraction } = this.#control
+    const farFraction = Math.max(fraction, this.#load.isUrgent ? urgentBytesFractionMin : 0)
+    this.budget.setRate(pace.bytesPerSecond, fraction, farFraction)
     if (pace.state !== before.state) {
       const { state, bytesPerSecond, reason } = pace
       log.info({ state, bytesPerSecond, reason: reason ?? '' }, `repair is ${state}`)
     }
-    if (!this.#control.isIdle || this.#load.foregroundP99Ms !== null) this.#schedule()
+    const { foregroundP99Ms, isBusy } = this.#load
+    if (!this.#control.isIdle || foregroundP99Ms !== null || isBusy) this.#schedule()
   }
 
   #sample(): GovernorSample {
     const { clock, sample } = this.#options
     const load = sample()
-    const isUrgent = load.isUrgent || this.budget.isStreaming
+    const isUrgent = load.isUrgent || this.budget.isRecovering
     return {
       ...load,
       isUrgent,
+      isBusy: this.budget.isBusy,
       nowMs: clock.now(),
       foregroundP99Ms: this.foreground.percentileMs(0.99)
     }

@@ -11,9 +11,12 @@ export interface GovernorSample {
   readonly eventLoopDelayMs: number
   /** Bytes waiting to be written to the database. */
   readonly pendingBytes: number
+  /** Whether the node serves requests, either of its own clients or as a replica. */
+  readonly isBusy: boolean
   /**
-   * Whether repair must keep half of its rate. That is so while a node lacks its copy or its vote, because one more
-   * failure would cost the quorum. It is also so during a membership change, which may be the cure for the load.
+   * Whether repair must not pause, and may slow the clients down more than usual. That is so while a node lacks a copy or its
+   * vote, because one more failure would cost the quorum. It is also so during a membership change, which may be the cure
+   * for the load.
    */
   readonly isUrgent: boolean
 }
@@ -45,8 +48,12 @@ const stepsBeforePause = 4
 const stepsToFullRate = 40
 /** The share of the full rate that repair keeps under any load, except during its short pauses. */
 export const rateFractionMin = 1 / 16
-/** The share that urgent repair keeps at all times. */
-const urgentFractionMin = 1 / 2
+/** The share of the time that urgent repair keeps under any load. */
+const urgentFractionMin = 1 / 8
+/** The share of the bytes that it keeps. Fewer would not help the clients, because small rows cost time and few bytes. */
+export const urgentBytesFractionMin = 1 / 2
+/** Urgent repair may take the latency to this multiple of its target. */
+const urgentLatencyFactor = 2
 /**
  * The full rate from which ordinary repair slows down, if the limit is higher. Few nodes reach a high limit, so halving
  * it would not help the clients.
@@ -91,23 +98,27 @@ export class RateControl {
 
   /** Adjusts the rate to one sample, and returns the new pace. */
   step(load: GovernorSample): Pace {
-    const { foregroundP99Ms, eventLoopDelayMs, nowMs } = load
-    // A late event loop matters only if there are requests that wait for it.
-    const latencyMs = foregroundP99Ms === null ? 0 : Math.max(foregroundP99Ms, eventLoopDelayMs)
-    this.#baseline.step({ latencyMs, nowMs, isPaused: this.#wantsPause })
+    const { foregroundP99Ms, eventLoopDelayMs, nowMs, isUrgent, isBusy } = load
+    // A late event loop matters only if there are requests that wait for it. A node that catches up often has no clients
+    // of its own, but the quorums of the other nodes wait for its answers.
+    const isAwaited = foregroundP99Ms !== null || (isUrgent && isBusy)
+    const latencyMs = isAwaited ? Math.max(foregroundP99Ms ?? 0, eventLoopDelayMs) : 0
+    this.#baseline.step({ latencyMs, nowMs, isPaused: this.#wantsPause && !isUrgent })
     const pressure = this.#pressureOf(load, latencyMs)
     if (pressure.ratio > 1) {
       this.#cause = describeOverload(load, this.#limits, pressure.source)
       this.#decrease(pressure.ratio)
     } else this.#increase()
-    if (load.isUrgent) this.#fraction = Math.max(this.#fraction, urgentFractionMin)
+    if (isUrgent) this.#fraction = Math.max(this.#fraction, urgentFractionMin)
     this.#pace = this.#paceFor(load, latencyMs, pressure)
     return this.#pace
   }
 
-  #pressureOf({ pendingBytes }: GovernorSample, latencyMs: number): Pressure {
-    const disk = pendingBytes / this.#limits.pendingBytesTarget
-    const latency = latencyMs / this.#baseline.limitMs
+  #pressureOf(load: GovernorSample, latencyMs: number): Pressure {
+    const disk = load.pendingBytes / this.#limits.pendingBytesTarget
+    // Urgent repair never pauses, so it cannot measure a baseline. It has its reserved share instead.
+    const limitMs = load.isUrgent ? targetMsOf(load, this.#limits) : this.#baseline.limitMs
+    const latency = latencyMs / limitMs
     return disk >= latency ? { source: 'disk', ratio: disk } : { source: 'latency', ratio: latency }
   }
 
@@ -128,10 +139,10 @@ export class RateControl {
   }
 
   /** Tells an operator about the latest overload, and what has become of it. */
-  #explain({ isUrgent }: GovernorSample, latencyMs: number, { source, ratio }: Pressure): string {
+  #explain(load: GovernorSample, latencyMs: number, { source, ratio }: Pressure): string {
     assert(this.#cause !== null, 'only an overload reduces the rate')
-    const { latencyTargetMs } = this.#limits
-    if (ratio > 1 && isUrgent) {
+    const latencyTargetMs = targetMsOf(load, this.#limits)
+    if (ratio > 1 && load.isUrgent) {
       return `${this.#cause}; not pausing while a node is behind or a membership change runs`
     }
     if (ratio <= 1 && latencyMs <= latencyTargetMs) {
@@ -153,7 +164,8 @@ export class RateControl {
     const reason = this.#explain(load, latencyMs, pressure)
     if (isPaused) return { state: 'paused', bytesPerSecond: 0, reason }
     const full = isUrgent ? bytesPerSecondMax : Math.min(bytesPerSecondMax, politeBytesPerSecond)
-    return { state: 'slowed', bytesPerSecond: this.#fraction * full, reason }
+    const fraction = Math.max(this.#fraction, isUrgent ? urgentBytesFractionMin : 0)
+    return { state: 'slowed', bytesPerSecond: fraction * full, reason }
   }
 }
 
@@ -241,6 +253,11 @@ class LatencyBaseline {
   }
 }
 
+/** Returns the latency that repair must keep the requests under. */
+function targetMsOf({ isUrgent }: GovernorSample, { latencyTargetMs }: RateLimits): number {
+  return isUrgent ? urgentLatencyFactor * latencyTargetMs : latencyTargetMs
+}
+
 function describeOverload(
   load: GovernorSample,
   limits: RateLimits,
@@ -248,7 +265,8 @@ function describeOverload(
 ): string {
   const ms = (value: number) => `${Number(value.toFixed(value < 10 ? 1 : 0))} ms`
   const kib = (bytes: number) => `${Math.round(bytes / 1024)} KiB`
-  const { pendingBytesTarget, latencyTargetMs } = limits
+  const { pendingBytesTarget } = limits
+  const latencyTargetMs = targetMsOf(load, limits)
   if (source === 'disk') {
     return `${kib(load.pendingBytes)} wait for the disk, which is above ${kib(pendingBytesTarget)}`
   }

@@ -89,8 +89,8 @@ async function deleteDroppedRows(parts: MaintenanceParts, forMs: number): Promis
     const sinceMs = clock.monotonic()
     const fraction = acceptsWrites() ? budget.rateFraction : 1
     await droppedRows.deleteSome(Math.max(collectedAtOnceMin, Math.ceil(sliceRowsMax * fraction)))
-    budget.worked(sinceMs)
-    await budget.sleep()
+    budget.routine.worked(sinceMs)
+    await budget.routine.sleep()
   } while (droppedRows.isDue && clock.monotonic() < endMs)
 }
 
@@ -124,8 +124,8 @@ function indexAndCountsTask(parts: MaintenanceParts): BackgroundTask {
       return pollMs
     }
     if (!isUrgent) return routineStepMs
-    governor.budget.worked(sinceMs)
-    await governor.budget.sleep()
+    governor.budget.routine.worked(sinceMs)
+    await governor.budget.routine.sleep()
     return 0
   }
 }
@@ -192,8 +192,8 @@ function collectionTask({
     }
     addedBefore = added
     if (owed > allowed) return 0
-    budget.worked(sinceMs)
-    await budget.sleep()
+    budget.routine.worked(sinceMs)
+    await budget.routine.sleep()
     return 0
   }
 }

@@ -1,3 +1,4 @@
+import type { Log } from '../../core/ports.ts'
 import { amount } from '../../core/wording.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import { formatByteSize } from './byte-size.ts'
@@ -126,4 +127,11 @@ function findContradictions(config: Config): readonly Contradiction[] {
 /** Whether only this machine can reach a `host:port`. */
 export function isLoopback(address: string): boolean {
   return /^(localhost|\[::1\]|127(\.\d{1,3}){3}):\d+$/i.test(address)
+}
+
+/** Warns of a setting that is accepted only so that the files of earlier releases still start. */
+export function warnOfIgnoredSettings({ repair }: Config, log: Log): void {
+  if (repair.cpuShare === null) return
+  const advice = 'remove it; to slow down a node that is catching up, lower repair.latencyTargetMs'
+  log.warn({ advice }, 'the setting repair.cpuShare has no effect any more')
 }

@@ -9,7 +9,6 @@ import {
   siblingsCeiling,
   valueBytesCeiling
 } from '../../core/limits.ts'
-import { defaultCpuShare } from '../../repair/pacing/budget.ts'
 import {
   address,
   addressList,
@@ -250,12 +249,11 @@ export const configSchema = {
     latencyTargetMs: setting(
       durationMs(1),
       50,
-      'The target for the p99 latency of client requests. Above it, repair slows down and then pauses.'
+      'The target for the p99 latency of client requests. Above it, routine repair slows down and then pauses. While a node is catching up, its repair slows down above twice this target, and never pauses.'
     ),
-    cpuShare: setting(
+    cpuShare: optional(
       cores,
-      defaultCpuShare,
-      'Beside clients, a fill or other urgent repair works only while the whole process uses less than this many cores. Other background work stops at two thirds of it. A higher value shortens a fill and slows requests: above the default, urgent repair keeps its share even if they miss `repair.latencyTargetMs`.'
+      'This setting has no effect any more, and a node that has it logs a warning. A node that is catching up takes the time that the clients leave, within `repair.latencyTargetMs`.'
     ),
     scrubPeriodMs: setting(
       durationMs(0, yearMs),

@@ -16,8 +16,7 @@ const reloadable = [
   'repair.intervalMs',
   'repair.maxBytesPerSecond',
   'repair.maxBytesPerSecondAcrossRegions',
-  'repair.latencyTargetMs',
-  'repair.cpuShare'
+  'repair.latencyTargetMs'
 ]
 
 /** What the thread of a node gets at its start and after each reload. It contains no secret. */

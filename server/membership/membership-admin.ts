@@ -81,8 +81,7 @@ export class MembershipAdmin {
       membershipCatchUps,
       ballotCatchUps,
       handover,
-      entropy,
-      budget: parts.budget
+      entropy
     })
     this.driver = new ChangeDriver({
       selfId,

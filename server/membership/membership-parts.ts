@@ -3,7 +3,6 @@ import type { Clock, Log, RandomSource, Timers } from '../../core/ports.ts'
 import type { EntropyBudget } from '../../repair/entropy-budget.ts'
 import type { Handover } from '../../repair/membership/handover.ts'
 import type { MembershipCatchUps } from '../../repair/membership/membership-catch-ups.ts'
-import type { Budget } from '../../repair/pacing/budget.ts'
 import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
@@ -43,7 +42,6 @@ export interface MembershipParts {
   readonly ballotCatchUps: BallotCatchUps
   readonly handover: Handover
   readonly entropy: EntropyBudget
-  readonly budget: Budget
 }
 
 /** This node and all peers that are up, whether or not they are members. A node whose disk hangs counts as down. */

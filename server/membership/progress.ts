@@ -40,7 +40,6 @@ type ProgressOptions = Pick<
   | 'ballotCatchUps'
   | 'handover'
   | 'entropy'
-  | 'budget'
 >
 
 /** What this node has left to do in the present phase. */
@@ -113,7 +112,6 @@ export class ProgressReports {
       ...(disk.space && { freeBytes: disk.space.freeBytes }),
       reservedBytes: disk.minFreeBytes ?? 0,
       isFull: disk.full !== null,
-      isHeldByCpuShare: this.#options.budget.isHeldByCpuShare,
       processes: processCount(config),
       expectedNodes: config.cluster.expectedNodes,
       autoJoin: this.#joinsByItself,

@@ -1,10 +1,10 @@
 import { ascending } from '../../core/order.ts'
-import { adviceIfDown, isoTime, names, optionalIsoTime } from '../../core/wording.ts'
+import { adviceIfDown, isoTime, optionalIsoTime } from '../../core/wording.ts'
 import { type ChangeStep, hasReached, type Layout } from '../../ring/layout.ts'
 import type { Member } from '../../ring/member.ts'
 import { pastChangesOf } from '../../ring/membership/history.ts'
 import { replicaCount } from '../../ring/replication.ts'
-import { fillersOf, isMoving, targetOf } from '../../ring/ring.ts'
+import { isMoving, targetOf } from '../../ring/ring.ts'
 import { twinsOf } from '../../ring/twins.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import { describeSlowness } from '../health/slowness.ts'
@@ -154,14 +154,9 @@ function waitsOf(
     const activity = answer?.reason ? `${doing}; ${answer.reason}` : doing
     const slowness = isOperational(node) ? parts.health.slownessOf(node) : null
     const cause = slowness === null ? '' : `; it is slow: ${describeSlowness(slowness)}`
-    const held = fillersOf(ring, node, partitions).filter((id) => answers.get(id)?.isHeldByCpuShare)
-    const isHeld = ring.phase === 'filling' && held.length > 0
-    const limit = isHeld
-      ? `; \`repair.cpuShare\` on ${names(hosts.hostsOf(held))} holds it back`
-      : ''
     const hasTwin = mayClone && twinsOf(ring, node).length > 0
     const clone = hasTwin ? '; `anneal status` says whether to use `anneal clone` instead' : ''
-    const reason = (answer === undefined ? silence : activity + limit + clone) + cause
+    const reason = (answer === undefined ? silence : activity + clone) + cause
     return { node, ...(name !== node && { name }), partitions: partitions.length, reason }
   })
 }

@@ -124,11 +124,12 @@ function hintsBetween({ network, replica, handoff }: AntiEntropyNeeds, peer: str
 
 /**
  * Whether a background round waits for this node or the peer to regain its votes on consistent keys. Like hints, that
- * catch-up ships rows that the round would ship again.
+ * catch-up ships rows that the round would ship again. A wiped node stays behind after it, until the round has filled it.
  */
-function awaitsVotes({ network: { peers }, replica }: AntiEntropyNeeds, peer: string): boolean {
+function awaitsVotes({ network, replica }: AntiEntropyNeeds, peer: string): boolean {
+  const { peers, health } = network
   if (!replica.ballots.isInUse || replica.standings.isBehindAnywhere) return false
-  return peers.isBehind(peer) || replica.needsRepair()
+  return (peers.isBehind(peer) && health.stateOf(peer) === 'starting') || replica.needsRepair()
 }
 
 /** Whether the disk of the node, which may be this one, has room for writes of this kind. A peer that is down counts as having room. */
@@ -160,6 +161,7 @@ function openSessions(
     consistentKeys: openScope(needs, 'consistentKeys', isDropping)
   }
   const openStream = (peer: string) => peers.openSession(peer)
+  const upForMs = (peer: string) => peers.upForMs(peer)
   const initiator = {
     selfId,
     health,
@@ -169,13 +171,24 @@ function openSessions(
     timers,
     random,
     budget,
+    upForMs,
     openStream,
     onCallFailed
   }
   const copies = (partition: number) => copiesOf(needs.network, partition)
   return {
     createResponder: (onOpen) =>
-      new Responder({ selfId, scopes, clock, timers, budget, concurrency, health, onOpen }),
+      new Responder({
+        selfId,
+        scopes,
+        clock,
+        timers,
+        budget,
+        upForMs,
+        concurrency,
+        health,
+        onOpen
+      }),
     startSession: (session) =>
       new InitiatorSession(initiator, {
         ...session,

@@ -122,7 +122,7 @@ export function openNodeBackup(needs: BackupNeeds): NodeBackup {
     destination: parts.destination,
     courtesy: {
       isBusy: () => budget.isBusy,
-      giveWay: (sinceMs) => budget.giveWay(sinceMs),
+      giveWay: (sinceMs) => budget.routine.giveWay(sinceMs),
       take: parts.courtesy.take
     },
     members: restoreMembersOf(needs, slices),
@@ -163,7 +163,8 @@ function jobPartsOf(needs: BackupNeeds, leaves: LeafSource): SliceWorkerOptions 
     // The budget counts the writes of the other members' slices as clients, so the members would give way to each other.
     courtesy: {
       isBusy: () => foreground.hasOwnClients,
-      giveWay: async (sinceMs) => (foreground.hasOwnClients ? budget.giveWay(sinceMs) : sinceMs),
+      giveWay: async (sinceMs) =>
+        foreground.hasOwnClients ? budget.routine.giveWay(sinceMs) : sinceMs,
       take: (bytes, signal) => budget.take(bytes, selfId, () => !signal.aborted)
     },
     envelope: new Envelope(toHex(keys.restoreKey), (length) => random.bytes(length)),
@@ -343,7 +344,7 @@ function sourceOf(
       const sinceMs = network.clock.monotonic()
       const response = await askPeer(peers, id, request)
       // The rows of all replicas pass through this node. Their cost is spread over gRPC, the pack and the target, so the wait stands for it.
-      if (response.kind === 'leavesRead') await budget.giveWay(sinceMs)
+      if (response.kind === 'leavesRead') await budget.routine.giveWay(sinceMs)
       return response
     },
     async readResolved(key) {

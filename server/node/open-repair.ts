@@ -90,9 +90,6 @@ export function openGovernor({ ports, storage, network, replica }: GovernorNeeds
     cpuMs: ports.cpuMs,
     log: ports.log,
     isFar: (id) => cluster.isFar(id),
-    get cpuShare() {
-      return repair.cpuShare
-    },
     get bytesPerSecondMax() {
       return repair.maxBytesPerSecond
     },
@@ -404,7 +401,7 @@ function openEntropyBudget(
 
 /** Connects membership changes to the work that they wait for: hints, the handover of leftover rows and the catch-ups. */
 function openMembership(
-  { ports, storage, network, handoff, history, governor }: RepairNeeds,
+  { ports, storage, network, handoff, history }: RepairNeeds,
   {
     service,
     ballots,
@@ -432,7 +429,6 @@ function openMembership(
     remoteHints: handoff.remoteHints,
     handover,
     entropy,
-    budget: governor.budget,
     membershipCatchUps: service.membershipCatchUps,
     ballotCatchUps: ballots.catchUps,
     onRecovery: (detail) =>

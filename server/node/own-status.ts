@@ -161,7 +161,6 @@ export class OwnStatus {
     return {
       ...this.#usage,
       memoryBudgetBytes: memoryBudget(ports.config.storage).totalBytes,
-      isHeldByCpuShare: repair.governor.budget.isHeldByCpuShare,
       cpu,
       requestsPerSecond,
       hotKeys,

@@ -86,10 +86,14 @@ function clusterHandlersOf(
 }
 
 function replicaHandlersOf(
-  parts: Pick<Node, 'cluster' | 'store' | 'storageState' | 'replica' | 'handoff' | 'foreground'>
+  parts: Pick<
+    Node,
+    'cluster' | 'store' | 'storageState' | 'replica' | 'handoff' | 'foreground' | 'repair'
+  >
 ): HandlersOf<'read' | 'replicate' | 'storeHint' | 'inspect' | 'peerCheck'> {
   const { cluster, store, storageState, handoff, foreground } = parts
   const { local, ingest, standings } = parts.replica
+  const { recovery } = parts.repair.governor.budget
   const replica = new ReplicaService({
     cluster,
     store,
@@ -105,10 +109,13 @@ function replicaHandlersOf(
       return replica.read(request, origin)
     },
     replicate(request, { nodeId, trace }) {
+      const write = () =>
+        afterBacklog(store, cluster, request, () =>
+          traceDisk(trace, replica.replicate(request, request.sender || nodeId))
+        )
+      if (request.isHint) return inSameEpoch(cluster, recovery.turnForRow(), write)
       foreground.served()
-      return afterBacklog(store, cluster, request, () =>
-        traceDisk(trace, replica.replicate(request, request.sender || nodeId))
-      )
+      return write()
     },
     storeHint: (request) => afterBacklog(store, cluster, request, () => replica.storeHint(request)),
     inspect: ({ bucket, key }) => local.inspect(keyOf(bucket, key)),
@@ -290,11 +297,19 @@ function afterBacklog<Stored>(
   write: () => Promise<Stored>
 ): Promise<Stored> {
   if (!store.mustWait(request.object.length)) return write()
+  return inSameEpoch(cluster, store.written(), () => afterBacklog(store, cluster, request, write))
+}
+
+/** Writes after a wait. Errors: `not_ready` if the ring has changed meanwhile. */
+async function inSameEpoch<Stored>(
+  cluster: ClusterState,
+  wait: Promise<void>,
+  write: () => Promise<Stored>
+): Promise<Stored> {
   const { epoch } = cluster.ring
-  return store.written().then(() => {
-    if (cluster.ring.epoch === epoch) return afterBacklog(store, cluster, request, write)
-    throw notReady('the members changed before the object was stored; retry')
-  })
+  await wait
+  if (cluster.ring.epoch === epoch) return write()
+  throw notReady('the members changed before the object was stored; retry')
 }
 
 /** Calls the handler of a request. The type parameter lets the compiler match the two. */

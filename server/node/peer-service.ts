@@ -39,7 +39,7 @@ interface PeerServiceParts {
   /** Whether this node is being filled, or has lost data that it has not got back yet. */
   readonly lacksRows: () => boolean
   readonly handoff: Pick<HintedHandoff, 'store' | 'delivery'>
-  readonly repair: Pick<NodeRepair, 'reports' | 'service' | 'ballots'>
+  readonly repair: Pick<NodeRepair, 'reports' | 'service' | 'ballots' | 'governor'>
   readonly lifecycle: Pick<Lifecycle, 'isStopping' | 'noteForwarded'>
   readonly transitions: Pick<BucketTransitions, 'passFence'>
   /** How long a request waits at the fence of a bucket's transition. */
@@ -67,6 +67,7 @@ export class PeerService implements PeerHandler {
   /** Wakes the background work that has waited for a peer. */
   readonly onUp = (id: string): void => {
     const { repair, handoff } = this.#parts
+    repair.governor.cameUp()
     repair.reports.cameUp(id)
     handoff.delivery.cameUp(id)
     repair.service.cameUp(id)

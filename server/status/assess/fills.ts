@@ -1,6 +1,6 @@
-import { distinct, idsOf, splitBy, sum, sumOf } from '../../../core/lists.ts'
-import { names, roughDuration } from '../../../core/wording.ts'
-import { fillersOf, targetOf } from '../../../ring/ring.ts'
+import { idsOf, splitBy, sum, sumOf } from '../../../core/lists.ts'
+import { roughDuration } from '../../../core/wording.ts'
+import { targetOf } from '../../../ring/ring.ts'
 import { twinsOf } from '../../../ring/twins.ts'
 import { longFillSeconds } from '../../membership/time-left.ts'
 import type { ClusterView } from '../cluster-view.ts'
@@ -26,30 +26,13 @@ export function fillFindings(
     const isEarly = all - own > sum(node.keys.counts)
     return isEarly && perSecond > 0 ? (all - own) / perSecond : 0
   }
-  const clones = splitBy(receivers, ({ host }) => host).flatMap((host) =>
+  return splitBy(receivers, ({ host }) => host).flatMap((host) =>
     cloneAdvice(view, liveness, host, Math.max(...host.map(secondsLeft)))
   )
-  return [...heldByCpuShare(view, liveness, receivers), ...clones]
 }
 
 function awaitedBy({ facts }: AnsweredMember): number[] {
   return [...facts.behind, ...facts.unfilled]
-}
-
-function heldByCpuShare(
-  { ring }: ClusterView,
-  liveness: Liveness,
-  receivers: readonly AnsweredMember[]
-): Finding[] {
-  const fillers = (node: AnsweredMember) => fillersOf(ring, node.id, awaitedBy(node))
-  const isHeld = (id: string) => liveness.member(id)?.answer?.figures.isHeldByCpuShare
-  const slowed = receivers.filter((node) => fillers(node).some(isHeld))
-  if (slowed.length === 0) return []
-  const all = distinct(slowed.flatMap(fillers)).filter(liveness.isUp).sort()
-  const hosts = (ids: readonly string[]) => names(liveness.hosts.hostsOf(ids))
-  const text = `the fill of ${hosts(idsOf(slowed))} is held back by \`repair.cpuShare\` on ${hosts(all.filter(isHeld))}`
-  const advice = `for a faster fill and slower requests, raise it on ${hosts(all)}, and reload the settings`
-  return [finding('info', 'repair', text, advice)]
 }
 
 /** Advises a clone for the processes of one host, if it is possible and if their directory can be emptied safely. */

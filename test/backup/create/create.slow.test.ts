@@ -92,12 +92,12 @@ test('the budget counts the scans of the replicas, and all rows on the node that
   for (const { id, store, timers, clock, repair } of cluster.running) {
     const scan = store.visitSlice.bind(store)
     store.visitSlice = (...args) => pause(timers, scanMs).then(() => scan(...args))
-    t.mock.method(repair.governor.budget, 'worked', (sinceMs: number) => {
+    t.mock.method(repair.governor.budget.routine, 'worked', (sinceMs: number) => {
       longestMs.set(id, Math.max(longestMs.get(id) ?? 0, clock.monotonic() - sinceMs))
     })
   }
   const { budget } = cluster.node('n1').repair.governor
-  const giveWay = t.mock.method(budget, 'giveWay')
+  const giveWay = t.mock.method(budget.routine, 'giveWay')
   const before = budget.takenBytes.all
   await create(cluster, { target: temporaryTarget(t) })
   assert.deepEqual(

@@ -94,6 +94,7 @@ export class Pair {
         allKeys: { replica, locks },
         consistentKeys: { replica, locks: new PartitionLocks() }
       },
+      upForMs: () => Infinity,
       budget: timeBudget(
         { clock: time, timers: time },
         () => this.requestsPerSecond,

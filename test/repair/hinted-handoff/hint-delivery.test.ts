@@ -45,9 +45,7 @@ class Bench {
   epoch = 'one'
   inFlight = 0
   inFlightMax = 0
-  /** The ticks in which hints were sent. `overlapping` counts ticks that began with hints in flight. */
-  readonly turns = new Set<number>()
-  overlapping = 0
+  roundTripMs = 5
   held = false
   isBusy = false
   readonly budget
@@ -88,13 +86,11 @@ class Bench {
       send: ([to = ''], key, versions, _bytesInFlight, done) => {
         const sent = { atMs: time.nowMs, to, key, versions }
         this.sent.push(sent)
-        if (this.inFlight > 0 && !this.turns.has(time.nowMs)) this.overlapping++
-        this.turns.add(time.nowMs)
         this.inFlightMax = Math.max(this.inFlightMax, ++this.inFlight)
         time.schedule(() => {
           this.inFlight--
           done(to, this.answer(sent))
-        }, 5)
+        }, this.roundTripMs)
       },
       isHeldHere: () => this.held,
       budget: timeBudget(time, () => (this.isBusy ? 1000 : 0)),
@@ -159,25 +155,27 @@ describe('hints are delivered', () => {
     await bench.time.advance(10_000)
     assert.deepEqual([bench.sent.length, bench.left], [1000, 0])
     assert.ok(bench.sent.every(({ to }) => to === 'n2'))
-    assert.ok(bench.inFlightMax > 8 && bench.inFlightMax <= 128, `${bench.inFlightMax}`)
+    assert.ok(bench.inFlightMax > 8 && bench.inFlightMax <= 512, `${bench.inFlightMax}`)
     assert.equal(bench.delivery.counters.delivered, 1000)
     bench.delivery.close()
   })
 
-  it('in bursts, for a third of the time, under client load', async () => {
+  it('with a full window under client load, so that a long round trip costs little', async () => {
     const bench = await Bench.open()
-    const tookMs = await bench.deliverWhileBusy(1000)
-    assert.equal(bench.overlapping, 0, 'a burst is sent after the previous one is acknowledged')
-    assert.ok(bench.inFlightMax <= 32, `${bench.inFlightMax} at a time`)
-    const bursts = bench.turns.size
-    assert.ok(bursts >= 1000 / 32 && bursts < 60, `${bursts} bursts`)
-    const alwaysMs = bursts * 5
-    assert.ok(tookMs > 2 * alwaysMs && tookMs < 5 * alwaysMs, `${tookMs} ms for ${alwaysMs}`)
+    bench.roundTripMs = 50
+    const roundTrips = (await bench.deliverWhileBusy(3000)) / bench.roundTripMs
+    assert.ok(roundTrips < 15, `${roundTrips} round trips`)
+    assert.ok(bench.budget.isRecovering)
+    bench.delivery.close()
+  })
 
-    bench.isBusy = false
-    for (let i = 0; i < 1000; i++) bench.keep('n2', `later key ${i}`)
-    await bench.time.runUntil(() => bench.inFlightMax > 32, 5000)
-    assert.ok(bench.inFlightMax > 32, 'without users there are more')
+  it('as routine work while they can only be read', async () => {
+    const bench = await Bench.open()
+    bench.isBusy = true
+    for (let i = 0; i < 100; i++) bench.keep('n2', `key ${i}`)
+    await bench.time.advance(2 * maxAgeMs)
+    assert.equal(bench.delivery.counters.overdue, 100)
+    assert.equal(bench.budget.recovery.workedMs, -Infinity)
     bench.delivery.close()
   })
 
@@ -191,7 +189,7 @@ describe('hints are delivered', () => {
     }
     const [full = 0, quarter = 0, least = 0] = tookMs
     assert.ok(quarter > 2 * full, `${quarter} ms, and ${full} ms at the full rate`)
-    assert.ok(least > quarter && least < 20 * full, `${least} ms where nothing is left`)
+    assert.ok(least > quarter && least < 1000, `${least} ms where nothing is left`)
   })
 
   it('but not deleted if they changed after they were sent', async () => {

@@ -10,12 +10,12 @@ interface Load {
   readonly clients?: number
   /** The processor time that other threads spend for each millisecond of repair. */
   readonly otherThreads?: number
-  readonly isUrgent?: boolean
-  readonly cpuShare?: number
+  readonly work?: 'routine' | 'recovery'
   /** The fraction of the full rate that the governor allows. */
   readonly rateFraction?: number
+  /** The time for which the work waits after a step, and within one. */
   readonly waitMs?: number
-  readonly sleepAtMost?: number
+  readonly waitInStepMs?: number
 }
 
 /** Works in ticks of `tickMs`. Returns the fraction of the time spent working, and the share of a core that the process has used. */
@@ -29,38 +29,74 @@ async function workFor(durationMs: number, load: Load) {
   // Work takes no virtual time, so the clock runs ahead until the next tick.
   let workedAheadMs = 0
   const cpuMs = () => clients * clock.monotonic() + workedMs * (1 + otherThreads)
-  const isUrgent = load.isUrgent ?? false
-  const { cpuShare = 0.5, rateFraction = 1 } = load
-  const budget = timeBudget({ clock, timers, cpuMs, isUrgent, cpuShare }, () => requests)
+  const { work = 'routine', rateFraction = 1, waitInStepMs = 0 } = load
+  const budget = timeBudget({ clock, timers, cpuMs }, () => requests)
   budget.rateFraction = rateFraction
   const tick = () => {
     const sinceMs = clock.monotonic()
-    workedAheadMs = tickMs
+    workedAheadMs = tickMs + waitInStepMs
     workedMs += tickMs
-    budget.worked(sinceMs, load.sleepAtMost)
+    budget[work].worked(sinceMs)
     const beganSleepMs = clock.monotonic()
     timers.set(() => {
       workedAheadMs = 0
       timers.set(
         () =>
-          void budget.sleep().then(() => {
+          void budget[work].sleep().then(() => {
             longestSleepMs = Math.max(longestSleepMs, clock.monotonic() - beganSleepMs)
             tick()
           }),
         waitMs
       )
-    }, tickMs)
+    }, tickMs + waitInStepMs)
   }
   tick()
   await time.run(durationMs)
-  return { part: workedMs / durationMs, core: cpuMs() / durationMs, longestSleepMs, budget }
+  return { part: workedMs / durationMs, core: cpuMs() / durationMs, longestSleepMs }
 }
 
 function assertNear(actual: number, expected: number): void {
   assert.ok(Math.abs(actual - expected) < 0.015, `${actual} instead of ${expected}`)
 }
 
-describe('the time budget of repair', () => {
+describe('recovery', () => {
+  const work = 'recovery'
+
+  it('uses an idle event loop, however much processor time the process takes', async () => {
+    const { part, longestSleepMs } = await workFor(10_000, { work, tickMs: 4, otherThreads: 1 })
+    assert.ok(part > 0.99, `${part}`)
+    assert.equal(longestSleepMs, 0)
+  })
+
+  it('gets the fraction of the time that the governor allows', async () => {
+    for (const rateFraction of [1 / 2, 1 / 8])
+      assertNear((await workFor(10_000, { work, tickMs: 4, rateFraction })).part, rateFraction)
+  })
+
+  it('is not charged for waiting for a disk or a peer', async () => {
+    for (const wait of [{ waitMs: 50 }, { waitInStepMs: 50 }]) {
+      const load = { work, tickMs: 4, rateFraction: 1 / 8, ...wait } as const
+      const { part, longestSleepMs } = await workFor(10_000, load)
+      assertNear(part, 4 / 54)
+      assert.ok(longestSleepMs <= 50, `${longestSleepMs}`)
+    }
+  })
+
+  it('stores arriving rows in steps, one in each tick', async () => {
+    const time = new VirtualTime()
+    const budget = timeBudget(time, () => 200)
+    budget.rateFraction = 1 / 4
+    const storedAtMs: number[] = []
+    for (let i = 0; i < 1000; i++)
+      void budget.recovery.turnForRow().then(() => storedAtMs.push(time.nowMs))
+    await time.run(1000)
+    const steps = [...Map.groupBy(storedAtMs, (ms) => ms).values()].map(({ length }) => length)
+    assert.equal(storedAtMs.length, 1000)
+    assert.ok(Math.max(...steps) <= 2 * budget.recovery.rowsAtOnce, `${steps}`)
+  })
+})
+
+describe('routine work', () => {
   it('is unlimited on an idle node', async () => {
     const { part } = await workFor(10_000, { tickMs: 4, requests: 9 })
     assert.ok(part > 0.99, `${part}`)
@@ -74,43 +110,15 @@ describe('the time budget of repair', () => {
     }
   })
 
-  it('lets urgent repair take the process to half a core', async () => {
-    const { core } = await workFor(10_000, { tickMs: 4, clients: 0.2, isUrgent: true })
-    assertNear(core, 1 / 2)
-  })
-
-  it('follows the configured share, of which usual repair gets two thirds', async () => {
-    const load = { tickMs: 4, clients: 0.2, cpuShare: 0.9 }
-    assertNear((await workFor(10_000, { ...load, isUrgent: true })).core, 0.9)
-    assertNear((await workFor(10_000, load)).core, 0.6)
-  })
-
-  it('lets slow requests halve any share but a raised one of urgent repair', async () => {
-    const load = { tickMs: 4, clients: 0.05, rateFraction: 0.5 }
-    assertNear((await workFor(10_000, { ...load, isUrgent: true })).core, 0.25)
-    assertNear((await workFor(10_000, { ...load, cpuShare: 0.9 })).core, 0.3)
-    assertNear((await workFor(10_000, { ...load, cpuShare: 0.9, isUrgent: true })).core, 0.9)
-  })
-
-  it('knows whether the share is what holds repair back', async () => {
-    const isHeld = async (load: Partial<Load>) =>
-      (await workFor(10_000, { tickMs: 4, clients: 0.3, ...load })).budget.isHeldByCpuShare
-    assert.equal(await isHeld({}), true)
-    assert.equal(await isHeld({ requests: 9 }), false)
-    assert.equal(await isHeld({ waitMs: 100 }), false)
-    assert.equal(await isHeld({ cpuShare: 2 }), false)
+  it('gets less when the governor lowers the rate', async () => {
+    const { core } = await workFor(10_000, { tickMs: 4, clients: 0.05, rateFraction: 0.5 })
+    assertNear(core, 1 / 6)
   })
 
   it('is a tenth if the clients leave nothing', async () => {
     for (const tickMs of [2, 4, 10]) {
       assertNear((await workFor(10_000, { tickMs })).part, 1 / 10)
-      assertNear((await workFor(10_000, { tickMs, isUrgent: true })).part, 1 / 10)
     }
-  })
-
-  it('is larger for work that asks for less sleep', async () => {
-    const { part } = await workFor(10_000, { tickMs: 4, sleepAtMost: 2 })
-    assert.ok(part > 0.28 && part < 0.34, `${part}`)
   })
 
   it('counts waiting for a peer as sleep', async () => {
@@ -125,11 +133,11 @@ describe('the time budget of repair', () => {
     const steps: { lane: number; atMs: number }[] = []
     const work = async (lane: number) => {
       for (let i = 0; i < 2; i++) {
-        await budget.sleep()
+        await budget.routine.sleep()
         const sinceMs = clock.monotonic()
         steps.push({ lane, atMs: time.nowMs })
         workedMs += 2
-        budget.worked(sinceMs)
+        budget.routine.worked(sinceMs)
       }
     }
     for (const lane of [0, 1, 2]) void work(lane)
@@ -148,10 +156,10 @@ describe('the time budget of repair', () => {
     const budget = timeBudget({ clock, timers: time.timers }, () => 200)
     const granted: number[] = []
     for (const clientsMs of [1, 90, 5000, 1]) {
-      void budget.sleep()
+      void budget.routine.sleep()
       lateMs += clientsMs
       await time.run(time.nowMs + 1)
-      granted.push(Math.round(budget.tickMs))
+      granted.push(Math.round(budget.routine.tickMs))
     }
     assert.deepEqual(granted, [2, 10, 25, 2])
   })

@@ -11,7 +11,6 @@ function setUp() {
     clock: time.clock,
     timers: time.timers,
     cpuMs: () => 0,
-    cpuShare: 0.5,
     log: silentLog,
     bytesPerSecondMax: 1000,
     bytesPerSecondMaxAcrossRegions: 100,
@@ -46,6 +45,16 @@ test('slow requests pause the budget, which then recovers and stops its timer', 
   assert.equal(node.samples, 0)
 })
 
+test('the return of a peer ends a pause at once', async () => {
+  const { time, node, governor } = setUp()
+  node.pendingBytes = 5000
+  await governor.budget.take(1, 'near')
+  await time.advance(2000)
+  assert.equal(governor.pace.state, 'paused')
+  governor.cameUp()
+  assert.equal(governor.pace.state, 'slowed')
+})
+
 test('repair alone wakes the governor, which notices a slow disk', async () => {
   const { time, node, governor } = setUp()
   node.pendingBytes = 5000
@@ -78,12 +87,12 @@ test('bytes to another region count against both limits', async () => {
   assert.deepEqual(governor.budget.takenBytes, { all: 350, acrossRegions: 300 })
 })
 
-test('a stream keeps repair from pausing, until it has ended', async () => {
+test('recovery keeps repair from pausing, until it has ended', async () => {
   const { time, governor } = setUp()
   const states = new Set<string>()
-  const suffer = async (isStreaming: boolean) => {
+  const suffer = async (isRecovering: boolean) => {
     for (let i = 0; i < 3500; i++) {
-      if (isStreaming) governor.budget.noteStream()
+      if (isRecovering) governor.budget.recovery.handled(1)
       governor.foreground.observe(400)
       await time.advance(20)
       states.add(governor.pace.state)

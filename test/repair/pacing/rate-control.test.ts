@@ -12,6 +12,7 @@ const alone: GovernorSample = {
   foregroundP99Ms: null,
   eventLoopDelayMs: 0,
   pendingBytes: 0,
+  isBusy: false,
   isUrgent: false
 }
 const calm: GovernorSample = { ...alone, foregroundP99Ms: 5, eventLoopDelayMs: 1 }
@@ -43,7 +44,7 @@ describe('rate control', () => {
       new RateControl({ ...limits, bytesPerSecondMax: 2 ** 30 }).step(sample).bytesPerSecond
     assert.equal(rateAfter(calm), 2 ** 30)
     assert.equal(rateAfter(slow(83)), 8 * 2 ** 20)
-    assert.equal(rateAfter({ ...slow(83), isUrgent: true }), 2 ** 29)
+    assert.equal(rateAfter({ ...slow(183), isUrgent: true }), 2 ** 29)
   })
 
   it('halves the rate above the latency target, and gives the reason', () => {
@@ -83,8 +84,24 @@ describe('rate control', () => {
     const { state, bytesPerSecond, reason } = control.step({ ...slow(400), isUrgent: true })
     assert.equal(state, 'slowed')
     assert.equal(bytesPerSecond, half)
-    assert.match(reason, /foreground p99 400 ms is above 50 ms; not pausing while a node is behind/)
+    assert.match(
+      reason,
+      /foreground p99 400 ms is above 100 ms; not pausing while a node is behind/
+    )
     assert.equal(control.step(slow(400)).state, 'paused')
+  })
+
+  it('lets urgent repair take the latency to twice the target, and keeps a share for it', () => {
+    const urgent = (p99: number) => stepped(times(10, { ...slow(p99), isUrgent: true }))
+    assert.equal(urgent(100).fraction, 1)
+    assert.equal(urgent(101).fraction, 1 / 8)
+    assert.equal(urgent(5000).fraction, 1 / 8)
+  })
+
+  it('slows urgent repair for the quorums that a node without clients serves', () => {
+    const late = { ...alone, eventLoopDelayMs: 200, isUrgent: true }
+    assert.equal(stepped([late]).fraction, 1)
+    assert.equal(stepped([{ ...late, isBusy: true }]).fraction, 1 / 2)
   })
 
   it('resumes at a low rate and returns to the full rate', () => {
@@ -120,12 +137,10 @@ describe('rate control', () => {
     assert.ok(pausedFraction > 0.05 && pausedFraction < 0.11, `paused for ${pausedFraction}`)
   })
 
-  it('measures the baseline at half the rate if repair is urgent', () => {
-    const control = stepped(times(20, { ...slow(200), isUrgent: true }))
-    assert.equal(control.pace.bytesPerSecond, half)
-    for (const seen of times(10, { ...slow(200), isUrgent: true })) control.step(seen)
-    assert.match(control.pace.reason ?? '', /requests were slow without repair too/)
-    for (const seen of times(41, { ...slow(200), isUrgent: true })) control.step(seen)
+  it('keeps urgent repair at its reserved share for as long as the node is overloaded', () => {
+    const control = stepped(times(500, { ...slow(400), isUrgent: true }))
+    assert.deepEqual([control.pace.bytesPerSecond, control.fraction], [half, 1 / 8])
+    for (const seen of times(41, { ...calm, isUrgent: true })) control.step(seen)
     assert.equal(stateOf(control), 'running')
   })
 
@@ -192,24 +207,25 @@ describe('rate control', () => {
       foregroundP99Ms: fc.option(fc.double({ min: 0, max: 500, noNaN: true })),
       eventLoopDelayMs: fc.double({ min: 0, max: 200, noNaN: true }),
       pendingBytes: fc.nat(3000),
+      isBusy: fc.boolean(),
       isUrgent: fc.boolean()
     })
     fc.assert(
       fc.property(fc.array(observation), (observations) => {
         const control = new RateControl(limits)
         for (const seen of observations) {
-          const before = control.pace.bytesPerSecond
+          const before = control.fraction
           const { state, bytesPerSecond, reason } = control.step(seen)
           assert.ok(bytesPerSecond <= limits.bytesPerSecondMax)
           assert.equal(bytesPerSecond === 0, state === 'paused')
           assert.ok(bytesPerSecond >= half || !seen.isUrgent)
           assert.equal(reason === null, state === 'running')
+          const isAwaited = seen.foregroundP99Ms !== null || (seen.isUrgent && seen.isBusy)
+          const latencyMs = Math.max(seen.foregroundP99Ms ?? 0, seen.eventLoopDelayMs)
           const isCalm =
-            (seen.foregroundP99Ms === null ||
-              Math.max(seen.foregroundP99Ms, seen.eventLoopDelayMs) <= 50) &&
-            seen.pendingBytes <= 1000
-          if (isCalm) assert.ok(bytesPerSecond >= before)
-          else assert.ok(bytesPerSecond <= Math.max(before, seen.isUrgent ? half : 0))
+            (!isAwaited || latencyMs <= (seen.isUrgent ? 100 : 50)) && seen.pendingBytes <= 1000
+          if (isCalm) assert.ok(control.fraction >= before)
+          else assert.ok(control.fraction <= Math.max(before, seen.isUrgent ? 1 / 8 : 0))
         }
       }),
       lawRuns(500)

@@ -49,7 +49,7 @@ for (const processes of [1, 2]) {
       }
     }
 
-    const changed = `{cluster: {secret: ${secrets[1]}}, readRepair: {mode: sync}, log: {level: error}, repair: {maxBytesPerSecond: 64 KiB, intervalMs: 7000, cpuShare: 0.9}}`
+    const changed = `{cluster: {secret: ${secrets[1]}}, readRepair: {mode: sync}, log: {level: error}, repair: {maxBytesPerSecond: 64 KiB, intervalMs: 7000, latencyTargetMs: 90}}`
     const [line] = await reload(changed, /need a restart/)
     assert.deepEqual(line?.['needsRestart'], ['cluster.secret', 'readRepair.mode'])
     await assertInForce(/^null$/)

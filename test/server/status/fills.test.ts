@@ -35,15 +35,6 @@ test('no clone is advised if it gains little, is impossible, or would put writes
   assert.equal(notesOn([source, { ...source, facts: { unrepaired: 1 } }, wiped(100)]), '')
 })
 
-test('the status names the CPU share only while it holds a fill back', () => {
-  const held = { ...source, figures: { isHeldByCpuShare: true } }
-  assert.match(
-    notesOn([held, source, wiped(10_000)]),
-    /^the fill of n3 is held back by `repair.cpuShare` on n1: .*raise it on n1, n2 and n3/
-  )
-  assert.equal(notesOn([held, source, source]), '')
-})
-
 /** Starts a fill, and lets n1 report so many rows that it seems to take hours. Returns what the operator is told. */
 async function toldAbout(begin: (cluster: OperatedCluster) => Promise<unknown>) {
   const settings = ['repair.maxBytesPerSecond=20000']
@@ -53,9 +44,8 @@ async function toldAbout(begin: (cluster: OperatedCluster) => Promise<unknown>) 
     await cluster.sim.settle(cluster.node('n1').data.put('b', `row-${i}`, request))
   await begin(cluster)
   await wait(cluster, 10_000)
-  const { trees, repair } = cluster.node('n1')
+  const { trees } = cluster.node('n1')
   trees.keysIn = () => 1_000_000
-  Object.defineProperty(repair.governor.budget, 'isHeldByCpuShare', { value: true })
   const { findings, change } = (await describeFrom(cluster, 'n2')).overview
   return {
     status: findings.map(({ text, advice }) => `${text}: ${advice}`).join('\n'),
@@ -70,7 +60,6 @@ test('a wiped node is told to clone', async () => {
     await cluster.startNodes('n3')
   })
   assert.match(status, /fill of n3 .*`anneal clone --from http:\/\/10.0.0.[12]:8801`/)
-  assert.match(status, /fill of n3 is held back by `repair.cpuShare` on n1/)
 })
 
 test('the replacement of a dead node is told to clone', async () => {
@@ -80,15 +69,15 @@ test('the replacement of a dead node is told to clone', async () => {
     await cluster.commit({ replace: { n3: 'n4' } }, { force: true })
   })
   assert.match(status, /fill of n4 .*`anneal clone --from http:\/\/10.0.0.[12]:8801`/)
-  assert.match(change, /`repair.cpuShare` on n1 holds it back; .*`anneal clone`/)
+  assert.match(change, /`anneal clone`/)
 })
 
-test('a joining node is told only about the CPU share', async () => {
+test('a joining node is not told to clone', async () => {
   const { status, change } = await toldAbout(async (cluster) => {
     await cluster.startNodes('n4')
     await cluster.commit({ join: ['n4'] })
   })
-  assert.match(status, /fill of n4 is held back by `repair.cpuShare` on n1/)
+  assert.notEqual(change, '')
   assert.doesNotMatch(status + change, /clone/)
 })
 
