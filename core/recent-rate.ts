@@ -16,6 +16,8 @@ const changeFactor = 2
 const stalledMsMin = 5000
 /** Every period covers at least this many rises, because a slow total rises in rare, large steps. */
 const risesMin = 3
+/** A rate is good for an estimate once it is an average of this much time. */
+const measuredMsMin = 2000
 /** A rise is lasting if it began this long ago, and has not paused for longer than this. */
 const lasting = { ms: 8000, pauseMsMax: 3000 }
 
@@ -49,6 +51,12 @@ export class RecentRate {
   /** The rate; 0 before the second rise, and while the work stalls. */
   get perSecond(): number {
     return this.#isStalled ? 0 : rateOf(this.#within(spanOf(this.#samples) / 2))
+  }
+
+  /** Whether `perSecond` rests on so few seconds that it may be wrong by orders of magnitude. Work usually begins with a trickle. */
+  get isStarting(): boolean {
+    const latterHalf = this.#within(spanOf(this.#samples) / 2)
+    return this.#samples.length <= risesMin + 1 || spanOf(latterHalf) < measuredMsMin
   }
 
   /** Like `perSecond`, but 0 for a short burst, and soon after the total has stopped rising. */

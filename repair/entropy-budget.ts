@@ -56,6 +56,7 @@ export class EntropyBudget {
         return rate
       }
       const [{ node, region }] = entries as [Entry]
+      const converging = rateOf('converged')
       return {
         node,
         region,
@@ -63,7 +64,8 @@ export class EntropyBudget {
         diverged: total('diverged'),
         converged: total('converged'),
         divergingPerSecond: rateOf('diverged').lastingPerSecond,
-        convergingPerSecond: rateOf('converged').perSecond,
+        convergingPerSecond: converging.perSecond,
+        isStarting: converging.isStarting,
         lacksHints: rateOf('unhinted').lastingPerSecond > 0
       }
     })
@@ -86,7 +88,9 @@ export class EntropyBudget {
       yield { node: selfId, region: regionOf(peer), converged: received }
     }
     for (const { peer, request, counters } of service.outgoing.inFlight) {
-      if (request.catchesUp || request.dryRun) continue
+      // Until a row has moved, the session does not tell which side lacks rows.
+      const hasDirection = counters.rowsSent + counters.rowsReceived > 0
+      if (request.catchesUp || !hasDirection) continue
       const backlog = rowsLeftIn(counters, request.partitions.length)
       yield counters.rowsSent > counters.rowsReceived
         ? { node: peer, region, backlog }

@@ -1,5 +1,5 @@
 import type { BackgroundRepair, ClusterStatus, RepairStatus } from '../../client/index.ts'
-import { asSentence, showSize } from '../../core/wording.ts'
+import { showSize } from '../../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { failedExit } from '../common/exit.ts'
 import { joinLines, printable, table } from '../common/format.ts'
@@ -11,7 +11,7 @@ import {
   showFailures
 } from '../connection/data-holders.ts'
 import { statusReportOf } from '../status/report.ts'
-import { activityLines, historyShown, historyTable, showReplicaHealth } from '../status/wording.ts'
+import { activityLines, historyShown, historyTable, replicaLines } from '../status/wording.ts'
 import { showRepairSummary } from './progress.ts'
 
 /** Adds `anneal repair pause`, `resume`, `status` and `cancel`. */
@@ -75,10 +75,7 @@ function formatBackground({ state, reason }: BackgroundRepair, paint: Paint): st
 function formatCluster(status: ClusterStatus, paint: Paint): string {
   const report = statusReportOf(status)
   const past = report.history.filter(({ kind }) => kind === 'repair').slice(0, historyShown)
-  const lines = [
-    printable(asSentence(showReplicaHealth(report.replicas))),
-    ...activityLines(report)
-  ]
+  const lines = [...replicaLines(report), ...activityLines(report)]
   const sections = [joinLines(lines), historyTable(past, paint), `${printable(status.node.id)}: `]
   return sections.filter(Boolean).join('\n')
 }

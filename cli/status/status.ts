@@ -16,7 +16,7 @@ import {
   speedTable,
   storageTable
 } from './tables.ts'
-import { activityLines, historyTable, hotKeyTable, showReplicaHealth } from './wording.ts'
+import { activityLines, historyTable, hotKeyTable, replicaLines } from './wording.ts'
 
 interface StatusOptions {
   readonly watch?: boolean
@@ -106,7 +106,7 @@ function formatStatus(report: StatusReport, paint: Paint, { all }: StatusOptions
   const heading = [
     `cluster ${printable(report.cluster)}${id}: ${facts.join(', ')}`,
     printable(asSentence(health.summary)),
-    printable(asSentence(showReplicaHealth(report.replicas))),
+    ...replicaLines(report),
     printable(asSentence(report.tolerance.summary))
   ]
   const findings = report.findings.flatMap(({ severity, text, advice }) => [

@@ -21,6 +21,12 @@ export function showReplicaHealth({ summary, verifiedAt }: ClusterOverview['repl
   return verifiedAt === null ? summary : `${summary}; last verified ${ago(verifiedAt)}`
 }
 
+/** Says whether the replicas are equal. The rows that members lack and the time left come first. */
+export function replicaLines({ replicas, entropy }: StatusReport): string[] {
+  const lines = [...entropy.map(({ summary }) => summary), showReplicaHealth(replicas)]
+  return lines.map((text) => printable(asSentence(text)))
+}
+
 type Repair = ClusterOverview['repairs'][number]
 
 /** Returns one line for each repair. The background sessions that have found no difference share a line. */
@@ -47,11 +53,10 @@ function showRepair(repair: Repair): string {
 }
 
 /** Returns one line for each activity that is running or waiting. */
-export function activityLines({ repairs, change, waits, entropy }: StatusReport): string[] {
+export function activityLines({ repairs, change, waits }: StatusReport): string[] {
   return [
     ...(change ? [`running: ${showSteps(change.changes)}, ${showChangeProgress(change)}`] : []),
     ...showRepairs(repairs).map((text) => `running: ${text}`),
-    ...entropy.map(({ summary }) => `entropy: ${summary}`),
     ...waits.map(({ summary }) => asSentence(summary))
   ].map(printable)
 }

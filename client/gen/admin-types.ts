@@ -406,6 +406,20 @@ export interface ClusterStatus {
             readonly count: number
             readonly bytes: number
           } | null
+          readonly behind: {
+            /**
+             * The rows that it is known to lack. Missed overwrites without hints count as one row in each partition. Null if that is not known
+             */
+            readonly rows: number | null
+            /**
+             * The partitions in which it is known to differ; null if only hints tell what it lacks
+             */
+            readonly partitions: number | null
+            /**
+             * The time until it has caught up; null while it is down, while no rows arrive, and in their first seconds
+             */
+            readonly etaSeconds: number | null
+          }
           readonly healing: {
             /**
              * The replicas that its reads have repaired since its start

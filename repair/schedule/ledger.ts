@@ -31,12 +31,20 @@ export interface LedgerEntry extends LedgerRecord, Omit<PartitionOutcome, 'verdi
   readonly sessions: number
 }
 
+/** The writes of one partition that a peer has missed without a hint, since the two were last equal. */
+export interface MissedWrites {
+  /** The wall-clock time of the latest one. */
+  readonly atMs: number
+  /** How many of them have created a row. The others may all concern the same row. */
+  readonly newRows: number
+}
+
 interface PeerLedger {
   readonly entries: Map<number, LedgerEntry>
   /** By partition: the sequence number of its priority mark. */
   readonly marks: Map<number, number>
-  /** By partition: the sequence number of the latest write that the peer has missed without a hint. */
-  readonly missed: Map<number, number>
+  /** By partition, with the sequence number of the latest write. */
+  readonly missed: Map<number, MissedWrites & { readonly mark: number }>
 }
 
 /** The entry of a partition that no session has compared. */
@@ -97,14 +105,16 @@ export class Ledger {
     }
   }
 
-  /** Notes that the peer has missed a write of the partition, and that no hint will bring it. */
-  noteMissed(partition: number, peer: string): void {
-    this.#of(peer).missed.set(partition, ++this.#lastMark)
+  /** Notes that the peer has missed writes of the partition, and that no hint will bring them. */
+  noteMissed(partition: number, peer: string, { atMs, newRows }: MissedWrites): void {
+    const { missed } = this.#of(peer)
+    const before = missed.get(partition)?.newRows ?? 0
+    missed.set(partition, { atMs, newRows: before + newRows, mark: ++this.#lastMark })
   }
 
-  /** Whether the peer has missed a write without a hint, and no session has found its partition equal since. */
-  hasMissed(peer: string): boolean {
-    return this.#of(peer).missed.size > 0
+  /** Returns what the peer has missed, by partition. */
+  missedBy(peer: string): ReadonlyMap<number, MissedWrites> {
+    return this.#of(peer).missed
   }
 
   /**
@@ -124,7 +134,7 @@ export class Ledger {
       if (verdict === 'equal') {
         const mark = marks.get(partition)
         if (mark !== undefined && mark <= since) marks.delete(partition)
-        if ((missed.get(partition) ?? 0) <= since) missed.delete(partition)
+        if ((missed.get(partition)?.mark ?? 0) <= since) missed.delete(partition)
         this.onEqual(peer, partition)
       }
       entries.set(partition, {
@@ -165,8 +175,9 @@ export class Ledger {
       for (const record of bytes === null ? [] : decodeLedger(bytes)) {
         ledger.entries.set(record.partition, { ...blank, ...record })
         if (record.priority !== null) ledger.marks.set(record.partition, ++this.#lastMark)
-        if (record.priority === 'hints were lost')
-          ledger.missed.set(record.partition, this.#lastMark)
+        if (record.priority !== 'hints were lost') continue
+        const atMs = record.lastEqualMs ?? 0
+        ledger.missed.set(record.partition, { atMs, newRows: 0, mark: this.#lastMark })
       }
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown

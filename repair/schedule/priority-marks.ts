@@ -1,4 +1,5 @@
 import { increaseCount } from '../../core/maps.ts'
+import type { Versions } from '../../storage/versions/version.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
 import type { RepairService } from './repair-service.ts'
 
@@ -43,15 +44,16 @@ export class PriorityMarks {
     this.#notify(({ service }) => service.markPriority(partition, 'damage was found'))
   }
 
-  /** Notes a write that the target has missed, and for which no hint exists. */
-  noteUnhinted(partition: number, target: string): void {
+  /** Notes a write that the target has missed, and for which no hint exists. `versions` is the row after it, if that is known. */
+  noteUnhinted(partition: number, target: string, versions: Versions): void {
+    const isNewRow = versions.length === 1 && versions[0]?.causalContext.size === 0
     increaseCount(this.unhintedByTarget, target)
-    this.#notify(({ service }) => service.noteMissed(partition, target))
+    this.#notify(({ service }) => service.noteMissed(partition, target, Number(isNewRow)))
   }
 
   /** The hint of a write was lost or could not be stored. */
-  missed(partition: number, target: string): void {
-    this.noteUnhinted(partition, target)
+  missed(partition: number, target: string, versions: Versions = []): void {
+    this.noteUnhinted(partition, target, versions)
     this.#notify(({ service }) => service.markPriority(partition, 'hints were lost', target))
   }
 

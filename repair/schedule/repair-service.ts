@@ -133,7 +133,7 @@ export class RepairService {
     this.outgoing = outgoing
     this.incoming = incoming
     this.#outgoingForVotes = this.#createOutgoing()
-    this.totals = new SessionTotals({ keysIn, outgoing, incoming })
+    this.totals = new SessionTotals({ outgoing, incoming })
     this.runs = new RepairRuns({
       clock,
       random,
@@ -215,12 +215,22 @@ export class RepairService {
     return state === 'paused' ? `paused: ${reason}` : null
   }
 
+  /** The other members that share a partition with this node. */
+  get partners(): string[] {
+    return [...this.#sharedByPeer].flatMap(([id, partitions]) => (partitions.length > 0 ? id : []))
+  }
+
+  get #sharedByPeer(): SharedPartitions['byPeer'] {
+    const ring = this.#options.ring()
+    if (this.#shared?.epoch !== ring.epoch)
+      this.#shared = sharedPartitions(ring, this.#options.selfId)
+    return this.#shared.byPeer
+  }
+
   /** The other members, as the scheduler and the repair runs see them now. */
   get peers(): readonly RepairPeer[] {
     const { selfId, health, upForMs, isFar, hintsBetween } = this.#options
-    const ring = this.#options.ring()
-    if (this.#shared?.epoch !== ring.epoch) this.#shared = sharedPartitions(ring, selfId)
-    return [...this.#shared.byPeer].map(([id, partitions]) => ({
+    return [...this.#sharedByPeer].map(([id, partitions]) => ({
       id,
       partitions,
       round: () => this.#planner.roundWith(id, partitions),
@@ -289,11 +299,11 @@ export class RepairService {
   }
 
   /** Notes that the target has missed a write without a hint. Only another replica would learn when that write has arrived. */
-  noteMissed(partition: number, target: string): void {
-    const { ring, selfId } = this.#options
+  noteMissed(partition: number, target: string, newRows: number): void {
+    const { ring, selfId, clock } = this.#options
     const replicas = ring().replicas(partition)
     if (target !== selfId && replicas.includes(selfId) && replicas.includes(target))
-      this.ledger.noteMissed(partition, target)
+      this.ledger.noteMissed(partition, target, { atMs: clock.now(), newRows })
   }
 
   /**
@@ -303,7 +313,9 @@ export class RepairService {
   get lackingPeers(): string[] {
     const { ring, selfId, countedRegionOf } = this.#options
     const isNear = (id: string) => countedRegionOf(id) === countedRegionOf(selfId)
-    return ring().memberIds.filter((id) => id !== selfId && isNear(id) && this.ledger.hasMissed(id))
+    return ring().memberIds.filter(
+      (id) => id !== selfId && isNear(id) && this.ledger.missedBy(id).size > 0
+    )
   }
 
   /**

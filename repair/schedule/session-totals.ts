@@ -13,12 +13,9 @@ export interface PeerTotals {
   readonly answered: number
   /** Finished sessions that this node initiated, by outcome. */
   readonly ends: Readonly<Record<SessionOutcome['end'], number>>
-  /** The fraction of keys that differed in the last completed session; null before the first. */
-  readonly divergence: number | null
 }
 
 interface SessionTotalsOptions {
-  readonly keysIn: (partition: number) => number
   readonly outgoing: Pick<OutgoingSessions, 'inFlight'>
   readonly incoming: Pick<IncomingSessions, 'inProgress'>
 }
@@ -26,8 +23,7 @@ interface SessionTotalsOptions {
 const zero: PeerTotals = {
   counters: noCounters,
   answered: 0,
-  ends: { done: 0, busy: 0, failed: 0, cancelled: 0 },
-  divergence: null
+  ends: { done: 0, busy: 0, failed: 0, cancelled: 0 }
 }
 
 /** Sums the counters of all sessions since the node started, by peer. */
@@ -58,7 +54,6 @@ export class SessionTotals {
   addOutgoing(session: EndedSession): void {
     const totals = add(this.#peers, session.request.peer, session.counters)
     totals.ends = { ...totals.ends, [session.end]: totals.ends[session.end] + 1 }
-    totals.divergence = this.#divergenceOf(session) ?? totals.divergence
   }
 
   addIncoming(report: ResponderReport): void {
@@ -69,17 +64,6 @@ export class SessionTotals {
     const { counters } = this.#peers.get(peer) ?? zero
     this.#ofFormerMembers = addCounters(this.#ofFormerMembers, counters)
     this.#peers.delete(peer)
-  }
-
-  /** Returns the fraction of keys that differed, or null if the session did not run to its end. */
-  #divergenceOf({ end, partitions, counters }: SessionOutcome): number | null {
-    if (end !== 'done') return null
-    let keys = 0
-    for (const [partition, { verdict }] of partitions) {
-      if (verdict === 'equal' || verdict === 'differs') keys += this.#options.keysIn(partition)
-    }
-    // The peer may have more keys than this node.
-    return counters.differences === 0 ? 0 : Math.min(1, counters.differences / keys)
   }
 }
 

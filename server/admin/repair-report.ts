@@ -28,6 +28,8 @@ interface PairSummary {
   readonly oldestEqualSeconds: number | null
 }
 
+export const pairStates: readonly PairState[] = ['equal', 'differs', 'running', 'waiting', 'never']
+
 /** How many repair intervals a full round may be late. */
 const graceIntervals = 2
 /** After this many repair intervals, an equal pair counts as waiting again. */
@@ -159,14 +161,20 @@ export function summarizePairs(service: RepairService, nowMs: number): PairSumma
   return { byState, neverEqual, oldestEqualSeconds: neverEqual > 0 ? null : oldestSeconds }
 }
 
-function pairsOf({ peers, outgoing, ledger, intervalMs }: RepairService, nowMs: number): Pair[] {
+/** Lists the pairs of a partition and a peer that shares it, as this node's own ledger sees them. */
+export function pairsOf(
+  { peers, outgoing, ledger, intervalMs }: RepairService,
+  nowMs: number
+): Pair[] {
   const staleBeforeMs = nowMs - intervalMs * staleIntervals
   return peers.flatMap(({ id: peer, partitions }) => {
     const running = outgoing.inFlight.find((session) => session.peer === peer)?.unfinished
+    const missed = ledger.missedBy(peer)
     return partitions.map((partition): Pair => {
       const entry = ledger.entry(partition, peer)
-      const state = running?.has(partition) ? 'running' : stateOf(entry, staleBeforeMs)
-      return { peer, entry, state }
+      if (running?.has(partition)) return { peer, entry, state: 'running' }
+      const state = stateOf(entry, staleBeforeMs)
+      return { peer, entry, state: state === 'equal' && missed.has(partition) ? 'differs' : state }
     })
   })
 }

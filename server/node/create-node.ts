@@ -17,6 +17,7 @@ import {
 } from './metrics/cluster-metrics.ts'
 import { NodeMetrics } from './metrics/node-metrics.ts'
 import {
+  backlogMetrics,
   entropyMetrics,
   governorMetrics,
   hintMetrics,
@@ -194,6 +195,7 @@ function exposeMetrics(node: Node, { isSalvaged }: NodePorts): void {
     () => hintMetrics(node.handoff),
     () => sessionMetrics(repair.service, repair.requestFailures, node.keyLog),
     () => ledgerMetrics(repair.service, clock),
+    () => backlogMetrics(node.id, node.overview, repair.service, clock),
     () => governorMetrics(repair.service, repair.governor),
     () => tombstoneMetrics(repair.tombstoneCollector, repair.droppedRows, cluster),
     () => ingestMetrics(replica.ingest, replica.quarantine),

@@ -51,7 +51,7 @@ export async function openHints(needs: HintNeeds): Promise<HintedHandoff> {
   const { config, log } = needs.ports
   const { store, storageState } = needs.storage
   const { selfId, peers, clock, placement } = needs.network
-  const onRangeMissed = (partition: number, target: string) => needs.marks.missed(partition, target)
+  const onRangeMissed: PriorityMarks['missed'] = (...write) => needs.marks.missed(...write)
   const hints = await HintStore.open({
     store,
     clock,

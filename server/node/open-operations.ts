@@ -186,8 +186,9 @@ function openOwnStatus(
 }
 
 function openOverview(needs: OperationsNeeds, ownStatus: OwnStatus): OverviewService {
-  const { selfId, cluster, peers, clock } = needs.network
+  const { selfId, cluster, peers, health, clock } = needs.network
   const others = () => idsOf(cluster.others)
+  const group = () => [selfId, ...needs.repair.service.partners]
   return new OverviewService({
     selfId,
     clock,
@@ -200,6 +201,14 @@ function openOverview(needs: OperationsNeeds, ownStatus: OwnStatus): OverviewSer
     },
     others,
     peers: () => others().filter((id) => peers.isUp(id)),
+    witnesses() {
+      const ids = new Set(group())
+      const hasHints = (id: string) =>
+        peers.ifUp(id)?.pong?.hints.some(({ target }) => ids.has(target))
+      return others().filter((id) => ids.has(id) || hasHints(id))
+    },
+    isPartnerInDoubt: () =>
+      group().some((id) => health.isCatchingUp(id) || !health.isOperational(id)),
     view: viewOf(needs),
     measure: () => ownStatus.measure(),
     status: (load) => ownStatus.status(load),

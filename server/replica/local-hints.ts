@@ -18,7 +18,7 @@ interface LocalHintsOptions {
   readonly log: Log
   readonly partitionOf: (key: ObjectKey) => number
   /** The target missed a write and got no hint, so the partition needs anti-entropy soon. */
-  readonly onRangeMissed: (partition: number, target: string) => void
+  readonly onRangeMissed: (partition: number, target: string, versions: Versions) => void
   /** Resolves once every node that is up knows which hints this node holds. */
   readonly announce: () => Promise<void>
 }
@@ -55,15 +55,16 @@ export class LocalHints {
     const { hints, onRangeMissed, partitionOf } = this.#options
     const put = () => hints.put(target, key, versions).kind === 'stored'
     hints
-      .beforePut(target, key, versions, () => this.#orMarkMissed(target, key, put))
-      .catch(() => onRangeMissed(partitionOf(key), target))
+      .beforePut(target, key, versions, () => this.#orMarkMissed(target, key, versions, put))
+      .catch(() => onRangeMissed(partitionOf(key), target, versions))
   }
 
   /** As `keep`, but returns the changes, for the batch that writes the row. The targets' hints must be loaded. */
   changes(targets: readonly string[], key: ObjectKey, versions: Versions): SystemRowChange[] {
     const { hints } = this.#options
     return targets.flatMap(
-      (target) => this.#orMarkMissed(target, key, () => hints.change(target, key, versions)) ?? []
+      (target) =>
+        this.#orMarkMissed(target, key, versions, () => hints.change(target, key, versions)) ?? []
     )
   }
 
@@ -102,7 +103,7 @@ export class LocalHints {
   }
 
   /** Returns null if the hint was not stored. The write must not fail for that, so anti-entropy brings it to the target instead. */
-  #orMarkMissed<T>(target: string, key: ObjectKey, store: () => T): T | null {
+  #orMarkMissed<T>(target: string, key: ObjectKey, versions: Versions, store: () => T): T | null {
     const { log, onRangeMissed, partitionOf } = this.#options
     try {
       const stored = store()
@@ -110,7 +111,7 @@ export class LocalHints {
     } catch (error) {
       log.debug({ target, error }, 'could not store a hint')
     }
-    onRangeMissed(partitionOf(key), target)
+    onRangeMissed(partitionOf(key), target, versions)
     return null
   }
 

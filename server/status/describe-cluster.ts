@@ -1,4 +1,4 @@
-import { distinct, idsOf, mapById, sum, sumOf } from '../../core/lists.ts'
+import { distinct, findById, idsOf, mapById, sum, sumOf } from '../../core/lists.ts'
 import { namesThat } from '../../core/wording.ts'
 import { type Ring, targetOf } from '../../ring/ring.ts'
 import { describeSlowness } from '../health/slowness.ts'
@@ -6,7 +6,7 @@ import { clusterHistory, runningRepairs, waitsOf } from './assess/activity.ts'
 import { type Availability, assessAvailability } from './assess/availability.ts'
 import { assessCopies, type PartitionState } from './assess/copies.ts'
 import { differingSettings } from './assess/differing-settings.ts'
-import { backlogsOf, divergenceFindings, entropyOf } from './assess/entropy.ts'
+import { backlogsOf, behindOf, divergenceFindings, entropyOf } from './assess/entropy.ts'
 import { fillFindings } from './assess/fills.ts'
 import { finding } from './assess/finding.ts'
 import { Liveness } from './assess/liveness.ts'
@@ -83,9 +83,10 @@ export function describeCluster(view: ClusterView): ClusterDescription {
     change: view.change,
     waits: waitsOf(view, liveness),
     entropy: entropyOf(backlogs, liveness),
-    nodes: view.members.map((member, i) =>
-      describeNode(view, liveness, member, map.nodes[i]?.verifiedAt ?? [])
-    ),
+    nodes: view.members.map((member, i) => ({
+      ...describeNode(view, liveness, member, map.nodes[i]?.verifiedAt ?? []),
+      behind: behindOf(findById(backlogs, member.id), liveness.isUp(member.id))
+    })),
     // These keys come from all buckets, so a route must filter them with `visibleHotKeys`.
     hotKeys: mergeHotKeys(liveness.answered.map(({ figures }) => figures.hotKeys)),
     history: clusterHistory(view, liveness)
@@ -177,7 +178,7 @@ function describeNode(
   liveness: Liveness,
   member: MemberView,
   verifiedAt: readonly number[]
-): NodeDescription {
+): Omit<NodeDescription, 'behind'> {
   const { id, answer } = member
   const facts = answer?.facts
   const figures = answer?.figures

@@ -29,6 +29,10 @@ export interface OverviewSources {
   readonly others: () => readonly string[]
   /** The other nodes that are up. */
   readonly peers: () => readonly string[]
+  /** The nodes that know what this node and its partners lack: those partners, and the holders of hints for any of them. */
+  readonly witnesses: () => readonly string[]
+  /** Whether the heartbeats show that this node or one of its partners is down or catching up. */
+  readonly isPartnerInDoubt: () => boolean
   /** Updates the figures that need I/O. */
   readonly measure: () => Promise<void>
   readonly status: (load: NodeLoad) => NodeStatus
@@ -42,6 +46,10 @@ export interface OverviewSources {
 const tickMs = 2000
 /** How long callers share a result, per node of the cluster. This bounds the cost however many callers there are. */
 const keepMsPerNode = 20
+/** The shortest time between two refreshes of the partners' description. */
+const refreshMsMin = 500
+/** A node counts as being scraped for this long after a scrape, and shows a description that is no older. */
+const scrapedForMs = 150_000
 
 /** Describes the cluster on demand. It sends no message until a description is requested. */
 export class OverviewService {
@@ -55,6 +63,10 @@ export class OverviewService {
   readonly #sources: OverviewSources
   readonly #exchange: StatusExchange
   readonly #alarms: AlarmWatch
+  /** Asks the witnesses, and stores the result in `#partners`. */
+  readonly #refreshPartners: () => void
+  #partners: { readonly description: ClusterDescription; readonly atMs: number } | null = null
+  #scrapedMs = -Infinity
   #timer: TimerHandle | null = null
 
   constructor(sources: OverviewSources) {
@@ -65,6 +77,28 @@ export class OverviewService {
     this.#exchange = new StatusExchange({ clock, ask: sources.ask })
     const keepMs = () => keepMsPerNode * (others().length + 1)
     this.collect = sharedResult(clock, keepMs, () => this.#collect())
+    const refresh = sharedResult(
+      clock,
+      () => refreshMsMin,
+      () => this.#askWitnesses()
+    )
+    // A request for the status reports such a failure. A scrape just lacks the figures.
+    this.#refreshPartners = () =>
+      void refresh().catch(() => {
+        this.#partners = null
+      })
+  }
+
+  /**
+   * Describes this node and its partners for a scrape. It waits for no peer: it returns the latest refresh, and starts the next.
+   * The numbers of keys are comparable only if they are of one moment, so this node's own status is as old as the others'.
+   */
+  describePartners(): ClusterDescription {
+    this.#scrapedMs = this.#sources.clock.monotonic()
+    this.#refreshPartners()
+    const latest = this.#partners
+    const isRecent = latest !== null && this.#scrapedMs - latest.atMs < scrapedForMs
+    return isRecent ? latest.description : describeCluster(this.#viewOf(new Map()))
   }
 
   /** Describes the cluster without asking a peer. It knows the peers only from their heartbeats. */
@@ -113,6 +147,7 @@ export class OverviewService {
     const { timers, clock, meters } = this.#sources
     this.load.tick(meters())
     this.#checkAlarms()
+    this.#followPartners()
     // Ticks follow the wall clock, so that the steps of all nodes line up.
     const delayMs = tickMs - (clock.now() % tickMs)
     this.#timer = timers.set(() => this.start(), delayMs < tickMs / 10 ? delayMs + tickMs : delayMs)
@@ -135,11 +170,29 @@ export class OverviewService {
     const { peers, change, measure } = this.#sources
     this.#checkAlarms()
     const [answers, running] = await Promise.all([
-      this.#exchange.askAll(peers()),
+      this.#exchange.ask(peers(), peers()),
       change(),
       measure()
     ])
     return describeCluster({ ...this.#viewOf(answers), change: running, hasAskedAll: true })
+  }
+
+  /** Refreshes between the scrapes while a partner may be behind. A healing can be shorter than the interval of the scrapes. */
+  #followPartners(): void {
+    const { clock, isPartnerInDoubt } = this.#sources
+    if (clock.monotonic() - this.#scrapedMs >= scrapedForMs) return
+    const nodes = this.#partners?.description.overview.nodes ?? []
+    const isAnyBehind = nodes.some(({ behind }) => behind.rows || behind.partitions)
+    if (isAnyBehind || isPartnerInDoubt()) this.#refreshPartners()
+  }
+
+  async #askWitnesses(): Promise<void> {
+    const { clock, peers, witnesses } = this.#sources
+    const answers = await this.#exchange.ask(witnesses(), peers())
+    this.#partners = {
+      description: describeCluster(this.#viewOf(answers)),
+      atMs: clock.monotonic()
+    }
   }
 
   #viewOf(answers: Answers): ClusterView {

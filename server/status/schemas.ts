@@ -231,6 +231,17 @@ const node = Type.Object({
       bytes: anyInteger
     })
   ),
+  behind: Type.Object({
+    rows: figure(
+      'The rows that it is known to lack. Missed overwrites without hints count as one row in each partition. Null if that is not known'
+    ),
+    partitions: figure(
+      'The partitions in which it is known to differ; null if only hints tell what it lacks'
+    ),
+    etaSeconds: figure(
+      'The time until it has caught up; null while it is down, while no rows arrive, and in their first seconds'
+    )
+  }),
   healing: nullable(
     Type.Object({
       readRepairs: count('The replicas that its reads have repaired since its start'),

@@ -207,9 +207,7 @@ describe('a real Prometheus that watches a real cluster', { skip }, () => {
     // Divergence estimates and percentiles appear and disappear with sessions and requests, and so do the runtime's resources.
     // The sizes are those of the largest buckets, which change too.
     const isLasting = (name: string) =>
-      !/^anneal_(repair_divergence_ratio|foreground_latency_seconds|nodejs_active_\w+|bucket_(keys|bytes))\{/.test(
-        name
-      )
+      !/^anneal_(foreground_latency_seconds|nodejs_active_\w+|bucket_(keys|bytes))\{/.test(name)
     const visit = async (round: number) => {
       for (let i = 0; i < 50; i++) {
         const name = `${round}-${i}`

@@ -43,7 +43,7 @@ test('the entropy budget follows a cut between two regions, from every node', as
   const [shrinking] = await entropyOn('n4')
   assert.match(
     shrinking?.summary ?? '',
-    /^between eu and us, the replicas are at least \d+ rows behind, and will be equal in \d+ .* converge$/
+    /^between eu and us, .+ at least \d+ rows behind, and will have caught up in \d+ .* converge$/
   )
   const sinceMs = sim.time.nowMs
   await cluster.until(

@@ -74,7 +74,7 @@ function ReplicasCard({ snapshot }: { snapshot: ClusterSnapshot }) {
         <div>
           <h2 id="map-title">Replicas</h2>
           <p id="equal">
-            {[replicas, ...entropy].map(({ summary }) => asSentence(summary)).join(' ')}
+            {[...entropy, replicas].map(({ summary }) => asSentence(summary)).join(' ')}
             {replicas.verifiedAt &&
               ` Last verified ${ageText(replicas.verifiedAt, snapshot.state.at)} ago.`}
           </p>

@@ -1,4 +1,5 @@
-import { sumOf } from '../../../core/lists.ts'
+import { mapById } from '../../../core/lists.ts'
+import { increaseCount } from '../../../core/maps.ts'
 import type { Clock } from '../../../core/ports.ts'
 import type { SessionCounters } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { EntropyBudget } from '../../../repair/entropy-budget.ts'
@@ -12,9 +13,11 @@ import type { DroppedRows } from '../../../repair/tombstones/dropped-rows.ts'
 import type { TombstoneCollector } from '../../../repair/tombstones/tombstone-collector.ts'
 import type { KeyLog } from '../../../storage/merkle/key-log.ts'
 import type { QuarantineStore } from '../../../storage/rows/quarantine-store.ts'
-import { backgroundReport, summarizePairs } from '../../admin/repair-report.ts'
+import { backgroundReport, pairStates, pairsOf } from '../../admin/repair-report.ts'
 import type { WatermarkReport } from '../../api/repair-api.ts'
 import type { ClusterState } from '../../cluster/cluster-state.ts'
+import { lackingIn } from '../../status/assess/replicas.ts'
+import type { OverviewService } from '../../status/overview-service.ts'
 import type { HintedHandoff } from '../open-hints.ts'
 import type { MetricEntry, MetricTable } from './node-metrics.ts'
 
@@ -24,7 +27,7 @@ export function sessionMetrics(
   requestFailures: ReadonlyMap<string, number>,
   keyLog: KeyLog
 ): MetricTable {
-  const byPeer = (help: string, read: (totals: PeerTotals) => number | null): MetricEntry => [
+  const byPeer = (help: string, read: (totals: PeerTotals) => number): MetricEntry => [
     help,
     [...service.totals.byPeer].map(([peer, totals]) => [peer, read(totals)]),
     'peer'
@@ -51,10 +54,6 @@ export function sessionMetrics(
     anneal_repair_restarts_total: sum('Partitions restarted in a session', 'restarts'),
     anneal_repair_rows_refused_total: sum('Rows that either side refused for now', 'refused'),
     anneal_repair_versions_quarantined_total: sum('Resurrected versions found', 'quarantined'),
-    anneal_repair_divergence_ratio: byPeer(
-      'Fraction of the keys that differed in the last session',
-      ({ divergence }) => divergence
-    ),
     anneal_repair_sessions_answered_total: byPeer(
       'Finished anti-entropy sessions that the peer initiated',
       ({ answered }) => answered
@@ -93,11 +92,6 @@ export function ledgerMetrics(service: RepairService, clock: Clock): MetricTable
       service.peers.map((peer) => [peer.id, oldestSeconds(peer)]),
       'peer'
     ],
-    anneal_repair_partitions: [
-      'Pairs of a partition and a peer',
-      Object.entries(summarizePairs(service, clock.now()).byState),
-      'state'
-    ],
     anneal_repair_priority_partitions: [
       'Partitions to be compared ahead of schedule',
       service.peers.map(({ id, priority }) => [id, priority.length]),
@@ -135,28 +129,65 @@ export function governorMetrics(service: RepairService, governor: Governor): Met
   }
 }
 
-/** The metrics of the copies that are missing, for each pair of regions. */
-export function entropyMetrics(entropy: EntropyBudget, cluster: ClusterState): () => MetricTable {
-  /** The latest value of each counter. The totals of a removed peer disappear, but a counter must not fall. */
-  const latest = new Map<string, number>()
-  const byPair = (help: string, field: 'backlog' | 'diverged' | 'converged'): MetricEntry => {
-    const samples: [regions: string[], value: number][] = []
-    for (const [from, accounts] of Map.groupBy(entropy.accounts(), ({ region }) => region)) {
-      for (const [to, pair] of Map.groupBy(accounts, ({ node }) => cluster.regionOf(node))) {
-        const series = JSON.stringify([field, from, to])
-        const sum = sumOf(pair, (account) => account[field])
-        const least = field === 'backlog' ? 0 : (latest.get(series) ?? 0)
-        const value = Math.max(least, sum)
-        latest.set(series, value)
-        samples.push([[from, to], value])
-      }
-    }
-    return [help, samples, 'from_region', 'to_region']
+/** The metrics of how far this node and its partners are behind. They show what the status says, as of the latest refresh. */
+export function backlogMetrics(
+  selfId: string,
+  overviews: OverviewService,
+  service: RepairService,
+  clock: Clock
+): MetricTable {
+  const { overview, map } = overviews.describePartners()
+  const partners = new Set([selfId, ...service.partners])
+  const nodes = mapById(overview.nodes.filter(({ id }) => partners.has(id)))
+  const byMember = (help: string, field: 'rows' | 'partitions' | 'etaSeconds'): MetricEntry => [
+    help,
+    [...nodes.values()].map(({ id, behind }) => [id, behind[field]]),
+    'member'
+  ]
+  const isLacking = lackingIn(map)
+  // The partitions of hints are not known, so none of their target's partitions counts as equal.
+  const mayLack = (id: string, partition: number) => {
+    const { behind, state } = nodes.get(id) ?? {}
+    const isUnplaced = behind?.partitions === null || state === 'down'
+    return isLacking(id, partition) || (isUnplaced && (behind?.rows ?? 0) > 0)
   }
+  const byState = new Map(pairStates.map((state) => [state, 0]))
+  for (const { peer, entry, state } of pairsOf(service, clock.now())) {
+    const isDisputed =
+      state === 'equal' && [selfId, peer].some((id) => mayLack(id, entry.partition))
+    increaseCount(byState, isDisputed ? 'differs' : state)
+  }
+  return {
+    anneal_entropy_backlog_rows: byMember('Rows that the member is known to lack', 'rows'),
+    anneal_repair_differing_partitions: byMember(
+      'Partitions in which the member is known to differ',
+      'partitions'
+    ),
+    anneal_repair_catch_up_seconds: byMember('Time until the member has caught up', 'etaSeconds'),
+    anneal_repair_partitions: ['Pairs of a partition and a peer', byState, 'state']
+  }
+}
+
+/** The metrics of how fast copies go missing and arrive, for each pair of regions. */
+export function entropyMetrics(entropy: EntropyBudget, cluster: ClusterState): () => MetricTable {
+  const counterOf = (help: string, field: 'diverged' | 'converged') => {
+    /** The highest total of each account. That of a removed member stays, because a counter must not fall. */
+    const highest = new Map<string, [regions: string[], total: number]>()
+    return (): MetricEntry => {
+      for (const { node, region, [field]: total } of entropy.accounts()) {
+        const regions = [region, cluster.regionOf(node)]
+        const account = JSON.stringify([node, ...regions])
+        highest.set(account, [regions, Math.max(total, highest.get(account)?.[1] ?? 0)])
+      }
+      // Samples with equal labels add up.
+      return [help, [...highest.values()], 'from_region', 'to_region']
+    }
+  }
+  const diverged = counterOf('Copies of rows that went missing', 'diverged')
+  const converged = counterOf('Missing copies that were delivered', 'converged')
   return () => ({
-    anneal_entropy_backlog_rows: byPair('Copies of rows that are known to be missing', 'backlog'),
-    anneal_entropy_diverged_rows_total: byPair('Copies of rows that went missing', 'diverged'),
-    anneal_entropy_converged_rows_total: byPair('Missing copies that were delivered', 'converged')
+    anneal_entropy_diverged_rows_total: diverged(),
+    anneal_entropy_converged_rows_total: converged()
   })
 }
 

@@ -239,8 +239,9 @@ export class WriteReplication {
 
   #keepHint(replica: string): void {
     const { hints, marks, partitionOf } = this.#context
-    if (hints === null) marks.noteUnhinted(partitionOf(this.#key), replica)
-    else hints.keep(replica, this.#key, this.#staged.result.versions)
+    const { versions } = this.#staged.result
+    if (hints === null) marks.noteUnhinted(partitionOf(this.#key), replica, versions)
+    else hints.keep(replica, this.#key, versions)
   }
 
   #mergeMetadata(attempt: Attempt, replica: string): void {

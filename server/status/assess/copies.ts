@@ -1,4 +1,5 @@
 import { sumOf } from '../../../core/lists.ts'
+import type { MissedWrites } from '../../../repair/schedule/ledger.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { CopyState } from '../schemas.ts'
 import type { AnsweredMember, Liveness } from './liveness.ts'
@@ -12,6 +13,8 @@ interface AssessedCopy {
   readonly state: CopyState
   /** When the copy was last found equal to another replica, or `neverMs`. */
   readonly verifiedMs: number
+  /** The least number of rows that the copy lacks by writes which other replicas could not send to it, and have no hint of. */
+  readonly missedRows: number
 }
 
 /** The state of all copies of one partition. */
@@ -35,6 +38,8 @@ interface ReplicaPair {
   /** When the two were last found equal, and when they were last found to differ. */
   readonly equalMs: number
   readonly differsMs: number
+  /** Null unless `b` has missed writes of `a` without a hint. */
+  readonly missed: MissedWrites | null
   /** Null unless a running session has found a difference between them. */
   session: SessionFinding | null
 }
@@ -61,20 +66,26 @@ export function assessCopies({ ring }: ClusterView, liveness: Liveness): Partiti
       .filter(({ b }) => holders.includes(b))
       .map((pair) => withoutForgotten(pair, all, liveness))
     const suspects = suspectsOf(known, partition, liveness)
-    const stateOf = (node: string, own: readonly ReplicaPair[], verifiedMs: number): CopyState => {
+    const stateOf = (
+      { node, verifiedMs, missedRows }: Omit<AssessedCopy, 'state'>,
+      own: readonly ReplicaPair[]
+    ): CopyState => {
       const isCopied = own.some(({ session }) => session?.state === 'copied')
       if (!liveness.isUp(node)) return 'down'
       if (isUnfilled(node, partition)) return isCopied ? 'copied' : 'filling'
       if (isBehind(node, partition)) return isCopied ? 'copied' : 'repairing'
       if (holders.length === 1) return 'verified'
-      const lacking =
-        suspects.get(node) ?? stateAfterRestart(liveness, replicas, partition, node, verifiedMs)
-      return lacking ?? (verifiedMs === neverMs ? 'unverified' : 'verified')
+      const suspicion = suspects.get(node)
+      if (suspicion !== undefined) return suspicion
+      if (missedRows > 0 || hasFewerKeysSinceStart(liveness, replicas, partition, node, verifiedMs))
+        return isRepairIdle(liveness, replicas) ? 'differs' : 'repairing'
+      return verifiedMs === neverMs ? 'unverified' : 'verified'
     }
     const copies = holders.map((node): AssessedCopy => {
       const own = known.filter(({ a, b }) => a === node || b === node)
       const verifiedMs = Math.max(neverMs, ...own.map(({ equalMs }) => equalMs))
-      return { node, verifiedMs, state: stateOf(node, own, verifiedMs) }
+      const copy = { node, verifiedMs, missedRows: missedRowsOf(node, own, known) }
+      return { ...copy, state: stateOf(copy, own) }
     })
     const answers = holders.flatMap((id) => liveness.member(id)?.answer ?? [])
     const live = answers.flatMap(({ keys }) => keys.live[partition] ?? [])
@@ -93,10 +104,17 @@ function addPairs(
   { id: a, ledger, repairs }: AnsweredMember,
   liveness: Liveness
 ): void {
-  for (const { peer: b, partitions, equalMs, differsMs } of ledger.peers) {
+  for (const { peer: b, partitions, equalMs, differsMs, missed } of ledger.peers) {
+    const missedIn = new Map(missed.map((writes) => [writes.partition, writes]))
     for (const [i, partition] of partitions.entries()) {
       const times = { equalMs: equalMs[i] ?? neverMs, differsMs: differsMs[i] ?? neverMs }
-      pairs[partition]?.push({ a, b, ...times, session: null })
+      pairs[partition]?.push({
+        a,
+        b,
+        ...times,
+        missed: missedIn.get(partition) ?? null,
+        session: null
+      })
     }
   }
   for (const { kind, sessions } of repairs) {
@@ -109,7 +127,15 @@ function addPairs(
         const session = { state, receiver, surplus }
         const pair = pairs[partition]?.find((each) => each.a === a && each.b === b)
         if (pair !== undefined) pair.session = session
-        else pairs[partition]?.push({ a, b, equalMs: neverMs, differsMs: neverMs, session })
+        else
+          pairs[partition]?.push({
+            a,
+            b,
+            equalMs: neverMs,
+            differsMs: neverMs,
+            missed: null,
+            session
+          })
       }
       for (const partition of differing)
         mark(partition, kind === 'dry run' ? 'differs' : 'repairing')
@@ -122,31 +148,50 @@ function keysIn(liveness: Liveness, node: string, partition: number): number {
   return liveness.member(node)?.answer?.keys.counts[partition] ?? 0
 }
 
-/**
- * Returns the state of a restarted replica that has fewer keys than another. It has missed writes, even if no session has shown that
- * yet. Returns null for any other replica.
- */
-function stateAfterRestart(
+/** Whether a replica has restarted and has fewer keys than another. It has then missed writes, even if no session has shown that yet. */
+function hasFewerKeysSinceStart(
   liveness: Liveness,
   replicas: readonly string[],
   partition: number,
   node: string,
   verifiedMs: number
-): CopyState | null {
+): boolean {
   const own = liveness.member(node)?.answer
   const keys = own?.keys.counts[partition]
-  if (!own || keys === undefined || !replicas.includes(node)) return null
+  if (!own || keys === undefined || !replicas.includes(node)) return false
   const isVerifiedSinceStart = verifiedMs >= own.facts.startedMs
-  if (isVerifiedSinceStart) return null
-  const answers = replicas
-    .map((id) => liveness.member(id)?.answer ?? null)
-    .filter((answer) => answer !== null)
-  if (answers.every((answer) => (answer.keys.counts[partition] ?? 0) <= keys)) return null
-  const isIdle = answers.every(
-    ({ facts, repairs }) =>
-      facts.repairState === 'paused' && repairs.every(({ kind }) => kind === 'dry run')
+  return !isVerifiedSinceStart && replicas.some((id) => keysIn(liveness, id, partition) > keys)
+}
+
+/** Whether none of the replicas that have answered repairs, or will do so by itself. */
+function isRepairIdle(liveness: Liveness, replicas: readonly string[]): boolean {
+  return replicas
+    .flatMap((id) => liveness.member(id)?.answer ?? [])
+    .every(
+      ({ facts, repairs }) =>
+        facts.repairState === 'paused' && repairs.every(({ kind }) => kind === 'dry run')
+    )
+}
+
+/**
+ * Counts the rows that a node lacks by the writes that it has missed without a hint. Their coordinator remembers them until its own
+ * next session, so they no longer count once the node has been equal with a third replica that did not miss them.
+ */
+function missedRowsOf(node: string, own: readonly ReplicaPair[], all: readonly ReplicaPair[]) {
+  const open = own.flatMap(({ a: coordinator, b, missed }) => {
+    if (b !== node || missed === null) return []
+    const hasWrites = (id: string) =>
+      id !== coordinator &&
+      !all.some((pair) => pair.a === coordinator && pair.b === id && pair.missed !== null)
+    const hasArrived = own.some(
+      ({ a, b, equalMs }) => equalMs > missed.atMs && hasWrites(a === node ? b : a)
+    )
+    return hasArrived ? [] : missed
+  })
+  return Math.max(
+    Math.min(1, open.length),
+    sumOf(open, ({ newRows }) => newRows)
   )
-  return isIdle ? 'differs' : 'repairing'
 }
 
 /**

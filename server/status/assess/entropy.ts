@@ -1,5 +1,5 @@
 import { idsOf, sumOf } from '../../../core/lists.ts'
-import { increaseCount } from '../../../core/maps.ts'
+import { getOrCreate } from '../../../core/maps.ts'
 import { compareByKey } from '../../../core/order.ts'
 import { secondsLeft } from '../../../core/recent-rate.ts'
 import { amount, roughDuration } from '../../../core/wording.ts'
@@ -8,7 +8,9 @@ import type { Finding, Overview } from '../schemas.ts'
 import type { PartitionState } from './copies.ts'
 import { finding } from './finding.ts'
 import type { Liveness } from './liveness.ts'
+import { lackingStates } from './replicas.ts'
 
+type Behind = Overview['nodes'][number]['behind']
 type Account = NodeFigures['entropy'][number]
 
 /** What one member lacks, and how fast that changes. */
@@ -18,13 +20,19 @@ export interface NodeBacklog {
   readonly regions: string[]
   /** The number of rows that it lacks. */
   readonly backlog: number
+  /** The number of partitions in which it is known to lack rows. */
+  readonly partitions: number
+  /** Whether a backlog of 0 means anything: the member and enough of its fellow replicas have reported their rows. */
+  readonly isKnown: boolean
   readonly divergingPerSecond: number
   readonly convergingPerSecond: number
   /** Whether it misses writes faster than it receives them. */
   readonly isGrowing: boolean
+  /** Whether its rows have only just begun to arrive. The first rates are far too low for an estimate. */
+  readonly isStarting: boolean
 }
 
-/** The margin for the noise of the two rates, as in the alert AnnealEntropyGrowing. */
+/** The margin for the noise of the two rates, as in the alert on members that fall behind. */
 const growthFactorMin = 1.1
 /** A smaller backlog of hints, in seconds of missed writes, is only on its way. */
 const backlogSecondsMin = 5
@@ -36,21 +44,13 @@ export function backlogsOf(
   states: readonly PartitionState[]
 ): NodeBacklog[] {
   const all = liveness.answered.flatMap(({ figures }) => figures.entropy)
-  const lacking = new Map<string, number>()
-  for (const [partition, { copies, keys }] of states.entries()) {
-    for (const { node, state } of copies) {
-      // The counts of equal replicas differ too, by writes in transit and by tombstones that are being collected.
-      if (state === 'verified' || state === 'unverified') continue
-      if (!ring.replicas(partition).includes(node)) continue
-      const ownKeys = liveness.member(node)?.answer?.keys.counts[partition] ?? keys
-      increaseCount(lacking, node, keys - ownKeys)
-    }
-  }
-  return liveness.members.map(({ id, region }) => {
+  const byCopies = gapsOf(ring, liveness, states)
+  return liveness.members.map(({ id, region, answer }) => {
     const accounts = all.filter(({ node }) => node === id)
     const { backlog, divergingPerSecond, convergingPerSecond } = totalsOf(accounts)
     // Hints and sessions know only a part of what a node lacks, and the numbers of keys show another part.
-    const left = Math.max(backlog, lacking.get(id) ?? 0)
+    const { rows = 0, missedRows = 0, partitions = 0, isKnown = true } = byCopies.get(id) ?? {}
+    const left = Math.max(backlog + missedRows, rows)
     // The rates of a node that has just started still describe the time in which it was down.
     const isGrowing =
       !liveness.hasJustStarted(id) &&
@@ -62,14 +62,68 @@ export function backlogsOf(
       id,
       regions: [region, source?.region ?? region].sort(),
       backlog: left,
+      partitions,
+      isKnown: isKnown && answer !== null,
       divergingPerSecond,
       convergingPerSecond,
-      isGrowing
+      isGrowing,
+      isStarting: accounts.every((one) => one.convergingPerSecond === 0 || one.isStarting === true)
     }
   })
 }
 
-function totalsOf(parts: readonly Omit<Account, 'node' | 'region' | 'lacksHints'>[]) {
+/**
+ * Adds up what the copies of each member lack. `rows` follows from the numbers of keys. `missedRows` takes its place for a member that
+ * has not reported any.
+ */
+function gapsOf(ring: ClusterView['ring'], liveness: Liveness, states: readonly PartitionState[]) {
+  const gaps = new Map<
+    string,
+    Record<'rows' | 'missedRows' | 'partitions', number> & { isKnown: boolean }
+  >()
+  const noGap = () => ({ rows: 0, missedRows: 0, partitions: 0, isKnown: true })
+  for (const [partition, { copies, keys }] of states.entries()) {
+    const replicas = ring.replicas(partition)
+    const keysOf = (id: string) => liveness.member(id)?.answer?.keys.counts[partition]
+    const counted = replicas.filter((id) => keysOf(id) !== undefined)
+    // A minority cannot know what the other replicas have taken.
+    const isKnown =
+      2 * counted.length > replicas.length &&
+      replicas.filter(liveness.isUp).length === counted.length
+    for (const { node, state, missedRows } of copies) {
+      if (!replicas.includes(node)) continue
+      const gap = getOrCreate(gaps, node, noGap)
+      const ownKeys = keysOf(node)
+      gap.isKnown &&= isKnown
+      if (lackingStates.includes(state) || missedRows > 0) gap.partitions++
+      // The counts of equal replicas differ too, by writes in transit and by tombstones that are being collected.
+      if (state === 'verified' || state === 'unverified') continue
+      // A missed overwrite changes no count, but a copy that differs lacks at least one row.
+      const least = state === 'differs' || state === 'repairing' ? Math.min(1, keys) : 0
+      if (ownKeys === undefined) gap.missedRows += missedRows
+      else gap.rows += Math.max(least, keys - ownKeys)
+    }
+  }
+  return gaps
+}
+
+/** Says how far a member is behind, for the status and the metrics. A figure that is not known is null, and never 0. */
+export function behindOf(node: NodeBacklog | undefined, isUp: boolean): Behind {
+  if (node === undefined || (node.backlog === 0 && !node.isKnown))
+    return { rows: null, partitions: null, etaSeconds: null }
+  const { backlog: rows, partitions } = node
+  if (rows === 0) return { rows, partitions, etaSeconds: 0 }
+  // Hints do not tell their partitions.
+  return {
+    rows,
+    partitions: partitions || null,
+    etaSeconds: isUp ? secondsToConverge([node]) : null
+  }
+}
+
+function totalsOf(
+  parts: readonly Pick<Account, 'backlog' | 'divergingPerSecond' | 'convergingPerSecond'>[]
+) {
   const sum = (field: keyof (typeof parts)[number]) =>
     Number(sumOf(parts, (part) => part[field]).toFixed(1))
   return {
@@ -79,13 +133,14 @@ function totalsOf(parts: readonly Omit<Account, 'node' | 'region' | 'lacksHints'
   }
 }
 
-/** Estimates when the nodes will have all their rows. Returns null if their backlog does not shrink, or they have none. */
+/** Estimates when the nodes will have all their rows. Returns null if their backlog does not shrink, has only begun to, or is 0. */
 export function secondsToConverge(nodes: readonly NodeBacklog[]): number | null {
   const tasks = nodes.map((node) => ({
     left: node.backlog,
     perSecond: Math.max(0, node.convergingPerSecond - node.divergingPerSecond)
   }))
-  if (nodes.some(({ isGrowing }) => isGrowing)) return null
+  const isMeasured = nodes.some(({ backlog, isStarting }) => backlog > 0 && !isStarting)
+  if (!isMeasured || nodes.some(({ isGrowing }) => isGrowing)) return null
   const seconds = secondsLeft(tasks) ?? 0
   return seconds > 0 ? Math.ceil(seconds) : null
 }
@@ -123,7 +178,7 @@ export function entropyOf(
       regions[0] === regions[1]
         ? ''
         : `. Each second, ${figures.divergingPerSecond} rows diverge and ${figures.convergingPerSecond} converge`
-    const summary = `${placeOf(regions)}the replicas are ${lag}behind, and ${outlook}${rates}`
+    const summary = `${placeOf(regions)}${liveness.namesThat(idsOf(nodes), 'is', 'are')} ${lag}behind, and ${outlook}${rates}`
     return { regions, ...figures, etaSeconds, summary }
   })
 }
@@ -132,21 +187,27 @@ export function entropyOf(
 function outlookOf(nodes: readonly NodeBacklog[], liveness: Liveness) {
   const absent = liveness.down.filter((id) => nodes.some((node) => node.id === id))
   if (absent.length > 0) {
-    return { etaSeconds: null, outlook: `are waiting for ${liveness.names(absent)} to come back` }
+    return {
+      etaSeconds: null,
+      outlook: `repair is waiting for ${liveness.names(absent)} to come back`
+    }
   }
   const etaSeconds = secondsToConverge(nodes)
   if (etaSeconds !== null) {
-    return { etaSeconds, outlook: `will be equal in ${roughDuration(etaSeconds)}` }
+    return { etaSeconds, outlook: `will have caught up in ${roughDuration(etaSeconds)}` }
   }
   const growth = sumOf(nodes, (node) =>
     node.isGrowing ? node.divergingPerSecond - node.convergingPerSecond : 0
   )
+  if (growth > 0)
+    return {
+      etaSeconds,
+      outlook: `the backlog grows by ${amount(Math.ceil(growth), 'row')} a second`
+    }
+  const hasBegun = nodes.some((node) => node.isStarting && node.convergingPerSecond > 0)
   return {
     etaSeconds,
-    outlook:
-      growth > 0
-        ? `the backlog grows by ${amount(Math.ceil(growth), 'row')} a second`
-        : 'the backlog is not shrinking'
+    outlook: hasBegun ? 'catching up has begun' : 'the backlog is not shrinking'
   }
 }
 

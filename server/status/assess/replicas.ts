@@ -13,7 +13,7 @@ import { reportedDifferenceReasons } from './reported.ts'
 /** Verification and hints are overdue after this many repair intervals, as in the alert AnnealRepairAge. */
 const overdueIntervals = 20
 /** The states of a copy that is known to lack rows. */
-const lacking: readonly CopyState[] = ['differs', 'repairing', 'copied']
+export const lackingStates: readonly CopyState[] = ['differs', 'repairing', 'copied']
 
 interface ReplicaAssessment {
   readonly replicas: Overview['replicas']
@@ -43,7 +43,7 @@ export function assessReplicas(
   liveness: Liveness,
   states: readonly PartitionState[]
 ): ReplicaAssessment {
-  const differences = differencesOf(view, states, lacking)
+  const differences = differencesOf(view, states, lackingStates)
   const hints = hintsByTarget(liveness).filter(
     ({ target }) => liveness.member(target) !== undefined
   )
@@ -113,7 +113,7 @@ export function lackingIn(map: PartitionMap): (id: string, partition: number) =>
   return (id, partition) => {
     const node = byId.get(id)
     const state = node?.states[node.partitions.indexOf(partition)]
-    return state !== undefined && lacking.includes(state)
+    return state !== undefined && lackingStates.includes(state)
   }
 }
 

@@ -54,7 +54,12 @@ export class OwnRepairs {
       differsMs: group
         .slice(0, group.findLastIndex(({ entry }) => entry.last === 'differs') + 1)
         .map(({ entry }) => (entry.last === 'differs' ? (entry.lastDiffersMs ?? 0) : 0)),
-      reason: group.find(({ entry }) => entry.last === 'differs')?.entry.reason ?? ''
+      reason: group.find(({ entry }) => entry.last === 'differs')?.entry.reason ?? '',
+      missed: Array.from(this.#service.ledger.missedBy(peer), ([partition, { atMs, newRows }]) => ({
+        partition,
+        atMs,
+        newRows
+      }))
     }))
   }
 

@@ -50,9 +50,10 @@ export class StatusExchange {
     this.#options = options
   }
 
-  /** Resolves with the answers by peer, or with null for a peer that has given none. Never rejects. */
-  async askAll(peers: readonly string[]): Promise<Answers> {
-    for (const id of new Set(this.#known.keys()).difference(new Set(peers))) this.#known.delete(id)
+  /** Asks those of the `wanted` peers that are `up`. Resolves with their answers, or with null for a peer that has given none. Never rejects. */
+  async ask(wanted: readonly string[], up: readonly string[]): Promise<Answers> {
+    for (const id of new Set(this.#known.keys()).difference(new Set(up))) this.#known.delete(id)
+    const peers = up.filter((id) => wanted.includes(id))
     return new Map(await Promise.all(peers.map(async (id) => [id, await this.#ask(id)] as const)))
   }
 

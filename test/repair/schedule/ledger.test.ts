@@ -70,11 +70,11 @@ describe('the ledger', () => {
   it('knows of a missed write until an equal session that started after it', () => {
     const ledger = new Ledger(memory(), log)
     const since = ledger.lastMark
-    ledger.noteMissed(1, 'n2')
+    for (const atMs of [1, 2]) ledger.noteMissed(1, 'n2', { atMs, newRows: 1 })
     ledger.record('n2', equal(1), { since, nowMs: 1 })
-    assert.deepEqual([ledger.hasMissed('n2'), ledger.hasMissed('n3')], [true, false])
+    assert.deepEqual([ledger.missedBy('n2').get(1)?.newRows, ledger.missedBy('n3').size], [2, 0])
     ledger.record('n2', equal(1), { since: ledger.lastMark, nowMs: 2 })
-    assert.equal(ledger.hasMissed('n2'), false)
+    assert.equal(ledger.missedBy('n2').size, 0)
   })
 
   it('sums the counters and does not count a busy partition as compared', () => {

@@ -5,7 +5,6 @@ import { SessionTotals } from '../../../repair/schedule/session-totals.ts'
 
 test('the totals of a node do not fall when a member leaves', () => {
   const totals = new SessionTotals({
-    keysIn: () => 0,
     outgoing: { inFlight: [] },
     incoming: { inProgress: [] }
   })

@@ -62,21 +62,28 @@ test('the backlog is described with its trend', () => {
     overviewOf({ figures }, {}, {}).entropy[0]?.summary
   assert.equal(
     summaryOf(behind(1, 32.1, 32)),
-    'the replicas are at least 1 row behind, and the backlog is not shrinking'
+    'n3 is at least 1 row behind, and the backlog is not shrinking'
   )
   assert.equal(
     summaryOf(behind(800, 52, 32)),
-    'the replicas are at least 800 rows behind, and the backlog grows by 20 rows a second'
+    'n3 is at least 800 rows behind, and the backlog grows by 20 rows a second'
   )
   assert.equal(
     summaryOf(behind(800, 0, 40)),
-    'the replicas are at least 800 rows behind, and will be equal in 20 s'
+    'n3 is at least 800 rows behind, and will have caught up in 20 s'
   )
 })
 
 test('a dry run is no reason why a difference stays', () => {
   const found = (reason: string) => {
-    const peer = { peer: 'n1', partitions: [0], equalMs: [0], differsMs: [Date.now()], reason }
+    const peer = {
+      peer: 'n1',
+      partitions: [0],
+      equalMs: [0],
+      differsMs: [Date.now()],
+      missed: [],
+      reason
+    }
     return overviewOf({}, { answer: { ledger: { peers: [peer] } } }).findings[0]?.text ?? ''
   }
   assert.match(found('a dry run ships nothing'), /no repair is working on$/)
@@ -95,7 +102,7 @@ test('a backlog has no trend and no end while a member is down', () => {
     const [entropy] = overviewOf({ figures }, {}, { isDown: true }).entropy
     assert.equal(
       entropy?.summary,
-      'the replicas are at least 40 rows behind, and are waiting for n3 to come back'
+      'n3 is at least 40 rows behind, and repair is waiting for n3 to come back'
     )
     assert.equal(entropy?.etaSeconds, null)
   }

@@ -74,7 +74,7 @@ export function fakeView(
       peers: ring.memberIds
         .filter((peer) => peer !== id && ring.memberIds.includes(id))
         .map((peer) => ({
-          ...{ peer, partitions: [0, 1, 2, 3], differsMs: [0, 0, 0, 0], reason: '' },
+          ...{ peer, partitions: [0, 1, 2, 3], differsMs: [0, 0, 0, 0], reason: '', missed: [] },
           equalMs: Array(4).fill(verifiedSeconds === null ? 0 : nowMs - verifiedSeconds * 1000)
         }))
     },

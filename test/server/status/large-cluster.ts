@@ -63,6 +63,8 @@ export function largeCluster(size: number, down: readonly string[] = []) {
       const service = new OverviewService({
         ...ports,
         history: new History({ ...ports, table: memoryTable(), spread() {} }),
+        witnesses: () => [],
+        isPartnerInDoubt: () => false,
         others: () => ring.memberIds.filter((id) => id !== selfId),
         measure: async () => {},
         status: () => ({
@@ -92,7 +94,7 @@ function statusOf(
   const peers = ring.memberIds.flatMap((peer) => {
     const shared = all.filter((p) => peer !== id && ring.holds(p, id) && ring.holds(p, peer))
     const times = { equalMs: shared.map((p) => nowMs - p * 1000), differsMs: shared.map(() => 0) }
-    return shared.length === 0 ? [] : { peer, partitions: shared, ...times, reason: '' }
+    return shared.length === 0 ? [] : { peer, partitions: shared, ...times, reason: '', missed: [] }
   })
   const counts = all.map((partition) => (ring.holds(partition, id) ? 40_000 : 0))
   const facts = { ...model.facts, epoch: ring.epoch, down }

@@ -251,7 +251,8 @@ test('nonsense from a peer does not break the overview', () => {
     partitions: [0, 1, 2, 3, 99_999],
     equalMs: nonsense,
     differsMs: nonsense,
-    reason: ''
+    reason: '',
+    missed: []
   }
   const repair = {
     ...{ id: '', kind: 'x'.repeat(9999), peers: [], startedMs: 1e300, progress: 7, reason: '' },
