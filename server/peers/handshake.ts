@@ -40,6 +40,8 @@ export const spokenVersions = { protocolVersion: 18, featureLevelMax: latestFeat
 export const handshakeTimeoutMs = 5000
 export const unknownProtocol =
   'the peer does not speak this protocol: it is no Anneal node, or runs release 0.3.0 or earlier'
+const cannotShare = (peer: string, release: string, self: string) =>
+  `${peer} runs release ${release}, which cannot share a cluster with ${self}: upgrade all nodes to each release in turn. Or stop all nodes, and start them with the newest release`
 const nonceBytes = 16
 const seedsMax = 16
 const detailCharsMax = 500
@@ -247,7 +249,6 @@ function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
     featureLevelMin: oldestFeatureLevel,
     seeds,
     nonce,
-    bindsProof: true,
     secretDigests: acceptedKeys(keys).map(({ greeting }) => greeting(nonce))
   })
 }
@@ -289,27 +290,15 @@ function refuseMismatch(
   const lower = peer.featureLevelMax < self.featureLevelMax ? peer : self
   const problem = featureLevelProblem(`node ${lower.nodeId}`, lower.featureLevelMax, level)
   if (problem !== null) return refuse('feature_level', problem)
-  if (level < oldestFeatureLevel && isHeldAtOldLevel(peer)) {
-    const both = `node ${peer.nodeId} of release ${peer.release} is at feature level ${level}, and node ${self.nodeId} needs level ${oldestFeatureLevel}`
-    return refuse(
-      'feature_level',
-      `${both}: run release 0.6.0 on all nodes, without cluster.maxFeatureLevel, until \`anneal status --all\` shows level 2. Or stop all nodes, and start them with the release of ${self.nodeId}`
-    )
+  if (peer.featureLevelMin < oldestFeatureLevel) {
+    const detail = cannotShare(`node ${peer.nodeId}`, peer.release, `node ${self.nodeId}`)
+    return refuse('feature_level', detail)
   }
   return peer.nodeId === self.nodeId ? sameId(self.nodeId) : null
 }
 
 function describeVersion({ nodeId, release, protocolVersion }: Greeting): string {
   return `node ${nodeId} of release ${release} speaks version ${protocolVersion} of the peer protocol`
-}
-
-/**
- * Whether a peer that knows of no higher level may serve beside nodes that cannot read what this program writes. An empty
- * node serves no one yet. A peer of this release has only opened an old directory, and waits for the level to rise.
- */
-function isHeldAtOldLevel({ clusterId, featureLevelMin, featureLevelMax }: Greeting): boolean {
-  if (featureLevelMax < oldestFeatureLevel) return true
-  return clusterId !== '' && featureLevelMin < oldestFeatureLevel
 }
 
 function prove(
@@ -353,7 +342,11 @@ function unexpected(step: HandshakeStep | null): HandshakeOutcome {
   if (step === null) return refuse('malformed', unknownProtocol)
   if (step.case !== 'refused') return refuse('malformed', `handshake: ${step.case} is out of order`)
   const code = refusalCodes.find((known) => known === step.value.code) ?? 'malformed'
-  return { kind: 'refused', code, detail: step.value.detail.slice(0, detailCharsMax), send: null }
+  // Release 0.6.0 refuses this node before it has named itself, and its reason would not help an operator.
+  const detail = step.value.detail.includes('does not bind its proof')
+    ? cannotShare('the peer', '0.6.0', 'this node')
+    : step.value.detail.slice(0, detailCharsMax)
+  return { kind: 'refused', code, detail, send: null }
 }
 
 function refuse(code: RefusalCode, detail: string): Refusal {

@@ -11,7 +11,7 @@ import { makeDirectory } from '../../storage/leveldb/level.ts'
  * `test/processes/upgrade/stored-forms.test.ts` checks that. Format 1 had no format file.
  */
 export const directoryFormat = 12
-/** The format of the last release. A directory keeps it while its node may go back to that release. */
+/** The format of the last release that lacks `latestFeatureLevel`. A directory keeps it while its node may go back to that release. */
 const lastReleaseFormat = 11
 /** The format of releases 0.3.0 and 0.4.0. This release reads all forms from this one on. */
 const oldestFormat = 8
@@ -22,7 +22,7 @@ const formatFiles = ['format', 'format.copy']
 const databasePattern = /^db(\.|$)/
 
 /**
- * Checks the format of a data directory, and raises an earlier one to that of the last release. This must precede every other use
+ * Checks the format of a data directory, and raises an earlier one to `lastReleaseFormat`. This must precede every other use
  * of the directory, because opening LevelDB rewrites its files.
  *
  * Errors: `internal` if the directory has a format that this release cannot read or a feature level above `levelMax`, or cannot be read or created.

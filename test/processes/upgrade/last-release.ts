@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../../deploy/release/manifest.ts'
 
 /** The present code must be able to share a cluster with this release. It changes only when the work on a new release begins. */
-export const lastRelease = { name: '0.6.0', commit: '59a15a866046a7ffe32a56020aa5bcf653407fb9' }
+export const lastRelease = { name: '0.7.0', commit: '3c487b3db1a1607b03c997a66e2912725c4e5e21' }
 
 /** The releases that cannot share a cluster with this one, and what a node of this one says about their nodes. */
 export const earlierReleases = [
@@ -22,7 +22,12 @@ export const earlierReleases = [
   {
     name: '0.5.0',
     commit: 'cc35227f030f99c405bc69205b9871c382970140',
-    reason: /is at feature level 1, .* needs level 2: run release 0\.6\.0 on all nodes/
+    reason: /runs release 0\.5\.0, which cannot share a cluster .* each release in turn/
+  },
+  {
+    name: '0.6.0',
+    commit: '59a15a866046a7ffe32a56020aa5bcf653407fb9',
+    reason: /runs release 0\.6\.0, which cannot share a cluster .* each release in turn/
   }
 ]
 

@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { AnnealClient } from '../../../client/index.ts'
+import { latestFeatureLevel, oldestFeatureLevel } from '../../../core/feature-level.ts'
 import { temporaryTarget } from '../../backup/backed-up-cluster.ts'
 import { ClusterProcess } from '../harness/cluster-process.ts'
 import { program } from '../harness/program.ts'
 import type { ServerProcess } from '../harness/server-process.ts'
-import { nodeIn, runBackup, writeContent } from './fixture.ts'
+import { clientOf, nodeIn, runBackup, writeContent } from './fixture.ts'
 import { buildRelease, earlierReleases, lacksReleases, lastRelease } from './last-release.ts'
 import { buildNextRelease } from './next-release.ts'
 import {
@@ -17,9 +18,10 @@ import {
   Writer
 } from './upgrade-load.ts'
 
-async function start(t: TestContext, oldProgram: string): Promise<ClusterProcess> {
+async function start(t: TestContext, oldProgram: string, env = {}): Promise<ClusterProcess> {
   const cluster = await ClusterProcess.start({
     program: oldProgram,
+    env,
     // A busy machine must not pause repair.
     set: ['repair.latencyTargetMs=60000']
   })
@@ -34,9 +36,7 @@ function writersOf(cluster: ClusterProcess): Writer[] {
   )
 }
 
-test('a cluster is upgraded to the next release under load, and loses nothing', async (t) => {
-  const newProgram = await buildNextRelease(temporaryTarget(t))
-  const cluster = await start(t, program)
+async function upgradeUnderLoad(cluster: ClusterProcess, newProgram: string): Promise<void> {
   const writers = writersOf(cluster)
   for (const node of cluster.nodes) {
     await underLoad(writers, async (progressed) => {
@@ -52,14 +52,37 @@ test('a cluster is upgraded to the next release under load, and loses nothing', 
     await assertRepairs(node)
   }
   await assertNothingLost(cluster, writers)
+}
+
+test('a cluster is upgraded to the next release under load, and loses nothing', async (t) => {
+  const newProgram = await buildNextRelease(temporaryTarget(t))
+  await upgradeUnderLoad(await start(t, program), newProgram)
 })
 
 const skip = lacksReleases()
 
+const isAtLevel = async (node: ServerProcess, level: number) =>
+  (await clientOf(node).status()).overview?.featureLevel === level
+
+test(`a cluster of ${lastRelease.name} at level ${oldestFeatureLevel} is upgraded under load, and its level rises`, {
+  skip
+}, async (t) => {
+  const env = { ANNEAL_CLUSTER__MAX_FEATURE_LEVEL: `${oldestFeatureLevel}` }
+  const cluster = await start(t, await buildRelease(lastRelease.commit, temporaryTarget(t)), env)
+  assert.ok(await isAtLevel(cluster.node(1), oldestFeatureLevel))
+  // The nodes that have not been restarted still hold the level.
+  env.ANNEAL_CLUSTER__MAX_FEATURE_LEVEL = `${latestFeatureLevel}`
+  await upgradeUnderLoad(cluster, program)
+  for (const node of cluster.nodes)
+    await node.until('at the new level', () => isAtLevel(node, latestFeatureLevel))
+})
+
 test('a node that meets a cluster held at level 1 leaves it there, and its advice works', {
   skip
 }, async (t) => {
-  const oldProgram = await buildRelease(lastRelease.commit, temporaryTarget(t))
+  const { commit, reason } = earlierReleases.find(({ name }) => name === '0.6.0') ?? assert.fail()
+  const oldProgram = await buildRelease(commit, temporaryTarget(t))
+  const lastProgram = await buildRelease(lastRelease.commit, temporaryTarget(t))
   const env = { ANNEAL_CLUSTER__MAX_FEATURE_LEVEL: '1' }
   const cluster = await ClusterProcess.start({ program: oldProgram, spares: 1, env })
   env.ANNEAL_CLUSTER__MAX_FEATURE_LEVEL = '2'
@@ -67,7 +90,6 @@ test('a node that meets a cluster held at level 1 leaves it there, and its advic
   await createBuckets(cluster)
   const [n1, n2, n3] = [cluster.node(1), cluster.node(2), cluster.node(3)]
   const client = new AnnealClient({ nodes: [n1.url], ringAware: false })
-  const levelIs = async (level: number) => (await client.status()).overview?.featureLevel === level
   const restart = async (node: ServerProcess, next: string) => {
     assert.equal(await node.end('SIGTERM'), 0, node.lastLines())
     node.program = next
@@ -77,9 +99,9 @@ test('a node that meets a cluster held at level 1 leaves it there, and its advic
   assert.equal(await n3.end('SIGTERM'), 0, n3.lastLines())
   n3.program = program
   n3.spawn()
-  assert.match(JSON.stringify(await n3.logged(/peer refused/)), /run release 0\.6\.0 on all nodes/)
+  assert.match(JSON.stringify(await n3.logged(/peer refused/)), reason)
   await client.put('consistent', 'k', 'v')
-  assert.ok(await levelIs(1))
+  assert.ok(await isAtLevel(n1, 1))
   const n4 = cluster.add()
   n4.program = program
   n4.spawn()
@@ -89,11 +111,12 @@ test('a node that meets a cluster held at level 1 leaves it there, and its advic
   )
   for (const node of [n3, n4]) {
     const checks = await (await fetch(`${node.url}/readyz`)).text()
-    assert.match(checks, /run release 0\.6\.0 on all nodes.*not ready/s)
+    assert.match(checks, RegExp(`${reason.source}.*not ready`, 's'))
   }
 
   for (const node of [n4, n3, n1]) await restart(node, oldProgram)
-  await n1.until('at level 2', () => levelIs(2))
+  await n1.until('at level 2', () => isAtLevel(n1, 2))
+  for (const node of [n1, n2, n3, n4]) await restart(node, lastProgram)
   await restart(n3, program)
   await assertRepairs(n3)
 })
@@ -144,9 +167,10 @@ for (const { name, commit, reason } of earlierReleases) {
       node.program = oldProgram
       await assert.rejects(
         node.start(),
-        /has format \d+, and this release reads|follows only level 1/
+        /has format \d+, and this release reads|follows only level [12]/
       )
-      if (name === '0.5.0') return
+      // These two releases have the present format of backups.
+      if (name === '0.5.0' || name === '0.6.0') return
       empty.program = oldProgram
       await empty.start()
       await assert.rejects(runBackup(empty, 'restore', target), /a release with another format/)

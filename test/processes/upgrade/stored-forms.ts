@@ -111,7 +111,7 @@ export function recordedLines(): string[] {
 }
 
 export const advice = `If a directory or a backup can now hold bytes, a row or a file that it could not hold before, even an optional field or a flag:
-1. Raise directoryFormat in server/process/directory-format.ts above lastReleaseFormat, so that older releases refuse the directory.
+1. Raise directoryFormat in server/process/directory-format.ts above that of the last release, which becomes lastReleaseFormat, so that older releases refuse the directory.
 2. Raise backupFormat in backup/format/manifest.ts too, if a backup can hold the new form. It holds objects as rows do.
 3. Keep reading the old form. Write the new one only at latestFeatureLevel, because until then a node may go back to the last release.
 4. Say in CHANGELOG.md that the last release cannot read it, and run: npx node test/processes/upgrade/stored-forms.ts

@@ -91,7 +91,7 @@ describe('nodes of different releases', () => {
     )
   })
 
-  test('refuse a running cluster of an earlier release below level 2, and say what to do', () => {
+  test('refuse a node of a release before 0.7.0, and say what to do', () => {
     const id = '1'.repeat(32)
     const outcomeWith = (own: OwnCluster, greeting: Partial<Greeting>) => {
       const dialer = new DialerHandshake(node('old', 1, spokenVersions))
@@ -100,16 +100,23 @@ describe('nodes of different releases', () => {
       const outcome = acceptor.receive(dialer.start())
       return outcome.kind === 'refused' ? outcome.detail : outcome.kind
     }
-    const advice = /node old .* is at feature level 1, .* run release 0\.6\.0 on all nodes/
-    for (const own of [ownCluster(id), ownCluster(null)]) {
+    const advice = /node old runs release 0\.1\.0, .* upgrade all nodes to each release in turn/
+    for (const own of [ownCluster(id), ownCluster(null), { ...ownCluster(id), featureLevel: 2 }]) {
       assert.match(outcomeWith(own, { clusterId: id }), advice)
-      assert.match(outcomeWith(own, { featureLevelMax: 1 }), advice)
-      assert.equal(outcomeWith(own, {}), 'continue', 'an empty node')
-      assert.equal(outcomeWith(own, { clusterId: id, featureLevel: 2 }), 'continue')
+      assert.match(outcomeWith(own, { clusterId: id, featureLevel: 2 }), advice)
+      assert.match(outcomeWith(own, {}), advice, 'an empty node')
       assert.equal(outcomeWith(own, { clusterId: id, featureLevelMin: 2 }), 'continue')
     }
-    const risen = { ...ownCluster(id), featureLevel: 2 }
-    assert.equal(outcomeWith(risen, { clusterId: id }), 'continue', 'it has missed the rise')
+  })
+
+  test('say the same if 0.6.0 is the first to refuse', () => {
+    const detail =
+      'node new does not bind its proof to the connection, which only feature level 1 allows: run the release of the other members'
+    const outcome = new DialerHandshake(node('new', 2, spokenVersions)).receive(
+      encodeHandshake({ case: 'refused', value: { code: 'feature_level', detail } })
+    )
+    assert.ok(outcome.kind === 'refused')
+    assert.match(outcome.detail, /runs release 0\.6\.0, .* each release in turn/)
   })
 
   test('that refuse each other say which of them has to be upgraded', () => {

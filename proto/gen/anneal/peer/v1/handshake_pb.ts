@@ -63,7 +63,8 @@ export const HandshakeSchema: GenMessage<Handshake> = /*@__PURE__*/
 
 /**
  * Each side proves that it knows the secret by a hash over both encoded Hellos. New fields must therefore have higher
- * numbers, and no field may be removed.
+ * numbers, and no field may be removed. Both proofs also cover the channel binding of TLS (RFC 9266), which is empty
+ * without TLS.
  *
  * @generated from message anneal.peer.v1.Hello
  */
@@ -169,8 +170,7 @@ export type Hello = Message<"anneal.peer.v1.Hello"> & {
   secretDigests: Uint8Array[];
 
   /**
-   * For 0.6.0 peers: always true, because they refuse a sender without it. Both proofs cover the channel binding of TLS
-   * (RFC 9266), which is empty without TLS.
+   * No node reads this, and only 0.6.0 and 0.7.0 send it. Without the field, their Hello would be encoded in another order.
    *
    * @generated from field: bool binds_proof = 61;
    */
@@ -184,7 +184,8 @@ export type Hello = Message<"anneal.peer.v1.Hello"> & {
   dialedAddress: string;
 
   /**
-   * The level whose forms the sender writes even if its cluster has not reached it. 0.6.0 sends none.
+   * The level whose forms the sender writes even if its cluster has not reached it. Releases before 0.7.0 send none, and
+   * are refused.
    *
    * @generated from field: uint32 feature_level_min = 63;
    */
