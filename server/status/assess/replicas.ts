@@ -175,7 +175,12 @@ function unrepairedFindings(
   const reasons = liveness.answered.flatMap(reportedDifferenceReasons)
   const reason = reasons.find((each) => each !== foundByDryRun)
   const text = `${liveness.namesThat(nodes, 'differs', 'differ')} from the other replicas in ${amount(partitions, 'partition')} that no repair is working on${reason === undefined ? '' : ` (${reason})`}`
-  return [finding('problem', 'differences', text, 'run `anneal repair --all`')]
+  const full = nodes.filter((id) => liveness.full.includes(id))
+  const advice =
+    full.length > 0
+      ? `free or add disk space on ${liveness.names(full)}. Repair then resumes by itself`
+      : 'run `anneal repair --all`'
+  return [finding('problem', 'differences', text, advice)]
 }
 
 function overdueMsOf({ answered }: Liveness): number {

@@ -74,6 +74,15 @@ test('the backlog is described with its trend', () => {
   )
 })
 
+test('a replica that differs because its disk is full is not advised to repair', () => {
+  const peer = { peer: 'n3', partitions: [0], equalMs: [0], differsMs: [Date.now()] }
+  const ledger = { peers: [{ ...peer, missed: [], reason: 'a row was refused' }] }
+  const full = { facts: { diskRefusal: 'the disk of n3 is full' }, verifiedSeconds: null }
+  const { findings } = overviewOf({ answer: { ledger } }, {}, full)
+  const { advice } = findings.find(({ kind }) => kind === 'differences') ?? {}
+  assert.match(advice ?? '', /^free or add disk space on n3/)
+})
+
 test('a dry run is no reason why a difference stays', () => {
   const found = (reason: string) => {
     const peer = {
