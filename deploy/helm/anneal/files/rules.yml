@@ -10,28 +10,8 @@ groups:
           up * on (cluster, namespace, job, pod, instance) group_left (host, node)
           topk by (cluster, namespace, job, pod, instance) (1, 0 * last_over_time(anneal_cluster_members[1d]) + 1)
           or on (cluster, namespace, job, pod, instance) (up{job="anneal"} or up{pod!="", instance=~".+:8801"})
-      - record: anneal:requests:rate5m
-        expr: sum by (cluster, namespace, job, pod, instance, operation) (rate(anneal_http_responses_total[5m]))
-      - record: anneal:request_duration_seconds:p50
-        expr: histogram_quantile(0.5, sum by (cluster, namespace, job, pod, instance, operation, le) (rate(anneal_http_request_duration_seconds_bucket[5m])))
-      - record: anneal:request_duration_seconds:p99
-        expr: histogram_quantile(0.99, sum by (cluster, namespace, job, pod, instance, operation, le) (rate(anneal_http_request_duration_seconds_bucket[5m])))
       - record: anneal:quorum_failures:rate5m
         expr: sum by (cluster, namespace, job, pod, instance, host, node) (rate(anneal_http_problems_total{code=~"quorum_unavailable|timeout"}[5m]))
-      # Longest time since a partition was verified equal with a peer; +Inf if one never was.
-      - record: anneal:repair_age_seconds:max
-        expr: max by (cluster, namespace, job, pod, instance) (anneal_repair_oldest_equal_age_seconds)
-      - record: anneal:repair_differences:rate5m
-        expr: sum by (cluster, namespace, job, pod, instance) (rate(anneal_repair_differences_total[5m]))
-      - record: anneal:repair_rows:rate5m
-        expr: sum by (cluster, namespace, job, pod, instance) (rate(anneal_repair_rows_sent_total[5m]) + rate(anneal_repair_rows_received_total[5m]))
-      # The time until the known backlog between two regions is gone, at the present rates. Absent while it does not shrink.
-      - record: anneal:entropy_eta_seconds
-        expr: >-
-          sum by (cluster, namespace, job, from_region, to_region) (anneal_entropy_backlog_rows)
-          / (sum by (cluster, namespace, job, from_region, to_region) (rate(anneal_entropy_converged_rows_total[2m]) - rate(anneal_entropy_diverged_rows_total[2m])) > 0)
-      - record: anneal:disk_free:ratio
-        expr: anneal_disk_free_bytes / anneal_disk_size_bytes
 
   - name: anneal-slow-members
     interval: 5s
