@@ -42,13 +42,13 @@ const table = {
   restart: { states: [[45, 'n3 is down'], calm], alerts: [] },
   clone: {
     states: [[15 * minutes, 'n3 is down'], [45, 'n3 is down'], calm],
-    alerts: ['warning AnnealEntropyGrowing', 'warning AnnealPeerDown n3']
+    alerts: ['warning AnnealFallingBehind', 'warning AnnealPeerDown n3']
   },
   kill: {
     states: [[45 * minutes, 'n3 is down'], calm],
     alerts: [
       'critical AnnealNodeDown n3',
-      'warning AnnealEntropyGrowing',
+      'warning AnnealFallingBehind',
       'warning AnnealPeerDown n3'
     ]
   },
@@ -56,7 +56,7 @@ const table = {
     states: [[45 * minutes, 'n3 is down'], calm],
     alerts: [
       'critical AnnealQuorumFailures n3',
-      'warning AnnealEntropyGrowing',
+      'warning AnnealFallingBehind',
       'warning AnnealPeerDown n3'
     ]
   },

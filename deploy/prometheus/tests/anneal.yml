@@ -130,13 +130,13 @@ tests:
         values: '0+600x60'
     alert_rule_test:
       - eval_time: 30m
-        alertname: AnnealEntropyGrowing
+        alertname: AnnealFallingBehind
         exp_alerts:
           - exp_labels: { severity: warning, job: anneal, from_region: eu, to_region: us }
             exp_annotations:
               summary: 'replicas in us miss more writes than repair delivers'
               description: '10.00 copies of rows go missing per second.'
-              runbook: docs/how-to/alerts.md#annealentropygrowing
+              runbook: docs/how-to/alerts.md#annealfallingbehind
 
   - interval: 1m
     input_series:

@@ -202,7 +202,7 @@ groups:
           description: 'Last verified {{ $value | humanizeDuration }} ago. Its tombstones cannot be collected until it is verified again.'
           runbook: docs/how-to/alerts.md#annealrepairage
 
-      - alert: AnnealEntropyGrowing
+      - alert: AnnealFallingBehind
         expr: >-
           sum by (cluster, namespace, job, from_region, to_region) (rate(anneal_entropy_diverged_rows_total[5m]))
           > 1.1 * sum by (cluster, namespace, job, from_region, to_region) (rate(anneal_entropy_converged_rows_total[5m]))
@@ -212,7 +212,7 @@ groups:
         annotations:
           summary: 'replicas in {{ or $labels.to_region "the cluster" }} miss more writes than repair delivers'
           description: '{{ $value | printf "%.2f" }} copies of rows go missing per second.'
-          runbook: docs/how-to/alerts.md#annealentropygrowing
+          runbook: docs/how-to/alerts.md#annealfallingbehind
 
       - alert: AnnealBucketNearlyFull
         expr: max by (cluster, namespace, job, bucket) (anneal_bucket_quota_used_ratio) >= 0.9
