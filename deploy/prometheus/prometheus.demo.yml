@@ -1,7 +1,7 @@
 # Scrapes the three nodes of `npm start`. How to use it: docs/how-to/monitor.md
 global:
   scrape_interval: 5s
-  evaluation_interval: 15s
+  evaluation_interval: 5s
 
 rule_files:
   - rules/*.yml

@@ -1,7 +1,7 @@
 # Scrapes the nodes of docker-compose.yml by their service names.
 global:
   scrape_interval: 5s
-  evaluation_interval: 15s
+  evaluation_interval: 5s
 
 rule_files:
   - rules/*.yml

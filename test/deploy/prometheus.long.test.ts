@@ -91,6 +91,7 @@ describe('rules and dashboards', () => {
       ['check', 'config', '--syntax-only', join(root, 'deploy/prometheus/prometheus.secure.yml')],
       ['check', 'rules', rulesPath],
       ['test', 'rules', join(root, 'deploy/prometheus/tests/anneal.yml')],
+      ['test', 'rules', join(root, 'deploy/prometheus/tests/behind.yml')],
       ['test', 'rules', join(root, 'deploy/prometheus/tests/kubernetes.yml')],
       ['test', 'rules', join(root, 'deploy/prometheus/tests/partitions.yml')],
       ['test', 'rules', join(root, 'deploy/prometheus/tests/slow-members.yml')]
