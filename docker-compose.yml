@@ -58,6 +58,8 @@ x-environment: &environment
   ANNEAL_HINTS__ENABLED: ${HINTS:-true}
   ANNEAL_LIMITS__MAX_CONNECTIONS: '10000'
   ANNEAL_REDIS__LISTEN: 0.0.0.0:6379
+  # The bytes per second that repair may use on each node. REPAIR_RATE=1KiB makes a small repair slow enough to watch.
+  ANNEAL_REPAIR__MAX_BYTES_PER_SECOND: ${REPAIR_RATE:-1GiB}
   ANNEAL_SEEDS: n1:9801,n2:9801,n3:9801,n4:9801,n5:9801
 
 # n1 to n5 have no zones. Each of three zones would hold a full copy, so a node alone in its zone would hold twice as much.

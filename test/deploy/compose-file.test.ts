@@ -77,6 +77,14 @@ test('HINTS=false turns off hinted handoff on every node', () => {
   }
 })
 
+test('REPAIR_RATE limits repair on every node, which otherwise has the default limit', () => {
+  const rateOf = ({ repair }: Config) => repair.maxBytesPerSecond
+  for (const name of nodeNames) {
+    assert.equal(rateOf(configOf(name)), rateOf(configOf('eu1')))
+    assert.equal(rateOf(configOf(name, { REPAIR_RATE: '1KiB' })), 1024)
+  }
+})
+
 test('extra nodes start on demand, can be scaled and join by themselves', () => {
   const extra = services.at('extra')
   assert.deepEqual(extra.at('profiles').texts, ['extra'])
