@@ -5,6 +5,7 @@ import { spawnSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { test } from 'node:test'
 import { isDeepStrictEqual } from 'node:util'
+import { version } from '../../deploy/release/manifest.ts'
 import { temporaryTarget } from '../backup/backed-up-cluster.ts'
 import { clientOf, smallTables, startClone, wipe, writeLarge } from '../cli/clone/clone-run.ts'
 import { ClusterProcess } from '../processes/harness/cluster-process.ts'
@@ -22,19 +23,18 @@ const noMajority = 'consistent keys have no quorum in 8 partitions (0, 1, 2, 3, 
 type State = readonly [seconds: number, ...findings: string[]]
 
 const calm: State = [15 * minutes]
-const mixed = 'the members run mixed versions: OLD, NEW'
+/** The program keeps the version number of the last release until the next one is made. */
+const mixed = version === lastRelease.name ? [] : ['the members run mixed versions: OLD, NEW']
 const outgrown =
   'cluster.expectedNodes of n1, n2, n3 and n4 is too low for 4 hosts: if as many hosts as it expects lose their disks, they can bootstrap a second cluster'
-const heldBy = (nodes: string) =>
-  `the feature level stays at 2 because of ${nodes}, so nodes can still go back to the old release`
 
 const table = {
   upgrade: {
     states: [
       [45, 'n3 is down'],
-      [minutes, mixed, heldBy('n1 and n2')],
-      [45, 'n2 is down', mixed, heldBy('n1 and n2')],
-      [minutes, mixed, heldBy('n1')],
+      [minutes, ...mixed],
+      [45, 'n2 is down', ...mixed],
+      [minutes, ...mixed],
       calm
     ],
     alerts: []
