@@ -50,7 +50,8 @@ export function backlogsOf(
     const { backlog, divergingPerSecond, convergingPerSecond } = totalsOf(accounts)
     // Hints and sessions know only a part of what a node lacks, and the numbers of keys show another part.
     const { rows = 0, missedRows = 0, partitions = 0, isKnown = true } = byCopies.get(id) ?? {}
-    const left = Math.max(backlog + missedRows, rows)
+    // The sessions of a running node find its missed rows again. While it is down, its backlog has only the hints.
+    const left = liveness.isUp(id) ? Math.max(backlog, missedRows, rows) : backlog + missedRows
     // The rates of a node that has just started still describe the time in which it was down.
     const isGrowing =
       !liveness.hasJustStarted(id) &&
