@@ -1,5 +1,7 @@
+import type { Clock } from '../core/ports.ts'
 import type { ObjectKey } from '../storage/rows/keys.ts'
 import type { Versions } from '../storage/versions/version.ts'
+import { youngMsOf } from './anti-entropy/leaf-content.ts'
 
 /** `skipped`: a repair of the same key, or of too many keys, was already in flight. */
 export const readRepairOutcomes = ['repaired', 'failed', 'skipped'] as const
@@ -14,6 +16,7 @@ export interface ReadRepairPolicy {
 }
 
 interface ReadRepairPorts {
+  readonly clock: Clock
   /** Sends the object to the replicas, and resolves with whether each has stored it. Never rejects. */
   push(key: ObjectKey, merged: Versions, replicas: readonly string[]): Promise<boolean[]>
   onOutcome(outcome: (typeof readRepairOutcomes)[number]): void
@@ -35,8 +38,10 @@ export class ReadRepair {
 
   /** Resolves with whether all replicas have stored the object. A skipped repair waits for the one in flight. */
   async repair(key: ObjectKey, merged: Versions, replicas: readonly string[]): Promise<boolean> {
-    const { push, onOutcome } = this.#ports
+    const { clock, push } = this.#ports
     if (replicas.length === 0) return true
+    // A read often overtakes a write that is still on its way to a replica. That repair is sent, but it is not counted.
+    const onOutcome = youngMsOf(merged, clock.now()) > 0 ? () => {} : this.#ports.onOutcome
     if (this.#inFlight.has(key.id) || this.#inFlight.size >= keysInFlightMax) {
       onOutcome('skipped')
       await this.#inFlight.get(key.id)

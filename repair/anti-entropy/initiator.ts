@@ -97,8 +97,6 @@ export interface InitiatorOptions extends SessionPorts {
   readonly random: RandomSource
   /** Begins the call of a session. Returns null if the peer is down. */
   readonly openStream: (peer: string) => InitiatorStream | null
-  /** Counts a session whose call has failed, by the code of its error. */
-  readonly onCallFailed: (code: string) => void
 }
 
 export interface SessionSpec {
@@ -1087,7 +1085,6 @@ export class InitiatorSession {
     if (this.#worker.isStopped) return
     const code = thrown instanceof CallError || thrown instanceof AnnealError ? thrown.code : ''
     const isPeers = thrown instanceof CallError || code === 'timeout'
-    if (isPeers) this.#options.onCallFailed(code)
     this.#counters.restarts += this.#inPhase('comparing').length
     // Every membership change causes epoch mismatches. The peer then counts as busy, not as failing.
     const end = code === 'overloaded' || code === 'epoch' ? 'busy' : 'failed'

@@ -193,7 +193,7 @@ function exposeMetrics(node: Node, { isSalvaged }: NodePorts): void {
     () => atomicMetrics(node.atomic),
     () => consistentMetrics(requests.commands, repair.ballots.catchUps),
     () => hintMetrics(node.handoff),
-    () => sessionMetrics(repair.service, repair.requestFailures, node.keyLog),
+    () => sessionMetrics(repair.service, node.keyLog),
     () => ledgerMetrics(repair.service, clock),
     () => backlogMetrics(node.id, node.overview, repair.service, clock),
     () => governorMetrics(repair.service, repair.governor),

@@ -1,5 +1,4 @@
 import { assert } from '../../core/assert.ts'
-import { increaseCount } from '../../core/maps.ts'
 import { AntiEntropyReplica } from '../../repair/anti-entropy/anti-entropy-replica.ts'
 import { InitiatorSession } from '../../repair/anti-entropy/initiator.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
@@ -19,13 +18,6 @@ import type { NodeNetwork } from './open-network.ts'
 import type { Replica } from './open-replica.ts'
 import type { NodeStorage } from './open-storage.ts'
 
-/** The comparison of a node's Merkle trees with those of its peers. */
-interface AntiEntropy {
-  readonly service: RepairService
-  /** The sessions whose call has failed, by reason. */
-  readonly requestFailures: ReadonlyMap<string, number>
-}
-
 interface AntiEntropyNeeds {
   readonly ports: Pick<NodePorts, 'config' | 'timers' | 'random' | 'log'>
   readonly storage: NodeStorage
@@ -44,10 +36,8 @@ export function openAntiEntropy(
   reports: ReportGossip,
   ballotCatchUps: BallotCatchUps,
   isDropping: () => boolean
-): AntiEntropy {
-  const requestFailures = new Map<string, number>()
-  const sessions = openSessions(needs, isDropping, (code) => increaseCount(requestFailures, code))
-  return { service: createService(needs, sessions, reports, ballotCatchUps), requestFailures }
+): RepairService {
+  return createService(needs, openSessions(needs, isDropping), reports, ballotCatchUps)
 }
 
 function createService(
@@ -147,11 +137,7 @@ function describeFullDisks(needs: AntiEntropyNeeds, peer: string): string | null
 }
 
 /** Builds both sides of a session. They share the views of the local replica and the partition locks. */
-function openSessions(
-  needs: AntiEntropyNeeds,
-  isDropping: () => boolean,
-  onCallFailed: (code: string) => void
-): SessionFactory {
+function openSessions(needs: AntiEntropyNeeds, isDropping: () => boolean): SessionFactory {
   const { config, timers, random } = needs.ports
   const { selfId, peers, health, clock } = needs.network
   const { budget } = needs.governor
@@ -172,8 +158,7 @@ function openSessions(
     random,
     budget,
     upForMs,
-    openStream,
-    onCallFailed
+    openStream
   }
   const copies = (partition: number) => copiesOf(needs.network, partition)
   return {

@@ -31,8 +31,6 @@ import type { NodeStorage } from './open-storage.ts'
 export interface NodeRepair {
   /** Schedules and runs the sessions of anti-entropy. */
   readonly service: RepairService
-  /** The requests of those sessions that failed or got no response, by reason. */
-  readonly requestFailures: ReadonlyMap<string, number>
   /** Restores this node's votes on consistent keys. */
   readonly ballots: BallotRepair
   readonly governor: Governor
@@ -114,7 +112,7 @@ export function openRepair(needs: RepairNeeds): NodeRepair {
   const reports = openReportGossip(needs)
   const ballots = openBallotRepair(needs, (): void => service.wake())
   const isDropping = (): boolean => droppedRows.isDropping
-  const { service, requestFailures } = openAntiEntropy(needs, reports, ballots.catchUps, isDropping)
+  const service = openAntiEntropy(needs, reports, ballots.catchUps, isDropping)
   const { tasks, tombstoneCollector, droppedRows, scrub } = openMaintenance(needs)
   const handover = openHandover(needs)
   const entropy = openEntropyBudget(needs, service)
@@ -147,7 +145,6 @@ export function openRepair(needs: RepairNeeds): NodeRepair {
     entropy,
     handover,
     membership,
-    requestFailures,
     start(): void {
       reports.schedulePoll()
       handoff.delivery.schedulePoll()

@@ -59,7 +59,6 @@ export interface CoordinatorContext {
   readonly remoteHints: RemoteHints
   readonly metrics: {
     readonly speculations: { inc(): void }
-    readonly staleReplicas: { inc(count: number): void }
     countReadRepair(outcome: string): void
   }
   /** Null while this node's disk has room for values. */

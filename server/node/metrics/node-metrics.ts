@@ -47,7 +47,6 @@ export class NodeMetrics {
   )
   readonly cloneBytes = this.#counter('anneal_clone_sent_bytes_total', 'Bytes sent to clones')
   readonly readRepairs = this.#counter('anneal_read_repairs_total', 'Read repairs', 'outcome')
-  readonly staleReplicas = this.#counter('anneal_read_stale_replicas_total', 'Stale read replies')
   readonly speculations = this.#counter('anneal_read_speculations_total', 'Speculative reads')
   readonly epochMismatches = this.#counter(
     'anneal_peer_epoch_mismatches_total',

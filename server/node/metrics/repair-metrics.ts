@@ -22,11 +22,7 @@ import type { HintedHandoff } from '../open-hints.ts'
 import type { MetricEntry, MetricTable } from './node-metrics.ts'
 
 /** The metrics of the sessions of anti-entropy. */
-export function sessionMetrics(
-  service: RepairService,
-  requestFailures: ReadonlyMap<string, number>,
-  keyLog: KeyLog
-): MetricTable {
+export function sessionMetrics(service: RepairService, keyLog: KeyLog): MetricTable {
   const byPeer = (help: string, read: (totals: PeerTotals) => number): MetricEntry => [
     help,
     [...service.totals.byPeer].map(([peer, totals]) => [peer, read(totals)]),
@@ -69,8 +65,7 @@ export function sessionMetrics(
     anneal_repair_sessions_in_flight: [
       'Running anti-entropy sessions that this node initiated',
       service.outgoing.inFlight.length
-    ],
-    anneal_repair_request_failures_total: ['Failed requests', requestFailures, 'reason']
+    ]
   }
 }
 

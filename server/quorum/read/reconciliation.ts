@@ -177,7 +177,6 @@ export class Reconciliation {
   }
 
   #send(versions: Versions, replicas: readonly string[]): Promise<boolean> {
-    this.#context.metrics.staleReplicas.inc(replicas.length)
     return this.#attempt.read.readRepair.repair(this.#key, versions, replicas)
   }
 
@@ -254,6 +253,7 @@ export function missedInCheck({ timeoutMs }: RequestDeadline, numbers: QuorumNum
 /** Connects read repair to this node's replica and to its peers. */
 export function openReadRepair(context: CoordinatorContext, policy: ReadRepairPolicy): ReadRepair {
   return new ReadRepair(policy, {
+    clock: context.clock,
     push: (key, merged, replicas) => pushObject(context, key, merged, replicas),
     onOutcome: (outcome) => context.metrics.countReadRepair(outcome)
   })

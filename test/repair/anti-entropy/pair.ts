@@ -117,8 +117,7 @@ export class Pair {
       health: healthOf((id) => id === ids[0] || this.isUp),
       hasRoomFor: () => true,
       random: new SeededRandom('pair'),
-      openStream: () => (this.isUp ? this.openStream() : null),
-      onCallFailed() {}
+      openStream: () => (this.isUp ? this.openStream() : null)
     }
   }
 

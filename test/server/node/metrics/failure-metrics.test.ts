@@ -59,15 +59,14 @@ describe('failure metrics', () => {
       const names = ['repaired', 'failed'].map(
         (outcome) => `anneal_read_repairs_total{outcome="${outcome}"}`
       )
-      names.push('anneal_read_stale_replicas_total')
       return Promise.all(names.map((name) => cluster.rise(0, name)))
     }
     assert.equal(await cluster.rise(2, 'anneal_disk_writes_refused'), 1)
-    assert.deepEqual(await read(), [0, 1, 1])
+    assert.deepEqual(await read(), [0, 1])
     await cluster.makeRoom()
     assert.equal(await cluster.rise(2, 'anneal_disk_writes_refused'), -1)
-    assert.deepEqual(await read(), [1, 0, 1])
-    assert.deepEqual(await read(), [0, 0, 0])
+    assert.deepEqual(await read(), [1, 0])
+    assert.deepEqual(await read(), [0, 0])
   })
 
   it('count a hint as delivered only once its target has taken it', async () => {
@@ -107,5 +106,40 @@ describe('failure metrics', () => {
     assert.deepEqual([await count('done'), await count('failed')], [1, 0])
     assert.equal(await cluster.rise(0, 'anneal_repair_rows_sent_total{peer="n3"}'), 1)
     assert.equal(await cluster.rise(0, 'anneal_peer_up{peer="n3"}'), 1)
+  })
+})
+
+describe('the metrics of a healthy cluster', () => {
+  /** Lists the series that match and are above 0 on some node. */
+  async function raised(cluster: SimCluster, pattern: RegExp): Promise<string[]> {
+    const texts = cluster.nodes.map((_, i) => cluster.nodeAt(i).metrics.scrape().metrics())
+    return (await Promise.all(texts))
+      .flatMap((text) => [...parseMetrics(text).samples])
+      .flatMap(([series, value]) => (pattern.test(series) && value > 0 ? [series] : []))
+  }
+
+  it('count no read repair for the writes of a hot key that are still in flight', async () => {
+    const cluster = new SimCluster({ seed: 3, nodes: 3 })
+    assert.ok(await cluster.start())
+    const use = async (index: number) => {
+      const { data } = cluster.nodeAt(index)
+      for (let i = 0; i < 50; i++) {
+        if (index === 0) await data.put('b', 'hot', request).then(() => data.delete('b', 'hot', {}))
+        else await data.get('b', 'hot', { r: 'all' })
+      }
+    }
+    await cluster.settle(Promise.all([0, 1, 2].map(use)))
+    await cluster.time.advance(6000)
+    assert.notDeepEqual(await raised(cluster, /^anneal_peer_requests_total.*read_repair/), [])
+    assert.deepEqual(await raised(cluster, /^anneal_read_repairs_total/), [])
+  })
+
+  it('count no failure if a peer is too busy for a session', async () => {
+    const settings = ['repair.concurrency=1', 'repair.intervalMs=1000']
+    const cluster = new SimCluster({ seed: 3, nodes: 7, settings })
+    assert.ok(await cluster.start())
+    await cluster.time.advance(20_000)
+    assert.notDeepEqual(await raised(cluster, /^anneal_repair_sessions_total.*busy/), [])
+    assert.deepEqual(await raised(cluster, /^anneal_repair_.*fail/), [])
   })
 })
