@@ -71,6 +71,8 @@ interface IndexVisit {
   /** Null once the range has been read to its end. */
   from: Buffer | null
   readonly to: Buffer
+  /** No entry that the visit has yet to judge has an earlier time. */
+  firstMs: number
   /** The partitions whose entries are visited again. Null for a range that is read for the first time. */
   readonly partitions: ReadonlySet<number> | null
 }
@@ -129,6 +131,21 @@ export class TombstoneCollector {
     const notProven = Math.min(held, unproven)
     const { collected } = this.counters
     return { held, notProven, waitingForGrace: held - notProven, collected }
+  }
+
+  /**
+   * How long ago the grace period of the oldest tombstone ended, or 0 if no tombstone is overdue. It is an upper bound, because
+   * the backlog knows only spans of time. Null until the time is confirmed and the index has been read after a start.
+   */
+  get overdueMs(): number | null {
+    const { store, isReplica, agreedMs } = this.#options
+    if (store.dueIndex.tombstones === 0) return 0
+    const queue = this.#queues.tombstone
+    const visits = this.#round?.queue === queue ? this.#round.visits : []
+    const unjudgedMs = Math.min(queue.nextMs, ...visits.map(({ firstMs }) => firstMs))
+    const oldestMs = Math.min(unjudgedMs, queue.backlog.firstMs(isReplica))
+    const nowMs = agreedMs()
+    return nowMs === 0 || oldestMs === 0 ? null : Math.max(0, nowMs - oldestMs - queue.delayMs)
   }
 
   /** Every value in this node's partitions that expires before this time has become a tombstone. May be infinite. */
@@ -197,14 +214,14 @@ export class TombstoneCollector {
     })
     const visits = released.map((span): IndexVisit => {
       const { from, to } = dueRange(kind, span.firstMs, span.lastMs + 1)
-      return { from, to, partitions: span.partitions }
+      return { from, to, firstMs: span.firstMs, partitions: span.partitions }
     })
     const running = clocks.filter((nowMs) => nowMs !== null)
     if (running.length === 0) return { queue, visits }
     const dueMs = Math.floor(running.reduce((a, b) => Math.max(a, b)) - delayMs)
     if (queue.nextMs <= dueMs && dueMs > 0) {
       const { from, to } = dueRange(kind, queue.nextMs, dueMs + 1)
-      visits.push({ from, to, partitions: null })
+      visits.push({ from, to, firstMs: queue.nextMs, partitions: null })
       queue.frontierMs = dueMs + 1
       queue.nextMs = Infinity
     }
@@ -241,6 +258,7 @@ export class TombstoneCollector {
     const entries = rows
       .map(({ key }) => parseDueRowKey(key))
       .filter((entry) => visit.partitions?.has(this.#partitionOf(entry)) ?? true)
+    visit.firstMs = entries[0]?.timeMs ?? visit.firstMs
     const outcomes = await Promise.allSettled(entries.map((entry) => this.#visit(entry)))
     while (this.#documents.length > 0) {
       const keys = this.#documents.splice(0, documentsAtOnceMax)

@@ -210,7 +210,7 @@ export function hintMetrics({ store, delivery }: HintedHandoff): MetricTable {
 
 /** The metrics of the collection of tombstones and of dropped buckets. */
 export function tombstoneMetrics(
-  { counts, counters }: TombstoneCollector,
+  { counts, counters, overdueMs }: TombstoneCollector,
   droppedRows: DroppedRows,
   cluster: ClusterState
 ): MetricTable {
@@ -223,6 +223,10 @@ export function tombstoneMetrics(
         ['not_proven', counts.notProven]
       ],
       'reason'
+    ],
+    anneal_tombstones_overdue_seconds: [
+      'Age of the oldest tombstone beyond its grace period; absent while it is unknown',
+      [[[], overdueMs === null ? null : overdueMs / 1000]]
     ],
     anneal_tombstones_collected_total: ['Tombstones collected', counts.collected],
     anneal_values_expired_total: ['Expired values dropped', counters.expired],

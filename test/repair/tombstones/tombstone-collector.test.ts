@@ -77,6 +77,31 @@ test('tombstones that wait for a proof are not read again, and delay no others',
   assert.deepEqual(collection.counts, { held: 0, notProven: 0, waitingForGrace: 0, collected: 510 })
 })
 
+test('knows how long the oldest tombstone is overdue, whether it waits for a proof or for its turn', async () => {
+  const { store, settle } = await openStore(await memoryDatabase())
+  for (let i = 0; i < 10; i++)
+    put(store, keyOf(`dead ${i}`), writeOf(null), 64, writtenMs + 2000 * i)
+  await settle()
+  let [nowMs, isProven] = [writtenMs + 1000, false]
+  const watermarks = proving(() => isProven)
+  const collection = collectionOf(store, { watermarks, agreedMs: () => nowMs, graceMs: 5000 })
+  const overdueAfter = async (entries: number) => {
+    await collection.collectSome(entries)
+    return collection.overdueMs
+  }
+  assert.equal(collection.overdueMs, null)
+  assert.equal(await overdueAfter(Infinity), 0)
+  nowMs = writtenMs + 65_000
+  assert.equal(collection.overdueMs, 60_000)
+  assert.equal(await overdueAfter(Infinity), 60_000)
+  nowMs = 0
+  assert.equal(collection.overdueMs, null)
+  nowMs = writtenMs + 65_000
+  isProven = true
+  assert.equal(await overdueAfter(3), 56_000)
+  assert.equal(await overdueAfter(Infinity), 0)
+})
+
 test('collection continues while the writes of clients are refused', async () => {
   const opened = await openStore(await memoryDatabase(), { pendingBytesMax: 4096 })
   const { store, settle } = opened
