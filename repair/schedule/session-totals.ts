@@ -9,8 +9,6 @@ import type { EndedSession, OutgoingSessions } from './outgoing-sessions.ts'
 
 export interface PeerTotals {
   readonly counters: SessionCounters
-  /** Finished sessions that the peer initiated. */
-  readonly answered: number
   /** Finished sessions that this node initiated, by outcome. */
   readonly ends: Readonly<Record<SessionOutcome['end'], number>>
 }
@@ -22,7 +20,6 @@ interface SessionTotalsOptions {
 
 const zero: PeerTotals = {
   counters: noCounters,
-  answered: 0,
   ends: { done: 0, busy: 0, failed: 0, cancelled: 0 }
 }
 
@@ -57,7 +54,7 @@ export class SessionTotals {
   }
 
   addIncoming(report: ResponderReport): void {
-    add(this.#peers, report.peer, report).answered++
+    add(this.#peers, report.peer, report)
   }
 
   forget(peer: string): void {

@@ -39,21 +39,10 @@ export function sessionMetrics(service: RepairService, keyLog: KeyLog): MetricTa
     anneal_repair_data_received_bytes_total: sum('Bytes of rows received', 'dataBytesReceived'),
     anneal_repair_index_bytes_total: sum('Bytes spent on finding differences', 'indexBytes'),
     anneal_repair_keys_compared_total: sum('Keys in the compared partitions', 'keysCompared'),
-    anneal_repair_leaves_compared_total: sum('Differing leaves listed', 'leavesCompared'),
-    anneal_repair_leaves_explained_total: sum(
-      'Leaves that the key logs explained',
-      'leavesExplained'
-    ),
     anneal_repair_key_log_bytes: ['Size of the key log', keyLog.bytes],
     anneal_repair_key_log_limit_bytes: ['Limit of the key log', keyLog.bytesMax],
     anneal_repair_round_trips_total: sum('Answered anti-entropy requests', 'roundTrips'),
-    anneal_repair_restarts_total: sum('Partitions restarted in a session', 'restarts'),
     anneal_repair_rows_refused_total: sum('Rows that either side refused for now', 'refused'),
-    anneal_repair_versions_quarantined_total: sum('Resurrected versions found', 'quarantined'),
-    anneal_repair_sessions_answered_total: byPeer(
-      'Finished anti-entropy sessions that the peer initiated',
-      ({ answered }) => answered
-    ),
     anneal_repair_sessions_total: [
       'Finished anti-entropy sessions that this node initiated',
       [...service.totals.byPeer].flatMap(([peer, { ends }]) =>
@@ -261,11 +250,6 @@ export function watermarkMetrics(report: WatermarkReport): MetricTable {
       'Partitions in which a pair of replicas has no proof',
       report.unproven
     ],
-    anneal_watermark_partitions_lagging: [
-      'Partitions with writes above the watermark',
-      report.lagging
-    ],
-    anneal_watermark_lag_seconds: ['Longest lag of a watermark', report.oldestSeconds ?? 0],
     anneal_watermark_members_unreported: [
       'Members that have never sent a report',
       report.membersUnreported.length
