@@ -40,7 +40,7 @@ export class TokenBucket {
     return this.#waiters.length
   }
 
-  /** Changes the rate and keeps the balance. A rate of 0 blocks all callers. */
+  /** Changes the rate. It keeps a debt, but no more savings than the new rate allows. A rate of 0 blocks all callers. */
   setRate(bytesPerSecond: number): void {
     this.#refill()
     this.#bytesPerMs = bytesPerSecond / 1000
@@ -84,8 +84,8 @@ export class TokenBucket {
 
   #refill(): void {
     const nowMs = this.#clock.monotonic()
-    const refilled = this.#balance + this.#bytesPerMs * (nowMs - this.#refilledMs)
-    this.#balance = Math.max(this.#balance, Math.min(this.#bytesPerMs * burstMs, refilled))
+    const refilled = this.#balance + this.#bytesPerMs * Math.max(0, nowMs - this.#refilledMs)
+    this.#balance = Math.min(this.#bytesPerMs * burstMs, refilled)
     this.#refilledMs = nowMs
   }
 }

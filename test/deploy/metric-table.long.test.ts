@@ -276,7 +276,6 @@ test('every metric of repair, hints and tombstones says what has happened', { sk
   const [n1, n3, n4] = [cluster.node(1), cluster.node(3), cluster.node(4)]
   const client = clientOf(n1)
   const configFile = join(cluster.directory, 'anneal.yaml')
-  // The nodes start with the low rate, because they would keep the bytes that they have saved up at a higher one.
   const slow = { maxBytesPerSecond: slowBytesPerSecond, intervalMs: 1000 }
   const [hints, repair] = [{ enabled: true }, { ...slow }]
   const configure = async (change: Partial<typeof repair>) => {

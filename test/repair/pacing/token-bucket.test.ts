@@ -32,6 +32,15 @@ describe('a token bucket', () => {
     await fc.assert(property, lawRuns(100))
   })
 
+  it('does not spend at a low rate what it has saved at a high one', async () => {
+    const { time, bucket } = setUp(1e9)
+    await time.advance(1000)
+    bucket.setRate(1000)
+    for (let i = 0; i < 100; i++) void bucket.take(100)
+    await time.advance(1000)
+    assert.ok(bucket.takenBytes <= 1000 + 250 + 100, `${bucket.takenBytes}`)
+  })
+
   it('serves callers in order at its rate', async () => {
     const { time, clock, bucket } = setUp(1000)
     const passed: [number, number][] = []
