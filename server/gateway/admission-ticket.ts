@@ -23,7 +23,7 @@ import type { RequestMetrics } from './request-metrics.ts'
 import { type GatewayOperation, requestTreatments } from './request-treatments.ts'
 import type { ResumeGate } from './resume-gate.ts'
 import { reportSlowRequest } from './slow-request.ts'
-import { loadOf, patienceMsMin, type TickQueue } from './tick-queue.ts'
+import { loadOf, patienceMsMin, type TickQueue, type Turn } from './tick-queue.ts'
 import type { TokenRates } from './token-rates.ts'
 
 /** What the gateway needs to know about the sender of a request. Each protocol implements it. */
@@ -51,10 +51,11 @@ interface TicketChecks {
     'unreadiness' | 'untilStarted' | 'wasPaused' | 'stalledMsSince'
   >
   readonly resumeGate: Pick<ResumeGate, 'opened'>
-  readonly queue: Pick<TickQueue, 'join' | 'isBehind' | 'noteUnserved' | 'noteFinished' | 'ticks'>
+  readonly queue: Pick<TickQueue, 'join' | 'isDelayed' | 'overload' | 'ticks'>
   refuses(party: Party): boolean
   readonly memory: Pick<FairShare, 'hold'>
   readonly dataRequests: Pick<FairShare, 'hold' | 'used'>
+  readonly waitingRequests: Pick<FairShare, 'hold'>
   readonly adminRequests: Pick<FairShare, 'hold' | 'used'>
   readonly scans: Pick<FairShare, 'hold'>
   readonly batches: Pick<FairShare, 'hold'>
@@ -264,7 +265,8 @@ export class Ticket implements Trace, RequestRecord {
       if (!isAdmitted) {
         if (isData) gateway.statistics.countShed()
         // The refusals of an overload must not keep it going.
-        if (requests.used >= config.limits.maxInFlightRequests) gateway.queue.noteUnserved()
+        if (requests.used >= config.limits.maxInFlightRequests)
+          gateway.queue.overload.noteUnserved()
         throw overloaded(`${requests.used} requests are in progress`)
       }
     }
@@ -277,8 +279,13 @@ export class Ticket implements Trace, RequestRecord {
     if (resumed !== null) await this.#awaitResume(resumed)
     const queuedAtMs = resumed === null ? this.#startedMs : clock.monotonic()
     try {
-      if (turns !== null && !this.hasParts) await this.#awaitTurn(turns)
-      await this.#awaitBatch(loadOf(bodyBytes, count))
+      if (turns !== null && !this.hasParts) await this.#awaitTurn(turns, this.#running)
+      const { queue } = gateway
+      const { ticks } = queue
+      const turn = await queue.join(this.party, loadOf(bodyBytes, count))
+      const isPrompt = queue.ticks === ticks + 1
+      if (turn !== 'started' || !isPrompt) await this.#checkAfterQueue(turn, isPrompt)
+      this.#hasRun = true
     } finally {
       const queuedMs = clock.monotonic() - queuedAtMs
       if (queuedMs >= queuedMsMin) noteWait(this, `the queue of ${nodeId}`, queuedMs)
@@ -287,23 +294,20 @@ export class Ticket implements Trace, RequestRecord {
     this.checkToken()
   }
 
-  /** Waits in the queue for the event loop. Errors: `not_ready` if the client has left; `overloaded`. */
-  async #awaitBatch(load: number): Promise<void> {
-    const { queue, environment } = this.#gateway
-    const { ticks } = queue
-    const outcome = await queue.join(this.party, load)
+  /** Checks a request that may have waited long. Errors: `not_ready` if the client has left; `overloaded`. */
+  async #checkAfterQueue(turn: Turn, isPrompt: boolean): Promise<void> {
+    const { queue, environment, statistics } = this.#gateway
     // The end of a connection becomes visible one poll after its request. A client may close its sending side and still
-    // want the response, so only a node that is behind looks for it.
-    const isPrompt = queue.ticks === ticks + 1
-    const { isBehind } = queue
-    if (isPrompt && isBehind) await setImmediate()
-    if ((isBehind || !isPrompt) && !this.caller.isConnected) throw abandoned(environment.nodeId)
+    // want the response, so only a node that is delayed looks for it.
+    if (isPrompt) await setImmediate()
+    if (!this.caller.isConnected) throw abandoned(environment.nodeId)
     const { isData, isPipelined } = requestTreatments[this.#operation]
-    if (outcome === 'expired' && isData && !isPipelined) {
-      this.#gateway.statistics.countShed()
-      throw new AnnealError(queueIsFull.code, queueIsFull.message, queueIsFull.details)
-    }
-    this.#hasRun = true
+    if (turn !== 'expired' || !isData || isPipelined) return
+    // A request may have just joined a batch that is old because of another client's backlog.
+    const waitedMs = environment.clock.monotonic() - this.deadline.startedMs
+    if (waitedMs < queue.overload.waitMsMax / 2) return
+    statistics.countShed()
+    throw new AnnealError(queueIsFull.code, queueIsFull.message, queueIsFull.details)
   }
 
   /** The time of an upload does not count, because the client chooses it. A default timeout grows with its size. */
@@ -326,16 +330,24 @@ export class Ticket implements Trace, RequestRecord {
     if (!this.caller.isConnected) throw abandoned(nodeId)
   }
 
-  /** Waits until a scan or a batch may run. Its default timeout starts only then. Errors: `overloaded`. */
-  async #awaitTurn(turns: 'scans' | 'batches'): Promise<void> {
-    const { requestTimeoutMs } = this.#gateway.environment.config.http
+  /**
+   * Waits until a scan or a batch may run. Its default timeout starts only then. It costs the node nothing meanwhile, so it
+   * counts as waiting, and not as `running`. Errors: `overloaded`.
+   */
+  async #awaitTurn(turns: 'scans' | 'batches', running: Hold): Promise<void> {
+    const { environment, waitingRequests } = this.#gateway
+    const { requestTimeoutMs } = environment.config.http
     const isChosen = this.deadline.origin === 'chosen'
     // A scan that got its turn just before its deadline could only time out.
     const share = turns === 'scans' ? 1 / 2 : 1
     const waitMs = Math.min(requestTimeoutMs, isChosen ? share * this.deadline.leftMs : Infinity)
     this.#turn = this.#gateway[turns].hold(this.party)
-    const hasTurn = await this.#turn.reserve(1, waitMs)
+    const waiting = waitingRequests.hold(this.party)
+    running.resize(0)
+    const hasTurn = await this.#turn.reserve(1, waiting.tryGrow(1) ? waitMs : 0)
+    waiting.release()
     if (!hasTurn || !this.caller.isConnected) throw overloaded(`too many ${turns} are in progress`)
+    if (!this.#isFinished) running.resize(1)
     if (!isChosen) this.#deadline = this.deadline.restarted()
   }
 
@@ -391,7 +403,7 @@ export class Ticket implements Trace, RequestRecord {
     const nowMs = environment.clock.monotonic()
     if (this.caller.isConnected) return nowMs
     // A client that has closed so soon may have closed only its sending side.
-    const isPrompt = nowMs - (this.#startedMs ?? nowMs) < patienceMsMin && !queue.isBehind
+    const isPrompt = nowMs - (this.#startedMs ?? nowMs) < patienceMsMin && !queue.isDelayed
     if (this.#operation === 'batch' || !isPrompt) throw abandoned(environment.nodeId)
     return nowMs
   }
@@ -415,11 +427,11 @@ export class Ticket implements Trace, RequestRecord {
     const status = this.caller.isConnected ? outcome : abandonedStatus
     const { metrics, environment, queue } = this.#gateway
     const { isData, isWatch } = requestTreatments[this.#operation]
-    if (isData && !isWatch && this.#hasRun) queue.noteFinished(this.#parts ?? 1)
-    if (isData && !isWatch && status === abandonedStatus) queue.noteUnserved()
+    const nowMs = environment.clock.monotonic()
+    if (isData && !isWatch && this.#hasRun) queue.overload.noteFinished(this.#parts ?? 1, nowMs)
+    if (isData && !isWatch && status === abandonedStatus) queue.overload.noteUnserved()
     this.#running?.release()
     this.#turn?.release()
-    const nowMs = environment.clock.monotonic()
     for (let i = this.#recordedParts; i < (this.#parts ?? 1); i++)
       metrics.record(this.#operation, status, this.#arrivedMs, this.#startedMs, nowMs, this.#keys)
     this.span?.end(status >= 500 ? String(status) : null, {

@@ -39,6 +39,8 @@ export class Gateway {
   readonly resumeGate: ResumeGate
   readonly queue: TickQueue
   readonly dataRequests: FairShare
+  /** The scans and batches that wait for their turn. They do not count against the lowered limit of an overload. */
+  readonly waitingRequests: FairShare
   /** Separate from the data requests, so that an overloaded node still answers its operator. */
   readonly adminRequests: FairShare
   /** The clients' pool of `RequestMemory`. */
@@ -71,18 +73,21 @@ export class Gateway {
     // A request that is running is never evicted.
     const running = (limit: number) =>
       share({ limit, reserve: Math.max(2, limit), patienceMs: never, ownPatienceMs: never })
-    const { queue } = this
+    const { overload } = this.queue
     const { maxInFlightRequests } = config.limits
     this.dataRequests = share({
       get limit() {
-        return Math.min(maxInFlightRequests, queue.requestsMax)
+        return Math.min(maxInFlightRequests, overload.requestsMax)
       },
       get reserve() {
-        return Math.max(2, Math.min(maxInFlightRequests, queue.requestsMax / 2))
+        return Math.max(2, Math.min(maxInFlightRequests, overload.requestsMax / 2))
       },
+      // The limit falls below what is running, and one client's slow requests can keep it there.
+      ceiling: 2 * maxInFlightRequests,
       patienceMs: never,
       ownPatienceMs: never
     })
+    this.waitingRequests = running(maxInFlightRequests)
     this.adminRequests = running(adminRequestsMax)
     this.memory = api.memory.clients
     this.#pausedUploads = running(
@@ -108,7 +113,10 @@ export class Gateway {
         '1 if the root token file is unusable, so the previous root token is still used',
         Number(this.authenticator.isRootTokenFileBroken)
       ],
-      anneal_http_requests_in_flight: ['Running data requests', this.dataRequests.used],
+      anneal_http_requests_in_flight: [
+        'Admitted data requests',
+        this.dataRequests.used + this.waitingRequests.used
+      ],
       anneal_http_bytes_in_flight: ['Bytes that requests of clients hold', clients.used],
       anneal_peer_bytes_in_flight: [
         'Bytes that requests of peers hold',
@@ -123,7 +131,7 @@ export class Gateway {
 
   /** Whether an overloaded node has no room for another data request of this party. */
   refuses(party: Party): boolean {
-    if (this.dataRequests.used < this.queue.requestsMax) return false
+    if (this.dataRequests.used < this.queue.overload.requestsMax) return false
     const trial = this.dataRequests.hold(party)
     const hasRoom = trial.tryGrow(1)
     trial.release()

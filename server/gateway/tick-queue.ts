@@ -5,6 +5,7 @@ import { acceptsPerTick } from '../process/client-port.ts'
 import { openGroup, strangers } from '../process/fair-share.ts'
 import type { Party } from '../process/party-usage.ts'
 import { scheduleEndOfTick } from '../process/system-ports.ts'
+import { Overload } from './overload.ts'
 
 /** The replicas work on one batch while this node starts the next. */
 export const requestsPerTick = 32
@@ -22,32 +23,21 @@ const batchLoadMax = 2
 /** A batch lets this many ticks pass that find the kernel's queue long, so that a node accepts more than it serves. */
 const heldTicksMax = 2
 const shortTickMs = 0.2
-/**
- * An overloaded node runs as many requests as it finishes in this time, which thus becomes their mean latency. The slow ones take
- * three times as long, and must still end within a second.
- */
-const latencyMs = 330
-/** That time doubles in this period without departures, so that patient clients get their queue back. */
-const latencyDoublesMs = 2500
-/** The rates are measured over about this time. */
-const fadingMs = 500
-const overloadLastsMs = 8000
 /** How long a stall of any length makes a node suspect that its clients have left. */
-const behindMsMax = 10_000
-/** Fewer unserved requests than this, in number or as a share of the finished ones, show no overload. */
-const unservedMin = { count: 8, share: 0.02 }
-/** Fewer requests in progress would make the batches so small that the node falls further behind. */
-const requestsMin = 4 * requestsPerTick
+const delayedMsMax = 10_000
 /** A node whose event loop is busy for a smaller share of the time is not the reason why its clients leave. */
 const utilizationMin = 0.8
 /** A client may have given up after a wait of this length. */
 export const patienceMsMin = 250
 
+/** How the wait of a batch has ended. It is `delayed` if the node is, and `expired` if it was too long for an overloaded node. */
+export type Turn = 'started' | 'delayed' | 'expired'
+
 interface Batch {
   load: number
   readonly sinceMs: number
   readonly loadByClient: Map<string, number>
-  readonly start: PromiseWithResolvers<'started' | 'expired'>
+  readonly start: PromiseWithResolvers<Turn>
 }
 
 /** The share of a tick that a request with a body of this size fills. */
@@ -60,23 +50,18 @@ export function loadOf(bodyBytes: number, keys = 1): number {
  * The queue in which the clients' work waits for the event loop. Each tick starts one batch. The requests of a batch run back
  * to back, so they share one message to each replica and one group commit.
  *
- * The node finishes its peers' requests in every tick, so a surplus collects here. Patient clients may let the queue grow.
- * Once clients give up on a busy node, it is overloaded, and lowers its limit of requests. See docs/decisions/0113-overload.md.
- * All times are monotonic.
+ * The node finishes its peers' requests in every tick, so a surplus collects here. All times are monotonic.
  */
 export class TickQueue {
   /** Counts the ticks in which this queue had work. The event loop polls the sockets between two of them. */
   ticks = 0
+  readonly overload: Overload
   readonly #clock: Clock
   readonly #batches: Batch[] = []
   /** By address, the newest last. */
   readonly #handshakes = new Map<string, (() => boolean)[]>()
-  readonly #finished = new FadingCount()
-  readonly #unserved = new FadingCount()
   /** Since when every tick has left work waiting or has accepted a connection. Null if no tick is scheduled. */
   #busySinceMs: number | null = null
-  /** The latest sign of an overload. */
-  #overloadedMs = -Infinity
   /** The connections since the start, and since the last tick. */
   readonly #accepted = { all: 0, inTick: 0 }
   /** How many ticks in a row have found the kernel's queue long. */
@@ -86,14 +71,16 @@ export class TickQueue {
   #holds = 0
   /** When `watchEventLoop` last saw the event loop run, and until when the requests from its latest stall may arrive. */
   #aliveMs = Infinity
-  #behindUntilMs = -Infinity
+  #delayedUntilMs = -Infinity
 
   constructor(clock: Clock) {
     this.#clock = clock
+    const isBusy = () => this.#batches.length > 1 || this.#utilization >= utilizationMin
+    this.overload = new Overload(clock, isBusy)
   }
 
   /** Resolves when the caller's batch starts, or has waited too long in an overload. `load` is at most 1. */
-  join(party: Party, load: number): Promise<'started' | 'expired'> {
+  join(party: Party, load: number): Promise<Turn> {
     return this.#join(clientOf(party), load)
   }
 
@@ -111,45 +98,17 @@ export class TickQueue {
   noteAccept(): void {
     this.#accepted.all++
     this.#accepted.inTick++
-    this.#wake()
-  }
-
-  /** Notes that a client has given up, or has met `limits.maxInFlightRequests`. Several show an overload if the event loop is busy. */
-  noteUnserved(): void {
-    const nowMs = this.#clock.monotonic()
-    const countMin = Math.max(unservedMin.count, unservedMin.share * this.#finished.at(nowMs))
-    const isBusy = this.#batches.length > 1 || this.#utilization >= utilizationMin
-    if (this.#unserved.add(1, nowMs) >= countMin && isBusy) this.#overloadedMs = nowMs
-  }
-
-  /** Notes requests that have run to their end. */
-  noteFinished(count: number): void {
-    this.#finished.add(count, this.#clock.monotonic())
-  }
-
-  get isOverloaded(): boolean {
-    return this.#latencyMsMax < Infinity
+    this.#wake(this.#clock.monotonic())
   }
 
   /** Whether the node is overloaded, and the ticks without a batch have not been enough to empty the kernel's queue. */
   get isSwamped(): boolean {
-    return this.#floodedTicks >= heldTicksMax && this.isOverloaded
-  }
-
-  /** How many data requests may be in progress, by Little's law. It is infinite unless the node is overloaded. */
-  get requestsMax(): number {
-    if (!this.isOverloaded) return Infinity
-    const nowMs = this.#clock.monotonic()
-    const perMs = this.#finished.at(nowMs) / fadingMs
-    return Math.round(Math.max(requestsMin / latencyMs, perMs) * this.#latencyMsMax)
+    return this.#floodedTicks >= heldTicksMax && this.overload.isPresent
   }
 
   /** Whether a request that the node reads now may have waited so long that its client has given up. */
-  get isBehind(): boolean {
-    const nowMs = this.#clock.monotonic()
-    const hasStalled = this.#isStalled(nowMs) || nowMs < this.#behindUntilMs
-    const isBusy = nowMs - (this.#busySinceMs ?? nowMs) >= patienceMsMin
-    return hasStalled || isBusy || nowMs - this.#overloadedMs < overloadLastsMs / 4
+  get isDelayed(): boolean {
+    return this.#isDelayedAt(this.#clock.monotonic())
   }
 
   /** Starts the timer by which the queue learns of a busy or blocked event loop, and of a paused process. */
@@ -162,7 +121,7 @@ export class TickQueue {
       const nowMs = this.#clock.monotonic()
       // TCP doubles its pauses, so what the kernel has dropped during a stall arrives up to as long after it.
       if (this.#isStalled(nowMs))
-        this.#behindUntilMs = nowMs + Math.min(nowMs - this.#aliveMs, behindMsMax)
+        this.#delayedUntilMs = nowMs + Math.min(nowMs - this.#aliveMs, delayedMsMax)
       this.#aliveMs = nowMs
     }, patienceMsMin).unref()
   }
@@ -192,31 +151,32 @@ export class TickQueue {
     this.#handshakes.delete(address)
   }
 
-  get #latencyMsMax(): number {
-    const calmMs = this.#clock.monotonic() - this.#overloadedMs
-    return calmMs < overloadLastsMs ? latencyMs * 2 ** (calmMs / latencyDoublesMs) : Infinity
+  #isDelayedAt(nowMs: number): boolean {
+    const hasStalled = this.#isStalled(nowMs) || nowMs < this.#delayedUntilMs
+    const isBusy = nowMs - (this.#busySinceMs ?? nowMs) >= patienceMsMin
+    return hasStalled || isBusy || this.overload.isAcute
   }
 
   #isStalled(nowMs: number): boolean {
     return nowMs - this.#aliveMs > 2 * patienceMsMin
   }
 
-  #join(client: string, load: number): Promise<'started' | 'expired'> {
+  #join(client: string, load: number): Promise<Turn> {
     let batch = this.#batches.find((one) => hasRoom(one, client, load))
     if (batch === undefined) {
       const sinceMs = this.#clock.monotonic()
       batch = { load: 0, sinceMs, loadByClient: new Map(), start: Promise.withResolvers() }
       this.#batches.push(batch)
-      this.#wake()
+      this.#wake(sinceMs)
     }
     batch.load += load
     increaseCount(batch.loadByClient, client, load)
     return batch.start.promise
   }
 
-  #wake(): void {
+  #wake(nowMs: number): void {
     if (this.#busySinceMs !== null) return
-    this.#busySinceMs = this.#clock.monotonic()
+    this.#busySinceMs = nowMs
     this.#scheduleTick()
   }
 
@@ -233,29 +193,14 @@ export class TickQueue {
     const [batches, accepted] = [this.#batches, this.#accepted.inTick]
     this.ticks++
     this.#accepted.inTick = 0
-    while (nowMs - (batches[0]?.sinceMs ?? nowMs) > this.#latencyMsMax)
+    const { waitMsMax } = this.overload
+    while (nowMs - (batches[0]?.sinceMs ?? nowMs) > waitMsMax)
       batches.shift()?.start.resolve('expired')
     this.#floodedTicks = accepted >= (3 / 4) * acceptsPerTick ? this.#floodedTicks + 1 : 0
     const isHeld = this.#floodedTicks % (heldTicksMax + 1) !== 0 || this.#holds > 0
-    if (!isHeld) batches.shift()?.start.resolve('started')
+    if (!isHeld) batches.shift()?.start.resolve(this.#isDelayedAt(nowMs) ? 'delayed' : 'started')
     if (accepted > 0 || batches.length > 0) this.#scheduleTick()
     else this.#busySinceMs = null
-  }
-}
-
-/** Counts the events of about the last `fadingMs`. Each of them fades exponentially. */
-class FadingCount {
-  #count = 0
-  #atMs = 0
-
-  at(nowMs: number): number {
-    return this.#count && this.#count * Math.exp((this.#atMs - nowMs) / fadingMs)
-  }
-
-  add(count: number, nowMs: number): number {
-    this.#count = this.at(nowMs) + count
-    this.#atMs = nowMs
-    return this.#count
   }
 }
 

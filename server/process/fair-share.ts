@@ -118,7 +118,7 @@ export class FairShare {
    * waiting, it may grow only if it is first in line or has a claim to the reserve.
    */
   makeRoom(hold: Hold, amount: number, message: Message, place = this.#placeOfNewcomer): boolean {
-    const { limit, reserve } = this.rules
+    const { limit, reserve, ceiling = 0 } = this.rules
     if (hold.root === this.#overdrawn) return true
     while (this.#counted + amount > limit) {
       const stalled = this.#findStalled(hold, amount)
@@ -126,6 +126,8 @@ export class FairShare {
       stalled.evict()
     }
     if (place === 'first' && this.#counted + amount <= limit) return true
+    if (this.#counted + amount <= ceiling && this.#usage.isWithinShare(hold.party, amount))
+      return true
     const fairClaim = this.#usage.claimOf(hold.party, amount, message.held)
     const claim = fairClaim === 0 && message.isSmall ? smallClaim : fairClaim
     return claim > 0 && this.#counted + amount <= limit + reserve * claim

@@ -11,6 +11,8 @@ export interface ShareRules {
   readonly limit: number
   /** How far the clients within their fair share may exceed the limit together. */
   readonly reserve: number
+  /** Up to this total, a party that is strictly within its share is admitted whatever the others hold. Default: 0. */
+  readonly ceiling?: number
   /** How long a hold may wait for its client before a smaller party may evict it. */
   readonly patienceMs: number
   /** The same for an eviction by its own party. */
@@ -85,6 +87,16 @@ export class PartyUsage {
     if (group.used + amount <= share) return 1
     const { byAddress } = this.of(party)
     return byAddress === held || byAddress + amount <= share / group.addresses.size ? 1 / 2 : 0
+  }
+
+  /** Whether a party would stay within an equal part of the limit, among the groups or else among the addresses of its group. */
+  isWithinShare(party: Party, amount: number): boolean {
+    const group = this.#groups.get(party.group)
+    if (group === undefined) return true
+    const share = this.#rules.limit / this.#groups.size
+    const { byAddress } = this.of(party)
+    const addresses = group.addresses.size + Number(byAddress === 0)
+    return group.used + amount <= share || byAddress + amount <= share / addresses
   }
 
   /**

@@ -65,7 +65,7 @@ export class Session implements Caller {
   readonly #openedMs: number
   /** The ticket that holds the connection's identity and memory. It stands for no request, so it is never started. */
   #access: Ticket
-  #wasBehindAtEnd = false
+  #wasDelayedAtEnd = false
 
   constructor(gateway: Gateway, socket: Socket, id: number) {
     const { nodeId, clock, config } = gateway.environment
@@ -79,16 +79,16 @@ export class Session implements Caller {
     this.#openedMs = clock.monotonic()
     this.#access = this.ticket('other')
     socket.once('end', () => {
-      this.#wasBehindAtEnd = gateway.queue.isBehind
+      this.#wasDelayedAtEnd = gateway.queue.isDelayed
     })
   }
 
   /** Whether the client can still be waiting for its replies. */
   get isConnected(): boolean {
     if (!this.socket.writable) return false
-    // A client may close its side and still read. If the node was behind or paused, it has more likely given up.
+    // A client may close its side and still read. If the node was delayed or paused, it has more likely given up.
     if (!this.socket.readableEnded) return true
-    return !this.#wasBehindAtEnd && !this.#gateway.admission.wasPaused()
+    return !this.#wasDelayedAtEnd && !this.#gateway.admission.wasPaused()
   }
 
   get ageMs(): number {

@@ -31,7 +31,7 @@ export function refuseEarly(
   requestId: () => string
 ): boolean {
   const { environment, authenticator, queue, metrics } = gateway
-  if (!queue.isOverloaded) return false
+  if (!queue.overload.isPresent) return false
   const { method, url, headers, socket } = response.req
   const connection = connectionOf(socket)
   const { slot, isDraining } = connection
@@ -58,7 +58,7 @@ export function refuseEarly(
 }
 
 /**
- * Looks at the first bytes of a new connection while the node is behind, and resolves with whether it should be served. It
+ * Looks at the first bytes of a new connection while the node is delayed, and resolves with whether it should be served. It
  * ends the connection if its client has left. A node that cannot even accept its connections in time refuses a request for a key.
  */
 export async function screenConnection(
@@ -85,7 +85,7 @@ export async function screenConnection(
   }
   socket.destroy()
   if (first === null) return false
-  queue.noteUnserved()
+  queue.overload.noteUnserved()
   metrics.recordUnread(operation ?? 'other', abandonedStatus)
   return false
 }

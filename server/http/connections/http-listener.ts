@@ -100,7 +100,7 @@ export class HttpListener {
 
   #accept(socket: Socket, sharedPort: ClientPort | null): void {
     this.#track(socket)
-    if (!this.#gateway.queue.isBehind) return this.#admit(socket, sharedPort)
+    if (!this.#gateway.queue.isDelayed) return this.#admit(socket, sharedPort)
     void screenConnection(this.#gateway, socket).then((isWanted) => {
       if (isWanted && !socket.destroyed) this.#admit(socket, sharedPort)
     })
@@ -143,9 +143,9 @@ export class HttpListener {
     const { queue, metrics, statistics } = this.#gateway
     const countDeparture = () => {
       socket.destroy()
-      queue.noteUnserved()
+      queue.overload.noteUnserved()
       metrics.recordUnread('other', abandonedStatus)
-      if (queue.isOverloaded) statistics.countShed()
+      if (queue.overload.isPresent) statistics.countShed()
     }
     socket.once('end', countDeparture)
     queue.queueHandshake(party, () => {

@@ -65,7 +65,7 @@ function queueAt() {
   const own = new TickQueue({ now: () => time.ms, monotonic: () => time.ms })
   const fill = (batches: number) => Array.from({ length: batches }, () => own.join(flood, 1))
   const leave = (clients: number) => {
-    for (let i = 0; i < clients; i++) own.noteUnserved()
+    for (let i = 0; i < clients; i++) own.overload.noteUnserved()
   }
   return { own, time, fill, leave }
 }
@@ -74,20 +74,21 @@ test('patient clients may queue up, and none of their requests is refused or exp
   const { own, time, fill } = queueAt()
   const waiting = fill(30)
   time.ms = 4000
-  assert.equal(own.requestsMax, Infinity)
-  assert.deepEqual(new Set(await Promise.all(waiting)), new Set(['started']))
+  assert.equal(own.overload.requestsMax, Infinity)
+  assert.deepEqual(new Set(await Promise.all(waiting)), new Set(['delayed']))
 })
 
 test('once clients give up, the limit is what the node finishes in a third of a second, and then it grows back', async () => {
   const { own, time, fill, leave } = queueAt()
   const limitAfter = (ms: number) => {
-    for (const endMs = time.ms + ms; time.ms < endMs; time.ms++) own.noteFinished(2)
-    return Math.round(own.requestsMax / 10) * 10
+    for (const endMs = time.ms + ms; time.ms < endMs; time.ms++)
+      own.overload.noteFinished(2, time.ms)
+    return Math.round(own.overload.requestsMax / 10) * 10
   }
   limitAfter(5000)
   const waiting = fill(2)
   leave(10)
-  assert.equal(own.isOverloaded, false, 'one client in a hundred shows nothing')
+  assert.equal(own.overload.isPresent, false, 'one client in a hundred shows nothing')
   leave(20)
   assert.deepEqual([0, 5000, 3000].map(limitAfter), [660, 2640, Infinity])
   await Promise.all(waiting)
@@ -100,14 +101,14 @@ test('the old requests of an overloaded queue end in one tick, and the new ones 
   const young = fill(1)
   leave(10)
   const outcomes = await Promise.all([...old, ...young])
-  assert.deepEqual(outcomes, [...Array(20).fill('expired'), 'started'])
+  assert.deepEqual(outcomes, [...Array(20).fill('expired'), 'delayed'])
   assert.equal(own.ticks, 1)
 })
 
 test('clients that leave an idle node show no overload', () => {
   const { own, leave } = queueAt()
   leave(100)
-  assert.equal(own.isOverloaded, false)
+  assert.equal(own.overload.isPresent, false)
 })
 
 test('a flood of connections delays a batch by two ticks at most', async () => {
@@ -142,17 +143,17 @@ test('an overloaded node is swamped while the ticks without a batch leave connec
   await Promise.all(waiting)
 })
 
-test('a node is behind after a stall for as long as that lasted, but at most for ten seconds', (t) => {
+test('a node is delayed after a stall for as long as that lasted, but at most for ten seconds', (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] })
   const { own, time } = queueAt()
   own.watchEventLoop()
-  const behindMsAfter = (stallMs: number) => {
+  const delayedMsAfter = (stallMs: number) => {
     time.ms += stallMs
     const sinceMs = time.ms
-    for (t.mock.timers.tick(250); own.isBehind; t.mock.timers.tick(250)) time.ms += 250
+    for (t.mock.timers.tick(250); own.isDelayed; t.mock.timers.tick(250)) time.ms += 250
     return time.ms - sinceMs
   }
-  assert.deepEqual([250, 3000, 3_600_000].map(behindMsAfter), [0, 3000, 10_000])
+  assert.deepEqual([250, 3000, 3_600_000].map(delayedMsAfter), [0, 3000, 10_000])
 })
 
 test('the newest handshakes go first, those without a client take no turn, and requests pass them', async () => {

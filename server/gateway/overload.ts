@@ -1,0 +1,93 @@
+import type { Clock } from '../../core/ports.ts'
+
+/**
+ * An overloaded node runs as many requests as it finishes in this time, which thus becomes their mean latency. The slow ones take
+ * three times as long, and must still end within a second.
+ */
+const latencyMs = 330
+/** That time doubles in this period without departures, so that patient clients get their queue back. */
+const latencyDoublesMs = 2500
+/** The rates are measured over about this time. */
+const fadingMs = 500
+const overloadLastsMs = 8000
+/** Fewer unserved requests than this, in number or as a share of the finished ones, show no overload. */
+const unservedMin = { count: 8, share: 0.02 }
+/** Fewer requests in progress would make the batches so small that the node falls further behind. */
+const requestsMin = 128
+
+/**
+ * Judges whether a node is overloaded, and how many requests it may then run. Patient clients may let its queue grow. Once clients
+ * give up on a busy node, it is overloaded. See docs/decisions/0113-overload.md. All times are monotonic.
+ */
+export class Overload {
+  readonly #clock: Clock
+  readonly #isBusy: () => boolean
+  readonly #finished = new FadingCount()
+  readonly #unserved = new FadingCount()
+  /** The time of the latest sign of an overload. It is null once that is over, so that other requests need not read the clock. */
+  #signMs: number | null = null
+
+  /** `isBusy` says whether the node has so much work that it can be the reason why its clients leave. */
+  constructor(clock: Clock, isBusy: () => boolean) {
+    this.#clock = clock
+    this.#isBusy = isBusy
+  }
+
+  /** Notes that a client has given up, or has met `limits.maxInFlightRequests`. Several show an overload if the node is busy. */
+  noteUnserved(): void {
+    const nowMs = this.#clock.monotonic()
+    const countMin = Math.max(unservedMin.count, unservedMin.share * this.#finished.at(nowMs))
+    if (this.#unserved.add(1, nowMs) >= countMin && this.#isBusy()) this.#signMs = nowMs
+  }
+
+  /** Notes requests that have run to their end. */
+  noteFinished(count: number, nowMs: number): void {
+    this.#finished.add(count, nowMs)
+  }
+
+  get isPresent(): boolean {
+    return this.#calmMs < Infinity
+  }
+
+  /** Whether clients have given up within the last seconds. */
+  get isAcute(): boolean {
+    return this.#calmMs < overloadLastsMs / 4
+  }
+
+  /** How long a request may wait in the queue. It is infinite unless the node is overloaded. */
+  get waitMsMax(): number {
+    return latencyMs * 2 ** (this.#calmMs / latencyDoublesMs)
+  }
+
+  /** How many data requests may run, by Little's law. It is infinite unless the node is overloaded. */
+  get requestsMax(): number {
+    if (!this.isPresent) return Infinity
+    const perMs = this.#finished.at(this.#clock.monotonic()) / fadingMs
+    return Math.round(Math.max(requestsMin / latencyMs, perMs) * this.waitMsMax)
+  }
+
+  /** The time since the latest sign. It is infinite unless the node is overloaded. */
+  get #calmMs(): number {
+    if (this.#signMs === null) return Infinity
+    const calmMs = this.#clock.monotonic() - this.#signMs
+    if (calmMs < overloadLastsMs) return calmMs
+    this.#signMs = null
+    return Infinity
+  }
+}
+
+/** Counts the events of about the last `fadingMs`. Each of them fades exponentially. */
+class FadingCount {
+  #count = 0
+  #atMs = 0
+
+  at(nowMs: number): number {
+    return this.#count && this.#count * Math.exp((this.#atMs - nowMs) / fadingMs)
+  }
+
+  add(count: number, nowMs: number): number {
+    this.#count = this.at(nowMs) + count
+    this.#atMs = nowMs
+    return this.#count
+  }
+}
