@@ -4,7 +4,7 @@ import { sumOf } from '../../core/lists.ts'
 import { bytesOfPatch, type PatchGroup } from '../documents/patch.ts'
 import type { WriteStamp } from './stamp.ts'
 import { contextOf, latestTimeOf, type Meta, type Versions } from './version.ts'
-import type { VersionVector } from './version-vector.ts'
+import { emptyVector, type VersionVector } from './version-vector.ts'
 
 export type Write = PutWrite | DeleteWrite | PatchWrite | StampedWrite
 
@@ -93,6 +93,11 @@ export function withoutStamp(write: Write): PlainWrite | PatchWrite {
 export function superseding<T extends PlainWrite | PatchWrite>(write: T, versions: Versions): T {
   if (versions.length === 0) return write
   return { ...write, context: contextOf(versions), contextTimeMs: latestTimeOf(versions) }
+}
+
+/** Returns the write as a blind one. Its timestamp still follows the versions that its client has seen. */
+export function withoutContext(write: PlainWrite): PlainWrite {
+  return { ...write, context: emptyVector, contextExtent: 'whole' }
 }
 
 /** Returns the bytes of the values or patches in a write. */

@@ -8,6 +8,7 @@ import {
   latestTimeOf,
   type Versions
 } from '../../../storage/versions/version.ts'
+import { withoutContext } from '../../../storage/versions/write.ts'
 import { writeOf } from '../../storage/open-store.ts'
 import { type SeededRandom, seededRandom } from '../../support/seeded-random.ts'
 import { type Rules, soundRules } from './mutants.ts'
@@ -213,8 +214,14 @@ class Life {
     return this.#unlessRepeated(() => {
       const generated = coordinator.coordinate(write, seen, nowMs)
       if (generated !== null) return generated
-      this.#fetch(coordinator)
-      return coordinator.coordinate(write, seen, nowMs)
+      const rule = isDelete ? 'refused' : this.#rules.headsOutOfReach
+      // A fallback that fetched the heads would make the blind writes rare.
+      if (rule === 'refused' || this.#replicas.includes(coordinator)) this.#fetch(coordinator)
+      const completed = coordinator.coordinate(write, seen, nowMs)
+      if (completed !== null || rule === 'refused') return completed
+      return rule === 'blind'
+        ? coordinator.coordinate(withoutContext(write), nothingKnown.seen, nowMs)
+        : coordinator.coordinate({ ...write, contextExtent: 'whole' }, seen, nowMs)
     })
   }
 

@@ -41,6 +41,11 @@ export const brokenKinds: readonly Kind[] = [
   mutant('a writer is answered what the row knows', { answer: 'row' }, {}),
   mutant('a writer receives the causal context of its version', { answer: 'causalContext' }, {}),
   mutant('a context of heads is written with on any row', { heads: 'taken' }, {}),
+  mutant(
+    'a put supersedes only the heads that it cannot reach',
+    { headsOutOfReach: 'superseded' },
+    {}
+  ),
   mutant('contexts carry no time', { contextTime: 'dropped' }, { mode: 'lww' }),
   mutant('writes are confirmed before they are durable', { confirm: 'staged' }, {})
 ]

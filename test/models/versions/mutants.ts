@@ -15,6 +15,8 @@ export interface Rules {
   readonly answer: 'seen' | 'causalContext' | 'row'
   /** Whether a context of heads requires a row that knows them. */
   readonly heads: 'completed' | 'taken'
+  /** What becomes of a put whose heads are out of reach. A refusal is sound too, and a delete always gets one. */
+  readonly headsOutOfReach: 'blind' | 'refused' | 'superseded'
   /** Whether a context carries the latest time that its writer saw. */
   readonly contextTime: 'kept' | 'dropped'
   /** When a replica confirms a write. */
@@ -27,6 +29,7 @@ export const soundRules: Rules = {
   epochs: 'sound',
   answer: 'seen',
   heads: 'completed',
+  headsOutOfReach: 'blind',
   contextTime: 'kept',
   confirm: 'durable'
 }
