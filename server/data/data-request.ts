@@ -56,6 +56,8 @@ export interface WriteRequest extends RequestOptions {
   readonly conditions?: Conditions | undefined
   /** Observes that quorum read, before the check. The simulator judges it like any other read. */
   readonly onConditionRead?: ((view: KeyView) => void) | undefined
+  /** Called before a put is repeated without its context. The simulator then expects it to supersede nothing. */
+  readonly onBlindWrite?: (() => void) | undefined
   readonly returnObject?: boolean | undefined
 }
 

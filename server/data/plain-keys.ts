@@ -14,8 +14,10 @@ import {
   expiryAt,
   type PlainWrite,
   type PutWrite,
-  superseding
+  superseding,
+  withoutContext
 } from '../../storage/versions/write.ts'
+import { mayHaveHints } from '../quorum/read/hint-holders.ts'
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
 import type { WriteResult } from '../quorum/write/key-write.ts'
@@ -115,7 +117,30 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     } else if (given.coversAllHeld) {
       write = superseding(given, await this.#readForDelete(bucket, key, request))
     }
-    return this.#writeReplyOf(key, await this.write(bucket, key, write, request))
+    try {
+      return this.#writeReplyOf(key, await this.write(bucket, key, write, request))
+    } catch (thrown) {
+      // A blind delete would remove nothing, and a blind put would not replace the value that its condition has checked.
+      const mayBeBlind = write.kind === 'put' && request.conditions === undefined
+      if (!mayBeBlind || !this.#areHeadsOutOfReach(key, thrown)) throw thrown
+      // The put must not supersede the heads alone, because the versions that they have superseded would return.
+      request.onBlindWrite?.()
+      return this.#writeReplyOf(key, await this.write(bucket, key, withoutContext(write), request))
+    }
+  }
+
+  /**
+   * Whether a write was refused for heads that a node out of reach may hold. If all nodes are within reach, the client can
+   * retry or read the key again, which makes no sibling.
+   */
+  #areHeadsOutOfReach(key: ObjectKey, thrown: unknown): boolean {
+    if (AnnealError.from(thrown).code !== 'stale') return false
+    const { health, replicasOf, partitionOf } = this.context
+    const isAvailable = (id: string) => health.isWithinReach(id) && health.accepts(id, 'value')
+    return (
+      !replicasOf(key).every(isAvailable) ||
+      mayHaveHints(this.context, partitionOf(key), 'siblings')
+    )
   }
 
   /** Gives a conditional write without a context the versions that its check has found, if it is meant to replace them. */

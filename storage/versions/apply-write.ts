@@ -300,7 +300,7 @@ export function checkHeads(known: VersionVector, write: WriteContext): void {
 export function staleContext(): AnnealError {
   return new AnnealError(
     'stale',
-    'no reachable replica has the writes in this Causal-Context, and nothing was written: try again, or read the key and use its new Causal-Context',
+    "no reachable replica has the writes in this Causal-Context, and nothing was written: retry when the key's replicas are back or, if all of them are up, read the key without a Causal-Context and use the new one",
     { stored: false }
   )
 }

@@ -7,8 +7,8 @@ export type WriteId = number
 export interface WriteRecord {
   readonly id: WriteId
   readonly kind: 'put' | 'delete'
-  /** All writes that the client had seen, directly or transitively. */
-  readonly seen: ReadonlySet<WriteId>
+  /** All writes that the client had seen, directly or transitively. Empty once a put has become a blind write. */
+  seen: ReadonlySet<WriteId>
   /** A delete without a context supersedes every version on the coordinator. */
   readonly takesAll: boolean
   readonly invokedMs: number
@@ -81,6 +81,13 @@ export class KeyHistory {
       record.invokedMs,
       `${record.node}: ${what} ${record.id}${expiry}, having seen ${list(record.seen)}`
     )
+  }
+
+  /** Records that a put is repeated without its context. The writes that its client had seen must then stay. */
+  makeBlind(record: WriteRecord): void {
+    record.seen = new Set()
+    this.#writes.set(record.id, record)
+    this.note(this.#nowMs(), `${record.node}: ${record.id} becomes a blind write`)
   }
 
   acknowledge(record: WriteRecord, confirmation: Confirmation): void {

@@ -220,6 +220,8 @@ export const plainWriteScripts = {
       await stage.restart('A', new Map())
       await stage.repair(everyNode)
       await assert.rejects(key.remove('B', { context }), { code: 'stale' })
+      // Every node is within reach, so the client can read the key again and avoid a sibling.
+      await assert.rejects(key.put('B', 'blind', { context }), { code: 'stale' })
       await key.remove('B', { context: (await key.get('B', 'all')).context })
       await key.expect()
     }

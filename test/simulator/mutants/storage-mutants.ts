@@ -106,6 +106,19 @@ export const storageMutants: readonly Mutant[] = [
     ]
   },
   {
+    name: 'blind-put-supersedes-heads',
+    rule: 'A put whose heads are out of reach supersedes nothing.',
+    caughtBy: ['read'],
+    situation: oldKeys,
+    edits: [
+      {
+        file: 'storage/versions/write.ts',
+        find: '...write, context: emptyVector,',
+        replace: '...write,'
+      }
+    ]
+  },
+  {
     name: 'reply-without-dot',
     rule: 'A writer has seen its own write.',
     caughtBy: ['read'],

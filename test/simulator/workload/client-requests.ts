@@ -3,6 +3,7 @@ import { type QuorumSpec, unnamedRegion } from '../../../ring/replication.ts'
 import { targetOf } from '../../../ring/ring.ts'
 import type { KeyView, WriteReply } from '../../../server/data/data-request.ts'
 import type { Node } from '../../../server/node/node.ts'
+import { decodeContext } from '../../../server/quorum/signed-context.ts'
 import type { KeyHistory, WriteId, WriteRecord } from '../checks/key-history.ts'
 import { type Asked, type CheckOptions, ReadCheck } from '../checks/read-check.ts'
 import { type Started, WriteCheck } from '../checks/write-check.ts'
@@ -130,7 +131,8 @@ export class ClientRequests {
       const returnObject =
         this.phase !== 'stopped' && this.#optionRandom.chance(this.#options.parameters.returning)
       const rest = { contentType: 'text/plain', meta: [], context, w, sloppy, ttlSeconds }
-      const put = { ...rest, value, returnObject }
+      const onBlindWrite = () => this.#madeBlind(node, history, record, context)
+      const put = { ...rest, value, returnObject, onBlindWrite }
       const asked = this.#reads.ask(node, history, 'one')
       const reply = await this.answerOf(node, history, node.data.put(bucket, history.name, put))
       this.#acknowledged(history, record, reply, w, started)
@@ -248,6 +250,14 @@ export class ClientRequests {
     } catch (thrown) {
       this.#failed(history, thrown, `${node.id}: ${what}`)
     }
+  }
+
+  /** A put may become a blind write only if its context is shortened, and a fault can have put the heads out of reach. */
+  #madeBlind(node: Node, history: KeyHistory, record: WriteRecord, token?: string): void {
+    const key = node.data.checkKey(bucket, history.name)
+    const isShortened = token !== undefined && decodeContext(node.keys, key, token).headsOnly
+    if (isShortened && this.phase !== 'faultless') history.makeBlind(record)
+    else this.#options.violation('context', `put ${record.id} lost its context`, history)
   }
 
   /** Checks the object that a write returned. */
