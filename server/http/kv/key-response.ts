@@ -45,17 +45,18 @@ export function readResponse(
     const message = `the If-Match condition has failed: the ETag is "${selected.etag}"`
     return problemResponse(call, failureOf(view, 'precondition_failed', message), headers)
   }
-  if (ifNoneMatch !== undefined && listsEtag(ifNoneMatch, selected.etag)) {
-    addCacheHeaders(headers, selected)
-    return { status: 304, headers, body: null }
-  }
+  // A 304 stands for a 200 (RFC 9110, 15.4.5). A cache that had stored a 300 would show the list of siblings as the value.
+  const isOneValue = selected.siblings.length === 1
+  if (isOneValue && ifNoneMatch !== undefined && listsEtag(ifNoneMatch, selected.etag))
+    return unchangedResponse(selected)
   return viewResponse(call, selected, headers)
 }
 
-/** Returns the 304 for a get whose `wait` has run out. The values of the view need not be loaded. */
+/** Returns the 304 for a value that the client has, or for a get whose `wait` has run out. The values of the view need not be loaded. */
 export function unchangedResponse(view: KeyView): HttpResponse {
   const headers = readHeaders(view)
   if (view.state === 'found') addCacheHeaders(headers, view)
+  if (view.siblings.length === 1) allowStoring(headers)
   return { status: 304, headers, body: null }
 }
 
@@ -122,6 +123,7 @@ function viewResponse(call: HttpCall, view: KeyView, headers: ResponseHeaders): 
   // A part of a much larger buffer, such as a range, is copied. Otherwise a slow client would keep all of that buffer in memory.
   const isSmallPart = part.buffer.byteLength > part.length + sharedBytesMax
   const body = [isSmallPart ? Buffer.from(part) : part]
+  allowStoring(headers)
   headers['last-modified'] = httpDate(version.timeMs)
   headers['content-type'] = version.contentType
   for (const [name, text] of version.meta) headers[`x-meta-${name}`] = text
@@ -164,12 +166,17 @@ function quorumHeaders(result: KeyView | WriteReply): ResponseHeaders {
 
 function readHeaders(view: KeyView): ResponseHeaders {
   const headers = quorumHeaders(view)
-  // A cache that does not revalidate would ignore the `Causal-Context` of a read.
-  headers['cache-control'] = 'no-cache'
+  // A cache may store only a single value. See `allowStoring`.
+  headers['cache-control'] = 'no-store'
   // A value may be a web page. It must not run scripts in the browser of an operator who opens it.
   headers['content-security-policy'] = 'sandbox'
   headers['x-content-type-options'] = 'nosniff'
   return headers
+}
+
+/** Lets a cache store a single value. The cache must revalidate it, or it would ignore the `Causal-Context` of a read. */
+function allowStoring(headers: ResponseHeaders): void {
+  headers['cache-control'] = 'no-cache'
 }
 
 /** Adds the headers that a 304 shares with the full response. */

@@ -130,7 +130,9 @@ export const getSchema = {
   querystring: optionalFields({ ...dataQuery, sibling: text('The ETag of one sibling'), wait }),
   headers: optionalFields({
     ...requestHeaders,
-    'If-None-Match': text('304 if the key still has this ETag'),
+    'If-None-Match': text(
+      '304 if the value still has this ETag. Siblings get a 304 only with wait'
+    ),
     Range: text('One range of a GET: bytes=FIRST-LAST, bytes=FIRST- or bytes=-COUNT'),
     'If-Range': text('Range applies only if the value still has this ETag'),
     Accept: text('multipart/mixed: one part per sibling')

@@ -268,7 +268,7 @@ test('responses require revalidation and forbid scripts', async () => {
     assert.equal(headers['content-security-policy'], 'sandbox', path)
     assert.equal(headers['x-content-type-options'], 'nosniff', path)
   }
-  assert.equal((await send(n1, 'GET', '/kv/pages/none')).headers['cache-control'], 'no-cache')
+  assert.equal((await send(n1, 'GET', '/kv/pages/none')).headers['cache-control'], 'no-store')
 })
 
 test('pages of other sites change nothing', async () => {

@@ -104,7 +104,7 @@ test('two blind writes become siblings, and a write with their context resolves 
   assert.equal(head.body.length, 0)
   const etag = read.headers['etag'] ?? ''
   const unchanged = await send(n2, 'GET', path, { headers: { 'If-None-Match': etag } })
-  assert.equal(unchanged.status, 304)
+  assert.equal(unchanged.status, 300)
   assert.equal(unchanged.headers['vary'], 'Accept')
 
   const settled = await put(n2, path, 'both', read)
