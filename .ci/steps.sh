@@ -51,7 +51,7 @@ from_conda rclone 'rclone serve s3 --help | grep -e --auth-key' rclone
 from_conda valkey 'valkey-server --version | grep -F v=9.1.' valkey-server=9.1.0
 # Helm renders the chart, and actionlint checks the workflow.
 from_conda deploy 'command -v helm && command -v actionlint' kubernetes-helm actionlint
-# Porcupine, which checks the histories of consistent keys, is written in Go.
+# Porcupine, which checks the histories of consistent keys, is written in Go, and so is a generated client.
 from_conda go 'command -v go' go-nocgo
 # The client must work on Node.js 20, and the server must refuse it with a clear error.
 export TEST_OLD_NODE=/usr/bin/node

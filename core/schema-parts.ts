@@ -17,8 +17,11 @@ export function nullable<Schema extends TSchema>(schema: Schema, options: TSchem
 }
 
 /** An object in which every property is optional and unknown properties are refused. */
-export function optionalFields<Properties extends TProperties>(properties: Properties) {
-  return Type.Partial(Type.Object(properties), { additionalProperties: false })
+export function optionalFields<Properties extends TProperties>(
+  properties: Properties,
+  options: TSchemaOptions = {}
+) {
+  return Type.Partial(Type.Object(properties), { ...options, additionalProperties: false })
 }
 
 /** OpenAPI response objects by status. */

@@ -66,6 +66,8 @@ const $defs = {
 
 /** Rewrites two forms of TypeBox in place, because the generator would lose or garble their comments. */
 function normalize(schema: JSONSchema): void {
+  // The client's types have the names above. With titles, the generator would also name and number each copy of a schema.
+  if (typeof schema.title === 'string') delete schema.title
   const description = schema.anyOf?.[0]?.description
   if (description !== undefined) schema.description ??= description
   const anyKey = schema.patternProperties?.['^.*$']

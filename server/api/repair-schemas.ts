@@ -62,7 +62,7 @@ const runSummary = Type.Object({
 
 const keyLog = Type.Object(
   { bytes: anyInteger, bytesMax: count('The limit, `repair.maxKeyLogBytes`') },
-  { description: 'The present size of the key log of this node' }
+  { title: 'KeyLog', description: 'The present size of the key log of this node' }
 )
 
 const treeNodes = (description: string) => Type.Array(anyInteger, { description })
@@ -114,18 +114,21 @@ const explanation = Type.Object(
   { description: 'Only with `explain`' }
 )
 
-export const runSchema = Type.Object({
-  ...runSummary.properties,
-  dryRun: anyBoolean,
-  reason,
-  partitions: Type.Object({ done: anyInteger, total: count('Pairs of partition and peer') }),
-  progress: Type.Number({ description: 'The estimated share of the work that is done, 0 to 1' }),
-  underWay: count('Pairs that are being compared now'),
-  skipped: Type.Array(text('An unreachable member')),
-  ...repairCountFields,
-  etaSeconds: nullable(anyNumber, { description: 'null while there is no progress' }),
-  explanation: Type.Optional(explanation)
-})
+export const runSchema = Type.Object(
+  {
+    ...runSummary.properties,
+    dryRun: anyBoolean,
+    reason,
+    partitions: Type.Object({ done: anyInteger, total: count('Pairs of partition and peer') }),
+    progress: Type.Number({ description: 'The estimated share of the work that is done, 0 to 1' }),
+    underWay: count('Pairs that are being compared now'),
+    skipped: Type.Array(text('An unreachable member')),
+    ...repairCountFields,
+    etaSeconds: nullable(anyNumber, { description: 'null while there is no progress' }),
+    explanation: Type.Optional(explanation)
+  },
+  { title: 'RepairRunStatus' }
+)
 
 const pair = Type.Object({
   partition: anyInteger,
@@ -137,15 +140,18 @@ const pair = Type.Object({
   reason
 })
 
-export const backgroundSchema = Type.Object({
-  state: Type.Enum(['running', 'slowed', 'paused']),
-  reason,
-  bytesPerSecond: anyInteger,
-  bytesPerSecondMax: anyInteger,
-  foregroundP99Ms: nullable(anyNumber),
-  eventLoopDelayMs: anyNumber,
-  intervalSeconds: anyNumber
-})
+export const backgroundSchema = Type.Object(
+  {
+    state: Type.Enum(['running', 'slowed', 'paused']),
+    reason,
+    bytesPerSecond: anyInteger,
+    bytesPerSecondMax: anyInteger,
+    foregroundP99Ms: nullable(anyNumber),
+    eventLoopDelayMs: anyNumber,
+    intervalSeconds: anyNumber
+  },
+  { title: 'BackgroundRepair' }
+)
 
 const sessionSchema = Type.Object({
   peer: anyText,
@@ -199,12 +205,15 @@ export const repairSchema = Type.Object({
 })
 
 export const hintsSchema = Type.Array(
-  Type.Object({
-    target: anyText,
-    count: anyInteger,
-    bytes: anyInteger,
-    oldestSeconds: nullable(anyNumber)
-  })
+  Type.Object(
+    {
+      target: anyText,
+      count: anyInteger,
+      bytes: anyInteger,
+      oldestSeconds: nullable(anyNumber)
+    },
+    { title: 'HintBacklog' }
+  )
 )
 
 export const treeSchema = Type.Object({

@@ -127,9 +127,12 @@ const replica = Type.Object({
   versions: Type.Array(version)
 })
 
-export const inspectionSchema = Type.Object({
-  token: text('The position of the key on the ring, as 16 hexadecimal digits'),
-  partition: anyInteger,
-  leaf: anyInteger,
-  replicas: Type.Array(replica)
-})
+export const inspectionSchema = Type.Object(
+  {
+    token: text('The position of the key on the ring, as 16 hexadecimal digits'),
+    partition: anyInteger,
+    leaf: anyInteger,
+    replicas: Type.Array(replica)
+  },
+  { title: 'KeyStatus' }
+)

@@ -32,6 +32,7 @@ const byRegion = Type.Record(anyText, Type.Integer({ minimum: 0, maximum: replic
   propertyNames: regionName
 })
 const replicas = Type.Union([Type.Integer({ minimum: 1, maximum: replicasMax }), byRegion], {
+  title: 'Replicas',
   'x-takes': `a whole number from 1 to ${replicasMax}, or an object such as {"eu":3,"us":0}`,
   description:
     'The copies of each key in every region, or by region. Zero retires a region, and one that is not listed keeps its number'
@@ -71,16 +72,19 @@ export const stageSchema = optionalFields({
   )
 })
 
-const step = Type.Object({
-  action: Type.Enum(['join', 'leave', 'remove', 'replace', 'set', 'replicas', 'cancel']),
-  node: Type.Optional(text('A node, or a host with all its nodes')),
-  by: Type.Optional(text('For replace: the new node or host')),
-  zone: Type.Optional(anyText),
-  region: Type.Optional(anyText),
-  weight: Type.Optional(anyInteger),
-  replicas: Type.Optional(replicas),
-  force: Type.Optional(anyBoolean)
-})
+const step = Type.Object(
+  {
+    action: Type.Enum(['join', 'leave', 'remove', 'replace', 'set', 'replicas', 'cancel']),
+    node: Type.Optional(text('A node, or a host with all its nodes')),
+    by: Type.Optional(text('For replace: the new node or host')),
+    zone: Type.Optional(anyText),
+    region: Type.Optional(anyText),
+    weight: Type.Optional(anyInteger),
+    replicas: Type.Optional(replicas),
+    force: Type.Optional(anyBoolean)
+  },
+  { title: 'ChangeStep' }
+)
 
 /** The field that names a node's host. */
 export const host = text('The machine. It is the id of a node that runs alone')
@@ -89,7 +93,7 @@ const partitionList = (description: string) => Type.Array(anyInteger, { descript
 const share = Type.Number({ description: 'Its fraction of all copies, from 0 to 1' })
 
 /** The answer to a request that stages steps. */
-export const stagedSchema = Type.Object({ staged: steps })
+export const stagedSchema = Type.Object({ staged: steps }, { title: 'StagedSteps' })
 
 const member = Type.Object({
   id: anyText,
@@ -103,36 +107,39 @@ const member = Type.Object({
   share
 })
 
-const change = Type.Object({
-  changes: steps,
-  started: dateTime,
-  phase: Type.Enum(['filling', 'joint', 'handover']),
-  partitions: Type.Object({
-    done: count('Partitions that have finished this phase'),
-    total: count('Partitions whose replicas change'),
-    waiting: partitionList('The partitions that are not done')
-  }),
-  rowsMoved: anyInteger,
-  bytesMoved: anyInteger,
-  progress: Type.Number({ description: 'The finished share of all phases, from 0 to 1' }),
-  etaSeconds: nullable(
-    Type.Number({
-      description: 'The time until the last phase ends; null while the change is stuck'
-    })
-  ),
-  waitingFor: Type.Array(
-    Type.Object({
-      node: anyText,
-      name: Type.Optional(
-        text(
-          'What to call the node, if not by its id: its host, or `n1.1` for a first process alone'
-        )
-      ),
-      partitions: count('How many partitions wait for this node'),
-      reason: anyText
-    })
-  )
-})
+const change = Type.Object(
+  {
+    changes: steps,
+    started: dateTime,
+    phase: Type.Enum(['filling', 'joint', 'handover']),
+    partitions: Type.Object({
+      done: count('Partitions that have finished this phase'),
+      total: count('Partitions whose replicas change'),
+      waiting: partitionList('The partitions that are not done')
+    }),
+    rowsMoved: anyInteger,
+    bytesMoved: anyInteger,
+    progress: Type.Number({ description: 'The finished share of all phases, from 0 to 1' }),
+    etaSeconds: nullable(
+      Type.Number({
+        description: 'The time until the last phase ends; null while the change is stuck'
+      })
+    ),
+    waitingFor: Type.Array(
+      Type.Object({
+        node: anyText,
+        name: Type.Optional(
+          text(
+            'What to call the node, if not by its id: its host, or `n1.1` for a first process alone'
+          )
+        ),
+        partitions: count('How many partitions wait for this node'),
+        reason: anyText
+      })
+    )
+  },
+  { title: 'RunningChange' }
+)
 
 const pastChange = Type.Object({
   layout: anyInteger,
@@ -211,17 +218,23 @@ export const commitSchema = Type.Object(
 )
 
 /** The answer to a commit or a cancel. */
-export const announcedSchema = Type.Object({
-  layout: nullable(count('The announced layout; null if there was no change to cancel'))
-})
+export const announcedSchema = Type.Object(
+  {
+    layout: nullable(count('The announced layout; null if there was no change to cancel'))
+  },
+  { title: 'AnnouncedLayout' }
+)
 
 /** What a recovery gives up. */
-export const recoverySchema = Type.Object({
-  partitions: partitionList('The partitions that go on without a majority of intact disks'),
-  unreachable: partitionList(
-    'The partitions that stay blocked, because most of their replicas are down'
-  ),
-  down: Type.Array(anyText, { description: 'The replicas that are no longer waited for' }),
-  lost: Type.Array(anyText, { description: 'The replicas that have lost data' }),
-  warnings: Type.Array(anyText, { description: 'What may be lost' })
-})
+export const recoverySchema = Type.Object(
+  {
+    partitions: partitionList('The partitions that go on without a majority of intact disks'),
+    unreachable: partitionList(
+      'The partitions that stay blocked, because most of their replicas are down'
+    ),
+    down: Type.Array(anyText, { description: 'The replicas that are no longer waited for' }),
+    lost: Type.Array(anyText, { description: 'The replicas that have lost data' }),
+    warnings: Type.Array(anyText, { description: 'What may be lost' })
+  },
+  { title: 'Recovery' }
+)

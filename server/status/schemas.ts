@@ -161,23 +161,29 @@ const wait = Type.Object({
   summary: text('The fields `what` and `waitsFor` as a sentence')
 })
 
-export const storageSchema = Type.Object({
-  liveBytes: number('The size of the current rows and values, before compression'),
-  deadBytes: number(
-    'An upper bound on the size of the replaced and deleted rows that are still on disk'
-  ),
-  compactionDebtBytes: number('The bytes that the pending compactions must rewrite'),
-  writeAmplification: number(
-    'Bytes written to disk for each byte stored, since the start of the node'
-  )
-})
+export const storageSchema = Type.Object(
+  {
+    liveBytes: number('The size of the current rows and values, before compression'),
+    deadBytes: number(
+      'An upper bound on the size of the replaced and deleted rows that are still on disk'
+    ),
+    compactionDebtBytes: number('The bytes that the pending compactions must rewrite'),
+    writeAmplification: number(
+      'Bytes written to disk for each byte stored, since the start of the node'
+    )
+  },
+  { title: 'StorageFigures' }
+)
 
-export const compactionSchema = Type.Object({
-  state: Type.Enum(['none', 'running', 'done', 'failed']),
-  progress: number('The fraction of the key ranges that is compacted'),
-  reason: nullable(text('Why the compaction has failed')),
-  storage: storageSchema
-})
+export const compactionSchema = Type.Object(
+  {
+    state: Type.Enum(['none', 'running', 'done', 'failed']),
+    progress: number('The fraction of the key ranges that is compacted'),
+    reason: nullable(text('Why the compaction has failed')),
+    storage: storageSchema
+  },
+  { title: 'Compaction' }
+)
 
 const node = Type.Object({
   id: anyText,

@@ -33,6 +33,11 @@ export const notRun: readonly NotRun[] = [
     command: 'anneal import redis:',
     why: 'needs Redis'
   },
+  {
+    page: 'docs/how-to/write-an-application.md',
+    command: 'go run',
+    why: 'generated-clients.long.test.ts runs it'
+  },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'docker', why: container },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'helm', why: kubernetes },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'kubectl', why: kubernetes },

@@ -20,7 +20,10 @@ import {
 } from '../schemas/buckets.ts'
 import { bucketParams as params } from '../schemas/data.ts'
 
-const one = jsonResponse('The properties', Type.Object(bucketPropertyFields))
+const one = jsonResponse(
+  'The properties',
+  Type.Object(bucketPropertyFields, { title: 'BucketProperties' })
+)
 const withSize = jsonResponse('The properties and the size', bucketSchema)
 const all = jsonResponse('The buckets, sorted in byte order', bucketPageSchema)
 /** All buckets with properties fit on one page. */
@@ -52,11 +55,14 @@ const drop = operation(
   { 204: empty('Dropped') },
   ...errors
 )
-const body = optionalFields({
-  ...bucketPropertyFields,
-  ...bucketSizeFields,
-  type: nullable(bucketPropertyFields.type)
-})
+const body = optionalFields(
+  {
+    ...bucketPropertyFields,
+    ...bucketSizeFields,
+    type: nullable(bucketPropertyFields.type)
+  },
+  { title: 'BucketChange' }
+)
 
 /** `/buckets`: the properties of the buckets, which every node holds, their sizes, and drops. */
 export function registerBucketRoutes(app: App, buckets: BucketsApi): void {

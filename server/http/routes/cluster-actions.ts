@@ -21,7 +21,7 @@ const outcome = Type.Object({
 })
 const outcomes = jsonResponse(
   'One entry for each member',
-  Type.Object({ nodes: Type.Array(outcome) })
+  Type.Object({ nodes: Type.Array(outcome) }, { title: 'MemberOutcomes' })
 )
 const params = Type.Object({ id: text('From the list of quarantined versions') })
 const onAll = optionalFields({ node: text('Ask only this member') })

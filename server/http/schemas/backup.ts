@@ -29,7 +29,11 @@ const access = {
         text("The authorities to trust, as PEM text. Default: the node's AWS_CA_BUNDLE")
       )
     },
-    { additionalProperties: false, description: "Default: the node's AWS_* variables" }
+    {
+      title: 'S3Access',
+      additionalProperties: false,
+      description: "Default: the node's AWS_* variables"
+    }
   )
 }
 const job = { ...access, maxBytesPerSecond: Type.Integer({ minimum: 1024, maximum: 2 ** 40 }) }
@@ -79,34 +83,37 @@ export const restoreBody = optionalFields({
   })
 })
 
-export const jobSchema = Type.Object({
-  id: anyText,
-  action: Type.Enum(['create', 'verify', 'restore']),
-  state: Type.Enum(['running', 'done', 'failed', 'cancelled']),
-  phase: Type.Enum(['waiting', 'copying', 'cleaning', 'checking', 'restoring']),
-  target: anyText,
-  backup: nullable(text('The id of the backup')),
-  reason: nullable(text('Why the job waits or has failed')),
-  startedAt: dateTime,
-  finishedAt: nullable(dateTime),
-  progress: Type.Number({ description: 'The completed fraction of the phase' }),
-  etaSeconds: nullable(count('The time left in the phase')),
-  rows: count('Rows in the backup, including tombstones'),
-  rowsSent: count('create: rows that the target did not have'),
-  bytes: count('Bytes written to the target, or read from it'),
-  keys: count(
-    'verify: keys with a value. restore: keys that match the request, and are left to do'
-  ),
-  restored: count('restore: keys written, or that a dry run would write'),
-  skipped: count(
-    'restore: keys that had a value, expired meanwhile, or were written by the interrupted run'
-  ),
-  failed: count('restore: keys that exceed a limit of this cluster'),
-  expired: count('restore: matching values that have expired. Only reviveSeconds restores them'),
-  removed: Type.Array(text('create: a backup that retention deleted')),
-  problems: Type.Array(text('A damaged or missing file, or a refused key. At most 100')),
-  notes: Type.Array(text('Something else that the operator should know. At most 100'))
-})
+export const jobSchema = Type.Object(
+  {
+    id: anyText,
+    action: Type.Enum(['create', 'verify', 'restore']),
+    state: Type.Enum(['running', 'done', 'failed', 'cancelled']),
+    phase: Type.Enum(['waiting', 'copying', 'cleaning', 'checking', 'restoring']),
+    target: anyText,
+    backup: nullable(text('The id of the backup')),
+    reason: nullable(text('Why the job waits or has failed')),
+    startedAt: dateTime,
+    finishedAt: nullable(dateTime),
+    progress: Type.Number({ description: 'The completed fraction of the phase' }),
+    etaSeconds: nullable(count('The time left in the phase')),
+    rows: count('Rows in the backup, including tombstones'),
+    rowsSent: count('create: rows that the target did not have'),
+    bytes: count('Bytes written to the target, or read from it'),
+    keys: count(
+      'verify: keys with a value. restore: keys that match the request, and are left to do'
+    ),
+    restored: count('restore: keys written, or that a dry run would write'),
+    skipped: count(
+      'restore: keys that had a value, expired meanwhile, or were written by the interrupted run'
+    ),
+    failed: count('restore: keys that exceed a limit of this cluster'),
+    expired: count('restore: matching values that have expired. Only reviveSeconds restores them'),
+    removed: Type.Array(text('create: a backup that retention deleted')),
+    problems: Type.Array(text('A damaged or missing file, or a refused key. At most 100')),
+    notes: Type.Array(text('Something else that the operator should know. At most 100'))
+  },
+  { title: 'BackupJob' }
+)
 
 export const listSchema = Type.Object({
   target: anyText,

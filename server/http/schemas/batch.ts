@@ -66,7 +66,7 @@ const batchOperation = Type.Object(
       copies: Type.Integer({ minimum: 1, maximum: siblingsCeiling })
     }).properties
   },
-  { additionalProperties: false }
+  { title: 'BatchOperation', additionalProperties: false }
 )
 
 export type BatchOperation = Static<typeof batchOperation>
@@ -74,6 +74,7 @@ export type BatchOperation = Static<typeof batchOperation>
 export const batchResult = Type.Object(
   { status: count('The status that the operation would have as a single request') },
   {
+    title: 'BatchResult',
     description:
       'A get or a patch adds the fields of a sibling, or `siblings`; a put adds context, etag and expires; a write in a consistent bucket adds revision; an increment adds the new number as value; a set adds outcome, written and generation; an error adds the fields of a problem'
   }

@@ -28,7 +28,10 @@ export const bucketSizeFields = {
   keys: count('The keys that have a value. Ignored in a request'),
   bytes: count('The bytes of those values, without the other copies. Ignored in a request')
 }
-export const bucketSchema = Type.Object({ ...bucketPropertyFields, ...bucketSizeFields })
+export const bucketSchema = Type.Object(
+  { ...bucketPropertyFields, ...bucketSizeFields },
+  { title: 'Bucket' }
+)
 export const bucketPageSchema = Type.Object({
   buckets: Type.Array(bucketSchema),
   cursor: Type.Optional(text('Absent on the last page')),

@@ -67,19 +67,25 @@ const oneValue = {
   },
   content: { '*/*': { schema: bytes } }
 }
-const siblingSchema = Type.Object({
-  value: text('base64'),
-  contentType: anyText,
-  lastModified: dateTime,
-  expires: nullable(dateTime, { description: 'null: never' }),
-  meta: Type.Record(anyText, anyText),
-  etag: anyText,
-  revision: Type.Optional(text('In a consistent bucket: as X-Revision'))
-})
-const siblingList = Type.Object({
-  detail: text('How to resolve the conflict'),
-  siblings: Type.Array(siblingSchema)
-})
+const siblingSchema = Type.Object(
+  {
+    value: text('base64'),
+    contentType: anyText,
+    lastModified: dateTime,
+    expires: nullable(dateTime, { description: 'null: never' }),
+    meta: Type.Record(anyText, anyText),
+    etag: anyText,
+    revision: Type.Optional(text('In a consistent bucket: as X-Revision'))
+  },
+  { title: 'Sibling' }
+)
+const siblingList = Type.Object(
+  {
+    detail: text('How to resolve the conflict'),
+    siblings: Type.Array(siblingSchema)
+  },
+  { title: 'Siblings' }
+)
 const siblings = {
   description: 'Siblings: the values of concurrent writes',
   headers: keyHeaders,
@@ -155,6 +161,8 @@ const returnBody = Type.Literal('body', { description: 'Respond as to a GET, wit
 
 export const putSchema = {
   ...operation('data', 'Write a key', putResponses, ...writeErrors, 'value_too_large'),
+  // OpenAPI has no wildcard for parameters, so a generated client would send the name with its star.
+  description: 'The headers whose names begin with X-Meta- are stored with the value.',
   params: keyParams,
   querystring: optionalFields({
     ...writeQuery,
@@ -164,8 +172,9 @@ export const putSchema = {
     }),
     return: returnBody
   }),
-  headers: optionalFields({ ...writeConditions, 'X-Meta-*': text('Stored with the value') }),
-  consumes: ['*/*'],
+  headers: optionalFields(writeConditions),
+  // A generated client needs one specific type, which it can send.
+  consumes: ['application/octet-stream', '*/*'],
   body: bytes
 }
 

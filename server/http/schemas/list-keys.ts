@@ -31,7 +31,9 @@ const page = {
     'Keys in the order of their bytes. A page may be short, or empty, although it has a cursor',
   headers: { 'X-Cursor': text('The cursor; absent on the last page, or if it is very long') },
   content: {
-    'application/json': { schema: Type.Object({ keys: Type.Array(anyText), cursor, items }) },
+    'application/json': {
+      schema: Type.Object({ keys: Type.Array(anyText), cursor, items }, { title: 'KeyPage' })
+    },
     'application/x-ndjson': {
       schema: text('One {"key":…} or one item per line, then {"cursor":…} unless it is null')
     }

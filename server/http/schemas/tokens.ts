@@ -41,7 +41,7 @@ const tokenFields = {
   revoked: nullable(dateTime),
   requestsPerSecond
 }
-const tokens = Type.Array(Type.Object(tokenFields))
+const tokens = Type.Array(Type.Object(tokenFields, { title: 'TokenInfo' }))
 const unreached = Type.Array(anyText, {
   description: 'The nodes that learn of the change once they are back'
 })

@@ -3,7 +3,8 @@ import { after, before, test } from 'node:test'
 import fc from 'fast-check'
 import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
 import { bearer, rootToken } from '../../processes/harness/root-token.ts'
-import { describe, jsonOf, send } from '../../support/http-request.ts'
+import { describe, send } from '../../support/http-request.ts'
+import { resolvedDocument } from '../../support/openapi-document.ts'
 import { ask, createToken } from './auth/secured-cluster.ts'
 
 interface Schema {
@@ -26,7 +27,7 @@ let paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>
 
 before(async () => {
   cluster = await ClusterProcess.start({ nodes: 1, needsTokens: true, set: ['replication.n=1'] })
-  paths = jsonOf<{ paths: typeof paths }>(
+  paths = resolvedDocument<{ paths: typeof paths }>(
     await ask(cluster.node(1), rootToken, 'GET /openapi.json')
   ).paths
 })

@@ -6,6 +6,7 @@ import { version } from '../../../deploy/release/manifest.ts'
 import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
 import { expectProblem } from '../../support/expect-problem.ts'
 import { describe, jsonOf, send } from '../../support/http-request.ts'
+import { resolvedDocument } from '../../support/openapi-document.ts'
 import { parseMetrics } from '../../support/parse-metrics.ts'
 
 let cluster: ClusterProcess
@@ -189,7 +190,7 @@ const apiCalls = [
 test('the description of the API has every call with its parameters and its answers', async () => {
   const answer = await send(n1, 'GET', '/openapi.json')
   assert.match(answer.headers['content-type'] ?? '', /^application\/json/)
-  const { openapi, info, paths } = jsonOf<OpenApi>(answer)
+  const { openapi, info, paths } = resolvedDocument<OpenApi>(answer)
   assert.match(openapi, /^3\./)
   assert.deepEqual([info.title, info.version], ['Anneal', version])
   const calls = Object.entries(paths).flatMap(([path, operations]) =>
@@ -210,7 +211,8 @@ test('the description of the API has every call with its parameters and its answ
       )
       for (const [status, { description, content = {} }] of Object.entries(responses)) {
         assert.notEqual(description, 'Default Response', `${call} ${status}`)
-        if (Number(status) >= 400 && tags?.[0] !== 'health') {
+        if (method === 'head') assert.deepEqual(content, {}, `${call} ${status}`)
+        else if (Number(status) >= 400 && tags?.[0] !== 'health') {
           assert.ok('application/problem+json' in content, `${call} ${status}`)
         }
       }

@@ -5,8 +5,10 @@ import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import fc from 'fast-check'
 import { Compile, type Validator } from 'typebox/compile'
+import { operationIds } from '../../../../server/http/schemas/operation-ids.ts'
 import { ClusterProcess } from '../../../processes/harness/cluster-process.ts'
 import { describe, jsonOf, type Received, send } from '../../../support/http-request.ts'
+import { resolvedDocument } from '../../../support/openapi-document.ts'
 
 /** The JSON Schema keywords that parameters and bodies use. */
 interface Shape {
@@ -39,6 +41,7 @@ interface Parameter {
 type Content = Readonly<Record<string, { readonly schema: Shape }>>
 
 interface Operation {
+  readonly operationId?: string
   readonly parameters?: readonly Parameter[]
   readonly requestBody?: { readonly required: boolean; readonly content: Content }
   readonly responses: Readonly<
@@ -55,7 +58,7 @@ let paths: Paths = {}
 before(async () => {
   cluster = await ClusterProcess.start()
   url = cluster.urls[0] ?? ''
-  paths = jsonOf<{ paths: Paths }>(await send(url, 'GET', '/openapi.json')).paths
+  paths = resolvedDocument<{ paths: Paths }>(await send(url, 'GET', '/openapi.json')).paths
 })
 
 const backups = await mkdtemp(join(tmpdir(), 'anneal-openapi-'))
@@ -161,6 +164,35 @@ test('Allow names the methods of the description, and no others', async () => {
       path
     )
   }
+})
+
+test('every operation has an id of its own, and every parameter a type', () => {
+  const operations = Object.values(paths).flatMap((methods) => Object.values(methods))
+  const ids = operations.map(({ operationId }) => operationId)
+  assert.deepEqual(ids.toSorted(), [...new Set(Object.values(operationIds))].sort())
+  for (const { operationId, parameters = [] } of operations)
+    for (const { name, schema } of parameters) assert.ok(schema.type, `${name} of ${operationId}`)
+})
+
+test('every object that the document uses twice has a name', async () => {
+  const objects = new Set<string>()
+  JSON.stringify(jsonOf(await send(url, 'GET', '/openapi.json')), (name, schema: Shape | null) => {
+    // Code generators do not look into the data of an event.
+    if (name === 'contentSchema') return undefined
+    const text = JSON.stringify(schema?.properties)
+    assert.ok(!objects.has(text), `give this schema a title: ${text}`)
+    if (schema?.type === 'object' && text !== undefined) objects.add(text)
+    return schema
+  })
+})
+
+test('no union has a bare map as a variant', () => {
+  JSON.stringify(paths, (name, schema: Shape | null) => {
+    const variants = schema?.anyOf?.filter(({ type }) => type !== 'null') ?? []
+    const hasMap = variants.some((one) => one.additionalProperties?.type !== undefined)
+    assert.ok(variants.length < 2 || !hasMap, name)
+    return schema
+  })
 })
 
 /** The headers that only some responses have. */
