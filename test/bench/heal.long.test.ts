@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { runBench } from './run-bench.ts'
 import type { SceneRun } from './heal/heal.ts'
+import { runBench } from './run-bench.ts'
 
 test('a node heals in each way, and the clients are measured across the delay', async () => {
   const size = '--keys 500 --missed 200 --rate 30 --warmup-seconds 1'.split(' ')

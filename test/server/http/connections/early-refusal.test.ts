@@ -124,7 +124,11 @@ test('many addresses with one request each do not get around the lowered limit',
 
 /** Returns the ticket of a request without a token. */
 function ticketOf(gateway: Gateway, operation: GatewayOperation, address = 'a'): Ticket {
-  return new Ticket(gateway, { address, credential: null, isConnected: true, describe: () => ({}) }, operation)
+  return new Ticket(
+    gateway,
+    { address, credential: null, isConnected: true, describe: () => ({}) },
+    operation
+  )
 }
 
 test('listings that only wait for their turn do not count against the lowered limit', async (t) => {
