@@ -128,7 +128,7 @@ export function runReport(status: RunStatus, pace: Pace): RunReport {
 
 /** Returns one report for each pair of a partition and a peer that shares it. */
 export function pairReports(service: RepairService, nowMs: number): PairReport[] {
-  return pairsOf(service, nowMs).map(({ peer, state, entry }) => {
+  return replicaPairsOf(service, nowMs).map(({ peer, state, entry }) => {
     const reasons =
       state === 'running' ? [] : [entry.priority, entry.reason, service.reasonFor(peer)]
     return {
@@ -153,7 +153,7 @@ export function summarizePairs(service: RepairService, nowMs: number): PairSumma
   const byState = { equal: 0, differs: 0, running: 0, waiting: 0, never: 0 }
   let oldestSeconds: number | null = null
   let neverEqual = 0
-  for (const { state, entry } of pairsOf(service, nowMs)) {
+  for (const { state, entry } of replicaPairsOf(service, nowMs)) {
     byState[state]++
     if (entry.lastEqualMs === null) neverEqual++
     else oldestSeconds = Math.max(oldestSeconds ?? 0, (nowMs - entry.lastEqualMs) / 1000)
@@ -162,7 +162,7 @@ export function summarizePairs(service: RepairService, nowMs: number): PairSumma
 }
 
 /** Lists the pairs of a partition and a peer that shares it, as this node's own ledger sees them. */
-export function pairsOf(
+export function replicaPairsOf(
   { peers, outgoing, ledger, intervalMs }: RepairService,
   nowMs: number
 ): Pair[] {

@@ -13,7 +13,7 @@ import type { DroppedRows } from '../../../repair/tombstones/dropped-rows.ts'
 import type { TombstoneCollector } from '../../../repair/tombstones/tombstone-collector.ts'
 import type { KeyLog } from '../../../storage/merkle/key-log.ts'
 import type { QuarantineStore } from '../../../storage/rows/quarantine-store.ts'
-import { backgroundReport, pairStates, pairsOf } from '../../admin/repair-report.ts'
+import { backgroundReport, pairStates, replicaPairsOf } from '../../admin/repair-report.ts'
 import type { WatermarkReport } from '../../api/repair-api.ts'
 import type { ClusterState } from '../../cluster/cluster-state.ts'
 import { lackingIn } from '../../status/assess/replicas.ts'
@@ -136,7 +136,7 @@ export function backlogMetrics(
     return isLacking(id, partition) || (isUnplaced && (behind?.rows ?? 0) > 0)
   }
   const byState = new Map(pairStates.map((state) => [state, 0]))
-  for (const { peer, entry, state } of pairsOf(service, clock.now())) {
+  for (const { peer, entry, state } of replicaPairsOf(service, clock.now())) {
     const isDisputed =
       state === 'equal' && [selfId, peer].some((id) => mayLack(id, entry.partition))
     increaseCount(byState, isDisputed ? 'differs' : state)
