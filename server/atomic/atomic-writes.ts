@@ -185,7 +185,8 @@ export class AtomicWrites {
     } catch (thrown) {
       throw notApplied(thrown)
     }
-    const peer = request.refusal === undefined ? substituteFor(this.#context, call) : null
+    const mayForward = request.refusal === undefined && !request.hasLeft?.()
+    const peer = mayForward ? substituteFor(this.#context, call) : null
     const forwarded = peer === null ? null : await forwardCall(this.#context, peer, call)
     const outcome = forwarded ?? (await this.#coordinate(call, request.refusal))
     if (outcome.kind !== 'committed') throw errorOf(call, outcome)
@@ -223,13 +224,12 @@ export class AtomicWrites {
     call: AtomicCall,
     attempt: (turn: Turn) => Promise<CallOutcome>
   ): Promise<CallOutcome> {
-    const { deadline, caller } = call.request
+    const { deadline } = call.request
     for (let turn: Turn = 'first'; ; turn = 'later') {
       const outcome = await attempt(turn)
       if (outcome.kind !== 'conflict') return outcome
       this.counters.conflicts++
       if (outcome.hasReceipt || deadline.leftMs < deadline.timeoutMs / 2) return outcome
-      if (caller?.isConnected === false) return outcome
       // The transaction that was in the way has probably made the check fail. A read finds that out without a lock.
       const { key, conditions } = call.parts[outcome.place] ?? call.anchor
       if (conditions && !holds(await this.#step(call, key, checkCommand(conditions))))

@@ -14,7 +14,7 @@ import {
 import { type FairShare, type Hold, openGroup, strangers } from '../process/fair-share.ts'
 import type { Party } from '../process/party-usage.ts'
 import { transferMs } from '../process/request-memory.ts'
-import { RequestDeadline, type RequestRecord } from '../process/request-record.ts'
+import { abandoned, RequestDeadline, type RequestRecord } from '../process/request-record.ts'
 import type { LoadCounts } from '../status/collect/load-recorder.ts'
 import type { AuditedCaller } from './audit-log.ts'
 import { type Authenticator, isRejection, type Rejection } from './authenticator.ts'
@@ -30,6 +30,8 @@ import type { TokenRates } from './token-rates.ts'
 export interface Caller extends AuditedCaller {
   readonly credential: Credential | null
   readonly isConnected: boolean
+  /** Whether the way in which the connection has ended shows that the client wants none of its remaining requests. */
+  readonly hasGivenUp?: boolean
   /** Whether the node has stopped reading the connection, so that it would not see the client leave. */
   readonly isPaused?: boolean
   /** Identifies the request in the log, or its connection if the protocol has no ids for requests. */
@@ -390,6 +392,14 @@ export class Ticket implements Trace, RequestRecord {
     if (rejection !== null) throw new AnnealError(rejection.code, rejection.message)
   }
 
+  /** See `RequestRecord.hasLeft`. A client that has disconnected soon after its request may have closed only its sending side. */
+  readonly hasLeft = (): boolean => {
+    if (this.caller.isConnected) return false
+    const { environment, queue } = this.#gateway
+    const waitedMs = environment.clock.monotonic() - (this.#startedMs ?? Infinity)
+    return this.caller.hasGivenUp === true || waitedMs >= patienceMsMin || queue.isDelayed
+  }
+
   /**
    * Refuses a write whose client has given up, as during a process pause. Without this check a write could be lost: the client times
    * out and writes a newer value through another node, this node resumes, and the abandoned write supersedes the newer one.
@@ -398,13 +408,11 @@ export class Ticket implements Trace, RequestRecord {
    * Returns the monotonic time at which the client was known to be waiting. Errors: `not_ready`.
    */
   readonly stillWanted = (): number | Promise<number> => {
-    const { admission, environment, queue } = this.#gateway
+    const { admission, environment } = this.#gateway
     if (admission.wasPaused()) return this.#checkAfterPause()
     const nowMs = environment.clock.monotonic()
-    if (this.caller.isConnected) return nowMs
-    // A client that has closed so soon may have closed only its sending side.
-    const isPrompt = nowMs - (this.#startedMs ?? nowMs) < patienceMsMin && !queue.isDelayed
-    if (this.#operation === 'batch' || !isPrompt) throw abandoned(environment.nodeId)
+    const isRefused = this.#operation === 'batch' ? !this.caller.isConnected : this.hasLeft()
+    if (isRefused) throw abandoned(environment.nodeId)
     return nowMs
   }
 
@@ -479,10 +487,6 @@ export class Ticket implements Trace, RequestRecord {
 /** Returns the party whose share of the limits a request uses. */
 export function partyOf(identity: Grant | Rejection, address: string): Party {
   return { group: isRejection(identity) ? strangers : (identity.name ?? openGroup), address }
-}
-
-function abandoned(node: string): AnnealError {
-  return notReady(`node ${node} did not apply this: the client disconnected`)
 }
 
 /** Returns the error for a request that exceeds a limit of this node. Nothing of the request has been stored. */

@@ -13,7 +13,7 @@ import { commandIdBytes } from '../../storage/versions/receipt-codec.ts'
 import { outOfReach } from '../health/health.ts'
 import { decodeDetails } from '../peers/failure-details.ts'
 import type { Body } from '../peers/requests.ts'
-import type { RequestRecord } from '../process/request-record.ts'
+import { abandoned, type RequestRecord } from '../process/request-record.ts'
 import {
   type ChangeFunction,
   type Command,
@@ -112,22 +112,23 @@ export class CommandRouter {
    * Runs a command on a key of a consistent bucket. It takes effect at most once, at one instant before the reply.
    *
    * Errors: those of the change function; `quorum_unavailable`, `timeout`, `overloaded`, `disk_full`, `value_too_large`,
-   * `bucket_dropped`; for a command with an identity those of `Receipts.find`. Each has the detail `applied`, which is `false` or `"unknown"`.
+   * `bucket_dropped`; `not_ready` if the client has left; for a command with an identity those of `Receipts.find`. Each has the detail `applied`, which is `false` or `"unknown"`.
    */
   async run(
     key: ObjectKey,
     command: Command,
-    { deadline, trace }: RequestRecord
+    { deadline, trace, hasLeft }: RequestRecord
   ): Promise<CommandReply> {
     const { peers, partitionOf } = this.#context
     assert(typeOf(key) === 'consistent', 'commands run only in consistent buckets')
     peers.noteClient()
     const partition = partitionOf(key)
+    const { change, argument } = command
     const route = (identity: CommandIdentity | undefined) =>
       this.#route({
         key,
         partition,
-        command: { change: command.change, argument: command.argument, identity },
+        command: { change, argument, identity, hasLeft: change.isReadOnly ? undefined : hasLeft },
         deadlineMs: deadline.atMs,
         hops: 0,
         sender: null,
@@ -252,7 +253,7 @@ export class CommandRouter {
   async #route(first: RoutedCommand): Promise<CommandOutcome> {
     const { selfId, clock, timers, cluster, isRunning } = this.#context
     const { key, partition, deadlineMs, sender } = first
-    const { change, argument, identity } = first.command
+    const { change, identity, hasLeft } = first.command
     const passed = new Set<string>()
     const lost = new Set<string>()
     let routed = first
@@ -262,6 +263,8 @@ export class CommandRouter {
       // Rule 6 of receipts: the next generation does not have the receipts of this one.
       if (cluster.generations.isDropped(key.bucket))
         return open ?? notApplied(bucketDropped(bucketNameOf(key.bucket)))
+      // Another proposer cannot see the client. This node's own checks it again, and declines the command.
+      if (hasLeft?.()) return open ?? notApplied(abandoned(selfId))
       if (sender !== null && !this.proposer.mayPropose(partition)) break
       const best = this.#choose(routed, passed)
       if (best !== null && best === sender) break
@@ -286,7 +289,7 @@ export class CommandRouter {
         if (!isHarmlessTwice(change)) open = error
         if (lost.size >= lostProposersMax || !isRepeatable(first.command)) return error
         const repeat = identity && { ...identity, isFirstAttempt: false }
-        routed = { ...first, command: { change, argument, identity: repeat } }
+        routed = { ...first, command: { ...first.command, identity: repeat } }
       } else return open === null || hasReceipt(outcome) ? outcome : open
     }
     return open ?? 'declined'

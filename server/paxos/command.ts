@@ -73,6 +73,8 @@ export interface Command {
   readonly argument: Uint8Array
   /** Makes a write safe to repeat. If the caller gives none, `CommandRouter.run` does. */
   readonly identity?: CommandIdentity | undefined
+  /** See `RequestRecord.hasLeft`. `CommandRouter.run` sets it for a command that may write. */
+  readonly hasLeft?: (() => boolean) | undefined
 }
 
 /** What all attempts of a command share. See docs/internals/consistent.md#receipts. */

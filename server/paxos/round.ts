@@ -386,9 +386,9 @@ function areResultsVoid(
   return results.some(({ command, hasWritten }) => hasWritten && !mayPropose(command))
 }
 
-/** Whether the command's deadline is ahead, and this node knows the cluster's time. */
-function isInTime({ context: { clock } }: Round, { deadlineMs }: Submission): boolean {
-  return clock.monotonic() < deadlineMs && clock.isAgreed
+/** Whether the command's deadline is ahead, this node knows the cluster's time, and the client has not left. */
+function isInTime({ context: { clock } }: Round, { deadlineMs, hasLeft }: Submission): boolean {
+  return clock.monotonic() < deadlineMs && clock.isAgreed && !hasLeft?.()
 }
 
 /** A command of a few bytes can load or create a value of a mebibyte, so rounds reserve memory for large values. */

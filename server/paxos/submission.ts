@@ -7,6 +7,7 @@ export class Submission implements Command {
   readonly change: ChangeFunction
   readonly argument: Uint8Array
   readonly identity: CommandIdentity | undefined
+  readonly hasLeft: Command['hasLeft']
   /** Monotonic. The command is not applied after this time. */
   readonly deadlineMs: number
   readonly trace: Trace | undefined
@@ -15,13 +16,14 @@ export class Submission implements Command {
   #state: 'waiting' | 'proposed' | 'answered' = 'waiting'
 
   constructor(
-    { change, argument, identity }: Command,
+    { change, argument, identity, hasLeft }: Command,
     deadlineMs: number,
     trace: Trace | undefined
   ) {
     this.change = change
     this.argument = argument
     this.identity = identity
+    this.hasLeft = hasLeft
     this.deadlineMs = deadlineMs
     this.trace = trace
   }

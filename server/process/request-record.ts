@@ -1,3 +1,4 @@
+import { type AnnealError, notReady } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { Trace } from '../../core/trace.ts'
 import type { Hold } from './fair-share.ts'
@@ -11,10 +12,21 @@ export interface RequestRecord {
   /** A read fetches no large value for a caller that has disconnected. */
   readonly caller?: { readonly isConnected: boolean } | undefined
   /**
-   * Called just before a write starts. Returns the monotonic time at which the client was last known to be waiting, or
-   * throws to prevent the write if the client has left. Without this function, that time is the start of the request.
+   * Whether the client has given up. A write asks at the moment when it gets its version or its ballot, or goes to another node,
+   * and nothing may wait between the answer and that step. Only the node that has the client's connection can tell.
+   */
+  readonly hasLeft?: (() => boolean) | undefined
+  /**
+   * Called when a write begins. After a process pause, it waits until the node has read its connections, because `hasLeft` cannot
+   * know before that. Returns the monotonic time at which the client was last known to be waiting, or throws if the client has
+   * left. Without this function, that time is the start of the request.
    */
   readonly stillWanted?: (() => number | Promise<number>) | undefined
+}
+
+/** Returns the error for a request whose client has left. */
+export function abandoned(node: string): AnnealError {
+  return notReady(`node ${node} did not apply this: the client disconnected`)
 }
 
 /** The time by which a request must have its answer. Every wait of the request counts against it. */

@@ -8,6 +8,7 @@ import { isRejection } from '../gateway/authenticator.ts'
 import { type Credential, credentialOf } from '../gateway/credential.ts'
 import type { Gateway } from '../gateway/gateway.ts'
 import type { GatewayOperation } from '../gateway/request-treatments.ts'
+import { patienceMsMin } from '../gateway/tick-queue.ts'
 import type { Hold } from '../process/fair-share.ts'
 import { asByteString } from './error-replies.ts'
 import { type Protocol, ReplyError } from './reply.ts'
@@ -65,7 +66,10 @@ export class Session implements Caller {
   readonly #openedMs: number
   /** The ticket that holds the connection's identity and memory. It stands for no request, so it is never started. */
   #access: Ticket
-  #wasDelayedAtEnd = false
+  /** The monotonic time since which the node has been waiting for more input. */
+  #silentSinceMs: number
+  /** Null until the input has ended. */
+  #hasGivenUp: boolean | null = null
 
   constructor(gateway: Gateway, socket: Socket, id: number) {
     const { nodeId, clock, config } = gateway.environment
@@ -78,17 +82,32 @@ export class Session implements Caller {
     this.address = socket.remoteAddress ?? 'unknown'
     this.#openedMs = clock.monotonic()
     this.#access = this.ticket('other')
-    socket.once('end', () => {
-      this.#wasDelayedAtEnd = gateway.queue.isDelayed
-    })
+    this.#silentSinceMs = this.#openedMs
+    const noteEnd = () => {
+      const silentMs = clock.monotonic() - this.#silentSinceMs
+      this.#hasGivenUp ??= silentMs >= patienceMsMin || gateway.queue.isDelayed
+    }
+    socket.once('end', noteEnd).once('close', noteEnd)
+  }
+
+  /** Notes that input has arrived, or that the node has resumed reading. */
+  readonly noteInput = (): void => {
+    this.#silentSinceMs = this.#clock.monotonic()
+  }
+
+  /**
+   * A client may close its side right after its last command, and still read. If it has waited before it closed, or the node
+   * was too delayed to tell, it has more likely given up.
+   */
+  get hasGivenUp(): boolean {
+    return this.#hasGivenUp === true
   }
 
   /** Whether the client can still be waiting for its replies. */
   get isConnected(): boolean {
     if (!this.socket.writable) return false
-    // A client may close its side and still read. If the node was delayed or paused, it has more likely given up.
     if (!this.socket.readableEnded) return true
-    return !this.#wasDelayedAtEnd && !this.#gateway.admission.wasPaused()
+    return !this.hasGivenUp && !this.#gateway.admission.wasPaused()
   }
 
   get ageMs(): number {

@@ -32,6 +32,7 @@ export function optionsOf(call: HttpCall, query: DataQuery): Started<RequestOpti
     memory: ticket.memory,
     trace: ticket,
     caller: call,
+    hasLeft: ticket.hasLeft,
     stillWanted: ticket.stillWanted
   }
 }

@@ -10,6 +10,7 @@ import { bytesOfWrite } from '../../../storage/versions/write.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { decodeDetails } from '../../peers/failure-details.ts'
 import { Cancellation, type Outcome } from '../../peers/requests.ts'
+import { abandoned } from '../../process/request-record.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { failureReasonOf } from '../peer-outcome.ts'
 import { preferredFirst } from '../preferred-replicas.ts'
@@ -44,6 +45,9 @@ interface LocalSteps {
  * 1. It asks for a stamp, which fixes the version. That stores nothing, so it goes on with the next node if one is silent.
  * 2. It sends the write to the node that has answered. With a stamp, every attempt stores the same version, so this step
  *    goes on too. A patch has no stamp, and neither has a write on a fallback. They go on only after a refusal.
+ *
+ * The coordinator cannot see the client, so this node checks it before every offer. A stamp that was made after the client had
+ * left is therefore never stored.
  *
  * Errors: those of `WriteCoordinator.write`.
  */
@@ -166,6 +170,7 @@ class Offers<T> {
     if (request.deadline.leftMs === 0)
       this.#error ??= timedOutBeforeStart(request.deadline.timeoutMs)
     else if (peers.wasPausedSince(wantedMs)) this.#error = startedTooLate(selfId)
+    else if (request.hasLeft?.()) this.#error = notStored(abandoned(selfId))
     else return true
     return false
   }
@@ -194,7 +199,7 @@ class Offers<T> {
    * `latest` has failed or is silent or, without `latest`, any coordinator has failed.
    */
   async #awaitSuccess(latest: Offer | null): Promise<Success<T> | null> {
-    const { clock, deadlines, selfId } = this.#context
+    const { clock, deadlines } = this.#context
     for (;;) {
       const patienceMs = (latest?.silentAtMs ?? Infinity) - clock.monotonic()
       const reply = await withTimeLimit(deadlines, patienceMs, Promise.race(this.#awaited.values()))
@@ -206,9 +211,7 @@ class Offers<T> {
       if ('result' in reply) return reply
       this.#awaited.delete(reply.node)
       if ('thrown' in reply) throw this.#forClient(AnnealError.from(reply.thrown))
-      const wasOverloaded = this.#noteFailure(reply.node, reply.failure)
-      // A coordinator that was paused may refuse the write long after the client has left and written again.
-      if (wasOverloaded && latest?.node !== selfId) await this.#step.write.request.stillWanted?.()
+      this.#noteFailure(reply.node, reply.failure)
       if (latest === null || latest.node === reply.node) return null
     }
   }
@@ -233,28 +236,24 @@ class Offers<T> {
     return { node, failure: outcome }
   }
 
-  /**
-   * Returns whether the coordinator has refused the write as overloaded, and so may get it again. Throws an error that any
-   * other coordinator would repeat.
-   */
-  #noteFailure(node: string, failure: Outcome): boolean {
+  /** A coordinator that has refused the write as overloaded may get it again. Throws an error that any other coordinator would repeat. */
+  #noteFailure(node: string, failure: Outcome): void {
     const reason = failureReasonOf(failure)
     const exclude = () => this.#tries.set(node, triesPerNodeMax)
     if (reason === 'lost' && this.#step.kind === 'coordinate') this.#lostCoordinators++
-    if (reason === 'epoch') return false
+    if (reason === 'epoch') return
     if (reason === 'unreachable' || reason === 'not_ready') {
       exclude()
-      return false
+      return
     }
     const error = this.#errorOf(node, failure)
     // A refusal must not hide that an earlier coordinator may have stored the write.
     if (!isRefusal(error) || !this.#hasUnknownOutcome) this.#error = error
-    if (isRefusal(error) && reason === 'overloaded') return true
+    if (isRefusal(error) && reason === 'overloaded') return
     if (reason !== 'interrupted') exclude()
-    if (isRefusal(error)) return false
+    if (isRefusal(error)) return
     this.#hasUnknownOutcome = true
     if (!localErrors.has(error.code)) throw error
-    return false
   }
 
   #errorOf(node: string, failure: Outcome): AnnealError {

@@ -55,20 +55,29 @@ export class PatchGroups {
     this.#waiting.delete(id)
   }
 
+  /** If a client has left when the group would get its version, nothing is stored, and the other members start again without it. */
   async #run({ write: first, role }: Waiting, members: readonly Waiting[]): Promise<void> {
     const group: PatchGroup = { patches: members.flatMap(patchOf), refusals: new Map() }
-    const { request } = maxBy(members, ({ write }) => -write.request.deadline.atMs).write
+    const earliest = maxBy(members, ({ write }) => -write.request.deadline.atMs).write.request
+    let staying = members
+    const hasLeft = () => {
+      staying = members.filter(({ write }) => !write.request.hasLeft?.())
+      return staying.length < members.length
+    }
+    const request = { ...earliest, hasLeft }
     const wantedMs = Math.min(...members.map(({ write }) => write.wantedMs))
     const change = { ...patchWriteOf(first), group }
     const writing = this.#coordinate({ ...first, change, request, wantedMs }, role)
     // Each member gets the error below, unless its own patch was refused.
     await writing.catch(() => {})
-    for (const member of members) {
+    const repeated = staying.length < members.length ? staying : []
+    for (const member of members.filter((one) => !repeated.includes(one))) {
       const [patch] = patchOf(member)
       const refusal = patch && group.refusals.get(patch)
       if (refusal === undefined) member.result.resolve(writing)
       else member.result.reject(refusal)
     }
+    if (repeated[0] !== undefined) await this.#run(repeated[0], repeated)
   }
 }
 

@@ -14,6 +14,7 @@ import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { objectBytesOf } from '../../config/object-bytes.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import { outOfMemory } from '../../process/request-memory.ts'
+import { abandoned } from '../../process/request-record.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { resolveQuorum } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
@@ -210,7 +211,7 @@ export class BatchRouter {
   }
 }
 
-/** Returns the timestamp and the limits for a new version. Errors: `overloaded` or `timeout` if the client may have given up. */
+/** Returns the timestamp and the limits for a new version. Errors: `not_ready` if the client has left; `overloaded` or `timeout` if it may have. */
 function rulesAtStart(
   context: CoordinatorContext,
   { key, request, wantedMs }: KeyWrite
@@ -230,6 +231,7 @@ function rulesAtStart(
     mark('a write is not started after a pause')
     throw startedTooLate(selfId)
   }
+  if (request.hasLeft?.()) throw notStored(abandoned(selfId))
   if (request.deadline.leftMs === 0) throw timedOutBeforeStart(request.deadline.timeoutMs)
   return rules
 }

@@ -88,6 +88,7 @@ export class RedisConnection {
     socket.on('error', () => {})
     socket.once('close', () => this.#input.hold.release())
     socket.on('end', this.#advance)
+    socket.on('resume', session.noteInput)
     socket.on('data', (chunk: Buffer) => this.#receive(chunk))
   }
 
@@ -98,6 +99,7 @@ export class RedisConnection {
   }
 
   #receive(chunk: Buffer): void {
+    this.#session.noteInput()
     if (this.#session.isClosing) return
     this.#parser.push(chunk)
     this.#input.hold.noteProgress(chunk.length)

@@ -130,12 +130,16 @@ async function tryRename(
   { session, services }: CommandCall,
   from: string,
   to: string,
-  { deadline, trace }: RequestRecord
+  { deadline, trace, hasLeft }: RequestRecord
 ): Promise<boolean> {
   // Each command has a timeout of its own, because a rename that stopped between two of them would leave both keys.
-  const run = (key: string, command: Command) => {
+  const run = (key: string, command: Command, client: Pick<RequestRecord, 'hasLeft'> = {}) => {
     const own = deadline.restarted().allowing(transferMs(command.argument.length))
-    return services.databases.run(session, session.database, key, command, { deadline: own, trace })
+    return services.databases.run(session, session.database, key, command, {
+      deadline: own,
+      trace,
+      hasLeft: client.hasLeft
+    })
   }
   // The new key is read first. Otherwise a rival could finish the same rename in between, and this one would overwrite later changes.
   const target = stateOf(await run(to, readVersion))
@@ -144,7 +148,8 @@ async function tryRename(
   // The copy stays if the rename is interrupted.
   const quota = services.databases.noteWrite(session.database)
   if (quota !== null) throw quotaExceeded('this database', quota)
-  const copy = await run(to, putCommand(source.value, 0, target.unchanged))
+  // Only the copy depends on the client. Once it is written, the rename must finish.
+  const copy = await run(to, putCommand(source.value, 0, target.unchanged), { hasLeft })
   if (!isApplied(copy.result)) return false
   try {
     if (isApplied((await run(from, deleteCommand(source.unchanged))).result)) return true

@@ -48,19 +48,17 @@ describe('a node that resumes after a process pause', () => {
       const { ringPosition } = keyOf(Buffer.from('b'), Buffer.from('k'))
       const [replica] = ring.replicas(partitionOf(ringPosition, ring.partitions))
       const stalled = cluster.nodes.find(({ id }) => id === replica) ?? assert.fail()
-      const { data, clock } = cluster.nodes.find(({ id }) => id !== replica)?.node ?? assert.fail()
-      let looks = 0
-      const stillWanted = async () => {
-        if (++looks > 1 && !isWaiting) throw new Error('the client has left')
-        return clock.monotonic()
-      }
+      const { data } = cluster.nodes.find(({ id }) => id !== replica)?.node ?? assert.fail()
+      let hasLeft = false
       stalled.pause()
-      const writing = data.put('b', 'k', { ...put, stillWanted })
+      const writing = data.put('b', 'k', { ...put, hasLeft: () => hasLeft })
       const ended = writing.then(({ coordinator }) => coordinator, String)
       await cluster.time.advance(2500)
+      hasLeft = !isWaiting
       stalled.resume()
-      assert.equal(await cluster.settle(ended), isWaiting ? replica : 'Error: the client has left')
-      assert.equal(looks, 2)
+      const outcome = await cluster.settle(ended)
+      if (isWaiting) assert.equal(outcome, replica)
+      else assert.match(outcome, /the client disconnected/)
     })
   }
 })
