@@ -132,6 +132,8 @@ export interface LifeParameters {
   readonly returning: number
   /** The fraction of reads with a very short timeout. */
   readonly hasty: number
+  /** The fraction of writes whose client leaves within a second. */
+  readonly leaving: number
   /** The rate at which disks become nearly full. */
   readonly scarcePerMinute: number
   /** The rate of contacts with a second cluster. Zero means that there is none. */
@@ -213,6 +215,7 @@ export function drawParameters(seed: number): LifeParameters {
     conditional: new SeededRandom(seed).fork('conditional').pick([0, 0, 0.1, 0.5]),
     returning: new SeededRandom(seed).fork('returning').pick([0, 0, 0.1, 0.5]),
     hasty: new SeededRandom(seed).fork('hasty').pick([0, 0, 0, 0.2]),
+    leaving: new SeededRandom(seed).fork('leaving').pick([0, 0, 0.05, 0.2]),
     scarcePerMinute: new SeededRandom(seed).fork('scarce').pick([0, 0, 0, 0, 1, 4]),
     meets: new SeededRandom(seed).fork('meets').pick(['cluster', 'copies'] as const),
     meetingsPerMinute: mayMeet ? drawMeetings(new SeededRandom(seed).fork('meetings')) : 0,

@@ -44,6 +44,7 @@ import { RestoreOperator } from './restore/restore-operator.ts'
 import { checkBallast, writeBallast } from './workload/ballast.ts'
 import { BucketChanges } from './workload/bucket-changes.ts'
 import { BucketDrops, tenantPrefix } from './workload/bucket-drops.ts'
+import { Departures } from './workload/departures.ts'
 import { Documents } from './workload/documents.ts'
 import { MemberChanges } from './workload/member-changes.ts'
 import { Operators } from './workload/operators.ts'
@@ -120,6 +121,7 @@ class Life {
   readonly #faults: FaultInjector
   readonly #operators: Operators
   readonly #buckets: BucketChanges
+  readonly #departures: Departures
   readonly #documents: Documents
   readonly #consistent: ConsistentClients
   readonly #drops: BucketDrops
@@ -152,7 +154,11 @@ class Life {
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
     this.#collected = new CollectedTombstones(parameters.mode)
+    this.#departures = new Departures(this.#cluster, parameters.leaving, (...what) =>
+      this.#violate(...what)
+    )
     this.#workload = new Workload({
+      departures: this.#departures,
       collected: this.#collected,
       cluster: this.#cluster,
       parameters,
@@ -192,15 +198,20 @@ class Life {
             note: (text) => this.#faults.note(text)
           })
     this.#healing = new HealingCheck({ cluster: this.#cluster, ...parameters.healing })
-    this.#documents = new Documents({
-      cluster: this.#cluster,
-      perMinute: parameters.patchesPerMinute,
-      toleranceMs: timeToleranceMs(parameters),
-      violation: (invariant, detail) => this.#violate(invariant, detail)
-    })
+    this.#documents = this.#createDocuments()
     this.#watchers = this.#createWatchers()
     this.#consistent = this.#createConsistentClients()
     this.#watchNodes()
+  }
+
+  #createDocuments(): Documents {
+    return new Documents({
+      cluster: this.#cluster,
+      departures: this.#departures,
+      perMinute: this.#parameters.patchesPerMinute,
+      toleranceMs: timeToleranceMs(this.#parameters),
+      violation: (invariant, detail) => this.#violate(invariant, detail)
+    })
   }
 
   #createWatchers(): WatchCheck {
@@ -218,6 +229,7 @@ class Life {
 
   #createConsistentClients(): ConsistentClients {
     return new ConsistentClients({
+      departures: this.#departures,
       cluster: this.#cluster,
       parameters: this.#parameters,
       faults: this.#faults,
@@ -265,6 +277,7 @@ class Life {
     this.#cluster.onNodeUp = (node) => {
       this.#layouts.follow(node)
       this.#watchIngest(node)
+      if (node.node !== null) this.#departures.watch(node.node)
       if (node.node !== null) this.#drops.watch(node.node)
       if (node.node !== null) this.#consistent.watch(node.node)
       if (node.node !== null) this.#restores.watch(node, node.node)

@@ -62,6 +62,19 @@ export const everyRequest: Situation = ({ healing }) => ({
   healing: { ...healing, intervalMs: 5000, bytesPerSecondMax: 16 * mebi, scrubPeriodMs: 600_000 }
 })
 
+/** The drawn life, in which the clients of many writes leave. */
+export const leavingClients: Situation = () => ({ leaving: 0.3 })
+
+/** Like `everyRequest`, with forwarded writes, patches and commands, many of whose clients leave. */
+export const abandonedWrites: Situation = (drawn) => ({
+  ...everyRequest(drawn),
+  nodes: 4,
+  listers: 0,
+  patchesPerMinute: 600,
+  commandsPerMinute: 1000,
+  leaving: 0.5
+})
+
 /** Like `everyRequest`, with so many Redis commands that they overlap. */
 export const redisCommands: Situation = (drawn) => ({
   ...everyRequest(drawn),

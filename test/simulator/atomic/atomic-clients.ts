@@ -1,5 +1,6 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type { Node } from '../../../server/node/node.ts'
+import type { Departures } from '../workload/departures.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import { AtomicHistory } from './atomic-history.ts'
@@ -7,6 +8,7 @@ import { AtomicHistory } from './atomic-history.ts'
 interface AtomicClientsOptions {
   readonly cluster: SimCluster
   readonly callsPerMinute: number
+  readonly departures?: Departures
   /** The nodes that can take a request. */
   readonly nodes: () => readonly Node[]
   readonly violation: (invariant: string, detail: string) => void
@@ -86,6 +88,7 @@ export class AtomicClients {
       checks,
       puts: written.filter((key) => !deletes.includes(key)),
       deletes,
+      departures: written.length > 0 ? this.#options.departures : undefined,
       timeoutMs: random.pick(timeoutsMs),
       ...(random.chance(0.4) && { repeat })
     })

@@ -6,6 +6,7 @@ import type { Node } from '../../../server/node/node.ts'
 import { hasIntent } from '../../../storage/versions/version.ts'
 import { versionsOnDisk } from '../checks/disk-inspection.ts'
 import { CommandHistory, consistentBucket } from '../consistent/command-history.ts'
+import type { Departures } from '../workload/departures.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import { type Transaction, type Values, whyNotSerializable } from './serializability.ts'
 
@@ -18,6 +19,8 @@ export interface AtomicCall {
   readonly timeoutMs?: number
   /** The client gives the call an id. If it has no answer after `afterMs`, it turns to this node, and repeats the call. */
   readonly repeat?: { readonly afterMs: number; readonly through: () => Node | undefined }
+  /** Lets the client of a call without a repeat leave. The call must have a write. */
+  readonly departures?: Departures | undefined
 }
 
 /** A key of atomic writes, for the faults and their excuses. A sweep may run a command on it at any time. */
@@ -127,8 +130,10 @@ export class AtomicHistory {
   /** Sends a call as a client does. After a repeat, it discards the first answer, and believes only a failure with a receipt. */
   async #send(node: Node, parts: Map<string, AtomicPart>, call: AtomicCall): Promise<void> {
     const { time, random } = this.#cluster
-    const { timeoutMs = 5000, repeat } = call
-    if (repeat === undefined) return node.atomic.write(consistentBucket, parts, { timeoutMs })
+    const { timeoutMs = 5000, repeat, departures } = call
+    const once = (hasLeft?: () => boolean) =>
+      node.atomic.write(consistentBucket, parts, { timeoutMs, hasLeft })
+    if (repeat === undefined) return departures?.send(node, [...parts.keys()], once) ?? once()
     const id = new ByteWriter().uint48(time.clock.now()).bytes(random.bytes(10)).finish()
     const attempt = ({ atomic }: Node, isFirstAttempt: boolean) =>
       atomic.write(consistentBucket, parts, { timeoutMs, idempotencyKey: { id, isFirstAttempt } })

@@ -17,6 +17,7 @@ import { keyOf } from '../../../storage/rows/object-key.ts'
 import { storedBucket } from '../../../storage/rows/stored-bucket.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { FaultEvent } from '../faults/fault-injector.ts'
+import type { Departures } from '../workload/departures.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import { effectOf, type Operation, whyNotLinearizable } from './linearizability.ts'
 
@@ -31,6 +32,8 @@ export interface CommandRequest {
   readonly bytes?: number
   /** The client gives the command an id. If it has no answer after `afterMs`, it turns to this node, and repeats the command. */
   readonly repeat?: { readonly afterMs: number; readonly through: () => Node | undefined }
+  /** Lets the client of a command without a repeat leave. The command must write whenever it succeeds. */
+  readonly departures?: Departures | undefined
 }
 
 const textOf = (bytes: Uint8Array | null = null) => String(Buffer.from(bytes ?? noBytes)).trimEnd()
@@ -139,9 +142,19 @@ export class CommandHistory {
   /** Sends a command as a client does. After a repeat, it discards the first answer, and believes only one with a receipt. */
   async #send(node: Node, command: Command, request: CommandRequest): Promise<CommandReply> {
     const { time, random } = this.#cluster
-    const { timeoutMs, repeat } = request
-    const attempt = ({ requests, clock }: Node, identity?: Command['identity']) =>
-      requests.commands.run(this.key, { ...command, identity }, ownRequest(clock, timeoutMs))
+    const { timeoutMs, repeat, departures } = request
+    const attempt = (
+      { requests, clock }: Node,
+      identity?: Command['identity'],
+      hasLeft?: () => boolean
+    ) =>
+      requests.commands.run(
+        this.key,
+        { ...command, identity },
+        { ...ownRequest(clock, timeoutMs), hasLeft }
+      )
+    if (departures)
+      return departures.send(node, [this.name], (hasLeft) => attempt(node, undefined, hasLeft))
     if (repeat === undefined || command.change.isReadOnly) return attempt(node)
     const id = new ByteWriter().uint48(time.clock.now()).bytes(random.bytes(10)).finish()
     const first = attempt(node, { id, fingerprint: 1, isFirstAttempt: true })

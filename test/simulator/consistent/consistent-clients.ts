@@ -4,6 +4,7 @@ import { versionsOf } from '../checks/disk-inspection.ts'
 import type { FaultInjector } from '../faults/fault-injector.ts'
 import { hasTrueTime, timeToleranceMs } from '../faults/wrong-clocks.ts'
 import type { LifeParameters } from '../life-parameters.ts'
+import type { Departures } from '../workload/departures.ts'
 import { answerInTime } from '../workload/timeouts.ts'
 import { faultlessMs } from '../workload/workload.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
@@ -23,6 +24,7 @@ export interface ConsistentClientsOptions {
   readonly cluster: SimCluster
   readonly parameters: LifeParameters
   readonly faults: FaultInjector
+  readonly departures: Departures
   readonly violation: (invariant: string, detail: string, history?: CommandHistory) => void
 }
 
@@ -75,6 +77,7 @@ export class ConsistentClients {
     )
     this.#atomic = new AtomicClients({
       cluster,
+      departures: options.departures,
       callsPerMinute: parameters.commandsPerMinute / commandsPerAtomicCall,
       nodes: () => this.#readyNodes.filter(knowsBucket),
       violation: (invariant, detail) =>
@@ -230,7 +233,9 @@ export class ConsistentClients {
       })
       return
     }
-    const answer = history.run(node, request)
+    const alwaysWrites = request.kind === 'put' || request.kind === 'append'
+    const departures = alwaysWrites ? this.#options.departures : undefined
+    const answer = history.run(node, { ...request, departures })
     const onLate = () =>
       violation('deadline', `${node.id} has not answered a command within ${timeoutMs} ms`, history)
     const patience = { onLate, withinMs: timeoutMs + lateMsMax }

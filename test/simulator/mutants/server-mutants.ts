@@ -1,4 +1,5 @@
 import {
+  abandonedWrites,
   absentWatchers,
   bucketsThatChange,
   deletedKeys,
@@ -517,5 +518,47 @@ export const serverMutants: readonly Mutant[] = [
         replace: '(!version.tombstone && !isAtOrBelow(watermark, version.dot)) ||'
       }
     ]
+  },
+  {
+    name: 'abandoned-write-gets-version',
+    rule: 'A coordinator checks the client when the write gets its version.',
+    caughtBy: ['abandoned'],
+    situation: abandonedWrites,
+    edits: [
+      {
+        file: 'server/quorum/write/write-batches.ts',
+        find: 'request.hasLeft?.()',
+        replace: 'false'
+      }
+    ]
+  },
+  {
+    name: 'abandoned-write-is-forwarded',
+    rule: 'A node checks the client again when it has the stamp.',
+    caughtBy: ['abandoned'],
+    situation: abandonedWrites,
+    edits: [
+      { file: 'server/quorum/write/forwarding.ts', find: 'request.hasLeft?.()', replace: 'false' }
+    ]
+  },
+  {
+    name: 'abandoned-patch-stays-in-group',
+    rule: 'A group of patches checks the client of each member.',
+    caughtBy: ['abandoned'],
+    situation: abandonedWrites,
+    edits: [
+      {
+        file: 'server/quorum/write/patch-groups.ts',
+        find: '{ ...earliest, hasLeft }',
+        replace: 'earliest'
+      }
+    ]
+  },
+  {
+    name: 'abandoned-command-gets-ballot',
+    rule: 'A proposer checks the client when the command gets its ballot.',
+    caughtBy: ['abandoned'],
+    situation: abandonedWrites,
+    edits: [{ file: 'server/paxos/round.ts', find: ' && !hasLeft?.()', replace: '' }]
   }
 ]

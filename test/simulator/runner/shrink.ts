@@ -138,6 +138,7 @@ const proposals: readonly Propose[] = [
   to('conditional', 0),
   to('returning', 0),
   to('hasty', 0),
+  to('leaving', 0),
   to('scarcePerMinute', 0),
   to('burstProbability', 0),
   to('clockOffsetMaxMs', 0),

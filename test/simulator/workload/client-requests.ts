@@ -9,6 +9,7 @@ import { type Asked, type CheckOptions, ReadCheck } from '../checks/read-check.t
 import { type Started, WriteCheck } from '../checks/write-check.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import { Conditions } from './conditions.ts'
+import type { Departures, SendWrite } from './departures.ts'
 import { KnownContexts } from './known-contexts.ts'
 import { ReplicaPlacement } from './replica-placement.ts'
 import { answerInTime, waitLimitMs } from './timeouts.ts'
@@ -31,6 +32,7 @@ export interface WorkloadReport {
 }
 
 export interface WorkloadOptions extends CheckOptions {
+  readonly departures: Departures
   readonly onAcknowledged: (history: KeyHistory) => void
 }
 
@@ -134,14 +136,16 @@ export class ClientRequests {
       const onBlindWrite = () => this.#madeBlind(node, history, record, context)
       const put = { ...rest, value, returnObject, onBlindWrite }
       const asked = this.#reads.ask(node, history, 'one')
-      const reply = await this.answerOf(node, history, node.data.put(bucket, history.name, put))
+      const reply = await this.#send(node, history, (hasLeft) =>
+        node.data.put(bucket, history.name, { ...put, hasLeft })
+      )
       this.#acknowledged(history, record, reply, w, started)
       if (reply.view !== null) this.#judgeReturned(node, history, record, reply.view, asked)
       return true
     } catch (thrown) {
       history.fail(
         record,
-        this.#givenUpMs(node, record),
+        this.#givenUpMs(node, record, thrown),
         this.#failed(history, thrown, `${node.id}: put ${record.id}`)
       )
       return false
@@ -161,16 +165,14 @@ export class ClientRequests {
     const started = this.writes.start(node)
     try {
       const request = { context: known?.token, w, sloppy: this.#sloppy() }
-      const reply = await this.answerOf(
-        node,
-        history,
-        node.data.delete(bucket, history.name, request)
+      const reply = await this.#send(node, history, (hasLeft) =>
+        node.data.delete(bucket, history.name, { ...request, hasLeft })
       )
       this.#acknowledged(history, record, reply, w, started)
     } catch (thrown) {
       history.fail(
         record,
-        this.#givenUpMs(node, record),
+        this.#givenUpMs(node, record, thrown),
         this.#failed(history, thrown, `${node.id}: delete ${record.id}`)
       )
     }
@@ -311,6 +313,14 @@ export class ClientRequests {
     return error.code
   }
 
+  /** Sends a put or a delete, whose client may leave during the faults. */
+  #send(node: Node, history: KeyHistory, write: SendWrite<WriteReply>): Promise<WriteReply> {
+    const { departures } = this.#options
+    const mayLeave = this.phase === 'faults'
+    const answer = mayLeave ? departures.send(node, [history.name], write) : write(undefined)
+    return this.answerOf(node, history, answer)
+  }
+
   answerOf<T>(
     node: Node,
     history: KeyHistory | undefined,
@@ -324,8 +334,12 @@ export class ClientRequests {
     return answerInTime(this.#options.cluster, node, answer, { withinMs, onLate })
   }
 
-  /** A simulated node stops without draining its clients, so a write that it has forwarded runs until its timeout. */
-  #givenUpMs({ lifecycle, config }: Node, { invokedMs }: WriteRecord): number {
+  /**
+   * A simulated node stops without draining its clients, so a write that it has forwarded runs until its timeout. A write that
+   * `Departures` reports as not applied is too late at any time.
+   */
+  #givenUpMs({ lifecycle, config }: Node, { invokedMs }: WriteRecord, thrown: unknown): number {
+    if (AnnealError.from(thrown).details['applied'] === false) return -Infinity
     return Math.max(
       this.#nowMs,
       lifecycle.isStopping ? invokedMs + config.http.defaultTimeoutMs : 0

@@ -5,8 +5,10 @@ import { parseOperations } from '../../../storage/documents/patch.ts'
 import { DocumentHistory, type PatchIntent } from '../checks/document-history.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
+import type { Departures } from './departures.ts'
 
 export interface DocumentsOptions {
+  readonly departures: Departures
   readonly cluster: SimCluster
   /** Mean patches per virtual minute. */
   readonly perMinute: number
@@ -150,10 +152,14 @@ export class Documents {
     const w = this.#random.pick([1, 'quorum', 'quorum'] as const)
     try {
       const request = { operations, w, context: after?.context, ttlSeconds: intent.ttlSeconds }
-      const { view, answered, context } = await node.data[intent.deletesKey ? 'delete' : 'patch'](
-        bucket,
-        history.key,
-        request
+      const { view, answered, context } = await this.#options.departures.send(
+        node,
+        [history.key],
+        (hasLeft) =>
+          node.data[intent.deletesKey ? 'delete' : 'patch'](bucket, history.key, {
+            ...request,
+            hasLeft
+          })
       )
       history.acknowledge(patch, answered, context, view)
       if (view !== null) this.#judge(history, view)
