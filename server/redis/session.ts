@@ -66,8 +66,8 @@ export class Session implements Caller {
   readonly #openedMs: number
   /** The ticket that holds the connection's identity and memory. It stands for no request, so it is never started. */
   #access: Ticket
-  /** The monotonic time since which the node has been waiting for more input. */
-  #silentSinceMs: number
+  /** The monotonic time since which the client has had no reply. */
+  #waitingSinceMs: number
   /** Null until the input has ended. */
   #hasGivenUp: boolean | null = null
 
@@ -82,21 +82,21 @@ export class Session implements Caller {
     this.address = socket.remoteAddress ?? 'unknown'
     this.#openedMs = clock.monotonic()
     this.#access = this.ticket('other')
-    this.#silentSinceMs = this.#openedMs
+    this.#waitingSinceMs = this.#openedMs
     const noteEnd = () => {
-      const silentMs = clock.monotonic() - this.#silentSinceMs
-      this.#hasGivenUp ??= silentMs >= patienceMsMin || gateway.queue.isDelayed
+      const waitedMs = clock.monotonic() - this.#waitingSinceMs
+      this.#hasGivenUp ??= waitedMs >= patienceMsMin || gateway.queue.isDelayed
     }
     socket.once('end', noteEnd).once('close', noteEnd)
   }
 
-  /** Notes that input has arrived, or that the node has resumed reading. */
-  readonly noteInput = (): void => {
-    this.#silentSinceMs = this.#clock.monotonic()
+  /** Notes that replies have left, or that input has arrived while no command was waiting. */
+  noteProgress(): void {
+    this.#waitingSinceMs = this.#clock.monotonic()
   }
 
   /**
-   * A client may close its side right after its last command, and still read. If it has waited before it closed, or the node
+   * A client may close its side right after its last command, and still read. If it has waited in vain before it closed, or the node
    * was too delayed to tell, it has more likely given up.
    */
   get hasGivenUp(): boolean {

@@ -68,7 +68,10 @@ export class RedisConnection {
       memory: session.memory.part(),
       backlogBytesMax: gateway.memory.rules.limit,
       idleMsMax: environment.config.http.requestTimeoutMs,
-      onProgress: this.#advance
+      onProgress: () => {
+        session.noteProgress()
+        this.#advance()
+      }
     })
     this.#keys = new KeyQueues({
       session,
@@ -88,7 +91,6 @@ export class RedisConnection {
     socket.on('error', () => {})
     socket.once('close', () => this.#input.hold.release())
     socket.on('end', this.#advance)
-    socket.on('resume', session.noteInput)
     socket.on('data', (chunk: Buffer) => this.#receive(chunk))
   }
 
@@ -99,7 +101,7 @@ export class RedisConnection {
   }
 
   #receive(chunk: Buffer): void {
-    this.#session.noteInput()
+    if (this.#replies.length === 0) this.#session.noteProgress()
     if (this.#session.isClosing) return
     this.#parser.push(chunk)
     this.#input.hold.noteProgress(chunk.length)

@@ -1,8 +1,14 @@
 /** A node tells by the time whether a client has given up, or has closed only its sending side. */
 import assert from 'node:assert/strict'
-import { Socket } from 'node:net'
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { type TestContext, test } from 'node:test'
 import { Ticket } from '../../../server/gateway/admission-ticket.ts'
+import { ConnectionSlot } from '../../../server/gateway/connection-slot.ts'
+import { RedisConnection } from '../../../server/redis/connection/redis-connection.ts'
+import { redisLimitsOf } from '../../../server/redis/limits.ts'
+import { error } from '../../../server/redis/reply.ts'
+import type { CommandServices } from '../../../server/redis/services.ts'
 import { Session } from '../../../server/redis/session.ts'
 import { nothing, serve } from '../http/in-process-server.ts'
 
@@ -33,20 +39,74 @@ for (const operation of ['put', 'batch'] as const) {
   })
 }
 
-test('a Redis client has given up if it waited before it closed its side', async (t) => {
+/** Connects a Redis client whose commands on keys wait until the test lets them fail. */
+async function connectRedis(t: TestContext) {
   const { gateway, wait } = await start(t)
-  for (const silentMs of [0, 1000]) {
-    const socket = new Socket()
-    const session = new Session(gateway, socket, 1)
-    wait(5000)
-    session.noteInput()
-    const ticket = session.ticket('redisWrite')
-    await ticket.start(0)
-    wait(silentMs)
-    Object.defineProperty(socket, 'readableEnded', { value: true })
-    socket.emit('end')
-    wait(2000)
-    const next = session.ticket('redisWrite')
-    assert.deepEqual([ticket.hasLeft(), next.hasLeft()], [silentMs > 0, silentMs > 0])
+  const server = createServer({ allowHalfOpen: true }).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  const client = connect((server.address() as AddressInfo).port, '127.0.0.1')
+  const [socket] = (await once(server, 'connection')) as [Socket]
+  const failure = Promise.withResolvers<never>()
+  const waiting = { a: failure.promise, b: Promise.withResolvers<never>().promise }
+  failure.promise.catch(() => {})
+  t.after(() => {
+    for (const one of [client, socket]) one.destroy()
+    server.close()
+  })
+  const { environment, connections } = gateway
+  const services = {
+    environment,
+    limits: redisLimitsOf(environment.config, 2 ** 24, 100),
+    counters: { connections: 0, commands: 0 },
+    reportFailure: () => error('ERR failed'),
+    databases: {
+      observeKey: () => {},
+      noteWrite: () => null,
+      run: (_session: Session, _database: number, key: 'a' | 'b') => waiting[key]
+    }
+  } as unknown as CommandServices
+  const session = new Session(gateway, socket, 1)
+  const place = ConnectionSlot.take(socket, connections) ?? assert.fail()
+  new RedisConnection({ session, place, gateway, services })
+  return {
+    wait,
+    async send(commands: string) {
+      client.write(commands)
+      await once(socket, 'data')
+    },
+    async answerKeyA() {
+      failure.reject(new Error('failed'))
+      await once(client, 'data')
+    },
+    /** Closes the client's side, and returns whether the node then takes the client for gone. */
+    async close() {
+      client.end()
+      await once(socket, 'end')
+      wait(2000)
+      return session.ticket('redisWrite').hasLeft()
+    }
   }
+}
+
+test('a Redis client that closes its side right after a command still waits', async (t) => {
+  const { wait, send, close } = await connectRedis(t)
+  wait(5000)
+  await send('SET b 1\r\n')
+  assert.equal(await close(), false)
+})
+
+test('a Redis client that closes its side while its replies arrive still waits', async (t) => {
+  const { wait, send, answerKeyA, close } = await connectRedis(t)
+  await send('SET a 1\r\nSET b 1\r\n')
+  wait(1000)
+  await answerKeyA()
+  assert.equal(await close(), false)
+})
+
+test('a Redis client that closes after a wait for a reply has given up, even if it has sent more', async (t) => {
+  const { wait, send, close } = await connectRedis(t)
+  await send('SET b 1\r\n')
+  wait(1000)
+  await send('GET a\r\n')
+  assert.equal(await close(), true)
 })
