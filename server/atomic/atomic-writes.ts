@@ -18,6 +18,7 @@ import type { DataService } from '../data/data-service.ts'
 import type { Requests } from '../data/open-requests.ts'
 import { type Command, type CommandReply, findReceipt, notApplied } from '../paxos/command.ts'
 import type { CommandRouter } from '../paxos/command-router.ts'
+import { checkArrival } from '../paxos/late-arrival.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'
 import type { Body } from '../peers/requests.ts'
 import { checkContentType, checkValueSize } from '../quorum/write/value-limits.ts'
@@ -175,6 +176,7 @@ export class AtomicWrites {
 
   /** Runs the call of a slow peer. Errors: DecodeError; those of `CommandRouter.run`. */
   async answerForwarded(request: Body<'transact'>): Promise<Body<'transacted'>> {
+    checkArrival(this.#context, request.arriveByMs)
     return answerOfOutcome(await this.#coordinate(forwardedCallOf(this.#context, request)))
   }
 

@@ -9,6 +9,7 @@ import { keyOf } from '../../storage/rows/object-key.ts'
 import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import { commandIdBytes } from '../../storage/versions/receipt-codec.ts'
 import { notApplied, outcomeUnknown } from '../paxos/command.ts'
+import { arrivalLimitMs } from '../paxos/late-arrival.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'
 import { decodeDetails } from '../peers/failure-details.ts'
 import type { Body } from '../peers/requests.ts'
@@ -31,19 +32,22 @@ export function substituteFor(context: PaxosContext, { anchor }: AtomicCall): st
 
 /** Resolves with null if the peer has certainly not begun the call. Errors: those of `CommandRouter.run`. */
 export async function forwardCall(
-  { peers, clock }: PaxosContext,
+  context: PaxosContext,
   peer: string,
   { anchor, parts, identity, request }: AtomicCall
 ): Promise<CallOutcome | null> {
+  const { peers, clock } = context
   const { leftMs } = request.deadline
+  const encoded = parts.map(encodePart)
+  const bytes = sumOf(encoded, ({ key, value }) => key.length + value.length)
   const body = {
     kind: 'transact',
     bucket: anchor.key.bucket,
-    parts: parts.map(encodePart),
+    parts: encoded,
     notAfterMs: peers.clockOf(peer) + leftMs,
+    arriveByMs: request.hasLeft && hasWrites(parts) ? arrivalLimitMs(context, peer, bytes) : 0,
     ...(identity ?? { id: noBytes, fingerprint: 0, isFirstAttempt: false })
   } as const
-  const bytes = sumOf(body.parts, ({ key, value }) => key.length + value.length)
   const channel = bytes > smallMessageBytesMax ? 'bulk' : 'small'
   const sentMs = clock.monotonic()
   const answer = await peers.ask(peer, channel, body, leftMs + lateAnswerMs, {

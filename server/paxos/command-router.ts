@@ -27,6 +27,7 @@ import {
   outcomeUnknown,
   readVersion
 } from './command.ts'
+import { arrivalLimitMs, checkArrival } from './late-arrival.ts'
 import type { PaxosContext } from './paxos-context.ts'
 import { Proposer } from './proposer.ts'
 import { reservedBytesOf } from './reserved-read.ts'
@@ -43,6 +44,8 @@ interface RoutedCommand {
   readonly sender: string | null
   /** See `Propose.is_detour` in paxos.proto. */
   readonly isDetour: boolean
+  /** An attempt has arrived late. The next ones have no limit, so that a command also passes a link that stays slow. */
+  readonly wasLate?: boolean
   readonly trace: Trace | undefined
 }
 
@@ -50,9 +53,10 @@ interface RoutedCommand {
  * How one attempt ends for its sender, beside the outcomes that a proposer reports.
  *
  * - `passed`: the replica is unreachable or does not propose, so the command goes on to the next.
+ * - `late`: the command was long on its way, and the replica has declined it.
  * - `lost`: the replica has died or gone out of reach while it had the command, which may take effect.
  */
-type AttemptOutcome = CommandOutcome | 'passed' | 'lost' | 'interrupted'
+type AttemptOutcome = CommandOutcome | 'passed' | 'late' | 'lost' | 'interrupted'
 
 /** What the router needs of the layer of atomic writes, which alone can resolve an intent. */
 export interface IntentWaits {
@@ -162,6 +166,7 @@ export class CommandRouter {
     }
     const { id, fingerprint, isFirstAttempt } = request
     checkInput(id.length === 0 || id.length === commandIdBytes, 'a command has a malformed id')
+    checkArrival(this.#context, request.arriveByMs)
     const identity = id.length === 0 ? undefined : { id, fingerprint, isFirstAttempt }
     const command = { change, argument: request.object, identity }
     const deadlineMs = Math.min(request.notAfterMs, clock.monotonic() + timeoutMsMax)
@@ -276,6 +281,7 @@ export class CommandRouter {
         passed.clear()
         await pause(timers, pauseMs)
       } else if (outcome === 'passed') passed.add(chosen)
+      else if (outcome === 'late') routed = { ...routed, wasLate: true }
       else if (
         typeof outcome === 'string' ||
         (outcome instanceof AnnealError && isUnknown(outcome))
@@ -289,7 +295,7 @@ export class CommandRouter {
         if (!isHarmlessTwice(change)) open = error
         if (lost.size >= lostProposersMax || !isRepeatable(first.command)) return error
         const repeat = identity && { ...identity, isFirstAttempt: false }
-        routed = { ...first, command: { ...first.command, identity: repeat } }
+        routed = { ...routed, command: { ...first.command, identity: repeat } }
       } else return open === null || hasReceipt(outcome) ? outcome : open
     }
     return open ?? 'declined'
@@ -402,7 +408,7 @@ async function forwardCommand(
   isDetour: boolean
 ): Promise<AttemptOutcome> {
   const { peers, clock } = context
-  const { change, argument: object, identity } = routed.command
+  const { change, argument: object, identity, hasLeft } = routed.command
   const leftMs = routed.deadlineMs - clock.monotonic()
   const body = {
     kind: 'propose',
@@ -410,6 +416,7 @@ async function forwardCommand(
     key: routed.key.key,
     function: change.name,
     notAfterMs: peers.clockOf(peer) + leftMs,
+    arriveByMs: hasLeft && !routed.wasLate ? arrivalLimitMs(context, peer, object.length) : 0,
     hops: routed.hops + 1,
     isDetour,
     object,
@@ -461,6 +468,7 @@ async function judgeFailure(
   }
   const details = decodeDetails(encoded)
   if ('applied' in details) return new AnnealError(code, message, details)
+  if ('isLate' in details) return 'late'
   if (code === 'internal')
     return outcomeUnknown('quorum_unavailable', `the proposer ${peer} has failed (see its log)`)
   return code === 'not_ready' ? 'passed' : notApplied(new AnnealError(code, message))

@@ -21,6 +21,7 @@ const schemas = {
   siblingsMax: count,
   clusterTimeMs: count,
   stored: anyBoolean,
+  isLate: anyBoolean,
   applied: Type.Union([Type.Literal(false), Type.Literal('unknown')])
 }
 

@@ -42,6 +42,7 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       fingerprint: uint32,
       isFirstAttempt: bool,
       isDetour: bool,
+      arriveByMs: milliseconds,
       object: bytes
     },
     plain
@@ -440,6 +441,7 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       ...{
         bucket: bytes,
         notAfterMs: milliseconds,
+        arriveByMs: milliseconds,
         id: bytes,
         fingerprint: uint32,
         isFirstAttempt: bool

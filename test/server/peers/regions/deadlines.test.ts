@@ -7,7 +7,14 @@ test("an atomic call that is forwarded to another region ends at the client's de
   const cluster = await FarCluster.open({ regions: ['eu', 'eu', 'eu', 'us', 'us', 'us'] })
   cluster.cutOff('us')
   const identity = { id: noBytes, fingerprint: 0, isFirstAttempt: false }
-  const call = { kind: 'transact', bucket: noBytes, parts: [], notAfterMs: 0, ...identity } as const
+  const call = {
+    kind: 'transact',
+    bucket: noBytes,
+    parts: [],
+    notAfterMs: 0,
+    arriveByMs: 0,
+    ...identity
+  } as const
   const asking = cluster.node('n1').peers.ask('n4', 'small', call, 500)
   const ms = await cluster.timed(asking)
   assert.deepEqual(await asking, { kind: 'noResponse', reason: 'timeout' })

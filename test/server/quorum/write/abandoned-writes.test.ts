@@ -59,7 +59,7 @@ async function start(type: BucketType) {
       ...siblings.map(({ value }) => String(Buffer.from(value ?? [])))
     ]
   }
-  return { first, outsider: outsider ?? assert.fail(), stall }
+  return { cluster, first, outsider: outsider ?? assert.fail(), stall }
 }
 
 for (const type of ['siblings', 'lww'] as const) {
@@ -102,3 +102,25 @@ test('an abandoned atomic write does not commit', async () => {
       '1'
     ])
 })
+
+for (const [who, leaves, expected] of [
+  ['has left', true, '8'],
+  ['still waits', false, '7']
+] as const) {
+  test(`after a stalled link, a forwarded command whose client ${who} leaves the value ${expected}`, async () => {
+    const { cluster, first, outsider } = await start('consistent')
+    const others = cluster.nodes.map(({ id }) => id).filter((id) => id !== outsider.id)
+    for (const id of others) cluster.network.cutOneWay(outsider.id, id)
+    let hasLeft = false
+    const old = put(outsider, { hasLeft: () => hasLeft, timeoutMs: 20_000 }).catch(() => {})
+    await cluster.time.advance(100)
+    hasLeft = leaves
+    await cluster.settle(first.data.put('b', 'k', text('8')))
+    await cluster.time.advance(800)
+    cluster.network.healAll()
+    await cluster.settle(old)
+    await cluster.time.advance(2000)
+    const { siblings } = await cluster.settle(first.data.get('b', 'k', {}))
+    assert.equal(String(Buffer.from(siblings[0]?.value ?? [])), expected)
+  })
+}

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/atomic.proto.
  */
 export const file_anneal_peer_v1_atomic: GenFile = /*@__PURE__*/
-  fileDesc("Chthbm5lYWwvcGVlci92MS9hdG9taWMucHJvdG8SDmFubmVhbC5wZWVyLnYxIiQKEUFza0F0dGVtcHRSZXF1ZXN0Eg8KB2F0dGVtcHQYASABKAwiHwoMQXR0ZW1wdFN0YXRlEg8KB2lzX29wZW4YASABKAgivgIKD1RyYW5zYWN0UmVxdWVzdBIOCgZidWNrZXQYASABKAwSMwoFcGFydHMYAiADKAsyJC5hbm5lYWwucGVlci52MS5UcmFuc2FjdFJlcXVlc3QuUGFydBIUCgxub3RfYWZ0ZXJfbXMYAyABKAESCgoCaWQYBCABKAwSEwoLZmluZ2VycHJpbnQYBSABKA0SGAoQaXNfZmlyc3RfYXR0ZW1wdBgGIAEoCBqUAQoEUGFydBILCgNrZXkYASABKAwSEAoIaWZfbWF0Y2gYAiABKAkSFQoNaWZfbm9uZV9tYXRjaBgDIAEoCRIOCgZpc19wdXQYBCABKAgSEQoJaXNfZGVsZXRlGAUgASgIEg0KBXZhbHVlGAYgASgMEhQKDGNvbnRlbnRfdHlwZRgHIAEoCRIOCgZ0dGxfbXMYCCABKAEiWAoKVHJhbnNhY3RlZBIUCgxpc19jb21taXR0ZWQYASABKAgSEAoIaXNfdW5tZXQYAiABKAgSDQoFcGxhY2UYAyABKA0SEwoLaGFzX3JlY2VpcHQYBCABKAgyoAEKBkF0b21pYxJNCgpBc2tBdHRlbXB0EiEuYW5uZWFsLnBlZXIudjEuQXNrQXR0ZW1wdFJlcXVlc3QaHC5hbm5lYWwucGVlci52MS5BdHRlbXB0U3RhdGUSRwoIVHJhbnNhY3QSHy5hbm5lYWwucGVlci52MS5UcmFuc2FjdFJlcXVlc3QaGi5hbm5lYWwucGVlci52MS5UcmFuc2FjdGVkYgZwcm90bzM");
+  fileDesc("Chthbm5lYWwvcGVlci92MS9hdG9taWMucHJvdG8SDmFubmVhbC5wZWVyLnYxIiQKEUFza0F0dGVtcHRSZXF1ZXN0Eg8KB2F0dGVtcHQYASABKAwiHwoMQXR0ZW1wdFN0YXRlEg8KB2lzX29wZW4YASABKAgi1AIKD1RyYW5zYWN0UmVxdWVzdBIOCgZidWNrZXQYASABKAwSMwoFcGFydHMYAiADKAsyJC5hbm5lYWwucGVlci52MS5UcmFuc2FjdFJlcXVlc3QuUGFydBIUCgxub3RfYWZ0ZXJfbXMYAyABKAESCgoCaWQYBCABKAwSEwoLZmluZ2VycHJpbnQYBSABKA0SGAoQaXNfZmlyc3RfYXR0ZW1wdBgGIAEoCBIUCgxhcnJpdmVfYnlfbXMYByABKAEalAEKBFBhcnQSCwoDa2V5GAEgASgMEhAKCGlmX21hdGNoGAIgASgJEhUKDWlmX25vbmVfbWF0Y2gYAyABKAkSDgoGaXNfcHV0GAQgASgIEhEKCWlzX2RlbGV0ZRgFIAEoCBINCgV2YWx1ZRgGIAEoDBIUCgxjb250ZW50X3R5cGUYByABKAkSDgoGdHRsX21zGAggASgBIlgKClRyYW5zYWN0ZWQSFAoMaXNfY29tbWl0dGVkGAEgASgIEhAKCGlzX3VubWV0GAIgASgIEg0KBXBsYWNlGAMgASgNEhMKC2hhc19yZWNlaXB0GAQgASgIMqABCgZBdG9taWMSTQoKQXNrQXR0ZW1wdBIhLmFubmVhbC5wZWVyLnYxLkFza0F0dGVtcHRSZXF1ZXN0GhwuYW5uZWFsLnBlZXIudjEuQXR0ZW1wdFN0YXRlEkcKCFRyYW5zYWN0Eh8uYW5uZWFsLnBlZXIudjEuVHJhbnNhY3RSZXF1ZXN0GhouYW5uZWFsLnBlZXIudjEuVHJhbnNhY3RlZGIGcHJvdG8z");
 
 /**
  * @generated from message anneal.peer.v1.AskAttemptRequest
@@ -70,7 +70,7 @@ export type TransactRequest = Message<"anneal.peer.v1.TransactRequest"> & {
   notAfterMs: number;
 
   /**
-   * These three are as in Propose.
+   * These four are as in Propose.
    *
    * @generated from field: bytes id = 4;
    */
@@ -85,6 +85,11 @@ export type TransactRequest = Message<"anneal.peer.v1.TransactRequest"> & {
    * @generated from field: bool is_first_attempt = 6;
    */
   isFirstAttempt: boolean;
+
+  /**
+   * @generated from field: double arrive_by_ms = 7;
+   */
+  arriveByMs: number;
 };
 
 /**
