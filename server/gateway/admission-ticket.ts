@@ -23,7 +23,7 @@ import type { RequestMetrics } from './request-metrics.ts'
 import { type GatewayOperation, requestTreatments } from './request-treatments.ts'
 import type { ResumeGate } from './resume-gate.ts'
 import { reportSlowRequest } from './slow-request.ts'
-import { loadOf, patienceMsMin, type TickQueue, type Turn } from './tick-queue.ts'
+import { type BatchStart, loadOf, patienceMsMin, type TickQueue } from './tick-queue.ts'
 import type { TokenRates } from './token-rates.ts'
 
 /** What the gateway needs to know about the sender of a request. Each protocol implements it. */
@@ -297,7 +297,7 @@ export class Ticket implements Trace, RequestRecord {
   }
 
   /** Checks a request that may have waited long. Errors: `not_ready` if the client has left; `overloaded`. */
-  async #checkAfterQueue(turn: Turn, isPrompt: boolean): Promise<void> {
+  async #checkAfterQueue(turn: BatchStart, isPrompt: boolean): Promise<void> {
     const { queue, environment, statistics } = this.#gateway
     // The end of a connection becomes visible one poll after its request. A client may close its sending side and still
     // want the response, so only a node that is delayed looks for it.

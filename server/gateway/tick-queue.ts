@@ -31,13 +31,13 @@ const utilizationMin = 0.8
 export const patienceMsMin = 250
 
 /** How the wait of a batch has ended. It is `delayed` if the node is, and `expired` if it was too long for an overloaded node. */
-export type Turn = 'started' | 'delayed' | 'expired'
+export type BatchStart = 'started' | 'delayed' | 'expired'
 
 interface Batch {
   load: number
   readonly sinceMs: number
   readonly loadByClient: Map<string, number>
-  readonly start: PromiseWithResolvers<Turn>
+  readonly start: PromiseWithResolvers<BatchStart>
 }
 
 /** The share of a tick that a request with a body of this size fills. */
@@ -80,7 +80,7 @@ export class TickQueue {
   }
 
   /** Resolves when the caller's batch starts, or has waited too long in an overload. `load` is at most 1. */
-  join(party: Party, load: number): Promise<Turn> {
+  join(party: Party, load: number): Promise<BatchStart> {
     return this.#join(clientOf(party), load)
   }
 
@@ -161,7 +161,7 @@ export class TickQueue {
     return nowMs - this.#aliveMs > 2 * patienceMsMin
   }
 
-  #join(client: string, load: number): Promise<Turn> {
+  #join(client: string, load: number): Promise<BatchStart> {
     let batch = this.#batches.find((one) => hasRoom(one, client, load))
     if (batch === undefined) {
       const sinceMs = this.#clock.monotonic()
