@@ -39,7 +39,10 @@ const literals = files(
 const pythonLiterals = files('client/python/src/**/*.py').flatMap((file) =>
   [...read(file).matchAll(/"[^"\n]*"/g)].map(([text]) => ({ file, text }))
 )
-const messages = [...literals, ...pythonLiterals].filter(({ text }) => text.includes(' '))
+/** The table of operation ids has no messages. `openapi.test.ts` checks that it lists exactly the routes. */
+const messages = [...literals, ...pythonLiterals].filter(
+  ({ file, text }) => text.includes(' ') && file !== 'server/http/schemas/operation-ids.ts'
+)
 /** The code in the prose of the users' pages. `npm run check:docs` runs their blocks of code. */
 const quotes = files(
   '{README.md,client/README.md,client/python/README.md,docs/{how-to,reference,tutorial}/*.md,deploy/prometheus/*.yml}'

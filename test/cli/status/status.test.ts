@@ -110,7 +110,7 @@ test('status shows a repair of another node, a change, and what waits', async (t
   assert.equal(exitCode, 0)
   assert.match(
     stdout,
-    /: recovering, .*\n.*n3 is catching up\.\nn3 differs .* in 2 of 4 partitions\./
+    /: recovering, .*\n.*n3 is catching up\.\nn3 is at least 10 rows behind, .*\nn3 differs .* in 2 of 4 partitions\./
   )
   assert.match(
     stdout,
