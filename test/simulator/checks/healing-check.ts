@@ -21,6 +21,8 @@ const roundIntervals = 1.5
 const responderTimeoutMs = 11_000
 
 export interface HealingCheckOptions {
+  /** Absent if the run has no consistent keys. */
+  readonly receiptWindowMs?: number
   readonly cluster: SimCluster
   /** The interval between anti-entropy rounds with one peer. */
   readonly intervalMs: number
@@ -59,7 +61,11 @@ export class HealingCheck {
     // Between regions, most pairs prove only in the full round, and a second one passes those proofs on.
     const hasRegions = new Set(cluster.present.map(({ region }) => region)).size > 1
     const proofsMs = hasRegions ? 2 * fullRoundIntervals * intervalMs : 0
-    const left = await this.#within(limitMs + proofsMs, () => this.#dueTombstone())
+    // The grace period of a consistent key's tombstone begins only when the window of its receipts is over.
+    const { receiptWindowMs = 0 } = this.#options
+    const left = await this.#within(limitMs + proofsMs + receiptWindowMs, () =>
+      this.#dueTombstone()
+    )
     if (left !== null) return [{ invariant: 'collection', detail: left }]
     const stuck = await this.#within(limitMs, this.#watchRunningSessions())
     if (stuck !== null) return [{ invariant: 'convergence', detail: stuck }]
