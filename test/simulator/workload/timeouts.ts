@@ -14,12 +14,11 @@ export function answerInTime<T>(
   { onLate, withinMs = waitLimitMs }: { readonly onLate: () => void; readonly withinMs?: number }
 ): Promise<T> {
   const host = nodes.find(({ id }) => id === node.id)
-  const life = host?.lives
   const invokedMs = time.nowMs
   return new Promise((resolve, reject) => {
     const giveUp = () => {
       reject(new AnnealError('timeout', 'the client timed out'))
-      if (host === undefined || host.lives !== life || node.lifecycle.isStopping) return
+      if (host?.node !== node || node.lifecycle.isStopping) return
       if (!host.isPaused && host.pausedMs < invokedMs) onLate()
     }
     const timer = time.schedule(giveUp, withinMs)
