@@ -6,8 +6,11 @@ import { notReady } from '../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../core/limits.ts'
 import type { PaxosContext } from './paxos-context.ts'
 
-/** A write may be this much longer on its way than the distance and its size explain. */
-const stallMsMax = 500
+/**
+ * A write may be this much longer on its way than the distance and its size explain. With half of it, an overloaded cluster
+ * can hand back writes whose clients still wait, and lose goodput.
+ */
+const stallMsMax = 1000
 
 /** Returns the time on the peer's monotonic clock by which a write of this size must arrive. */
 export function arrivalLimitMs({ peers }: PaxosContext, peer: string, bytes: number): number {

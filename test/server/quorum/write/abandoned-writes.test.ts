@@ -116,7 +116,7 @@ for (const [who, leaves, expected] of [
     await cluster.time.advance(100)
     hasLeft = leaves
     await cluster.settle(first.data.put('b', 'k', text('8')))
-    await cluster.time.advance(800)
+    await cluster.time.advance(1300)
     cluster.network.healAll()
     await cluster.settle(old)
     await cluster.time.advance(2000)
