@@ -197,17 +197,11 @@ class Life {
             keys: [...this.#workload.histories.keys()].slice(0, keysOfOtherMax),
             note: (text) => this.#faults.note(text)
           })
-    this.#healing = this.#createHealingCheck()
+    this.#healing = new HealingCheck({ cluster: this.#cluster, ...parameters.healing })
     this.#documents = this.#createDocuments()
     this.#watchers = this.#createWatchers()
     this.#consistent = this.#createConsistentClients()
     this.#watchNodes()
-  }
-
-  #createHealingCheck(): HealingCheck {
-    const { healing, commandsPerMinute, receiptWindowMs } = this.#parameters
-    const receipts = commandsPerMinute > 0 && { receiptWindowMs }
-    return new HealingCheck({ cluster: this.#cluster, ...healing, ...receipts })
   }
 
   #createDocuments(): Documents {

@@ -20,12 +20,7 @@ const roundIntervals = 1.5
 /** A responder ends its session within this time, even if the last message was lost. */
 const responderTimeoutMs = 11_000
 
-/** Who must know that a dead version is collectable before it counts as absent: one replica of every pair, or any one. */
-type Awareness = 'pairs' | 'one'
-
 export interface HealingCheckOptions {
-  /** Absent if the run has no consistent keys. */
-  readonly receiptWindowMs?: number
   readonly cluster: SimCluster
   /** The interval between anti-entropy rounds with one peer. */
   readonly intervalMs: number
@@ -59,19 +54,12 @@ export class HealingCheck {
     // Coordinators store hints for unanswered writes up to one request timeout later.
     await cluster.time.advance(requestMs)
     if (clocksSet) await cluster.time.advance(intervalMs * roundIntervals)
+    const obstacle = await this.#within(limitMs, () => this.#obstacle())
+    if (obstacle !== null) return [{ invariant: 'convergence', detail: obstacle }]
     // Between regions, most pairs prove only in the full round, and a second one passes those proofs on.
     const hasRegions = new Set(cluster.present.map(({ region }) => region)).size > 1
     const proofsMs = hasRegions ? 2 * fullRoundIntervals * intervalMs : 0
-    // Until then, only one replica may know that a tombstone is collectable. Everything else must be equal within the usual limit.
-    const obstacle =
-      (await this.#within(limitMs, () => this.#obstacle(hasRegions ? 'one' : 'pairs'))) ??
-      (await this.#within(proofsMs, () => this.#obstacle('pairs')))
-    if (obstacle !== null) return [{ invariant: 'convergence', detail: obstacle }]
-    // The grace period of a consistent key's tombstone begins only when the window of its receipts is over.
-    const { receiptWindowMs = 0 } = this.#options
-    const left = await this.#within(limitMs + proofsMs + receiptWindowMs, () =>
-      this.#dueTombstone()
-    )
+    const left = await this.#within(limitMs + proofsMs, () => this.#dueTombstone())
     if (left !== null) return [{ invariant: 'collection', detail: left }]
     const stuck = await this.#within(limitMs, this.#watchRunningSessions())
     if (stuck !== null) return [{ invariant: 'convergence', detail: stuck }]
@@ -143,7 +131,7 @@ export class HealingCheck {
     return wrong
   }
 
-  #obstacle(awareness: Awareness): string | null {
+  #obstacle(): string | null {
     for (const { id, node } of this.#options.cluster.present) {
       if (node === null) return `${id} is down`
       const [backlog] = node.handoff.store.backlog()
@@ -154,10 +142,10 @@ export class HealingCheck {
       const run = node.repair.service.runs.list().find(({ state }) => state === 'running')
       if (run !== undefined) return `${id} is still running repair ${run.id}: ${run.reason}`
     }
-    return this.#difference(awareness)
+    return this.#difference()
   }
 
-  #difference(awareness: Awareness): string | null {
+  #difference(): string | null {
     const [first] = this.#options.cluster.present
     const ring = first?.node?.cluster.ring
     if (ring === undefined) return 'there is no ring'
@@ -165,7 +153,7 @@ export class HealingCheck {
       const replicas = this.#options.cluster.present.filter(({ id }) =>
         ring.replicas(partition).includes(id)
       )
-      const difference = rowsDiffer(replicas, partition, awareness)
+      const difference = rowsDiffer(replicas, partition)
       if (difference !== null) return difference
       if (replicas.some(({ node }) => node?.keeper.isReady(partition) !== true)) {
         return `a tree of partition ${partition} is not ready`
@@ -225,11 +213,7 @@ export async function treeErrors(node: Node): Promise<string[]> {
 }
 
 /** Finds the first key on which replicas differ, ignoring collectable tombstones. */
-function rowsDiffer(
-  replicas: readonly SimNode[],
-  partition: number,
-  awareness: Awareness
-): string | null {
+function rowsDiffer(replicas: readonly SimNode[], partition: number): string | null {
   const held = replicas.map((replica) => ({ replica, rows: rowsIn(replica, partition) }))
   const keys = new Set(held.flatMap(({ rows }) => rows))
   for (const key of [...keys].sort()) {
@@ -239,7 +223,7 @@ function rowsDiffer(
     const contents = held.map(({ replica }) => {
       const versions = versionsInUse(replica.disk, key)
       return contentOf(
-        versions.filter((version) => !countsAsAbsent(replicas, partition, version, awareness))
+        versions.filter((version) => !isCollectableInAllPairs(replicas, partition, version))
       )
     })
     if (new Set(contents).size === 1) continue
@@ -256,11 +240,10 @@ function rowsDiffer(
  * clock nor grace period forbids that. The excuse is that the version has been dead for the grace period; a value that it
  * superseded still counts as a difference. The watermarks only narrow the excuse, and `falseWatermarks` verifies them.
  */
-function countsAsAbsent(
+function isCollectableInAllPairs(
   replicas: readonly SimNode[],
   partition: number,
-  version: Version,
-  awareness: Awareness
+  version: Version
 ): boolean {
   const diedMs = diesAtMs(version)
   const graceMs = Math.max(...replicas.map(({ node }) => graceOf(node)))
@@ -272,7 +255,7 @@ function countsAsAbsent(
     // A node that has lost a row drops its watermark when the scrub finds the loss.
     return node.trees.keysIn(partition) > rowsIn(replica, partition).length
   })
-  return unaware.length <= 1 || (awareness === 'one' && unaware.length < replicas.length)
+  return unaware.length <= 1
 }
 
 function rowsIn({ disk, node }: SimNode, partition: number): string[] {
