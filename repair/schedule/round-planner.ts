@@ -29,7 +29,7 @@ export interface RoundPlannerOptions {
   readonly changesIn: (partition: number) => number
   readonly trees: Pick<MerkleTrees, 'changes'>
   readonly lag: Pick<WatermarkLag, 'awaitsProof'>
-  readonly facts: Pick<WatermarkFacts, 'lacksProof'>
+  readonly facts: Pick<WatermarkFacts, 'lacksProof' | 'hasNewWatermark'>
 }
 
 /** Every partition is compared with every replica once in this many intervals, changed or not. */
@@ -136,7 +136,9 @@ export class RoundPlanner {
       // The proofs of other pairs are worth fetching only if all replicas can give theirs before the full round.
       const { ring, lag } = this.#options
       const canComplete = ring().replicas(partition).every(isNearAndUp)
-      return lag.awaitsProof(peer, partition, canComplete)
+      if (lag.awaitsProof(peer, partition, canComplete)) return true
+      // Otherwise the peer does not ask for them, so the replica that has them all passes its watermark on.
+      return !canComplete && facts.hasNewWatermark(peer, partition)
     })
   }
 

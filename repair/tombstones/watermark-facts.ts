@@ -67,6 +67,8 @@ export class WatermarkFacts {
   readonly #incomplete = new WeakSet<ReportTable>()
   /** By `pairKey`: the partition's `voidCount` at the start of the latest session. */
   readonly #voidsAtStart = new Map<string, number>()
+  /** By peer and partition: the watermark that this node has offered in the latest session. */
+  readonly #offered = new Map<string, Map<number, WatermarkVector>>()
 
   constructor(watermarks: Watermarks, scope: SessionScope = 'allKeys') {
     this.#watermarks = watermarks
@@ -81,10 +83,17 @@ export class WatermarkFacts {
     return !this.#watermarks.sessions.isProvenWith(peer, partition)
   }
 
+  /** Whether the watermark has risen since the latest session with the peer began. Another session lets the peer adopt it. */
+  hasNewWatermark(peer: string, partition: number): boolean {
+    const offered = this.#offered.get(peer)?.get(partition) ?? noWatermark
+    return !descendsWatermark(offered, this.#vectorOf(partition))
+  }
+
   /** Begins a session with the peer, and returns the facts that this node offers. The first is its table of reports. */
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {
     const watermarks = this.#watermarks
     for (const partition of partitions) {
+      getOrCreate(this.#offered, peer, () => new Map()).set(partition, this.#vectorOf(partition))
       const times = watermarks.sessions.voidCount(partition)
       if (times > 0) this.#voidsAtStart.set(pairKey(peer, partition), times)
     }

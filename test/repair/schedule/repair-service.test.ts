@@ -105,7 +105,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
       }
     },
     lag: { awaitsProof: () => false },
-    facts: { lacksProof: () => false },
+    facts: { lacksProof: () => false, hasNewWatermark: () => false },
     isFar: () => false,
     incompatibility: () => null,
     hintsBetween: () => 0,

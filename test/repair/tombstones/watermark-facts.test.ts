@@ -63,6 +63,19 @@ test('a session whose table was evicted fails to prepare its proof', () => {
   assert.throws(() => facts.prepareProof(note), /took too long/)
 })
 
+test('a watermark is new to a peer until a session has offered it', () => {
+  const { facts, watermarks } = node('n1')
+  facts.offers(partitions, 'n2')
+  assert.equal(facts.hasNewWatermark('n2', 0), false)
+  watermarks.hearProof({ pair: makePair('n2', 'n3'), table: tableOf(9), partitions })
+  for (const peer of ['n2', 'n3']) watermarks.noteProof([0], peer, tableOf(9))
+  assert.equal(facts.hasNewWatermark('n2', 0), true)
+  assert.equal(facts.hasNewWatermark('n2', 1), false)
+  facts.offers(partitions, 'n2')
+  assert.equal(facts.hasNewWatermark('n2', 0), false)
+  assert.equal(facts.hasNewWatermark('n3', 0), true)
+})
+
 test('a long session keeps its table on both sides while it prepares proofs', () => {
   const [n1, n2] = [node('n1'), node('n2')]
   const [begun] = tell(n1, n2, 'n1', 'n2').offers
