@@ -216,13 +216,12 @@ class Life {
 
   #createWatchers(): WatchCheck {
     const { histories } = this.#workload
-    const lossesTolerated = () =>
-      Math.min(...this.#parameters.replicas, this.#layouts.fewestReplicas) >= 3 ? 1 : 0
     return new WatchCheck({
       cluster: this.#cluster,
       watchers: this.#parameters.watchers,
       keys: [...histories.keys()],
-      hasLostData: () => this.#copiesLost > lossesTolerated() || this.#faults.clocks.haveMovedTime,
+      hasLostData: () =>
+        this.#copiesLost > this.#lossesTolerated || this.#faults.clocks.haveMovedTime,
       violation: (detail, key = '') => this.#violate('watch', detail, histories.get(key))
     })
   }
@@ -242,8 +241,7 @@ class Life {
       cluster: this.#cluster,
       perMinute: this.#parameters.dropsPerMinute,
       faults: this.#faults,
-      hasLostMajority: () =>
-        this.#copiesGone > (Math.min(...this.#parameters.replicas) < 3 ? 0 : 1),
+      hasLostMajority: () => this.#copiesGone > this.#lossesTolerated,
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
   }
@@ -606,6 +604,11 @@ class Life {
   /** Also counts a dead victim. It takes its copies with it, but it cannot mislead a read. */
   get #copiesGone(): number {
     return Math.max(this.#copiesLost, this.#members.dead === null ? 0 : 1)
+  }
+
+  /** The loss of one disk is harmless only if every key has had three replicas at all times. */
+  get #lossesTolerated(): number {
+    return Math.min(...this.#parameters.replicas, this.#layouts.fewestReplicas) >= 3 ? 1 : 0
   }
 
   get #living(): SimNode[] {
