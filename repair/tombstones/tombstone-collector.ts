@@ -28,6 +28,8 @@ export interface TombstoneCollectorOptions extends CollectionRuleOptions {
   readonly store: Store
   /** Returns the partition's Merkle tree. The scheduler compares a partition if its count of `changes` has grown. */
   readonly treeOf: (partition: number) => { changes: number }
+  /** Stages the partition's first checkpoint. See `TreeCheckpoints.writeFirst`. */
+  readonly writeFirstCheckpoint: (partition: number) => void
   /** The cluster's time, or 0 while it is unconfirmed. */
   readonly agreedMs: () => number
   readonly partitions: number
@@ -309,6 +311,7 @@ export class TombstoneCollector {
     assert(this.#options.isReplica(this.#partitionOf(entry)), 'only a replica collects tombstones')
     // Once the tombstone is gone, only the stored watermark keeps its value from returning.
     watermarks.flush()
+    if (entry.kind !== 'receipts') this.#options.writeFirstCheckpoint(this.#partitionOf(entry))
     const wait = new CollectionWait()
     this.counters.visited++
     this.#isChangingRow = true

@@ -336,6 +336,7 @@ function openTombstoneCollector({
   return new TombstoneCollector({
     store: storage.store,
     treeOf: (partition) => storage.trees.of(partition),
+    writeFirstCheckpoint: (partition) => storage.keeper.checkpoints.writeFirst(partition),
     partitions: placement.partitions,
     isReplica: placement.isReplica,
     watermarks,

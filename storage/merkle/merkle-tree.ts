@@ -45,6 +45,8 @@ export class MerkleTree {
   readonly distrusted = new LeafSet()
   /** Leaves that were recounted at the start. Only other replicas can tell whether they lost rows. */
   readonly unconfirmed = new LeafSet()
+  /** Whether the partition was found equal with all other replicas since the start. */
+  isProven = false
   /** The number of rows. */
   keys = 0
   /** Counts the changes since the start, except expiries and the collection of tombstones. */

@@ -156,7 +156,9 @@ export class MerkleTrees implements RowWatcher {
 
   /** Records that the partition was found equal with all other replicas since the start. */
   confirm(partition: number): void {
-    this.of(partition).unconfirmed.clear()
+    const tree = this.of(partition)
+    tree.unconfirmed.clear()
+    tree.isProven = true
   }
 
   /** Replaces a row in its leaf. `before` and `after` are its object hashes, or null if it is absent. */

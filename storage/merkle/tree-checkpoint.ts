@@ -83,12 +83,22 @@ export class TreeCheckpoints {
     return this.#writeEach(() => false)
   }
 
+  /**
+   * Stages the first checkpoint of a partition, if it has none and is beyond doubt. Call it before a tombstone is collected. After a
+   * restart without a checkpoint, this replica could not tell a collected row from a lost one, and two old disks would outvote it.
+   */
+  writeFirst(partition: number): void {
+    if (!this.#trees.of(partition).hasCheckpoint && this.#isBeyondDoubt(partition))
+      void this.#write(partition, true)
+  }
+
   async #writeEach(isWanted: (tree: MerkleTree) => boolean) {
     const written: number[] = []
     let durable = Promise.resolve()
     for (const partition of allPartitions(this.#trees)) {
       const tree = this.#trees.of(partition)
-      const needsRecount = tree.hasCheckpoint ? tree.dirty.size > 0 : tree.keys > 0
+      // A partition that is proven to be empty needs its checkpoint too, as the evidence that it has lost no row.
+      const needsRecount = tree.hasCheckpoint ? tree.dirty.size > 0 : tree.keys > 0 || tree.isProven
       const endsRecount = needsRecount && this.#isBeyondDoubt(partition)
       if (!endsRecount && !isWanted(tree)) continue
       durable = this.#write(partition, endsRecount)

@@ -297,6 +297,7 @@ describe('collection', () => {
       evictReceipts: () => Promise.resolve(),
       mayHaveHints: () => false,
       treeOf: () => ({ changes: 0 }),
+      writeFirstCheckpoint() {},
       store: replica.store,
       watermarks: replica.watermarks,
       agreedMs: () => replica.clock.nowMs,

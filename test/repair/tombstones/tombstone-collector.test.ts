@@ -263,6 +263,7 @@ function collectionOf(
     evictReceipts: () => Promise.resolve(),
     mayHaveHints: () => false,
     treeOf: () => ({ changes: 0 }),
+    writeFirstCheckpoint() {},
     store,
     watermarks: proving(() => false),
     agreedMs: () => Date.now(),

@@ -88,6 +88,19 @@ export const oldDiskScripts = {
   'two old disks do not outvote an intact one': outvote('old'),
   'an old and a wiped disk do not outvote an intact one': outvote('wiped'),
 
+  'two old disks do not outvote an intact one that has crashed since': {
+    async play(s) {
+      const old = await diskCopies(s)
+      await s.restart('A', old.A)
+      await s.restart('C', old.C)
+      await s.wait(2000)
+      await s.restart('B')
+      await assertHealed(s, 'ABC')
+      for (const name of 'ABC')
+        assert.equal(s.cluster.rowsOn(s.id(name)), 1, `the keys stay deleted on ${name}`)
+    }
+  },
+
   'two old disks restore a row that the third has silently lost': {
     async play(s) {
       await fallBehind(s, 'old')

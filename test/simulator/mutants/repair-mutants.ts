@@ -421,5 +421,18 @@ export const repairMutants: readonly Mutant[] = [
         replace: 'if (false)'
       }
     ]
+  },
+  {
+    name: 'collection-needs-no-checkpoint',
+    rule: 'A partition has a checkpoint before a tombstone is collected in it.',
+    caughtBy: ['script'],
+    script: 'two old disks do not outvote an intact one that has crashed since',
+    edits: [
+      {
+        file: 'storage/merkle/tree-checkpoint.ts',
+        find: 'void this.#write(partition, true)',
+        replace: 'return'
+      }
+    ]
   }
 ]

@@ -703,3 +703,31 @@ test('trees are recounted after a shortage of file descriptors', async () => {
     for (const { partition } of places) await world.keeper.ready(partition)
   }
 })
+
+describe('a partition without rows', () => {
+  const isVouchedForAfter = async (act: (world: TreeWorld) => unknown) => {
+    const database = await memoryDatabase()
+    const world = await openWorld(database)
+    await loadAndPut(world.store, key(15), writeOf('in another partition'))
+    await untilIdle(world)
+    await act(world)
+    await world.settle()
+    return (await openWorld(database)).keeper.check(key(0))
+  }
+
+  test('may have lost some if it has no checkpoint', async () => {
+    assert.equal(await isVouchedForAfter(({ keeper }) => keeper.close()), false)
+  })
+
+  test('gets a checkpoint at a stop once it is proven equal', async () => {
+    const stop = ({ trees, keeper }: TreeWorld) => {
+      trees.confirm(0)
+      return keeper.close()
+    }
+    assert.equal(await isVouchedForAfter(stop), true)
+  })
+
+  test('keeps the checkpoint that the collector has asked for through a crash', async () => {
+    assert.equal(await isVouchedForAfter(({ keeper }) => keeper.checkpoints.writeFirst(0)), true)
+  })
+})
