@@ -4,6 +4,7 @@ import { showSize } from '../core/wording.ts'
 import { addCommand, type CliCommand } from './common/command.ts'
 import { failedExit } from './common/exit.ts'
 import { printable } from './common/format.ts'
+import { pollJob } from './common/poll-job.ts'
 import {
   askDataHolders,
   exitIfDegraded,
@@ -63,7 +64,7 @@ async function refresh(reply: MemberReply<Compaction>): Promise<MemberReply<Comp
   const { member, client } = reply
   const failed = (failure: string) => ({ member, answer: null, failure, isOutOfReach: false })
   try {
-    const answer = await client.compaction()
+    const answer = await pollJob(() => client.compaction())
     if (answer.state !== 'none') return { ...reply, answer }
     return failed(`${member.id} has restarted, which ended its compaction`)
   } catch (thrown) {

@@ -15,6 +15,7 @@ import { readSmallFile } from '../../server/config/small-file.ts'
 import type { Invocation } from '../common/command.ts'
 import { failedExit, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
+import { clientForJob } from '../common/poll-job.ts'
 import { requireConfirmation } from '../common/require-confirmation.ts'
 import { notify } from '../common/terminal.ts'
 import { followBackupJob, type RunningBackupJob, startJobOnNode } from './backup-job.ts'
@@ -34,7 +35,7 @@ export async function runBackupCreate(
   call: Invocation<BackupFlags>,
   target?: string
 ): Promise<void> {
-  await followBackupJob(call, await startJobOnNode(call.client, 'create', jobRequest(call, target)))
+  await followBackupJob(call, await startJobOnNode(call, 'create', jobRequest(call, target)))
 }
 
 export async function runBackupRestore(
@@ -50,7 +51,7 @@ export async function runBackupRestore(
   await confirmRestore(call)
   // An empty field tells the node that `key` is not that of the encryption. Nodes before 0.6.0 refuse the field.
   const body = { ...request, key, encryptionKey: request.key ?? (key && '') }
-  await followBackupJob(call, await startJobOnNode(call.client, 'restore', body))
+  await followBackupJob(call, await startJobOnNode(call, 'restore', body))
 }
 
 /** Asks before a restore that may replace values. Only the job knows the buckets of the backup, so all that the flags allow count. */
@@ -93,7 +94,7 @@ export async function runBackupVerify(
   }
   await followBackupJob(
     call,
-    await onNodeOrHere(call, request, () => startJobOnNode(call.client, 'verify', request), here)
+    await onNodeOrHere(call, request, () => startJobOnNode(call, 'verify', request), here)
   )
 }
 
@@ -113,7 +114,9 @@ export async function runBackupList(call: Invocation<BackupFlags>, target?: stri
   }
 }
 
-export async function runBackupCancel({ client, print, terminal }: Invocation): Promise<void> {
+export async function runBackupCancel(call: Invocation): Promise<void> {
+  const { print, terminal } = call
+  const client = clientForJob(call, call.client)
   const running = (await client.backupJobs()).filter(({ state }) => state === 'running')
   for (const { id } of running) await client.cancelBackupJob(id)
   const cancelled = idsOf(running)

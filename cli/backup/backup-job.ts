@@ -1,13 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import {
-  type AnnealClient,
-  AnnealClientError,
-  type BackupJob,
-  type BackupRequests
-} from '../../client/index.ts'
+import { AnnealClientError, type BackupJob, type BackupRequests } from '../../client/index.ts'
 import type { Invocation } from '../common/command.ts'
 import { failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
+import { clientForJob, hasEndedJob, pollJob } from '../common/poll-job.ts'
 import { clearLine } from '../common/terminal.ts'
 import { showBackupProgress, showOutcome } from './wording.ts'
 
@@ -19,21 +15,26 @@ export interface RunningBackupJob {
 const pollsPerSecond = 10
 
 export async function startJobOnNode<Action extends keyof BackupRequests>(
-  client: AnnealClient,
+  call: Pick<Invocation, 'client' | 'connection'>,
   action: Action,
   request: BackupRequests[Action]
 ): Promise<RunningBackupJob> {
+  const client = clientForJob(call, call.client)
   const { id } = await client.startBackupJob(action, request)
   const explain = (thrown: unknown): never => {
     if (!(thrown instanceof AnnealClientError)) throw thrown
+    if (!hasEndedJob(thrown)) {
+      const message = `the node that runs the job does not answer, and the job may go on; \`anneal status\` shows its outcome once the node is back (${thrown.message})`
+      throw failedExit(message)
+    }
     const consequence =
       action === 'restore' ? 'the restore may be incomplete' : 'its outcome is unknown'
     const message = `lost the node that runs the job, and ${consequence}; run the command again (${thrown.message})`
     throw failedExit(message)
   }
   return {
-    status: () => client.backupJob(id).catch(explain),
-    cancel: () => client.cancelBackupJob(id).catch(explain)
+    status: () => pollJob(() => client.backupJob(id)).catch(explain),
+    cancel: () => pollJob(() => client.cancelBackupJob(id)).catch(explain)
   }
 }
 

@@ -28,9 +28,11 @@ export async function watchMembership(
       const { change } = membership
       if (change !== null) show([showChangeProgress(change), ...showWaits(change)], change.phase)
       await sleep(ms)
-      membership = await readMembership(invocation, ({ message }) =>
+      const latest = await readMembership(invocation, ({ message }) =>
         show([`${printable(message)}; retrying`], 'outage')
       )
+      // After a failover, the answer may come from a node that has not heard of the change yet.
+      if (latest.layout >= membership.layout) membership = latest
     }
     return membership
   } finally {

@@ -3,6 +3,7 @@ import type { AnnealClient, RepairRunStatus } from '../../client/index.ts'
 import { RecentRate } from '../../core/recent-rate.ts'
 import { showSize } from '../../core/wording.ts'
 import { printable, secondsSince, showCount, timeLeft } from '../common/format.ts'
+import { pollJob } from '../common/poll-job.ts'
 
 const barCells = 16
 const pollsPerSecond = 5
@@ -16,7 +17,7 @@ export async function followRepair(
 ): Promise<RepairRunStatus> {
   const rate = new RecentRate({ monotonic: () => performance.now() })
   for (let poll = 1; ; poll++) {
-    const run = await client.repairRun(id)
+    const run = await pollJob(() => client.repairRun(id))
     rate.observe(run.rowsSent + run.rowsReceived)
     show(run, rate.perSecond, poll % pollsPerSecond === 0)
     if (run.state !== 'running' || signal.aborted) return run

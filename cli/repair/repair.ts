@@ -3,6 +3,7 @@ import { addCommand, type CliCommand, type Invocation } from '../common/command.
 import { CliExit, exitCodes, failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { wholeNumber } from '../common/options.ts'
+import { clientForJob } from '../common/poll-job.ts'
 import { clearLine } from '../common/terminal.ts'
 import { askDataHolders, isDegraded, showFailures } from '../connection/data-holders.ts'
 import { registerRepairCommands } from './commands.ts'
@@ -122,15 +123,13 @@ async function repairNode(
   { connection, options, terminal, isRedrawn }: RepairCommand,
   scope: RunScope
 ) {
-  const id = await entry.startRepair({
+  const client = clientForJob({ connection }, entry)
+  const id = await client.startRepair({
     mode: scope.full ? 'full' : 'incremental',
     dryRun: options.dryRun === true,
     ...(options.explain && { explain: true }),
     partitions: scope.partition
   })
-  // Only the node that runs the repair knows its id.
-  const nodes = entry.nodes.slice(0, 1)
-  const client = connection.clientFor({ nodes })
   const interruption = new AbortController()
   const interrupt = () => interruption.abort()
   process.once('SIGINT', interrupt)
@@ -144,6 +143,6 @@ async function repairNode(
   }).finally(() => process.off('SIGINT', interrupt))
   if (last.state !== 'running') return last
   if (isRedrawn) await terminal.out('\n')
-  const cancel = `anneal repair cancel ${id} --node ${nodes.join()}`
+  const cancel = `anneal repair cancel ${id} --node ${client.nodes.join()}`
   throw failedExit(`the repair continues; \`${cancel}\` stops it`)
 }

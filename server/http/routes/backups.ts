@@ -1,8 +1,10 @@
 import type { FastifyReply } from 'fastify'
 import { Type } from 'typebox'
 import type { JobStatus } from '../../../backup/job.ts'
+import { notReady } from '../../../core/errors.ts'
 import { findById } from '../../../core/lists.ts'
 import { jsonResponse, text } from '../../../core/schema-parts.ts'
+import { names } from '../../../core/wording.ts'
 import type { BackupsApi } from '../../api/backups-api.ts'
 import type { HostProcesses, HostResults } from '../host-processes.ts'
 import type { App } from '../http-context.ts'
@@ -62,15 +64,24 @@ export function registerBackupRoutes(app: App, host: HostProcesses, backups: Bac
     return ownJob(id)
   })
   /** Returns the status from the process that has the job. If none has it, `describeJob` throws `not_found`. */
-  const statusIn = ({ results }: HostResults<JobStatus | null>, id: string) =>
-    results.find((status) => status !== null) ?? backups.describeJob(id)
+  const statusIn = ({ results, silent }: HostResults<JobStatus | null>, id: string) => {
+    const status = results.find((one) => one !== null)
+    if (status === undefined && silent.length > 0)
+      throw notReady(`${names(silent)} did not answer, and may run the job; retry`)
+    return status ?? backups.describeJob(id)
+  }
 
-  const progress = adminRoute('Show the progress of a backup job', job, ['not_found'], { params })
+  const progress = adminRoute(
+    'Show the progress of a backup job',
+    job,
+    ['not_found', 'not_ready'],
+    { params }
+  )
   app.get('/admin/backups/:id', progress, async ({ raw, params: { id } }) =>
     statusIn(await findJob(raw, id), id)
   )
 
-  const cancel = adminRoute('Ask a backup job to stop', job, ['not_found'], { params })
+  const cancel = adminRoute('Ask a backup job to stop', job, ['not_found', 'not_ready'], { params })
   app.delete('/admin/backups/:id', cancel, async ({ raw, params: { id } }) =>
     statusIn(await cancelJob(raw, id), id)
   )

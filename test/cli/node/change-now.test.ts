@@ -17,6 +17,12 @@ test('--now stages, commits and waits for the end of the change', async (t) => {
   assert.match(stderr, /^filling: .*\nhandover: .*\n$/)
 })
 
+test('a watch ignores a node that has not heard of the change', async (t) => {
+  const script = { membership: [joining, waiting, joined] }
+  const { exitCode, stdout } = await runNode(t, 'status --watch --json', script)
+  assert.deepEqual([exitCode, JSON.parse(stdout)], [0, joined])
+})
+
 test('--now tries again if the plan has changed', async (t) => {
   const { exitCode, stdout, writes } = await runNode(t, 'join n4 --now --json', {
     membership: [waiting, waiting, joined],
