@@ -5,6 +5,8 @@ import type {
   SourceResponse
 } from '../../backup/create/cluster-source.ts'
 import { Envelope } from '../../backup/format/encryption.ts'
+import type { SavedProperties } from '../../backup/format/manifest.ts'
+import type { Job } from '../../backup/job.ts'
 import { Jobs } from '../../backup/jobs.ts'
 import type { KnownTargets } from '../../backup/known-targets.ts'
 import { LeafSource } from '../../backup/leaf-source.ts'
@@ -82,6 +84,13 @@ interface BackupNeeds {
   readonly requests: Requests
   readonly history: History
   readonly lifecycle: Lifecycle
+}
+
+/** A manifest with an unknown property cannot be read, so a new property of buckets must not compile without its place there. */
+type KnownToManifest<Properties> = {
+  [Name in keyof Properties]: Name extends keyof SavedProperties
+    ? Properties[Name]
+    : 'add this property to propertiesSchema in backup/format/manifest.ts'
 }
 
 const readTimeoutMs = 60_000
@@ -320,7 +329,7 @@ function sourceOf(
       buckets: [...cluster.buckets].map(([name, { generation, properties }]) => ({
         name,
         generation,
-        properties
+        properties: properties satisfies KnownToManifest<BucketProperties>
       }))
     }),
     smallestWriteQuorum() {
