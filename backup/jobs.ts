@@ -1,3 +1,4 @@
+import { sep } from 'node:path'
 import { AnnealError, notReady } from '../core/errors.ts'
 import { findById } from '../core/lists.ts'
 import type { Log } from '../core/ports.ts'
@@ -16,11 +17,11 @@ import { opensBackup } from './read/backup-reader.ts'
 import type { Destination } from './read/destination.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
 import { restoreBackup } from './read/restore.ts'
-import { RestoreLease } from './read/restore-lease.ts'
+import { isLeaseClaimed, RestoreLease } from './read/restore-lease.ts'
 import type { RestoreRequest } from './read/restore-order.ts'
 import type { RestoreMembers } from './read/shared-passes.ts'
 import { verifyBackups } from './read/verify-backups.ts'
-import { readPins, unfinishedIn } from './target/pins.ts'
+import { pinMs, readPins, unfinishedIn } from './target/pins.ts'
 import { backupFailed } from './target/target.ts'
 
 /** What the jobs need from their node. */
@@ -30,6 +31,8 @@ export interface JobsOptions extends ArchiveDefaults {
   readonly destination: Destination
   readonly members: RestoreMembers
   readonly log: Log
+  /** The absolute path of the directory that holds the data of this node's host. */
+  readonly dataDirectory: string
   /** Called when a job starts and when it ends. */
   readonly onChange: (job: Job) => void
 }
@@ -81,6 +84,12 @@ export class Jobs {
     return [...this.#jobs.keys()]
   }
 
+  /** Whether any node is restoring, from whatever target, or was interrupted in that within the last hour. */
+  get isRestoring(): boolean {
+    const { members, destination } = this.#options
+    return isLeaseClaimed(members.leases, destination.nowMs())
+  }
+
   /** Returns the job with this id. Errors: `not_found`. */
   get(id: string): Job {
     const job = findById(this.all, id)
@@ -98,10 +107,16 @@ export class Jobs {
   /** Starts a backup. Errors: `bad_parameter`, `overloaded`, `not_ready`. */
   create(request: CreateBackupRequest): Job {
     if (request.keep !== undefined) checkKeepRule(request.keep)
-    const { source, knownTargets } = this.#options
-    return this.#start('create', request, (context) =>
-      createBackup(context, { source, knownTargets }, request)
-    )
+    const { source, knownTargets, dataDirectory, log } = this.#options
+    return this.#start('create', request, (context) => {
+      const { job } = context
+      if (`${job.target}${sep}`.startsWith(`${dataDirectory}${sep}`)) {
+        const warning = `${job.target} is inside the node's data directory, so these backups would be lost with the data; choose a target on another disk or volume`
+        job.note(`warning: ${warning}`)
+        log.warn({ job: job.id }, warning)
+      }
+      return createBackup(context, { source, knownTargets }, request)
+    })
   }
 
   /** Starts a check of one backup, or of all. Errors: as for `create`. */
@@ -192,14 +207,16 @@ export class Jobs {
    * other clusters, and this one is empty or has not finished a restore. Errors: `backup_failed`.
    */
   async awaitsRestore(hasKeys: () => Promise<boolean>): Promise<boolean> {
-    const { destination, knownTargets } = this.#options
+    const { destination, knownTargets, members } = this.#options
     const archive = openJobArchive(this.#options, 'create', {}, new AbortController().signal)
     if (knownTargets.get(archive.target.name) !== null) return false
     const { backups } = await readCatalog(archive)
     const id = destination.clusterId()
     if (backups.length === 0 || backups.some(({ cluster }) => cluster.id === id)) return false
-    // A restore writes its pin before its first key.
+    // A restore writes its record and its pin before its first key. The pin lies in the target that it reads.
     if (!(await hasKeys())) return true
+    const progress = members.progress()
+    if (progress?.cursors.length && destination.nowMs() - progress.savedMs < pinMs) return true
     return unfinishedIn(await readPins(archive.target, destination.nowMs()), id).length > 0
   }
 

@@ -31,6 +31,16 @@ const pollMs = 1000
 /** A claim that has not changed in this many polls has expired. The polls are counted, so that no leap of a clock shortens the wait. */
 const pollsUntilExpired = leaseMs / pollMs + 1
 
+/** The claim of an interrupted restore counts for this long, in which the operator may finish it. */
+const interruptedMs = 3_600_000
+
+/** Whether a restore is running at the cluster's time `nowMs`, or was just interrupted. A record's version is the time of its last write. */
+export function isLeaseClaimed(table: Pick<LeaseTable, 'known'>, nowMs: number): boolean {
+  const isRecent = ({ isClaimed, version }: LeaseRecord) =>
+    isClaimed && Math.abs(nowMs - version) < interruptedMs
+  return table.known().values().some(isRecent)
+}
+
 /**
  * Lets one restore at a time write, and only while it reaches a majority. See docs/decisions/0115-restore-lease.md. Without it:
  *

@@ -1,7 +1,7 @@
 /** Derives the settings of each process of a host from the settings that the operator gave. */
 
 import { availableParallelism, hostname } from 'node:os'
-import { join } from 'node:path'
+import { basename, dirname, join, resolve } from 'node:path'
 import { formatAddress, parseAddress, portMax } from './address.ts'
 import { formatByteSize } from './byte-size.ts'
 import type { Contradiction } from './config-error.ts'
@@ -29,6 +29,11 @@ export function processCount({ node, storage }: Config): number {
 /** The data directory of a process. Processes are numbered from 1. */
 export function processDirectory(data: string, number: number): string {
   return number === 1 ? data : join(data, `process-${number}`)
+}
+
+/** The absolute path of the directory that holds the data of all processes of a host, given that of one process. */
+export function hostDirectoryOf(data: string): string {
+  return resolve(processOfDirectory(basename(data)) === null ? data : dirname(data))
 }
 
 /** The number of the process whose directory has this name, or null for any other name. */

@@ -44,6 +44,7 @@ import {
 } from '../cluster/buckets/bucket-record.ts'
 import { type EncodedRecord, soleKey } from '../cluster/table/records.ts'
 import { memoryBudget } from '../config/memory-budget.ts'
+import { hostDirectoryOf } from '../config/processes.ts'
 import { readSmallFile } from '../config/small-file.ts'
 import { changeBucket } from '../data/change-bucket.ts'
 import type { Requests } from '../data/open-requests.ts'
@@ -122,6 +123,7 @@ export function openNodeBackup(needs: BackupNeeds): NodeBackup {
   const slices = new SliceWorker(parts)
   const jobs: Jobs = new Jobs({
     log,
+    dataDirectory: hostDirectoryOf(needs.ports.config.node.data),
     settings: parts.settings,
     environment: parts.environment,
     readFile: parts.readFile,
@@ -221,6 +223,12 @@ function openSchedule({ ports, network, requests, lifecycle }: BackupNeeds, jobs
   const { config, timers, log } = ports
   const { selfId, cluster, peers, clock } = network
   const { target, keep, intervalMs, at, verify } = config.backup
+  let latest: Job | null = null
+  // A backup of a half-restored cluster would be the newest one, and lack keys.
+  network.restoreLeases.onChange(() => {
+    if (latest?.state === 'running' && jobs.isRestoring)
+      latest.cancel('a restore has begun, so the scheduled backup is repeated after it')
+  })
   return new Schedule({
     selfId,
     clock,
@@ -239,6 +247,13 @@ function openSchedule({ ports, network, requests, lifecycle }: BackupNeeds, jobs
         )
         return false
       }
+      if (jobs.isRestoring) {
+        log.info(
+          {},
+          'the scheduled backup waits until the restore has ended, or for an hour if it was interrupted'
+        )
+        return false
+      }
       // The first attempt of an interval may save an incomplete backup of the readable keys. A retry must be complete.
       const hasSaved = jobs.all.some(
         (job) =>
@@ -247,12 +262,12 @@ function openSchedule({ ports, network, requests, lifecycle }: BackupNeeds, jobs
           job.backup !== null &&
           clock.now() - job.startedMs < intervalMs
       )
-      const job = jobs.create({
+      latest = jobs.create({
         verify,
         allowIncomplete: !hasSaved,
         ...(keep !== null && { keep })
       })
-      return (await jobs.ended(job)).state === 'done'
+      return (await jobs.ended(latest)).state === 'done'
     },
     peers: () => idsOf(cluster.others),
     async ask(peer) {

@@ -44,3 +44,49 @@ test('the schedule of a new cluster waits until the backups of the lost one are 
   assert.deepEqual(jobs.all, [restore])
   await cluster.until('the schedule has run', () => jobs.all[1]?.state === 'done')
 })
+
+/** A cluster with a backup of its keys, in which n1 takes one more every minute, into another target. */
+async function scheduledCluster() {
+  const cluster = await OperatedCluster.start({ keys: 40, partitions: 8 })
+  await create(cluster, { target: memoryTarget })
+  await cluster.kill('n1')
+  const settings = [`backup.target=${memoryTarget}/nightly`, 'backup.intervalMs=60000']
+  cluster.host('n1').changeSettings(settings)
+  await cluster.startNodes('n1')
+  return { cluster, jobs: cluster.node('n1').backup.jobs }
+}
+
+test('the schedule waits for a restore that another node reads from another target', async () => {
+  const { cluster, jobs } = await scheduledCluster()
+  await cluster.until('the schedule has run', () => jobs.all[0]?.state === 'done')
+  const other = cluster.node('n2').backup.jobs
+  const restore = other.restore({ target: memoryTarget, maxBytesPerSecond: 3 })
+  assert.equal((await cluster.sim.settle(other.ended(restore), 600_000)).state, 'done')
+  assert.ok(restore.nowMs() - restore.startedMs > 70_000)
+  assert.equal(jobs.all.length, 1)
+  await cluster.until('the schedule has run again', () => jobs.all[1]?.state === 'done')
+})
+
+test('a restore cancels the scheduled backup that is running', async () => {
+  const { cluster, jobs } = await scheduledCluster()
+  const start = jobs.create.bind(jobs)
+  jobs.create = (request) => start({ ...request, maxBytesPerSecond: 3 })
+  await cluster.until('the schedule runs', () => jobs.all.length > 0)
+  const other = cluster.node('n2').backup.jobs
+  await cluster.sim.settle(other.ended(other.restore({ target: memoryTarget })))
+  assert.equal(jobs.all[0]?.state, 'cancelled')
+  assert.match(jobs.all[0]?.reason ?? '', /a restore has begun/)
+})
+
+test("a backup into a node's data directory gets a warning", async () => {
+  const cluster = await OperatedCluster.start({ keys: 1 })
+  const data = `${memoryTarget}/n1`
+  await cluster.kill('n1')
+  cluster.host('n1').changeSettings([`node.data=${data}`])
+  await cluster.startNodes('n1')
+  const start = (target: string) => cluster.node('n1').backup.jobs.create({ target })
+  const [inside, beside] = [start(`${data}/backups`), start(`${data}-backups`)]
+  await cluster.until('both have begun', () => inside.status().notes.length > 0)
+  assert.match(inside.status().notes.join(), /inside the node's data directory/)
+  assert.deepEqual(beside.status().notes, [])
+})
