@@ -17,6 +17,8 @@ export interface Destination {
   checkLevel(): void
   /** Returns the generation of a bucket. A drop or a new type raises it. */
   generationOf(bucket: string): number
+  /** Returns the cluster's time at which that generation began, or 0 for the first. */
+  generationMsOf(bucket: string): number
   propertiesOf(bucket: string): SavedProperties
   /** Whether a property was set since the bucket was last dropped, even if to its default. */
   isConfigured(bucket: string): boolean

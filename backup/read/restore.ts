@@ -3,7 +3,7 @@ import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
-import { amount } from '../../core/wording.ts'
+import { amount, names } from '../../core/wording.ts'
 import { ballotAt } from '../../storage/versions/acceptance.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
 import { describeIncomplete, describeTorn, isGood, readCatalog } from '../format/catalog.ts'
@@ -20,6 +20,13 @@ import type { RestoreOrder, RestoreRequest } from './restore-order.ts'
 import { type BucketPlan, defaultSavedProperties, planProperties } from './restore-properties.ts'
 import { type RestoreMembers, type RestoreProgress, SharedPasses } from './shared-passes.ts'
 import { bucketDroppedMeanwhile, fingerprintOf } from './slice-worker.ts'
+import {
+  mayAddCounters,
+  repeats,
+  type UnfinishedRestore,
+  unfinishedRestoreOf,
+  unfinishedRestoresMax
+} from './unfinished-restores.ts'
 
 /** The cluster as a restore uses it. It compares trees through `source`, writes to `destination`, and gives `access` to the members. */
 interface RestoredCluster {
@@ -70,8 +77,10 @@ class Restore {
   readonly #writableUntilMs: () => number
   /** The names of the pins that the end of this restore removes. */
   readonly #pins: string[] = []
-  /** This run, as the record of its progress names it. Null if it keeps no such record. */
+  /** This run, as the record of its progress names it. Null until the backup is chosen. */
   #run: Pick<RestoreProgress, 'name' | 'startedMs'> | null = null
+  /** The interrupted restores of documents. This run is among them while it writes, and stays so after a cancel. */
+  #unfinished: readonly UnfinishedRestore[] = []
 
   constructor(context: BackupJobContext, cluster: RestoredCluster, request: RestoreRequest) {
     this.#context = context
@@ -120,6 +129,7 @@ class Restore {
     if (tornNote !== null) job.note(tornNote)
     await this.#source.catchUp()
     const order = this.#orderOf(manifest)
+    this.#unfinished = this.#members.progress()?.unfinished ?? []
     this.#beginRun(order)
     const resumed = this.#resumedProgress(order)
     const cursors = resumed?.cursors ?? Array<number>(order.ranges).fill(rangeStart)
@@ -133,6 +143,7 @@ class Restore {
     )
     const { buckets, ballot } = await this.#survey(manifest, passes, order, resumed !== null)
     await this.#planBuckets(buckets)
+    const needsAllReplicas = this.#checkCounters(manifest.id)
     if (!dryRun) {
       await this.#pin(manifest.id)
       job.enter('restoring')
@@ -144,14 +155,20 @@ class Restore {
     // A new type changes the name of the progress.
     this.#beginRun(order)
     const isRepeat = !dryRun && (resumed !== null || unfinished.length > 0)
-    const writes = this.#writesOf(isRepeat)
-    await passes.write({ ...order, writes }, this.#saver(manifest.id, resumed?.keys ?? 0))
+    const own = this.#asUnfinished(manifest.id)
+    const others = this.#unfinished.filter((one) => !repeats(own, one))
+    if (this.#documentBuckets.length > 0)
+      this.#unfinished = [...others, own].slice(-unfinishedRestoresMax)
+    const save = this.#saver(order, resumed?.keys ?? 0)
+    await retryTransient(job, () => save(cursors, 0))
+    await passes.write({ ...order, writes: this.#writesOf({ isRepeat, needsAllReplicas }) }, save)
     await this.#source.catchUp()
     for (const [one, { generation }] of this.#planned)
       if (destination.generationOf(one) !== generation) throw bucketDroppedMeanwhile(one)
     this.#checkIntact(manifest, passes)
     if (job.counts.failed > 0)
       throw backupFailed(`this cluster refused ${amount(job.counts.failed, 'key')}`)
+    this.#unfinished = others
   }
 
   #withinLease(change: () => Promise<unknown>): Promise<unknown> {
@@ -245,9 +262,13 @@ class Restore {
     return toHex(hash128(Buffer.from(JSON.stringify(parts))))
   }
 
-  /** A restore with `ifAbsent` keeps no progress. It is meant to fill gaps, and a key that it has written may be missing again. */
+  /** A restore with `ifAbsent` is never resumed. It is meant to fill gaps, and a key that it has written may be missing again. */
+  #isResumable({ ranges }: RestoreOrder): boolean {
+    return ranges > 1 && !this.#request.ifAbsent
+  }
+
+  /** Every run replaces the record of the run before it. So only the very next restore can resume one, and never one of days later. */
   #beginRun(order: RestoreOrder): void {
-    if (order.ranges === 1 || this.#request.ifAbsent) return
     const latestMs = this.#members.progress()?.startedMs ?? 0
     const startedMs = Math.max(Math.floor(order.startedMs), latestMs + 1)
     this.#run = { name: this.#progressName(order), startedMs }
@@ -257,8 +278,8 @@ class Restore {
   #resumedProgress(order: RestoreOrder): RestoreProgress | null {
     const { job } = this.#context
     const progress = this.#members.progress()
-    if (this.#request.startAfresh || !progress?.keys || progress.name !== this.#run?.name)
-      return null
+    if (this.#request.startAfresh || !this.#isResumable(order)) return null
+    if (!progress?.keys || progress.name !== this.#run?.name) return null
     if (order.startedMs - progress.savedMs > pinMs || progress.cursors.length !== order.ranges)
       return null
     job.counts.keys += progress.keys
@@ -270,16 +291,17 @@ class Restore {
   }
 
   /** Returns the function that renews the pin and records the progress of the second pass. `earlierKeys` are those of earlier runs. */
-  #saver(backup: string, earlierKeys: number) {
+  #saver(order: RestoreOrder, earlierKeys: number) {
     const { job } = this.#context
     let pinnedMs = job.nowMs()
     return async (cursors: readonly number[], keys: number): Promise<void> => {
       if (this.#request.dryRun) return
       if (job.nowMs() - pinnedMs >= pinRenewalMs) {
         pinnedMs = job.nowMs()
-        await this.#pin(backup)
+        await this.#pin(order.backup)
       }
-      await this.#saveProgress(cursors, earlierKeys + keys)
+      if (this.#isResumable(order)) await this.#saveProgress(cursors, earlierKeys + keys)
+      else await this.#saveProgress([rangeStart], 0)
     }
   }
 
@@ -287,7 +309,44 @@ class Restore {
     if (this.#run === null) return
     this.#writableUntilMs()
     const savedMs = Math.floor(this.#destination.nowMs())
-    await this.#members.saveProgress({ ...this.#run, savedMs, cursors, keys })
+    const unfinished = this.#unfinished
+    await this.#members.saveProgress({ ...this.#run, savedMs, cursors, keys, unfinished })
+  }
+
+  /** Returns whether a replica may hold counters of another backup. Errors: `backup_failed` if so, while a member is out of reach. */
+  #checkCounters(backup: string): boolean {
+    const destination = this.#destination
+    const own = this.#asUnfinished(backup)
+    for (const name of this.#documentBuckets) {
+      // A bucket that gets the type only now begins a new generation.
+      if (destination.propertiesOf(name).type !== 'crdt') continue
+      const generationMs = destination.generationMsOf(name)
+      const other = this.#unfinished.find((one) => mayAddCounters(one, own, name, generationMs))
+      if (other === undefined) continue
+      const absent = this.#members.outOfReach()
+      if (absent.length === 0) return true
+      throw backupFailed(
+        `a restore of backup ${other.backup} into bucket ${JSON.stringify(name)} was interrupted, and ${names(absent)} may hold counters of it, which would be added to those of this backup; nothing was restored. Wait until all members are up, or choose another bucket with --into, or drop the bucket, which deletes its keys`
+      )
+    }
+    return false
+  }
+
+  get #documentBuckets(): string[] {
+    return [...this.#planned].flatMap(([name, { plan }]) =>
+      plan.properties.type === 'crdt' ? name : []
+    )
+  }
+
+  /** Describes this run. The node that has begun a generation may have had a clock that is ahead of this one. */
+  #asUnfinished(backup: string): UnfinishedRestore {
+    const destination = this.#destination
+    const times = this.#documentBuckets.map((name) => destination.generationMsOf(name))
+    return unfinishedRestoreOf(
+      backup,
+      this.#request,
+      Math.ceil(Math.max(destination.nowMs(), ...times))
+    )
   }
 
   /** Makes the first pass, which counts the requested keys. Returns the saved properties of their buckets, and the highest ballot. */
@@ -392,7 +451,7 @@ class Restore {
     }
   }
 
-  #writesOf(isRepeat: boolean): RestoreOrder['writes'] {
+  #writesOf(reads: { isRepeat: boolean; needsAllReplicas: boolean }): RestoreOrder['writes'] {
     const { ifAbsent, dryRun } = this.#request
     const { keys } = this.#context.job.counts
     const hasManyKeys = keys >= keysPerComparison * this.#source.ring().partitions
@@ -402,7 +461,7 @@ class Restore {
         (one) => one.generation > 0 || !isDeepStrictEqual(one.properties, defaultSavedProperties)
       )
     // With `ifAbsent`, each key is read, because a client may write it after the comparison.
-    return { buckets, isRepeat, comparesTrees: hasManyKeys && !ifAbsent && !dryRun }
+    return { buckets, ...reads, comparesTrees: hasManyKeys && !ifAbsent && !dryRun }
   }
 }
 

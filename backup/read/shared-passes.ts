@@ -15,6 +15,7 @@ import {
   type SliceReport,
   type SliceWorker
 } from './slice-worker.ts'
+import type { UnfinishedRestore } from './unfinished-restores.ts'
 
 export interface RestoreProgress {
   /** Identifies the backup and the request. */
@@ -26,6 +27,8 @@ export interface RestoreProgress {
   readonly cursors: readonly number[]
   /** The number of those keys. Null in a record of 0.6.0, which may be that of a cancelled restore. */
   readonly keys: number | null
+  /** Each run passes these on to the next, whatever it restores. */
+  readonly unfinished: readonly UnfinishedRestore[]
 }
 
 /** The members, as the node that runs a restore sees them. */
@@ -34,6 +37,8 @@ export interface RestoreMembers {
   readonly leases: LeaseTable
   /** Whether a peer may be given a slice now. */
   isFit(id: string): boolean
+  /** Returns the members that are down or slow. */
+  outOfReach(): readonly string[]
   /** The peer starts no write after `untilMs`, which is a monotonic time of this node. Errors: `backup_failed`. */
   ask(
     id: string,

@@ -320,6 +320,7 @@ class SliceRun {
     }
     const set = (read: SetOptions['read']) =>
       this.#set(revived, { ifAbsent, read, type: properties.type })
+    if (this.#order.writes?.needsAllReplicas && properties.type === 'crdt') return set('all')
     if (isKnownAbsent) return set('none')
     return this.#order.writes?.isRepeat || this.#slice.isRedo
       ? set('all').catch(() => set('quorum'))

@@ -1,5 +1,9 @@
 import type { LeaseRecord } from '../../backup/read/restore-lease.ts'
 import type { RestoreProgress } from '../../backup/read/shared-passes.ts'
+import {
+  type UnfinishedRestore,
+  unfinishedRestoresMax
+} from '../../backup/read/unfinished-restores.ts'
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { checkInput } from '../../core/errors.ts'
 import { kibi, metadataMembersMax } from '../../core/limits.ts'
@@ -9,7 +13,7 @@ import type { RecordKind } from './table/records.ts'
 const rangesMax = 4096
 
 /**
- * How far the latest large restore has come. The record lies with the data and not in the target, which may be read-only.
+ * How far the latest restore has come. The record lies with the data and not in the target, which may be read-only.
  */
 export const restoreProgressKind: RecordKind<RestoreProgress> = {
   name: 'restore-progress',
@@ -18,14 +22,17 @@ export const restoreProgressKind: RecordKind<RestoreProgress> = {
   encode,
   decode(bytes) {
     const reader = new ByteReader(bytes)
-    const [startedMs, savedMs, name] = [reader.varint(), reader.varint(), reader.string()]
+    const [startedMs, savedMs] = [reader.varint(), reader.varint()]
+    const [name = '', ...unfinished] = reader.string().split(' ')
+    checkInput(unfinished.length <= unfinishedRestoresMax, 'too many restores are unfinished')
     const cursors = reader.list(() => reader.varint(), rangesMax)
     return {
       startedMs,
       savedMs,
       name,
       cursors,
-      keys: reader.remaining > 0 ? reader.varint() : null
+      keys: reader.remaining > 0 ? reader.varint() : null,
+      unfinished: unfinished.map(parseUnfinished)
     }
   },
   merge(a, b) {
@@ -34,15 +41,27 @@ export const restoreProgressKind: RecordKind<RestoreProgress> = {
   }
 }
 
-function encode({ startedMs, savedMs, name, cursors, keys }: RestoreProgress): Uint8Array {
+/** The unfinished restores follow the name in its string. Release 0.7.0 passes that on unchanged, but it would drop a new field. */
+function encode(progress: RestoreProgress): Uint8Array {
+  const { startedMs, savedMs, name, cursors, keys, unfinished } = progress
+  const texts = unfinished.map((one) => [one.backup, one.bucket, one.source, one.part, one.sinceMs])
   const writer = new ByteWriter()
     .varint(startedMs)
     .varint(savedMs)
-    .string(name)
+    .string([name, ...texts.map((fields) => fields.join('/'))].join(' '))
     .varint(cursors.length)
   for (const cursor of cursors) writer.varint(cursor)
   if (keys !== null) writer.varint(keys)
   return writer.finish()
+}
+
+function parseUnfinished(text: string): UnfinishedRestore {
+  checkInput(
+    /^[\w-]+(\/\w*){3}\/(0|[1-9]\d{0,14})$/.test(text),
+    'an unfinished restore is malformed'
+  )
+  const [backup = '', bucket = '', source = '', part = '', sinceMs] = text.split('/')
+  return { backup, bucket, source, part, sinceMs: Number(sinceMs) }
 }
 
 /** Each node's claim to the lease of restores, under the node's id. It is written only from `restoreLeaseLevel` on. */

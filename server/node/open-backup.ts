@@ -202,6 +202,8 @@ function restoreMembersOf({ ports, network }: BackupNeeds, own: SliceWorker): Re
       store: (node, record) => exchange(restoreLeases.put(node, record))
     },
     isFit: (id) => health.isWithinReach(id),
+    outOfReach: () =>
+      cluster.ring.memberIds.filter((id) => id !== selfId && !health.isWithinReach(id)),
     async ask(id, slice, untilMs) {
       // In this order, a pause between the two readings makes the peer's deadline earlier.
       const peerMs = peers.clockOf(id)
@@ -436,6 +438,7 @@ function destinationOf(needs: BackupNeeds): Destination {
       )
     },
     generationOf: (bucket) => cluster.generationOf(bucket).number,
+    generationMsOf: (bucket) => cluster.bucketRecord(bucket).horizonMs ?? 0,
     propertiesOf: (bucket) => cluster.propertiesOf(bucket),
     isConfigured: (bucket) => wasConfigured(cluster.bucketRecord(bucket)),
     hasKeys: (bucket) => hasKeys(needs.requests, bucket),

@@ -190,7 +190,11 @@ export const backupMutants: readonly Mutant[] = [
     caughtBy: ['script'],
     script: 'a cancel forgets the progress and the pin',
     edits: [
-      { file: 'backup/read/restore.ts', find: 'await this.#saveProgress([], 0)', replace: '' }
+      {
+        file: 'backup/read/restore.ts',
+        find: 'await this.#saveProgress([], 0)',
+        replace: ''
+      }
     ]
   },
   {
@@ -214,7 +218,53 @@ export const backupMutants: readonly Mutant[] = [
     rule: 'A restore with ifAbsent keeps no progress.',
     caughtBy: ['script'],
     script: 'a restore with ifAbsent never resumes',
-    edits: [{ file: 'backup/read/restore.ts', find: ' || this.#request.ifAbsent', replace: '' }]
+    edits: [{ file: 'backup/read/restore.ts', find: ' && !this.#request.ifAbsent', replace: '' }]
+  },
+  {
+    name: 'another-backup-follows-an-interrupted-one',
+    rule: 'After an interrupted restore of documents, another backup needs all replicas.',
+    caughtBy: ['script'],
+    script: 'the counters of an interrupted restore are not added to those of another backup',
+    edits: [
+      {
+        file: 'backup/read/restore.ts',
+        find: 'if (other === undefined) continue',
+        replace: 'if (other !== null) continue'
+      }
+    ]
+  },
+  {
+    name: 'restore-of-one-key-finishes-another',
+    rule: 'Only a restore that writes all of its keys finishes an interrupted one.',
+    caughtBy: ['script'],
+    script: 'the counters of an interrupted restore are not added to those of another backup',
+    edits: [{ file: 'backup/read/unfinished-restores.ts', find: " && covers('part')", replace: '' }]
+  },
+  {
+    name: 'unfinished-restore-outlives-a-drop',
+    rule: 'An interrupted restore concerns only the generations that it may have written.',
+    caughtBy: ['script'],
+    script: 'a drop lets another backup follow an interrupted restore of counters',
+    edits: [
+      {
+        file: 'backup/read/unfinished-restores.ts',
+        find: 'generationMs <= other.sinceMs',
+        replace: 'true'
+      }
+    ]
+  },
+  {
+    name: 'if-absent-leaves-the-progress',
+    rule: 'Every restore replaces the progress of the one before it.',
+    caughtBy: ['script'],
+    script: 'a restore does not resume one that ifAbsent has finished',
+    edits: [
+      {
+        file: 'backup/read/restore.ts',
+        find: 'const latestMs = this.#members.progress()',
+        replace: 'if (this.#request.ifAbsent) return\nconst latestMs = this.#members.progress()'
+      }
+    ]
   },
   {
     name: 'progress-outlives-a-drop',

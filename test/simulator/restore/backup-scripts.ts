@@ -32,6 +32,12 @@ class Restores {
     return restores
   }
 
+  /** Adds `later` to every counter, and takes backup 2. */
+  async backUpAgain(): Promise<void> {
+    await this.writeAll('A', later)
+    await this.ends(this.#stage.node('A').backup.jobs.create({ target }), 'done')
+  }
+
   start(name: string, request: RestoreBackupRequest = {}): Job {
     return this.#stage.node(name).backup.jobs.restore({ target, bucket, ...request })
   }
@@ -302,6 +308,77 @@ export const backupScripts = {
       await restores.expect(savedValue)
     }
   ),
+
+  'the counters of an interrupted restore are not added to those of another backup': script(
+    'crdt',
+    async (restores) => {
+      await restores.backUpAgain()
+      await restores.deleteAll('A')
+      restores.strandWrite('A')
+      await restores.ends(restores.start('A', { backup: '2' }), 'failed')
+      // A restore into another bucket replaces the progress, and must pass the unfinished one on.
+      await restores.run('B', { backup: '1', into: 'other' })
+      const refusal = /backup 000002.* was interrupted.*drop the bucket/
+      await restores.ends(restores.start('B', { backup: '1' }), 'failed', refusal)
+      await restores.run('B', { backup: '2', key: 'k0' })
+      await restores.ends(restores.start('B', { backup: '1' }), 'failed', refusal)
+      // Once A is back, the restore finds its write, although no repair has spread it.
+      await restores.heal()
+      await restores.run('B', { backup: '1' })
+      await restores.expect(savedValue)
+    }
+  ),
+
+  'another backup may follow once an interrupted restore of counters is finished': script(
+    'crdt',
+    async (restores) => {
+      await restores.backUpAgain()
+      await restores.deleteAll('A')
+      restores.strandWrite('A')
+      await restores.ends(restores.start('A', { backup: '2' }), 'failed')
+      await restores.run('B', { backup: '2' })
+      await restores.run('B', { backup: '1' })
+      await restores.heal()
+      await restores.expect(savedValue)
+    }
+  ),
+
+  'a cancel does not forget the counters that a cut-off member has restored': script(
+    'crdt',
+    async (restores, stage) => {
+      await restores.backUpAgain()
+      restores.strandWrite('C')
+      const job = restores.start('A', { backup: '2' })
+      await stage.wait(3000)
+      job.cancel('enough')
+      await restores.ends(job, 'cancelled')
+      await restores.ends(restores.start('B', { backup: '1' }), 'failed', /was interrupted/)
+    }
+  ),
+
+  'a drop lets another backup follow an interrupted restore of counters': script(
+    'crdt',
+    async (restores, stage) => {
+      await restores.backUpAgain()
+      restores.strandWrite('A')
+      await restores.ends(restores.start('A', { backup: '2' }), 'failed')
+      await stage.cluster.sim.settle(dropBucket(stage.node('B'), bucket))
+      await stage.cluster.sim.settle(changeBucket(stage.node('B'), bucket, { type: 'crdt' }))
+      await restores.run('B', { backup: '1' })
+      await restores.heal()
+      await restores.expect(savedValue)
+    }
+  ),
+
+  'a restore does not resume one that ifAbsent has finished': script('lww', async (restores) => {
+    const first = await restores.begin('A')
+    first.interrupt()
+    await restores.ends(first, 'cancelled')
+    await restores.run('B', { ifAbsent: true })
+    await restores.deleteAll('B')
+    assert.equal((await restores.run('B')).restored, keys.length)
+    await restores.expect(savedValue)
+  }),
 
   'a cancel forgets the progress and the pin': script('lww', async (restores) => {
     const first = await restores.begin('A')
