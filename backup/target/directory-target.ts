@@ -30,7 +30,8 @@ const advice: Readonly<Record<string, string>> = {
   ENOSPC: 'the target is full; free some space and run the command again',
   EDQUOT: 'the target is full (quota); free some space and run the command again',
   EACCES: 'permission denied; the user that runs the node needs access',
-  EROFS: 'the file system is read-only; under systemd, add the directory to ReadWritePaths',
+  EROFS:
+    'the file system is read-only for the node; choose a directory that its service or container may write to, such as a mounted volume',
   ENOTDIR: 'a part of the path is a file, not a directory'
 }
 

@@ -160,6 +160,6 @@ function whatToDo(error: unknown): string {
     return 'The disk was full: the node reopens its database. If it does not come back, free some space and start it again.'
   }
   return isTransient(error)
-    ? 'The process ran out of file descriptors: raise the limit (`ulimit -n`, LimitNOFILE=), then start the node again.'
+    ? 'The process ran out of file descriptors: raise the limit (`ulimit -n`) of its shell, service or container, then start the node again.'
     : 'Check the disk (space, permissions, kernel log), then start the node again.'
 }

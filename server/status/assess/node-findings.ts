@@ -232,7 +232,7 @@ function featureLevelFindings({ members, featureLevel }: ClusterView, hosts: Hos
 
 /** Names the hosts whose clocks are far from the cluster's time, or that cannot establish that time. */
 function clockFindings(machines: readonly Machine[]): Finding[] {
-  const advice = 'synchronize the clocks (chrony, systemd-timesyncd)'
+  const advice = 'synchronize the clocks of the machines with NTP'
   const unsure = machines.filter(({ nodes }) =>
     nodes.every(({ figures }) => !reportsClusterTime(figures))
   )
